@@ -67,7 +67,7 @@ class TemporaryCluster:
         """Set this to keep the folder with logs and data."""
         self._folder = Path(tempfile.mkdtemp(prefix=prefix))
         self._claim: PortReservation | None = None
-        """Reserves the ports until the nodes listen on them."""
+        """Reserves the ports until the end, because all nodes may be down for a while."""
         try:
             self.records = self._describe(nodes, clients, shape)
         except BaseException:
@@ -106,7 +106,6 @@ class TemporaryCluster:
             TryAgain: they were not ready in time.
         """
         self.cluster.up(seconds=UP_SECONDS_MAX)
-        self._release_ports()
 
     def kill(self, node: str) -> None:
         """Send SIGKILL to a node, which stays down; don't wait for an election."""
@@ -126,11 +125,13 @@ class TemporaryCluster:
         Raises:
             CheckFailed: processes, ports or sockets are left, so nothing was deleted.
         """
-        self._release_ports()
         try:
             ended = self.cluster.down(wipe=not self.keep)
         except NoCluster:
             ended = None  # it was never started
+        finally:
+            if self._claim is not None:
+                self._claim.close()
         if ended is not None and ended.leftovers.found:
             raise CheckFailed("still there: " + "; ".join(ended.leftovers.found))
         if not self.keep:
@@ -174,10 +175,6 @@ class TemporaryCluster:
         base_port = self._claim.base
         (self._folder / FILE_NAME).write_text(f"{text}base_port: {base_port}\n")
         return new_state(spec, nodes, base_port).nodes
-
-    def _release_ports(self) -> None:
-        if self._claim is not None:
-            self._claim.close()
 
 
 def main(arguments: list[str]) -> int:

@@ -3,10 +3,14 @@
 import os
 import signal
 from collections import Counter, defaultdict
+from contextlib import ExitStack
+from unittest.mock import patch
 
 import pytest
 from hypothesis import HealthCheck, settings
 
+from orchestrator.folder import new_cluster
+from orchestrator.processes.ports import reserve_ports
 from tests.effort import scaled
 
 # How long an example takes says nothing but how busy the host is.
@@ -35,6 +39,23 @@ if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
 # `bin/cluster run -- bin/test` names its cluster for all commands; tests have their own.
 os.environ.pop("RAFTCACHE_FILE", None)
 os.environ.pop("RAFTCACHE_ENDPOINTS", None)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol():
+    """Keep the ports of clusters that a test creates reserved until it has ended.
+
+    Otherwise a test in another process could take them between `down` and `up`.
+    """
+
+    def reserve(*arguments, **named):
+        reservation = reserve_ports(*arguments, **named)
+        if reservation is not None:
+            kept.enter_context(reservation._socket.dup())
+        return reservation
+
+    with ExitStack() as kept, patch.object(new_cluster, "reserve_ports", reserve):
+        return (yield)
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

@@ -5,7 +5,7 @@ import socket
 from collections.abc import Iterable
 from pathlib import Path
 
-from ..config.spec import PORTS_REFUSED_BY_BROWSERS
+from ..config.spec import PORT_BAND, PORTS_REFUSED_BY_BROWSERS
 from ..folder.runs import belongs_to, cluster_folder_of
 from .process import command_line
 
@@ -89,8 +89,16 @@ def reserve_ports(host: str, offsets: Iterable[int], *, start: int) -> PortReser
     """Reserve a range in which the ports at all ``offsets`` are free; None if there is none.
 
     ``start`` (any number) determines where the search begins.
+
+    Ranges in which nodes with other numbers or a gateway listen come last, because the free ports
+    there may belong to a node that is down.
     """
-    wanted = sorted(offsets)
+    wanted = {*offsets}
+    unused = _reserve_first(host, {*wanted, *range(1, PORT_BAND)}, start)
+    return unused or _reserve_first(host, wanted, start)
+
+
+def _reserve_first(host: str, offsets: set[int], start: int) -> PortReservation | None:
     count = (AUTO_LAST - AUTO_FIRST) // AUTO_STEP
     for step in range(count):
         base = AUTO_FIRST + (start + step) % count * AUTO_STEP
@@ -100,7 +108,7 @@ def reserve_ports(host: str, offsets: Iterable[int], *, start: int) -> PortReser
             claim = PortReservation(host, base)
         except OSError:
             continue
-        if all(is_free(host, claim.base + offset) for offset in wanted):
+        if all(is_free(host, claim.base + offset) for offset in offsets):
             return claim
         claim.close()
     return None

@@ -15,9 +15,10 @@ import pytest
 from orchestrator.config.spec import GATEWAY_OFFSET, PORTS_REFUSED_BY_BROWSERS, Spec
 from orchestrator.folder import new_cluster
 from orchestrator.folder.paths import Paths
-from orchestrator.folder.state import save
+from orchestrator.folder.state import port_offsets, save
 from orchestrator.lifecycle import start
 from orchestrator.lifecycle.start import StartPlan
+from orchestrator.processes import ports
 from orchestrator.processes.ports import (
     AUTO_FIRST,
     AUTO_STEP,
@@ -38,6 +39,7 @@ from orchestrator.processes.process import (
     wait_gone,
     wait_paused,
 )
+from orchestrator.temporary import TemporaryCluster
 
 pytestmark = pytest.mark.processes
 RUN_ID = f"run-{os.getpid()}-of-this-module"  # tests run in several processes
@@ -230,7 +232,43 @@ def test_a_row_of_free_ports_avoids_one_that_is_taken() -> None:
 
     assert other is not None
     other.close()
-    assert other.base > first.base
+    assert other.base != first.base
+
+
+@pytest.mark.parametrize("offset", [2, 25, GATEWAY_OFFSET])
+def test_the_ports_of_a_killed_node_are_left_to_its_cluster(offset: int) -> None:
+    """Another node of that cluster still listens, or its gateway."""
+    first = reserve_ports("127.0.0.1", [offset], start=os.getpid())
+    assert first is not None
+    with socket.create_server(("127.0.0.1", first.base + offset)):
+        first.close()
+        other = reserve_ports("127.0.0.1", port_offsets(1), start=start_of(first.base))
+
+    assert other is not None
+    other.close()
+    assert other.base != first.base
+
+
+def test_a_range_is_shared_if_all_are_partly_used(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ports, "is_free", lambda _host, port: port % AUTO_STEP != 2)
+
+    found = reserve_ports("127.0.0.1", port_offsets(1), start=0)
+
+    assert found is not None
+    found.close()
+    assert reserve_ports("127.0.0.1", port_offsets(2), start=0) is None
+
+
+def test_a_temporary_cluster_keeps_its_ports_while_all_nodes_are_down() -> None:
+    with TemporaryCluster(1, signals=False) as temporary:
+        temporary.up()
+        temporary.kill("n1")
+        base = temporary.cluster.state.base_port
+        other = reserve_ports("127.0.0.1", port_offsets(1), start=start_of(base))
+
+    assert other is not None
+    other.close()
+    assert other.base != base
 
 
 def test_browsers_open_the_gateway_at_every_chosen_port() -> None:
@@ -276,6 +314,7 @@ def test_up_keeps_its_ports_until_nodes_listen_there(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, exists: bool
 ) -> None:
     """Two `up` at once under `base_port: auto` would else start nodes on the same ones."""
+    monkeypatch.setattr(new_cluster, "reserve_ports", reserve_ports)  # not that of conftest.py
     (tmp_path / "cluster.yaml").write_text("cluster: demo\nbase_port: auto\n")
     paths = Paths(tmp_path / ".cluster", tmp_path / "cluster.yaml")
     if exists:

@@ -6,14 +6,9 @@ change its line in answers.json.
 
 import json
 import time
-from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
-
-from orchestrator.cluster import Cluster
-from orchestrator.processes.ports import PortReservation
-from tests.orchestrator.shell import until
 
 from .shapes import differences, is_shared, merged, shape_of
 from .situations import SITUATIONS, ask, commands_of, write_files
@@ -99,20 +94,11 @@ def test_without_a_cluster(folder):
 @pytest.mark.processes
 def test_in_every_state_of_a_cluster(folder):
     found = {
-        situation: differences_in(situation) for situation in ("up", "degraded", "without a quorum")
+        situation: differences_in(situation)
+        for situation in ("up", "degraded", "without a quorum", "down")
     }
-    # While this cluster is down, those of other tests must not use its ports.
-    base_port = Cluster.at(folder / "cluster.yaml").state.base_port
-    with closing(until(lambda: reserve(base_port), "the ports are reserved")):
-        found["down"] = differences_in("down")
 
     assert found == {situation: {} for situation in found}
-
-
-def reserve(base_port):
-    """Reserve ports, unless another test is just looking whether they are free."""
-    with suppress(OSError):
-        return PortReservation("127.0.0.1", base_port)
 
 
 @pytest.mark.processes
