@@ -48,10 +48,12 @@ READY_SECONDS_MAX: Final = 60.0
 SHAPE: Final = "cache: {max_bytes: 4GiB}\nstorage: {durability: fsync}\n"
 
 
-def keys_of(given: argparse.Namespace, numbers: range) -> list[str]:
-    """Return the keys of 13 bytes that have these numbers."""
-    step = SCATTERED if given.scatter else 1
-    return [f"key:{number * step % given.keys:09d}" for number in numbers]
+def batches(start: int, end: int, count: int, *, scatter: bool = False) -> Iterator[list[str]]:
+    """Yield the keys with the numbers from ``start`` to ``end``, of ``count`` in all."""
+    step = SCATTERED if scatter else 1
+    for first in range(start, end, BATCH):
+        numbers = range(first, min(first + BATCH, end))
+        yield [f"key:{number * step % count:09d}" for number in numbers]
 
 
 def set_single_keys(endpoints: Sequence[str], requests: Connection) -> None:
@@ -165,9 +167,7 @@ def measure(cluster: Cluster, given: argparse.Namespace, single: Connection) -> 
     )
     start = 0
     for end in [*dict.fromkeys([min(FIRST, count), *range(STEP, count, STEP), count])]:
-        portions = (
-            keys_of(given, range(at, min(at + BATCH, end))) for at in range(start, end, BATCH)
-        )
+        portions = batches(start, end, count, scatter=given.scatter)
         cpu, own, began = nodes.cpu_seconds(), time.process_time(), time.perf_counter()
         slowest = fill(endpoints, portions)
         seconds = time.perf_counter() - began

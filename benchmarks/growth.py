@@ -31,6 +31,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from orchestrator.bench.load_generator import Clock
 from orchestrator.bench.loads import ID, Load, Request
 from orchestrator.bench.measure import Speed, measure
+from orchestrator.cluster import Cluster
 from orchestrator.observe.probe import Prober
 from orchestrator.temporary import TemporaryCluster
 from raftcache.client import Client, Set
@@ -87,18 +88,19 @@ class Site:
         pids = list(self.pids.values())
         return measure(self.leader.client, Load(CALLERS), requests, pids, clock)
 
-    def snapshot(self, name: str) -> None:
-        """Let a node take a snapshot, and wait until it is durable."""
-        socket = f"ipc://{self.cluster.paths.admin_socket(name)}"
-        fields = {"op": "snapshot", "timeout_ms": int(WAIT_SECONDS_MAX * 1_000)}
-        with closing(Prober({name: socket})) as prober:
-            reply = prober.ask([name], fields, WAIT_SECONDS_MAX)[name].reply
-        if not reply or not reply.get("ok"):
-            raise RuntimeError(f"{name} took no snapshot: {reply}")
-
     def resident(self) -> int:
         """Return the memory of the leader's process, in bytes."""
         return int(psutil.Process(self.leader.pid).memory_info().rss)
+
+
+def take_snapshots(cluster: Cluster, names: list[str]) -> None:
+    """Let nodes take a snapshot, and wait until it is durable."""
+    sockets = {name: f"ipc://{cluster.paths.admin_socket(name)}" for name in names}
+    fields = {"op": "snapshot", "timeout_ms": int(WAIT_SECONDS_MAX * 1_000)}
+    with closing(Prober(sockets)) as prober:
+        for name, answer in prober.ask(names, fields, WAIT_SECONDS_MAX).items():
+            if not answer.reply or not answer.reply.get("ok"):
+                raise RuntimeError(f"{name} took no snapshot: {answer.reply}")
 
 
 @contextmanager
@@ -176,7 +178,7 @@ def compare_keys(given: argparse.Namespace) -> None:
         compare(title, lambda: few.measure(seconds), lambda: many.measure(seconds), rounds)
 
         def during_snapshots() -> Speed:
-            with repeated(lambda: many.snapshot(many.leader.name)):
+            with repeated(lambda: take_snapshots(many.cluster, [many.leader.name])):
                 return many.measure(seconds)
 
         compare("during snapshots", lambda: many.measure(seconds), during_snapshots, rounds)
