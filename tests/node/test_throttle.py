@@ -73,6 +73,28 @@ def test_a_snapshot_is_cut_more_slowly_while_much_is_written() -> None:
     assert slices(pace, of=50) == 4
 
 
+def test_ticks_between_large_batches_count_as_busy_until_the_writes_end() -> None:
+    pace = SnapshotThrottle(200)
+    found = []
+    for applied_bytes in [10 * BUSY_BYTES, 0, 0] * 10 + [0] * 20:
+        pace.on_tick(applied_bytes)
+        found.append(slices(pace, of=50))
+
+    assert {*found[3:30]} == {2}
+    assert found[-1] == 4
+
+
+def test_slices_grow_with_the_writes_up_to_what_a_tick_may_read() -> None:
+    pace = SnapshotThrottle(8 * BUSY_BYTES)
+    found = []
+    for applied_bytes in (BUSY_BYTES // 2, 100 * BUSY_BYTES, 2 * BUSY_BYTES, 0):
+        for _ in range(200):
+            pace.on_tick(applied_bytes)
+        found.append(pace.slice_bytes(1_000))
+
+    assert found == [1_000, 4 * BUSY_BYTES, 2 * BUSY_BYTES, 1_000]
+
+
 def test_a_snapshot_that_a_majority_waits_for_is_cut_as_fast_as_the_disk_takes_it() -> None:
     pace = SnapshotThrottle(100)
     pace.on_cut(1_000)

@@ -2,6 +2,9 @@
 
 A slice delays the requests that arrived with it. So a tick reads only a few slices, and half as
 many while much is written: a snapshot may take long, but it must not slow writes down.
+
+Each slice also costs a turn of the loop and a switch to the worker thread. While much is written,
+requests wait for other writes anyway, so slices are fewer and larger then.
 """
 
 from ...errors import RaftCacheError
@@ -11,6 +14,8 @@ from ...store.snapshots.writer import SnapshotRun
 
 BUSY_BYTES = 16 * 1024
 """If a tick has applied so much, applying took as long as a slice or more."""
+AVERAGED_TICKS = 8
+"""Large batches arrive only every few ticks. The node is not idle between them."""
 
 
 class SnapshotThrottle:
@@ -23,11 +28,18 @@ class SnapshotThrottle:
     def __init__(self, tick_bytes: int) -> None:
         self._tick_bytes = self._left_bytes = tick_bytes
         self._is_disabled = False
+        self._mean_applied_bytes = 0
 
     @property
     def allows_more(self) -> bool:
         """Whether another slice may be read in this tick."""
         return self._left_bytes > 0 or self._is_disabled
+
+    def slice_bytes(self, usual_bytes: int) -> int:
+        """Return the size of the next slice: under load, as much as a tick applies on average."""
+        if self._mean_applied_bytes < BUSY_BYTES:
+            return usual_bytes
+        return max(usual_bytes, min(self._mean_applied_bytes, self._left_bytes))
 
     def disable(self) -> None:
         """Read as fast as the disk can write, because requests wait for the snapshot."""
@@ -42,7 +54,8 @@ class SnapshotThrottle:
 
         ``applied_bytes``: how much was applied in the last one.
         """
-        is_busy = applied_bytes >= BUSY_BYTES
+        self._mean_applied_bytes += (applied_bytes - self._mean_applied_bytes) // AVERAGED_TICKS
+        is_busy = max(applied_bytes, self._mean_applied_bytes) >= BUSY_BYTES
         self._left_bytes = self._tick_bytes // 2 if is_busy else self._tick_bytes
 
 
