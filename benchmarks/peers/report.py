@@ -1,7 +1,6 @@
 """Prints and stores results: a table, a chart, and the data."""
 
 import os
-import platform
 from collections.abc import Mapping, Sequence
 from html import escape
 from pathlib import Path
@@ -9,6 +8,8 @@ from statistics import median
 from typing import TypeAlias
 
 import msgspec
+
+from orchestrator.bench.python_build import describe_python
 
 from .work import Sample, Work
 
@@ -37,7 +38,7 @@ Groups: TypeAlias = Mapping[str, Mapping[str, Result]]
 
 def save(groups: Groups, folder: Path, name: str) -> None:
     """Print the table; write it, the chart and the data to ``folder``."""
-    about = f"{os.cpu_count()} processors, Python {platform.python_version()}"
+    about = f"{os.cpu_count()} processors, {describe_python()}"
     text = f"{about}, load generator and servers on one host.\n\n{table(groups)}"
     results = [result for group in groups.values() for result in group.values()]
     folder.mkdir(parents=True, exist_ok=True)

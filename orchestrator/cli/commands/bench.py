@@ -14,6 +14,7 @@ from raftcache.client.discovery import ENDPOINTS_VARIABLE as ENDPOINTS
 from ...bench.loads import Load
 from ...bench.measure import Row, Times
 from ...bench.profiling import Profile
+from ...bench.python_build import describe_python
 from ...bench.suite import PROFILE_TIMES, SUITE, SUITE_TIMES, run_suite, site
 from ...config.units import format_size, parse_size_bytes
 from ...display import counted
@@ -111,12 +112,14 @@ def run_bench(call: Call) -> int:
     console.say(_EXPLANATION)
     if any(_is_limited(row) for row in rows):
         console.say("*: this program had no processor to spare; the cluster could do more.")
+    console.say(f"Python build: {describe_python()}")
     if shares:
         _print_shares(console, shares, options.profile)
     profiled: dict[str, Any] = {"profile": shares, "picture": str(options.profile)}
     console.document(
         nodes=len(where.pids),
         durability=where.durability,
+        python=describe_python(),
         seconds=times.cluster,
         loads=[_as_json(row) for row in rows],
         **(profiled if shares else {}),
