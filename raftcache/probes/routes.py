@@ -9,6 +9,7 @@ from typing import Any, Final
 from aiohttp.web_response import Response
 
 from ..client import AsyncClient, RequestError
+from ..gateway.access.roles import Role
 from ..gateway.api.metrics import CONTENT_TYPE, exposition
 from ..gateway.api.routes import Content, Route
 from ..gateway.http import responses
@@ -75,6 +76,7 @@ class Probes:
                 "/livez",
                 self.live,
                 "Tell whether the node works; it needs no leader for that",
+                role=Role.NONE,
                 responses={HTTPStatus.OK: Content("It does.", _TEXT, example="ok\n")},
             ),
             Route(
@@ -82,6 +84,7 @@ class Probes:
                 "/readyz",
                 self.ready,
                 "Tell whether the node takes part in the cluster",
+                role=Role.NONE,
                 responses={HTTPStatus.OK: Content("It does.", _TEXT, example="ready\n")},
             ),
             Route(
@@ -89,6 +92,7 @@ class Probes:
                 "/metrics",
                 self.metrics,
                 "Show the metrics of this node for Prometheus",
+                role=Role.NONE,
                 responses={HTTPStatus.OK: Content("Metrics in the text format.", _TEXT)},
             ),
         ]

@@ -81,6 +81,7 @@ class ApiDescription:
             "/openapi.json",
             self._get,
             "Describe this interface",
+            role=Role.READ,
             responses={HTTPStatus.OK: Content("An OpenAPI 3.1 document.")},
         )
         self.routes = [*routes, own]

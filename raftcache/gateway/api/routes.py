@@ -40,8 +40,8 @@ class Route(msgspec.Struct, frozen=True):
     """The path; a segment such as ``{key}`` stands for any bytes, which are percent-decoded."""
     handler: Callable[[Call], Awaitable[StreamResponse]]
     summary: str
-    role: Role = Role.READ
-    """What a client must be allowed to do; see ``access.guard``."""
+    role: Role
+    """The lowest role that may use it; see ``access.guard``. Every route must state one."""
     query: type[msgspec.Struct] | None = None
     """The parameters in the query: a field for each, with its type. None: there are none."""
     headers: tuple[str, ...] = ()

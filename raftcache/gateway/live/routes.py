@@ -102,6 +102,7 @@ class Live:
                 "/api/v1/events",
                 self._stream,
                 "Stream the events of all nodes",
+                role=Role.READ,
                 query=StreamQuery,
                 headers=("Last-Event-ID",),
                 responses={OK: Content("Arrays of events.", ("text/event-stream",))},
