@@ -326,26 +326,13 @@ OPERATION_WIRES: Final = _by_op(
 )
 """Operations that can be part of a batch, by name."""
 
-ADMIN_WIRES: Final = _by_op(
-    MemberAddWire,
-    MemberRemoveWire,
-    MemberReplaceWire,
-    MemberChangeWire,
-    LeaderTransferWire,
-    SnapshotWire,
-    SnapshotReadWire,
-    CompactWire,
-    FaultSetWire,
-    FaultClearWire,
-    FaultListWire,
-)
-"""Requests that are accepted only on the administration socket."""
-
 REQUEST_WIRES: Final = {
     **OPERATION_WIRES,
     **_by_op(BatchWire, TxnWire, SessionOpenWire, SessionKeepaliveWire, SessionCloseWire),
     **_by_op(WatchWire, PingWire, StatusWire, MembersWire, HashWire),
-    **ADMIN_WIRES,
+    **_by_op(MemberAddWire, MemberRemoveWire, MemberReplaceWire, MemberChangeWire),
+    **_by_op(LeaderTransferWire, SnapshotWire, SnapshotReadWire, CompactWire),
+    **_by_op(FaultSetWire, FaultClearWire, FaultListWire),
 }
 """All requests, by name."""
 

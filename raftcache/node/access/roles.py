@@ -1,7 +1,7 @@
 """What the roles of clients allow."""
 
 from ...key_files import ClientRole
-from ...protocol.requests import ADMIN_OPS, Request
+from ...protocol.requests import ADMIN_OPS, READ_OPS, Request
 
 
 def refusal_of(request: Request, role: ClientRole | None) -> tuple[str, str] | None:
@@ -18,6 +18,6 @@ def refusal_of(request: Request, role: ClientRole | None) -> tuple[str, str] | N
             f"`{request.op}` is for administration: use the node's admin socket, or a key with the"
             " role admin"
         )
-    if role == "read" and request.is_mutation:
+    if role != "write" and (request.is_mutation or request.op not in READ_OPS):
         return "forbidden", f"this client may only read: `{request.op}` needs the role write"
     return None
