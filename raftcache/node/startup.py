@@ -80,6 +80,7 @@ def restore_state(
     kept: int,
     sizes: SnapshotSizes = SnapshotSizes(),  # noqa: B008 - immutable
     release_memory: Callable[[], None] | None = None,
+    wall_clock: Callable[[], float] | None = None,
     on_restored: Callable[[float], None] = lambda _: None,
 ) -> RecoveredState:
     """Return the contents of an open directory, with the state machine restored from its snapshot.
@@ -104,6 +105,7 @@ def restore_state(
         kept=kept if opened.wal is not None else 1,
         sizes=sizes,
         release_memory=release_memory,
+        wall_clock=wall_clock,
     )
     return RecoveredState(
         configuration=identity.configuration,

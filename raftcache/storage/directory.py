@@ -25,8 +25,8 @@ from .identity import (
     write_identity,
 )
 from .recovery import Recovered, recover
-from .snapshot_export import seed_directory
-from .snapshot_file import SnapshotReader, StoredSnapshot, snapshot_name, snapshot_position
+from .snapshot_export import Seed, seed_directory
+from .snapshot_file import StoredSnapshot, snapshot_name, snapshot_position
 from .wal import Batch, Wal, encode_batches
 from .wal_format import (
     SECTOR_BYTES,
@@ -101,7 +101,7 @@ def bootstrap(
     *,
     segment_bytes: int = SEGMENT_BYTES,
     files: Files = OS_FILES,
-    seed: SnapshotReader | None = None,
+    seed: Seed | None = None,
 ) -> None:
     """Make a node's directory, for the first start of its cluster; the identity comes last.
 
@@ -291,7 +291,7 @@ def check_owner(
     return identity
 
 
-def _refuse_seed_in_memory(seed: SnapshotReader | None) -> None:
+def _refuse_seed_in_memory(seed: Seed | None) -> None:
     if seed is not None:
         raise StorageError(
             "durability `memory` keeps nothing on disk, and so can't begin with a snapshot: use "
@@ -299,7 +299,7 @@ def _refuse_seed_in_memory(seed: SnapshotReader | None) -> None:
         )
 
 
-def _refuse_used_log(files: Files, directory: str, seed: SnapshotReader | None) -> None:
+def _refuse_used_log(files: Files, directory: str, seed: Seed | None) -> None:
     """Refuse to bootstrap over anything but the beginnings of an earlier bootstrap."""
     names = files.names(directory)
     used = {name for name in names if segment_number(name) or snapshot_position(name)}

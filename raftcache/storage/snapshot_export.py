@@ -5,6 +5,7 @@ name only after it is complete, durable and verified.
 """
 
 import contextlib
+from collections.abc import Iterator
 from typing import Final, Protocol
 
 import msgspec
@@ -19,6 +20,7 @@ from .snapshot_file import (
     StoredSnapshot,
     snapshot_failed,
 )
+from .snapshot_format import SnapshotMeta
 
 _UNFINISHED_SUFFIX: Final = ".tmp"
 
@@ -30,6 +32,15 @@ class SnapshotBytes(Protocol):
 
     def raw_read(self, offset: int, count: int) -> bytes:
         """Return up to ``count`` bytes from ``offset`` on, unchecked."""
+
+
+class Seed(Protocol):
+    """The snapshot with which a new cluster begins."""
+
+    meta: SnapshotMeta
+
+    def slices(self) -> Iterator[bytes]:
+        """Yield its slices; the same ones at each call."""
 
 
 def export(reader: SnapshotBytes, path: str, files: Files = OS_FILES) -> StoredSnapshot:
@@ -80,9 +91,7 @@ def read_export(path: str, files: Files = OS_FILES) -> SnapshotReader:
     return reader
 
 
-def seed_directory(
-    reader: SnapshotReader, directory: str, identity: Identity, files: Files
-) -> StoredSnapshot:
+def seed_directory(seed: Seed, directory: str, identity: Identity, files: Files) -> StoredSnapshot:
     """Write a snapshot into a new node's directory: its cluster begins with this data.
 
     It keeps its log position and revisions, but gets the configuration of the new cluster.
@@ -91,10 +100,10 @@ def seed_directory(
         CorruptRecord: the snapshot is damaged.
         SnapshotFailed: the file system refused.
     """
-    meta = msgspec.structs.replace(reader.meta, configuration=identity.configuration)
+    meta = msgspec.structs.replace(seed.meta, configuration=identity.configuration)
     writer = SnapshotWriter(files, directory, identity.cluster_id, meta)
     try:
-        for payload in reader.slices():
+        for payload in seed.slices():
             writer.add(payload)
     except BaseException:
         writer.abort()

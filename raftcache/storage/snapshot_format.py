@@ -47,6 +47,15 @@ TRAILER_BYTES: Final = _TRAILER.size
 HEADER_BYTES_MAX: Final = FIXED_BYTES + META_BYTES_MAX + _CHECK.size
 
 
+class SnapshotTime(msgspec.Struct, frozen=True, array_like=True):
+    """When a snapshot was taken, by two clocks."""
+
+    wall_ms: int
+    """Milliseconds since 1970."""
+    cluster_ms: int
+    """The cluster time, in which the deadlines of keys are given."""
+
+
 class SnapshotMeta(msgspec.Struct, frozen=True, array_like=True):
     """The log position, configuration and revision of a snapshot (Figure 13)."""
 
@@ -60,6 +69,8 @@ class SnapshotMeta(msgspec.Struct, frozen=True, array_like=True):
     """The store's revision at that entry."""
     contents: int = 1
     """The version of the slices' content, which the store defines."""
+    taken: SnapshotTime | None = None
+    """None: unknown, and left out of the file. Releases that don't know the field ignore it."""
 
 
 _encode_meta = msgspec.msgpack.Encoder().encode
@@ -80,7 +91,7 @@ class SnapshotHeader(msgspec.Struct, frozen=True):
 
 def encode_snapshot_header(cluster_id: str, meta: SnapshotMeta) -> bytes:
     """Return the header of a snapshot file, which ends with its checksum."""
-    encoded = _encode_meta(meta)
+    encoded = _encode_meta(meta if meta.taken else msgspec.structs.astuple(meta)[:-1])
     assert len(encoded) <= META_BYTES_MAX, "a header is bounded"
     fields = _FIXED.pack(_MAGIC, FORMAT, _CHECKSUM_NAME, bytes.fromhex(cluster_id), len(encoded))
     return fields + encoded + _CHECK.pack(crc32(fields + encoded))

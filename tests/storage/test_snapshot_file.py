@@ -2,12 +2,18 @@
 
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from raftcache.errors import WrongDirectory
 from raftcache.storage.files import OS_FILES
 from raftcache.storage.snapshot_file import SnapshotReader, SnapshotWriter, StoredSnapshot
-from raftcache.storage.snapshot_format import CHUNK_BYTES
+from raftcache.storage.snapshot_format import (
+    CHUNK_BYTES,
+    SnapshotTime,
+    decode_snapshot_header,
+    encode_snapshot_header,
+)
 
 from .builders import CLUSTER_ID
 from .snapshots import SLICES, empty_disk, meta, path_of, shelf_of, slices_of, take
@@ -100,3 +106,12 @@ def test_the_newest_snapshots_stay_and_say_how_much_log_may_go() -> None:
     assert shelf.positions() == [(40, 1), (30, 1)]
     assert shelf.retain(1) == 40
     assert shelf.positions() == [(40, 1)]
+
+
+@pytest.mark.parametrize("taken", [None, SnapshotTime(wall_ms=1_800_000_000_000, cluster_ms=0)])
+def test_the_header_keeps_the_time_at_which_the_snapshot_was_taken(taken):
+    written = msgspec.structs.replace(meta(1), taken=taken)
+
+    header = encode_snapshot_header(CLUSTER_ID, written)
+
+    assert decode_snapshot_header(header, "file").meta == written
