@@ -17,8 +17,10 @@ ENV RAFTCACHE_NODE_DATA=/data/node
 ENV RAFTCACHE_NODE_HTTP=127.0.0.1:7490
 # Clients, other nodes, and subscribers of events.
 EXPOSE 7400 7500 7600
+# The check bypasses the proxy that Docker may set for all containers.
 HEALTHCHECK --start-period=30s \
-    CMD ["python", "-c", "import urllib.request as u; u.urlopen('http://127.0.0.1:7490/livez')"]
+    CMD ["python", "-c", \
+    "import urllib.request as r; r.build_opener(r.ProxyHandler({})).open('http://127.0.0.1:7490/livez')"]
 
 ENTRYPOINT ["raftcache"]
 CMD ["node"]

@@ -81,7 +81,11 @@ def _shared(spec: Spec, nodes: list[str]) -> dict[str, Any]:
                 "python",
                 "-c",
                 # Without spaces, because older versions of Podman split it there.
-                f"__import__('urllib.request').request.urlopen('http://{probes}/readyz')",
+                # Docker may set `http_proxy` in all containers, which `urlopen` would use.
+                (
+                    "r=__import__('urllib.request').request;"
+                    f"r.build_opener(r.ProxyHandler({{}})).open('http://{probes}/readyz')"
+                ),
             ],
             "interval": "2s",
             "start_period": "30s",

@@ -2,14 +2,6 @@
 
 from ..config.spec import GIB, KIB, MIB, Spec
 
-DESCRIPTORS_BESIDE_CLIENTS = 1_250
-"""For peers, administrators and files, and for connections that are refused."""
-
-
-def file_descriptors(spec: Spec) -> int:
-    """Return how many files and connections a node may have open."""
-    return spec.clients + DESCRIPTORS_BESIDE_CLIENTS
-
 
 def memory_mib(spec: Spec) -> int:
     """Return the memory of a node with a full cache and all clients, in MiB."""

@@ -5,7 +5,7 @@ from ..errors import EXIT_USAGE, BadConfiguration
 from ..supervision.supervisor import NEVER_RESTARTED
 from .node_command import client_port, node_arguments, probes_port
 from .node_names import label_of, names_of
-from .sizes import file_descriptors
+from .sizes import start_seconds
 
 UNIT = "raftcache.service"
 
@@ -22,12 +22,20 @@ _UNIT = """\
 Description=Node of Raft Cache
 Wants=network-online.target
 After=network-online.target
+# The default dependencies, except one: the boot does not wait until the cluster has a leader.
+DefaultDependencies=no
+Requires=sysinit.target
+After=sysinit.target basic.target
+Conflicts=shutdown.target
+Before=shutdown.target
 # Start a node that fails again for as long as it takes.
 StartLimitIntervalSec=0
 
 [Service]
 # The node is ready when the cluster has a leader, and the node has its data.
 Type=notify
+# A node that hangs is restarted. One that waits for other nodes extends the time for its start.
+TimeoutStartSec={start_seconds}s
 WatchdogSec=60s
 Restart=always
 RestartSec=1s
@@ -44,8 +52,8 @@ Group=raftcache
 StateDirectory=raftcache
 StateDirectoryMode=0700
 UMask=0077
-# A descriptor for each client (limits.clients), and some for the node itself.
-LimitNOFILE={descriptors}
+# Enough for any limits.clients, and for rejected connections, which stay open for a while.
+LimitNOFILE=1048576
 
 # The node writes to its state directory only, and needs no privileges.
 NoNewPrivileges=yes
@@ -99,7 +107,7 @@ def render_systemd(spec: Spec) -> dict[str, str]:
         unit=UNIT,
         names=",".join(names),
         arguments=" \\\n    ".join(arguments),
-        descriptors=file_descriptors(spec),
+        start_seconds=start_seconds(spec),
         final_codes=" ".join(str(code) for code in (EXIT_USAGE, *NEVER_RESTARTED) if code),
     )
     port = client_port(spec)

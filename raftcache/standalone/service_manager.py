@@ -61,10 +61,10 @@ class ServiceManager:
         if not obstacle and not self._is_ready:
             self._is_ready = True
             lines.append("READY=1")
-        if not self._is_ready:
-            lines.append(f"EXTEND_TIMEOUT_USEC={EXTENSION_SECONDS * 1_000_000}")
         if self._is_alive():
             lines.append("WATCHDOG=1")
+            if not self._is_ready:  # Until then, systemd ignores the watchdog.
+                lines.append(f"EXTEND_TIMEOUT_USEC={EXTENSION_SECONDS * 1_000_000}")
         self._send("\n".join(lines))
 
     def _send(self, message: str) -> None:

@@ -3,6 +3,7 @@
 import os
 import re
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -245,3 +246,16 @@ def test_keys_with_a_prefix_are_still_listed(
 
     assert main(["keys", "create"]) == 69
     assert "cluster.yaml" in capsys.readouterr().err
+
+
+def test_the_advice_for_a_key_on_a_read_only_mount_is_not_chmod(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path = KeyFolder.create(tmp_path / "keys", ["n1"]).add_client("orders", "write")
+    path.chmod(0o644)  # the default for the files of a secret
+    monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_flag=os.ST_RDONLY))
+
+    with pytest.raises(KeyFileError, match=r"mode 0644.*defaultMode: 0440.*fsGroup") as caught:
+        read_client_keys(path)
+
+    assert "chmod" not in str(caught.value)

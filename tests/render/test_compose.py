@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 import yaml
@@ -65,7 +66,29 @@ def test_the_keys_are_created_at_the_first_start_only(programs, tmp_path):
 def test_the_health_check_has_no_spaces():
     """Podman 4 splits its words there when it gets them from Docker Compose."""
     check = yaml.safe_load(rendered())["services"]["n1"]["healthcheck"]["test"]
-    program = check[-1].replace("urlopen(", "Request(")  # Nothing listens here.
 
     assert not any(" " in word for word in check)
-    subprocess.run([sys.executable, "-c", program], check=True)
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(("status", "is_healthy"), [(200, True), (503, False)])
+def test_the_health_check_asks_the_node_and_not_a_proxy(status, is_healthy):
+    paths = []
+
+    class Node(BaseHTTPRequestHandler):
+        def do_GET(self):
+            paths.append(self.path)  # A proxy would get the whole URL.
+            self.send_response(status)
+            self.end_headers()
+
+    *_, program = yaml.safe_load(rendered())["services"]["n1"]["healthcheck"]["test"]
+    with HTTPServer(("127.0.0.1", 0), Node) as node:
+        address = f"127.0.0.1:{node.server_port}"
+        node.timeout = 60
+        check = subprocess.Popen(
+            [sys.executable, "-c", program.replace("127.0.0.1:7490", address)],
+            env={**os.environ, "http_proxy": f"http://{address}", "no_proxy": "localhost"},
+        )
+        node.handle_request()
+
+    assert (check.wait(60) == 0, paths) == (is_healthy, ["/readyz"])

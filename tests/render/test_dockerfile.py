@@ -45,7 +45,7 @@ def test_the_package_can_be_built_from_what_is_copied(tmp_path):
     assert f"raftcache:{__version__} ." in TEXT
 
 
-def test_the_command_becomes_healthy(programs, tmp_path):
+def test_the_command_becomes_healthy_in_a_container_with_a_proxy(programs, tmp_path):
     random = SystemRandom()  # Linux accepts all of 127.0.0.0/8, and no other test is there
     address = f"127.{random.randrange(1, 255)}.{random.randrange(1, 255)}.1"
 
@@ -58,6 +58,8 @@ def test_the_command_becomes_healthy(programs, tmp_path):
         **variables,
         "PATH": f"{programs}:{os.environ['PATH']}",
         "RAFTCACHE_NODE_LISTEN": address,
+        "http_proxy": f"http://{address}:3128",  # Nothing listens there.
+        "no_proxy": "localhost",
     }
     (entrypoint,), (command,) = (
         instructions("ENTRYPOINT"),

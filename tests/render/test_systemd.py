@@ -7,6 +7,7 @@ import pytest
 from orchestrator.config.cluster_file import parse_spec
 from orchestrator.errors import BadConfiguration
 from orchestrator.render.systemd import render_systemd
+from raftcache.node.main import CROWD_FILE_DESCRIPTORS, OWN_FILE_DESCRIPTORS, SPARE_FILE_DESCRIPTORS
 
 from .checkers import complaints_of
 from .generated import systemd_commands
@@ -94,7 +95,20 @@ cache: {max_bytes: 1.5GiB, eviction: none}
         "--limits-request=5000000B",
         "--limits-clients=70",
     ]
-    assert "LimitNOFILE=1320" in assignments(files["raftcache.service"])
+
+
+def test_the_unit_allows_all_file_descriptors_that_a_node_uses_at_most():
+    unit = rendered("hosts: [n1]\nlimits: {clients: 1000000}")["raftcache.service"]
+    limit = int(re.search(r"^LimitNOFILE=(\d+)$", unit, re.MULTILINE)[1])
+
+    beside_clients = OWN_FILE_DESCRIPTORS + CROWD_FILE_DESCRIPTORS + SPARE_FILE_DESCRIPTORS
+    assert limit >= 1_000_000 + beside_clients
+
+
+def test_a_node_with_much_data_has_time_to_read_it():
+    unit = rendered("hosts: [n1]\ncache: {max_bytes: 64GiB}")["raftcache.service"]
+
+    assert "TimeoutStartSec=1980s" in assignments(unit)
 
 
 def test_a_node_that_needs_somebody_is_not_restarted():

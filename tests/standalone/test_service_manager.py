@@ -1,0 +1,25 @@
+"""What a node that is not ready tells systemd."""
+
+import socket
+
+import pytest
+
+from raftcache.standalone.service_manager import ServiceManager
+
+
+@pytest.mark.parametrize(
+    ("is_alive", "expected"),
+    [(True, {"STATUS", "WATCHDOG", "EXTEND_TIMEOUT_USEC"}), (False, {"STATUS"})],
+)
+def test_the_start_timeout_is_extended_only_while_the_node_works(is_alive, expected, tmp_path):
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind(str(tmp_path / "notify"))
+        systemd.settimeout(60)
+        manager = ServiceManager(systemd.getsockname(), f"ipc://{tmp_path}/a", lambda: is_alive)
+        manager.start()
+        try:
+            lines = systemd.recv(1_000).decode().splitlines()
+        finally:
+            manager.stop()
+
+    assert {line.partition("=")[0] for line in lines} == expected
