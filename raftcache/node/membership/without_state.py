@@ -152,6 +152,7 @@ class NodeWithoutState:
             "applied": 0,
             "last_index": 0,
             "snapshot_index": 0,
+            "snapshot_progress": None,
             "caught_up": False,
             "peers": [],
             "sizes": {"keys": 0, "bytes": 0, "sessions": 0, "wal_bytes": 0, "log_entries": 0},

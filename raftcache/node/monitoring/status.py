@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 from typing import Any
 
+import msgspec
+
 from ...raft.state import RaftState
 from ...raft.types import Entry, Role
 from ..admin import rules_in_force
@@ -45,6 +47,7 @@ def status_fields(
         "applied": node.store.last_applied,
         "last_index": state.log.last_index,
         "snapshot_index": newest.meta.last_included_index if newest is not None else 0,
+        "snapshot_progress": msgspec.to_builtins(snapshots.progress),
         "caught_up": readiness.has_caught_up,
         "peers": _peers(node),
         "sizes": _sizes(node),

@@ -8,6 +8,7 @@ from ..requests.message_checks import is_plausible_snapshot
 from ..requests.outbox import Outgoing
 from .download import SnapshotDownloads
 from .install import SnapshotInstaller
+from .progress import SnapshotProgress
 from .send import SnapshotSender
 from .take import Snapshots, SnapshotSetup
 
@@ -38,6 +39,11 @@ class SnapshotManager:
     def is_restoring(self) -> bool:
         """Whether a snapshot is being installed, so that nothing can be read."""
         return self._installer.is_restoring
+
+    @property
+    def progress(self) -> SnapshotProgress | None:
+        """The work on a snapshot that is under way, if any."""
+        return self._installer.progress or self.snapshots.progress
 
     def on_peer_frame(self, frame: PeerFrame) -> None:
         """Process chunks of the leader's snapshot, and acknowledgements of our own."""
