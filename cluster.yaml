@@ -38,6 +38,7 @@ limits:
   value: 1MiB          # largest value
   request: 4MiB        # largest request, batches included
   clients: 10000       # client connections per node; each takes a file descriptor
+  history: 8MiB        # past changes that watches and reads of old revisions can see
 
 chaos:
   enabled: true        # allow the commands that disturb the links between nodes (default: false)

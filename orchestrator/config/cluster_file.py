@@ -230,6 +230,7 @@ KEYS: dict[str, Entry] = {
             ("request_bytes",),
         ),
         "clients": (integer(1, 1_000_000), ("clients",)),
+        "history": (quantity(parse_size_bytes, MIB, GIB, "use 1MiB to 1GiB"), ("history_bytes",)),
     },
     "chaos": {"enabled": (boolean, ("chaos_enabled",))},
     "restart": (choice("on-crash", "never"), ("restart",)),

@@ -29,6 +29,8 @@ def write_settings(paths: Paths, state: ClusterState, spec: Spec) -> list[str]:
 
 def shared_sections(spec: Spec) -> dict[str, dict[str, Any]]:
     """Return the sections that are the same for all nodes."""
+    # The default is left out, because nodes of earlier releases refuse a field they do not know.
+    is_default = spec.history_bytes == Spec().history_bytes
     return {
         "raft": {
             "heartbeat_ms": spec.heartbeat_ms,
@@ -46,6 +48,7 @@ def shared_sections(spec: Spec) -> dict[str, dict[str, Any]]:
             "value_bytes": spec.value_bytes,
             "request_bytes": spec.request_bytes,
             "clients": spec.clients,
+            **({} if is_default else {"history_bytes": spec.history_bytes}),
         },
         "cache": {"max_bytes": spec.cache_bytes, "eviction": spec.eviction},
         "chaos": {"enabled": spec.chaos_enabled},

@@ -38,6 +38,9 @@ MEANINGS = {
     "limits.value": "Largest value.",
     "limits.request": "Largest request, batches included.",
     "limits.clients": "Client connections per node. Each takes a file descriptor.",
+    "limits.history": "Past changes that watches and `at_rev` can read, counted by their keys and "
+    "previous values; at least three times `limits.value`. Each 8MiB hold up to 10,000 changes, "
+    "100,000 at most. The setting of the leader applies to all nodes.",
     "chaos": "Fault injection.",
     "chaos.enabled": "Allow the commands that disturb the links between nodes.",
     "restart": "`on-crash`: a node that crashes is started again. `never`: it stays down. Nodes "

@@ -41,6 +41,8 @@ class Spec(msgspec.Struct, frozen=True, kw_only=True):
     value_bytes: int = 1 * MIB
     request_bytes: int = 4 * MIB
     clients: int = 10_000
+    history_bytes: int = 8 * MIB
+    """Size of the history; it is at least three times ``value_bytes``, whatever this says."""
     cache_bytes: int = 512 * MIB
     """Memory for keys and values on each node."""
     eviction: str = "volatile-lru"

@@ -225,4 +225,10 @@ def node_info(settings: Settings, incarnation: int) -> NodeInfo:
 def limits_of(settings: Settings) -> Limits:
     """Return the limits for requests and for the cache."""
     limits, cache = settings.limits, settings.cache
-    return Limits(limits.value_bytes, limits.request_bytes, cache.max_bytes, cache.eviction)
+    return Limits(
+        limits.value_bytes,
+        limits.request_bytes,
+        cache.max_bytes,
+        cache.eviction,
+        limits.history_bytes,
+    )

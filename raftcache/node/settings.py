@@ -43,11 +43,12 @@ class StorageSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class LimitSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The largest values and requests, and the number of clients."""
+    """The largest values and requests, the number of clients, and the size of the history."""
 
     value_bytes: int = 1024 * 1024
     request_bytes: int = 4 * 1024 * 1024
     clients: int = 10_000
+    history_bytes: int = 8 * 1024 * 1024
 
 
 class CacheSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -36,6 +36,8 @@ class Limits(msgspec.Struct, frozen=True):
     eviction: Eviction = "volatile-lru"
     """Which entries can be evicted: those with a TTL, all, or none. The least recently used go
     first."""
+    history_bytes: int = 8 * 1024 * 1024
+    """The size of the past changes that can be read."""
 
 
 class Refused(Exception):  # noqa: N818 - the protocol's word, and no error of ours

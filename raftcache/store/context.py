@@ -29,7 +29,7 @@ class StoreLimits(msgspec.Struct, frozen=True):
     reply_bytes: int = 4 * 1024 * 1024
     """The maximum size of the result of one command or query."""
     history_changes: int = 10_000
-    """How many past changes can be read."""
+    """How many past changes can be read, until the log resizes the history."""
     history_bytes: int = 8 * 1024 * 1024
     """The maximum size of the keys and former values that are kept for this."""
     digests: int = 1024

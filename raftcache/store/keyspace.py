@@ -84,6 +84,8 @@ class Keyspace:
         self._costs = memory_costs(1)
         self._digest_sum = 0
         self._history = History(history_changes, history_bytes)
+        self.history_size: tuple[int, int] | None = None
+        """The changes and bytes that :meth:`resize_history` has set; None: it was not called."""
         self._open_rev = 0
         """The revision that the present changes share; 0: each takes its own."""
         self._watcher: ChangeObserver | None = None
@@ -325,6 +327,12 @@ class Keyspace:
             self.new_changes.append(change)
         if not self._open_rev:
             self.oldest_rev = self._history.forget(self.oldest_rev)
+
+    def resize_history(self, changes: int, size_bytes: int) -> None:
+        """Keep up to so many changes, and so many bytes of them."""
+        self.history_size = (changes, size_bytes)
+        self._history.resize(changes, size_bytes)
+        self.forget()
 
     def forget(self, up_to: int = 0) -> None:
         """Remove the history up to this revision, and whole revisions more if it is too long."""

@@ -24,6 +24,7 @@ from .commands import (
     RaiseVersion,
     Range,
     RejectedOperation,
+    ResizeHistory,
     UnknownCommands,
     decode_entry,
 )
@@ -121,6 +122,11 @@ class StateMachine:
     def command_version(self) -> int:
         """The version of commands and snapshots that all members can read."""
         return self._keyspace.command_version
+
+    @property
+    def history_size(self) -> tuple[int, int] | None:
+        """The changes and bytes of the last :class:`ResizeHistory`; None: there was none."""
+        return self._keyspace.history_size
 
     @property
     def stats(self) -> AccessStats:
@@ -293,6 +299,11 @@ def _compact(context: ExecutionContext, command: Compact) -> SingleResult:
     return CompactResult(keyspace.oldest_rev)
 
 
+def _resize_history(context: ExecutionContext, command: ResizeHistory) -> SingleResult:
+    context.keyspace.resize_history(command.changes, command.size_bytes)
+    return _DONE
+
+
 def _reject(_context: ExecutionContext, op: RejectedOperation) -> Failure:
     return Failure(op.error, op.message)
 
@@ -304,5 +315,6 @@ _HANDLERS: Final[Mapping[type, Handler]] = {
     **session_commands.HANDLERS,
     RaiseVersion: _raise_version,
     Compact: _compact,
+    ResizeHistory: _resize_history,
     RejectedOperation: _reject,
 }

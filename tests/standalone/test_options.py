@@ -29,6 +29,7 @@ EXAMPLES = {
     "limits-value": "2MiB",
     "limits-request": "8MiB",
     "limits-clients": "100",
+    "limits-history": "16MiB",
 }
 
 

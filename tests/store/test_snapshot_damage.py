@@ -102,7 +102,7 @@ def test_a_slice_of_another_snapshot_is_noticed() -> None:
     assert changed >= 5
 
 
-@pytest.mark.parametrize("begin", ["920005", "97000503050002a0", "9400cd0100c0c3"])
+@pytest.mark.parametrize("begin", ["920006", "97000603050002a0", "9400cd0100c0c3"])
 def test_another_version_is_told_from_damage(begin: str) -> None:
     """It must be neither set aside nor guessed at (failure E15)."""
     error = restore_or_refuse([bytes.fromhex(begin)])

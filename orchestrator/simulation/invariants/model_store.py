@@ -85,7 +85,8 @@ class ModelStore:
         revision is open."""
         self._handlers: dict[type, Callable[[Any], None]] = {
             **dict.fromkeys(
-                (c.Get, c.Range, c.RaiseVersion, c.CheckDigest, c.Compact), lambda _: None
+                (c.Get, c.Range, c.RaiseVersion, c.CheckDigest, c.Compact, c.ResizeHistory),
+                lambda _: None,
             ),
             **dict.fromkeys((c.Set, c.SetExpiring, c.SetFully), self._set),
             **dict.fromkeys((c.Incr, c.IncrExpiring), self._incr),
