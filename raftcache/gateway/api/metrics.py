@@ -145,6 +145,11 @@ class NodesCollector(Collector):
             "Alarms that the node reports.",
             lambda status: len(status.get("alarms", ())),
         )
+        yield self._gauge(
+            "raftcache_over_quota",
+            "Whether the cache refuses writes because it is full and too little may be evicted.",
+            lambda status: any(one.startswith("over_quota:") for one in status.get("alarms", ())),
+        )
         for name, text, path in _GAUGES:
             yield self._gauge(name, text, lambda status, path=path: _value(status, path))
         for name, text, path in _COUNTERS:
