@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import os
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
@@ -104,7 +103,6 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
         self._coalesce = coalesce
 
     def _connect(self) -> None:
-        super()._connect()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._session = None
         self._transport = AsyncTransport(self._routing)
@@ -185,6 +183,7 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
         """
         if not self._exactly_once:
             raise Unsupported("this client was made with exactly_once=False: it has no session")
+        self._notice_fork()
         self._no_session_until_ms = 0.0
         session = await self._live_session(self._deadline_ms(timeout))
         if session is None:
@@ -198,7 +197,8 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
         were already sent, otherwise with ``ValueError``. Later calls raise ``ValueError``. Watches
         end.
         """
-        if self._transport.closed or self._pid != os.getpid():
+        self._notice_fork()
+        if self._transport.closed:
             return
         self._own_loop()
         self._is_closing = True
@@ -220,6 +220,7 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
 
     async def __aenter__(self) -> Self:
         """Return the client. If it was closed, it opens again, with a new session."""
+        self._notice_fork()
         if self._transport.closed:
             self._connect()
             self._is_closing = False
@@ -400,6 +401,7 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
 
     def _own_loop(self) -> asyncio.AbstractEventLoop:
         """Return the running event loop, which the client belongs to from now on."""
+        self._notice_fork()
         loop = asyncio.get_running_loop()
         if self._loop is loop:
             return loop

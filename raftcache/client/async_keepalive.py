@@ -54,7 +54,7 @@ class AsyncSessionKeepalive:
 
     async def _keep(self, session: Session) -> None:
         """Renew a session and call the listeners until the session ends."""
-        while True:
+        while not session.is_inherited:
             now = now_ms()
             self.notify(session)
             if session.ended:

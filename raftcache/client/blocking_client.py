@@ -1,7 +1,6 @@
 """The blocking client. Calls of several threads run at the same time (:mod:`.driver_pool`)."""
 
 import contextlib
-import os
 import time
 import weakref
 from collections.abc import Callable
@@ -97,14 +96,13 @@ class Client(Commands[V], ClientBase[V], Closeable):
         )
 
     def _connect(self) -> None:
-        super()._connect()
         self._keepalive = SessionKeepalive(
             self._routing.endpoints, self._listeners, self._routing.key
         )
         self._drivers = DriverPool(
             self._routing, self._keepalive, exactly_once=self._exactly_once, ttl_ms=self._ttl_ms
         )
-        self._dropped = weakref.finalize(self, _drop, self._pid, self._drivers, self._keepalive)
+        self._dropped = weakref.finalize(self, _drop, self._drivers, self._keepalive)
         self._dropped.atexit = False
 
     def _after_fork(self) -> None:
@@ -198,7 +196,8 @@ class Client(Commands[V], ClientBase[V], Closeable):
         is a write that was already sent, otherwise with ``ValueError``. Later calls raise
         ``ValueError``. Watches end. Signal handlers can call this method, too.
         """
-        if self._pid != os.getpid():
+        self._notice_fork()
+        if self._keepalive.is_inherited:
             return  # it was closed before a fork: the sockets and threads are the parent's
         self._is_closing = True
         for watch in [*self._watches]:
@@ -214,6 +213,7 @@ class Client(Commands[V], ClientBase[V], Closeable):
         return spec.read(reply)
 
     def _clear(self, session: Session, spec: RequestSpec[Results]) -> None:
+        self._notice_fork()
         self._drivers.clear(session, spec)
 
     def _run(self, steps: Steps[T], timeout: float | None = None) -> T:
@@ -250,13 +250,14 @@ class Client(Commands[V], ClientBase[V], Closeable):
             raise ValueError(_CLOSED) from None
 
     def _check_usable(self) -> None:
+        self._notice_fork()
         if self._is_closing:
             raise ValueError(_CLOSED)
 
 
-def _drop(pid: int, drivers: DriverPool, keepalive: SessionKeepalive) -> None:
+def _drop(drivers: DriverPool, keepalive: SessionKeepalive) -> None:
     """Stop the threads of a client that was garbage-collected without being closed."""
-    if pid == os.getpid():
+    if not keepalive.is_inherited:
         keepalive.close(wait=False)
         drivers.drop()
         warn_of_dropped(drivers)

@@ -1,13 +1,12 @@
 """The settings, the listeners and the session state of a client, blocking or not."""
 
-import os
 import weakref
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Generic, Literal, TypeAlias, TypedDict, TypeVar
 
 from .client_key import find_key
-from .forks import renew_after_fork
+from .forks import RenewedAfterFork
 from .requests import specs
 from .requests.clock import left, now_ms
 from .requests.routing import Routing
@@ -56,7 +55,7 @@ class AsyncCodecOptions(CodecOptions[C], Generic[C], total=False):
     coalesce: bool
 
 
-class ClientBase(NotCopyable, Generic[V]):
+class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
     """A client without its connections."""
 
     def __init__(
@@ -69,6 +68,7 @@ class ClientBase(NotCopyable, Generic[V]):
         session_ttl: float,
         key: str | Path | None,
     ) -> None:
+        super().__init__()
         self._routing = Routing(specs.parse_endpoints(endpoints), key=find_key(key))
         self._requests = specs.RequestBuilder(codec_of(codec))
         self._timeout = specs.parse_timeout(timeout)
@@ -81,19 +81,15 @@ class ClientBase(NotCopyable, Generic[V]):
         self._entered: dict[bytes, list[Any]] = {}
         """The places of open ``with`` blocks, by queue, for recipes."""
         self._connect()
-        renew_after_fork(self)
 
     def _connect(self) -> None:
         """Create the connections, which open on first use."""
-        self._pid = os.getpid()
+        raise NotImplementedError
 
     def _after_fork(self) -> None:
         """Begin anew in a child process. The session and its locks are still the parent's."""
         if self._is_closing:
             return
-        session = self._session
-        if session is not None:
-            session.ended = True
         self._routing = Routing(self._routing.endpoints, key=self._routing.key)
         self._connect()
 
@@ -132,6 +128,7 @@ class ClientBase(NotCopyable, Generic[V]):
     @property
     def state(self) -> State | None:
         """The state of the session. None: the client has not opened one yet."""
+        self._notice_fork()
         session = self._session
         return None if session is None else session.state(now_ms())
 

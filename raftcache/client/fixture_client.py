@@ -88,6 +88,7 @@ class _FixtureClient(_Base):  # type: ignore[misc]
 
     def _disconnect(self) -> None:
         """Close the client unless it belongs to an event loop. The next call connects it again."""
+        self._notice_fork()
         with self._lock:
             if self._number and self._is_connected and not self._was_closed:
                 self._is_connected = False
@@ -96,6 +97,7 @@ class _FixtureClient(_Base):  # type: ignore[misc]
 
     def _follow(self) -> None:
         """Connect to the cluster of the current test."""
+        self._notice_fork()
         with self._lock:
             if self._was_closed or not self._is_outdated():
                 return

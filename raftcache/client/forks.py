@@ -1,24 +1,75 @@
-"""Renews clients in a forked child process, where the parent's connections must not be used.
+"""Detects forks, so that a child process does not use the connections and session of its parent.
 
-The child has none of the parent's other threads, and may have inherited a lock that one of them
-held. So it needs everything anew, before its first line runs.
+``os.register_at_fork`` is not enough: servers such as uWSGI fork in C and do not run its functions.
+So an object remembers the :func:`generation` in which it was created, and compares it before use.
 """
 
-import os
-import weakref
-from typing import Any, Final
+import mmap
+import sys
+from _thread import RLock
+from contextlib import AbstractContextManager, suppress
+from os import getpid
+from typing import Final
 
-_renewed: Final[weakref.WeakSet[Any]] = weakref.WeakSet()
-
-
-def renew_after_fork(owner: Any) -> None:
-    """Call ``owner._after_fork()`` in every child process that is forked from now on."""
-    _renewed.add(owner)
+_MADV_WIPEONFORK: Final = 18
 
 
-def _renew_all() -> None:
-    for owner in [*_renewed]:
-        owner._after_fork()  # noqa: SLF001 - see above
+class _Process:
+    """This process, or one from which it was forked.
+
+    The pid alone does not identify it: a worker may get the pid of an ancestor that has ended. So
+    there is also a page of memory, which Linux fills with zeros in a child.
+    """
+
+    def __init__(self, number: int) -> None:
+        self.generation = number
+        self.pid = getpid()
+        self.page = mmap.mmap(-1, mmap.PAGESIZE, mmap.MAP_PRIVATE)
+        if sys.platform == "linux":
+            with suppress(OSError):  # before Linux 4.14, and in some sandboxes
+                self.page.madvise(_MADV_WIPEONFORK)
+        self.page[0] = 1
+        self.lock = RLock()
 
 
-os.register_at_fork(after_in_child=_renew_all)
+_processes: Final = {0: _Process(0)}
+"""By generation."""
+_latest = _processes[0]
+
+
+def generation() -> int:
+    """Return a number that is different from that of all processes from which this one descends."""
+    global _latest  # noqa: PLW0603 - one per process
+    process = _latest
+    while not process.page[0] or process.pid != getpid():
+        # Of several threads that notice the fork at once, all get the object of the first one.
+        number = process.generation + 1
+        _latest = process = _processes.setdefault(number, _Process(number))
+    return process.generation
+
+
+def process_lock() -> AbstractContextManager[object]:
+    """Return the reentrant lock of this process, for short sections.
+
+    Any other lock stays locked forever in a child if another thread held it during the fork.
+    """
+    return _processes[generation()].lock
+
+
+class RenewedAfterFork:
+    """An object that also works in a child process. Its methods begin with :meth:`_notice_fork`."""
+
+    def __init__(self) -> None:
+        self._renewed_in = generation()
+
+    def _notice_fork(self) -> None:
+        """Call :meth:`_after_fork` once in each child process. Other threads wait for it."""
+        if self._renewed_in != generation():
+            with process_lock():
+                if self._renewed_in != generation():
+                    self._after_fork()
+                    self._renewed_in = generation()
+
+    def _after_fork(self) -> None:
+        """Replace connections, threads and locks, without closing those of the parent."""
+        raise NotImplementedError

@@ -15,13 +15,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
-import zmq
-
 from ..client_key import ClientKey
 from ..requests import codec, routing, specs
 from ..requests.clock import now_ms
 from ..requests.codec import Fields
 from .blocking_connection import NAME_NOT_FOUND, Connection
+from .zmq_context import ZmqContext
 
 FRAMES_PER_STEP = 500
 """The maximum number of frames that are read before other tasks can run."""
@@ -53,13 +52,14 @@ class AsyncConnection:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        context: "zmq.Context[zmq.Socket[bytes]]",
+        context: ZmqContext,
         endpoint: str,
         on_retired: Callable[["AsyncConnection"], None],
         key: ClientKey | None = None,
     ) -> None:
         self.endpoint = endpoint
         self._loop = loop
+        self._context = context
         self._on_retired = on_retired
         self._connection = Connection(context, endpoint, key=key)
         self._in_flight: dict[int, _InFlightRequest] = {}
@@ -107,7 +107,8 @@ class AsyncConnection:
 
     def close(self) -> None:
         """Close the connection at once, and report this to all waiting calls."""
-        if self._closed:
+        # A child shares the epoll instance of the loop: removing a reader would affect the parent.
+        if self._closed or self._context.is_inherited:
             return
         self._closed = True
         self._loop.remove_reader(self._dealer_fd)
@@ -138,7 +139,8 @@ class AsyncConnection:
         """Send queued requests and read replies until the socket is idle."""
         try:
             self._pump_is_due = False
-            self._exchange_frames()
+            if not self._context.is_inherited:
+                self._exchange_frames()
         except BaseException:  # from a signal handler: a frame may be lost, so its call would hang
             self.close()
             raise
@@ -177,7 +179,7 @@ class AsyncConnection:
             self._settle(request_id, entry, specs.outcome_of(reply), reply)
 
     def _check_end(self) -> None:
-        if self._closed or not self._connection.has_ended():
+        if self._closed or self._context.is_inherited or not self._connection.has_ended():
             return
         # Read all frames that arrived before the end of the connection.
         while (frame := self._connection.receive()) is not None:

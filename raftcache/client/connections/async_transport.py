@@ -34,8 +34,8 @@ class AsyncTransport:
 
     @property
     def closed(self) -> bool:
-        """Whether :meth:`close` was called."""
-        return self._context is None
+        """Whether :meth:`close` was called, or the connections are those of a parent process."""
+        return self._context is None or self._context.is_inherited
 
     async def perform(self, call: routing.Call, op: str, fields: Fields) -> Fields:
         """Send one call and return its successful reply.
@@ -84,7 +84,7 @@ class AsyncTransport:
                 connection.forget(request_id)
 
     def _check_open(self, call: routing.Call) -> None:
-        if self._context is None:
+        if self.closed:
             if call.in_doubt:
                 raise OutcomeUnknown("this AsyncClient was closed before an answer came")
             raise ValueError("this AsyncClient is closed")

@@ -1,11 +1,11 @@
 """Connections that are used in the background, apart from the calls of their client."""
 
 import contextlib
-import os
 from _socket import socketpair  # gevent replaces that of `socket`
 from collections.abc import Sequence
 
 from ..client_key import ClientKey
+from ..forks import generation
 from ..requests.routing import Routing
 from .blocking_transport import BlockingTransport
 from .worker import Worker
@@ -23,14 +23,19 @@ class BackgroundTransport(BlockingTransport):
         # The bound method keeps the connections alive until the thread has ended.
         self.worker = Worker(name, self._on_idle)
         self.is_closed = False
-        self._pid = os.getpid()
+        self._generation = generation()
         self._reader, self._writer = socketpair()
         super().__init__(Routing(endpoints, key=key), self._is_active, self._reader.fileno())
 
+    @property
+    def is_inherited(self) -> bool:
+        """Whether it was created before a fork: its thread and connections are the parent's."""
+        return self._generation != generation()
+
     def close(self, *, wait: bool = True) -> None:
         """End the current call, the thread and the connections; again this has no effect."""
-        if self._pid != os.getpid():
-            return  # they are the parent's
+        if self.is_inherited:
+            return
         self.is_closed = True
         with contextlib.suppress(OSError):
             self._writer.send(b"!")

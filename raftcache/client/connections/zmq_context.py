@@ -4,23 +4,28 @@ A normal context has only weak references to its sockets. When a client is garba
 whole, these references are cleared first, and the context then waits forever for its open sockets.
 """
 
-import os
 import warnings
 from typing import Any
 
 import zmq
+
+from ..forks import generation
 
 
 class ZmqContext(zmq.Context["zmq.Socket[bytes]"]):
     """A context that keeps references to its sockets, and closes those that are still open."""
 
     _open: "tuple[zmq.Socket[bytes], ...]" = ()
-    _made_by = 0
-    """The process in which it was created."""
+    _generation = 0
 
     def __init__(self) -> None:
         super().__init__()
-        self._made_by = os.getpid()
+        self._generation = generation()
+
+    @property
+    def is_inherited(self) -> bool:
+        """Whether it was created before a fork: its threads and sockets are the parent's."""
+        return self._generation != generation()
 
     def socket(self, *args: Any, **kwargs: Any) -> "zmq.Socket[bytes]":
         """Create a socket."""
@@ -30,14 +35,16 @@ class ZmqContext(zmq.Context["zmq.Socket[bytes]"]):
 
     def end(self) -> None:
         """Close all sockets and drop unsent data; calling this again has no effect."""
+        if self.is_inherited:
+            return
         for one in self._open:
-            one.close(0)  # has no effect in a forked child
+            one.close(0)
         self._open = ()
         self.term()
 
     def __del__(self) -> None:
         """Close the sockets of a client that was dropped."""
-        if not self.closed and self._made_by == os.getpid():
+        if not self.closed and not self.is_inherited:
             warn_of_dropped(self)
             self.end()
 

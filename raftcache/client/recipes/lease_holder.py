@@ -3,7 +3,6 @@
 Threads or tasks can share one lock object. Each of them releases the place that it acquired itself.
 """
 
-import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -180,10 +179,8 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
         if on_risk is None:
             return
 
-        holder = os.getpid()
-
         def listener(state: State) -> None:
-            if state is not State.CONNECTED and holder == os.getpid():
+            if state is not State.CONNECTED and not held.session.is_inherited:
                 held.is_noticed = True
                 on_risk(held)
 

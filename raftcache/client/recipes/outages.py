@@ -4,7 +4,6 @@ After a request that failed or took too long, calls run without the cache. Meanw
 its own connection asks the cluster until it answers again.
 """
 
-import threading
 import weakref
 from collections.abc import Sequence
 from typing import Any, Final
@@ -13,7 +12,7 @@ from ...errors import RequestError
 from ..client_key import ClientKey
 from ..connections.background import BackgroundTransport
 from ..connections.blocking_transport import Interrupted
-from ..forks import renew_after_fork
+from ..forks import RenewedAfterFork, process_lock
 from ..requests import routing
 from ..requests.clock import now_ms
 
@@ -23,26 +22,41 @@ RETRY_S: Final = 0.1
 """The pause after a failed probe."""
 
 
-class Outage(BackgroundTransport):
+class Outage(BackgroundTransport, RenewedAfterFork):
     """Whether the cluster of a client answers, shared by all cached functions of that client."""
 
     def __init__(self, endpoints: Sequence[str], key: ClientKey | None = None) -> None:
-        super().__init__("raftcache-outage", endpoints, key)
-        self.is_known = False
-        """Whether the last request to the cluster was not answered."""
-        renew_after_fork(self)
+        RenewedAfterFork.__init__(self)
+        self._connect(endpoints, key)
+
+    def _connect(self, endpoints: Sequence[str], key: ClientKey | None) -> None:
+        BackgroundTransport.__init__(self, "raftcache-outage", endpoints, key)
+        self._is_known = False
 
     def _after_fork(self) -> None:
         if not self.is_closed:
-            self.__init__(self.routing.endpoints, self.routing.key)  # type: ignore[misc]
+            self._connect(self.routing.endpoints, self.routing.key)
+
+    @property
+    def is_known(self) -> bool:
+        """Whether the last request to the cluster was not answered."""
+        self._notice_fork()
+        return self._is_known
+
+    @is_known.setter
+    def is_known(self, is_known: bool) -> None:
+        self._notice_fork()
+        self._is_known = is_known
 
     def begin(self) -> None:
         """Record that the cluster did not answer, and start to probe it."""
         self.is_known = not self.is_closed
-        self.worker.submit(lambda: None)
+        if not self.is_closed:
+            self.worker.submit(lambda: None)
 
     def close(self, *, wait: bool = True) -> None:
         """Stop the thread."""
+        self._notice_fork()
         super().close(wait=wait)
         self.is_known = False
 
@@ -60,12 +74,11 @@ class Outage(BackgroundTransport):
 
 
 _by_client: Final[weakref.WeakKeyDictionary[Any, Outage]] = weakref.WeakKeyDictionary()
-_NEW: Final = threading.Lock()
 
 
 def outage_of(client: Any) -> Outage:
     """Return the outage state of a client. It is closed with the client, which may open again."""
-    with _NEW:
+    with process_lock():
         outage = _by_client.get(client)
         if outage is None or (outage.is_closed and not client._is_closing):  # noqa: SLF001
             known = client._routing  # noqa: SLF001
