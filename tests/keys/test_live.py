@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import os
+import resource
 import select
 import shutil
 import socket
@@ -210,27 +211,39 @@ def kind_of(events):
     return parse_monitor_message(events.recv_multipart())["event"]
 
 
+@pytest.fixture
+def many_files():
+    """Allow more open files than the usual 1,024."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, 3 * UNAUTHENTICATED_MAX), hard))
+    yield
+    resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+
+
+@pytest.mark.usefixtures("many_files")
 def test_strangers_are_closed_and_counted(cluster):
     """Silent ones, and others that send something else than a handshake."""
     address, port = cluster.addresses["n1"], 7400
 
-    def counts():
-        return cluster.status("n1").get("metrics", {"rejected_connections": 0})
-
-    before = counts()
     with cluster.client(timeout=60) as client, contextlib.ExitStack() as strangers:
+
+        def rejected():
+            status = client.status(cluster.endpoints["n1"], timeout=60)
+            return status["metrics"]["rejected_connections"]
+
+        before = rejected()
         client.set("greeting", "hello")
         for number in range(2 * UNAUTHENTICATED_MAX):
-            stranger = strangers.enter_context(socket.create_connection((address, port)))
-            if number % 10 == 0:
-                stranger.send(b"GET / HTTP/1.1\r\n\r\n")
+            # While the node limits the rate, it resets new connections at any moment.
+            with contextlib.suppress(ConnectionResetError, BrokenPipeError):
+                stranger = strangers.enter_context(socket.create_connection((address, port)))
+                if number % 10 == 0:
+                    stranger.send(b"GET / HTTP/1.1\r\n\r\n")
 
         assert client.get("greeting") == b"hello"
         with cluster.client(timeout=60) as another:
             assert another.get("greeting") == b"hello"
-        wait_until(
-            lambda: counts()["rejected_connections"] > before["rejected_connections"], "a count"
-        )
+        wait_until(lambda: rejected() >= before + UNAUTHENTICATED_MAX, "a count")
 
 
 def test_every_key_is_replaced_while_a_client_writes(cluster, web):
