@@ -239,6 +239,28 @@ def test_there_are_only_so_many_streams_and_each_makes_room_when_it_ends(store: 
                     break
 
 
+@pytest.mark.parametrize("end", ["error before the first event", "HEAD", "bad request"])
+def test_a_stream_that_never_starts_does_not_count_against_the_limit(
+    store: Store, end: str
+) -> None:
+    with FakeNode(store) as node, Running([node.endpoint], streams=1) as running:
+        for _ in range(2):
+            if end == "HEAD":
+                with running.connect() as wire:  # The next request waits until the handler ends.
+                    assert wire.ask("HEAD", WATCH).status == 200
+                    assert wire.ask("GET", "/healthz").status == 200
+            elif end == "bad request":
+                assert running.ask("GET", WATCH, Last_Event_ID="x").status == 400
+            else:
+                store.before = lambda _: refusal("forbidden")
+                assert "too many" not in running.ask("GET", WATCH).error[0]
+                store.before = lambda _: None
+
+        with running.connect() as wire:
+            watch(wire)
+            assert "too many" in running.ask("GET", WATCH).error[0]
+
+
 def test_a_stream_without_events_sends_comments(
     running: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:

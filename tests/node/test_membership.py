@@ -238,6 +238,20 @@ def test_nobody_is_removed_if_too_few_of_the_others_answer() -> None:
     assert administer(cluster, leader, "member_remove", id=dead)["ok"]
 
 
+def test_a_new_leader_does_not_count_a_voter_that_has_not_answered_it() -> None:
+    """Its term is younger than an election timeout, so no voter has been silent for that long."""
+    cluster, dead, others = joinable()
+    cluster.kill(dead)
+    cluster.run_until(lambda: cluster.leader() in others)
+    leader = cluster.leader()
+    [alive] = {*others} - {leader}
+
+    reply = administer(cluster, leader, "member_remove", id=alive)
+
+    assert (reply["error"], reply["applied"]) == ("conflict", "no")
+    assert f": {dead}#1 of the voters that would be left can't be heard" in reply["message"]
+
+
 def test_the_last_voter_stays() -> None:
     cluster, leader, _ = joinable(profile=Profile(nodes=1))
 

@@ -10,7 +10,13 @@ import msgspec
 import pytest
 
 from orchestrator.simulation.world.disk import SimulatedDisk
-from raftcache.errors import CorruptRecord, DirectoryLocked, StorageError, WrongDirectory
+from raftcache.errors import (
+    CorruptRecord,
+    DirectoryLocked,
+    DiskFailed,
+    StorageError,
+    WrongDirectory,
+)
 from raftcache.storage.directory import bootstrap
 from raftcache.storage.files import OS_FILES, kernel_boot_id
 from raftcache.storage.identity import (
@@ -245,6 +251,26 @@ def test_under_os_another_boot_is_refused_after_any_other_end(durability: Durabi
 
     with pytest.raises(WrongDirectory, match="durability `os` when this host went down"):
         reopen(DIRECTORY, disk, durability=durability, boot_id="boot-2")
+
+
+@pytest.mark.parametrize("call", ["write", "sync"])
+def test_under_os_an_end_after_a_disk_error_is_not_clean(call: str) -> None:
+    """The write fails while the node runs, the sync when it stops."""
+    disk = written_disk([])
+    wal, _ = reopen(DIRECTORY, disk, durability="os")
+    append(wal, batch(entry(1), term=1))
+    disk.fail(call, errno.EIO)
+
+    if call == "write":
+        with pytest.raises(DiskFailed):
+            append(wal, batch(entry(2)))
+        wal.close(clean=True)
+    else:
+        with pytest.raises(DiskFailed):
+            wal.close(clean=True)
+
+    with pytest.raises(WrongDirectory, match="durability `os` when this host went down"):
+        reopen(DIRECTORY, disk, durability="os", boot_id="boot-2")
 
 
 def test_going_from_os_to_fsync_makes_everything_durable_first() -> None:

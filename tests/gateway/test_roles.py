@@ -1,0 +1,175 @@
+"""Every route with every role, and with every setting that decides who may use it."""
+
+import json
+import time
+from contextlib import contextmanager
+
+import msgspec
+import pytest
+
+from raftcache.gateway.api.routes import Route
+from tests.client.fake_node import FakeNode
+
+from .harness import BOUND_S, Running, Store
+from .test_node_routes import TOKEN, asked, routes
+from .test_tls import TOKENS, WITHOUT_TOKEN, write_tokens
+
+READING = {
+    "GET /api/v1/key/{key}",
+    "GET /api/v1/keys",
+    "GET /api/v1/watch",
+    "GET /api/v1/events",
+    "GET /api/v1/cluster",
+    "GET /healthz",
+    "GET /readyz",
+    "GET /metrics",
+    "GET /openapi.json",
+}
+WRITING = {
+    "PUT /api/v1/key/{key}",
+    "DELETE /api/v1/key/{key}",
+    "POST /api/v1/key/{key}/value/{value}",
+    "POST /api/v1/key/{key}/{value}",
+    "POST /api/v1/incr/{key}",
+    "POST /api/v1/batch",
+    "POST /api/v1/txn",
+}
+ADMINISTRATION = {
+    "POST /api/v1/node",
+    "DELETE /api/v1/node/{id}",
+    "GET /api/v1/command",
+    "POST /api/v1/command/{verb}",
+}
+PUBLIC = {f"GET {path}" for path in WITHOUT_TOKEN}
+ALL = PUBLIC | READING | WRITING | ADMINISTRATION
+"""Written down from the manual, so that a wrong role in the table of routes is noticed."""
+PARAMETERS = {"key": "a", "value": "1", "id": "n2", "verb": "heal", "file": "missing.js"}
+
+
+@contextmanager
+def gateway_with(folder, node_routes, *, has_tokens):
+    """Yield a gateway, and the node behind it."""
+    write_tokens(folder, TOKENS)
+    tokens_file = str(folder / "tokens") if has_tokens else ""
+    with (
+        FakeNode(Store()) as node,
+        Running([node.endpoint], tokens_file=tokens_file, node_routes=node_routes) as running,
+    ):
+        yield running, node
+
+
+def refusals(running, token, wanted=ALL):
+    """Request each route; return the status of those that are refused. HEAD must equal GET."""
+    headers = {"Authorization": f"Bearer {token}"} if token else {}
+
+    def refusal(method, path):
+        body = None if method in {"GET", "HEAD"} else b"{}"
+        status = running.ask(method, path.format(**PARAMETERS), body, **headers).status
+        assert status != 405, (method, path)
+        return status if status in {401, 403} else None
+
+    found = {}
+    for route in sorted(wanted):
+        method, path = route.split()
+        found[route] = refusal(method, path)
+        assert method != "GET" or refusal("HEAD", path) == found[route], route
+    return {route: status for route, status in found.items() if status}
+
+
+def test_the_role_of_every_route_is_tested(gateway):
+    paths = json.loads(gateway.ask("GET", "/openapi.json").body)["paths"]
+
+    assert {f"{method.upper()} {path}" for path in paths for method in paths[path]} == ALL
+
+
+def test_a_route_cannot_be_defined_without_a_role():
+    with pytest.raises(TypeError, match="role"):
+        Route("POST", "/new", print, "Change something")
+
+
+@pytest.mark.parametrize("access", ["token", "open"])
+@pytest.mark.parametrize(
+    ("token", "refused", "status"),
+    [
+        ("", ALL - PUBLIC, 401),
+        (TOKEN, ALL - PUBLIC, 401),
+        (TOKENS["admin"][:-1], ALL - PUBLIC, 401),
+        (TOKENS["read"], WRITING | ADMINISTRATION, 403),
+        (TOKENS["write"], ADMINISTRATION, 403),
+        (TOKENS["admin"], set(), None),
+    ],
+    ids=["no token", "token for nodes", "incomplete token", "read", "write", "admin"],
+)
+def test_a_token_allows_exactly_the_routes_of_its_role(tmp_path, access, token, refused, status):
+    with gateway_with(tmp_path, routes(tmp_path, access), has_tokens=True) as (running, node):
+        assert refusals(running, token, refused) == dict.fromkeys(refused, status)
+        assert (node.requests, asked(tmp_path)) == ([], [])
+
+        assert refusals(running, token, ALL - refused) == {}
+
+
+@pytest.mark.parametrize(
+    ("access", "token", "refused"),
+    [
+        ("token", "", ADMINISTRATION),
+        ("token", TOKEN[:-1], ADMINISTRATION),
+        ("token", TOKENS["admin"], ADMINISTRATION),
+        ("token", TOKEN, set()),
+        ("open", "", set()),
+    ],
+)
+def test_without_a_token_file_only_administration_needs_a_token(tmp_path, access, token, refused):
+    with gateway_with(tmp_path, routes(tmp_path, access), has_tokens=False) as (running, _):
+        assert refusals(running, token) == dict.fromkeys(refused, 401)
+
+
+@pytest.mark.parametrize("change", [{"access": "off"}, {"command": []}], ids=["off", "no command"])
+@pytest.mark.parametrize(("has_tokens", "token"), [(True, TOKENS["admin"]), (False, TOKEN)])
+def test_no_token_allows_administration_that_is_off(tmp_path, change, has_tokens, token):
+    node_routes = msgspec.structs.replace(routes(tmp_path), **change)
+
+    with gateway_with(tmp_path, node_routes, has_tokens=has_tokens) as (running, _):
+        assert refusals(running, token) == dict.fromkeys(ADMINISTRATION, 403)
+
+    assert asked(tmp_path) == []
+
+
+@pytest.mark.parametrize("has_tokens", [True, False])
+def test_openapi_names_the_routes_that_need_a_token(tmp_path, has_tokens):
+    with gateway_with(tmp_path, routes(tmp_path), has_tokens=has_tokens) as (running, _):
+        answer = running.ask("GET", "/openapi.json", Authorization=f"Bearer {TOKENS['read']}")
+
+    secured = {
+        f"{method.upper()} {path}"
+        for path, methods in json.loads(answer.body)["paths"].items()
+        for method, operation in methods.items()
+        if "security" in operation and "401" in operation["responses"]
+    }
+    assert secured == (ALL - PUBLIC if has_tokens else ADMINISTRATION)
+
+
+@pytest.mark.parametrize("path", ["/api/v1/watch", "/api/v1/events"])
+def test_a_stream_ends_when_its_token_is_removed(tmp_path, path):
+    with (
+        gateway_with(tmp_path, routes(tmp_path), has_tokens=True) as (running, _),
+        running.connect() as wire,
+    ):
+        assert wire.ask("GET", path, Authorization=f"Bearer {TOKENS['read']}").status == 200
+
+        write_tokens(tmp_path, {"read": TOKENS["write"]})
+
+        deadline = time.monotonic() + BOUND_S
+        assert all(time.monotonic() < deadline for _ in wire.lines())
+
+
+@pytest.mark.parametrize("has_tokens", [True, False])
+def test_a_request_with_two_tokens_is_refused(tmp_path, has_tokens):
+    value = f"Bearer {TOKENS['admin'] if has_tokens else TOKEN}"
+
+    with gateway_with(tmp_path, routes(tmp_path), has_tokens=has_tokens) as (running, _):
+        twice = running.ask("GET", "/api/v1/command", Authorization=value, authorization=value)
+        once = running.ask(
+            "GET", "/api/v1/command", authorization=value.replace("Bearer", "bEARER")
+        )
+
+    assert (twice.status, once.status) == (401, 200)
