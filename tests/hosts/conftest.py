@@ -2,11 +2,7 @@ import os
 
 import pytest
 
-from tests.released.test_running_cluster import released_source
-
 from .network import Network, missing
-
-__all__ = ["cluster", "network", "released_source"]
 
 
 @pytest.fixture

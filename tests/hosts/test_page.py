@@ -1,17 +1,16 @@
 """The commands of docs/several-machines.md, typed on hosts with these names."""
 
-import io
 import re
 import shutil
 import subprocess
 import sys
-import tarfile
 
 import pytest
 
 from orchestrator.chaos.recording import HistoryRecorder
 from tests.docs.pages import ROOT, files
 from tests.end_to_end.nodes import wait_until
+from tests.released.releases import RELEASES, check_out
 
 from .recorded import check, wait_for_more, working
 
@@ -99,11 +98,10 @@ def test_three_hosts_in_ten_commands(network, programs):
 
 
 @pytest.fixture
-def old_host(released_source, tmp_path):
-    """A folder in which the release runs a cluster."""
+def old_host(tmp_path):
+    """A folder in which the first release runs a cluster."""
     folder = tmp_path / "old"
-    with tarfile.open(fileobj=io.BytesIO(released_source)) as archive:
-        archive.extractall(folder, filter="data")
+    check_out(RELEASES[0], folder)
     (folder / "cluster.yaml").write_text("nodes: 3\n")
     command = folder / "bin" / "cluster"
     command.parent.mkdir()

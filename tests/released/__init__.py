@@ -1,1 +1,1 @@
-"""What the release f8340bf promises to programs, compared with the product of today."""
+"""What the releases promise to programs, compared with the product of today."""

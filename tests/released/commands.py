@@ -16,7 +16,7 @@ def help_page(verb: str) -> str:
         contextlib.redirect_stderr(io.StringIO()),
         contextlib.suppress(SystemExit),
     ):
-        main([verb, "--help"])
+        main([*verb.split(), "--help"])
     return page.getvalue()
 
 

@@ -11,12 +11,14 @@ MODULES = [
     "raftcache.client.recipes",
     "raftcache.errors",
     "orchestrator.testing",
+    "raftcache.integrations.django",
+    "raftcache.integrations.flask_caching",
 ]
 _PROTOCOLS = {
     *("__enter__", "__exit__", "__aenter__", "__aexit__", "__call__"),
     *("__iter__", "__next__", "__aiter__", "__anext__", "__len__", "__getitem__"),
 }
-_FOREIGN_MODULES = {"builtins", "enum", "msgspec", "msgspec._core", "typing"}
+_FOREIGN_PACKAGES = {"builtins", "enum", "msgspec", "typing", "cachelib", "django", "flask_caching"}
 
 
 def describe_modules() -> dict[str, Any]:
@@ -56,7 +58,7 @@ def _members(thing: type) -> dict[str, Any]:
     """Return its methods and attributes, inherited ones too, but not those of foreign classes."""
     found: dict[str, Any] = {}
     for base in reversed(thing.__mro__):
-        if base.__module__ in _FOREIGN_MODULES:
+        if base.__module__.partition(".")[0] in _FOREIGN_PACKAGES:
             continue
         for name in {*vars(base), *getattr(base, "__annotations__", {})}:
             if not name.startswith("_") or name in _PROTOCOLS:

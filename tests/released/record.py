@@ -1,21 +1,22 @@
-"""Record what a release promises: ``python -m tests.released.record``, with its code on the path.
+"""Record what a release promises: ``python -m tests.released.record COMMIT``.
 
-Copy this folder into a checkout of the release and run it there; the files that it writes are what
-the tests beside it compare with.
+Copy this folder into a checkout of the release and run it there. Copy the folder COMMIT that it
+writes back, and add the commit to ``releases.RELEASES``.
 """
 
 import contextlib
 import json
+import sys
 import tempfile
 from pathlib import Path
 from typing import Any
 
 from .commands import describe_commands
 from .python_names import describe_modules
+from .releases import HERE
 from .shapes import Shape, is_shared, merged, shape_of
 from .situations import SITUATIONS, ask, commands_of, write_files
-
-HERE = Path(__file__).parent
+from .stored_data import record_data
 
 
 def record_answers() -> dict[str, Any]:
@@ -34,9 +35,9 @@ def record_answers() -> dict[str, Any]:
     return {"shared": merged(shared), **found}
 
 
-def write_answers(found: dict[str, Any]) -> None:
+def write_answers(found: dict[str, Any], path: Path) -> None:
     """Write them with a line for each command."""
-    with (HERE / "answers.json").open("w") as file:
+    with path.open("w") as file:
         for number, (name, answers) in enumerate(found.items()):
             file.write(f"{',' if number else '{'}\n{json.dumps(name)}: ")
             lines = ",\n ".join(map(json.dumps, answers))
@@ -45,11 +46,14 @@ def write_answers(found: dict[str, Any]) -> None:
 
 
 if __name__ == "__main__":
+    target = HERE / sys.argv[1]
+    target.mkdir(exist_ok=True)
+    record_data(target)
     names = {"python": describe_modules(), "commands": describe_commands()}
-    (HERE / "names.json").write_text(json.dumps(names, indent=1) + "\n")
+    (target / "names.json").write_text(json.dumps(names, indent=1) + "\n")
     with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
         write_files(Path(folder))
         try:
-            write_answers(record_answers())
+            write_answers(record_answers(), target / "answers.json")
         finally:
             ask("down")

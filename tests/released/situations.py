@@ -1,4 +1,8 @@
-"""What the commands are asked in each situation of a cluster: answers.json has what they said."""
+"""What the commands are asked in each situation of a cluster: answers.json has what they said.
+
+The answers of a release lack the commands that were added later. So a new command must not change
+what those after it answer.
+"""
 
 import json
 import shlex
@@ -55,6 +59,11 @@ check empty.yaml; check every-key.yaml
 chaos list; chaos run storm --seed 1 --dry-run; chaos run nothing; simulate --seed 1
 frobnicate; up --nodes 0; run; lock a; run -- no-such-command; run -- ./cluster.yaml
 --file missing.yaml up; --file bad.yaml up
+ttl a; expire a 1h; init; node; gateway
+render compose; render kubernetes; render systemd; render systemd --hosts a,b,c --output files
+keys create keys --nodes n1; keys create keys --nodes n1; keys add keys web; keys add keys n2 --node
+keys replace keys web; keys replace keys web --next; keys list keys; keys list missing
+keys revoke keys web; keys revoke keys nobody
 """,
     "up": """
 up; up; status; wait; ps; env; up --dry-run; up --nodes 5
@@ -64,6 +73,8 @@ get greeting; get new; get missing; get greeting --local
 incr hits; incr greeting; delete new; delete missing
 keys; keys --values; keys --count
 watch greeting --from-rev 1 -n 1 --prev; watch new --from-rev 1 -n 2
+set token a --if-absent; set token b --if-absent; ttl token; ttl missing
+expire token 1h; ttl token; expire token never; expire missing 1h
 lock job -- true; lock job -- false; lock job -- no-such-command
 snapshot save kept; snapshot save kept; snapshot save kept --force --from n1; snapshot restore kept
 logs -n 1; logs supervisord gateway -n 1
@@ -91,6 +102,7 @@ set a b; get a; incr a; delete a; keys; lock a -- true; watch
 kill n1; stop n1; pause n1; resume; start; restart
 add; remove n1; replace n1; scale 5; transfer; snapshot save other
 partition 'n1|n2'; isolate n1; link n1 n2 --drop 1; heal; faults; events
+snapshot save offline --offline
 down; down --wipe; status
 """,
     "on their own": """
@@ -121,6 +133,13 @@ def ask(command: str) -> Answer:
     """Run a command in this process, with ``--json``."""
     code, out, _ = run_here("--json", *shlex.split(command))
     return Answer(code, [json.loads(line) for line in out.splitlines()])
+
+
+def succeed(*commands: str) -> None:
+    """Run commands in this process, and check that each ends with 0."""
+    for command in commands:
+        answer = ask(command)
+        assert answer.exit_code == 0, (command, answer)
 
 
 def write_files(folder: Path) -> None:

@@ -1,19 +1,18 @@
 """Exit codes and ``--json`` documents of every command, in every state of a cluster.
 
-What scripts read of the release must still be there. Where an answer was wrong and is put right,
-change its line in answers.json.
+What scripts read of a release must still be there. Where an answer was wrong and is put right,
+change its line in the answers.json of each release.
 """
 
-import json
 import time
-from pathlib import Path
 
 import pytest
 
+from .releases import RELEASES, recorded
 from .shapes import differences, is_shared, merged, shape_of
 from .situations import SITUATIONS, ask, commands_of, write_files
 
-RECORDED = json.loads((Path(__file__).parent / "answers.json").read_text())
+RECORDED = {release: recorded(release, "answers.json") for release in RELEASES}
 ERROR_KEYS = {"schema", "verb", "ok", "error", "message", "hint", "exit_code"}
 BOUND_S = 60.0
 """How long a busy host may take to come into the state that a command is to tell of."""
@@ -22,20 +21,20 @@ LOOKING = {"status", "wait", "ps"}
 
 
 def kinds_elsewhere(command):
-    """Return what the release may say at each path in any answer of this verb."""
+    """Return what the releases may say at each path in any answer of this verb."""
     verb = command.split()[0]
     shapes = [
         shape
+        for answers in RECORDED.values()
         for situation in SITUATIONS
-        for other, _, shape in RECORDED[situation]
+        for other, _, shape in answers[situation]
         if other.split()[0] == verb and isinstance(shape, dict)
     ]
-    return merged([RECORDED["shared"], *shapes])
+    return merged([*(answers["shared"] for answers in RECORDED.values()), *shapes])
 
 
-def compare(command, exit_code, expected):
-    """Ask a command; return the answer and what a script would stumble over."""
-    answer = ask(command)
+def compare(answer, release, command, exit_code, expected):
+    """Return what a script that was written for a release would stumble over."""
     if answer.error is not None:
         lost = sorted(ERROR_KEYS - answer.documents[-1].keys())
         if answer.error != expected:
@@ -45,11 +44,13 @@ def compare(command, exit_code, expected):
     else:
         shape = shape_of(answer.documents)
         elsewhere = kinds_elsewhere(command)
-        shared = {path: kinds for path, kinds in RECORDED["shared"].items() if has(shape, path)}
+        shared = {
+            path: kinds for path, kinds in RECORDED[release]["shared"].items() if has(shape, path)
+        }
         lost = differences(expected | shared, shape, elsewhere)
     if answer.exit_code != exit_code:
         lost.append(f"the exit code is {answer.exit_code}, was {exit_code}")
-    return answer, lost
+    return [f"{release}: {one}" for one in lost]
 
 
 def has(shape, path):
@@ -65,16 +66,23 @@ def differences_in(situation):
     """
     found = {}
     deadline = time.monotonic() + BOUND_S
-    assert [*commands_of(situation)] == [command for command, _, _ in RECORDED[situation]]
-    for command, exit_code, expected in RECORDED[situation]:
+    remaining = {release: [*RECORDED[release][situation]] for release in RELEASES}
+    for command in commands_of(situation):
+        expected = {
+            release: lines.pop(0)
+            for release, lines in remaining.items()
+            if lines and lines[0][0] == command
+        }
         while True:
-            answer, lost = compare(command, exit_code, expected)
+            answer = ask(command)
+            lost = [one for name, line in expected.items() for one in compare(answer, name, *line)]
             passes = answer.error == "try_again" or "there is no leader now" in str(answer)
             again = passes or command.split()[0] in LOOKING
             if not lost or not again or time.monotonic() > deadline:
                 break
         if lost:
             found[command] = lost
+    assert not any(remaining.values()), "recorded commands are no longer asked"
     return found
 
 

@@ -1,81 +1,79 @@
-"""Data that the release has stored opens whole.
+"""Data that a release has stored opens completely. ``stored_data`` tells what it is."""
 
-``state`` is a cluster of three nodes after a failover, an `add` and a `remove`; ``young`` was
-stopped after its first writes, with its whole log; ``kept.snapshot`` is what `snapshot save` wrote.
-"""
-
-import hashlib
-import json
 import lzma
-import tarfile
-from pathlib import Path
+import re
 
 import pytest
 
 from orchestrator.processes.ports import reserve_ports
 from raftcache.client import Client
 
+from ..test_tidy import MACHINE_TRACES
 from .moved import move_cluster
-from .situations import ask
+from .releases import HERE, RELEASES, recorded, unpack
+from .situations import ask, succeed
+from .stored_data import BOUND, ITEMS, SETTINGS, describe_items
 
-pytestmark = pytest.mark.processes
+pytestmark = pytest.mark.parametrize("release", RELEASES)
 
-DATA = Path(__file__).parent / "data"
 OFFSETS = [80, *(band * 100 + k for band in range(3) for k in range(1, 5))]
 
 
-@pytest.fixture(autouse=True)
+@pytest.fixture
 def folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     yield tmp_path
     ask("down")
 
 
-def expected_items(name):
-    return {
-        bytes.fromhex(key): tuple(stored)
-        for key, stored in json.loads((DATA / name).read_text())["items"].items()
-    }
+def expected_items(release, name):
+    found = recorded(release, ITEMS[name])
+    return {"items": found["items"], "expiring": found.get("expiring", [])}
 
 
 def stored_items():
-    """Start the cluster here; return a digest of each value, and its revision."""
-    up = ask("up")
-    assert up.exit_code == 0, up
-    with Client(",".join(up.documents[0]["endpoints"])) as cache:
-        return {
-            item.key: (hashlib.sha256(item.value).hexdigest()[:16], item.mod_rev)
-            for item in cache.items("")
-        }
+    """Start the cluster here, and describe its data."""
+    succeed("up")
+    with Client.local(".") as cache:
+        return describe_items(cache)
 
 
-@pytest.mark.parametrize(
-    ("state", "yaml", "old_base", "items"),
-    [
-        ("state", "cluster.yaml", 24400, "expected.json"),
-        ("young", "young.yaml", 24700, "young.json"),
-    ],
-)
-def test_a_stopped_cluster_opens(state, yaml, old_base, items, folder):
-    with tarfile.open(DATA / f"{state}.tar.xz") as archive:
-        archive.extractall(folder, filter="data")
-    (folder / state).rename(folder / ".cluster")
+@pytest.mark.processes
+@pytest.mark.parametrize("name", SETTINGS)
+def test_a_stopped_cluster_opens(release, name, folder):
+    unpack(release, name, folder).rename(folder / ".cluster")
+    text = (HERE / release / SETTINGS[name]).read_text()
+    old_base = int(re.search(r"base_port: (\d+)", text)[1])
     claim = reserve_ports("127.0.0.1", OFFSETS, start=id(folder))
     try:
         move_cluster(folder / ".cluster", old_base, claim.base)
-        text = (DATA / yaml).read_text()
         for offset in (0, 80):
             text = text.replace(str(old_base + offset), str(claim.base + offset))
         (folder / "cluster.yaml").write_text(text)
 
-        assert stored_items() == expected_items(items)
+        assert stored_items() == expected_items(release, name)
     finally:
         claim.close()
 
 
-def test_a_saved_snapshot_opens(folder):
+@pytest.mark.processes
+def test_a_saved_snapshot_opens_with_all_keys_that_belong_to_no_session(release, folder):
     (folder / "cluster.yaml").write_text("base_port: auto\n")
-    (folder / "kept").write_bytes(lzma.decompress((DATA / "kept.snapshot.xz").read_bytes()))
+    packed = (HERE / release / "kept.snapshot.xz").read_bytes()
+    (folder / "kept").write_bytes(lzma.decompress(packed))
 
-    assert ask("snapshot restore kept").exit_code == 0
-    assert stored_items() == expected_items("expected.json")
+    succeed("snapshot restore kept")
+
+    found, expected = stored_items(), expected_items(release, "state")
+    for data in (found, expected):
+        data["items"].pop(BOUND.hex(), None)
+    assert found == expected
+
+
+def test_recorded_files_have_no_paths_of_the_recording_host(release):
+    traces = re.compile(f"{MACHINE_TRACES.pattern}|/tmp/".encode())
+    for path in (HERE / release).iterdir():
+        content = path.read_bytes()
+        assert not traces.search(lzma.decompress(content) if path.suffix == ".xz" else content), (
+            path
+        )

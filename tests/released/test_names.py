@@ -1,31 +1,34 @@
-"""What programs and scripts use of the release is still there, and is called the same way."""
-
-import json
-from pathlib import Path
+"""What programs and scripts use of a release is still there, and is called the same way."""
 
 import pytest
 
 from .commands import help_page, lacks
 from .python_names import describe_modules, differences
+from .releases import RELEASES, recorded
 
-RECORDED = json.loads((Path(__file__).parent / "names.json").read_text())
+RECORDED = {release: recorded(release, "names.json") for release in RELEASES}
 
 
-def test_public_names_are_called_as_before():
+@pytest.mark.parametrize("release", RELEASES)
+def test_public_names_are_called_as_before(release):
     now = describe_modules()
     lost = []
-    for name, was in RECORDED["python"].items():
+    for name, was in RECORDED[release]["python"].items():
         lost += differences(was, now[name], name) if name in now else [f"{name} is gone"]
 
     assert lost == []
 
 
-@pytest.mark.parametrize("verb", RECORDED["commands"])
-def test_options_of_commands_are_there(verb):
+@pytest.mark.parametrize(
+    ("release", "verb"),
+    [(release, verb) for release in RELEASES for verb in RECORDED[release]["commands"]],
+)
+def test_options_of_commands_are_there(release, verb):
     page = help_page(verb)
+    options = RECORDED[release]["commands"][verb]
 
     assert page.startswith(f"usage: bin/cluster {verb}")
-    assert [option for option in RECORDED["commands"][verb] if lacks(page, option)] == []
+    assert [option for option in options if lacks(page, option)] == []
 
 
 @pytest.mark.parametrize(

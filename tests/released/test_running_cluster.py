@@ -1,12 +1,9 @@
-"""A cluster that the release has started and that still runs, when the source is replaced by ours.
+"""A cluster that a release has started and that still runs, when the source is replaced by ours.
 
 This is an upgrade as people do it: `git pull` in the project's folder, without a `down` before.
 """
 
-import io
 import shutil
-import subprocess
-import tarfile
 
 import pytest
 
@@ -14,12 +11,11 @@ from orchestrator.processes.process import processes_of_run
 from raftcache.client import Client
 
 from ..orchestrator.shell import ROOT, Shell
-from .situations import ask
+from .releases import PACKAGES, RELEASES, check_out
+from .situations import succeed
 
 pytestmark = pytest.mark.processes
 
-RELEASE = "f8340bf"
-PACKAGES = ("raftcache", "orchestrator")
 YAML = """\
 cluster: upgraded
 base_port: auto
@@ -28,22 +24,10 @@ chaos: {enabled: true}
 """
 
 
-@pytest.fixture(scope="module")
-def released_source():
-    """Return the release's source as a tar archive, from the project's history."""
-    packed = subprocess.run(
-        ["git", "archive", RELEASE, *PACKAGES], cwd=ROOT, capture_output=True, check=False
-    )
-    if packed.returncode:
-        pytest.skip(f"commit {RELEASE} is not here: {packed.stderr.decode().strip()}")
-    return packed.stdout
-
-
-@pytest.fixture
-def shell(released_source, tmp_path, monkeypatch):
-    """A cluster that the release has started; commands are ours from now on."""
-    with tarfile.open(fileobj=io.BytesIO(released_source)) as archive:
-        archive.extractall(tmp_path, filter="data")
+@pytest.fixture(params=RELEASES)
+def shell(request, tmp_path, monkeypatch):
+    """A cluster that a release has started; commands are ours from now on."""
+    check_out(request.param, tmp_path)
     shell = Shell(tmp_path, YAML, root=tmp_path)
     code, out, err = shell("up")
     try:
@@ -56,13 +40,6 @@ def shell(released_source, tmp_path, monkeypatch):
         yield shell
     finally:
         shell.end()
-
-
-def succeed(*commands):
-    """Run commands of today in this process, which is quicker."""
-    for command in commands:
-        answer = ask(command)
-        assert answer.exit_code == 0, (command, answer)
 
 
 def keepers(shell):

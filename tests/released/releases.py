@@ -1,0 +1,46 @@
+"""The releases. Each is a commit, and has a folder here with what was recorded from it."""
+
+import io
+import json
+import subprocess
+import tarfile
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+HERE = Path(__file__).parent
+RELEASES = ["f8340bf", "855975b"]
+"""Oldest first."""
+PACKAGES = ("raftcache", "orchestrator")
+
+
+def releases_with(name: str) -> list[str]:
+    """Return the releases that have a recorded file; the first had no standalone nodes."""
+    return [release for release in RELEASES if (HERE / release / name).exists()]
+
+
+def recorded(release: str, name: str) -> Any:
+    """Return the content of a recorded JSON file."""
+    return json.loads((HERE / release / name).read_text())
+
+
+def unpack(release: str, name: str, folder: Path) -> Path:
+    """Unpack a recorded folder, and return its path."""
+    with tarfile.open(HERE / release / f"{name}.tar.xz") as archive:
+        archive.extractall(folder, filter="data")
+    return folder / name
+
+
+def check_out(release: str, folder: Path) -> None:
+    """Write the source of a release, from the project's history."""
+    packed = subprocess.run(
+        ["git", "archive", release, *PACKAGES],
+        cwd=HERE.parents[1],
+        capture_output=True,
+        check=False,
+    )
+    if packed.returncode:
+        pytest.skip(f"commit {release} is not here: {packed.stderr.decode().strip()}")
+    with tarfile.open(fileobj=io.BytesIO(packed.stdout)) as archive:
+        archive.extractall(folder, filter="data")

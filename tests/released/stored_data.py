@@ -1,0 +1,155 @@
+"""Makes a release store data of all kinds, and describes that data.
+
+- ``state``: a cluster of three nodes after a failover, an `add` and a `remove`
+- ``kept.snapshot``: what `snapshot save` wrote for it
+- ``young``: a cluster that was stopped after its first writes, with its whole log
+- ``standalone``: the data folder of a node that was killed, its keys, and the tokens of a gateway
+"""
+
+import contextlib
+import hashlib
+import json
+import lzma
+import tarfile
+import tempfile
+from pathlib import Path
+
+from raftcache.client import Client, Set
+from raftcache.gateway.access.token_file import create_tokens
+
+from ..standalone.nodes import Hosts
+from .situations import succeed
+
+SETTINGS = {"state": "cluster.yaml", "young": "young.yaml"}
+ITEMS = {"state": "expected.json", "young": "young.json", "standalone": "standalone.json"}
+BOUND = b"bound"
+"""The key that belongs to a session."""
+_YEAR_S = 365 * 86_400
+_YAML = {
+    "state": """\
+cluster: kept
+nodes: 3
+base_port: 16400
+gateway: {http: 127.0.0.1:16480}
+storage: {segment: 64KiB, snapshot_wal: 256KiB}
+cache: {eviction: volatile-lru}
+""",
+    "young": "cluster: young\nnodes: 3\nbase_port: 16700\nstorage: {segment: 64KiB}\n",
+}
+_NOT_STORED = {"logs", "run"}
+
+
+def describe_items(cache: Client) -> dict[str, dict]:
+    """Return a digest and the revision of each value, and which keys expire."""
+    items = [*cache.items("")]
+    return {
+        "items": {
+            item.key.hex(): [hashlib.sha256(item.value).hexdigest()[:16], item.mod_rev]
+            for item in items
+        },
+        "expiring": [
+            item.key.hex()
+            for item in items
+            if item.key.startswith(b"ttl/") and cache.get_record(item.key).ttl is not None
+        ],
+    }
+
+
+def write_all_kinds(cache: Client, tag: str) -> None:
+    """Write with each kind of command."""
+    cache.batch([Set(f"{tag}/{number}", f"value {number}") for number in range(20)])
+    cache.set(b"\x00\xff" + tag.encode(), bytes(range(256)))
+    cache.set(f"{tag}/empty", b"")
+    cache.set(f"{tag}/0", "changed", if_value="value 0")
+    cache.delete(f"{tag}/1")
+    cache.delete_range(start=f"{tag}/10", end=f"{tag}/15")
+    cache.incr("counter", 7)
+    cache.txn(then=[Set(f"{tag}/left", "1"), Set(f"{tag}/right", "2")])
+    cache.set(f"ttl/{tag}/fixed", "1", ttl=_YEAR_S)
+    cache.set(f"ttl/{tag}/sliding", "2", ttl=_YEAR_S, sliding=True)
+    cache.incr(f"ttl/{tag}/counter", ttl=_YEAR_S)
+    cache.set(f"ttl/{tag}/later", "3")
+    cache.expire(f"ttl/{tag}/later", _YEAR_S)
+    cache.set(f"ttl/{tag}/never", "4", ttl=_YEAR_S)
+    cache.expire(f"ttl/{tag}/never", None)
+
+
+def record_data(target: Path) -> None:
+    """Write all files with data to the folder of a release."""
+    for name, fill in (("state", _fill_state), ("young", _fill_young)):
+        with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
+            Path("cluster.yaml").write_text(_YAML[name])
+            (target / SETTINGS[name]).write_text(_YAML[name])
+            succeed("up")
+            with Client.local(folder, session_ttl=3600, timeout=1) as cache:
+                try:
+                    fill(cache, target)
+                    _write_items(cache, target / ITEMS[name])
+                finally:
+                    succeed("down")  # before the client ends its session
+            _pack(Path(".cluster"), name, target)
+    with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
+        _record_standalone(Path(folder), target)
+
+
+def _write_snapshots(cache: Client) -> None:
+    """Write enough for several snapshots."""
+    for number in range(10):
+        cache.set("large", bytes([number]) * 60_000)
+
+
+def _fill_young(cache: Client, target: Path) -> None:
+    write_all_kinds(cache, "a")
+    cache.set(BOUND, "1", bind=True)
+
+
+def _fill_state(cache: Client, target: Path) -> None:
+    _fill_young(cache, target)
+    _write_snapshots(cache)
+    succeed("kill leader", "start", "add", "remove n1", "wait")
+    _write_snapshots(cache)
+    write_all_kinds(cache, "b")
+    succeed("snapshot save kept")
+    (target / "kept.snapshot.xz").write_bytes(lzma.compress(Path("kept").read_bytes()))
+
+
+def _record_standalone(folder: Path, target: Path) -> None:
+    packed = folder / "standalone"
+    keys = packed / "keys"
+    packed.mkdir()
+    succeed(
+        f"keys create {keys} --nodes n1",
+        f"keys add {keys} web --role write",
+        f"keys add {keys} dashboard --role read",
+        f"keys replace {keys} web",
+    )
+    create_tokens(packed / "tokens")
+    [host] = Hosts(folder).add(1)
+    small = ("--storage-segment", "64KiB", "--storage-snapshot-wal", "256KiB")
+    host.start("--name", "n1", "--keys", str(keys), *small)
+    with Client(host.endpoint, key=keys / "client-admin.json", timeout=30) as cache:
+        try:
+            write_all_kinds(cache, "a")
+            _write_snapshots(cache)
+            write_all_kinds(cache, "b")
+            _write_items(cache, target / ITEMS["standalone"])
+        finally:
+            host.kill()
+    host.data.rename(packed / "data")
+    _pack(packed, "standalone", target)
+
+
+def _write_items(cache: Client, path: Path) -> None:
+    path.write_text(json.dumps(describe_items(cache)) + "\n")
+
+
+def _pack(folder: Path, name: str, target: Path) -> None:
+    """Pack a folder without its owner, and without files that have paths of this host."""
+
+    def stored(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
+        if _NOT_STORED & {*Path(member.name).parts}:
+            return None
+        return member.replace(uid=0, gid=0, uname="", gname="", mtime=0, deep=False)
+
+    with tarfile.open(target / f"{name}.tar.xz", "w:xz") as archive:
+        archive.add(folder, name, filter=stored)
