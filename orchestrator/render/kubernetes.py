@@ -25,7 +25,7 @@ def render_kubernetes(spec: Spec) -> dict[str, str]:
         FILE: write_documents(
             (_first_lines(name, pods), _nodes_service(name, spec)),
             (f"Clients connect to tcp://{name}:{client_port(spec)}.", _client_service(name, spec)),
-            ("Kubernetes may stop one pod at a time.", _disruption_budget(name)),
+            ("A pod may be evicted only while all others are ready.", _disruption_budget(name)),
             (_SET_COMMENT, _stateful_set(name, pods, spec)),
         )
     }
@@ -45,6 +45,9 @@ The names of the pods. They have to be known before the pods are ready, or no cl
 
 _SET_COMMENT = """
 You may change the image, the resources, and the size and class of the volumes.
+- replicas: before you lower it, remove the nodes from the cluster with `raftcache remove`.
+- updateStrategy: a rolling update would stop a pod while another one is down, which costs the
+  majority. After a change, replace the pods with docs/deployment/update-pods.sh.
 - affinity: a host never runs two nodes. In a test cluster with fewer hosts, delete it.
 - resources: a limit for the processor would suspend busy nodes, which causes elections.
 - defaultMode: 288 is 0440. The node refuses keys that every user can read."""
@@ -61,7 +64,12 @@ def _labels(name: str) -> dict[str, str]:
 
 def _nodes_service(name: str, spec: Spec) -> dict[str, Any]:
     port = client_port(spec)
-    ports = {"clients": port, "nodes": port + 100, "events": port + _EVENTS_OFFSET}
+    ports = {
+        "clients": port,
+        "nodes": port + 100,
+        "events": port + _EVENTS_OFFSET,
+        "probes": probes_port(spec),
+    }
     return _object(
         "Service",
         "v1",
@@ -106,6 +114,8 @@ def _stateful_set(name: str, pods: list[str], spec: Spec) -> dict[str, Any]:
             "serviceName": f"{name}-nodes",
             "replicas": len(pods),
             "podManagementPolicy": "Parallel",
+            # None deletes the default from a StatefulSet that was created without a strategy.
+            "updateStrategy": {"type": "OnDelete", "rollingUpdate": None},
             "selector": {"matchLabels": _labels(name)},
             "template": {"metadata": {"labels": _labels(name)}, "spec": _pod(name, pods, spec)},
             "volumeClaimTemplates": [

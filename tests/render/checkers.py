@@ -11,9 +11,9 @@ import pytest
 HAVE_TO = "RAFTCACHE_TEST_RENDER"
 
 
-def require(reason):
+def require(reason, variable=HAVE_TO):
     """Skip a test for this reason, or let it fail where nothing may be missing."""
-    if os.environ.get(HAVE_TO) == "required":
+    if os.environ.get(variable) == "required":
         pytest.fail(reason)
     pytest.skip(reason)
 

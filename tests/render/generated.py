@@ -38,17 +38,20 @@ def kubernetes_commands(files):
     (found,) = [each for each in documents if each["kind"] == "StatefulSet"]
     name, spec = found["metadata"]["name"], found["spec"]
     (container,) = spec["template"]["spec"]["containers"]
-    commands = []
-    for place in range(spec["replicas"]):
-        values = {"POD_NAME": f"{name}-{place}", "NAMESPACE": "default"}
-        assert [each["name"] for each in container["env"]] == [*values]
-        arguments = [
-            re.sub(r"\$\((\w+)\)", lambda found, values=values: values[found[1]], argument)
-            for argument in container["args"]
-        ]
-        host = f"{name}-{place}.{spec['serviceName']}.default.svc"
-        commands.append(NodeCommand(host, arguments, {}))
-    return commands
+    return [
+        pod_command(f"{name}-{place}", "default", spec["serviceName"], container)
+        for place in range(spec["replicas"])
+    ]
+
+
+def pod_command(name, namespace, service, container):
+    values = {"POD_NAME": name, "NAMESPACE": namespace}
+    assert [each["name"] for each in container["env"]] == [*values]
+    arguments = [
+        re.sub(r"\$\((\w+)\)", lambda found: values[found[1]], argument)
+        for argument in container["args"]
+    ]
+    return NodeCommand(f"{name}.{service}.{namespace}.svc", arguments, {})
 
 
 def compose_commands(files):

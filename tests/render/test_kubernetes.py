@@ -115,3 +115,11 @@ def test_names_are_what_kubernetes_allows(cluster, name, tmp_path):
 def test_a_name_that_is_too_long_is_refused():
     with pytest.raises(BadConfiguration, match="at most 29 characters"):
         rendered(f"cluster: {'a' * 30}")
+
+
+def test_a_service_with_all_pods_names_the_port_of_the_metrics():
+    assert {"name": "probes", "port": 7490} in objects()["Service", "demo-nodes"]["ports"]
+
+
+def test_kubernetes_replaces_no_pod_by_itself():
+    assert objects()["StatefulSet", "demo"]["updateStrategy"]["type"] == "OnDelete"

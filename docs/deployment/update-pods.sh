@@ -1,0 +1,62 @@
+#!/bin/sh
+# Replaces the pods of a cluster that have an outdated image or outdated settings, one at a time.
+# A ready pod is only stopped while all pods are ready. Interrupt and repeat this at any time.
+set -eu
+name=${1:?"usage: $0 STATEFULSET [options of kubectl, such as --namespace]"}
+shift
+
+# Asks for an eviction, which Kubernetes refuses if the disruption budget does not allow it.
+evict() {
+    pod=$1
+    shift
+    printf '{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "%s"}}' "$pod" |
+        kubectl "$@" create --raw "/api/v1/namespaces/$namespace/pods/$pod/eviction" -f - 2>&1
+}
+
+# Reads the pods, and prints `done`, `replace POD`, or what to wait for.
+next_step() {
+    awk -v revision="$revision" -v replicas="$replicas" '
+        NF == 0 { next }
+        { pods++; is_ready = $3 == "<none>" && $4 == "True" }
+        !is_ready { unready = unready " " $1 }
+        $2 != revision && $3 == "<none>" { if (is_ready) ready = $1; else broken = $1 }
+        END {
+            if (broken) print "replace " broken
+            else if (unready) print "waiting for pods that are not ready:" unready
+            else if (pods != replicas) print "waiting for " replicas " pods"
+            else if (ready) print "replace " ready
+            else print "done"
+        }'
+}
+
+of_set='A:metadata.namespace,B:spec.replicas,C:metadata.generation,D:status.observedGeneration'
+of_set="$of_set,E:status.updateRevision"
+of_pod='A:metadata.name,B:metadata.labels.controller-revision-hash,C:metadata.deletionTimestamp'
+of_pod="$of_pod"',D:status.conditions[?(@.type=="Ready")].status'
+labels="app.kubernetes.io/name=raftcache,app.kubernetes.io/instance=$name"
+said=
+while :; do
+    found=$(kubectl "$@" get statefulset "$name" --no-headers -o "custom-columns=$of_set")
+    read -r namespace replicas generation observed revision <<END
+$found
+END
+    pods=$(kubectl "$@" get pods --selector "$labels" --no-headers -o "custom-columns=$of_pod")
+    step=$(echo "$pods" | next_step)
+    [ "$generation" = "$observed" ] || step="waiting until Kubernetes has seen the change"
+    case $step in
+    done)
+        echo "all $replicas pods are up to date and ready"
+        exit 0
+        ;;
+    replace*)
+        pod=${step#replace }
+        answer=$(evict "$pod" "$@") && step="replacing $pod" || case $answer in
+        *TooManyRequests* | *NotFound* | *Conflict*) step="waiting to replace $pod: $answer" ;;
+        *) echo "$pod was not replaced: $answer" >&2 && exit 1 ;;
+        esac
+        ;;
+    esac
+    [ "$step" = "$said" ] || echo "$step"
+    said=$step
+    sleep 1
+done
