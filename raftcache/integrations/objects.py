@@ -1,146 +1,221 @@
 """Stores Python objects under a prefix of a cluster, for the backends of web frameworks."""
 
+import hashlib
 import pickle
-from collections.abc import Iterable, Mapping, Sequence
-from functools import cache
-from typing import Any, Final
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from datetime import timedelta
+from typing import Any, Final, Protocol
 
 from ..client import Client, Compare, Conflict, Incr
-from ..errors import TooLarge, WrongType
+from ..client.requests.codec import TTL_S_MAX
+from ..errors import OutOfRange, WrongType
+from ..protocol.limits import KEY_BYTES_MAX
+from . import bulk
+from .connection import Connection, log
 
 MISSING: Final = object()
 """Stands for the value of a key that does not exist, because None can be stored."""
-_PAGE: Final = 10_000
+_TTL_S_MIN: Final = 0.001
+_INTEGERS: Final = range(-(2**63), 2**63)
+"""The integers that the cluster can add."""
+_HEAD_BYTES: Final = KEY_BYTES_MAX - 65
+"""How much of a long key is kept. The byte 0xff, which no text has, and its SHA-256 follow."""
+_LOGGED_CHARACTERS: Final = 48
+"""How much of a key is logged. The key of a login ends with its secret."""
 
 
-@cache
-def shared_client(endpoints: str) -> Client[bytes]:
-    """Return the client of this process for these endpoints; empty: those of the local cluster.
+class Serializer(Protocol):
+    """Converts objects to bytes and back."""
 
-    Frameworks create a backend for each thread, and all of them can use one client.
-    """
-    return Client(endpoints) if endpoints else Client.local()
+    def dumps(self, value: Any, /) -> bytes | str | int | None:
+        """Return what is stored for an object, or None if it can't be stored."""
+
+    def loads(self, data: bytes, /) -> Any:
+        """Return the object."""
+
+
+class _Pickle:
+    """Pickles objects. Integers become decimal numbers, so that the cluster can add to them."""
+
+    def dumps(self, value: Any) -> bytes | int:
+        return value if _is_integer(value) else pickle.dumps(value, pickle.HIGHEST_PROTOCOL)
+
+    def loads(self, data: bytes) -> Any:
+        try:
+            return int(data)
+        except ValueError:
+            return pickle.loads(data)  # noqa: S301 - frameworks cache any object; see the package
+
+
+PICKLE: Final = _Pickle()
+
+
+def seconds_of(timeout: Any) -> float | None:
+    """Return the nearest time to live that the cluster accepts; 0 for a timeout of 0 or less."""
+    if timeout is None:
+        return None
+    if isinstance(timeout, timedelta):
+        timeout = timeout.total_seconds()
+    elif not isinstance(timeout, int):
+        timeout = float(timeout)
+    return 0 if timeout <= 0 else float(min(max(timeout, _TTL_S_MIN), TTL_S_MAX))
+
+
+def log_refusal(key: object, reason: object) -> None:
+    """Log that a value was not stored."""
+    log.warning("the value of '%.*s' was not stored: %s", _LOGGED_CHARACTERS, key, reason)
 
 
 class ObjectCache:
     """Python objects under a prefix.
 
-    Integers are stored as decimal numbers, so that the cluster can add to them. All times to live
-    are in seconds; None: without an end; 0 or less: the object is not stored.
+    Times to live are results of :func:`seconds_of`. None: without an end; 0: expired at once.
     """
 
-    def __init__(self, endpoints: str | Sequence[str], prefix: str) -> None:
-        self._endpoints = endpoints if isinstance(endpoints, str) else ",".join(endpoints)
+    def __init__(self, connection: Connection, prefix: str | Callable[[], str]) -> None:
+        self.serializer: Serializer = PICKLE
+        self._run = connection.run
         self._prefix = prefix
 
-    @property
-    def _client(self) -> Client[bytes]:
-        return shared_client(self._endpoints)
+    def _name(self, key: object) -> bytes:
+        """Return the key in the cluster."""
+        prefix = self._prefix() if callable(self._prefix) else self._prefix
+        name = f"{prefix}{key}".encode(errors="surrogatepass")
+        if len(name) <= KEY_BYTES_MAX:
+            return name
+        return name[:_HEAD_BYTES] + b"\xff" + hashlib.sha256(name).hexdigest().encode()
 
-    def _key(self, key: str) -> str:
-        return f"{self._prefix}{key}"
+    def _dumps(self, value: Any) -> bytes | None:
+        data = self.serializer.dumps(value)
+        return str(data).encode() if isinstance(data, int | str) else data
+
+    def _loads(self, key: str, data: bytes | None) -> Any:
+        if data is None:
+            return MISSING
+        try:
+            return self.serializer.loads(data)
+        except Exception as error:  # noqa: BLE001 - for example, its class no longer exists
+            log.warning("the value of '%.*s' can't be read: %r", _LOGGED_CHARACTERS, key, error)
+            return MISSING
 
     def get(self, key: str) -> Any:
         """Return an object, or :data:`MISSING`."""
-        data = self._client.get(self._key(key))
-        return MISSING if data is None else _loads(data)
+        return self._loads(key, self._run(lambda client: client.get(self._name(key)), None))
 
     def get_many(self, keys: Iterable[str]) -> dict[str, Any]:
         """Return the objects that exist."""
-        names = [*keys]
-        with self._client.pipeline() as pipeline:
-            found = [pipeline.get(self._key(name)) for name in names]
-        values = zip(names, [one.result() for one in found], strict=True)
-        return {name: _loads(data) for name, data in values if data is not None}
 
-    def set(self, key: str, value: Any, ttl: float | None) -> None:
-        """Store an object."""
-        self.set_many({key: value}, ttl)
+        def read(client: Client[bytes]) -> dict[str, bytes | None]:
+            with client.pipeline() as pipeline:
+                results = {key: pipeline.get(self._name(key)) for key in keys}
+            return {key: result.result() for key, result in results.items()}
 
-    def set_many(self, values: Mapping[str, Any], ttl: float | None) -> None:
-        """Store several objects."""
-        if ttl is not None and ttl <= 0:
+        stored: dict[str, bytes | None] = self._run(read, {})
+        found = {key: self._loads(key, data) for key, data in stored.items()}
+        return {key: value for key, value in found.items() if value is not MISSING}
+
+    def set_many(self, values: Mapping[str, Any], ttl: float | None) -> set[str]:
+        """Store objects; return the keys of those that can't be stored, and delete these keys."""
+        if ttl == 0:
+            return set() if self.delete_many(values) else {*values}
+        keys = {self._name(key): key for key in values}
+        try:
+            dumped = {name: self._dumps(values[key]) for name, key in keys.items()}
+        except Exception:
             self.delete_many(values)
-            return
-        with self._client.pipeline() as pipeline:
-            stored = [
-                pipeline.set(self._key(key), _dumps(value), ttl=ttl)
-                for key, value in values.items()
-            ]
-        for one in stored:
-            one.result()
+            raise
+
+        def write(client: Client[bytes]) -> set[str]:
+            valid = {name: data for name, data in dumped.items() if data is not None}
+            refused = dict.fromkeys(dumped.keys() - valid, "the serializer can't convert it")
+            errors = refused | bulk.store(client, valid, ttl)
+            for name, error in errors.items():
+                log_refusal(keys[name], error)
+            bulk.delete(client, errors)
+            return {keys[name] for name in errors}
+
+        return self._run(write, {*values}, keys)
 
     def add(self, key: str, value: Any, ttl: float | None) -> bool:
         """Store an object unless there is one; return whether it was stored."""
-        if ttl is not None and ttl <= 0:
-            return not self.has(key)
+        name = self._name(key)
+        if ttl == 0:
+            return self._run(lambda client: client.get(name) is None, False)
+        return self._run(lambda client: self._replace(client, name, value, ttl, 0), False)
+
+    def _replace(
+        self, client: Client[bytes], name: bytes, value: Any, ttl: float | None, mod_rev: int
+    ) -> bool:
+        """Store an object if the key has this revision; return whether it had."""
+        data = self._dumps(value)
+        if data is None:
+            raise TypeError(f"the serializer can't convert a {type(value).__name__}")
         try:
-            self._client.set(self._key(key), _dumps(value), ttl=ttl, if_mod_rev=0)
+            client.set(name, data, ttl=ttl, if_mod_rev=mod_rev)
         except Conflict:
             return False
         return True
 
     def touch(self, key: str, ttl: float | None) -> bool:
         """Set the time to live; return whether the object exists."""
-        if ttl is not None and ttl <= 0:
+        if ttl == 0:
             return self.delete(key)
-        return self._client.expire(self._key(key), ttl)
+        return self._run(lambda client: client.expire(self._name(key), ttl), False)
 
-    def incr(self, key: str, by: int) -> int | None:
-        """Add to an integer and return the sum, or None if there is none.
+    def incr(self, key: str, by: Any, *, create: bool = False, ttl: float | None = None) -> Any:
+        """Add to a number, atomically; return the sum, or None if there is no number.
+
+        With ``create``, a missing number counts as 0, and gets the time to live ``ttl``.
 
         Raises:
-            TypeError: The object is not an integer.
+            TypeError: The object is not a number.
         """
-        name = self._key(key)
-        exists = Compare(name, "exists", "=", to=True)
-        try:
-            result = self._client.txn([exists], [Incr(name, by)])
-        except WrongType as error:
-            raise TypeError(f"the value of '{key}' is not an integer") from error
-        return int(result.results[0]) if result.succeeded else None  # type: ignore[arg-type]
+        name = self._name(key)
+
+        def increment(client: Client[bytes]) -> Any:
+            while (total := self._incr(client, key, by)) is None and create:
+                if ttl == 0 or self._replace(client, name, by, ttl, 0):
+                    return by
+            return total
+
+        return self._run(increment, None)
+
+    def _incr(self, client: Client[bytes], key: str, by: Any) -> Any:
+        name = self._name(key)
+        if self.serializer is PICKLE and _is_integer(by):
+            with suppress(WrongType, OutOfRange):
+                result = client.txn([Compare(name, "exists", "=", to=True)], [Incr(name, by)])
+                return result.results[0] if result.succeeded else None
+        while (record := client.get_record(name)) is not None:
+            try:
+                total = self._loads(key, record.value) + by
+            except TypeError as error:
+                raise TypeError(f"can't add {by!r} to the value of '{key}': {error}") from error
+            ttl = None if record.ttl is None else max(record.ttl, _TTL_S_MIN)
+            if self._replace(client, name, total, ttl, record.mod_rev):
+                return total
+        return None
 
     def has(self, key: str) -> bool:
         """Return whether there is an object."""
-        return self._client.get(self._key(key)) is not None
+        return self._run(lambda client: client.get(self._name(key)) is not None, False)
 
     def delete(self, key: str) -> bool:
         """Delete an object; return whether there was one."""
-        return self._client.delete(self._key(key))
+        name = self._name(key)
+        return self._run(lambda client: client.delete(name), False, [name])
 
-    def delete_many(self, keys: Iterable[str]) -> None:
-        """Delete several objects."""
-        self._delete(map(self._key, keys))
+    def delete_many(self, keys: Iterable[str]) -> bool:
+        """Delete several objects; return False if an outage prevented it."""
+        names = [*map(self._name, keys)]
+        return self._run(lambda client: bulk.delete(client, names), MISSING, names) is None
 
-    def _delete(self, names: Iterable[str | bytes]) -> None:
-        with self._client.pipeline() as pipeline:
-            deleted = [pipeline.delete(name) for name in names]
-        for one in deleted:
-            one.result()
-
-    def clear(self) -> None:
-        """Delete all objects under the prefix, and nothing else."""
-        client = self._client
-        try:
-            client.delete_range(self._prefix)
-        except TooLarge:  # More than one request may delete.
-            names: list[bytes] = []
-            more = True
-            while more:
-                after = names[-1] if names else None
-                page = client.range(self._prefix, limit=_PAGE, keys_only=True, after=after)
-                names, more = [item.key for item in page.items], page.more
-                self._delete(names)
+    def clear(self, start: str = "") -> bool:
+        """Delete the objects whose keys start so; return False if an outage prevented it."""
+        head = self._name(start)[:_HEAD_BYTES]
+        return self._run(lambda client: bulk.delete_prefix(client, head), MISSING, (), head) is None
 
 
-def _dumps(value: Any) -> bytes:
-    if type(value) is int:
-        return str(value).encode()
-    return pickle.dumps(value, pickle.HIGHEST_PROTOCOL)
-
-
-def _loads(data: bytes) -> Any:
-    try:
-        return int(data)
-    except ValueError:
-        return pickle.loads(data)  # noqa: S301 - frameworks cache any object; see the package
+def _is_integer(value: object) -> bool:
+    return type(value) is int and value in _INTEGERS

@@ -1,11 +1,16 @@
 """The backend for Flask-Caching, through the extension."""
 
+from datetime import timedelta
+
 import pytest
 
 from orchestrator.testing import RaftCluster
 from raftcache.client import Client
 
+from .conftest import flask_cache
+
 pytest_plugins = ["orchestrator.testing"]
+pytestmark = pytest.mark.raft_cluster(nodes=1)
 flask = pytest.importorskip("flask")
 flask_caching = pytest.importorskip("flask_caching")
 
@@ -41,9 +46,49 @@ def test_a_flask_application_caches_objects_in_the_cluster(raft_cluster: RaftClu
         assert cache.cache.dec("new") == -1
         assert cache.delete("a")
         assert not cache.has("a")
-        assert cache.delete_many("b", "colour")
+        assert cache.delete_many("b", "colour") == ["b", "colour"]
 
         client.set("another", b"stays")
         cache.set_many({str(number): number for number in range(10_001)})
-        cache.clear()
+        assert cache.clear() is True
         assert [*client.keys()] == [b"another"]
+
+
+@pytest.mark.processes
+def test_inc_creates_a_number_with_the_default_timeout(raft_cluster, client):
+    def inc(key, timeout):
+        return flask_cache(raft_cluster.endpoints, CACHE_DEFAULT_TIMEOUT=timeout).cache.inc(key, 2)
+
+    assert [inc("hour", timedelta(hours=1)), inc("forever", 0), inc("never", -1)] == [2, 2, 2]
+
+    assert 3_500 < client.get_record("flask_cache_hour").ttl <= 3_600
+    assert client.get_record("flask_cache_forever").ttl is None
+    assert client.get("flask_cache_never") is None
+
+
+@pytest.mark.processes
+def test_the_key_prefix_is_a_text_or_a_function(raft_cluster, client):
+    from raftcache.integrations.flask_caching import RaftCache  # noqa: PLC0415
+
+    tenants = iter(["b/", "c/"])
+    flask_cache(raft_cluster.endpoints, CACHE_KEY_PREFIX="a/").set("k", 1)
+    cache = flask_cache(raft_cluster.endpoints, CACHE_KEY_PREFIX=lambda: next(tenants))
+    cache.set("k", 1)
+    cache.set("k", 1)
+    RaftCache(raft_cluster.endpoints, key_prefix="d/", ignore_delete_many_errors=True).set("k", 1)
+
+    assert [*client.keys()] == [b"a/k", b"b/k", b"c/k", b"d/k"]
+    assert 200 < client.get_record("d/k").ttl <= 300
+
+
+@pytest.mark.processes
+def test_the_serializer_of_the_application_is_used(raft_cluster, client):
+    serializer = pytest.importorskip("cachelib.serializers").JSONSerializer
+    cache = flask_cache(raft_cluster.endpoints, CACHE_SERIALIZER=serializer)
+
+    assert cache.set("a", [1]) is True
+    assert (client.get("flask_cache_a"), cache.get("a")) == (b"[1]", [1])
+    assert cache.set("a", b"not JSON") is False
+    assert not cache.has("a")
+    with pytest.raises(TypeError, match="can't convert a bytes"):
+        cache.add("a", b"not JSON")

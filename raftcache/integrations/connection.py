@@ -1,0 +1,156 @@
+"""The connection of the backends to a cluster, and what they do while it does not answer."""
+
+import logging
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, Final, TypeVar
+
+from ..client import Client, NoLocalCluster
+from ..client.recipes.caching import NO_ANSWER
+from ..client.recipes.outages import outage_of
+from ..errors import NoSpace
+from . import bulk
+
+T = TypeVar("T")
+
+TIMEOUT_S: Final = 5.0
+OUTDATED_BYTES_MAX: Final = 1024 * 1024
+"""How much memory the keys may take that are deleted after an outage."""
+KEY_OVERHEAD_BYTES: Final = 100
+
+log: Final = logging.getLogger("raftcache.integrations")
+
+
+class Connection:
+    """A client, created with the first call. Without endpoints, it uses the local cluster."""
+
+    def __init__(self, endpoints: str, timeout: float) -> None:
+        self._endpoints = endpoints
+        self._timeout = timeout
+        self._clients: list[Client[bytes]] = []
+        """Several threads may create one at the same time. All use the first."""
+
+    @property
+    def client(self) -> Client[bytes]:
+        """The client."""
+        if not self._clients:
+            endpoints, timeout = self._endpoints, self._timeout
+            self._clients.append(
+                Client(endpoints, timeout=timeout) if endpoints else Client.local(timeout=timeout)
+            )
+        return self._clients[0]
+
+    def run(
+        self,
+        work: Callable[[Client[bytes]], T],
+        miss: T,  # noqa: ARG002 - for the subclass
+        keys: Iterable[bytes] = (),  # noqa: ARG002
+        prefix: bytes | None = None,  # noqa: ARG002
+    ) -> T:
+        """Call ``work`` with the client, and return its result.
+
+        Args:
+            work: Sends the requests.
+            miss: The result during an outage, if outages are ignored.
+            keys: The keys whose values ``work`` replaces or deletes.
+            prefix: The prefix of the keys that ``work`` deletes.
+        """
+        return work(self.client)
+
+
+class OptionalConnection(Connection):
+    """A connection that turns an outage into cache misses.
+
+    Only the first call waits for the timeout. The cluster keeps its data during an outage, so the
+    keys that could not be changed are deleted before the next request.
+    """
+
+    def __init__(self, endpoints: str, timeout: float) -> None:
+        super().__init__(endpoints, timeout)
+        self._is_failing = False
+        self._outdated: dict[tuple[bytes, bool], None] = {}
+        """Each key or prefix to delete, and whether it is a prefix."""
+        self._outdated_bytes = 0
+
+    def run(
+        self,
+        work: Callable[[Client[bytes]], T],
+        miss: T,
+        keys: Iterable[bytes] = (),
+        prefix: bytes | None = None,
+    ) -> T:
+        """Return the result of ``work``, or ``miss`` if the cluster does not answer."""
+        try:
+            client = self.client
+            if not outage_of(client).is_known:
+                self._delete_outdated(client)
+                result = work(client)
+                self._note_success()
+                return result
+        except NO_ANSWER as error:
+            outage_of(self.client).begin()
+            self._note_failure(error)
+        except (NoLocalCluster, NoSpace) as error:
+            self._note_failure(error)
+        for key in keys:
+            self._delete_later(key, is_prefix=False)
+        if prefix is not None:
+            self._delete_later(prefix, is_prefix=True)
+        return miss
+
+    def _note_failure(self, error: Exception) -> None:
+        if not self._is_failing:
+            self._is_failing = True
+            log.warning("all calls are cache misses until the cluster works again: %s", error)
+
+    def _note_success(self) -> None:
+        if self._is_failing:
+            self._is_failing = False
+            log.info("the cluster works again")
+
+    def _delete_later(self, name: bytes, *, is_prefix: bool) -> None:
+        is_full = self._outdated_bytes >= OUTDATED_BYTES_MAX
+        if (name, is_prefix) in self._outdated or (is_full and not is_prefix):
+            return
+        self._outdated[name, is_prefix] = None
+        self._outdated_bytes += len(name) + KEY_OVERHEAD_BYTES
+        if not is_full and self._outdated_bytes >= OUTDATED_BYTES_MAX:
+            log.warning(
+                "too many keys were changed during this outage: further ones keep their old values"
+                " until they expire. To remove those, clear the cache after the outage"
+            )
+
+    def _delete_outdated(self, client: Client[bytes]) -> None:
+        """Delete the outdated keys. Every thread does so until one has succeeded."""
+        outdated = [*self._outdated]
+        if not outdated:
+            return
+        bulk.delete(client, [name for name, is_prefix in outdated if not is_prefix])
+        for name, is_prefix in outdated:
+            if is_prefix:
+                bulk.delete_prefix(client, name)
+            self._outdated.pop((name, is_prefix), None)
+        self._outdated_bytes = 0
+
+
+_shared: Final[dict[tuple[type[Connection], str, float], Connection]] = {}
+
+
+def shared_connection(endpoints: str | Sequence[str], options: Mapping[str, Any]) -> Connection:
+    """Return the connection of this process for these endpoints and options.
+
+    Frameworks create a backend for each thread, and all of them can use one connection.
+
+    Raises:
+        ValueError: The option ``timeout`` or ``ignore_exc`` is not valid.
+    """
+    timeout, ignore_exc = options.get("timeout"), options.get("ignore_exc")
+    if timeout is None:
+        timeout = TIMEOUT_S
+    if not isinstance(timeout, int | float) or not timeout > 0:
+        raise ValueError(f"the cache option timeout is {timeout!r}: give seconds, more than 0")
+    if ignore_exc not in (None, True, False):
+        raise ValueError(f"the cache option ignore_exc is {ignore_exc!r}: give True or False")
+    kind = OptionalConnection if ignore_exc else Connection
+    text = endpoints if isinstance(endpoints, str) else ",".join(endpoints or ())
+    text = text.replace(";", ",")
+    return _shared.setdefault((kind, text, timeout), kind(text, timeout))
