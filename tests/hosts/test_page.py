@@ -24,7 +24,8 @@ import os, shutil, sys
 host, _, path = target.partition(":")
 for source in sources:
     copy = shutil.copytree if os.path.isdir(source) else shutil.copy
-    copy(source, os.path.join("{folder}", host.partition(".")[0], path or source))
+    name = path or os.path.basename(source)
+    copy(source, os.path.join("{folder}", host.partition(".")[0], name))
 """
 
 
@@ -54,7 +55,8 @@ class Terminals:
     """Types the commands of the page. Each host has its own folder."""
 
     def __init__(self, network, programs):
-        self.hosts = {host.dns_name: host for host in network.hosts}
+        self.hosts = {host.dns_name: host for host in network.hosts[:3]}
+        self.hosts["admin.example"] = network.hosts[3]
         self.path = f"export PATH={programs}:$PATH\n"
 
     def type(self, name, text):
@@ -86,7 +88,7 @@ def test_three_hosts_in_ten_commands(network, programs):
     assert sum(len(text.splitlines()) for _, text in blocks) == 10
     terminals = Terminals(network, programs)
     for name, text in files(PAGE):
-        (network.hosts[0].folder / name).write_text(text)
+        (terminals.hosts["admin.example"].folder / name).write_text(text)
 
     printed = ""
     for name, text in blocks:
@@ -95,6 +97,9 @@ def test_three_hosts_in_ten_commands(network, programs):
         printed = terminals.type(name, text)
 
     assert printed.splitlines()[-1] == "hello"
+    for host in network.hosts[:3]:
+        secrets = [*host.folder.rglob("node-*.json"), *host.folder.rglob("client-*.json")]
+        assert [path.name for path in secrets] == [f"node-{host.name}.json"]
 
 
 @pytest.fixture
@@ -123,7 +128,8 @@ def test_a_cluster_of_the_release_moves_to_three_hosts(network, programs, old_ho
     settings = dict(files(PAGE))["node.yaml"]
     for host in network.hosts[:3]:
         (host.folder / "node.yaml").write_text(settings)
-        shutil.copytree(network.client_key.parent, host.folder / "keys")
+        for name in ("trusted.json", f"node-{host.name}.json"):
+            shutil.copy(network.client_key.with_name(name), host.folder)
 
     def move(name):
         commands = terminals.path + on_old[1].replace("n3", name)

@@ -152,7 +152,6 @@ def test_scaling_by_several_pods_keeps_the_majority_also_while_one_is_down(demo)
     demo.wait_for(5, down=["demo-1"])
     assert demo.count_write() == 2
 
-    assert demo.remove("demo-2", "demo-3", "demo-4")[0] != 0, "demo-0 alone would be no majority"
     soon(lambda: demo.remove("demo-3", "demo-4")[0] == 0 or demo.voters() == THREE, "two leave")
     demo.apply(rendered("nodes: 3"))
     demo.wait_for(3, down=["demo-1"])

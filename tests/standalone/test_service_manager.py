@@ -1,9 +1,12 @@
 """What a node that is not ready tells systemd."""
 
 import socket
+from types import SimpleNamespace
 
 import pytest
 
+from raftcache.node import main
+from raftcache.standalone import liveness
 from raftcache.standalone.service_manager import ServiceManager
 
 
@@ -23,3 +26,16 @@ def test_the_start_timeout_is_extended_only_while_the_node_works(is_alive, expec
             manager.stop()
 
     assert {line.partition("=")[0] for line in lines} == expected
+
+
+def test_a_node_is_alive_while_it_reads_a_large_snapshot(monkeypatch):
+    now = 0.0
+    for module in (main, liveness):
+        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: now))
+    node = liveness.Liveness()
+    on_restored = main._ProgressLog(node)
+
+    now += liveness.HUNG_SECONDS
+    assert not node.is_alive()
+    on_restored(0.5)
+    assert node.is_alive()
