@@ -12,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import weakref
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, TypeVar
@@ -20,6 +21,7 @@ from orchestrator.cli import main
 from orchestrator.cli.registry import TAKES_COMMAND
 from orchestrator.cluster import Cluster
 from orchestrator.config.spec import GATEWAY
+from orchestrator.processes.ports import PortReservation
 from orchestrator.processes.process import processes_of_run
 from orchestrator.supervision.supervisor import Supervisor
 
@@ -102,7 +104,19 @@ class Shell:
                 return run_here(*arguments)
         with self.running(*arguments) as process:
             out, err = process.communicate(timeout=3 * BOUND_S)
+        if self.root != ROOT:
+            self._reserve_ports()
         return process.returncode, out, err
+
+    def _reserve_ports(self) -> None:
+        """Keep tests in other processes from taking the ports between `down` and `up`.
+
+        ``tests/conftest.py`` does that only for clusters that are created in this process.
+        """
+        with contextlib.suppress(OSError):  # There is no cluster, or they are reserved already.
+            state = self.remembered()
+            if state["base_port_auto"]:
+                weakref.finalize(self, PortReservation(state["host"], state["base_port"]).close)
 
     def document(self, *arguments: str, code: int = 0) -> dict[str, Any]:
         """Run a command with ``--json``; return its document."""

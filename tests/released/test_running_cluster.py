@@ -7,6 +7,7 @@ import shutil
 
 import pytest
 
+from orchestrator.processes.ports import PortReservation
 from orchestrator.processes.process import processes_of_run
 from raftcache.client import Client
 
@@ -67,7 +68,9 @@ def test_it_is_used_upgraded_and_taken_down(shell):
     run_id = shell.remembered()["run_id"]
     assert shell.document("down")["stopped"] == 3
     assert processes_of_run(run_id) == []
-    assert shell("up")[0] == 0
+    with pytest.raises(OSError, match="in use"):  # No test in another process can take its ports.
+        PortReservation("127.0.0.1", shell.remembered()["base_port"]).close()
+    shell.document("up")
     assert shell("get", "greeting")[1] == "hello\n"
 
 
