@@ -48,6 +48,8 @@ CHANGE_KINDS_VERSION: Final = 3
 SEVERAL: Final = 4
 """From this number of plain sets on it is faster than setting keys one by one."""
 _SETS: Final = {Set}
+_EVICTION_COSTS: Final = memory_costs(3)
+"""The formula of all versions that evict."""
 
 
 class ChangeObserver(Protocol):
@@ -82,6 +84,8 @@ class Keyspace:
         self._payload_bytes = 0
         """The total length of all keys and values."""
         self._costs = memory_costs(1)
+        self.bound_bytes = self.volatile_bytes = 0
+        """The memory of the records that are bound to a session, and of the others that expire."""
         self._digest_sum = 0
         self._history = History(history_changes, history_bytes)
         self.history_size: tuple[int, int] | None = None
@@ -112,10 +116,11 @@ class Keyspace:
         deadline_bytes = costs.deadline_bytes if timed else 0
         return costs.record_bytes + len(key) + value_bytes + deadline_bytes
 
-    def nth(self, position: int, *, timed: bool) -> tuple[bytes, Record]:
-        """Return a key by its position among all, or, if ``timed``, among those with a deadline."""
-        key: bytes = self._deadlines[position][1] if timed else self._ordered[position]
-        return key, self._records[key]
+    def keys_at(self, position: int, count: int, *, timed: bool) -> list[bytes]:
+        """Return up to ``count`` keys from a position; if ``timed``, of those with a deadline."""
+        keys = self._deadlines if timed else self._ordered
+        found = [keys[position]] if count == 1 else keys[position : position + count]
+        return [key for _, key in found] if timed else found
 
     def count_keys(self, *, timed: bool) -> int:
         """Return the number of keys, or, if ``timed``, of those with a deadline."""
@@ -256,6 +261,8 @@ class Keyspace:
             self._move_deadline(key, 0, record.deadline_ms)
         if record.session:
             self.sessions.bind(record.session, key)
+        if record.deadline_ms or record.session:
+            self._count_lifetime(key, record, 1)
         self._digest_sum = (digest_sum + record_digest(key, record)) & MASK
         self._records[key] = record
         self._record_change(record.mod_rev, key, before, SET)
@@ -292,6 +299,8 @@ class Keyspace:
             self._watcher.on_touch(key, before)
         self._move_deadline(key, before.deadline_ms, deadline_ms)
         record = with_lifetime(before, deadline_ms, ttl_ms, before.session)
+        self._count_lifetime(key, before, -1)
+        self._count_lifetime(key, record, 1)
         change = record_digest(key, record) - record_digest(key, before)
         self._digest_sum = (self._digest_sum + change) & MASK
         self._records[key] = record
@@ -316,6 +325,18 @@ class Keyspace:
             self._move_deadline(key, before.deadline_ms, 0)
         if before.session:
             self.sessions.unbind(before.session, key)
+        if before.deadline_ms or before.session:
+            self._count_lifetime(key, before, -1)
+
+    def _count_lifetime(self, key: bytes, record: Record, sign: int) -> None:
+        """Add a record to ``bound_bytes`` or ``volatile_bytes``, or subtract it."""
+        size = _EVICTION_COSTS.record_bytes + len(key) + len(record.value)
+        if record.deadline_ms:
+            size += _EVICTION_COSTS.deadline_bytes
+        if record.session:
+            self.bound_bytes += sign * size
+        elif record.deadline_ms:
+            self.volatile_bytes += sign * size
 
     def _record_change(self, rev: int, key: bytes, before: Record | None, kind: int) -> None:
         if self._watcher is not None and before is not None:
@@ -421,6 +442,7 @@ class Keyspace:
             self._deadlines.update([(r.deadline_ms, key) for key, r in pairs if r.deadline_ms])
             self.next_deadline_ms = self._deadlines[0][0] if len(self._deadlines) else NEVER
             for key, record in pairs:
+                self._count_lifetime(key, record, 1)
                 if record.session:
                     self.sessions.bind(record.session, key)
 

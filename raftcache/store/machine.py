@@ -146,9 +146,16 @@ class StateMachine:
         """See :meth:`Keyspace.count_keys`."""
         return self._keyspace.count_keys(timed=timed)
 
-    def nth(self, position: int, *, timed: bool) -> tuple[bytes, Record]:
-        """See :meth:`Keyspace.nth`."""
-        return self._keyspace.nth(position, timed=timed)
+    def keys_at(self, position: int, count: int, *, timed: bool) -> list[bytes]:
+        """See :meth:`Keyspace.keys_at`."""
+        return self._keyspace.keys_at(position, count, timed=timed)
+
+    def unbound_bytes(self, *, timed: bool) -> int:
+        """Return the memory of the keys without a session; if ``timed``, of those that expire."""
+        keyspace = self._keyspace
+        if timed:
+            return keyspace.volatile_bytes
+        return keyspace.data_bytes - keyspace.bound_bytes - keyspace.sessions.keys_bytes
 
     def record_bytes(self, key: bytes, value_bytes: int, *, timed: bool) -> int:
         """See :meth:`Keyspace.record_bytes`."""

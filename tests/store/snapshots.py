@@ -90,6 +90,8 @@ def assert_same(machine: StateMachine, other: StateMachine) -> None:
     assert machine.store_rev == other.store_rev
     assert machine.digest() == other.digest()
     assert machine.data_bytes == other.data_bytes
+    assert machine.unbound_bytes(timed=True) == other.unbound_bytes(timed=True)
+    assert machine.unbound_bytes(timed=False) == other.unbound_bytes(timed=False)
     assert list(ours.scan(Span(b"", None), {})) == list(theirs.scan(Span(b"", None), {}))
     assert ours.oldest_rev == theirs.oldest_rev
     assert _past(ours) == _past(theirs)

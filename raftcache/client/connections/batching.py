@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
-from ...errors import OutcomeUnknown, RequestError, Timeout, TooLarge, Unreachable
+from ...errors import OutcomeUnknown, OverQuota, RequestError, Timeout, TooLarge, Unreachable
 from ..requests import clock, codec
 from ..requests.codec import Fields
 from ..requests.routing import Kind
@@ -195,8 +195,8 @@ class BatchQueue:
                 spec = RequestSpec("batch", {"ops": ops}, self._kind, _RESULTS)
                 results = spec.read(await self._send_request(spec, deadline_ms))
         except BaseException as error:  # noqa: BLE001 - the callers must receive any error
-            if isinstance(error, TooLarge) and len(batch) > 1:
-                await self._send_halves(batch)
+            if isinstance(error, TooLarge | OverQuota) and len(batch) > 1:
+                await self._send_halves(batch, error)
                 return
             for entry in batch:
                 if not entry.future.done():
@@ -210,9 +210,10 @@ class BatchQueue:
                 else:
                     entry.future.set_exception(codec.error_of(result))
 
-    async def _send_halves(self, batch: list[_Entry]) -> None:
-        """Send a batch that was larger than the nodes accept as two requests."""
-        self._bytes_max = min(self._bytes_max, sum(entry.size for entry in batch) // 2)
+    async def _send_halves(self, batch: list[_Entry], error: RequestError) -> None:
+        """Send a batch that was refused as a whole as two requests: some of its calls may fit."""
+        if isinstance(error, TooLarge):
+            self._bytes_max = min(self._bytes_max, sum(entry.size for entry in batch) // 2)
         middle = len(batch) // 2
         for half in (batch[:middle], batch[middle:]):
             if waiting := [entry for entry in half if not entry.future.done()]:

@@ -62,7 +62,12 @@ def status_fields(
         "pid": node.info.pid,
         "build": node.info.build,
         "durability": node.info.durability,
-        "alarms": peers.alarms() + _alarms(node, disk) + maintenance.state_checker.alarms,
+        "alarms": [
+            *peers.alarms(),
+            *_alarms(node, disk),
+            *maintenance.state_checker.alarms,
+            *maintenance.quota.alarms(),
+        ],
         "faults": rules_in_force(node),
         "dropped": dict(sorted(node.dropped.items())),
         "metrics": _metrics(node, router),

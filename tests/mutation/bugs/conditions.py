@@ -8,6 +8,7 @@ _MACHINE = "raftcache.store.machine:StateMachine"
 _DRAFT = "raftcache.store.context:StagedChanges"
 _KEYSPACE = "raftcache.store.keyspace:Keyspace"
 _ROOM = "raftcache.node.maintenance.eviction:Evictor"
+_QUOTA = "raftcache.node.maintenance.quota:Quota"
 _TOUCHES = "raftcache.node.maintenance.ttl_refresh:TtlRefresher"
 
 CONDITION_BUGS = (
@@ -33,11 +34,11 @@ CONDITION_BUGS = (
         "looks at a fence before the log instead of within it",
         "a condition is looked at where the operation is done",
         Edit(
-            f"{_ROOM}.make",
+            f"{_QUOTA}.make",
             "commands: list[Any] = [pending.request.command for pending in requests]",
             "commands: list[Any] = [\n"
             "    command.op\n"
-            "    if type(command) is Fenced\n"
+            "    if type(command).__name__ == 'Fenced'\n"
             "    and (record := self._node.store.find(command.key)) is not None\n"
             "    and record.create_rev == command.create_rev\n"
             "    else command\n"
@@ -128,7 +129,7 @@ CONDITION_BUGS = (
         "lets keys go that are bound to a session",
         "a key that is bound goes with its session alone",
         Edit(f"{_WRITES}:evict", "record.session", "False"),
-        Edit(f"{_ROOM}._least_recent", "record.session", "False"),
+        Edit(f"{_ROOM}._evictable", "record.session", "False"),
         world="full",
     ),
     bug(
@@ -140,19 +141,23 @@ CONDITION_BUGS = (
     bug(
         "lets a key go that the same entry writes",
         "a condition does not fail for want of room",
-        Edit(f"{_ROOM}._least_recent", "key in written", "False"),
+        Edit(f"{_ROOM}._sample", "key not in kept", "True"),
         world="full",
     ),
     bug(
         "lets keys go though nothing may",
         "without eviction, a write without room is refused",
-        Edit(f"{_ROOM}._least_recent", 'eviction == "none"', "False"),
+        Edit(f"{_ROOM}.evictable_bytes", 'self._node.limits.eviction == "none"', "False"),
         world="full",
     ),
     bug(
         "forgets what entries on their way will add",
         "what is on its way takes room too",
-        Edit(f"{_ROOM}.make", "left -= sum([plan.added for _, plan in self._unapplied])", "pass"),
+        Edit(
+            f"{_QUOTA}._fit_easily",
+            "self._left -= sum([plan.added - plan.freed for _, plan in self._unapplied])",
+            "pass",
+        ),
         world="full",
     ),
 )
