@@ -56,7 +56,12 @@ def view_as_json(view: ClusterView) -> dict[str, Any]:
     nodes = [_with_memory_bytes(node) for node in view.nodes]
     for node in nodes:
         del node["voter"]
-    return {**msgspec.structs.asdict(view), "nodes": nodes, "health": view.health}
+    return {
+        **msgspec.structs.asdict(view),
+        "nodes": nodes,
+        "health": view.health,
+        "trusted_keys_differ": [*view.differing_keys],
+    }
 
 
 def gateway_as_json(gateway: GatewayView | None) -> dict[str, Any] | None:

@@ -23,6 +23,9 @@ if TYPE_CHECKING:
     from ..links.state import LinkState
 
 ASK_SECONDS = 0.5
+_KEYS_DIFFER = (
+    "trusted_keys_differ: they are not those of {others}. Copy the newest trusted.json to all nodes"
+)
 
 
 class NodeView(msgspec.Struct, frozen=True, kw_only=True):
@@ -95,11 +98,32 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def alarms(self) -> list[tuple[str, str]]:
         """All alarms, as (node, alarm)."""
-        return [
+        reported = [
             (node.name, alarm)
             for node in self.nodes
             for alarm in (node.status or {}).get("alarms", [])
         ]
+        return reported + [
+            (name, _KEYS_DIFFER.format(others=", ".join(others)))
+            for name, others in self.differing_keys.items()
+        ]
+
+    @property
+    def differing_keys(self) -> dict[str, list[str]]:
+        """The nodes whose trusted keys are not those of a majority, and from whose they differ.
+
+        Only nodes that report their trusted keys are compared.
+        """
+        digests = {
+            node.name: digest
+            for node in self.nodes
+            if (digest := (node.status or {}).get("trusted_keys"))
+        }
+        others = {
+            name: [other for other in digests if digests[other] != digest]
+            for name, digest in digests.items()
+        }
+        return {name: found for name, found in others.items() if 2 * len(found) >= len(digests)}
 
     @property
     def faults(self) -> dict[str, list[Any]]:

@@ -43,6 +43,8 @@ class NodeContext:
     """Connections closed because there were too many, or because they did not authenticate."""
     rejected_keys: int = 0
     """Connections closed because their key was not trusted."""
+    trusted_keys: str | None = None
+    """The digest of the trusted keys; None without keys."""
     longest_turn_ms: float = 0.0
     dropped: Counter[str] = field(default_factory=Counter)
     """How many frames of peers were ignored, by reason."""

@@ -128,7 +128,10 @@ def reason_not_ready(status: Mapping[str, Any]) -> str:
         return "the node was removed from the cluster"
     if status.get("leader") is None:
         return "the node knows no leader"
-    return "" if status.get("caught_up") else "the node has not caught up with the cluster yet"
+    if not status.get("caught_up"):
+        return "the node has not caught up with the cluster yet"
+    # Whoever restarts one node after the other counts a ready node for the majority.
+    return "the node does not vote yet" if status.get("joins") else ""
 
 
 def _unavailable(message: str) -> HttpError:

@@ -48,6 +48,24 @@ def test_a_learner_that_is_to_stay_one_is_not_promoted() -> None:
 
     assert settle(cluster) == ["n1#1", "n2#1", "n3#1"]
     assert configuration(cluster, leader).learners == ("n4#2",)
+    assert cluster.ask(name, "status")["joins"] is False
+
+
+def test_a_learner_that_has_caught_up_reports_that_it_joins_until_it_votes() -> None:
+    """Its promotion comes after that of another learner, which lags."""
+    cluster, leader, _ = joinable()
+    slow = add(cluster, leader)
+    lose(cluster, lambda _source, target, frame: target == slow and bool(frame.messages))
+    name = add(cluster, leader)
+    cluster.run_until(lambda: cluster.process(name).is_open)
+    cluster.run_ms(3_000)
+
+    status = cluster.ask(name, "status")
+    assert (status["caught_up"], status["joins"]) == (True, True)
+    cluster.heal()
+    assert len(settle(cluster)) == 5
+    cluster.run_ms(1_000)
+    assert cluster.ask(name, "status")["joins"] is False
 
 
 def test_a_follower_is_removed_and_keeps_quiet() -> None:

@@ -57,6 +57,7 @@ def test_a_node_whose_loop_hangs_is_not_alive(tmp_path: Path) -> None:
         ({"role": "removed"}, "was removed"),
         ({"leader": None}, "knows no leader"),
         ({"caught_up": False}, "has not caught up"),
+        ({"joins": True}, "does not vote yet"),
     ],
 )
 def test_a_node_that_is_not_ready_says_why(

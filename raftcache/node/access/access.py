@@ -31,6 +31,8 @@ class Access:
     ) -> None:
         self._watch = KeyWatch(folder, name)
         self._keys = self._watch.latest
+        self.trusted_digest = self._keys.trusted.digest()
+        """Identifies the trusted keys that are in force."""
         self.authenticator = Authenticator(context, *self._keys, RejectedConnections(spare_files))
         self._peers: PeerSockets | None = None
         self._sockets: list[AuthenticatedSocket] = []
@@ -58,6 +60,7 @@ class Access:
 
     def _apply(self, peers: PeerSockets) -> None:
         before, self._keys = self._keys, self._watch.latest
+        self.trusted_digest = self._keys.trusted.digest()
         if self.authenticator.update(*self._keys):
             for socket in self._sockets:
                 socket.disconnect()

@@ -41,6 +41,7 @@ class NodeWithoutState:
         self.now_ms = self.started_ms = 0
         self.client_count = 0
         self.rejected_connections = self.rejected_keys = 0
+        self.trusted_keys: str | None = None
         self.longest_turn_ms = 0.0
         self.key_count = 0
         self.dropped: Counter[str] = Counter()
@@ -164,6 +165,7 @@ class NodeWithoutState:
             "pid": self.info.pid,
             "build": self.info.build,
             "durability": self.info.durability,
+            "trusted_keys": self.trusted_keys,
             "alarms": [self._alarm] if self._alarm else [],
             "faults": [],
             "dropped": dict(sorted(self.dropped.items())),

@@ -49,6 +49,8 @@ def status_fields(
         "snapshot_index": newest.meta.last_included_index if newest is not None else 0,
         "snapshot_progress": msgspec.to_builtins(snapshots.progress),
         "caught_up": readiness.has_caught_up,
+        "joins": _joins(state),
+        "trusted_keys": node.trusted_keys,
         "peers": _peers(node),
         "sizes": _sizes(node),
         "counts": _counts(node),
@@ -72,6 +74,12 @@ def status_fields(
         "dropped": dict(sorted(node.dropped.items())),
         "metrics": _metrics(node, router),
     }
+
+
+def _joins(state: RaftState) -> bool:
+    """Return whether this node is a learner that waits for its promotion."""
+    member = state.configuration.member(state.server_id)
+    return state.server_id in state.configuration.learners and bool(member and member.change)
 
 
 def _metrics(node: NodeContext, router: RequestRouter) -> dict[str, Any]:
