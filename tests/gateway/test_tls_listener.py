@@ -1,0 +1,115 @@
+"""The limit for unfinished TLS handshakes, and the files of a certificate."""
+
+import asyncio
+import shutil
+import socket
+import ssl
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from raftcache.gateway.access import tls_listener
+from raftcache.gateway.access.certificate import Certificate
+from raftcache.gateway.access.tls_listener import TlsListener
+from raftcache.gateway.settings import SettingsError, Tls
+
+from .certificates import make_certificate, trusting
+from .harness import BOUND_S
+
+
+@pytest.fixture(scope="module")
+def pairs(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("tls")
+    return [make_certificate(folder, name) for name in ("first.example", "second.example")]
+
+
+@pytest.fixture
+def files(pairs, tmp_path):
+    own = Tls(str(tmp_path / "tls.pem"), str(tmp_path / "tls.key"))
+    shutil.copy(pairs[0].certificate, own.certificate)
+    shutil.copy(pairs[0].key, own.key)
+    return own
+
+
+class Greeter(asyncio.Protocol):
+    """Greets a client, and closes the connection."""
+
+    def connection_made(self, transport):
+        transport.write(b"hello")
+        transport.close()
+
+
+def test_only_unfinished_handshakes_count_and_the_oldest_is_ended(pairs, monkeypatch):
+    monkeypatch.setattr(tls_listener, "HANDSHAKES_MAX", 3)
+    monkeypatch.setattr(tls_listener, "HANDSHAKE_SECONDS", 10 * BOUND_S)
+    listening = socket.create_server(("127.0.0.1", 0))
+    address = listening.getsockname()
+
+    def greet(connection):
+        with trusting(pairs[0]).wrap_socket(connection) as secured:
+            assert secured.recv(5) == b"hello"
+
+    def connect():
+        return opened.enter_context(socket.create_connection(address, timeout=BOUND_S))
+
+    def clients():
+        slow = connect()
+        for _ in range(5):
+            greet(connect())
+        greet(slow)
+        silent = [connect() for _ in range(4)]
+        assert silent[0].recv(1) == b""
+        greet(silent[1])
+        return silent[2]
+
+    async def serve():
+        listener = TlsListener(listening, Greeter, Certificate(pairs[0]).context)
+        listener.start(10)
+        try:
+            waiting = await asyncio.to_thread(clients)
+        finally:
+            await listener.close()
+        assert await asyncio.to_thread(waiting.recv, 1) == b""
+        assert (listening.fileno(), len(asyncio.all_tasks())) == (-1, 1)
+
+    with ExitStack() as opened:
+        asyncio.run(serve())
+
+
+def serves(certificate, pair):
+    """Return whether a new connection gets the certificate of this pair."""
+    there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
+    client = trusting(pair).wrap_bio(back, there)
+    server = certificate.context.wrap_bio(there, back, server_side=True)
+    for side in (client, server):
+        with pytest.raises(ssl.SSLWantReadError):
+            side.do_handshake()
+    try:
+        client.do_handshake()
+    except ssl.SSLCertVerificationError:
+        return False
+    return True
+
+
+@pytest.mark.parametrize("order", [("certificate", "key"), ("key", "certificate")], ids=str)
+def test_a_new_certificate_is_used_once_both_files_are_replaced(pairs, files, order, caplog):
+    certificate = Certificate(files)
+    first, last = (Path(getattr(files, name)) for name in order)
+    new = [shutil.copy(getattr(pairs[1], name), first.with_name(name)) for name in order]
+
+    first.unlink()
+    assert serves(certificate, pairs[0])
+    Path(new[0]).replace(first)
+    assert [serves(certificate, pair) for pair in pairs] == [True, False]
+    assert caplog.text.count("the former certificate stays in use") == 2, "once for each change"
+    Path(new[1]).replace(last)
+    assert [serves(certificate, pair) for pair in (*pairs, pairs[1])] == [False, True, True]
+
+
+@pytest.mark.parametrize("name", ["certificate", "key"])
+def test_a_missing_file_is_named(files, name):
+    Path(getattr(files, name)).unlink()
+
+    with pytest.raises(SettingsError, match=f"^{getattr(files, name)}: cannot be read"):
+        Certificate(files)
