@@ -209,6 +209,10 @@ def _without_file(here: Path | None) -> NoCluster:
         if path.name.lower() in {FILE_NAME, "cluster.yml"} and path.is_file():
             cure = f"mv {path.name} {FILE_NAME}   gives yours the right name"
             return NoCluster(message, hint=cure)
+    if os.path.lexists(Paths(here / STATE_NAME, None).cluster_json):
+        hint = (
+            f"bin/cluster down   stops the cluster in {STATE_NAME}, also without the file\n{hint}"
+        )
     return NoClusterFile(message, hint=f"bin/cluster up   writes one, and starts a cluster\n{hint}")
 
 

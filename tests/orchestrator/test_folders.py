@@ -12,7 +12,7 @@ import pytest
 from orchestrator.processes.process import processes_of_run
 from raftcache.client.discovery import NoLocalCluster, local_endpoints
 
-from .shell import Shell, until
+from .shell import Shell, run_here, until
 
 pytestmark = pytest.mark.processes
 
@@ -227,3 +227,45 @@ def test_a_cluster_outlives_the_mount_through_which_it_was_started(tmp_path):
     run_id = shell.remembered()["run_id"]
     assert shell("down")[0] == 0
     assert processes_of_run(run_id) == []
+
+
+@pytest.mark.parametrize(
+    ("change", "place", "options"),
+    [
+        ("rm cluster.yaml", "app", ()),
+        ("rm cluster.yaml; mkdir sub", "app/sub", ()),
+        ("rm cluster.yaml", ".", ("--file", "app/cluster.yaml")),
+        ("rm -r cluster.yaml .cluster", "app", ()),
+        ("ln -sf missing cluster.yaml", "app", ()),
+        ("echo '<<<<<<< [' > cluster.yaml", "app", ()),
+    ],
+)
+def test_down_stops_a_cluster_whose_file_is_missing_or_invalid(
+    shell, tmp_path, monkeypatch, change, place, options
+):
+    run_id = shell.remembered()["run_id"]
+    subprocess.run(["sh", "-ec", change], cwd=shell.folder, check=True)
+    monkeypatch.chdir(tmp_path / place)
+    try:
+        code, out, err = run_here(*options, "down")
+
+        assert (code, processes_of_run(run_id)) == (0, []), (out, err)
+    finally:
+        run_here("down", "--run", run_id)
+
+
+def test_down_without_a_file_leaves_the_cluster_of_a_parent_folder_alone(shell):
+    (shell.folder / "inner").mkdir()
+    inner = Shell(shell.folder / "inner", YAML)
+    assert inner("up")[0] == 0
+    (inner.folder / "cluster.yaml").unlink()
+
+    assert inner.document("down")["stopped"] == 1
+    assert inner.document("down", "--wipe")["wiped"]
+
+    assert shell("get", "k")[1] == "original\n"
+
+
+def test_down_with_a_misspelt_file_stops_nothing(shell):
+    assert shell("--file", "clustr.yaml", "down", "--wipe")[0] == 78
+    assert shell("get", "k")[1] == "original\n"

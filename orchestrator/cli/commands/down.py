@@ -1,6 +1,11 @@
 """`down`: stops the cluster and checks that nothing is left."""
 
+import os
+from pathlib import Path
+
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, UsageError
+from ...folder.paths import FILE_NAME, FILE_VARIABLE, STATE_NAME, Paths, working_folder
+from ...folder.runs import run_in
 from ...lifecycle.stop import StopResult, stop_cluster, stop_run
 from ...lifecycle.volatile_data import stop_loses_data
 from ..command import Call, argument, command
@@ -25,9 +30,32 @@ def run_down(call: Call) -> int:
         if call.options.wipe:
             raise UsageError("--run only ends a cluster; --wipe deletes the one of this folder")
         return report_stop(call.console, stop_run(call.options.run))
-    if stop_loses_data(call.paths):
+    paths = _cluster_without_file(call) or call.paths
+    if stop_loses_data(paths):
         call.console.note("warning: durability: memory keeps nothing: all data goes with the nodes")
-    return report_stop(call.console, stop_cluster(call.paths, wipe=call.options.wipe))
+    return report_stop(call.console, stop_cluster(paths, wipe=call.options.wipe))
+
+
+def _cluster_without_file(call: Call) -> Paths | None:
+    """Return the cluster that is meant if its cluster.yaml is gone.
+
+    It takes precedence over a cluster.yaml further up, which belongs to another cluster.
+    """
+    file, state, here = call.options.file, call.options.state, working_folder()
+    if state is not None:
+        return None
+    if file is not None:
+        folders = [] if os.path.lexists(file) else [Path(file).resolve().parent]
+    else:
+        folders = [] if here is None or os.environ.get(FILE_VARIABLE) else [here, *here.parents]
+    for folder in folders:
+        if (folder / FILE_NAME).is_file():
+            break
+        paths = Paths(folder / STATE_NAME, None)
+        if os.path.lexists(paths.cluster_json) or run_in(paths.run) is not None:
+            call.console.note(f"this is the cluster of {paths.state}, which has no {FILE_NAME}")
+            return paths
+    return None
 
 
 def report_stop(console: Console, stopped: StopResult) -> int:
