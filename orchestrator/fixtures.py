@@ -1,23 +1,34 @@
 """The entry point for pytest: it loads the fixtures of ``testing`` where the package is installed.
 
-Without the extra `cluster`, the fixtures only say what to install, so that pytest still runs the
-tests that need no cluster.
+Without the extra `cluster`, or with a pytest that is too old, the fixtures only say what to
+install, so that pytest still runs the tests that need no cluster.
 """
 
 import pytest
 
 from .extra import MissingPackage, require_extra
+from .pytest_options import add_marker, add_options
 
-try:
-    require_extra()
-except MissingPackage as error:
-    _missing = f"this fixture starts a cluster: {error.message}: {error.hint}"
+
+def _obstacle() -> str:
+    """Return why the fixtures can't be loaded; empty if they can."""
+    if not hasattr(pytest, "StashKey"):
+        return "this needs pytest 7 or newer: pip install --upgrade pytest"
+    try:
+        require_extra()
+    except MissingPackage as error:
+        return f"{error.message}: {error.hint}"
+    return ""
+
+
+if _reason := _obstacle():
 
     def _explain() -> None:
-        """Start a cluster: install 'raftcache[cluster]' first."""
-        pytest.fail(_missing, pytrace=False)
+        """Start a cluster: install 'raftcache[cluster,testing]' first."""
+        pytest.fail(f"this fixture starts a cluster: {_reason}", pytrace=False)
 
     _fixture = pytest.fixture(scope="session")(_explain)
     raft_cluster = raft_cluster_session = raft_cluster_factory = _fixture
+    pytest_addoption, pytest_configure = add_options, add_marker
 else:
     pytest_plugins = [f"{__package__}.testing"]

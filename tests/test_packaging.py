@@ -140,7 +140,12 @@ def test_without_the_extra_pytest_runs_and_the_fixture_says_what_to_install(
     fresh: Path, tmp_path: Path
 ) -> None:
     (tmp_path / "test_suite.py").write_text(
-        "def test_without(): pass\ndef test_with(raft_cluster): pass\n"
+        "import pytest\ndef test_without(): pass\n"
+        "@pytest.mark.raft_cluster(nodes=5)\ndef test_with(raft_cluster): pass\n"
+    )
+    (tmp_path / "pytest.ini").write_text(
+        "[pytest]\naddopts = --strict-markers --strict-config --raftcache-keep\n"
+        "raft_cluster_nodes = 1\nraft_cluster_durability = memory\n"
     )
     program = """
 import sys

@@ -34,6 +34,7 @@ except MissingPackage as error:
     raise pytest.UsageError(f"{__name__}: {error.message}: {error.hint}") from error
 
 from ..errors import OrchestratorError, UsageError
+from ..pytest_options import add_marker, add_options
 from .cluster import RaftCluster
 from .current import Current
 from .pool import Pool, Shape, read_shape
@@ -43,10 +44,6 @@ __all__ = ["RaftCluster", "RecordingClient"]
 
 _NAMES = ("orchestrator.testing", "raftcache_orchestrator.testing")
 """The names of this module in a clone and as installed. A test suite in a clone may load both."""
-_MARKER = (
-    "raft_cluster(nodes=3, durability='os', fresh=False, settings={}): "
-    "the kind of cluster that the fixture raft_cluster gives to this test"
-)
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
@@ -55,23 +52,13 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     if others:
         pluginmanager.unregister(name=others[0])
         return
-    parser.getgroup("raftcache").addoption(
-        "--raftcache-keep",
-        action="store_true",
-        help="leave the folders of all clusters (logs, data) where they are, and tell where",
-    )
-    parser.addini("raft_cluster_nodes", "how many nodes a cluster has by default", default="3")
-    parser.addini(
-        "raft_cluster_durability",
-        "os, memory or fsync: what a cluster has by default",
-        default="os",
-    )
+    add_options(parser)
 
 
 def pytest_configure(config: pytest.Config) -> None:
     """Register the marker, and let clients know that tests may have clusters."""
     fixture.is_loaded = True
-    config.addinivalue_line("markers", _MARKER)
+    add_marker(config)
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -147,15 +134,14 @@ def raft_cluster_factory(
     return make
 
 
-@pytest.hookimpl(wrapper=True)
+@pytest.hookimpl(hookwrapper=True)  # pytest 7 may have a pluggy without `wrapper`
 def pytest_runtest_makereport(item: pytest.Item) -> Any:
     """Add faults, status and logs of the cluster to the report of a failed test."""
-    report = yield
+    report = (yield).get_result()
     if report.when == "call" and report.failed:
         for name, value in getattr(item, "funcargs", {}).items():
             if isinstance(value, RaftCluster):
                 report.sections.append((f"cluster of {name}", value.report()))
-    return report
 
 
 def pytest_terminal_summary(terminalreporter: Any, config: pytest.Config) -> None:
