@@ -4,8 +4,9 @@ import pytest
 
 from raftcache.gateway.http.host_check import Access
 from raftcache.gateway.http.responses import HttpError
+from tests.client.fake_node import FakeNode
 
-from .harness import Running
+from .harness import Running, Store
 
 KEY = "/api/v1/key/k"
 
@@ -91,3 +92,36 @@ def test_a_request_names_its_host_once_or_as_http_1_0_not_at_all() -> None:
         with pytest.raises(HttpError) as raised:
             access.check(hosts, [], host_required=host_required)
         assert raised.value.status == 400
+
+
+@pytest.mark.parametrize(
+    ("host", "origin", "status"),
+    [
+        ("cache.example", "https://cache.example", 200),
+        ("cache.example:443", "https://cache.example", 200),
+        ("Cache.Example:8443", "https://cache.example:8443", 200),
+        ("cache.example", "http://cache.example", 200),
+        ("cache.example", "https://cache.example:8443", 403),
+        ("cache.example:8443", "https://cache.example", 403),
+        ("cache.example", "https://other.example", 403),
+        ("cache.example", "https://cache.example.other.example", 403),
+        ("cache.example", "ftp://cache.example", 403),
+        ("127.0.0.1:PORT", "https://cache.example", 403),
+    ],
+)
+def test_behind_a_proxy_that_ends_tls_the_origin_must_equal_the_host(host, origin, status):
+    with (
+        FakeNode(Store()) as node,
+        Running([node.endpoint], names=["cache.example", "other.example"]) as running,
+    ):
+        host = host.replace("PORT", str(running.port))
+
+        assert running.ask("GET", "/api/v1/cluster", Host=host, Origin=origin).status == status
+
+
+def test_an_ipv4_address_is_accepted_on_a_socket_for_both_families() -> None:
+    access = Access("::", 7480)
+
+    access.check(["192.0.2.1:7480"], [], local="::ffff:192.0.2.1")
+    with pytest.raises(HttpError):
+        access.check(["192.0.2.2:7480"], [], local="::ffff:192.0.2.1")

@@ -24,6 +24,7 @@ def watch(wire: Wire, query: str = "", **headers: str) -> Iterator[StreamedEvent
     answer = wire.read()
     assert answer.status == 200, answer
     assert answer.headers["content-type"] == "text/event-stream"
+    assert answer.headers["x-accel-buffering"] == "no", "nginx would hold the events back"
     return wire.events()
 
 

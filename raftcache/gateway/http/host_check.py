@@ -59,8 +59,7 @@ class Access:
                 close=True,
             )
         for origin in origins:
-            scheme, _, name = origin.lower().partition("://")
-            if scheme != self._scheme or not (name == host or name in self._hosts):
+            if not self._is_own_origin(origin.lower(), host or ""):
                 raise HttpError(
                     HTTPStatus.FORBIDDEN,
                     "a page of another origin may not use this server",
@@ -68,12 +67,21 @@ class Access:
                 )
 
     def _is_own(self, host: str, local: str) -> bool:
-        if host in self._hosts:
+        if host in self._hosts or self._is_named(host):
             return True
+        # A socket for both address families reports an IPv4 address in the form of IPv6.
+        return bool(local) and host in self._written(local.removeprefix("::ffff:"))
+
+    def _is_named(self, host: str) -> bool:
         found = _HOST.fullmatch(host)
-        if found is not None and found[1] in self._names:
+        return found is not None and found[1] in self._names
+
+    def _is_own_origin(self, origin: str, host: str) -> bool:
+        scheme, _, name = origin.partition("://")
+        if scheme == self._scheme and (name == host or name in self._hosts):
             return True
-        return bool(local) and host in self._written(local)
+        # A proxy that ends TLS passes on one of the names, with or without the default port.
+        return scheme == "https" and self._is_named(host) and host in {name, f"{name}:443"}
 
     def _written(self, name: str) -> set[str]:
         """Return how a client writes this name; the default port of the scheme may be left out."""

@@ -145,8 +145,11 @@ def document(value: object) -> Response:
 
 
 def stream_headers(kind: str) -> dict[str, str]:
-    """Return the headers of a response whose body is sent while it is produced."""
-    return {**_COMMON, **_FRESH, "Content-Type": kind}
+    """Return the headers of a response whose body is sent while it is produced.
+
+    Without ``X-Accel-Buffering``, nginx would hold the body back until its buffer is full.
+    """
+    return {**_COMMON, **_FRESH, "Content-Type": kind, "X-Accel-Buffering": "no"}
 
 
 def nothing(status: HTTPStatus, headers: Mapping[str, str] | None = None) -> Response:
