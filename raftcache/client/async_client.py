@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 from ..errors import (
     BadRequest,
-    Compacted,
     Conflict,
     IndefiniteError,
     RequestError,
@@ -277,11 +276,9 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
     async def _sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
-    async def _await_change(self, step: Changed) -> bool:
+    async def _await_change(self, step: Changed) -> object | None:
         async with self.watch(step.key, prefix=step.prefix, from_rev=step.from_rev) as watch:
-            with contextlib.suppress(Compacted):
-                return await watch.next(step.seconds) is not None
-        return True
+            return await watch.next(step.seconds)
 
     async def _send(self, spec: RequestSpec[Any], deadline_ms: float) -> Fields:
         """Send one request. Writes are numbered in the session."""

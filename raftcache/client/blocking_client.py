@@ -1,13 +1,12 @@
 """The blocking client. Calls of several threads run at the same time (:mod:`.driver_pool`)."""
 
-import contextlib
 import time
 import weakref
 from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
-from ..errors import Compacted, Unsupported
+from ..errors import Unsupported
 from .client_base import ClientBase, Endpoints, Folder
 from .commands import Commands
 from .connections.blocking_transport import Interrupted
@@ -235,11 +234,9 @@ class Client(Commands[V], ClientBase[V], Closeable):
     def _sleep(self, seconds: float) -> None:
         time.sleep(seconds)
 
-    def _await_change(self, step: Changed) -> bool:
-        watch = self.watch(step.key, prefix=step.prefix, from_rev=step.from_rev)
-        with watch, contextlib.suppress(Compacted):
-            return watch.next(step.seconds) is not None
-        return True
+    def _await_change(self, step: Changed) -> object | None:
+        with self.watch(step.key, prefix=step.prefix, from_rev=step.from_rev) as watch:
+            return watch.next(step.seconds)
 
     def _do(self, work: Callable[[Driver], T], deadline_ms: float) -> T:
         """Run a function with a driver. Signal handlers can interrupt the wait."""

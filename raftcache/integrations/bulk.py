@@ -5,10 +5,9 @@ from contextlib import suppress
 from typing import Final
 
 from ..client import Client
-from ..errors import DefiniteError, NoSpace, OverQuota, TooLarge
+from ..client.recipes.outages import REFUSALS
+from ..errors import DefiniteError, TooLarge
 
-REFUSALS: Final = (TooLarge, OverQuota, NoSpace)
-"""The errors for a value that the cluster can't store."""
 _PAGE: Final = 10_000
 
 

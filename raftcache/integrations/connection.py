@@ -5,8 +5,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
 from ..client import Client, NoLocalCluster
-from ..client.recipes.caching import NO_ANSWER
-from ..client.recipes.outages import outage_of
+from ..client.recipes.outages import NO_ANSWER, outage_of
 from ..errors import NoSpace
 from . import bulk
 

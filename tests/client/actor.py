@@ -5,10 +5,11 @@ from typing import Any
 
 from raftcache.client.recipes.lease_queue import LeaseLost
 from raftcache.client.requests import codec
+from raftcache.client.requests.records import Event
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.specs import RequestSpec
 from raftcache.client.requests.steps import Changed, NeedSession, Pause, Step, Within
-from raftcache.errors import RequestError
+from raftcache.errors import Compacted, RequestError
 
 from .fake_node import Request
 from .fake_store import FakeStore
@@ -27,6 +28,7 @@ class Actor:
         self.result: Any = None
         self.error: BaseException | None = None
         self.done = False
+        self.steps_taken = 0
         self.paused: list[float] = []
         self.fails: Callable[[Request], RequestError | None] = lambda _request: None
         self._begin = steps
@@ -44,21 +46,22 @@ class Actor:
         """Whether there is a step that can be taken now."""
         if self.done:
             return False
-        waits = self._next
-        if not isinstance(waits, Changed):
-            return True
-        return any(
-            event["rev"] >= waits.from_rev
-            and (
-                event["key"] == waits.key
-                or (waits.prefix is not None and event["key"].startswith(waits.prefix))
-            )
-            for event in self.store.events
-        )
+        return not isinstance(self._next, Changed) or self._event(self._next) is not None
+
+    def _event(self, waits: Changed) -> Event[bytes] | None:
+        """Return the first change that a step waits for."""
+        for event in self.store.events:
+            key = event["key"]
+            if event["rev"] >= waits.from_rev and (
+                key == waits.key or (waits.prefix is not None and key.startswith(waits.prefix))
+            ):
+                return Event(event["kind"], key, event["value"], event["rev"])
+        return None
 
     def step(self) -> None:
         """Take one step."""
         step = self._next
+        self.steps_taken += 1
         match step:
             case NeedSession():
                 self._advance(lambda: self._steps.send(self.session))
@@ -69,9 +72,10 @@ class Actor:
             case Pause(seconds=seconds):
                 self.paused.append(seconds)
                 self._advance(lambda: self._steps.send(None))
-            case _:
-                is_changed = self.may_go_on
-                self._advance(lambda: self._steps.send(is_changed))
+            case Changed(from_rev=from_rev) if from_rev < self.store.oldest:
+                self._advance(lambda: self._steps.throw(Compacted("as told")))
+            case Changed():
+                self._advance(lambda: self._steps.send(self._event(step)))
 
     def run(self) -> Any:
         """Take all steps; return the result."""
@@ -87,7 +91,7 @@ class Actor:
         if error is None:
             reply = self.store._answer(request)
             assert reply is not None
-            reply = {"ok": True, **reply}
+            reply = {"ok": True, "store_rev": self.store.rev, **reply}
             if reply["ok"]:
                 self._advance(lambda: self._steps.send(spec.read(reply)))
                 return

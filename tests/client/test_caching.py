@@ -7,13 +7,14 @@ import pytest
 
 from raftcache.client import Client, Conflict
 from raftcache.client.recipes import outages
-from raftcache.client.recipes.caching import Caching, Found, cached
+from raftcache.client.recipes.caching import ATTEMPTS, Caching, Found, cached
 from raftcache.client.requests import codec
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.specs import RequestSpec
-from raftcache.errors import OutcomeUnknown, RequestError, TooLarge, Unreachable
+from raftcache.errors import NoSpace, OutcomeUnknown, OverQuota, RequestError, TooLarge, Unreachable
 
 from .actor import Actor
+from .fake_node import refusal
 from .fake_store import FakeStore
 
 
@@ -29,7 +30,7 @@ class NoCluster:
         self.cleared: list[bytes] = []
 
     def _clear(self, _session: Session, spec: RequestSpec[Any]) -> None:
-        [delete] = spec.fields["ops"]
+        *_, delete = spec.fields["ops"]
         self.cleared.append(delete["if_value"])
 
 
@@ -37,6 +38,7 @@ class KnownOutage:
     """An outage that does not end, and asks nobody."""
 
     is_known = is_closed = False
+    answers = 0
 
     def begin(self) -> None:
         self.is_known = True
@@ -91,17 +93,118 @@ def test_in_any_order_a_result_is_computed_once(seed: int, store: FakeStore) -> 
     assert set(store.values) == {b"k"}
 
 
-def test_who_fails_or_dies_leaves_it_to_the_next(store: FakeStore) -> None:
+def waiters(store, cache, count=3):
+    actors = [Actor(store, lambda: cache.look_up(b"k")) for _ in range(count)]
+    assert [actor.run() for actor in actors] == [None] * count
+    return actors
+
+
+@pytest.mark.parametrize("end", ["interrupted", "dead", "invalidated"])
+def test_one_waiter_takes_over_from_a_caller_that_did_not_finish(store, end):
     cache = caching()
-    actors = [Actor(store, lambda: cache.look_up(b"k")) for _ in range(3)]
-    founds = [actor.run() for actor in actors]
+    worker, found = claimed(store, cache)
+    first, *others = waiters(store, cache)
 
-    actors[0].begin_again(lambda: cache.end(founds[0])).run()
-    claimed = actors[1].run()
-    assert claimed.claim is not None
-    store.expire(actors[1].session.id)
+    if end == "interrupted":
+        worker.begin_again(lambda: cache.end(found, has_finished=False)).run()
+    elif end == "dead":
+        store.expire(worker.session.id)
+    else:
+        Actor(store, lambda: cache.invalidate(b"k")).run()
 
-    assert actors[2].run().claim is not None
+    assert first.run().claim is not None
+    assert [actor.run() for actor in others] == [None, None]
+
+
+@pytest.mark.parametrize("error", [None, TooLarge, OverQuota, NoSpace])
+def test_no_waiter_waits_again_after_an_exception_or_a_refused_result(store, error, caplog):
+    cache = caching()
+    worker, found = claimed(store, cache)
+    first, *others = waiters(store, cache)
+    apply = store._apply
+    store._apply = lambda op: (
+        refusal(error.code) if (op["op"], op["key"]) == ("set", b"k") else apply(op)
+    )
+
+    worker.begin_again(lambda: cache.end(found, b"k", error and b"5")).run()
+
+    assert first.run().claim is not None
+    assert [actor.run() for actor in others] == [Found(None)] * 2
+    assert ("slow was not stored" in caplog.text) == (error is not None)
+    waiters(store, cache)  # later callers wait for the new claim
+
+
+def test_a_waiter_notices_an_exception_between_its_watch_and_its_check(store):
+    cache = caching()
+    worker, found = claimed(store, cache)
+    [waiter] = waiters(store, cache, 1)
+    waiter.step()  # the watch ends without an event
+
+    worker.begin_again(lambda: cache.end(found)).run()
+    claimed(store, cache)
+
+    assert waiter.run() == Found(None)
+
+
+def test_a_waiter_continues_its_watch_after_the_history_was_compacted(store):
+    cache = caching()
+    worker, found = claimed(store, cache)
+    [waiter] = waiters(store, cache, 1)
+    store.rev = store.oldest = 100
+    waiter.step()
+    assert waiter.run() is None
+
+    worker.begin_again(lambda: cache.end(found)).run()
+    claimed(store, cache)
+
+    assert waiter.run() == Found(None)
+
+
+@pytest.mark.parametrize("timeouts", [ATTEMPTS - 1, ATTEMPTS])
+@pytest.mark.parametrize("operation", ["get", "set", "batch"])
+def test_a_timeout_while_other_calls_are_answered_is_no_outage(store, operation, timeouts):
+    """Many threads that open their connections at once delay each other."""
+    cache, errors = caching(), [Unreachable("as told")] * timeouts
+
+    def fail(request):
+        if request["op"] != operation or not errors:
+            return None
+        Actor(store, lambda: cache.look_up(b"other")).run()
+        return errors.pop()
+
+    worker = Actor(store, lambda: cache.look_up(b"k"))
+    worker.fails = fail
+    found = worker.run()
+    if found.claim is not None:
+        worker.begin_again(lambda: cache.end(found, b"k", b"5")).run()
+
+    assert (b"k" in store.values) == (timeouts < ATTEMPTS)
+    assert not cache._outage.is_known
+
+
+def test_a_waiter_keeps_waiting_while_other_calls_are_answered(store):
+    cache = caching()
+    claimed(store, cache)
+    [waiter] = waiters(store, cache, 1)
+
+    def fail(_request):
+        Actor(store, lambda: cache.look_up(b"other")).run()
+        return Unreachable("as told")
+
+    waiter.fails = fail
+    for _ in range(4 * ATTEMPTS):
+        waiter.step()
+
+    assert not waiter.done
+
+
+def test_a_call_whose_own_read_was_answered_still_notices_an_outage(store):
+    cache = caching()
+    actor = Actor(store, lambda: cache.look_up(b"k"))
+    actor.fails = lambda request: Unreachable("as told") if request["op"] == "set" else None
+
+    assert actor.run() == Found(None)
+    assert cache._outage.is_known
 
 
 @pytest.mark.parametrize("kept", [b"\xa3old", b"\xc1"])

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from raftcache.client import Fenced
-from raftcache.client.recipes.lease_queue import Held, LeaseLost, Limits, Queue
+from raftcache.client import Fenced, OverQuota
+from raftcache.client.recipes.lease_queue import STALLED_S, Held, LeaseLost, Limits, Queue
 from raftcache.client.requests import codec
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.steps import NeedSession, Steps, Within
@@ -224,3 +224,77 @@ def test_all_answers_together_may_take_no_longer_than_the_place(
     second = steps.send(Session(7, 1e15, 0))
     assert isinstance(second, Within)
     assert most >= first.seconds > second.seconds > 0
+
+
+def steps_of_a_crowd(store, places):
+    """Let 60 clients wait and then hold a place in turn; return how many steps they took."""
+    queue = Queue("semaphore", "s", places=places)
+    actors = [enter(store, queue) for _ in range(60)]
+    for actor in actors:
+        actor.run()
+    for position, holder in enumerate(actors):
+        holder.begin_again(lambda held=holder.result: queue.leave(held)).run()
+        for actor in actors[position + 1 :]:
+            actor.run()
+        assert all(actor.done for actor in actors[position : position + places + 1])
+    return sum(actor.steps_taken for actor in actors)
+
+
+@pytest.mark.parametrize("places", [2, 5, 20])
+def test_a_semaphore_needs_at_most_twice_the_requests_of_a_lock(places):
+    assert steps_of_a_crowd(FakeStore(), places) < 2 * steps_of_a_crowd(FakeStore(), 1)
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_no_place_stays_free_whichever_holders_and_waiters_leave(store, seed):
+    chance, queue = random.Random(seed), Queue("semaphore", "s", places=3)
+    actors = [enter(store, queue) for _ in range(15)]
+    for actor in actors:
+        actor.step()
+        actor.step()  # its key exists
+    while actors:
+        for _ in range(chance.randrange(40)):
+            if (actor := chance.choice(actors)).may_go_on:
+                actor.step()
+        store.expire(actors.pop(chance.randrange(len(actors))).session.id)
+        if chance.random() < 0.5:
+            while able := [actor for actor in actors if actor.may_go_on]:
+                chance.choice(able).step()
+            assert [actor.done for actor in actors] == [n < 3 for n in range(len(actors))]
+
+
+def two_free_places(store):
+    """Return the two waiters of a semaphore whose holders have just left."""
+    actors = [enter(store, Queue("semaphore", "s", places=2)) for _ in range(4)]
+    for actor in actors:
+        actor.run()
+    for holder in actors[:2]:
+        store.expire(holder.session.id)
+    return actors[2:]
+
+
+def test_a_stopped_waiter_does_not_keep_the_next_one_from_a_free_place(store):
+    _stopped, second = two_free_places(store)
+    assert second._next.seconds == STALLED_S
+
+    second.step()  # its watch ends without an event
+
+    assert isinstance(second.run(), Held)
+
+
+def test_a_waiter_gets_its_place_although_it_cannot_wake_the_next_one(store):
+    first, _ = two_free_places(store)
+    first.fails = lambda request: OverQuota("as told") if request["op"] == "set" else None
+
+    assert isinstance(first.run(), Held)
+
+
+def test_a_waiter_whose_key_is_deleted_as_it_gets_a_place_joins_the_queue_again(store):
+    first, _ = two_free_places(store)
+    first.step()
+    first.step()  # it has read the queue
+    [key] = [key for key, session in store.bound.items() if session == first.session.id]
+    store._drop(key, "delete")
+
+    assert first.run().fence.key != key
+    assert key not in store.values

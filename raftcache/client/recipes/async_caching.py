@@ -46,8 +46,8 @@ def async_cached(
             if value is None:
                 try:
                     value = caching.encode(await function(*args, **kwargs))
-                except BaseException:
-                    await run(caching.end(found))
+                except BaseException as error:
+                    await run(caching.end(found, has_finished=isinstance(error, Exception)))
                     raise
                 await run(caching.end(found, name, value))
             result: R = caching.decode(value)  # the first caller gets the same type as the others

@@ -3,8 +3,10 @@
 Each client that wants a place creates a key under the name, bound to its session. The
 ``create_rev`` of the keys defines the order, and the first ``places`` keys hold a place. So:
 
-- The queue is fair: clients get places in order, and with one place each client waits only for the
-  key before its own.
+- The queue is fair: clients get places in order.
+- A release wakes one client, because each watches only the key before its own. With several places,
+  the first waiter watches all keys instead, and writes its key again when it gets a place. That
+  tells the next one that it is now the first.
 - If a holder fails, its session ends, and its key is deleted.
 - The key and its ``create_rev`` are the *fence*. Later keys cannot move ahead of it, so its owner
   has the place as long as the key exists.
@@ -20,13 +22,13 @@ from typing import Final
 
 import msgspec
 
-from ...errors import RaftCacheError, RequestError
+from ...errors import Fenced, RaftCacheError, RequestError
 from ..requests.clock import left, now_ms
 from ..requests.codec import mod_rev_of, record_of
 from ..requests.records import Delete, Fence, Item, Set
 from ..requests.sessions import Listener, Session, State
 from ..requests.specs import RequestSpec, Results
-from ..requests.steps import REQUESTS, Changed, NeedSession, Pause, Steps, Within
+from ..requests.steps import REQUESTS, Changed, NeedSession, Pause, Steps, Within, first_change
 from ..requests.values import Text, as_bytes
 from ..resources import NotCopyable
 
@@ -37,6 +39,9 @@ _REPLY_S: Final = 1.0
 """The minimum time for the first replies. Smaller: a busy cluster looks as if it were down."""
 LOOK_S: Final = 15.0
 """How often a client that waits checks that it is still in the queue."""
+STALLED_S: Final = 3.0
+"""How long a semaphore's waiter relies on the one before it, for each ``places`` clients ahead.
+Then it reads the queue again, because that one may have stopped while a place is free."""
 LAST_REPLY_S: Final = 0.5
 """The minimum time for a last read, and to leave the queue, after the timeout has passed."""
 
@@ -285,24 +290,46 @@ class Queue:
                 raise LeaseLost(f"{self.name}: the session ended while this waited")
             ahead = [one for one in waiters if one.create_rev < mine.create_rev]
             if len(ahead) < self.places:
+                if self.places > 1 and waiters[-1].create_rev > mine.create_rev:
+                    yield from self._wake_next(mine, limits)
                 return True
             if left(limits.deadline) == 0:
                 return False
-            key, prefix = (ahead[-1].key, None) if self.places == 1 else (None, self.prefix)
-            yield from self._await_change(mine, Changed(at_rev + 1, key, prefix), limits)
+            yield from self._await_change(mine, self._next_change(ahead, at_rev + 1), limits)
+            limits.begin_again()
+
+    def _next_change(self, ahead: list[Item[bytes]], from_rev: int) -> Changed:
+        """Return the change after which a waiter behind these keys must read the queue again."""
+        if self.places == 1:
+            return Changed(from_rev, ahead[-1].key)
+        if len(ahead) - 1 < self.places:
+            return Changed(from_rev, prefix=self.prefix)
+        return Changed(from_rev, ahead[-1].key, seconds=STALLED_S * (len(ahead) // self.places))
+
+    def _wake_next(self, mine: Fence, limits: Limits) -> Steps[None]:
+        """Write the own key again. If that fails, the next waiter notices the place later."""
+        write = Set(mine.key, self._own_label(), bind=True, fence=mine)
+        try:
+            yield Within(REQUESTS.write(write, mod_rev_of), min(limits.seconds, _REPLY_S))
+        except Fenced as error:
+            raise LeaseLost(f"{self.name}: the session ended while this waited") from error
+        except RequestError:
             limits.begin_again()
 
     def _await_change(self, mine: Fence, change: Changed, limits: Limits) -> Steps[None]:
-        """Wait until the queue has changed or the timeout has passed.
+        """Wait until the queue has changed, or the timeout of the call or the change has passed.
 
         There is no event if the session was replaced, or the cluster by one without its data. So
         the client also checks from time to time whether its own key still exists.
         """
-        while (seconds := left(limits.deadline)) > 0:
-            if (yield msgspec.structs.replace(change, seconds=min(seconds, LOOK_S))):
+        waited = 0.0
+        while (seconds := min(left(limits.deadline), change.seconds, LOOK_S)) > 0:
+            if (yield from first_change(msgspec.structs.replace(change, seconds=seconds))):
                 return
+            waited += seconds
             with suppress(RequestError):  # there may be no leader now
-                if (yield Within(REQUESTS.get(mine.key, record_of), _REPLY_S)) is None:
+                record = yield Within(REQUESTS.get(mine.key, record_of), _REPLY_S)
+                if record is None or waited >= change.seconds:
                     return
 
     def _waiters(self, seconds: float | None = None) -> Steps[tuple[list[Item[bytes]], int]]:

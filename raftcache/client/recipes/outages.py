@@ -4,18 +4,35 @@ After a request that failed or took too long, calls run without the cache. Meanw
 its own connection asks the cluster until it answers again.
 """
 
+import time
 import weakref
 from collections.abc import Sequence
 from typing import Any, Final
 
-from ...errors import RequestError
+from ...errors import (
+    IndefiniteError,
+    NoLeader,
+    NoSpace,
+    Overloaded,
+    OverQuota,
+    RequestError,
+    TooLarge,
+    Unreachable,
+)
 from ..client_key import ClientKey
 from ..connections.background import BackgroundTransport
 from ..connections.blocking_transport import Interrupted
 from ..forks import RenewedAfterFork, process_lock
 from ..requests import routing
-from ..requests.clock import now_ms
+from ..requests.clock import left, now_ms
+from ..requests.sessions import Session
+from ..requests.specs import RequestSpec
+from ..requests.steps import NeedSession, Steps, Within
 
+NO_ANSWER: Final = (NoLeader, Overloaded, Unreachable, IndefiniteError)
+"""The errors of a cluster that does not answer."""
+REFUSALS: Final = (TooLarge, OverQuota, NoSpace)
+"""The errors for a value that the cluster can't store."""
 ANSWER_MS: Final = 1_000
 """The timeout of a probe."""
 RETRY_S: Final = 0.1
@@ -27,6 +44,8 @@ class Outage(BackgroundTransport, RenewedAfterFork):
 
     def __init__(self, endpoints: Sequence[str], key: ClientKey | None = None) -> None:
         RenewedAfterFork.__init__(self)
+        self.answers = 0
+        """How many requests of all attempts were answered."""
         self._connect(endpoints, key)
 
     def _connect(self, endpoints: Sequence[str], key: ClientKey | None) -> None:
@@ -71,6 +90,43 @@ class Outage(BackgroundTransport, RenewedAfterFork):
             return RETRY_S
         self.is_known = False
         return None
+
+
+class Attempt:
+    """The requests of one call. Each may take ``patience`` seconds, and two such periods in all."""
+
+    def __init__(self, outage: Outage, patience: float) -> None:
+        self._outage = outage
+        self._patience = patience
+        self.begin_again()
+
+    def begin_again(self) -> None:
+        """Restart the time limit, after a wait for something else than an answer."""
+        self._until = time.monotonic() + 2 * self._patience
+        self._answers = self._outage.answers
+
+    @property
+    def others_were_answered(self) -> bool:
+        """Whether the cluster has answered other calls meanwhile.
+
+        Then a timeout is no outage: the process is busy, for example with opening connections.
+        """
+        return self._outage.answers > self._answers
+
+    def send(self, spec: RequestSpec[Any]) -> Steps[Any]:
+        """Send a request and return its result."""
+        result = yield Within(spec, self._seconds())
+        self._outage.answers += 1
+        self._answers += 1
+        return result
+
+    def session(self) -> Steps[Session]:
+        """Return the session of the client."""
+        session: Session = yield NeedSession(self._seconds())
+        return session
+
+    def _seconds(self) -> float:
+        return min(self._patience, left(self._until))
 
 
 _by_client: Final[weakref.WeakKeyDictionary[Any, Outage]] = weakref.WeakKeyDictionary()

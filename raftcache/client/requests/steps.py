@@ -10,6 +10,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 import msgspec
 
+from ...errors import Compacted, Undecodable
 from .specs import RequestBuilder, RequestSpec
 from .values import BYTES
 
@@ -42,8 +43,7 @@ class Pause(msgspec.Struct, frozen=True):
 class Changed(msgspec.Struct, frozen=True):
     """Step: wait for a change of a key, or of a prefix, from a revision on.
 
-    The result is False after the timeout. Otherwise the caller must read the keys again: there was
-    a change, or the history no longer reaches back to the revision.
+    The result is the event, or None after the timeout. Use it through :func:`first_change`.
     """
 
     from_rev: int
@@ -56,3 +56,17 @@ class Changed(msgspec.Struct, frozen=True):
 Step: TypeAlias = RequestSpec[Any] | Within | NeedSession | Pause | Changed
 """A request without a timeout of its own must end by the deadline of the whole call."""
 Steps: TypeAlias = Generator[Step, Any, T]
+
+
+def first_change(step: Changed) -> Steps[str | None]:
+    """Wait for a change and return the ``kind`` of its event, or None after the timeout.
+
+    "compacted" means that the history no longer reaches back to the revision.
+    """
+    try:
+        event = yield step
+    except Compacted:
+        return "compacted"
+    except Undecodable:  # the values of recipes are not for the codec of the client
+        return "set"
+    return None if event is None else str(event.kind)
