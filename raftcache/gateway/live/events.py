@@ -144,7 +144,7 @@ class LiveEvents:
         comparing = asyncio.create_task(self._compare_clocks())
         try:
             last_needed = time.monotonic()
-            while time.monotonic() < last_needed + LINGER_SECONDS:
+            while self._followers or time.monotonic() < last_needed + LINGER_SECONDS:
                 if self._followers:
                     last_needed = time.monotonic()
                 await asyncio.sleep(FRAME_SECONDS)
