@@ -152,3 +152,63 @@ def test_a_voter_without_its_state_is_succeeded_by_itself() -> None:
 def test_what_makes_no_sense_is_refused(add: list[NewNode], remove: list[str], says: str) -> None:
     with pytest.raises(PlanRefused, match=says):
         plans.change(THREE, add, remove)
+
+
+@pytest.mark.parametrize(
+    "wrong",
+    [{"node_id": "n 5"}, {"peer_endpoint": "h:7505"}, {"client_endpoint": "tcp://h:65536"}],
+    ids=str,
+)
+def test_the_name_and_both_endpoints_of_every_new_node_are_checked(wrong: dict[str, str]) -> None:
+    with pytest.raises(PlanRefused, match=r"is no (name|endpoint)"):
+        plans.change(THREE, [newcomer(4), newcomer(5)._replace(**wrong)], [])
+
+
+@pytest.mark.parametrize("own", ["peer_endpoint", "client_endpoint"])
+@pytest.mark.parametrize("taken", ["tcp://h:7503", "tcp://h:7403"])
+def test_a_new_node_may_have_an_endpoint_of_a_member_only_if_that_leaves(
+    own: str, taken: str
+) -> None:
+    node = newcomer(4)._replace(**{own: taken})
+
+    with pytest.raises(PlanRefused, match="is where n3 listens"):
+        plans.change(THREE, [node], [])
+    assert changed(THREE, node, remove=("n3#1",)).learners == ("n4#2",)
+
+
+def test_a_learner_that_is_added_again_as_a_voter_gets_a_plan_of_its_own() -> None:
+    learning = changed(changed(THREE, newcomer(4), promote=False), newcomer(5))
+
+    planned = changed(learning, newcomer(4))
+
+    first = plans.promotion(planned, plans.next_promotion(planned))
+    assert first.learners == ("n4#2",)
+    assert plans.promotion(first, plans.next_promotion(first)).learners == ()
+
+
+def test_a_learner_that_loses_its_state_keeps_its_plan() -> None:
+    planned = plans.grant(changed(THREE, newcomer(4), remove=("n3#1",)), request(4, "first"))
+
+    again = plans.grant(planned, request(4, "second"))
+
+    assert again.learners == ("n4#3",)
+    assert plans.promotion(again, plans.next_promotion(again)).voters == ("n1#1", "n2#1", "n4#3")
+
+
+def test_a_voter_that_loses_its_state_while_it_is_replaced_leaves_with_that_plan() -> None:
+    planned = changed(THREE, newcomer(4), remove=("n3#1",))
+
+    again = plans.grant(planned, request(3, "claim"))
+
+    assert {one.change for one in again.members if one.node_id in {"n3", "n4"}} == {2}
+
+
+def test_only_the_incarnation_that_asks_is_moved() -> None:
+    asking = JoinRequest("c", "n1", 1, "", "tcp://new:7501", "tcp://new:7401")
+
+    moved = plans.move(THREE, asking)
+
+    assert moved.member("n1#1") == Member("n1#1", "n1", 1, "tcp://new:7501", "tcp://new:7401")
+    assert (moved.voters, moved.members[1:]) == (THREE.voters, THREE.members[1:])
+    assert plans.move(moved, asking) is None
+    assert plans.move(THREE, JoinRequest("c", "n1", 2, "", "tcp://h:1", "tcp://h:2")) is None
