@@ -1,41 +1,92 @@
-"""Tells for which endpoints a ZeroMQ socket must use IPv6.
+"""Finds the addresses of endpoints, so that ZeroMQ is never given a host name to connect to.
 
-libzmq looks a host name up either for IPv4 or for IPv6. IPv4 is the default, because most nodes
-listen on ``0.0.0.0``. A client finds out after a failed connection that a name has only IPv6
-addresses.
+libzmq looks a name up in its I/O thread, and handles no other connection meanwhile. It also looks
+only for IPv4 or only for IPv6 addresses, and does not report that it has found none.
 """
 
 import ipaddress
 import socket
-from collections.abc import Iterable
-from contextlib import suppress
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
 from threading import Thread
+from typing import Any, Final
 
-_has_only_ipv6: dict[str, bool] = {}
-"""The host names that were looked up."""
+REFRESH_SECONDS: Final = 1.0
+"""How old the address of a host may be that is not connected."""
 
 
 def needs_ipv6(endpoint: str) -> bool:
     """Return whether a socket for this endpoint needs the option ``IPV6``."""
-    host = _host_of(endpoint)
-    return ":" in host or _has_only_ipv6.get(host, False)
+    return ":" in _host_of(endpoint)
 
 
-def look_up(endpoints: Iterable[str]) -> None:
-    """Find out which host names have only IPv6 addresses."""
-    for host in dict.fromkeys(map(_host_of, endpoints)):
-        if host in _has_only_ipv6 or _is_address(host):
-            continue
-        with suppress(OSError, UnicodeError):  # the latter for a name with an empty or long part
-            addresses = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-            _has_only_ipv6[host] = all(one[0] == socket.AF_INET6 for one in addresses)
+class Resolver:
+    """Looks up host names, each in a thread that ends with its answer."""
 
+    def __init__(self) -> None:
+        self._addresses: dict[str, str] = {}
+        self._looked_up: dict[str, float] = {}
+        """When the last lookup of each name began."""
+        self._pending: set[str] = set()
 
-def look_up_soon(endpoint: str) -> None:
-    """Do the same without waiting for the answer."""
-    host = _host_of(endpoint)
-    if host not in _has_only_ipv6 and not _is_address(host):
-        Thread(target=look_up, args=([endpoint],), name=f"DNS {host}", daemon=True).start()
+    def resolve(self, endpoint: str) -> str | None:
+        """Return an endpoint with the last known address of its host. None: it is not known yet.
+
+        If the address is old, it is looked up again for a later call.
+        """
+        host = _host_of(endpoint)
+        if _is_address(host):
+            return endpoint
+        began = self._looked_up.get(host)
+        is_old = began is None or time.monotonic() >= began + REFRESH_SECONDS
+        if is_old and host not in self._pending:
+            self._begin(host)
+        return self.last_known(endpoint)
+
+    def last_known(self, endpoint: str) -> str | None:
+        """Return the same as :meth:`resolve`, and begin no lookup."""
+        host = _host_of(endpoint)
+        if _is_address(host):
+            return endpoint
+        address = self._addresses.get(host)
+        return None if address is None else f"tcp://{address}:{endpoint.rpartition(':')[2]}"
+
+    def is_pending(self, endpoint: str) -> bool:
+        """Return whether the host of an endpoint is being looked up."""
+        return _host_of(endpoint) in self._pending
+
+    def _begin(self, host: str) -> None:
+        try:
+            self._pending.add(host)
+            self._looked_up[host] = time.monotonic()
+            self._start(partial(self._look_up, host), f"DNS {host}")
+        except BaseException:  # there may be no thread, and the name would stay pending forever
+            self._pending.discard(host)
+            raise
+
+    def _look_up(self, host: str) -> None:
+        try:
+            found = self._getaddrinfo(host)
+        except (OSError, UnicodeError) as error:  # the latter for an empty or long part of a name
+            # Keep the last address: the name server may have failed, not the host.
+            self._on_result(host, error)
+        else:
+            # IPv4 first, as most nodes listen on `0.0.0.0`.
+            family, *_, (text, *_) = min(found, key=lambda one: one[0] != socket.AF_INET)
+            self._addresses[host] = text if family == socket.AF_INET else f"[{text}]"
+            self._on_result(host, None)
+        finally:
+            self._pending.discard(host)
+
+    def _start(self, function: Callable[[], None], name: str) -> None:
+        Thread(target=function, name=name, daemon=True).start()
+
+    def _getaddrinfo(self, host: str) -> Sequence[Any]:
+        return socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+
+    def _on_result(self, host: str, error: Exception | None) -> None:
+        """Receive the outcome of each lookup."""
 
 
 def _host_of(endpoint: str) -> str:

@@ -13,10 +13,14 @@ from typing import Any
 import msgspec
 import zmq
 
-from raftcache.address_family import needs_ipv6
+from raftcache.client.connections.connector import Connector
 from raftcache.key_files import ClientKeys, encrypt
+from raftcache.lost_hosts import limit_silence
 
 Reply = dict[str, Any]
+
+_CONNECT_MS = 2_000
+"""After this time a new attempt to connect begins. TCP would wait ever longer between its own."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder().decode
@@ -41,6 +45,7 @@ class Prober:
         self._keys = keys
         self._context = zmq.Context()
         self._sockets: dict[str, list[zmq.Socket[bytes]]] = {}
+        self._connectors: dict[zmq.Socket[bytes], Connector] = {}
         self._ids = itertools.count(1)
 
     def close(self) -> None:
@@ -73,10 +78,10 @@ class Prober:
         waiting = len(asked)
         while waiting:
             left_ms = int((deadline - time.monotonic()) * 1000)
-            ready = poller.poll(left_ms) if left_ms > 0 else []
-            if not ready:
+            if left_ms <= 0:
                 break
-            for ready_socket, events in ready:
+            pauses = [int(one.advance() or left_ms) for one in self._connectors.values()]
+            for ready_socket, events in poller.poll(min(left_ms, *pauses)):
                 name = by_socket[ready_socket]
                 one = asked[name]
                 if ready_socket.closed:
@@ -103,28 +108,39 @@ class Prober:
         }
 
     def _sockets_of(self, name: str) -> "list[zmq.Socket[bytes]]":
+        if any(map(self._has_moved, self._sockets.get(name, ()))):
+            for made in self._sockets.pop(name):
+                self._close(made)
         if name not in self._sockets:
             servers = [""] if self._keys is None else self._keys.cluster
             self._sockets[name] = [self._connect(self._endpoints[name], key) for key in servers]
         return self._sockets[name]
 
+    def _has_moved(self, made: "zmq.Socket[bytes]") -> bool:
+        return self._connectors[made].is_outdated() and not made.poll(0, zmq.POLLOUT)
+
+    def _close(self, made: "zmq.Socket[bytes]") -> None:
+        del self._connectors[made]
+        made.close()
+
     def _connect(self, endpoint: str, server_key: str) -> "zmq.Socket[bytes]":
         made = self._context.socket(zmq.DEALER)
         made.setsockopt(zmq.IMMEDIATE, 1)
-        made.setsockopt(zmq.IPV6, needs_ipv6(endpoint))
+        made.setsockopt(zmq.CONNECT_TIMEOUT, _CONNECT_MS)
+        limit_silence(made)
         made.setsockopt(zmq.LINGER, 0)
         made.setsockopt(zmq.RECONNECT_IVL, 10)
         made.setsockopt(zmq.RECONNECT_IVL_MAX, 50)
         if self._keys is not None:
             encrypt(made, self._keys, server_key)
-        made.connect(endpoint)
+        self._connectors[made] = Connector(made, endpoint)
         return made
 
     def _close_others(self, name: str, connected: "zmq.Socket[bytes]", poller: zmq.Poller) -> None:
         for other in self._sockets[name]:
             if other is not connected:
                 poller.unregister(other)
-                other.close()
+                self._close(other)
         self._sockets[name] = [connected]
 
 

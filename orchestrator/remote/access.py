@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing
 from typing import Any
 
-from raftcache.address_family import look_up, needs_ipv6
 from raftcache.client.client_key import ClientKey
 from raftcache.errors import KeyFileError
 from raftcache.narration.event_times import EventTimes
@@ -63,11 +62,8 @@ class RemoteAccess:
     def _look_up(self) -> Found:
         known = [] if self._found is None else [node.client for node in self._found.state.nodes]
         places = list(dict.fromkeys([*self.seeds, *known]))
-        look_up(places)
         with closing(self._prober({place: place for place in places})) as prober:
             found = discover(places, prober)
-        if found is not None and any(map(needs_ipv6, places)):
-            look_up(node.client for node in found.state.nodes)
         if found is not None:
             self._found = found
         if self._found is None:

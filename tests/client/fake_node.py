@@ -8,6 +8,8 @@ from typing import Any, Self, TypeAlias
 import msgspec
 import zmq
 
+from raftcache.client.requests.members import MEMBERS_ID
+
 Request: TypeAlias = dict[str, Any]
 Fields: TypeAlias = dict[str, Any]
 Script: TypeAlias = Callable[["FakeNode", Request], Fields | None]
@@ -36,10 +38,12 @@ class FakeNode:
     """A node of one thread; ``requests`` is what it has received, decoded, in order.
 
     It answers ``ping`` by itself, unrecorded: so a test has its connection before time counts.
+    Likewise ``members``, with the endpoints in its attribute of that name.
     """
 
     def __init__(self, script: Script, endpoint: str | None = None) -> None:
         self.requests: list[Request] = []
+        self.members: list[str] = []
         self.received = threading.Semaphore(0)
         self._script = script
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
@@ -106,6 +110,10 @@ class FakeNode:
             request = _decode(body)
             if request["op"] == "ping":
                 self._reply(self._envelope, request, leader_at(None))
+                continue
+            if request["op"] == "members" and request["id"] == MEMBERS_ID:
+                members = [{"client": endpoint} for endpoint in self.members]
+                self._reply(self._envelope, request, {"members": members})
                 continue
             self.requests.append(request)
             fields = self._script(self, request)

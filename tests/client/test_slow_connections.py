@@ -7,12 +7,10 @@ from contextlib import closing, suppress
 import pytest
 import zmq
 
-from raftcache import address_family
 from raftcache.client import Unreachable
 from raftcache.client.connections import blocking_connection
 from raftcache.client.requests.response_times import Options
 
-from ..end_to_end.nodes import wait_until
 from .both import BOTH_CLIENTS, connected
 from .fake_node import FakeNode, found, leader_at, refusal
 from .scripts import always, never
@@ -122,7 +120,6 @@ def test_a_connection_may_take_longer_than_one_attempt(kind):
 
 @BOTH_CLIENTS
 def test_a_connection_that_never_becomes_ready_is_replaced(kind, monkeypatch):
-    """This is all that can be seen of a host name that was not found. It may exist later."""
     monkeypatch.setattr(blocking_connection, "_READY_MS", 0)
     with Distant() as distant, FakeNode(never) as silent, connected(kind, silent) as client:
         client.inner._routing.endpoints = (distant.endpoint,)
@@ -130,19 +127,6 @@ def test_a_connection_that_never_becomes_ready_is_replaced(kind, monkeypatch):
         while distant.connections() < 2:
             with pytest.raises(Unreachable):
                 client.get("k", timeout=0.1)
-
-
-def test_a_connection_is_replaced_if_its_host_has_only_ipv6_addresses(monkeypatch):
-    """Which libzmq does not find out by itself."""
-    addresses = [(socket.AF_INET6, socket.SOCK_STREAM, 6, "", ("::1", 0))]
-    monkeypatch.setattr(address_family, "_has_only_ipv6", {})
-    monkeypatch.setattr(address_family.socket, "getaddrinfo", lambda *_, **__: addresses)
-    with Distant() as distant, zmq.Context() as context:
-        endpoint = distant.endpoint.replace("127.0.0.1", "localhost")
-        with closing(blocking_connection.Connection(context, endpoint)) as connection:
-            wait_until(connection.is_overdue, "the host is looked up")
-        with closing(blocking_connection.Connection(context, endpoint)) as connection:
-            assert not connection.is_overdue()
 
 
 def test_a_connection_to_an_unreachable_host_ends(monkeypatch):

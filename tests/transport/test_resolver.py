@@ -30,8 +30,8 @@ class NameServer:
 @pytest.fixture
 def names(monkeypatch):
     server = NameServer()
-    monkeypatch.setattr("raftcache.transport.resolver.socket.getaddrinfo", server.getaddrinfo)
-    monkeypatch.setattr("raftcache.transport.resolver.REFRESH_SECONDS", 0.0)
+    monkeypatch.setattr("socket.getaddrinfo", server.getaddrinfo)
+    monkeypatch.setattr("raftcache.address_family.REFRESH_SECONDS", 0.0)
     yield server
     server.answers.set()
 

@@ -15,11 +15,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
-from ..client_key import ClientKey
 from ..requests import codec, routing, specs
 from ..requests.clock import now_ms
 from ..requests.codec import Fields
-from .blocking_connection import NAME_NOT_FOUND, Connection
+from ..requests.members import MEMBERS_ID
+from .blocking_connection import Connection
 from .zmq_context import ZmqContext
 
 FRAMES_PER_STEP = 500
@@ -35,6 +35,7 @@ outcome of the same request may follow."""
 class _InFlightRequest:
     """A request, from its submission to its outcome."""
 
+    call: routing.Call
     request: bytes
     answer_by_ms: float
     outcomes: Outcomes
@@ -55,13 +56,14 @@ class AsyncConnection:
         context: ZmqContext,
         endpoint: str,
         on_retired: Callable[["AsyncConnection"], None],
-        key: ClientKey | None = None,
+        routing_: routing.Routing,
     ) -> None:
         self.endpoint = endpoint
         self._loop = loop
         self._context = context
         self._on_retired = on_retired
-        self._connection = Connection(context, endpoint, key=key)
+        self._connection = Connection(context, endpoint, key=routing_.key)
+        self._nodes = routing_.nodes
         self._in_flight: dict[int, _InFlightRequest] = {}
         self._waiting: deque[int] = deque()
         self._strays = 0
@@ -72,9 +74,7 @@ class AsyncConnection:
         self._dealer_fd, self._monitor_fd = self._connection.descriptors
         loop.add_reader(self._dealer_fd, self._pump)
         loop.add_reader(self._monitor_fd, self._check_end)
-        # The signals of both descriptors may have been consumed before they were registered.
-        loop.call_soon(self._check_end)
-        self._pump_soon()
+        self._connect()
 
     @property
     def closed(self) -> bool:
@@ -82,14 +82,19 @@ class AsyncConnection:
         return self._closed
 
     def submit(
-        self, request_id: int, request: bytes, step: routing.Send, outcomes: Outcomes
+        self,
+        call: routing.Call,
+        request_id: int,
+        request: bytes,
+        step: routing.Send,
+        outcomes: Outcomes,
     ) -> None:
         """Send a request as soon as possible. Its outcome is added to ``outcomes``."""
         assert not self._retired, "a retired connection accepts no requests"
         task = asyncio.current_task()
         assert task is not None, "a coroutine runs in a task"
         entry = _InFlightRequest(
-            request, step.answer_by_ms, outcomes, self._strays, task, task.cancelling()
+            call, request, step.answer_by_ms, outcomes, self._strays, task, task.cancelling()
         )
         self._in_flight[request_id] = entry
         self._waiting.append(request_id)
@@ -118,6 +123,17 @@ class AsyncConnection:
         for request_id, entry in list(self._in_flight.items()):
             outcome = routing.ConnectionLost() if entry.sent else routing.NotSent(self._failure)
             self._settle(request_id, entry, outcome, {})
+
+    def _connect(self) -> None:
+        """Connect, or call this again while the host is looked up."""
+        if self._closed or self._context.is_inherited:
+            return
+        pause_ms = self._connection.resolve()
+        if pause_ms is not None:
+            self._loop.call_later(pause_ms / 1_000, self._connect)
+        # The signals of both descriptors may have been consumed meanwhile.
+        self._loop.call_soon(self._check_end)
+        self._pump_soon()
 
     def _retire(self) -> None:
         if not self._retired:
@@ -163,6 +179,7 @@ class AsyncConnection:
             entry = self._in_flight.get(waiting[0])
             # Requests whose call has ended or was cancelled are not sent.
             if entry is not None and entry.task.cancelling() == entry.cancellations:
+                entry.call.ask_for_members(self._connection.try_send, now_ms())
                 if not self._connection.try_send(entry.request):
                     return
                 entry.sent = True
@@ -174,6 +191,8 @@ class AsyncConnection:
         if reply is None or type(request_id) is not int:
             self._strays += 1
             return
+        if request_id == MEMBERS_ID:
+            self._nodes.learn(reply)
         entry = self._in_flight.get(request_id)
         if entry is not None and entry.sent:  # otherwise its call has ended
             self._settle(request_id, entry, specs.outcome_of(reply), reply)
@@ -200,7 +219,7 @@ class AsyncConnection:
         """Report a request that was not sent or not answered in time."""
         if not entry.sent:
             is_overdue = self._connection.is_overdue()
-            reason = NAME_NOT_FOUND if is_overdue else "no connection in time"
+            reason = self._connection.delay()
             self._settle(request_id, entry, routing.NotSent(reason), {})
             if is_overdue:
                 self._failure = reason

@@ -69,7 +69,7 @@ class AsyncTransport:
                     except zmq.ZMQError as error:
                         call.settle(now_ms(), routing.NotSent(str(error)), step.endpoint)
                         continue
-                    connection.submit(current, request, step, outcomes)
+                    connection.submit(call, current, request, step, outcomes)
                 request_id = None
                 # Earlier requests may still be answered.
                 while request_id != current and not call.is_redirected:
@@ -110,7 +110,7 @@ class AsyncTransport:
         if connection is None:
             assert self._context is not None, "a closed client sends nothing"
             connection = AsyncConnection(
-                loop, self._context, endpoint, self._on_retired, self.routing.key
+                loop, self._context, endpoint, self._on_retired, self.routing
             )
             self._connections[endpoint] = connection
         return connection

@@ -14,9 +14,10 @@ from typing import Final
 
 import zmq
 
-from ...address_family import look_up_soon, needs_ipv6
+from ...lost_hosts import limit_silence
 from ..client_key import KEY_VARIABLE, ClientKey
 from ..requests.clock import now_ms
+from .connector import Connector
 
 _ENDED = (
     zmq.Event.CLOSED
@@ -36,15 +37,12 @@ _HANDSHAKE_FAILED: Final = {
 }
 _NO_KEY: Final = f"no handshake: the node may require a key (key=FILE or {KEY_VARIABLE})"
 
-NAME_NOT_FOUND: Final = "the host name was not found"
-
 _HANDSHAKE_MS = 2_000
 _CONNECT_MS = 2_000
 """Without this limit, the system tries for two minutes to reach a host, with ever longer pauses. If
 the host returns meanwhile, a new connection is faster."""
 _READY_MS = 10_000
-"""Enough to look up a host name and to connect. libzmq neither reports that a lookup has failed nor
-repeats it."""
+"""Enough to look up a host name and to connect."""
 
 _EVENTS, _POLLIN = int(zmq.EVENTS), int(zmq.POLLIN)
 _NOBLOCK, _NOBLOCK_MORE = int(zmq.NOBLOCK), int(zmq.NOBLOCK | zmq.SNDMORE)
@@ -71,8 +69,6 @@ class Connection:
         self._connect_by_ms = now_ms() + _CONNECT_MS
         self._ready_by_ms = now_ms() + _READY_MS
         self._was_ready = False
-        self._is_looked_up = False
-        self._uses_ipv6 = needs_ipv6(endpoint)
         self._dealer = context.socket(zmq.DEALER)
         self._monitor: zmq.Socket[bytes] | None = None
         try:
@@ -81,16 +77,25 @@ class Connection:
             self._dealer.setsockopt(zmq.RECONNECT_IVL, -1)
             self._dealer.setsockopt(zmq.HANDSHAKE_IVL, _HANDSHAKE_MS)
             self._dealer.setsockopt(zmq.CONNECT_TIMEOUT, _CONNECT_MS)
-            self._dealer.setsockopt(zmq.IPV6, self._uses_ipv6)
+            limit_silence(self._dealer)
             if key is not None:
                 key.encrypt(self._dealer, endpoint)
             self._monitor = self._dealer.get_monitor_socket(int(_ENDED))
-            self._dealer.connect(endpoint)
+            self._connector = Connector(self._dealer, endpoint)
         except BaseException:
             self.close()
             raise
         self._poller = zmq.Poller()
         self.listen_with(self._poller)
+
+    def resolve(self) -> float | None:
+        """Connect when the host's address is known. Until then, return when to call this again.
+
+        The result is in milliseconds. No poller reports the end of the lookup.
+        """
+        if self._connector.address is None:
+            self._connect_by_ms = now_ms() + _CONNECT_MS
+        return self._connector.advance()
 
     def send(self, request: bytes, wait_ms: float) -> bool:
         """Send a request when the connection is ready; return False after ``wait_ms``."""
@@ -98,10 +103,10 @@ class Connection:
             return True
         self._poller.modify(self._dealer, zmq.POLLOUT)
         try:
-            ready = dict(self._poller.poll(math.ceil(wait_ms)))
+            self.wait(wait_ms)
         finally:
             self._poller.modify(self._dealer, zmq.POLLIN)
-        return self._dealer in ready and self.try_send(request)
+        return self.try_send(request)
 
     def try_send(self, request: bytes) -> bool:
         """Send a request if the connection is ready now."""
@@ -115,7 +120,11 @@ class Connection:
 
     def wait(self, wait_ms: float) -> bool:
         """Wait for a frame or the end of the connection; return False after ``wait_ms``."""
-        return bool(self._poller.poll(math.ceil(wait_ms)))
+        while (pause_ms := self.resolve()) is not None and pause_ms < wait_ms:
+            if self._poller.poll(math.ceil(pause_ms)):
+                return True
+            wait_ms = max(0, wait_ms - math.ceil(pause_ms))
+        return self._connector.is_not_found or bool(self._poller.poll(math.ceil(wait_ms)))
 
     def listen_with(self, poller: zmq.Poller, event: int = zmq.POLLIN) -> None:
         """Register everything that :meth:`wait` waits for with a poller for several connections.
@@ -138,23 +147,30 @@ class Connection:
 
     def has_ended(self) -> bool:
         """Return whether the connection has ended. Earlier frames may still be unread."""
-        return self._monitor is None or bool(int(self._monitor.getsockopt(_EVENTS)) & _POLLIN)
+        if self._monitor is None or self._connector.is_not_found:
+            return True
+        return bool(int(self._monitor.getsockopt(_EVENTS)) & _POLLIN)
 
     def is_overdue(self) -> bool:
-        """Return whether a new connection is needed, because no IPv4 address was found.
+        """Return whether a new connection is needed, for example because the host has moved.
 
         Call this when the connection is not ready in time.
         """
         if self._was_ready:
             return False
-        if not self._is_looked_up:
-            self._is_looked_up = True
-            look_up_soon(self.endpoint)
-        return now_ms() > self._ready_by_ms or needs_ipv6(self.endpoint) != self._uses_ipv6
+        return now_ms() > self._ready_by_ms or self._connector.is_outdated()
+
+    def delay(self) -> str:
+        """Return why the connection is not ready yet."""
+        if self._connector.address is None:
+            return "the host name was not found in time"
+        return "no connection in time"
 
     def failure(self) -> str:
         """Return why the connection has ended before a request could be sent. Call this once."""
         assert self._monitor is not None, "a connection that was open has a monitor"
+        if self._connector.is_not_found:
+            return "the host name was not found"
         kind, value = _EVENT.unpack(self._monitor.recv_multipart(zmq.NOBLOCK)[0])
         if kind not in _HANDSHAKE_FAILED:
             return "refused" if now_ms() < self._connect_by_ms else "no connection in time"
@@ -186,8 +202,6 @@ class Connection:
         """Close both sockets. Unsent data is dropped."""
         if self._dealer.closed:
             return
-        if not self._was_ready:
-            look_up_soon(self.endpoint)
         self._dealer.disable_monitor()
         if self._monitor is not None:
             self._monitor.close(0)

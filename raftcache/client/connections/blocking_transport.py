@@ -15,7 +15,8 @@ from ...errors import OutcomeUnknown
 from ..requests import codec, routing, specs
 from ..requests.clock import now_ms
 from ..requests.codec import Fields
-from .blocking_connection import NAME_NOT_FOUND, Connection
+from ..requests.members import MEMBERS_ID, KnownNodes
+from .blocking_connection import Connection
 from .threads import sleep
 from .zmq_context import ZmqContext
 
@@ -111,22 +112,27 @@ class BlockingTransport:
         except zmq.ZMQError as error:
             call.settle(now_ms(), routing.NotSent(str(error)), endpoint)
             return None
-        if not connection.try_send(request):
+        if not self._try_send(call, connection, request):
             reply = self._await_connection(call, connection, step.connect_by_ms)
             if reply is not None:
                 return reply
-            if call.is_redirected or not connection.try_send(request):
+            if call.is_redirected or not self._try_send(call, connection, request):
                 self._settle_not_sent(call, connection)
                 return None
         self._unanswered[request_id] = self._connections.pop(endpoint)
         return self._listen(call, connection, request_id, step.answer_by_ms)
+
+    def _try_send(self, call: routing.Call, connection: Connection, request: bytes) -> bool:
+        call.ask_for_members(connection.try_send, now_ms())
+        return connection.try_send(request)
 
     def _await_connection(
         self, call: routing.Call, connection: Connection, by_ms: float
     ) -> Fields | None:
         """Wait until a connection is ready. An earlier request may be answered meanwhile."""
         while (left_ms := _left_ms(by_ms)) > 0:
-            if self._wait(min(left_ms, CHECK_MS), connection):
+            pause_ms = connection.resolve() or CHECK_MS
+            if connection.has_ended() or self._wait(min(left_ms, pause_ms), connection):
                 reply, _ = self._take_replies(call)
                 if reply is not None or call.is_redirected:
                     return reply
@@ -137,10 +143,10 @@ class BlockingTransport:
 
     def _settle_not_sent(self, call: routing.Call, connection: Connection) -> None:
         """Report that a connection is not ready. If it may still succeed, it is kept."""
-        endpoint, reason = connection.endpoint, "no connection in time"
+        endpoint, reason = connection.endpoint, connection.delay()
         has_ended = connection.has_ended()
         if has_ended or connection.is_overdue():
-            reason = connection.failure() if has_ended else NAME_NOT_FOUND
+            reason = connection.failure() if has_ended else reason
             connection.close()
             del self._connections[endpoint]
         call.settle(now_ms(), routing.NotSent(reason), endpoint)
@@ -181,7 +187,7 @@ class BlockingTransport:
         """Return the reply that completes the call, if any, and the number of unrelated frames."""
         strays = 0
         for request_id, connection in [*self._unanswered.items()]:
-            outcome, reply, others = _take_reply(connection, request_id)
+            outcome, reply, others = _take_reply(connection, request_id, self.routing.nodes)
             strays += others
             if outcome is not None:
                 del self._unanswered[request_id]
@@ -234,7 +240,7 @@ class BlockingTransport:
 
 
 def _take_reply(
-    connection: Connection, request_id: int
+    connection: Connection, request_id: int, nodes: KnownNodes
 ) -> tuple[routing.Outcome | None, Fields, int]:
     """Return the outcome of a request, if known, its reply, and the number of unrelated frames."""
     strays = 0
@@ -244,7 +250,10 @@ def _take_reply(
         reply = codec.decode_reply(frame)
         if reply is not None and reply.get("id") == request_id:
             return specs.outcome_of(reply), reply, strays
-        strays += 1
+        if reply is not None and reply.get("id") == MEMBERS_ID:
+            nodes.learn(reply)
+        else:
+            strays += 1
     return (routing.ConnectionLost() if ended else None), {}, strays
 
 

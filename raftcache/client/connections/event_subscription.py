@@ -9,15 +9,17 @@ import msgspec
 import zmq
 from zmq.utils.monitor import parse_monitor_message
 
-from ...address_family import needs_ipv6
 from ...errors import KeyFileError
 from ...key_files import ClientKeys, encrypt, read_client_keys
+from ...lost_hosts import limit_silence
+from ..forks import RenewedAfterFork
+from .connector import Connector
+from .zmq_context import ZmqContext
 
 CHECK_SECONDS: Final = 1.0
 """How often to read the file with the key, and to connect again to nodes that refused it."""
-HEARTBEAT_MS: Final = 2_000
-SILENCE_MS: Final = 6_000
-"""After this time without an answer to a heartbeat, a connection to another host is lost."""
+SILENCE_SECONDS: Final = 6
+"""After this time without a sign of the other host, a connection is lost."""
 WAITING_MAX: Final = 100_000
 """How many events can wait to be read; further ones are lost."""
 _DISCONNECTED: Final = zmq.Event.DISCONNECTED
@@ -26,7 +28,7 @@ _CHANGES: Final = zmq.Event.HANDSHAKE_SUCCEEDED | zmq.Event.HANDSHAKE_FAILED_AUT
 _decode = msgspec.msgpack.Decoder().decode
 
 
-class EventSubscription:
+class EventSubscription(RenewedAfterFork):
     """Connections to the sockets on which nodes publish events.
 
     Args:
@@ -35,25 +37,33 @@ class EventSubscription:
     """
 
     def __init__(self, topics: Sequence[bytes], key: str = "") -> None:
+        super().__init__()
         self._topics = topics
         self._key = key
         self._keys: ClientKeys | None = None
         self._endpoints: Sequence[str] = ()
-        self._context: zmq.Context[zmq.Socket[bytes]] | None = None
+        self._context: ZmqContext | None = None
         self._subscribers: list[_Subscriber] = []
         self._check_s = 0.0
+
+    def _after_fork(self) -> None:
+        self._context, self._subscribers, self._endpoints = None, [], ()
 
     @property
     def is_connected(self) -> bool:
         """Whether there is a connection to any node."""
+        self._notice_fork()
         return any(one.state() == zmq.Event.HANDSHAKE_SUCCEEDED for one in self._subscribers)
 
     def connect(self, endpoints: Sequence[str]) -> None:
         """Receive from these endpoints. Call this regularly, so that lost connections return.
 
         It connects again if the endpoints or the key have changed. libzmq does it by itself when a
-        connection is lost, but not when a node has refused the key.
+        connection is lost, but not when a node has refused the key or its host has moved.
         """
+        self._notice_fork()
+        for one in self._subscribers:
+            one.connector.advance()
         now_s = time.monotonic()
         if endpoints == self._endpoints and now_s < self._check_s:
             return
@@ -61,7 +71,7 @@ class EventSubscription:
         keys = self._read_keys()
         if self._context is None or keys != self._keys:
             self.close()
-            self._context = zmq.Context()
+            self._context = ZmqContext()
         self._endpoints, self._keys = endpoints, keys
         # While the key of the cluster is replaced there are two, and a node uses one of them.
         servers = [""] if keys is None else keys.cluster
@@ -75,19 +85,21 @@ class EventSubscription:
         for address in known.keys() - wanted.keys():
             known[address].close()
         self._subscribers = [
-            one.connect_again() if one.state() == zmq.Event.HANDSHAKE_FAILED_AUTH else one
-            for one in self._subscribers
+            one.connect_again() if one.must_be_replaced() else one for one in self._subscribers
         ]
 
     def wait(self, timeout_ms: int) -> bool:
         """Wait for an event; return whether there is one."""
+        self._notice_fork()
         poller = zmq.Poller()
         for one in self._subscribers:
             poller.register(one.socket, zmq.POLLIN)
+            timeout_ms = min(timeout_ms, int(one.connector.advance() or timeout_ms))
         return bool(poller.poll(timeout_ms))
 
     def receive(self, events_max: int) -> Iterator[dict[str, Any]]:
         """Yield the events that have arrived, up to ``events_max`` of each connection."""
+        self._notice_fork()
         for one in self._subscribers:
             for _ in range(events_max):
                 try:
@@ -101,11 +113,12 @@ class EventSubscription:
 
     def close(self) -> None:
         """Close all connections."""
+        self._notice_fork()
         for one in self._subscribers:
             one.close()
         self._subscribers, self._endpoints = [], ()
         if self._context is not None:
-            self._context.destroy(linger=0)
+            self._context.end()
             self._context = None
 
     def _read_keys(self) -> ClientKeys | None:
@@ -141,15 +154,14 @@ class _Subscriber:
         socket.setsockopt(zmq.RCVHWM, WAITING_MAX)
         socket.setsockopt(zmq.RECONNECT_IVL, 20)
         socket.setsockopt(zmq.RECONNECT_IVL_MAX, 200)
-        socket.setsockopt(zmq.IPV6, needs_ipv6(endpoint))
+        socket.setsockopt(zmq.CONNECT_TIMEOUT, SILENCE_SECONDS * 1_000)
+        limit_silence(socket, SILENCE_SECONDS)
         if keys is not None:
             encrypt(socket, keys, server_key)
-            socket.setsockopt(zmq.HEARTBEAT_IVL, HEARTBEAT_MS)
-            socket.setsockopt(zmq.HEARTBEAT_TIMEOUT, SILENCE_MS)
         for topic in topics:
             socket.setsockopt(zmq.SUBSCRIBE, topic)
         self._monitor = socket.get_monitor_socket(int(_CHANGES))
-        socket.connect(endpoint)
+        self.connector = Connector(socket, endpoint)
 
     def state(self) -> int:
         """Return the last change of the connection; 0 if there was none."""
@@ -160,6 +172,13 @@ class _Subscriber:
                 if (self._state, change) != (zmq.Event.HANDSHAKE_FAILED_AUTH, _DISCONNECTED):
                     self._state = change
         return self._state
+
+    def must_be_replaced(self) -> bool:
+        """Return whether the node has refused the key, or can't be reached at its last address."""
+        state = self.state()
+        if state == zmq.Event.HANDSHAKE_SUCCEEDED:
+            return False
+        return state == zmq.Event.HANDSHAKE_FAILED_AUTH or self.connector.is_outdated()
 
     def connect_again(self) -> "_Subscriber":
         """Replace this socket, to which libzmq does not connect any more."""

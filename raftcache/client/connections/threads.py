@@ -14,7 +14,7 @@ from importlib import import_module
 from typing import Any
 
 
-def _original(module: str, name: str) -> Any:
+def original(module: str, name: str) -> Any:
     """Return a function of the standard library without gevent's changes."""
     monkey = sys.modules.get("gevent.monkey")
     if monkey is not None:
@@ -22,9 +22,9 @@ def _original(module: str, name: str) -> Any:
     return getattr(import_module(module), name)
 
 
-allocate_lock: Callable[[], Any] = _original("_thread", "allocate_lock")
-get_ident: Callable[[], int] = _original("_thread", "get_ident")
-sleep: Callable[[float], None] = _original("time", "sleep")
+allocate_lock: Callable[[], Any] = original("_thread", "allocate_lock")
+get_ident: Callable[[], int] = original("_thread", "get_ident")
+sleep: Callable[[float], None] = original("time", "sleep")
 
 
 _WAKE_S = 0.1
@@ -79,7 +79,7 @@ def start(function: Callable[[], None], name: str) -> threading.Thread | None:
     Under gevent this returns None, because thread objects are greenlets there.
     """
     if _uses_gevent():
-        _original("_thread", "start_new_thread")(function, ())
+        original("_thread", "start_new_thread")(function, ())
         return None
     thread = threading.Thread(target=function, name=name, daemon=True)
     try:

@@ -48,6 +48,9 @@ class Options(msgspec.Struct, frozen=True):
     stranger_ms: float = 10_000
     """For how long an unreachable leader that is not one of the configured endpoints is avoided,
     for example behind a network address translation. Meanwhile the known nodes forward requests."""
+    member_ms: float = 500
+    """For how long a member that the client was not given is avoided after a failure, while all
+    given endpoints fail, too. Too small: unreachable members delay the return to those."""
     last_try_ms: float = 200
     """A refused write is not repeated if less time than this is left. Too small: refusals become
     unknown outcomes. Too large: calls fail earlier than necessary."""

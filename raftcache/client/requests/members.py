@@ -1,0 +1,49 @@
+"""The nodes that a client knows: those it was given, and the current members. No I/O."""
+
+import math
+from collections.abc import Callable
+from typing import Any, Final
+
+import msgspec
+
+REFRESH_MS: Final = 3_000
+"""How often a client asks for the members while it sends requests."""
+MEMBERS_ID: Final = -1
+"""The id of that request. No call waits for its reply."""
+_REQUEST: Final = msgspec.msgpack.encode({"op": "members", "id": MEMBERS_ID})
+
+
+class _Member(msgspec.Struct):
+    client: str
+
+
+class KnownNodes(tuple[str, ...]):  # noqa: SLOT001 - a tuple can't have slots
+    """The endpoints that a client was given. All its threads and watches share this object."""
+
+    learned: tuple[str, ...] = ()
+    """The endpoints of the other members. The client may be unable to reach them."""
+    _ask_at_ms = -math.inf
+    _last_stranger: str | None = None
+
+    def ask(self, send: Callable[[bytes], bool], leader: str | None, now_ms: float) -> None:
+        """Send a request for the members if it is time, or if ``leader`` is not one of them.
+
+        Call this just before another request is sent: a node answers at once, so that the call
+        receives both replies and does not take longer.
+        """
+        is_known = leader in self or leader in self.learned or leader in (None, self._last_stranger)
+        if (now_ms >= self._ask_at_ms or not is_known) and send(_REQUEST):
+            self._ask_at_ms = now_ms + REFRESH_MS
+            self._last_stranger = self._last_stranger if is_known else leader
+
+    def learn(self, reply: dict[str, Any]) -> None:
+        """Take the members from a reply, unless the node has no leader and may be out of date."""
+        try:
+            members = msgspec.convert(reply.get("members"), list[_Member])
+        except msgspec.ValidationError:
+            return  # an error reply
+        if reply.get("leader") is not None or not self.learned:
+            endpoints = dict.fromkeys(member.client for member in members)
+            self.learned = tuple(
+                one for one in endpoints if one.startswith("tcp://") and one not in self
+            )
