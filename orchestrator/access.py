@@ -15,8 +15,12 @@ from .folder.paths import Paths
 from .folder.state import ClusterState, load_existing
 from .observe.events import CONTINUES, listen_in_order
 from .observe.probe import Prober
+from .observe.start_progress import StartProgress
 from .observe.view import ASK_SECONDS, ClusterView, endpoints, load_running, observe
+from .progress import Deadline
 
+WAIT_SECONDS = 30.0
+"""How long a wait without a time limit lasts while no node makes progress."""
 WAIT_POLL_SECONDS = 0.02
 WAIT_ASK_SECONDS = 0.1
 START_POLL_SECONDS = 0.2
@@ -136,14 +140,24 @@ class LocalAccess:
             time.sleep(START_POLL_SECONDS)
 
 
-def await_condition(cluster: ClusterAccess, condition: str, seconds: float) -> ClusterView:
+def await_condition(
+    cluster: ClusterAccess,
+    condition: str,
+    seconds: float | None,
+    notify: Callable[[str], None] = lambda _: None,
+) -> ClusterView:
     """Wait until a condition holds (:meth:`orchestrator.cluster.Cluster.wait` lists them).
+
+    If ``seconds`` is None, this waits for as long as the nodes make progress.
 
     Raises:
         NoCluster: there is no cluster.
         TryAgain: it did not hold in time.
     """
-    deadline = time.monotonic() + seconds
+    deadline = Deadline(seconds, WAIT_SECONDS)
+    progress = StartProgress(
+        cluster.paths if isinstance(cluster, LocalAccess) else None, deadline, notify
+    )
     while True:
         state = _load_in_time(cluster, deadline)
         with closing(cluster.prober(state)) as prober:
@@ -151,22 +165,30 @@ def await_condition(cluster: ClusterAccess, condition: str, seconds: float) -> C
                 view = cluster.observe(state, prober, WAIT_ASK_SECONDS)
                 if _holds(condition, view):
                     return view
-                if time.monotonic() > deadline:
+                progress.update(view, _catching_up(condition, view))
+                if deadline.has_passed:
                     states = ", ".join(f"{node.name} {node.state}" for node in view.nodes)
                     leader = f"{view.leader} leads" if view.leader else "there is no leader"
-                    raise TryAgain(f"not {condition} after {seconds:g} s: {leader}; {states}")
+                    raise TryAgain(f"not {condition} after {deadline}: {leader}; {states}")
                 time.sleep(WAIT_POLL_SECONDS)
                 if cluster.is_remote and not any(node.status for node in view.nodes):
                     break  # These nodes may have created or joined a cluster meanwhile.
 
 
-def _load_in_time(cluster: ClusterAccess, deadline: float) -> ClusterState:
+def _load_in_time(cluster: ClusterAccess, deadline: Deadline) -> ClusterState:
     while True:
         try:
             return cluster.load()
         except NoCluster:
-            if not cluster.is_remote or time.monotonic() > deadline:
+            if not cluster.is_remote or deadline.has_passed:
                 raise
+
+
+def _catching_up(condition: str, view: ClusterView) -> list[str]:
+    """Return the nodes whose progress can make the condition hold."""
+    late = [node for node in view.nodes if node.state != "ready"]
+    running = [node.name for node in late if node.has_process and node.state != "paused"]
+    return [] if condition == "ready" and len(running) < len(late) else running
 
 
 def _holds(condition: str, view: ClusterView) -> bool:

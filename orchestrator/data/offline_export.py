@@ -5,6 +5,7 @@ entries (§5.4.1 of the Raft paper). If the folder was deleted, it reads every k
 """
 
 import tempfile
+import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -17,21 +18,22 @@ from raftcache.storage.directory import open_directory
 from raftcache.storage.files import OS_FILES, kernel_boot_id
 from raftcache.storage.identity import Identity
 from raftcache.storage.recovery import Recovered
-from raftcache.storage.snapshot_file import SnapshotReader, SnapshotWriter
-from raftcache.storage.snapshot_format import SnapshotMeta
-from raftcache.store.commands import (
-    COMMAND_VERSION,
-    RaiseVersion,
-    Set,
-    SetExpiring,
-    encode_commands,
-)
+from raftcache.storage.snapshot_export import write_snapshot
+from raftcache.storage.snapshot_file import SnapshotReader
+from raftcache.storage.snapshot_format import SnapshotMeta, SnapshotTime
+from raftcache.store.commands import COMMAND_VERSION
+from raftcache.store.context import StoreLimits, empty_keyspace
 from raftcache.store.machine import StateMachine
+from raftcache.store.records import Record, make_record
+from raftcache.store.snapshots.new_cluster import skip_revisions
 from raftcache.store.snapshots.reader import Restorer
+from raftcache.store.snapshots.writer import SnapshotRun
 
+from ..config.units import format_size
 from ..errors import CheckFailed
 from ..folder.paths import Paths
 from ..folder.state import ClusterState
+from ..progress import ProgressNotes
 from .client import PAGE, OneShotClient
 
 SLICE_BYTES = 256 * 1024
@@ -47,7 +49,7 @@ class ClusterData(NamedTuple):
     term: int
 
 
-def data_on_disk(paths: Paths, state: ClusterState) -> ClusterData:
+def data_on_disk(paths: Paths, state: ClusterState, notes: ProgressNotes) -> ClusterData:
     """Read the data of a stopped cluster.
 
     Raises:
@@ -58,6 +60,7 @@ def data_on_disk(paths: Paths, state: ClusterState) -> ClusterData:
     for node in state.nodes:
         if not node.voter:
             continue
+        notes.say(f"checking the files of {node.name}")
         try:
             found = _read(str(paths.data(node.name)), state.cluster_id, node.name)
         except RaftCacheError as error:
@@ -71,49 +74,58 @@ def data_on_disk(paths: Paths, state: ClusterState) -> ClusterData:
             "the data directories of a majority of the nodes are needed, but can't be read:\n"
             + "\n".join(problems)
         )
-    return _data(*best)
+    return _data(*best, notes)
 
 
-def data_of_node(directory: str, identity: Identity) -> ClusterData:
+def data_of_node(directory: str, identity: Identity, notes: ProgressNotes) -> ClusterData:
     """Read the data of a single stopped node, with entries that may not have been committed.
 
     Raises:
         RaftCacheError: it can't be read, or the node still runs.
     """
-    return _data(identity.node_id, _read(directory, identity.cluster_id, identity.node_id))
+    return _data(identity.node_id, _read(directory, identity.cluster_id, identity.node_id), notes)
 
 
-def data_of_stopped_node(paths: Paths, state: ClusterState, name: str) -> ClusterData:
+def data_of_stopped_node(
+    paths: Paths, state: ClusterState, name: str, notes: ProgressNotes
+) -> ClusterData:
     """Read the data of one node of a stopped cluster, as :func:`data_of_node` does.
 
     Raises:
         RaftCacheError: it can't be read.
     """
-    return _data(name, _read(str(paths.data(name)), state.cluster_id, name))
+    return _data(name, _read(str(paths.data(name)), state.cluster_id, name), notes)
 
 
-def data_in_memory(state: ClusterState) -> ClusterData:
-    """Read every key of a running cluster, except those that are bound to a session.
+def data_in_memory(state: ClusterState, notes: ProgressNotes) -> ClusterData:
+    """Read every key of a running cluster with its revisions, except keys bound to a session.
 
     Raises:
         OrchestratorError: as for :meth:`OneShotClient.read`.
     """
-    machine = StateMachine()
-    machine.apply(1, encode_commands([RaiseVersion(COMMAND_VERSION)], 0))
+    limits = StoreLimits()
+    keyspace = empty_keyspace(limits)
+    keyspace.raise_version(COMMAND_VERSION)
     with closing(OneShotClient(state)) as client:
         after: dict[str, Any] = {}
         while True:
             reply = client.read(op="range", prefix=b"", keys_only=True, limit=PAGE, **after)
             keys = [item["key"] for item in reply["items"]]
-            commands = list(_copies(client, keys))
-            machine.apply(machine.last_applied + 1, encode_commands(commands, 0))
+            if records := dict(_records(client, keys)):
+                keyspace.load([*records], [*records.values()], timed=True)
+            notes.say(f"reading the keys: {len(keyspace):,} so far")
             if not reply["more"] or not keys:
-                return ClusterData(reply["node"], machine, Configuration(voters=()), 1)
-            after = {"after": keys[-1], "at_rev": reply["at_rev"]}
+                break
+            after = {"after": keys[-1]}
+        skip_revisions(keyspace, int(client.read(op="get", key=b"\0")["store_rev"]))
+    machine = StateMachine.resume(limits, keyspace, 1, [keyspace.digest()])
+    return ClusterData(reply["node"], machine, Configuration(voters=()), 1)
 
 
 @contextmanager
-def open_snapshot(data: ClusterData, cluster_id: str, folder: Path) -> Iterator[SnapshotReader]:
+def open_snapshot(
+    data: ClusterData, cluster_id: str, folder: Path, notes: ProgressNotes
+) -> Iterator[SnapshotReader]:
     """Write a temporary snapshot below ``folder``; yield a reader for it."""
     run = data.machine.begin_snapshot()
     meta = SnapshotMeta(
@@ -122,21 +134,24 @@ def open_snapshot(data: ClusterData, cluster_id: str, folder: Path) -> Iterator[
         configuration=data.configuration,
         store_rev=run.store_rev,
         contents=run.contents_version,
+        taken=SnapshotTime(time.time_ns() // 1_000_000, data.machine.time_ms),
     )
     with tempfile.TemporaryDirectory(dir=folder, prefix="snapshot-") as scratch:
-        writer = SnapshotWriter(OS_FILES, scratch, cluster_id, meta)
-        try:
-            while (piece := run.next_slice(SLICE_BYTES)) is not None:
-                writer.add(piece)
-        except BaseException:
-            writer.abort()
-            raise
-        reader = SnapshotReader(OS_FILES, writer.finish().path, cluster_id=cluster_id)
+        stored = write_snapshot(OS_FILES, scratch, cluster_id, meta, _slices(run, notes))
+        reader = SnapshotReader(OS_FILES, stored.path, cluster_id=cluster_id)
         try:
             reader.verify()
             yield reader
         finally:
             reader.close()
+
+
+def _slices(run: SnapshotRun, notes: ProgressNotes) -> Iterator[bytes]:
+    written_bytes = 0
+    while (piece := run.next_slice(SLICE_BYTES)) is not None:
+        yield piece
+        written_bytes += len(piece)
+        notes.say(f"writing the snapshot: {format_size(written_bytes)} so far")
 
 
 def _read(directory: str, cluster_id: str, node_id: str) -> Recovered:
@@ -152,8 +167,10 @@ def _read(directory: str, cluster_id: str, node_id: str) -> Recovered:
     return found
 
 
-def _data(name: str, found: Recovered) -> ClusterData:
-    return ClusterData(name, _replay(found), found.identity.configuration, _position(found)[0])
+def _data(name: str, found: Recovered, notes: ProgressNotes) -> ClusterData:
+    return ClusterData(
+        name, _replay(found, notes), found.identity.configuration, _position(found)[0]
+    )
 
 
 def _position(found: Recovered) -> tuple[int, int]:
@@ -164,18 +181,22 @@ def _position(found: Recovered) -> tuple[int, int]:
     return term, index
 
 
-def _replay(found: Recovered) -> StateMachine:
+def _replay(found: Recovered, notes: ProgressNotes) -> StateMachine:
     machine = StateMachine()
     if found.snapshot is not None:
         restorer = Restorer()
         reader = SnapshotReader(OS_FILES, found.snapshot.path, cluster_id=found.identity.cluster_id)
+        read_bytes = 0
         try:
             for piece in reader.slices():
                 restorer.feed(piece)
+                read_bytes += len(piece)
+                notes.share("reading the snapshot", read_bytes / reader.size_bytes)
         finally:
             reader.close()
         machine = restorer.finish()
-    for entry in found.entries:
+    for number, entry in enumerate(found.entries):
+        notes.share("applying the log", number / len(found.entries))
         if entry.index <= machine.last_applied:
             continue
         if entry.kind is EntryKind.COMMANDS:
@@ -185,8 +206,8 @@ def _replay(found: Recovered) -> StateMachine:
     return machine
 
 
-def _copies(client: OneShotClient, keys: list[bytes]) -> Iterator[Set | SetExpiring]:
-    """Yield a command for each key that still exists, with its value and time to live."""
+def _records(client: OneShotClient, keys: list[bytes]) -> Iterator[tuple[bytes, Record]]:
+    """Yield the keys that still exist with their records, for a cluster whose time is 0."""
     if not keys:
         return
     reply = client.read(op="batch", ops=[{"op": "get", "key": key} for key in keys])
@@ -195,7 +216,6 @@ def _copies(client: OneShotClient, keys: list[bytes]) -> Iterator[Set | SetExpir
         found = result if result["ok"] else client.read(op="get", key=key)
         if not found.get("mod_rev") or found.get("session"):
             continue
-        if found.get("ttl_ms") is not None:
-            yield SetExpiring(key, found["value"], found["ttl_ms"])
-        else:
-            yield Set(key, found["value"])
+        revisions = found["mod_rev"], found["create_rev"], found["key_version"]
+        deadline_ms = 0 if found.get("ttl_ms") is None else max(1, found["ttl_ms"])
+        yield key, make_record(found["value"], revisions, deadline_ms)

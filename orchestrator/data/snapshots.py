@@ -1,11 +1,13 @@
 """Saves the data of a cluster to a file, and restores it to a new cluster.
 
 A saved file has all writes that were acknowledged before the save began. A restore makes a new
-cluster with a new id, so that its nodes can't mix with those of the old one. After an interrupted
-restore, `up` refuses to start the cluster until the restore is repeated.
+cluster with a new id, so that its nodes can't mix with those of the old one; ``raftcache.restore``
+prepares its data. After an interrupted restore, `up` refuses to start the cluster until the restore
+is repeated.
 """
 
 import os
+import tempfile
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, closing
@@ -16,15 +18,16 @@ from typing import TypeVar
 import msgspec
 
 from raftcache.errors import RaftCacheError
-from raftcache.protocol.limits import TIMEOUT_MS_MAX
+from raftcache.restore import RestoredSnapshot
 from raftcache.storage.files import OS_FILES
-from raftcache.storage.snapshot_export import SnapshotBytes, export, read_export
+from raftcache.storage.snapshot_export import SnapshotBytes, export, write_snapshot
 from raftcache.storage.snapshot_file import SnapshotFailed, SnapshotReader, StoredSnapshot
+from raftcache.storage.snapshot_format import SnapshotTime
 from raftcache.store.snapshots.format import Header, decode_slice
-from raftcache.store.snapshots.reader import Restorer
 
 from ..access import AdminAccess, ClusterAccess, LocalAccess
 from ..config.cluster_file import read_spec
+from ..config.units import format_size
 from ..display import counted, shell_word
 from ..errors import BadConfiguration, CheckFailed, NoCluster, NoQuorum, TryAgain, UsageError
 from ..folder.new_cluster import create_from_snapshot, require_file, wipe_data
@@ -32,8 +35,9 @@ from ..folder.paths import Paths
 from ..folder.state import ClusterState, load, load_existing, locked
 from ..lifecycle.stop import delete_data
 from ..lifecycle.volatile_data import MEMORY
-from ..observe.probe import Reply
+from ..observe.probe import Prober, Reply
 from ..observe.view import ClusterView, observe_once, require_running
+from ..progress import Deadline, ProgressNotes
 from .offline_export import (
     ClusterData,
     data_in_memory,
@@ -45,6 +49,10 @@ from .offline_export import (
 _T = TypeVar("_T")
 
 SAVE_SECONDS = 60.0
+"""How long a save without a time limit waits for a node that makes no progress."""
+POLL_SECONDS = 2.0
+"""How long one request waits for a snapshot. The node continues to write it afterwards."""
+REPLY_SECONDS = 5.0
 TRIES_MAX = 3
 """Maximum snapshot requests to a node. A snapshot that was in progress may be older than the
 request, and a finished one may be deleted before it is copied."""
@@ -78,6 +86,11 @@ class Restored(msgspec.Struct, frozen=True):
     contents: Contents
     warnings: list[str]
     seconds: float
+    next_revision: int
+    bound_keys: int
+    """How many keys of the file were left out because they were bound to sessions."""
+    expired_keys: int
+    """How many were left out because their time to live has passed."""
 
 
 def save_snapshot(
@@ -87,9 +100,10 @@ def save_snapshot(
     node: str | None = None,
     force: bool = False,
     offline: bool = False,
-    seconds: float = SAVE_SECONDS,
+    seconds: float | None = None,
+    notify: Callable[[str], None] = lambda _: None,
 ) -> Saved:
-    """Save a new snapshot of the leader to a file.
+    """Save a new snapshot of the leader to a file; ``seconds`` is as for :func:`take_snapshot`.
 
     With ``offline``, the cluster must be stopped, and the data on its disk is saved.
 
@@ -108,18 +122,22 @@ def save_snapshot(
     refuse_target(target, force=force)
     state = load_existing(paths)
     view = observe_once(paths, state)
+    notes = ProgressNotes(notify)
     with ExitStack() as held:
         try:
             lost = not view.supervisor_running and any(one.has_process for one in view.nodes)
             if not offline and (node is not None or not lost):
-                node, reader = _ask_node(paths, state, view, node, seconds)
+                node, reader = _ask_node(paths, state, view, node, seconds, notes)
                 held.callback(reader.close)
             else:
-                data = data_in_memory(state) if lost else _data_on_disk(paths, state, view, node)
+                if lost:
+                    data = data_in_memory(state, notes)
+                else:
+                    data = _data_on_disk(paths, state, view, node, notes)
                 folder = target.absolute().parent
                 node = data.node
-                reader = held.enter_context(open_snapshot(data, state.cluster_id, folder))
-            contents = export_to(reader, target, force=force)
+                reader = held.enter_context(open_snapshot(data, state.cluster_id, folder, notes))
+            contents = export_to(reader, target, notes, force=force)
         except (RaftCacheError, OSError) as error:
             raise CheckFailed(f"nothing was saved: {error}") from error
     unconfirmed = 0 if offline else _last_index(view, node) - contents.index
@@ -133,7 +151,12 @@ def _last_index(view: ClusterView, name: str) -> int:
 
 
 def _ask_node(
-    paths: Paths, state: ClusterState, view: ClusterView, node: str | None, seconds: float
+    paths: Paths,
+    state: ClusterState,
+    view: ClusterView,
+    node: str | None,
+    seconds: float | None,
+    notes: ProgressNotes,
 ) -> tuple[str, SnapshotReader]:
     require_running(paths, view)
     cluster = LocalAccess(paths)
@@ -151,11 +174,11 @@ def _ask_node(
     else:
         revision = 0
     taken = partial(_open_taken, paths, node)
-    return node, take_snapshot(cluster, node, revision, seconds, taken)
+    return node, take_snapshot(cluster, node, revision, seconds, taken, notes)
 
 
 def _data_on_disk(
-    paths: Paths, state: ClusterState, view: ClusterView, node: str | None
+    paths: Paths, state: ClusterState, view: ClusterView, node: str | None, notes: ProgressNotes
 ) -> ClusterData:
     if view.supervisor_running:
         raise UsageError(
@@ -169,8 +192,8 @@ def _data_on_disk(
         )
     with locked(paths, "snapshot save"):
         if node is not None:
-            return data_of_stopped_node(paths, state, node)
-        return data_on_disk(paths, state)
+            return data_of_stopped_node(paths, state, node, notes)
+        return data_on_disk(paths, state, notes)
 
 
 def restore_snapshot(
@@ -179,28 +202,40 @@ def restore_snapshot(
     *,
     nodes: int | None = None,
     wipe: bool = False,
+    keep_ttl: bool = False,
     notify: Callable[[str], None] = lambda _: None,
 ) -> Restored:
     """Make a new cluster with the data of a saved file; `up` starts it.
 
-    The whole file is checked before anything is changed.
+    The whole file is checked before anything is changed. With ``keep_ttl``, the time since the file
+    was saved is not deducted from times to live.
 
     Raises:
         BadConfiguration: the file is missing or damaged, or there is a cluster already.
     """
     began = time.monotonic()
     reading = read_spec(require_file(paths))
-    reader, contents = _open(source)
-    try:
+    if reading.spec.durability == MEMORY:
+        raise BadConfiguration(
+            "nothing was restored or deleted: durability `memory` keeps nothing on disk, and so "
+            "can't begin with a snapshot",
+            hint="durability: os   is almost as fast",
+        )
+    seed, contents = _load(source, ProgressNotes(notify), keep_ttl=keep_ttl)
+    paths.make()
+    with locked(paths, "snapshot restore"):
+        _make_room(paths, source, wipe=wipe, notify=notify)
         paths.make()
-        with locked(paths, "snapshot restore"):
-            _make_room(paths, source, wipe=wipe, notify=notify)
-            paths.make()
-            size = nodes or reading.spec.nodes
-            state = create_from_snapshot(paths, reading.spec, size, reader, source)
-    finally:
-        reader.close()
-    return Restored(state, contents, reading.warnings, time.monotonic() - began)
+        state = create_from_snapshot(paths, reading.spec, nodes or reading.spec.nodes, seed, source)
+    return Restored(
+        state,
+        contents,
+        [*reading.warnings, *seed.warnings],
+        time.monotonic() - began,
+        next_revision=seed.meta.store_rev + 1,
+        bound_keys=seed.bound_keys,
+        expired_keys=seed.expired_keys,
+    )
 
 
 def refuse_target(target: Path, *, force: bool) -> None:
@@ -233,11 +268,13 @@ def _leader(view: ClusterView) -> str:
     return leader
 
 
-def agreed_revision(cluster: ClusterAccess, state: ClusterState, node: str, seconds: float) -> int:
+def agreed_revision(
+    cluster: ClusterAccess, state: ClusterState, node: str, seconds: float | None
+) -> int:
     """Return a revision that includes all acknowledged writes, by a linearizable read."""
     query = {"op": "get", "key": b"\0", "timeout_ms": 5_000}
     with closing(cluster.prober(state)) as prober:
-        reply = prober.ask([node], query, min(seconds, 5.0))[node].reply
+        reply = prober.ask([node], query, min(seconds or REPLY_SECONDS, REPLY_SECONDS))[node].reply
     return int(_ok(node, reply)["store_rev"])
 
 
@@ -245,24 +282,21 @@ def take_snapshot(
     admin: AdminAccess,
     node: str,
     revision: int,
-    seconds: float,
+    seconds: float | None,
     open_taken: Callable[[Reply], _T],
+    notes: ProgressNotes,
 ) -> _T:
     """Make a node take a snapshot that includes ``revision``.
+
+    This waits for ``seconds``; if that is None, for as long as the node makes progress.
 
     Return what ``open_taken`` returns for the reply; it may raise ``SnapshotFailed`` if newer
     snapshots have replaced the file.
     """
-    deadline = time.monotonic() + seconds
+    deadline = Deadline(seconds, SAVE_SECONDS)
     with closing(admin.admin_prober(node)) as prober:
         for _ in range(TRIES_MAX):
-            left = deadline - time.monotonic()
-            timeout_ms = min(max(1, int(left * 1_000)), TIMEOUT_MS_MAX)
-            request = {"op": "snapshot", "timeout_ms": timeout_ms}
-            reply = prober.ask([node], request, left)[node].reply
-            if (reply or {}).get("error") == "timeout" and time.monotonic() < deadline:
-                continue  # more data than a node writes within the longest timeout
-            taken = _ok(node, reply)
+            taken = _await_snapshot(prober, node, deadline, notes)
             if taken["snapshot_rev"] < revision:
                 continue
             try:
@@ -270,6 +304,24 @@ def take_snapshot(
             except SnapshotFailed:
                 continue  # newer snapshots have replaced it
     raise TryAgain(f"{node} took {TRIES_MAX} snapshots, and none could be copied")
+
+
+def _await_snapshot(prober: Prober, node: str, deadline: Deadline, notes: ProgressNotes) -> Reply:
+    """Ask for a snapshot until it is ready; each request joins the one that is in progress."""
+    written_bytes = 0
+    while (left := deadline.left) > 0:
+        request = {"op": "snapshot", "timeout_ms": max(1, int(1_000 * min(left, POLL_SECONDS)))}
+        reply = prober.ask([node], request, left)[node].reply
+        if reply is None or reply.get("error") != "timeout":
+            return _ok(node, reply)
+        status = prober.statuses([node], min(deadline.left, REPLY_SECONDS)).get(node, {})
+        progress = status.get("snapshot_progress") or {"bytes": written_bytes}
+        if progress["bytes"] != written_bytes:
+            written_bytes = progress["bytes"]
+            deadline.on_progress()
+        so_far = f": {format_size(written_bytes)} so far" if written_bytes else ""
+        notes.say(f"{node} writes a snapshot{so_far}")
+    raise TryAgain(f"the snapshot of {node} is not ready after {deadline}; nothing was saved")
 
 
 def _open_taken(paths: Paths, node: str, taken: Reply) -> SnapshotReader:
@@ -292,18 +344,41 @@ def _ok(node: str, reply: Reply | None) -> Reply:
     return reply
 
 
-def export_to(reader: SnapshotBytes, target: Path, *, force: bool) -> Contents:
+class _ReportedCopy:
+    """The bytes of a snapshot; reading them reports the progress."""
+
+    def __init__(self, source: SnapshotBytes, notes: ProgressNotes) -> None:
+        self.size_bytes = source.size_bytes
+        self._source = source
+        self._notes = notes
+
+    def raw_read(self, offset: int, count: int) -> bytes:
+        self._notes.share("copying the snapshot", offset / self.size_bytes)
+        return self._source.raw_read(offset, count)
+
+
+def export_to(
+    reader: SnapshotBytes, target: Path, notes: ProgressNotes, *, force: bool
+) -> Contents:
     """Copy a snapshot to a file; return what the copy contains.
 
     Raises:
-        RaftCacheError, OSError: it can't be read or written. An existing file is unchanged.
+        RaftCacheError, OSError: it can't be read or written. The file is old or new, never a part.
     """
-    stored = _export(reader, target, force=force)
-    copy = SnapshotReader(OS_FILES, str(target.absolute()), cluster_id=None)
-    try:
-        return _contents(copy, stored)
-    finally:
-        copy.close()
+    _export(_ReportedCopy(reader, notes), target, force=force)
+    with closing(SnapshotReader(OS_FILES, str(target.absolute()), cluster_id=None)) as copy:
+        if copy.meta.taken is None:
+            _add_time(copy, target.absolute())
+        return msgspec.structs.replace(_contents(copy), size_bytes=target.stat().st_size)
+
+
+def _add_time(copy: SnapshotReader, target: Path) -> None:
+    """Write the file again with the present time, which nodes of older releases do not record."""
+    meta = msgspec.structs.replace(copy.meta, taken=SnapshotTime(time.time_ns() // 1_000_000, 0))
+    with tempfile.TemporaryDirectory(dir=target.parent, prefix="snapshot-") as scratch:
+        stored = write_snapshot(OS_FILES, scratch, copy.cluster_id, meta, copy.slices())
+        Path(stored.path).replace(target)
+    OS_FILES.sync_directory(str(target.parent))
 
 
 def _export(reader: SnapshotBytes, target: Path, *, force: bool) -> StoredSnapshot:
@@ -316,34 +391,29 @@ def _export(reader: SnapshotBytes, target: Path, *, force: bool) -> StoredSnapsh
     return stored
 
 
-def _open(source: Path) -> tuple[SnapshotReader, Contents]:
-    """Open a saved file, after checking it by a trial restore in memory."""
+def _load(
+    source: Path, notes: ProgressNotes, *, keep_ttl: bool
+) -> tuple[RestoredSnapshot, Contents]:
+    """Read and check a saved file."""
     if not source.is_file():
         raise BadConfiguration(f"{source}: there is no such file")
-    reader = None
     try:
-        reader = read_export(str(source.absolute()))
-        restorer = Restorer()
-        for piece in reader.slices():
-            restorer.feed(piece)
-        restorer.finish()
-        stored = StoredSnapshot(reader.meta, reader.path, reader.size_bytes, reader.check)
-        return reader, _contents(reader, stored)
+        with closing(SnapshotReader(OS_FILES, str(source.absolute()), cluster_id=None)) as reader:
+            seed = RestoredSnapshot(reader, keep_ttl=keep_ttl, on_progress=notes.share)
+            return seed, _contents(reader)
     except RaftCacheError as error:
-        if reader is not None:
-            reader.close()
         raise BadConfiguration(f"nothing was restored or deleted: {error}") from error
 
 
-def _contents(reader: SnapshotReader, stored: StoredSnapshot) -> Contents:
+def _contents(reader: SnapshotReader) -> Contents:
     header = decode_slice(next(reader.slices()), 0)
     assert isinstance(header, Header), "the first slice is the header"
     return Contents(
         cluster_id=reader.cluster_id,
-        index=stored.meta.last_included_index,
+        index=reader.meta.last_included_index,
         revision=header.store_rev,
         keys=header.key_count,
-        size_bytes=stored.size_bytes,
+        size_bytes=reader.size_bytes,
     )
 
 

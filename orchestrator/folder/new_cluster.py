@@ -10,7 +10,7 @@ from raftcache.errors import StorageError
 from raftcache.raft.configuration import Member, bootstrap_configuration, server_id_of
 from raftcache.storage.directory import bootstrap
 from raftcache.storage.identity import Durability, Identity
-from raftcache.storage.snapshot_file import SnapshotReader
+from raftcache.storage.snapshot_export import Seed
 
 from ..config.spec import GATEWAY_OFFSET, Spec
 from ..errors import BadConfiguration
@@ -102,7 +102,7 @@ def create_from_snapshot(
     paths: Paths,
     spec: Spec,
     nodes: int,
-    seed: SnapshotReader,
+    seed: Seed,
     source: Path,
     reservations: ExitStack | None = None,
 ) -> ClusterState:
@@ -122,7 +122,7 @@ def create_from_snapshot(
 
 
 def bootstrap_nodes(
-    paths: Paths, state: ClusterState, spec: Spec, seed: SnapshotReader | None = None
+    paths: Paths, state: ClusterState, spec: Spec, seed: Seed | None = None
 ) -> None:
     """Create a directory for each node, with the initial configuration and the data of ``seed``.
 

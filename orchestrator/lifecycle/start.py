@@ -128,7 +128,7 @@ def start_cluster(
         view = _await_ready(paths, plan, seconds, notify)
     _save_leader(paths, view)
     if plan.state.change is not None:
-        try_resolve_interrupted(paths, notify, seconds=seconds)
+        try_resolve_interrupted(paths, notify, seconds=None)
         plan = msgspec.structs.replace(plan, state=load_existing(paths))
         view = observe_once(paths, plan.state)
     return StartResult(

@@ -65,11 +65,6 @@ class Members(msgspec.Struct, frozen=True, kw_only=True):
         """Whether no change is under way."""
         return not self.changing and not any(one.joins or one.leaves for one in self.members)
 
-    @property
-    def longest(self) -> int:
-        """The highest match index that the leader reports."""
-        return max((member.match or 0 for member in self.members), default=0)
-
 
 class AdminClient:
     """Sends admin requests to the nodes of a cluster."""

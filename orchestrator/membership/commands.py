@@ -27,7 +27,7 @@ from ..observe.probe import Prober
 from ..observe.view import ClusterView, endpoints, observe_once, require_running
 from . import transfer as transfers
 from .effects import MembershipEffects
-from .execute import LEARN_SECONDS, ChangeExecutor, Outcome
+from .execute import ChangeExecutor, Outcome
 from .plan import (
     choose_removals,
     parity_warning,
@@ -97,7 +97,7 @@ class _Operation:
         change: MembershipChange,
         records: list[NodeRecord] | None = None,
         *,
-        seconds: float = LEARN_SECONDS,
+        seconds: float | None = None,
     ) -> None:
         size = len(self.before) + len(change.added) - len(change.removed)
         if size != len(self.before) and (warning := parity_warning(size)):
@@ -132,7 +132,7 @@ def add(
     name: str = "",
     peer_port: int | None = None,
     notify: Notify = lambda _: None,
-    seconds: float = LEARN_SECONDS,
+    seconds: float | None = None,
 ) -> MembershipResult:
     """Add a node, by default with the next free name and ports; return once it is a voter.
 
@@ -188,7 +188,7 @@ def replace(
     texts: Sequence[str],
     *,
     notify: Notify = lambda _: None,
-    seconds: float = LEARN_SECONDS,
+    seconds: float | None = None,
 ) -> MembershipResult:
     """Replace nodes by new incarnations with empty directories, one after the other.
 
@@ -208,7 +208,7 @@ def scale(
     size: int,
     *,
     notify: Notify = lambda _: None,
-    seconds: float = LEARN_SECONDS,
+    seconds: float | None = None,
 ) -> MembershipResult:
     """Add or remove nodes until there are ``size``, in one joint change.
 
@@ -268,7 +268,7 @@ def resolve_interrupted(
     notify: Notify,
     *,
     given_up: Iterable[str] = (),
-    seconds: float = LEARN_SECONDS,
+    seconds: float | None = None,
 ) -> None:
     """Finish or undo the change of an interrupted command.
 
@@ -297,7 +297,7 @@ def resolve_interrupted(
 
 
 def try_resolve_interrupted(
-    paths: Paths, notify: Notify, *, seconds: float = RESOLVE_SECONDS
+    paths: Paths, notify: Notify, *, seconds: float | None = RESOLVE_SECONDS
 ) -> None:
     """Finish or undo an interrupted change, for a command that has another purpose.
 

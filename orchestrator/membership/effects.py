@@ -13,7 +13,7 @@ from ..folder.state import UP, ClusterState, save
 from ..observe.logs import last_lines
 from ..observe.probe import Prober
 from ..observe.readiness import find_unrecoverable
-from ..observe.view import endpoints, observe
+from ..observe.view import ClusterView, endpoints, observe, observe_once
 from ..supervision import gateway
 from ..supervision.supervisor import Supervisor
 from .admin_client import AdminClient, Members
@@ -135,6 +135,10 @@ class MembershipEffects:
     def last_log_lines(self, name: str) -> list[str]:
         """Return the last log line of a node, if any."""
         return last_lines(self._paths.log(name), 1)
+
+    def observe(self) -> ClusterView:
+        """Return the state of all nodes."""
+        return observe_once(self._paths, self._state)
 
     def have_caught_up(self, names: list[str]) -> bool:
         """Return whether all these nodes report that they have caught up."""

@@ -18,15 +18,15 @@ from raftcache.narration.names import join_names
 
 from ..errors import CheckFailed, TryAgain, UsageError
 from ..folder.state import ASKED, COMMITTED, PLANNED, ClusterState, MembershipChange, NodeRecord
+from ..observe.start_progress import StartProgress
+from ..progress import Deadline
 from .admin_client import Member, Members
 from .effects import MembershipEffects
 from .plan import archive_name, node_order
 
 LEARN_SECONDS = 60.0
-"""Time for new nodes to catch up; a snapshot may have gigabytes."""
+"""How long a change without a time limit waits for new nodes that make no progress."""
 POLL_SECONDS = 0.05
-COUNT_SECONDS = 2.0
-"""Interval between messages about the progress of new nodes."""
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True):
@@ -69,7 +69,7 @@ class ChangeExecutor:
         change: MembershipChange,
         records: list[NodeRecord] | None = None,
         *,
-        seconds: float = LEARN_SECONDS,
+        seconds: float | None = None,
     ) -> Outcome:
         """Store a change and carry it out; ``records`` describe the added nodes."""
         assert self._state.change is None, "one change at a time"
@@ -81,8 +81,8 @@ class ChangeExecutor:
         self._on_step("planned")
         return self.resume(seconds)
 
-    def resume(self, seconds: float = LEARN_SECONDS) -> Outcome:
-        """Continue the stored change.
+    def resume(self, seconds: float | None = None) -> Outcome:
+        """Continue the stored change; ``seconds`` None: for as long as new nodes make progress.
 
         Raises:
             TryAgain: it was not finished in time. It stays stored, and can be continued.
@@ -111,7 +111,7 @@ class ChangeExecutor:
             self._save_step(COMMITTED)
         kept = self._apply(change)
         if change.added or change.replaced:
-            self._await_votes(change, seconds)
+            self._await_votes(change, Deadline(seconds, LEARN_SECONDS))
         for name in change.removed:
             self._notify(f"{name} is removed, and its process has ended")
         members = self._effects.members()
@@ -221,28 +221,30 @@ class ChangeExecutor:
     def _remove_records(self, names: list[str]) -> None:
         self._state.nodes = [one for one in self._state.nodes if one.name not in names]
 
-    def _await_votes(self, change: MembershipChange, seconds: float) -> None:
+    def _await_votes(self, change: MembershipChange, deadline: Deadline) -> None:
         """Wait until all new nodes are voters and have caught up; report their progress."""
         new_nodes = [*change.added, *change.replaced]
-        progress = _Progress(new_nodes, self._notify)
-        deadline = time.monotonic() + seconds
+        stages = _Stages(new_nodes, self._notify)
+        progress = StartProgress(None, deadline, self._notify)
         while True:
             members = self._effects.members()
-            waiting = progress.look(members)
+            waiting = stages.look(members)
             if not waiting and members.quiet and self._effects.have_caught_up(new_nodes):
                 self._on_step("voting")
                 return
             failed = self._effects.unrecoverable(waiting)
             if failed:
                 raise self._start_failed(change, failed)
-            if time.monotonic() > deadline:
-                raise self._timed_out(change, waiting or new_nodes, seconds)
+            if progress.is_due:
+                progress.update(self._effects.observe(), waiting or new_nodes)
+            if deadline.has_passed:
+                raise self._timed_out(change, waiting or new_nodes, deadline)
             self._pause(POLL_SECONDS)
 
-    def _timed_out(self, change: MembershipChange, names: list[str], seconds: float) -> TryAgain:
-        late = (
-            f"{join_names(names)} did not catch up within {seconds:g} s; `{change.words}` continues"
-        )
+    def _timed_out(
+        self, change: MembershipChange, names: list[str], deadline: Deadline
+    ) -> TryAgain:
+        late = f"{join_names(names)} did not catch up within {deadline}; `{change.words}` continues"
         said = [f"\n  | {line}" for name in names for line in self._effects.last_log_lines(name)]
         undo = (
             f"bin/cluster remove {','.join(change.added)}   undoes it"
@@ -267,19 +269,17 @@ class ChangeExecutor:
                     record.incarnation = member.incarnation
 
 
-class _Progress:
-    """Reports the progress of new nodes."""
+class _Stages:
+    """Reports when new nodes run, and when they vote."""
 
     def __init__(self, names: list[str], notify: Callable[[str], None]) -> None:
         self._names = names
         self._notify = notify
         self._said: dict[str, str] = {}
-        self._next_count = time.monotonic() + COUNT_SECONDS
 
     def look(self, members: Members) -> list[str]:
         """Report what has changed; return the nodes that are not voters yet."""
         waiting = []
-        counting = time.monotonic() >= self._next_count
         for name in self._names:
             latest = max(members.of(name), key=lambda one: one.incarnation, default=None)
             if latest is not None and latest.stays_voter and len(members.of(name)) == 1:
@@ -289,11 +289,6 @@ class _Progress:
             if latest is None or not latest.joined:
                 continue
             self._say(name, f"{name} runs, and copies the data")
-            behind = members.longest - (latest.match or 0)
-            if counting and behind > 0:
-                self._notify(f"{name} has {behind:,} log entries to go")
-        if counting:
-            self._next_count = time.monotonic() + COUNT_SECONDS
         return waiting
 
     def _say(self, name: str, words: str) -> None:

@@ -7,6 +7,7 @@ from contextlib import closing
 from ..errors import BadConfiguration, OrchestratorError, TryAgain
 from ..folder.paths import Paths
 from ..folder.state import ClusterState
+from ..progress import Deadline
 from ..supervision.supervisor import NEVER_RESTARTED, Child, Supervisor
 from .logs import last_lines
 from .probe import Prober
@@ -43,7 +44,8 @@ def await_ready(
         TryAgain: some node was not ready, and made no progress.
         BadConfiguration: a node refused to start; the message has the end of its log.
     """
-    progress = StartProgress(paths, seconds, notify)
+    deadline = Deadline(None, seconds)
+    progress = StartProgress(paths, deadline, notify)
     began = time.monotonic()
     wanted = set(names)
     supervisor = Supervisor(paths)
@@ -66,7 +68,7 @@ def await_ready(
             quorum_is_lost = len(set(state.voters()) - set(failed)) < state.quorum()
             only_failed = view.leader is not None and set(not_ready) <= set(failed)
             progress.update(view, not_ready)
-            is_over = progress.has_stopped or only_failed or quorum_is_lost
+            is_over = deadline.has_passed or only_failed or quorum_is_lost
             if gone := _alarm_of_lost_data(view):
                 with_data = _nodes_with_data(view)
                 if with_data or is_over or all(node.status for node in view.nodes):

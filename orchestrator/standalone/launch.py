@@ -2,6 +2,7 @@
 
 import os
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, NoReturn
@@ -17,6 +18,7 @@ from ..config.node_settings import SETTINGS_FORMAT, shared_sections
 from ..errors import BadConfiguration
 from ..files import format_json
 from ..processes.environment import program_environment
+from ..progress import ProgressNotes
 from .options import NodeOptions
 from .restore import snapshot_to_restore
 
@@ -35,7 +37,7 @@ class _FormerSettings(msgspec.Struct):
     node: _FormerNode
 
 
-def become_node(options: NodeOptions) -> NoReturn:
+def become_node(options: NodeOptions, notify: Callable[[str], None] = lambda _: None) -> NoReturn:
     """Write the settings, and replace this process by the node. Its id stays the same.
 
     Raises:
@@ -48,7 +50,9 @@ def become_node(options: NodeOptions) -> NoReturn:
         run.mkdir(mode=0o700, exist_ok=True)
         _refuse_other_node(folder, options)
         if options.restore:
-            restore = snapshot_to_restore(options.restore, folder / STATE, run)
+            restore = snapshot_to_restore(
+                options.restore, folder / STATE, run, ProgressNotes(notify)
+            )
             options = msgspec.structs.replace(options, restore=restore)
         settings = format_json(node_settings(options))  # before the working directory changes
         (run / SETTINGS).write_bytes(settings)

@@ -14,11 +14,12 @@ from raftcache.storage.identity import IDENTITY_NAME, read_identity
 from ..data.offline_export import data_of_node, open_snapshot
 from ..data.snapshots import export_to
 from ..errors import BadConfiguration
+from ..progress import ProgressNotes
 
 SNAPSHOT = "restore.snapshot"
 
 
-def snapshot_to_restore(source: str, state: Path, run: Path) -> str:
+def snapshot_to_restore(source: str, state: Path, run: Path, notes: ProgressNotes) -> str:
     """Return the path of the snapshot for ``--restore``, which may also name a data folder.
 
     Args:
@@ -26,6 +27,7 @@ def snapshot_to_restore(source: str, state: Path, run: Path) -> str:
         state: the folder with the log of the new node. Once it has one, nothing is restored, and
             the source is returned as it is.
         run: where the snapshot is written.
+        notes: receives the progress.
 
     Raises:
         BadConfiguration: the folder can't be read, or its node still runs.
@@ -44,9 +46,9 @@ def snapshot_to_restore(source: str, state: Path, run: Path) -> str:
                 f"--restore: {folder} has no data of a node",
                 hint="name the folder that was the --data of a node, or a saved snapshot",
             )
-        data = data_of_node(str(old), identity)
-        with open_snapshot(data, identity.cluster_id, run) as reader:
-            export_to(reader, made, force=True)
+        data = data_of_node(str(old), identity, notes)
+        with open_snapshot(data, identity.cluster_id, run, notes) as reader:
+            export_to(reader, made, notes, force=True)
     except (RaftCacheError, OSError) as error:
         raise BadConfiguration(f"--restore: {folder} can't be read: {error}") from error
     return str(made)

@@ -3,10 +3,12 @@
 import logging
 import os
 import signal
+import time
 from collections.abc import Callable
+from contextlib import closing
 from random import SystemRandom
 from types import FrameType
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -15,6 +17,7 @@ from ..parent_watch import ParentWatch
 from ..protocol.join import JoinAnswer
 from ..protocol.limits import Limits
 from ..raft.configuration import server_id_of
+from ..restore import RestoredSnapshot
 from ..storage.claim import take_claim
 from ..storage.directory import bootstrap
 from ..storage.identity import Identity
@@ -32,6 +35,8 @@ from .runtime import control_garbage_collection
 from .server import Server
 from .settings import Settings, tick_ms_of
 from .startup import DataDirectory, OpenedState, open_data_directory, start_incarnation
+
+PROGRESS_SECONDS: Final = 2.0
 
 _log = logging.getLogger("raftcache.node")
 
@@ -125,7 +130,7 @@ def _join_one(
         home = home._replace(cluster_id=found.cluster_id)
         is_own = found.source == server_id_of(settings.node_id, 0)
         if seed is not None and is_own:
-            return settings, _restore(home, found, seed)
+            return settings, _restore(home, found, _prepare(settings, seed, resources.parent))
         if seed is not None:
             _log.warning("there is a cluster, so the snapshot is not restored")
         if found.verdict == "granted":
@@ -186,7 +191,33 @@ def _open_seed(settings: Settings) -> SnapshotReader | None:
     return read_export(restore) if restore else None
 
 
-def _restore(home: DataDirectory, created: JoinAnswer, seed: SnapshotReader) -> OpenedState:
+def _prepare(settings: Settings, saved: SnapshotReader, parent: ParentWatch) -> RestoredSnapshot:
+    """Make the first snapshot of the cluster. The other nodes get it from this one."""
+    assert settings.discovery is not None, "it names the snapshot"
+    logged = time.monotonic()
+
+    def on_progress(what: str, share: float) -> None:
+        nonlocal logged
+        if time.monotonic() >= logged + PROGRESS_SECONDS:
+            logged = time.monotonic()
+            parent.check()
+            _log.info("%s: %d %%", what, 100 * share)
+
+    with closing(saved):
+        seed = RestoredSnapshot(
+            saved, keep_ttl=settings.discovery.keep_ttl, on_progress=on_progress
+        )
+    for warning in seed.warnings:
+        _log.warning("%s", warning)
+    _log.info(
+        "restoring %s without %d expired keys and %d that were bound to sessions; the next change "
+        "gets revision %d",
+        *(saved.path, seed.expired_keys, seed.bound_keys, seed.meta.store_rev + 1),
+    )
+    return seed
+
+
+def _restore(home: DataDirectory, created: JoinAnswer, seed: RestoredSnapshot) -> OpenedState:
     """Begin the log of a new cluster with a snapshot."""
     assert created.configuration is not None, "this node has created it"
     identity = Identity(
@@ -205,7 +236,7 @@ def _restore(home: DataDirectory, created: JoinAnswer, seed: SnapshotReader) -> 
             seed=seed,
         )
     finally:
-        seed.close()
+        seed.free()
     return open_data_directory(home._replace(incarnation=created.incarnation))
 
 

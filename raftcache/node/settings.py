@@ -79,6 +79,8 @@ class DiscoverySettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
     """How many nodes these must be; 0: this node only joins."""
     restore: str = ""
     """The path of a snapshot with which a new cluster begins."""
+    keep_ttl: bool = False
+    """Whether its keys keep the times to live that they had when it was taken."""
 
 
 class BindSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

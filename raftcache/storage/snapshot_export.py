@@ -5,7 +5,7 @@ name only after it is complete, durable and verified.
 """
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final, Protocol
 
 import msgspec
@@ -94,16 +94,27 @@ def read_export(path: str, files: Files = OS_FILES) -> SnapshotReader:
 def seed_directory(seed: Seed, directory: str, identity: Identity, files: Files) -> StoredSnapshot:
     """Write a snapshot into a new node's directory: its cluster begins with this data.
 
-    It keeps its log position and revisions, but gets the configuration of the new cluster.
+    It keeps its log position, but gets the configuration of the new cluster.
 
     Raises:
         CorruptRecord: the snapshot is damaged.
         SnapshotFailed: the file system refused.
     """
     meta = msgspec.structs.replace(seed.meta, configuration=identity.configuration)
-    writer = SnapshotWriter(files, directory, identity.cluster_id, meta)
+    return write_snapshot(files, directory, identity.cluster_id, meta, seed.slices())
+
+
+def write_snapshot(
+    files: Files, directory: str, cluster_id: str, meta: SnapshotMeta, slices: Iterable[bytes]
+) -> StoredSnapshot:
+    """Write a whole snapshot into a directory, or nothing.
+
+    Raises:
+        SnapshotFailed: the file system refused.
+    """
+    writer = SnapshotWriter(files, directory, cluster_id, meta)
     try:
-        for payload in seed.slices():
+        for payload in slices:
             writer.add(payload)
     except BaseException:
         writer.abort()

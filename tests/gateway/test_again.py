@@ -353,8 +353,8 @@ def test_a_change_of_the_nodes_goes_on_after_its_request_gave_up(
     ended = []
     perform = ClusterCommand._perform
 
-    async def observed(command: ClusterCommand, arguments: list[str]) -> tuple[int, bytes]:
-        ended.append(await perform(command, arguments))
+    async def observed(command: ClusterCommand, *arguments: Any) -> tuple[int, bytes]:
+        ended.append(await perform(command, *arguments))
         return ended[-1]
 
     monkeypatch.setattr(ClusterCommand, "_perform", observed)

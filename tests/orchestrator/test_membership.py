@@ -7,11 +7,13 @@ in a set. What is killed is the command, between any two things that it does to 
 import itertools
 from collections.abc import Callable
 from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
 import pytest
 
+from orchestrator import progress
 from orchestrator.config.spec import NODES_MAX, Spec
 from orchestrator.errors import CheckFailed, NoQuorum, TryAgain, UsageError
 from orchestrator.folder.state import ClusterState, MembershipChange, NodeRecord, new_state
@@ -25,7 +27,10 @@ from orchestrator.membership.plan import (
     plan_removal,
     plan_replacement,
 )
+from orchestrator.observe import start_progress
 from orchestrator.observe.view import ClusterView, NodeView
+
+from .test_start_progress import view_of
 
 NEVER = 10**6
 EMPTY = 0
@@ -215,6 +220,10 @@ class FakeEffects:
         """Say nothing."""
         return []
 
+    def observe(self) -> ClusterView:
+        """Show the nodes."""
+        return self._world.view()
+
     def have_caught_up(self, names: list[str]) -> bool:
         """All that run are."""
         return {*names} <= self._world.running
@@ -390,6 +399,38 @@ def test_an_addition_that_is_taken_back_may_be_killed_at_any_moment() -> None:
         assert said in ([], ["`add` was interrupted: undone, n4 removed again"])
     else:
         pytest.fail("it never ended")
+
+
+@pytest.mark.parametrize(
+    ("seconds", "says", "lasts"), [(None, "60 s without progress", 370), (100.0, "100 s;", 110)]
+)
+def test_a_newcomer_is_waited_for_while_it_advances_unless_a_timeout_is_given(
+    monkeypatch, seconds, says, lasts
+):
+    """It applies entries for 300 s, and then no more."""
+    world, clock = World(), SimpleNamespace(now=0)
+    for module in (progress, start_progress):
+        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    state = world.read()
+    change, records = adding(state, world.view())
+    effects = FakeEffects(world, state)
+    effects.members = lambda: Members(members=[])
+
+    def observe():
+        view = view_of(min(clock.now, 300))
+        return msgspec.structs.replace(
+            view, nodes=[msgspec.structs.replace(view.nodes[0], name="n4")]
+        )
+
+    def pause(_seconds):
+        clock.now += 10
+
+    effects.observe = observe
+
+    with pytest.raises(TryAgain, match=f"n4 did not catch up within {says}"):
+        ChangeExecutor(state, effects, pause=pause).begin(change, records, seconds=seconds)
+
+    assert clock.now == lasts
 
 
 def test_a_newcomer_that_takes_its_time_stays_written_down() -> None:

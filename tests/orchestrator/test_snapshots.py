@@ -1,14 +1,16 @@
 """`snapshot save` and `restore`: nothing is lost on the way, and nothing is deleted in vain."""
 
 import shutil
-from collections.abc import Callable
+from contextlib import closing
+from operator import itemgetter
 from pathlib import Path
 from types import SimpleNamespace
-from typing import ClassVar
+from typing import NamedTuple
 
 import msgspec
 import pytest
 
+from orchestrator import progress
 from orchestrator.cluster import Cluster
 from orchestrator.config.spec import Spec
 from orchestrator.data import snapshots
@@ -27,6 +29,7 @@ from orchestrator.folder.paths import Paths
 from orchestrator.folder.state import load, new_state, save
 from orchestrator.lifecycle.start import plan_start
 from orchestrator.observe.probe import ProbeResult
+from orchestrator.progress import ProgressNotes
 from orchestrator.temporary import TemporaryCluster
 from raftcache.client import Client, Set
 from raftcache.errors import RaftCacheError
@@ -34,7 +37,8 @@ from raftcache.raft.configuration import Member, bootstrap_configuration
 from raftcache.storage.files import OS_FILES
 from raftcache.storage.identity import read_identity
 from raftcache.storage.snapshot_catalog import SnapshotCatalog
-from raftcache.storage.snapshot_file import SnapshotReader, SnapshotWriter
+from raftcache.storage.snapshot_export import read_export
+from raftcache.storage.snapshot_file import SnapshotWriter
 from raftcache.storage.snapshot_format import SnapshotMeta
 from raftcache.store.commands import Set as SetCommand
 from raftcache.store.commands import encode_commands
@@ -99,7 +103,7 @@ def test_every_node_begins_with_the_saved_data(paths: Paths, saved: Path) -> Non
         assert identity is not None
         assert newest is not None
         assert identity.cluster_id == state.cluster_id
-        assert newest.meta.store_rev == KEYS
+        assert newest.meta.store_rev == restored.next_revision - 1 > KEYS
         # Who votes are the new nodes, not those from which it was taken.
         assert newest.meta.configuration == identity.configuration
         assert len(identity.configuration.members) == 5
@@ -173,6 +177,59 @@ def test_a_restore_that_was_interrupted_can_only_be_repeated(
     assert plan_start(paths).first is False
 
 
+def test_a_cluster_in_memory_is_not_deleted_for_a_restore_that_it_cannot_take(paths, saved):
+    cluster_id = cluster_of(paths)
+    paths.file.write_text("storage: {durability: memory}\n")
+
+    with pytest.raises(BadConfiguration, match="nothing was restored or deleted: durability"):
+        restore_snapshot(paths, saved, wipe=True)
+
+    assert load(paths).cluster_id == cluster_id
+
+
+def test_a_long_restore_reports_each_step(paths, saved, monkeypatch):
+    monkeypatch.setattr(progress, "NOTIFY_SECONDS", 0.0)
+    told = []
+
+    restore_snapshot(paths, saved, nodes=2, notify=told.append)
+
+    assert list(dict.fromkeys(line.partition(":")[0] for line in told)) == [
+        "reading the snapshot",
+        "writing copy 1 of the data",
+        "writing copy 2 of the data",
+    ]
+
+
+def test_a_long_offline_save_reports_each_step(paths, saved, monkeypatch):
+    restore_snapshot(paths, saved, nodes=1)
+    monkeypatch.setattr(progress, "NOTIFY_SECONDS", 0.0)
+    told = []
+
+    save_snapshot(paths, saved, force=True, offline=True, notify=told.append)
+
+    assert list(dict.fromkeys(line.partition(":")[0] for line in told)) == [
+        "checking the files of n1",
+        "reading the snapshot",
+        "writing the snapshot",
+        "copying the snapshot",
+    ]
+    with closing(read_export(str(saved))) as reader:
+        assert reader.meta.taken is not None
+
+
+def test_a_save_adds_the_time_to_the_snapshot_of_an_older_node(tmp_path, saved):
+    target = tmp_path / "target"
+
+    with closing(read_export(str(saved))) as old:
+        contents = snapshots.export_to(old, target, ProgressNotes(), force=False)
+        with closing(read_export(str(target))) as new:
+            assert (old.meta.taken, new.meta.taken.cluster_ms) == (None, 0)
+            assert list(new.slices()) == list(old.slices())
+
+    assert contents.size_bytes == target.stat().st_size
+    assert not list(tmp_path.glob("snapshot-*"))
+
+
 def test_a_save_replaces_no_file_unasked_and_makes_no_folder(paths: Paths, saved: Path) -> None:
     with pytest.raises(UsageError, match="exists already") as caught:
         save_snapshot(paths, saved)
@@ -203,7 +260,7 @@ def test_what_was_saved_is_there_in_a_new_cluster_of_another_size(tmp_path: Path
         site.cluster.down(wipe=True)
         assert (contents.keys, contents.revision) == (1_000, revision)
 
-        restore_snapshot(site.cluster.paths, target, nodes=3)
+        next_revision = restore_snapshot(site.cluster.paths, target, nodes=3).next_revision
         restored = Cluster(site.cluster.paths)
         view = restored.up().view
 
@@ -212,7 +269,7 @@ def test_what_was_saved_is_there_in_a_new_cluster_of_another_size(tmp_path: Path
             assert {item.key: item for item in client.items("key-")} == before
             assert client.get("last") == b"before the save"
             assert client.get("lost") is None
-            assert client.set("next", "x") == revision + 1
+            assert client.set("next", "x") == next_revision > revision + 1
             at = client.hash()["at"]
             hashes = [client.hash(each, at=at)["digest"] for each in restored.client_endpoints]
             assert len(set(hashes)) == 1
@@ -300,74 +357,80 @@ def test_the_log_of_the_last_node_with_data_can_be_saved(tmp_path: Path) -> None
             assert client.get("kept") == b"value"
 
 
+class Writing(NamedTuple):
+    """The snapshot is not ready yet. None: the node is too old to tell its progress."""
+
+    written_bytes: int | None
+
+
 class TakesSnapshots:
     """In place of a prober: a node that answers with one snapshot after the other."""
 
-    revisions: ClassVar[list[int | None]] = []
-    """None: the node was too slow."""
-    given_s: ClassVar[list[float]] = []
+    def __init__(self, monkeypatch):
+        self.now = 0.0
+        self.answers = []
+        """For each request the revision of a snapshot, or how far it is."""
+        self.told = []
+        monkeypatch.setattr(progress, "time", SimpleNamespace(monotonic=lambda: self.now))
 
-    def ask(
-        self, names: list[str], fields: dict[str, int], seconds: float
-    ) -> dict[str, ProbeResult]:
-        assert fields["timeout_ms"] == min(int(seconds * 1_000), 600_000), "it may use all of it"
-        self.given_s.append(seconds)
-        revision = self.revisions.pop(0)
-        reply = {"ok": True, "snapshot_rev": revision}
-        if revision is None:
+    def take(self, *answers, seconds=None):
+        """Return the revision of the snapshot that is accepted, if at least 7 is wanted."""
+        self.answers = list(answers)
+        admin = SimpleNamespace(admin_prober=lambda _name: self)
+        notes = ProgressNotes(self.told.append)
+        return snapshots.take_snapshot(admin, "n1", 7, seconds, itemgetter("snapshot_rev"), notes)
+
+    def ask(self, names, fields, _seconds):
+        self.last = self.answers.pop(0)
+        reply = {"ok": True, "snapshot_rev": self.last}
+        if isinstance(self.last, Writing):
+            self.now += fields["timeout_ms"] / 1_000
             reply = {"ok": False, "error": "timeout", "message": "too slow"}
         return dict.fromkeys(names, ProbeResult(sent=True, reply=reply))
 
-    def close(self) -> None:
+    def statuses(self, _names, _seconds):
+        written = self.last.written_bytes
+        return {"n1": {} if written is None else {"snapshot_progress": {"bytes": written}}}
+
+    def close(self):
         """Nothing is open."""
 
 
 @pytest.fixture
-def takes(saved: Path) -> Callable[..., SnapshotReader]:
-    """Have n1 take snapshots of these revisions, and one be wanted of at least revision 7."""
-    admin = SimpleNamespace(admin_prober=lambda _name: TakesSnapshots())
-
-    def take(*revisions: int, seconds: float = 60.0) -> SnapshotReader:
-        TakesSnapshots.revisions[:] = revisions
-        TakesSnapshots.given_s[:] = []
-        return snapshots.take_snapshot(
-            admin, "n1", 7, seconds, lambda _: snapshots.read_export(str(saved))
-        )
-
-    return take
+def node(monkeypatch):
+    return TakesSnapshots(monkeypatch)
 
 
-def test_a_snapshot_that_was_under_way_before_the_question_is_not_taken(
-    takes: Callable[..., SnapshotReader],
-) -> None:
+ADVANCING = [Writing(mebibytes * 2**20) for mebibytes in range(1, 1_000)]
+
+
+def test_a_snapshot_that_was_under_way_before_the_question_is_not_taken(node):
     """It may lack what was acknowledged since."""
-    takes(6, 7, 8).close()
-
-    assert TakesSnapshots.revisions == [8]
+    assert node.take(6, 7, 8) == 7
     with pytest.raises(TryAgain, match="n1 took 3 snapshots, and none could be copied"):
-        takes(0, 5, 6, 7)
+        node.take(0, 5, 6, 7)
 
 
-def test_all_tries_together_take_no_longer_than_was_asked_for(
-    takes: Callable[..., SnapshotReader], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    now = iter([100.0, 110.0, 130.0])
-    monkeypatch.setattr(snapshots, "time", SimpleNamespace(monotonic=lambda: next(now)))
+def test_a_save_waits_for_as_long_as_the_snapshot_grows(node):
+    assert node.take(*ADVANCING, 7) == 7
 
-    takes(0, 7).close()
-
-    assert TakesSnapshots.given_s == [50.0, 30.0]
+    assert node.now > 10 * snapshots.SAVE_SECONDS
+    assert node.told[0] == "n1 writes a snapshot: 1MiB so far"
 
 
-def test_a_snapshot_that_takes_longer_than_any_request_is_waited_for(
-    takes: Callable[..., SnapshotReader], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    now = iter([0.0, 0.0, 600.0, 600.0])
-    monkeypatch.setattr(snapshots, "time", SimpleNamespace(monotonic=lambda: next(now)))
+@pytest.mark.parametrize("stuck", [ADVANCING[9], Writing(None)])
+def test_a_save_ends_after_a_minute_without_progress(node, stuck):
+    with pytest.raises(TryAgain, match="not ready after 60 s without progress; nothing was saved"):
+        node.take(*ADVANCING[:10], *[stuck] * 100)
 
-    takes(None, 7, seconds=3_600.0).close()
+    assert node.now == 10 * snapshots.POLL_SECONDS + 60
 
-    assert TakesSnapshots.given_s == [3_600.0, 3_000.0]
+
+def test_a_timeout_limits_all_tries_together_in_spite_of_progress(node):
+    with pytest.raises(TryAgain, match="not ready after 25 s; nothing was saved"):
+        node.take(*ADVANCING[:10], 0, *ADVANCING, seconds=25)
+
+    assert node.now == 25
 
 
 def test_a_file_is_replaced_by_the_second_save_only_when_that_is_asked_for(
@@ -375,7 +438,7 @@ def test_a_file_is_replaced_by_the_second_save_only_when_that_is_asked_for(
 ) -> None:
     target = tmp_path / "target"
     target.write_text("of before")
-    reader = snapshots.read_export(str(saved))
+    reader = read_export(str(saved))
 
     with pytest.raises(RaftCacheError):
         snapshots._export(reader, target, force=False)

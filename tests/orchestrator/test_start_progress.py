@@ -3,10 +3,13 @@
 import itertools
 import logging
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import pytest
 
+from orchestrator import access, progress
+from orchestrator.errors import TryAgain
 from orchestrator.folder.paths import Paths
 from orchestrator.observe import readiness, start_progress
 from orchestrator.observe.start_progress import StartProgress
@@ -32,19 +35,25 @@ class Start:
     def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.clock = Clock()
         monkeypatch.setattr(start_progress, "time", self.clock)
+        monkeypatch.setattr(progress, "time", self.clock)
         paths = Paths(folder / "cluster.yaml", folder)
         self._log = paths.log("n1")
         self._log.parent.mkdir(parents=True)
         self.lines: list[str] = []
-        self.progress = StartProgress(paths, SECONDS, self.lines.append)
+        self.deadline = progress.Deadline(None, SECONDS)
+        self.progress = StartProgress(paths, self.deadline, self.lines.append)
 
     def pass_time(self, seconds: float, *, log: str = "", applied: int | None = None) -> bool:
         """Look again after some time; return whether it goes on."""
-        self.clock.now += seconds
         if log:
             self._log.write_text(f"2026-11-24 12:00:00,000 INFO {log}\n")
-        self.progress.update(view_of(applied), ["n1"])
-        return not self.progress.has_stopped
+        return self.see(seconds, view_of(applied))
+
+    def see(self, seconds: float, view: ClusterView) -> bool:
+        """Look at this view after some time; return whether it goes on."""
+        self.clock.now += seconds
+        self.progress.update(view, ["n1"])
+        return not self.deadline.has_passed
 
 
 def view_of(applied: int | None) -> ClusterView:
@@ -95,6 +104,82 @@ def test_a_node_that_crashes_again_and_again_makes_no_progress(
 
     assert attempts == [True, True, True, True]
     assert not start.pass_time(25, log=restored(10))
+
+
+def with_snapshot(step, done, *, applied=0):
+    """Return a view in which n1 gets a snapshot of 100 MiB from n2."""
+    view = view_of(applied)
+    work = {"step": step, "bytes": done * 2**20, "size_bytes": 100 * 2**20}
+    own, leader = ({}, work) if step == "writing" else (work, {})
+    peers = [{"id": "n1", "state": "snapshot"}]
+    nodes = [
+        msgspec.structs.replace(view.nodes[0], status={"snapshot_progress": own}),
+        msgspec.structs.replace(
+            view.nodes[1], state="ready", status={"snapshot_progress": leader, "peers": peers}
+        ),
+    ]
+    return msgspec.structs.replace(view, nodes=nodes, leader="n2")
+
+
+TRANSFER = [
+    with_snapshot(step, done) for step in ("writing", "receiving", "loading") for done in (10, 90)
+]
+
+
+def test_each_step_of_a_snapshot_transfer_is_progress(tmp_path, monkeypatch):
+    start = Start(tmp_path, monkeypatch)
+
+    assert all(start.see(50, view) for view in TRANSFER)
+    assert start.lines[::2] == [
+        "waiting: n1 waits for a snapshot, of which n2 has written 10MiB",
+        "waiting: n1 has received 10 % of a snapshot",
+        "waiting: n1 has loaded 10 % of a snapshot",
+    ]
+
+
+def test_a_second_transfer_is_progress_only_if_the_first_was_installed(tmp_path, monkeypatch):
+    start = Start(tmp_path, monkeypatch)
+    assert all(start.see(50, view) for view in [*TRANSFER, view_of(1_000), *TRANSFER])
+
+    assert [start.see(50, view) for view in TRANSFER[:2]] == [True, False]
+
+
+def wait_for_ready(tmp_path, monkeypatch, views, seconds):
+    """Run `wait` on a remote cluster that shows the next view every 20 s; return its messages."""
+    start, views = Start(tmp_path, monkeypatch), iter(views)
+
+    def observe(*_):
+        start.clock.now += 20
+        return next(views)
+
+    prober = SimpleNamespace(close=lambda: None)
+    cluster = SimpleNamespace(is_remote=True, load=dict, prober=lambda _: prober, observe=observe)
+    access.await_condition(cluster, "ready", seconds, start.lines.append)
+    return start.lines
+
+
+def with_states(view, *states, **fields):
+    first = msgspec.structs.replace(view.nodes[0], state=states[0])
+    second = msgspec.structs.replace(view.nodes[1], state=states[1], **fields)
+    return msgspec.structs.replace(view, nodes=[first, second])
+
+
+def test_wait_lasts_for_as_long_as_a_node_makes_progress(tmp_path, monkeypatch):
+    views = [*TRANSFER, with_states(TRANSFER[0], "ready", "ready")]
+
+    assert len(wait_for_ready(tmp_path, monkeypatch, views, None)) == len(TRANSFER)
+
+
+def test_wait_with_a_timeout_ends_in_spite_of_progress(tmp_path, monkeypatch):
+    with pytest.raises(TryAgain, match="not ready after 70 s: n2 leads"):
+        wait_for_ready(tmp_path, monkeypatch, TRANSFER, 70)
+
+
+def test_wait_ignores_progress_while_a_node_that_it_needs_is_down(tmp_path, monkeypatch):
+    views = [with_states(view, "behind", "killed", pid=None) for view in TRANSFER]
+
+    with pytest.raises(TryAgain, match="not ready after 30 s without progress"):
+        wait_for_ready(tmp_path, monkeypatch, views, None)
 
 
 def test_a_short_start_says_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

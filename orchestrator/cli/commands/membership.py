@@ -27,9 +27,8 @@ if TYPE_CHECKING:
 _TIMEOUT = argument(
     "--timeout",
     type=to_seconds,
-    default=60.0,
     metavar="60s",
-    help="how long a new node may take to catch up (default: 60s)",
+    help="how long a new node may take to catch up (default: until it makes no progress for 60s)",
 )
 
 
@@ -65,7 +64,7 @@ def run_add(call: Call) -> int:
 
     Examples:
         bin/cluster add
-        bin/cluster add --timeout 10m   # where there is much data to copy
+        bin/cluster add --timeout 10m   # gives up after 10 minutes
         bin/cluster scale 5             # adds several at once
     """
     options = call.options

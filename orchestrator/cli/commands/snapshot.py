@@ -9,7 +9,7 @@ from ...errors import EXIT_OK, UsageError
 from ..command import Call, argument, command, number
 
 _SAVE_ONLY = {"force": "force", "offline": "offline", "timeout": "timeout", "node": "from"}
-_RESTORE_ONLY = {"nodes": "nodes", "wipe": "wipe"}
+_RESTORE_ONLY = {"nodes": "nodes", "wipe": "wipe", "keep_ttl": "keep-ttl"}
 
 
 @command(
@@ -20,20 +20,28 @@ _RESTORE_ONLY = {"nodes": "nodes", "wipe": "wipe"}
         "--offline", action="store_true", help="save: read the data of a stopped cluster from disk"
     ),
     argument(
-        "--timeout", type=number(1, 3_600), metavar="S", help="save: seconds to wait (default: 60)"
+        "--timeout",
+        type=number(1, 3_600),
+        metavar="S",
+        help="save: seconds to wait (default: until there is no progress for 60)",
     ),
     argument(
         "--from", dest="node", metavar="NODE", help="save: the data of this node, not of the leader"
     ),
     argument("--nodes", type=number(1, NODES_MAX), metavar="N", help="restore: number of nodes"),
     argument("--wipe", action="store_true", help="restore: delete the cluster that is here first"),
+    argument(
+        "--keep-ttl",
+        action="store_true",
+        help="restore: do not deduct the time since the save from times to live",
+    ),
 )
 def run_snapshot(call: Call) -> int:
     """Save all data to a file while the cluster runs, or create a cluster from such a file.
 
     A saved file has every write that was acknowledged before the command. `restore` makes a new
-    cluster, with any number of nodes; its revisions continue above the saved one. The whole file is
-    checked before anything is created or deleted.
+    cluster, with any number of nodes; all sessions have ended in it, and its revisions continue far
+    above those of the old one. The whole file is checked before anything is created or deleted.
 
     Examples:
         bin/cluster snapshot save monday.snapshot
@@ -49,12 +57,11 @@ def run_snapshot(call: Call) -> int:
 
 
 def _save(call: Call) -> int:
-    from ...data.snapshots import SAVE_SECONDS, save_snapshot
+    from ...data.snapshots import save_snapshot
     from ...remote import snapshots
 
     options = call.options
     target = Path(options.path)
-    seconds = options.timeout or SAVE_SECONDS
     if call.remote is not None:
         if options.offline:
             raise UsageError("--offline reads the disk of this host; it is not for --endpoints")
@@ -63,7 +70,7 @@ def _save(call: Call) -> int:
             target,
             node=options.node,
             force=options.force,
-            seconds=seconds,
+            seconds=options.timeout,
             notify=call.console.note,
         )
     else:
@@ -73,7 +80,8 @@ def _save(call: Call) -> int:
             node=options.node,
             force=options.force,
             offline=options.offline,
-            seconds=seconds,
+            seconds=options.timeout,
+            notify=call.console.note,
         )
     held = saved.contents
     call.console.say(
@@ -118,17 +126,26 @@ def _restore(call: Call) -> int:
         )
     source = Path(options.path)
     restored = restore_snapshot(
-        call.paths, source, nodes=options.nodes, wipe=options.wipe, notify=call.console.note
+        call.paths,
+        source,
+        nodes=options.nodes,
+        wipe=options.wipe,
+        keep_ttl=options.keep_ttl,
+        notify=call.console.note,
     )
     for warning in restored.warnings:
         call.console.note(f"warning: {warning}")
     state, held = restored.state, restored.contents
-    size = len(state.nodes)
+    size, keys = len(state.nodes), held.keys - restored.bound_keys - restored.expired_keys
     call.console.say(
-        f"restored {counted(held.keys, 'key')} as of revision {held.revision:,} into a new "
+        f"restored {counted(keys, 'key')} as of revision {held.revision:,} into a new "
         f"cluster, '{state.cluster}'"
     )
     call.console.say(f"  of {counted(size, 'node')}, not started yet  ({restored.seconds:.1f} s)")
+    if keys < held.keys:
+        expired, bound = restored.expired_keys, restored.bound_keys
+        call.console.say(f"  left out: {expired:,} expired, {bound:,} bound to sessions")
+    call.console.say(f"  the next change gets revision {restored.next_revision}")
     call.console.say("bin/cluster up   starts it")
     call.console.document(
         file=str(source.absolute()),
@@ -137,7 +154,10 @@ def _restore(call: Call) -> int:
         nodes=[node.name for node in state.nodes],
         index=held.index,
         revision=held.revision,
-        keys=held.keys,
+        next_revision=restored.next_revision,
+        keys=keys,
+        expired_keys=restored.expired_keys,
+        bound_keys=restored.bound_keys,
         warnings=restored.warnings,
         seconds=round(restored.seconds, 3),
     )

@@ -1,7 +1,9 @@
 """Runs `bin/cluster`, which holds the cluster's lock and starts and stops processes."""
 
 import asyncio
-from collections.abc import Mapping, Sequence
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from http import HTTPStatus
 from typing import Any
 
@@ -10,7 +12,7 @@ import msgspec
 from ..http.responses import HttpError
 
 SECONDS_MAX = 120.0
-"""How long a response waits for the command. The command continues after that."""
+"""How long a response waits for a command that reports no progress. The command continues."""
 
 _STATUS = {
     1: HTTPStatus.CONFLICT,
@@ -36,14 +38,19 @@ class ClusterCommand:
         Raises:
             HttpError: It has failed, or is still running.
         """
-        task = asyncio.create_task(self._perform(arguments))
+        reported = asyncio.Event()
+        task = asyncio.create_task(self._perform(arguments, reported.set))
+        task.add_done_callback(lambda _: reported.set())
         self._under_way.add(task)
         task.add_done_callback(self._under_way.discard)
         try:
-            code, out = await asyncio.wait_for(asyncio.shield(task), SECONDS_MAX)
+            while not task.done():
+                await asyncio.wait_for(reported.wait(), SECONDS_MAX)
+                reported.clear()
         except TimeoutError:
             message = "the change is still running: check it with `bin/cluster status`"
             raise HttpError(HTTPStatus.GATEWAY_TIMEOUT, message) from None
+        code, out = task.result()
         document = _document(out)
         if code == 0:
             return document
@@ -53,17 +60,31 @@ class ClusterCommand:
             status = HTTPStatus.NOT_FOUND
         raise HttpError(status, words)
 
-    async def _perform(self, arguments: Sequence[str]) -> tuple[int, bytes]:
+    async def _perform(
+        self, arguments: Sequence[str], on_report: Callable[[], None]
+    ) -> tuple[int, bytes]:
         process = await asyncio.create_subprocess_exec(
             *self._command,
             "--json",
             *arguments,
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.PIPE,
             start_new_session=True,  # supervisord ends the gateway with all of its group
         )
-        out, _ = await process.communicate()
-        return process.returncode or 0, out
+        assert process.stdout is not None, "it is a pipe"
+        assert process.stderr is not None, "it is a pipe"
+        out, _ = await asyncio.gather(process.stdout.read(), _log(process.stderr, on_report))
+        return await process.wait(), out
+
+
+async def _log(reports: asyncio.StreamReader, on_report: Callable[[], None]) -> None:
+    """Copy what a command reports to the log of the gateway."""
+    while text := await reports.read(64 * 1024):
+        on_report()
+        with suppress(OSError):  # the disk is full
+            sys.stderr.write(text.decode(errors="replace"))
+            sys.stderr.flush()
 
 
 def _document(out: bytes) -> Mapping[str, Any]:

@@ -87,4 +87,7 @@ class StatusRoutes:
             return about | {"answers": False, "message": error.message}
         self._cluster = self._cluster or str(status.get("cluster", ""))
         shown = ("role", "term", "commit", "applied", "store_rev", "caught_up", "alarms")
-        return about | {"answers": True, **{name: status.get(name) for name in shown}}
+        about |= {"answers": True, **{name: status.get(name) for name in shown}}
+        if progress := status.get("snapshot_progress"):
+            about["snapshot_progress"] = progress
+        return about

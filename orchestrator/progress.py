@@ -1,0 +1,60 @@
+"""Progress messages of long commands, and a time limit that progress extends."""
+
+import time
+from collections.abc import Callable
+from typing import Final
+
+NOTIFY_SECONDS: Final = 2.0
+"""How often the progress is reported. Most commands end before the first time."""
+
+
+class ProgressNotes:
+    """Passes a message on every :data:`NOTIFY_SECONDS`, and drops the others."""
+
+    def __init__(self, notify: Callable[[str], None] = lambda _: None) -> None:
+        self._notify = notify
+        self._next = time.monotonic() + NOTIFY_SECONDS
+
+    def say(self, text: str) -> None:
+        """Report the progress in words."""
+        now = time.monotonic()
+        if now >= self._next:
+            self._next = now + NOTIFY_SECONDS
+            self._notify(text)
+
+    def share(self, what: str, share: float) -> None:
+        """Report which share of a step is done."""
+        self.say(f"{what}: {int(100 * share)} %")
+
+
+class Deadline:
+    """When a command gives up.
+
+    Args:
+        seconds: the time limit that the user has set; None: there is none.
+        idle_seconds: without such a limit, how long the command waits without progress.
+    """
+
+    def __init__(self, seconds: float | None, idle_seconds: float) -> None:
+        self._is_fixed = seconds is not None
+        self.seconds = idle_seconds if seconds is None else seconds
+        self._end = time.monotonic() + self.seconds
+
+    def __str__(self) -> str:
+        """Return the limit, for the message after it has passed."""
+        return f"{self.seconds:g} s" + ("" if self._is_fixed else " without progress")
+
+    @property
+    def left(self) -> float:
+        """The seconds until the deadline; negative after it."""
+        return self._end - time.monotonic()
+
+    @property
+    def has_passed(self) -> bool:
+        """Whether the command should give up."""
+        return self.left < 0
+
+    def on_progress(self) -> None:
+        """Start the time again, unless the user has set a limit."""
+        if not self._is_fixed:
+            self._end = time.monotonic() + self.seconds

@@ -1,0 +1,141 @@
+"""Makes the first snapshot of a new cluster from a saved one.
+
+The result depends on the wall clock and on chance. So it is made once, and all nodes get the same.
+"""
+
+import time
+from collections.abc import Callable, Iterator
+from random import SystemRandom
+from typing import Final
+
+import msgspec
+
+from .errors import StorageError
+from .protocol.schema import SESSION_NUMBER_MAX
+from .storage.snapshot_file import SnapshotReader
+from .storage.snapshot_format import SnapshotTime
+from .store.keyspace import Keyspace
+from .store.snapshots.format import CorruptSnapshot
+from .store.snapshots.new_cluster import advance_time, end_sessions, skip_revisions
+from .store.snapshots.reader import Restorer
+from .store.snapshots.writer import SnapshotRun
+
+SLICE_BYTES: Final = 64 * 1024
+"""A node loads a slice that it gets from its leader in one turn of its loop."""
+KEYS_FREED_AT_ONCE: Final = 10_000
+REVISION_GAP: Final = 2**40
+"""More changes than a cluster makes in four months at 100,000 per second."""
+BASE_REVISION_MAX: Final = 2**53 - 2**48
+"""Leaves room for changes below 2**53, up to which all parsers of JSON are exact."""
+SESSION_GAP_DIVISOR: Final = 1_024
+"""A restore skips one to two of so many parts of the remaining session ids. A cluster needs about
+two million sessions to use up one part."""
+
+Progress = Callable[[str, float], None]
+"""Receives what is being done, and the share of it that is complete."""
+
+
+def base_revision(used_rev: int, now_us: int) -> int:
+    """Return the revision at which a new cluster begins; the old one had reached ``used_rev``.
+
+    This is the wall clock in microseconds, because no cluster makes a change every microsecond. If
+    the clock is behind, it is far above ``used_rev``, and still higher at a later restore.
+
+    Raises:
+        StorageError: it would be too large.
+    """
+    base = now_us if now_us > used_rev else used_rev + REVISION_GAP + now_us % REVISION_GAP
+    if base > BASE_REVISION_MAX:
+        raise StorageError(
+            f"revisions would continue at {base}, too close to their maximum of 2**53: correct the "
+            "clock of this host, which is more than two centuries ahead"
+        )
+    return base
+
+
+class RestoredSnapshot:
+    """The data of a saved snapshot, in memory, as a new cluster begins with it.
+
+    Args:
+        reader: the saved snapshot. All of it is read and checked.
+        keep_ttl: do not deduct the time since the snapshot was taken from times to live.
+        on_progress: is called often, also while :meth:`slices` runs.
+
+    Raises:
+        RaftCacheError: the file is damaged or of a newer release, or the clock is far ahead.
+    """
+
+    def __init__(
+        self, reader: SnapshotReader, *, keep_ttl: bool, on_progress: Progress = lambda *_: None
+    ) -> None:
+        self._on_progress = on_progress
+        self._copies = 0
+        self._size_bytes = reader.size_bytes
+        self._keyspace = keyspace = _load(reader, on_progress)
+        saved_keys = len(keyspace)
+        ids_left = (SESSION_NUMBER_MAX - keyspace.sessions.last_id) // SESSION_GAP_DIVISOR
+        end_sessions(keyspace, SystemRandom().randint(ids_left, 2 * ids_left))
+        self.bound_keys = saved_keys - len(keyspace)
+        """How many keys were removed with their sessions."""
+        now_us = time.time_ns() // 1_000
+        now_ms, taken = now_us // 1_000, reader.meta.taken
+        self.warnings = _warnings(reader, keyspace, now_us, keep_ttl=keep_ttl)
+        if taken is not None:
+            passed_ms = 0 if keep_ttl else max(0, now_ms - taken.wall_ms)
+            advance_time(keyspace, max(keyspace.time_ms, taken.cluster_ms) + passed_ms)
+        self.expired_keys = saved_keys - self.bound_keys - len(keyspace)
+        skip_revisions(keyspace, base_revision(keyspace.store_rev, now_us))
+        self.meta = msgspec.structs.replace(
+            reader.meta, store_rev=keyspace.store_rev, taken=SnapshotTime(now_ms, keyspace.time_ms)
+        )
+
+    def slices(self) -> Iterator[bytes]:
+        """Yield the slices of the new snapshot, in the version of the saved one."""
+        keyspace = self._keyspace
+        run = SnapshotRun(keyspace, self.meta.last_included_index, [keyspace.digest()])
+        self._copies += 1
+        what, written_bytes = f"writing copy {self._copies} of the data", 0
+        try:
+            while (piece := run.next_slice(SLICE_BYTES)) is not None:
+                yield piece
+                written_bytes += len(piece)
+                self._on_progress(what, min(1.0, written_bytes / self._size_bytes))
+        finally:
+            run.abort()
+
+    def free(self) -> None:
+        """Free the memory of the data, without waiting for the garbage collector."""
+        while not self._keyspace.free(KEYS_FREED_AT_ONCE):
+            pass
+
+
+def _load(reader: SnapshotReader, on_progress: Progress) -> Keyspace:
+    restorer = Restorer()
+    read_bytes = 0
+    try:
+        for piece in reader.slices():
+            restorer.feed(piece)
+            read_bytes += len(piece)
+            on_progress("reading the snapshot", read_bytes / reader.size_bytes)
+        restorer.finish()
+    except CorruptSnapshot as error:
+        raise StorageError(f"{reader.path} is damaged: {error}") from error
+    return restorer.keyspace
+
+
+def _warnings(
+    reader: SnapshotReader, keyspace: Keyspace, now_us: int, *, keep_ttl: bool
+) -> list[str]:
+    taken = reader.meta.taken
+    found = []
+    if now_us <= max(reader.meta.store_rev, 1_000 * taken.wall_ms if taken else 0):
+        found.append(
+            "the clock of this host is behind the time of the snapshot. If it is wrong, correct "
+            "it and restore again: revisions and times to live depend on it"
+        )
+    if taken is None and not keep_ttl and keyspace.count_keys(timed=True):
+        found.append(
+            "the snapshot does not say when it was taken, so keys keep the time to live that they "
+            "had then"
+        )
+    return found
