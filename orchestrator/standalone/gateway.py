@@ -4,7 +4,7 @@ Each setting is a flag or an environment variable; a flag takes precedence.
 """
 
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -16,6 +16,7 @@ from ..config.gateway_keys import parse_names
 from ..config.validation import InvalidValue
 from ..errors import BadConfiguration, UsageError
 from ..remote.endpoints import parse_endpoints
+from .variables import setting_variables
 
 VARIABLES: Final = "RAFTCACHE_GATEWAY_"
 LISTEN: Final = "127.0.0.1:7480"
@@ -37,7 +38,9 @@ def variable_of(flag: str) -> str:
 
 
 def read_gateway_settings(
-    given: Mapping[str, str | None], environment: Mapping[str, str]
+    given: Mapping[str, str | None],
+    environment: Mapping[str, str],
+    warn: Callable[[str], None] = print,
 ) -> Settings:
     """Return the settings from these flags and variables.
 
@@ -45,10 +48,10 @@ def read_gateway_settings(
         UsageError: the endpoints of the nodes are missing.
         BadConfiguration: a value is not allowed, or another one is missing.
     """
-    _refuse_unknown_variables(environment)
+    own = setting_variables(environment, VARIABLES, [*map(variable_of, (*FLAGS, *_GENERAL))], warn)
     values = {
         flag: given.get(flag)
-        or environment.get(variable_of(flag))
+        or own.get(variable_of(flag))
         or environment.get(_GENERAL.get(flag, ""), "")
         for flag in (*FLAGS, *_GENERAL)
     }
@@ -96,15 +99,6 @@ def _require_protection(host: str, values: Mapping[str, str]) -> None:
             f"{', '.join(missing)} {'is' if len(missing) == 1 else 'are'} missing: {why}",
             hint="raftcache gateway --help",
         )
-
-
-def _refuse_unknown_variables(environment: Mapping[str, str]) -> None:
-    """Refuse misspelt variables, which would otherwise have no effect."""
-    allowed = {variable_of(flag) for flag in (*FLAGS, *_GENERAL)}
-    for name in sorted(environment):
-        if name.startswith(VARIABLES) and name not in allowed:
-            known = ", ".join(sorted(allowed))
-            raise BadConfiguration(f"{name}: there is no such setting", hint=f"there are {known}")
 
 
 def _command(seeds: Sequence[str], key: str) -> list[str]:

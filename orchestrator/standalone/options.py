@@ -30,6 +30,7 @@ from ..config.yaml_text import parse
 from ..config.yaml_tree import MalformedText, Mapping, Mark, Node, Problem, Scalar, Sequence
 from ..errors import BadConfiguration, UsageError
 from .addresses import PORT, Address, is_ip_address, parse_address, parse_listen_address
+from .variables import setting_variables
 
 VARIABLES = "RAFTCACHE_NODE_"
 NAME_LENGTH_MAX = 32
@@ -160,7 +161,10 @@ def variable_of(flag: str) -> str:
 
 
 def read_options(
-    given: AnyMapping[str, str | None], environment: AnyMapping[str, str], file: str | None
+    given: AnyMapping[str, str | None],
+    environment: AnyMapping[str, str],
+    file: str | None,
+    warn: Callable[[str], None] = print,
 ) -> NodeOptions:
     """Return the settings from flags, variables and the file.
 
@@ -170,8 +174,9 @@ def read_options(
     values = _read_file(Path(file)) if file else {}
     problems: list[str] = []
     known = flags()
+    own = setting_variables(environment, VARIABLES, [*map(variable_of, (*known, "config"))], warn)
     for sources in (
-        {variable_of(flag): (flag, environment.get(variable_of(flag))) for flag in known},
+        {variable_of(flag): (flag, own.get(variable_of(flag))) for flag in known},
         {f"--{flag}": (flag, given.get(flag)) for flag in known},
     ):
         reader = SpecReader()
@@ -180,24 +185,9 @@ def read_options(
                 reader.leaf(Scalar(Mark(), text, quoted=False), label, known[flag].entry)
         problems += [problem.message for problem in reader.problems]
         values |= reader.values
-    _refuse_unknown_variables(environment, known)
     if problems:
         raise BadConfiguration("\n".join(problems))
     return _combined(values)
-
-
-def _refuse_unknown_variables(
-    environment: AnyMapping[str, str], known: AnyMapping[str, Any]
-) -> None:
-    """Refuse misspelt variables, which would otherwise have no effect."""
-    allowed = {variable_of(flag) for flag in (*known, "config")}
-    unknown = sorted(
-        name for name in environment if name.startswith(VARIABLES) and name not in allowed
-    )
-    if unknown:
-        raise BadConfiguration(
-            f"{unknown[0]}: there is no such setting", hint="raftcache node --help   lists them"
-        )
 
 
 def _read_file(path: Path) -> dict[str, Any]:

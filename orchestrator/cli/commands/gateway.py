@@ -37,7 +37,7 @@ def run_gateway(call: Call) -> int:
     given = {flag: getattr(options, flag.replace("-", "_")) for flag in FLAGS}
     given["endpoints"] = ",".join(options.endpoints or ())
     given["key"] = options.key_file
-    settings = read_gateway_settings(given, os.environ)
+    settings = read_gateway_settings(given, os.environ, call.console.note)
     logging.basicConfig(
         level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s", stream=sys.stdout
     )

@@ -27,4 +27,4 @@ def run_node(call: Call) -> int:
     """
     given = {flag: getattr(call.options, flag.replace("-", "_")) for flag in flags()}
     file = call.options.config or os.environ.get(variable_of("config"))
-    become_node(read_options(given, os.environ, file))
+    become_node(read_options(given, os.environ, file, call.console.note))
