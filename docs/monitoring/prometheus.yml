@@ -10,3 +10,5 @@ scrape_configs:
   - job_name: raftcache
     static_configs:
       - targets: ["127.0.0.1:7480"]
+      # For standalone nodes, list the address of `--http` of each node instead:
+      # - targets: ["n1.example:7490", "n2.example:7490", "n3.example:7490"]

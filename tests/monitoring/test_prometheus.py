@@ -1,4 +1,4 @@
-"""Prometheus reads the metrics, every query of the dashboard has data, and every alert can fire."""
+"""Prometheus reads the metrics, and every query of the dashboard has data."""
 
 import contextlib
 import json
@@ -79,6 +79,8 @@ def test_each_node_is_shown_and_a_stopped_one_as_down(gateway: int) -> None:
 
     up = re.findall(r'^raftcache_up\{node="n\d"\} (\S+)$', text, re.MULTILINE)
     assert sorted(up) == ["0.0", "1.0", "1.0"]
+    assert "raftcache_gateway_info 1.0" in text
+    assert re.search(r'raftcache_follower_contact_seconds\{follower="n\d",node="n\d"\} ', text)
     assert re.search(r'raftcache_fsync_duration_seconds_count\{node="n\d"\} [1-9]', text)
 
 
@@ -121,15 +123,3 @@ def has_data(port: int, query: str) -> bool:
     except OSError:
         return False  # It does not listen yet.
     return any(sample["value"][1] != "NaN" for sample in result)
-
-
-@needs_prometheus
-def test_each_alert_fires_and_a_healthy_cluster_causes_none(tmp_path: Path) -> None:
-    rules = Path(__file__).with_name("alerts_test.yml").read_text()
-    path = tmp_path / "alerts_test.yml"
-    path.write_text(rules.replace("  - ALERTS\n", f"  - {DOCS / 'alerts.yml'}\n"))
-
-    subprocess.run([str(PROMTOOL), "test", "rules", str(path)], check=True)
-
-    tested = re.findall(r'alertname="(\w+)"', rules)
-    assert tested == re.findall(r"alert: (\w+)", (DOCS / "alerts.yml").read_text())

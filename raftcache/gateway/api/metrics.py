@@ -7,12 +7,7 @@ with ``raftcache_up`` 0 and without other metrics, so that they become stale.
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from prometheus_client import (
-    CONTENT_TYPE_PLAIN_0_0_4,
-    CollectorRegistry,
-    ProcessCollector,
-    generate_latest,
-)
+from prometheus_client import CollectorRegistry, Info, ProcessCollector, generate_latest
 from prometheus_client.core import (
     CounterMetricFamily,
     GaugeMetricFamily,
@@ -23,7 +18,7 @@ from prometheus_client.registry import Collector
 
 from ...histogram import BOUNDS_SECONDS
 
-CONTENT_TYPE: Final = CONTENT_TYPE_PLAIN_0_0_4
+CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 Status = Mapping[str, Any]
 
 _GAUGES: Final = (
@@ -32,6 +27,11 @@ _GAUGES: Final = (
     ("raftcache_commit_index", "Index of the last entry known to be committed.", ("commit",)),
     ("raftcache_applied_index", "Index of the last entry that is applied.", ("applied",)),
     ("raftcache_keys", "Keys.", ("sizes", "keys")),
+    (
+        "raftcache_evictable_bytes",
+        "Memory of the keys that may be evicted.",
+        ("sizes", "evictable_bytes"),
+    ),
     ("raftcache_data_bytes", "Memory for keys and values.", ("sizes", "bytes")),
     ("raftcache_data_limit_bytes", "Limit of that memory.", ("sizes", "bytes_max")),
     ("raftcache_sessions", "Sessions of clients.", ("sizes", "sessions")),
@@ -163,7 +163,7 @@ class NodesCollector(Collector):
                 histogram.add_metric([node], _buckets(value["counts"]), value["sum_seconds"])
             yield histogram
         yield from self._requests()
-        yield self._peers()
+        yield from self._peers()
 
     def _gauge(self, name: str, text: str, read: Any) -> GaugeMetricFamily:
         gauge = GaugeMetricFamily(name, text, labels=["node"])
@@ -200,24 +200,37 @@ class NodesCollector(Collector):
             failed.add_metric([node], failures)
         return requests, failed
 
-    def _peers(self) -> GaugeMetricFamily:
+    def _peers(self) -> Iterable[Metric]:
         """Return how far each follower is behind, as the leader sees it."""
         lag = GaugeMetricFamily(
             "raftcache_follower_lag_entries",
             "Log entries that a follower has not confirmed to the leader.",
             labels=["node", "follower"],
         )
+        contact = GaugeMetricFamily(
+            "raftcache_follower_contact_seconds",
+            "Time since the leader has heard from a follower.",
+            labels=["node", "follower"],
+        )
         for node, peers in self._values(("peers",)):
             for peer in peers:
                 lag.add_metric([node, peer["id"]], peer["lag"])
-        return lag
+                if "contact_ms" in peer:
+                    contact.add_metric([node, peer["id"]], peer["contact_ms"] / 1_000)
+        return lag, contact
 
 
-def exposition(nodes: Mapping[str, Status | None]) -> bytes:
+def exposition(nodes: Mapping[str, Status | None], *, is_gateway: bool = False) -> bytes:
     """Return the metrics of these nodes and of this process in the text format of Prometheus."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(NodesCollector(nodes))
     ProcessCollector(registry=registry)
+    if is_gateway:
+        Info(
+            "raftcache_gateway",
+            "The target is a gateway, not a standalone node.",
+            registry=registry,
+        )
     return generate_latest(registry)
 
 
