@@ -280,7 +280,7 @@ def is_answering(address: str, seconds: float = ASK_SECONDS) -> bool:
 
 
 def _completes_handshake(address: str, seconds: float = ASK_SECONDS) -> bool:
-    """Return whether a gateway with TLS answers. Its routes would need a token."""
+    """Return whether a gateway with TLS answers."""
     import ssl  # noqa: PLC0415 - few gateways need it
 
     host, _, port = address.rpartition(":")

@@ -20,8 +20,6 @@ READING = {
     "GET /api/v1/watch",
     "GET /api/v1/events",
     "GET /api/v1/cluster",
-    "GET /healthz",
-    "GET /readyz",
     "GET /metrics",
     "GET /openapi.json",
 }

@@ -1,4 +1,4 @@
-"""A gateway with TLS: every request needs a token with a role."""
+"""A gateway with TLS: requests need a token with a role."""
 
 import json
 import shutil
@@ -18,7 +18,7 @@ from .harness import Answer, Running, Store, Wire
 from .test_node_routes import routes
 
 TOKENS = {role: f"{role}-{'0' * 16}" for role in ("read", "write", "admin")}
-WITHOUT_TOKEN = {"/", "/static/{file}"}
+WITHOUT_TOKEN = {"/", "/static/{file}", "/healthz", "/readyz"}
 KEY = "/api/v1/key/a"
 
 
@@ -63,7 +63,7 @@ def ask(running: Running, role: str, method: str, path: str, body: bytes | None 
     return running.ask(method, path, body, Authorization=f"Bearer {TOKENS[role]}")
 
 
-def test_only_the_files_of_the_page_need_no_token(secured: Running) -> None:
+def test_only_probes_and_the_files_of_the_page_need_no_token(secured: Running) -> None:
     paths = json.loads(ask(secured, "read", "GET", "/openapi.json").body)["paths"]
     assert len(paths) > 15
     for path, methods in paths.items():
@@ -126,9 +126,11 @@ def test_tokens_that_cannot_be_read_admit_nobody(secured: Running, tmp_path: Pat
         (tmp_path / "tokens").unlink,
     ):
         write_tokens(tmp_path, TOKENS)
-        assert ask(secured, "admin", "GET", "/healthz").status == 200
+        assert ask(secured, "admin", "GET", "/api/v1/cluster").status == 200
+        assert secured.ask("GET", "/readyz").status == 200
         change()
-        assert ask(secured, "admin", "GET", "/healthz").status == 503
+        assert ask(secured, "admin", "GET", "/api/v1/cluster").status == 503
+        assert [secured.ask("GET", path).status for path in ("/healthz", "/readyz")] == [200, 503]
 
 
 def test_a_replaced_certificate_is_used_for_new_connections(

@@ -1,11 +1,14 @@
 """What a client is told when the cluster is in trouble: 503 nothing was done, 504 nobody knows."""
 
+import asyncio
 import json
 import threading
 from collections.abc import Iterator
+from unittest.mock import AsyncMock
 
 import pytest
 
+from raftcache.gateway.api.probe_routes import ProbeRoutes
 from tests.client.fake_node import FakeNode, Fields, Request, Script, found, leader_at, refusal
 from tests.client.scripts import always, die, never
 from tests.nowhere import NOWHERE
@@ -127,6 +130,28 @@ def test_health_asks_nobody_and_readiness_asks_the_cluster() -> None:
         assert node.requests == []
         answer = running.ask("GET", "/readyz")
         assert (answer.status, answer.headers["retry-after"]) == (503, "1")
+
+
+def test_readiness_reveals_no_address_and_no_message_of_a_node() -> None:
+    script = always(refusal("no_leader") | leader_at(None) | {"message": "n7 knows no leader"})
+    with FakeNode(script) as node, Running([node.endpoint], ready_timeout_ms=50) as running:
+        message, _ = running.ask("GET", "/readyz").error
+
+    assert message == "the cluster does not serve requests: /api/v1/cluster shows its nodes"
+
+
+def test_concurrent_probes_share_one_read() -> None:
+    client = AsyncMock()
+    probes = ProbeRoutes(client, 1, lambda: None)
+
+    async def probe_twice() -> None:
+        for _ in range(2):
+            answers = await asyncio.gather(*(probes.ready(None) for _ in range(100)))
+            assert {answer.status for answer in answers} == {200}
+
+    asyncio.run(probe_twice())
+
+    assert client.get_record.await_count == 2
 
 
 def test_a_cluster_that_serves_is_ready(gateway: Running) -> None:

@@ -39,7 +39,7 @@ def test_up_serves_https_and_prints_where_the_tokens_are(tmp_path: Path) -> None
         assert [*roles] == ["read", "write", "admin"]
         assert all(token not in json.dumps(brought) for token in roles.values())
 
-        request = urllib.request.Request(f"{url}/readyz")  # noqa: S310 - our own URL
+        request = urllib.request.Request(f"{url}/api/v1/cluster")  # noqa: S310 - our own URL
         with pytest.raises(urllib.error.HTTPError, match="401") as refusal:
             urllib.request.urlopen(request, timeout=BOUND_S, context=context)  # noqa: S310
         refusal.value.close()

@@ -1,4 +1,4 @@
-"""The status of the gateway and of the cluster."""
+"""The status and the metrics of the cluster."""
 
 import asyncio
 import importlib
@@ -13,11 +13,7 @@ from ...client import (
 )
 from ..http import responses
 from ..http.call import Call
-from ..http.responses import error_of
 from ..settings import NodeAddress
-
-_READY_KEY = b"\0ready"
-"""Reading this key needs a leader and a majority. It does not have to exist."""
 
 
 class StatusRoutes:
@@ -34,18 +30,6 @@ class StatusRoutes:
     def use(self, client: AsyncClient, nodes: Sequence[NodeAddress]) -> None:
         """Use this client and these nodes for new requests."""
         self._client, self._nodes = client, nodes
-
-    async def health(self, _: Call) -> Response:
-        """Return 200 if this process works, whatever the state of the cluster."""
-        return responses.text(b"ok\n")
-
-    async def ready(self, _: Call) -> Response:
-        """Return 200 if the cluster serves requests, which is tested by reading a key."""
-        try:
-            await self._client.get_record(_READY_KEY, timeout=self._seconds)
-        except RequestError as error:
-            raise error_of(error, is_read=True) from error
-        return responses.text(b"ready\n")
 
     async def cluster(self, _: Call) -> Response:
         """Return the status of every node, as the node itself reports it."""
@@ -67,7 +51,7 @@ class StatusRoutes:
         # Loading the library takes 0.1 s, which only users of Prometheus should pay for.
         module = await asyncio.to_thread(importlib.import_module, "raftcache.gateway.api.metrics")
         names = [node.id for node in self._nodes]
-        body = module.exposition(dict(zip(names, statuses, strict=True)))
+        body = module.exposition(dict(zip(names, statuses, strict=True)), is_gateway=True)
         return responses.text(
             body, {"Cache-Control": "no-store", "Content-Type": module.CONTENT_TYPE}
         )
