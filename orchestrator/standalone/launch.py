@@ -37,7 +37,7 @@ class _FormerSettings(msgspec.Struct):
     node: _FormerNode
 
 
-def become_node(options: NodeOptions, notify: Callable[[str], None] = lambda _: None) -> NoReturn:
+def become_node(options: NodeOptions, notify: Callable[[str], None]) -> NoReturn:
     """Write the settings, and replace this process by the node. Its id stays the same.
 
     Raises:
@@ -125,6 +125,7 @@ def node_settings(options: NodeOptions) -> dict[str, Any]:
             "peers": [address.peer for address in options.join],
             "expect": options.expect,
             "restore": options.restore,
+            "keep_ttl": options.keep_ttl,
         },
         **shared,
     }

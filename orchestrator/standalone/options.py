@@ -22,6 +22,7 @@ from ..config.validation import (
     Check,
     Entry,
     SpecReader,
+    boolean,
     configuration_error,
     integer,
     plain_name,
@@ -53,6 +54,7 @@ class NodeOptions(msgspec.Struct, frozen=True, kw_only=True):
     keys: str = ""
     http: str = ""
     restore: str = ""
+    keep_ttl: bool = False
     spec: Spec = Spec()
 
 
@@ -133,6 +135,10 @@ OWN_KEYS = {
         *(_path, "restore", "FILE"),
         "Create the cluster from a snapshot, or from the data folder of a stopped node.",
     ),
+    "keep_ttl": _own(
+        *(boolean, "keep_ttl", "BOOL"),
+        "With `--restore`: do not deduct the time since the snapshot was taken from times to live.",
+    ),
 }
 """The settings that cluster.yaml does not have."""
 
@@ -145,7 +151,7 @@ FILE_KEYS: dict[str, Entry] = {
 
 def flags() -> dict[str, Setting]:
     """Return the setting of each flag, by its name without dashes."""
-    found = dict(OWN_KEYS)
+    found = {key.replace("_", "-"): setting for key, setting in OWN_KEYS.items()}
     for section in _SECTIONS:
         table = KEYS[section]
         assert isinstance(table, dict), "it is a section"

@@ -180,3 +180,12 @@ def test_the_cluster_is_shown_with_the_release_s_fields() -> None:
         "caught_up",
         "alarms",
     }
+
+
+def test_the_cluster_shows_the_progress_of_a_node_that_gets_a_snapshot() -> None:
+    progress = {"step": "receiving", "bytes": 5, "size_bytes": 9}
+    store = Store(lambda _: {"snapshot_progress": progress})
+    with FakeNode(store) as node, Running([node.endpoint]) as running:
+        view = json.loads(running.ask("GET", "/api/v1/cluster").body)
+
+    assert view["nodes"][0]["snapshot_progress"] == progress

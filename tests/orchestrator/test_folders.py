@@ -107,7 +107,7 @@ def test_a_stopped_cluster_survives_the_loss_of_all_but_its_data(shell):
 
 
 def test_a_cluster_whose_folder_was_deleted_goes_on_until_it_is_asked_to_end(shell, tmp_path):
-    assert shell("set", "brief", "x", "--ttl", "1h")[0] == 0
+    revision = shell.document("set", "brief", "x", "--ttl", "1h")["mod_rev"]
     before = shell.document("ps", "--all")["clusters"]
     run = next(one for one in before if one["state"] == str(shell.folder / ".cluster"))
     shutil.rmtree(shell.folder / ".cluster")
@@ -127,6 +127,8 @@ def test_a_cluster_whose_folder_was_deleted_goes_on_until_it_is_asked_to_end(she
     assert shell("snapshot", "restore", str(tmp_path / "saved"))[0] == 0
     assert shell("up")[0] == 0
     assert shell("keys")[1] == "brief\nk\n"
+    brief = shell.document("get", "brief")
+    assert (brief["mod_rev"], 0 < brief["ttl_ms"] <= 3_600_000) == (revision, True)
 
 
 def test_the_session_in_which_a_command_runs_makes_no_difference(shell, monkeypatch, tmp_path):

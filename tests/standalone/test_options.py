@@ -4,7 +4,7 @@ import pytest
 
 from orchestrator.errors import OrchestratorError
 from orchestrator.standalone.launch import node_settings
-from orchestrator.standalone.options import flags, read_options, variable_of
+from orchestrator.standalone.options import OWN_KEYS, flags, read_options, variable_of
 
 EXAMPLES = {
     "data": "d",
@@ -17,6 +17,7 @@ EXAMPLES = {
     "keys": "k",
     "http": "127.0.0.1:8080",
     "restore": "old.snapshot",
+    "keep-ttl": "true",
     "raft-heartbeat": "20ms",
     "raft-election-timeout": "1s-2s",
     "raft-detect-disconnects": "false",
@@ -45,8 +46,8 @@ def written(tmp_path, text):
 
 def as_yaml(flag, text):
     section, _, key = flag.partition("-")
-    if not key:
-        return f'{flag}: "{text}"\n'
+    if (own := flag.replace("-", "_")) in OWN_KEYS:
+        return f'{own}: "{text}"\n'
     return f'{section}:\n  {key.replace("-", "_")}: "{text}"\n'
 
 

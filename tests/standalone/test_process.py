@@ -10,6 +10,12 @@ import psutil
 import pytest
 
 from raftcache.client import Client
+from raftcache.raft.configuration import Configuration
+from raftcache.storage.files import OS_FILES
+from raftcache.storage.snapshot_export import write_snapshot
+from raftcache.storage.snapshot_format import SnapshotMeta, SnapshotTime
+from raftcache.store.commands import COMMAND_VERSION, RaiseVersion, SetExpiring, encode_commands
+from raftcache.store.machine import StateMachine
 from tests.end_to_end.nodes import ROOT, wait_until
 from tests.orchestrator.shell import run_here
 
@@ -132,27 +138,30 @@ def test_a_folder_serves_one_process(hosts):
 
 
 def test_a_cluster_begins_with_a_snapshot(hosts, tmp_path):
-    """One node has the file. The others receive the data when they join."""
+    """One of the nodes with the file restores it. The others get its data when they join."""
     [old] = hosts.add(1)
     old.start()
     old.wait_for("leader")
     with hosts.client([old]) as client:
-        client.set("greeting", "hello")
-        revision = client.get_record("greeting").mod_rev
-    path = tmp_path / "kept.snapshot"
-    command = [sys.executable, "-m", "orchestrator.cli", "snapshot", "save", str(path)]
-    subprocess.run([*command, "--endpoints", old.address], cwd=ROOT, check=True, timeout=60)
+        revision = client.set("greeting", "hello", ttl=3_600)
+        client.set("bound", "here", bind=True)
+        path = tmp_path / "kept.snapshot"
+        command = [sys.executable, "-m", "orchestrator.cli", "snapshot", "save", str(path)]
+        subprocess.run([*command, "--endpoints", old.address], cwd=ROOT, check=True, timeout=60)
     old.stop()
     new = hosts.add(3)
 
     for host in new:
-        more = ("--restore", str(path)) if host is new[1] else ()
+        more = ("--restore", str(path), "--keep-ttl") if host is not new[0] else ()
         host.start("--join", hosts.addresses(new), *more)
 
     new[1].wait_for("leader")
     wait_until(lambda: all(host.status().get("caught_up") for host in new), "all have joined")
     with hosts.client(new[:1]) as client:
         assert client.get_record("greeting").mod_rev == revision
+        assert client.get("bound") is None
+    [base] = {host.status()["store_rev"] for host in new}
+    assert 2**50 < base < 2**53
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="a process namespace needs root")
@@ -227,3 +236,23 @@ def test_an_address_in_use_is_explained(hosts):
     second.start("--listen", first.address)
     assert second.process.wait(60) == 78
     assert "Stop the process that listens there" in second.log.read_text()
+
+
+@pytest.mark.parametrize(("flags", "keys"), [((), 0), (("--keep-ttl",), 1)])
+def test_a_key_that_expired_after_the_save_is_restored_only_with_keep_ttl(
+    hosts, tmp_path, flags, keys
+):
+    machine = StateMachine()
+    commands = [RaiseVersion(COMMAND_VERSION), SetExpiring(b"token", b"secret", 3_600_000)]
+    machine.apply(1, encode_commands(commands, 0))
+    run = machine.begin_snapshot()
+    years_ago = SnapshotTime(wall_ms=1_000_000_000_000, cluster_ms=0)
+    meta = SnapshotMeta(1, 1, Configuration(voters=()), 1, run.contents_version, years_ago)
+    slices = iter(lambda: run.next_slice(4_096), None)
+    saved = write_snapshot(OS_FILES, str(tmp_path), "a" * 32, meta, slices)
+    [host] = hosts.add(1)
+
+    host.start("--restore", saved.path, *flags)
+
+    host.wait_for("leader")
+    assert host.status()["sizes"]["keys"] == keys

@@ -1,15 +1,21 @@
 """`node`: runs a single node in the foreground, on any host."""
 
 import os
+from typing import Any
 
 from ...standalone.launch import become_node
 from ...standalone.options import flags, read_options, variable_of
 from ..command import Call, argument, command
 
+_BARE: dict[str, dict[str, Any]] = {"keep-ttl": {"nargs": "?", "const": "true"}}
+"""Flags that need no value, as in other commands."""
+
 
 @command(
     *(
-        argument(f"--{flag}", metavar=setting.placeholder, help=setting.meaning)
+        argument(
+            f"--{flag}", metavar=setting.placeholder, help=setting.meaning, **_BARE.get(flag, {})
+        )
         for flag, setting in flags().items()
     ),
     argument("--config", metavar="FILE", help="YAML file with the same settings"),
@@ -27,4 +33,5 @@ def run_node(call: Call) -> int:
     """
     given = {flag: getattr(call.options, flag.replace("-", "_")) for flag in flags()}
     file = call.options.config or os.environ.get(variable_of("config"))
-    become_node(read_options(given, os.environ, file, call.console.note))
+    note = call.console.note
+    become_node(read_options(given, os.environ, file, note), note)
