@@ -64,26 +64,37 @@ class AsyncCommands(Generic[V]):
         """
         return AsyncPipeline(self._requests.codec, partial(self.batch, timeout=timeout))
 
-    def items(self, prefix: Text = b"", *, timeout: float | None = None) -> AsyncIterator[Item[V]]:
+    def items(
+        self, prefix: Text = b"", *, snapshot: bool = True, timeout: float | None = None
+    ) -> AsyncIterator[Item[V]]:
         """Yield the keys with ``prefix`` and their values, sorted by key, from one snapshot.
+
+        That raises :class:`Compacted` if others write more than the history holds meanwhile. With
+        ``snapshot=False`` each page shows the present instead, so the iteration always finishes.
+        A key that exists all the time is then yielded once; others are yielded at most once.
 
         ``timeout`` applies to each page that is read. This raises the same errors as :meth:`range`.
         """
-        return self._walk(prefix, keys_only=False, timeout=timeout)
+        return self._walk(prefix, keys_only=False, snapshot=snapshot, timeout=timeout)
 
-    def keys(self, prefix: Text = b"", *, timeout: float | None = None) -> AsyncIterator[bytes]:
-        """Yield the keys with ``prefix``, sorted, from one snapshot."""
-        return (item.key async for item in self._walk(prefix, keys_only=True, timeout=timeout))
+    def keys(
+        self, prefix: Text = b"", *, snapshot: bool = True, timeout: float | None = None
+    ) -> AsyncIterator[bytes]:
+        """Yield the keys with ``prefix``, sorted. The arguments are those of :meth:`items`."""
+        return (
+            item.key
+            async for item in self._walk(prefix, keys_only=True, snapshot=snapshot, timeout=timeout)
+        )
 
     async def _walk(
-        self, prefix: Text, *, keys_only: bool, timeout: float | None
+        self, prefix: Text, *, keys_only: bool, snapshot: bool, timeout: float | None
     ) -> AsyncIterator[Item[V]]:
         spec: RequestSpec[Page[V]] | None = self._requests.page(prefix, keys_only=keys_only)
         while spec is not None:
             page = await self._perform(spec, timeout)
             for item in page.items:
                 yield item
-            spec = self._requests.next_page(prefix, page, keys_only=keys_only)
+            spec = self._requests.next_page(prefix, page, keys_only=keys_only, snapshot=snapshot)
 
     async def _perform(self, spec: RequestSpec[T], timeout: float | None) -> T:
         raise NotImplementedError

@@ -271,16 +271,27 @@ class Commands(Generic[V]):
         """Return the number of keys with ``prefix``."""
         return self._perform(specs.count(prefix), timeout)
 
-    def items(self, prefix: Text = b"", *, timeout: float | None = None) -> Iterator[Item[V]]:
+    def items(
+        self, prefix: Text = b"", *, snapshot: bool = True, timeout: float | None = None
+    ) -> Iterator[Item[V]]:
         """Yield the keys with ``prefix`` and their values, sorted by key, from one snapshot.
+
+        That raises :class:`Compacted` if others write more than the history holds meanwhile. With
+        ``snapshot=False`` each page shows the present instead, so the iteration always finishes.
+        A key that exists all the time is then yielded once; others are yielded at most once.
 
         ``timeout`` applies to each page that is read. This raises the same errors as :meth:`range`.
         """
-        return self._walk(prefix, keys_only=False, timeout=timeout)
+        return self._walk(prefix, keys_only=False, snapshot=snapshot, timeout=timeout)
 
-    def keys(self, prefix: Text = b"", *, timeout: float | None = None) -> Iterator[bytes]:
-        """Yield the keys with ``prefix``, sorted, from one snapshot."""
-        return (item.key for item in self._walk(prefix, keys_only=True, timeout=timeout))
+    def keys(
+        self, prefix: Text = b"", *, snapshot: bool = True, timeout: float | None = None
+    ) -> Iterator[bytes]:
+        """Yield the keys with ``prefix``, sorted. The arguments are those of :meth:`items`."""
+        return (
+            item.key
+            for item in self._walk(prefix, keys_only=True, snapshot=snapshot, timeout=timeout)
+        )
 
     def ping(
         self, endpoint: str | None = None, *, timeout: float | None = None
@@ -308,12 +319,14 @@ class Commands(Generic[V]):
         """Return the members of the cluster's current configuration."""
         return self._perform(RequestSpec("members", {}, Kind.READ, codec.members_of), timeout)
 
-    def _walk(self, prefix: Text, *, keys_only: bool, timeout: float | None) -> Iterator[Item[V]]:
+    def _walk(
+        self, prefix: Text, *, keys_only: bool, snapshot: bool, timeout: float | None
+    ) -> Iterator[Item[V]]:
         spec: RequestSpec[Page[V]] | None = self._requests.page(prefix, keys_only=keys_only)
         while spec is not None:
             page = self._perform(spec, timeout)
             yield from page.items
-            spec = self._requests.next_page(prefix, page, keys_only=keys_only)
+            spec = self._requests.next_page(prefix, page, keys_only=keys_only, snapshot=snapshot)
 
     def _write(
         self, operation: Operation, read: Callable[[codec.Fields], T], timeout: float | None

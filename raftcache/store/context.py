@@ -12,10 +12,12 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from .keyspace import Keyspace
-from .records import DELETE, SET, Record, Span, make_record, with_lifetime
+from .records import DELETE, LARGE_VALUE_BYTES, SET, Record, Span, make_record, with_lifetime
 
 ITEM_OVERHEAD_BYTES: Final = 64
 """The size of an item in a result, besides its key and value."""
+LARGE_VALUES_VERSION: Final = 5
+"""The first version of commands whose results have room for a value of any size."""
 
 
 class StoreLimits(msgspec.Struct, frozen=True):
@@ -27,7 +29,7 @@ class StoreLimits(msgspec.Struct, frozen=True):
     page_bytes: int = 1024 * 1024
     """The maximum size of a page of a range; a page has at least one item."""
     reply_bytes: int = 4 * 1024 * 1024
-    """The maximum size of the result of one command or query."""
+    """The maximum size of the result of one command or query, besides one large value."""
     history_changes: int = 10_000
     """How many past changes can be read, until the log resizes the history."""
     history_bytes: int = 8 * 1024 * 1024
@@ -166,6 +168,10 @@ class ExecutionContext:
     stats: AccessStats = field(default_factory=AccessStats)
     reply_budget: int = 0
     """How many bytes the result of the current command may still have."""
+    largest_bytes: int = 0
+    """The size of the large value in that result that is not counted; 0: there is none."""
+    is_query: bool = False
+    """Whether the result is for this server's client alone; if not, all servers must agree."""
     delete_budget: int = 0
     """How many keys the current command may still delete by ranges."""
     now_ms: int = 0
@@ -173,11 +179,23 @@ class ExecutionContext:
 
     def fits_reply(self, value: bytes | None) -> bool:
         """Take the size of a value from the reply budget; False: there is not enough left."""
-        cost = ITEM_OVERHEAD_BYTES + (0 if value is None else len(value))
-        if cost > self.reply_budget:
+        size = 0 if value is None else len(value)
+        if size > LARGE_VALUE_BYTES and self._exempts(size):
+            if ITEM_OVERHEAD_BYTES + self.largest_bytes > self.reply_budget:
+                return False
+            size, self.largest_bytes = self.largest_bytes, size
+        elif ITEM_OVERHEAD_BYTES + size > self.reply_budget:
             return False
-        self.reply_budget -= cost
+        self.reply_budget -= ITEM_OVERHEAD_BYTES + size
         return True
+
+    def _exempts(self, size: int) -> bool:
+        """Return whether a large value is the one that is not counted: the largest so far.
+
+        So every stored value can be read, whatever ``limits.value`` is or was.
+        """
+        is_known = self.is_query or self.keyspace.command_version >= LARGE_VALUES_VERSION
+        return is_known and size > self.largest_bytes
 
 
 def empty_keyspace(limits: StoreLimits) -> Keyspace:

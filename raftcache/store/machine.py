@@ -188,10 +188,10 @@ class StateMachine:
         if keyspace.has_revision_per_change and are_plain(commands):
             results += keyspace.put_all(commands)
         else:
-            handlers = context.handlers
+            handlers, context.is_query = context.handlers, False
             reply_bytes = context.limits.reply_bytes
             for command in commands:
-                context.reply_budget = reply_bytes
+                context.reply_budget, context.largest_bytes = reply_bytes, 0
                 context.delete_budget = DELETED_MAX
                 results.append(handlers[type(command)](context, command))
         self._advance(index)
@@ -220,7 +220,8 @@ class StateMachine:
             assert not query.changes(), "a batch that changes something goes through the log"
         else:
             assert type(query) in _QUERIES, "a command that changes something goes through the log"
-        context.reply_budget = context.limits.reply_bytes
+        context.reply_budget, context.largest_bytes = context.limits.reply_bytes, 0
+        context.is_query = True
         result: Result = context.handlers[type(query)](context, query)
         return result
 

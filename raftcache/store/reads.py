@@ -85,6 +85,8 @@ def _page(
             break
         used += size
         items.append(Item(key, value, record.mod_rev, record.create_rev, record.key_version))
+    if len(items) == 1 and context.fits_reply(value := items[0].value):
+        used -= ITEM_OVERHEAD_BYTES + len(value or b"")  # It may be the value that is not counted.
     context.reply_budget -= used
     return items, more
 

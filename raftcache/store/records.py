@@ -37,6 +37,10 @@ pack_revisions = Packer("<QQQ").pack
 _pack_lifetime = Packer("<QQ").pack
 
 
+LARGE_VALUE_BYTES: Final = 1024 * 1024
+"""Results have room for one value above this size besides their limit; part of version 5."""
+
+
 class MemoryCosts(msgspec.Struct, frozen=True, gc=False):
     """The memory of records, as a version of commands counts it.
 

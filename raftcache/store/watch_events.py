@@ -9,18 +9,20 @@
 """
 
 from collections.abc import Iterable, Sequence
+from heapq import nlargest
 from itertools import groupby
 from typing import Final
 
 from .keyspace import Keyspace
-from .records import Change, Record
+from .records import LARGE_VALUE_BYTES, Change, Record
 from .results import Event, Failure, Watch, WatchResult
 
 EVENTS_BYTES_MAX: Final = 1024 * 1024
 """The maximum size of a result; a larger revision gets a result of its own."""
 
 PREV_BYTES_MAX: Final = 4 * EVENTS_BYTES_MAX
-"""If a single revision is larger than this, the previous values are left out."""
+"""If a single revision is larger than this without two large values, previous values are
+left out."""
 
 EVENT_OVERHEAD_BYTES: Final = 64
 """The size of an event besides its key and values."""
@@ -120,7 +122,7 @@ def _cut(found: Iterable[_AppliedChange], next_rev: int, *, prev: bool) -> Watch
     for rev, applied in groupby(found, key=_revision):
         group = list(applied)
         size = sum([_size(change, after, prev=prev) for change, after in group])
-        omitted = prev and size > PREV_BYTES_MAX
+        omitted = prev and size > PREV_BYTES_MAX and size - _large_bytes(group) > PREV_BYTES_MAX
         with_prev = prev and not omitted
         if omitted:
             size = sum([_size(change, after, prev=False) for change, after in group])
@@ -135,6 +137,13 @@ def _cut(found: Iterable[_AppliedChange], next_rev: int, *, prev: bool) -> Watch
             ]
         )
     return WatchResult(events, next_rev, prev, used)
+
+
+def _large_bytes(group: list[_AppliedChange]) -> int:
+    """Return the size of the two largest of the large values: any one change fits in a result."""
+    records = [record for change, after in group for record in (change.before, after) if record]
+    sizes = [len(record.value) for record in records if len(record.value) > LARGE_VALUE_BYTES]
+    return sum(nlargest(2, sizes))
 
 
 def _revision(applied: _AppliedChange) -> int:

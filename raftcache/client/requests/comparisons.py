@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 from msgspec.structs import replace
 
-from ...errors import Conflict, RequestError
+from ...errors import Conflict, RequestError, TooLarge
 from .codec import Fields, mod_rev_of, record_of
 from .records import Compare, Delete, Fence, Get, Operation, Outcome, Record, Set, TxnResult
 from .specs import OPERATIONS_MAX, RequestBuilder, operations_of
@@ -55,9 +55,28 @@ def write(
             if not is_same(requests.codec, stored, expected):
                 raise
             operation = replace(operation, if_value=None, if_mod_rev=mod_rev)
+        except TooLarge:
+            # A stored value may be too large to send: beside the new one, or for a lowered limit.
+            if operation.if_value is None or attempt == ATTEMPTS:
+                raise
+            operation = yield from _by_revision(requests, operation)
         else:
             return done
     raise AssertionError("the last attempt returns or raises")
+
+
+def _by_revision(requests: RequestBuilder[Any], operation: Set | Delete) -> Steps[Set | Delete]:
+    """Read the key, and replace the condition on its value by one on its revision."""
+    record = yield REQUESTS.get(operation.key, record_of)
+    mod_rev, stored = (0, None) if record is None else (record.mod_rev, record.value)
+    if (
+        stored is None
+        or operation.if_mod_rev not in (None, mod_rev)
+        or not is_same(requests.codec, stored, operation.if_value)
+    ):
+        message = "the key does not have the expected value: nothing was changed"
+        raise Conflict(message, mod_rev=mod_rev, value=stored)
+    return replace(operation, if_value=None, if_mod_rev=mod_rev)
 
 
 def cas(requests: RequestBuilder[Any], operation: Set) -> Steps[int | None]:

@@ -155,13 +155,13 @@ class RequestBuilder(Generic[V]):
         return RequestSpec("range", fields, Kind.READ, read)
 
     def next_page(
-        self, prefix: Text, before: Page[V], *, keys_only: bool
+        self, prefix: Text, before: Page[V], *, keys_only: bool, snapshot: bool = True
     ) -> RequestSpec[Page[V]] | None:
-        """Build the request for the next page of the same snapshot; return None after the last."""
+        """Build the request for the next page; return None after the last."""
         if not before.more or not before.items:
             return None
-        last = before.items[-1].key
-        return self.page(prefix, keys_only=keys_only, after=last, at_rev=before.at_rev)
+        last, at_rev = before.items[-1].key, before.at_rev if snapshot else None
+        return self.page(prefix, keys_only=keys_only, after=last, at_rev=at_rev)
 
     def _all_fields(self, operations: Sequence[Operation]) -> list[Fields]:
         return [wire.operation_fields(operation, self.codec) for operation in operations]

@@ -37,13 +37,18 @@ def read_document(body: bytes, kind: type[T]) -> T:
     """Return a document of this type. A number such as ``60.0`` is an integer, as in JSON Schema.
 
     Raises:
-        msgspec.DecodeError: It is not JSON, or of another type.
+        msgspec.DecodeError: It is not JSON, of another type, or nested too deeply.
         UnicodeDecodeError: It is not UTF-8.
     """
     try:
-        return msgspec.json.decode(body, type=kind)
-    except msgspec.ValidationError:
-        return msgspec.convert(_decode_untyped(body), kind)
+        try:
+            return msgspec.json.decode(body, type=kind)
+        except msgspec.ValidationError:
+            return msgspec.convert(_decode_untyped(body), kind)
+    except RecursionError:
+        raise msgspec.DecodeError("it is nested too deeply") from None
+    except ArithmeticError:
+        raise msgspec.DecodeError("a number is out of range") from None
 
 
 def _number(text: str) -> int | float:
