@@ -3,16 +3,19 @@
 import asyncio
 import math
 from collections.abc import Callable
+from contextlib import suppress
 from types import TracebackType
 from typing import Generic, Self
 
+from ..errors import RequestError
 from .connections.async_transport import AsyncTransport
 from .requests import routing
 from .requests.clock import now_ms
+from .requests.codec import Fields
 from .requests.records import Event
 from .requests.values import V
 from .resources import NotCopyable
-from .watch import FROM_NOW, HOLD_MS, POLL_MS, REPLY_MS, RETRIED, Cursor
+from .watch import ANNOUNCE_MS, FROM_NOW, HOLD_MS, POLL_MS, REPLY_MS, RETRIED, Cursor
 
 _PAUSE_S = 0.05
 
@@ -90,6 +93,8 @@ class AsyncWatch(NotCopyable, Generic[V]):
     async def __aenter__(self) -> Self:
         """Start the watch: it includes all changes from now on."""
         await self._begin()
+        with suppress(RequestError):  # the first poll reports what is wrong
+            await self._request(0, ANNOUNCE_MS)
         return self
 
     async def __aexit__(
@@ -119,13 +124,14 @@ class AsyncWatch(NotCopyable, Generic[V]):
     async def _ask(self, left_ms: float) -> None:
         limit_ms = min(left_ms + REPLY_MS, POLL_MS)
         await self._begin(limit_ms)
-        wait_ms, deadline_ms = min(left_ms, HOLD_MS), now_ms() + limit_ms
-        transport = self._transport_of_loop()
+        self._cursor.take(await self._request(min(left_ms, HOLD_MS), limit_ms))
+
+    async def _request(self, wait_ms: float, limit_ms: float) -> Fields:
+        transport, deadline_ms = self._transport_of_loop(), now_ms() + limit_ms
         call = routing.Call(
             transport.routing, routing.Kind.READ, deadline_ms, any_node=True, hold_ms=wait_ms
         )
-        reply = await transport.perform(call, "watch", self._cursor.fields(wait_ms))
-        self._cursor.take(reply)
+        return await transport.perform(call, "watch", self._cursor.fields(wait_ms))
 
     async def _begin(self, limit_ms: float = POLL_MS) -> None:
         if self._cursor.next_rev is None:

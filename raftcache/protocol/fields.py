@@ -76,12 +76,6 @@ def decode_field(raw: msgspec.Raw, *kinds: Any, json: bool) -> Any:
     return None
 
 
-def prefix_end(prefix: bytes) -> bytes | None:
-    """Return the first key after all keys with ``prefix``, or None if there is no such key."""
-    stem = prefix.rstrip(b"\xff")
-    return stem[:-1] + bytes([stem[-1] + 1]) if stem else None
-
-
 def operations_of(raw: msgspec.Raw, *, json: bool, name: str = "ops") -> Sequence[msgspec.Raw]:
     """Return the operations of a batch, or another list, without decoding the elements."""
     try:
@@ -90,6 +84,8 @@ def operations_of(raw: msgspec.Raw, *, json: bool, name: str = "ops") -> Sequenc
         if len(raw) <= _FEW_OPS_BYTES:
             return _ops_from_json(raw)
         return [op for op in msgspec.structs.astuple(_many_ops_from_json(raw)) if op is not None]
+    except RecursionError:
+        raise FieldError("bad_request", f"`{name}` is nested too deeply") from None
     except UNDECODABLE:
         if memoryview(raw)[0] in (_JSON_ARRAYS if json else _MSGPACK_ARRAYS):
             raise FieldError(

@@ -18,6 +18,7 @@ from itertools import accumulate, compress, islice
 from typing import Any, Final, Protocol, TypeGuard
 from zlib import crc32
 
+from .changed_keys import ChangedKeys
 from .commands import Set
 from .containers import BUCKET_MASK, SHARED, OrderedKeys, ShardedDict
 from .history import ChangeBatch, History, change_size
@@ -88,6 +89,10 @@ class Keyspace:
         """The memory of the records that are bound to a session, and of the others that expire."""
         self._digest_sum = 0
         self._history = History(history_changes, history_bytes)
+        self.history_limits = (history_changes, history_bytes)
+        self.changed_keys = ChangedKeys()
+        self.compacted_rev = 0
+        """The revision up to which the history was removed on purpose, and not for its size."""
         self.history_size: tuple[int, int] | None = None
         """The changes and bytes that :meth:`resize_history` has set; None: it was not called."""
         self._open_rev = 0
@@ -222,6 +227,7 @@ class Keyspace:
         ends = array("Q", accumulate(sizes))
         batch = ChangeBatch(first_rev, tuple(keys), tuple(befores), ends)
         self._history.append_batch(batch)
+        self.changed_keys.append_sets(first_rev, keys)
         if self.new_changes is not None:
             self.new_changes.extend(batch.changes())
         self.forget()
@@ -344,6 +350,7 @@ class Keyspace:
         self.store_rev = rev
         change = Change(rev, key, before, kind)
         self._history.append(change)
+        self.changed_keys.append(rev, key, kind)
         if self.new_changes is not None:
             self.new_changes.append(change)
         if not self._open_rev:
@@ -351,12 +358,15 @@ class Keyspace:
 
     def resize_history(self, changes: int, size_bytes: int) -> None:
         """Keep up to so many changes, and so many bytes of them."""
-        self.history_size = (changes, size_bytes)
+        self.history_size = self.history_limits = (changes, size_bytes)
         self._history.resize(changes, size_bytes)
         self.forget()
 
     def forget(self, up_to: int = 0) -> None:
         """Remove the history up to this revision, and whole revisions more if it is too long."""
+        if up_to > self.compacted_rev:
+            self.compacted_rev = up_to
+            self.changed_keys.forget(up_to)
         self.oldest_rev = self._history.forget(max(self.oldest_rev, up_to))
 
     def undo(self, span: Span, at_rev: int) -> dict[bytes, Record | None]:

@@ -257,6 +257,7 @@ class StateMachine:
 
     def _advance(self, index: int) -> None:
         self.last_applied = index
+        self._keyspace.changed_keys.trim()
         self._digests.append(self._keyspace.digest())
 
     def _expire_due(self) -> None:

@@ -48,7 +48,7 @@ def get_range(context: ExecutionContext, query: Range) -> SingleResult:
         return _too_large("this range")
     span = Span(query.start, query.end)
     at_rev = view.store_rev if query.at_rev is None else query.at_rev
-    if at_rev < view.oldest_rev:
+    if at_rev < view.oldest_rev and not _is_unchanged_before_history(context, span, at_rev):
         return Failure(
             "compacted",
             f"revision {at_rev} is no longer kept, only {view.oldest_rev} and later: "
@@ -62,11 +62,19 @@ def get_range(context: ExecutionContext, query: Range) -> SingleResult:
             "ask a node that has it, or read linearizably",
         )
     context.reply_budget -= ITEM_OVERHEAD_BYTES + _UNDO_BYTES * (view.store_rev - at_rev)
-    differs = view.undo(span, at_rev)
+    differs = view.undo(span, max(at_rev, view.oldest_rev))
     if query.count_only:
         return RangeResult([], view.count(span, differs), False, at_rev)
     items, more = _page(context, query, span, differs)
     return RangeResult(items, len(items), more, at_rev)
+
+
+def _is_unchanged_before_history(context: ExecutionContext, span: Span, at_rev: int) -> bool:
+    """Return whether a range was the same at ``at_rev`` as at the start of the history."""
+    keyspace = context.keyspace
+    return (
+        context.is_query and keyspace.changed_keys.find(span, at_rev + 1, keyspace.oldest_rev) == []
+    )
 
 
 def _page(

@@ -105,6 +105,12 @@ class Change(msgspec.Struct, frozen=True, gc=False):
     kind: int
 
 
+def prefix_end(prefix: bytes) -> bytes | None:
+    """Return the first key after all keys with ``prefix``, or None if there is no such key."""
+    stem = prefix.rstrip(b"\xff")
+    return stem[:-1] + bytes([stem[-1] + 1]) if stem else None
+
+
 class Span(msgspec.Struct, frozen=True, gc=False):
     """The keys from ``start`` up to, but not including, ``end``; None: no end."""
 

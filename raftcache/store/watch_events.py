@@ -5,7 +5,8 @@
   back.
 - A result never ends within a revision.
 - Events depend on the log alone, so a watch can continue at any server. The length of the history
-  is a function of the log too (``keyspace``).
+  is a function of the log too (``keyspace``). A server may know enough about earlier changes to
+  serve a watch from there (``changed_keys``).
 """
 
 from collections.abc import Iterable, Sequence
@@ -14,7 +15,7 @@ from itertools import groupby
 from typing import Final
 
 from .keyspace import Keyspace
-from .records import LARGE_VALUE_BYTES, Change, Record
+from .records import LARGE_VALUE_BYTES, Change, Record, Span, prefix_end
 from .results import Event, Failure, Watch, WatchResult
 
 EVENTS_BYTES_MAX: Final = 1024 * 1024
@@ -51,6 +52,16 @@ class EventFeed:
         """The oldest revision from which a watch may begin."""
         return self._keyspace.oldest_rev + 1
 
+    @property
+    def compacted_rev(self) -> int:
+        """The last revision that was removed from the history on purpose."""
+        return self._keyspace.compacted_rev
+
+    @property
+    def limits(self) -> tuple[int, int]:
+        """How many changes the history keeps, and how many bytes of them."""
+        return self._keyspace.history_limits
+
     def follow(self) -> None:
         """Collect all changes from now on for :meth:`take_new_changes`."""
         if self._keyspace.new_changes is None:
@@ -84,6 +95,22 @@ class EventFeed:
             )
         return self._keyspace.changes_after(from_rev - 1)
 
+    def past_of(self, watch: Watch, from_rev: int) -> list[Change] | Failure:
+        """Like :meth:`past`, for the keys of a watch, which may reach further back.
+
+        Changes before the history have no previous record. They are enough for a watch without
+        previous values, if each is the only one of its key.
+        """
+        keyspace, span = self._keyspace, span_of(watch)
+        older: list[Change] | None = []
+        if from_rev < self.oldest:
+            older = keyspace.changed_keys.find(span, from_rev, keyspace.oldest_rev)
+        if older is None or (older and watch.prev) or len({one.key for one in older}) < len(older):
+            return self.past(from_rev)
+        newer = keyspace.changes_after(max(from_rev, self.oldest) - 1)
+        found = older + changes_of(newer, watch.key, is_prefix=watch.is_prefix)
+        return found if len(found) <= self.limits[0] else self.past(from_rev)
+
     def events_for(self, changes: Sequence[Change], watch: Watch) -> WatchResult:
         """Return the events of ``changes`` for a watch, as many as fit in one result.
 
@@ -113,6 +140,18 @@ class EventFeed:
                 found.append((change, after_of[key] if key in after_of else get(key)))
                 after_of[key] = change.before
         return found
+
+
+def span_of(watch: Watch) -> Span:
+    """Return the keys of a watch."""
+    return Span(watch.key, prefix_end(watch.key) if watch.is_prefix else watch.key + b"\0")
+
+
+def changes_of(changes: Iterable[Change], key: bytes, *, is_prefix: bool) -> list[Change]:
+    """Return the changes of one key, or of the keys with a prefix."""
+    if is_prefix:
+        return [change for change in changes if change.key.startswith(key)]
+    return [change for change in changes if change.key == key]
 
 
 def _cut(found: Iterable[_AppliedChange], next_rev: int, *, prev: bool) -> WatchResult:

@@ -323,12 +323,11 @@ def test_a_task_that_is_cancelled_leaves_its_watch(store: FakeStore) -> None:
 
 def test_two_tasks_do_not_share_a_watch(store: FakeStore) -> None:
     """Both would be told the same changes."""
-    quiet(store)
 
     async def share(endpoint: str) -> None:
         async with AsyncClient(endpoint) as client, client.watch("a", from_rev=1) as watch:
             first = asyncio.create_task(watch.next())
-            await until(lambda: "watch" in store.ops())
+            await asyncio.sleep(0)
             with pytest.raises(RuntimeError, match="another task"):
                 await watch.next()
             watch.close()

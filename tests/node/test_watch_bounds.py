@@ -53,7 +53,9 @@ def test_a_watch_that_waits_is_told_of_more_than_the_history_keeps() -> None:
         assert [event[:2] for event in told(call.reply)] == [
             ("delete", rev) for rev in range(13, 25)
         ]
-        assert cluster.ask(node, "watch", prefix=b"k", from_rev=13)["error"] == "compacted"
+        assert (
+            cluster.ask(node, "watch", prefix=b"k", from_rev=13, prev=True)["error"] == "compacted"
+        )
 
 
 def test_a_watch_ends_exactly_at_its_deadline() -> None:

@@ -37,46 +37,49 @@ def write(
     with those bytes. An ``if_value`` of None matches when ``get`` returns None: the key does not
     exist, or its value is null.
     """
-    expected, if_mod_rev = operation.if_value, operation.if_mod_rev
-    if expected is None:
+    wanted = operation
+    if wanted.if_value is None:
         operation = replace(operation, if_mod_rev=0)
-    for attempt in range(1, ATTEMPTS + 1):
+    for _ in range(ATTEMPTS - 1):
         try:
             done: T = yield requests.write(operation, read)
         except Conflict as conflict:
-            mod_rev, stored = conflict.mod_rev, conflict.value
-            if attempt == ATTEMPTS or mod_rev == 0 or if_mod_rev not in (None, mod_rev):
-                raise
-            if stored is None:  # the value was too large for the reply
-                record = yield REQUESTS.get(operation.key, record_of)
-                if record is None:
-                    raise
-                mod_rev, stored = record.mod_rev, record.value
-            if not is_same(requests.codec, stored, expected):
-                raise
-            operation = replace(operation, if_value=None, if_mod_rev=mod_rev)
+            mod_rev = yield from _matching_revision(requests, wanted, conflict)
         except TooLarge:
             # A stored value may be too large to send: beside the new one, or for a lowered limit.
-            if operation.if_value is None or attempt == ATTEMPTS:
+            if operation.if_value is None:
                 raise
-            operation = yield from _by_revision(requests, operation)
+            mod_rev = yield from _matching_revision(requests, wanted, None)
         else:
             return done
-    raise AssertionError("the last attempt returns or raises")
+        operation = replace(operation, if_value=None, if_mod_rev=mod_rev)
+    done = yield requests.write(operation, read)
+    return done
 
 
-def _by_revision(requests: RequestBuilder[Any], operation: Set | Delete) -> Steps[Set | Delete]:
-    """Read the key, and replace the condition on its value by one on its revision."""
-    record = yield REQUESTS.get(operation.key, record_of)
-    mod_rev, stored = (0, None) if record is None else (record.mod_rev, record.value)
+def _matching_revision(
+    requests: RequestBuilder[Any], wanted: Set | Delete, conflict: Conflict | None
+) -> Steps[int]:
+    """Return the revision of a key that fulfils the conditions of a write.
+
+    Raises:
+        Conflict: The key does not fulfil them.
+    """
+    mod_rev, stored = (None, None) if conflict is None else (conflict.mod_rev, conflict.value)
+    if conflict is not None and (mod_rev == 0 or wanted.if_mod_rev not in (None, mod_rev)):
+        raise conflict
+    if stored is None:  # the reply does not have the value
+        record = yield REQUESTS.get(wanted.key, record_of)
+        mod_rev, stored = (0, None) if record is None else (record.mod_rev, record.value)
     if (
-        stored is None
-        or operation.if_mod_rev not in (None, mod_rev)
-        or not is_same(requests.codec, stored, operation.if_value)
+        not mod_rev
+        or stored is None
+        or wanted.if_mod_rev not in (None, mod_rev)
+        or not is_same(requests.codec, stored, wanted.if_value)
     ):
         message = "the key does not have the expected value: nothing was changed"
-        raise Conflict(message, mod_rev=mod_rev, value=stored)
-    return replace(operation, if_value=None, if_mod_rev=mod_rev)
+        raise conflict or Conflict(message, mod_rev=mod_rev, value=stored)
+    return mod_rev
 
 
 def cas(requests: RequestBuilder[Any], operation: Set) -> Steps[int | None]:
