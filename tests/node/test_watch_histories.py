@@ -2,7 +2,6 @@
 
 import pytest
 
-from raftcache.node.interfaces import ADMIN_SOCKET
 from raftcache.node.requests import watch_histories
 from raftcache.store import changed_keys
 
@@ -89,7 +88,7 @@ def test_compact_removes_the_changes_that_a_node_has_kept():
     poll(cluster, node, key=b"own")
     write(cluster, leader, b"own", b"1", b"2")
 
-    assert cluster.ask(leader, "compact", to=1, socket=ADMIN_SOCKET)["ok"]
+    assert cluster.ask(leader, "compact", to=1, admin=True)["ok"]
     cluster.run_until(cluster.is_settled)
 
     assert poll(cluster, node, key=b"own", from_rev=1)["error"] == "compacted"
