@@ -4,7 +4,7 @@ import asyncio
 
 from ..errors import RequestError, SessionExpired
 from .connections.async_transport import AsyncTransport
-from .keepalive import StateChanges, notify
+from .keepalive import Notifications, notify
 from .requests import routing
 from .requests.clock import now_ms
 from .requests.sessions import Listener, Session
@@ -16,14 +16,15 @@ class AsyncSessionKeepalive:
     """Renews the current session and calls ``listeners`` at each change of its state."""
 
     def __init__(self, transport: AsyncTransport, listeners: list[Listener]) -> None:
-        self._listeners = listeners
-        self._transport = transport
-        self._changes = StateChanges()
-        self._task: asyncio.Task[None] | None = None
+        self._notifications = Notifications(listeners, transport.routing.nodes.watch_outage)
+        self._session: Session | None = None
+        self._task: asyncio.Task[None] | None
+        self.move_to(transport)
 
     def keep(self, session: Session) -> None:
         """Keep this session alive instead of the previous one."""
         self.stop()
+        self._session = session
         self._task = task = asyncio.get_running_loop().create_task(self._keep(session))
 
         def on_end(ended: asyncio.Task[None]) -> None:
@@ -37,20 +38,20 @@ class AsyncSessionKeepalive:
         """Use other connections, because the event loop of the task was closed."""
         self._transport = transport
         self._task = None
+        transport.routing.nodes.watch_outage.on_change = lambda: self.notify(self._session)
 
     def stop(self) -> list[asyncio.Task[None]]:
         """Stop the task and return it, if there is one."""
-        task, self._task = self._task, None
+        task, self._task, self._session = self._task, None, None
         if task is None:
             return []
         task.cancel()
         return [task]
 
-    def notify(self, session: Session) -> None:
+    def notify(self, session: Session | None) -> None:
         """Call the listeners with the state of a session, unless they know it already."""
-        for state in self._changes.of(session, session.state(now_ms())):
-            for listener in [*self._listeners]:
-                notify(listener, state)
+        for listener, state in self._notifications.due(session):
+            notify(listener, state)
 
     async def _keep(self, session: Session) -> None:
         """Renew a session and call the listeners until the session ends."""

@@ -129,13 +129,20 @@ class AsyncWatch(NotCopyable, Generic[V]):
     async def _request(self, wait_ms: float, limit_ms: float) -> Fields:
         transport, deadline_ms = self._transport_of_loop(), now_ms() + limit_ms
         call = routing.Call(
-            transport.routing, routing.Kind.READ, deadline_ms, any_node=True, hold_ms=wait_ms
+            transport.routing,
+            routing.Kind.READ,
+            deadline_ms,
+            any_node=True,
+            hold_ms=wait_ms,
+            is_watch=True,
         )
         return await transport.perform(call, "watch", self._cursor.fields(wait_ms))
 
     async def _begin(self, limit_ms: float = POLL_MS) -> None:
         if self._cursor.next_rev is None:
             transport = self._transport_of_loop()
-            call = routing.Call(transport.routing, routing.Kind.READ, now_ms() + limit_ms)
+            call = routing.Call(
+                transport.routing, routing.Kind.READ, now_ms() + limit_ms, is_watch=True
+            )
             reply = await transport.perform(call, FROM_NOW.op, FROM_NOW.fields)
             self._cursor.begin(FROM_NOW.read(reply))

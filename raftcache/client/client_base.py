@@ -72,6 +72,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         self._routing = Routing(specs.parse_endpoints(endpoints), key=find_key(key))
         self._requests = specs.RequestBuilder(codec_of(codec))
         self._timeout = specs.parse_timeout(timeout)
+        self._routing.nodes.watch_outage.timeout_ms = self._timeout * 1_000
         self._exactly_once = exactly_once
         self._ttl_ms = specs.parse_session_ttl(session_ttl)
         self._is_closing = False
@@ -91,6 +92,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         if self._is_closing:
             return
         self._routing = Routing(self._routing.endpoints, key=self._routing.key)
+        self._routing.nodes.watch_outage.is_active = False
         self._connect()
 
     def __repr__(self) -> str:
@@ -106,6 +108,9 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
 
     def add_listener(self, listener: Listener) -> None:
         """Call ``listener`` with the new :class:`State` when the state of the session changes.
+
+        It also receives ``SUSPENDED`` when a watch has reached no node for the timeout of the
+        client, and ``CONNECTED`` when the cluster answers again. The watch continues.
 
         A blocking client calls it in a separate thread, an asyncio client in its event loop.
         """

@@ -12,11 +12,12 @@ from ..errors import RequestError, SessionExpired
 from .client_key import ClientKey
 from .connections.background import BackgroundTransport
 from .connections.blocking_transport import Interrupted
-from .connections.threads import sleep
+from .connections.threads import allocate_lock, sleep
 from .connections.worker import Worker
 from .requests import routing
 from .requests.clock import now_ms
-from .requests.sessions import Listener, Session, State
+from .requests.sessions import Listener, Session, SessionListener, State
+from .requests.watch_outage import WatchOutage
 
 if TYPE_CHECKING:
     import logging
@@ -45,6 +46,39 @@ class StateChanges:
         return changes
 
 
+class Notifications:
+    """Combines the changes of the session with the outages of watches."""
+
+    def __init__(self, listeners: list[Listener], outage: WatchOutage) -> None:
+        self._listeners = listeners
+        self._outage = outage
+        self._changes = StateChanges()
+        self._had_outage = outage.is_active
+        self._last_state: State | None = None
+
+    def due(self, session: Session | None) -> list[tuple[Listener, State]]:
+        """Return the calls of listeners that are due, in order."""
+        has_outage = self._outage.is_active
+        state = None if session is None else session.state(now_ms())
+        of_session = [] if session is None or state is None else self._changes.of(session, state)
+        states = [one for one in of_session if not (has_outage and one is State.CONNECTED)]
+        if has_outage and not self._had_outage:
+            states.insert(0, State.SUSPENDED)
+        elif self._had_outage and not has_outage and state is not State.SUSPENDED:
+            states.append(State.CONNECTED)
+        self._had_outage = has_outage
+        combined = []
+        for one in states:
+            if one is State.LOST or one is not self._last_state:
+                combined.append(one)
+                self._last_state = one
+        return [
+            (listener, one)
+            for listener in [*self._listeners]
+            for one in (of_session if isinstance(listener, SessionListener) else combined)
+        ]
+
+
 class SessionKeepalive(BackgroundTransport):
     """Renews the current session and calls ``listeners`` at each change of its state."""
 
@@ -54,7 +88,10 @@ class SessionKeepalive(BackgroundTransport):
         super().__init__("raftcache-session", endpoints, key)
         self._listeners = listeners
         self._session: Session | None = None
-        self._changes = StateChanges()
+        outage = self.routing.nodes.watch_outage
+        outage.on_change = self._notify  # in the thread of the watch: this one may be renewing
+        self._notifications = Notifications(listeners, outage)
+        self._notifying = allocate_lock()
         self._listener_workers: dict[int, Worker] = {}
         """One thread per listener, by the listener's id, so that a slow listener delays no
         other."""
@@ -82,8 +119,7 @@ class SessionKeepalive(BackgroundTransport):
         session = self._session
         if session is None:
             return None
-        for state in self._changes.of(session, session.state(now_ms())):
-            self._notify(state)
+        self._notify()
         if session.ended:
             return None
         now = now_ms()
@@ -108,14 +144,19 @@ class SessionKeepalive(BackgroundTransport):
         else:
             session.renewed(sent_ms)
 
-    def _notify(self, state: State) -> None:
-        listeners = {id(listener): listener for listener in self._listeners}
-        for known in [*self._listener_workers]:
-            if known not in listeners:
-                self._listener_workers.pop(known).stop(lambda: None, wait=False)
-        for known, listener in listeners.items():
-            worker = self._listener_workers.setdefault(known, Worker("raftcache-listener"))
-            worker.submit(partial(_notify_until_done, worker, listener, state))
+    def _notify(self) -> None:
+        with self._notifying:
+            calls = [] if self.is_closed else self._notifications.due(self._session)
+            if calls:
+                self._stop_removed_listeners()
+            for listener, state in calls:
+                workers = self._listener_workers
+                worker = workers.setdefault(id(listener), Worker("raftcache-listener"))
+                worker.submit(partial(_notify_until_done, worker, listener, state))
+
+    def _stop_removed_listeners(self) -> None:
+        for known in self._listener_workers.keys() - map(id, [*self._listeners]):
+            self._listener_workers.pop(known).stop(lambda: None, wait=False)
 
 
 def _notify_until_done(worker: Worker, listener: Listener, state: State) -> None:

@@ -305,3 +305,21 @@ def test_the_parents_event_loop_keeps_its_readers_when_the_child_closes_them(sto
         before = epoll.read_text()
         in_child(fork, connection.close)
         assert epoll.read_text() == before
+
+
+def test_a_child_of_a_cached_function_leaves_the_parents_claim_alone(store, fork):
+    with playing(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
+
+        @cached(client, ttl=60, patience=30, key=str)
+        def compute():
+            child = fork()
+            if child == 0:
+                raise SystemExit
+            os.waitpid(child, 0)
+            return sum(key.endswith(b"!") for key in store.values)
+
+        try:
+            claims = compute()
+        except SystemExit:
+            os._exit(0)
+        assert claims == 1

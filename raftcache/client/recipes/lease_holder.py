@@ -10,7 +10,7 @@ from typing import Any, Generic, TypeAlias, TypeVar
 
 from ...errors import RequestError, Timeout
 from ..client_base import ClientBase
-from ..requests.sessions import State
+from ..requests.sessions import SessionListener, State
 from ..requests.specs import parse_timeout
 from ..requests.steps import Steps
 from ..requests.values import Text
@@ -184,8 +184,8 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
                 held.is_noticed = True
                 on_risk(held)
 
-        held.listener = listener
-        self._client.add_listener(listener)
+        held.listener = SessionListener(listener)
+        self._client.add_listener(held.listener)
 
     def _stop_listening(self, held: Held) -> None:
         listener, held.listener = held.listener, None

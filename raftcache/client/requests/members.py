@@ -1,10 +1,12 @@
 """The nodes that a client knows: those it was given, and the current members. No I/O."""
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 import msgspec
+
+from .watch_outage import WatchOutage
 
 REFRESH_MS: Final = 3_000
 """How often a client asks for the members while it sends requests."""
@@ -24,6 +26,9 @@ class KnownNodes(tuple[str, ...]):  # noqa: SLOT001 - a tuple can't have slots
     """The endpoints of the other members. The client may be unable to reach them."""
     _ask_at_ms = -math.inf
     _last_stranger: str | None = None
+
+    def __init__(self, _endpoints: Iterable[str]) -> None:
+        self.watch_outage = WatchOutage()
 
     def ask(self, send: Callable[[bytes], bool], leader: str | None, now_ms: float) -> None:
         """Send a request for the members if it is time, or if ``leader`` is not one of them.
