@@ -7,7 +7,14 @@ from typing import Any
 
 import pytest
 
-from raftcache.client import AsyncClient, Conflict, DefiniteError, OutcomeUnknown, Timeout
+from raftcache.client import (
+    AsyncClient,
+    Conflict,
+    DefiniteError,
+    OutcomeUnknown,
+    OverQuota,
+    Timeout,
+)
 from raftcache.client.requests.specs import OPERATIONS_MAX
 
 from .both import playing
@@ -297,3 +304,17 @@ def test_one_call_is_still_one_request_where_that_is_wanted(store: FakeStore) ->
         ask(*nodes, what=main)
 
     assert store.ops() == ["set"] * 10
+
+
+def test_a_write_that_fits_a_full_cache_is_not_refused_with_its_batch(store: FakeStore) -> None:
+    def refuse(request: Request) -> Fields | None:
+        keys = [op.get("key") for op in request.get("ops", [request])]
+        return refusal("over_quota") if b"large" in keys else None
+
+    async def main(client: AsyncClient) -> list[Any]:
+        writes = [client.set(key, "1") for key in ("a", "large", "b", "c")]
+        return await asyncio.gather(*writes, return_exceptions=True)
+
+    store.refuse = refuse
+
+    assert [type(outcome) for outcome in together(store, main)] == [int, OverQuota, int, int]
