@@ -313,10 +313,10 @@ def _size_warning(state: ClusterState, spec: Spec, nodes: int | None) -> list[st
 
 def _require_free_ports(state: ClusterState, to_start: list[str]) -> None:
     if taken := describe_used_ports(state, to_start):
-        raise BadConfiguration(
-            "\n".join(taken),
-            hint=f"end that program, or choose another base_port in {FILE_NAME} (auto finds one)",
-        )
+        hint = f"end that program, or choose another base_port in {FILE_NAME} (auto finds one)"
+        if state.bootstrapped and state.base_port_auto:
+            hint = "end that program: a cluster keeps the ports that it began with"
+        raise BadConfiguration("\n".join(taken), hint=hint)
 
 
 def _carry_out(

@@ -196,6 +196,21 @@ def test_a_taken_port_is_found_before_anything_starts(tmp_path: Path) -> None:
     assert not (tmp_path / ".cluster/cluster.json").exists()
 
 
+def test_a_cluster_whose_port_was_taken_while_it_was_down_starts_once_it_is_free(
+    shell: Shell,
+) -> None:
+    shell.document("up")
+    shell.document("set", "greeting", "hello")
+    shell.document("down")
+
+    with socket.create_server(("127.0.0.1", shell.remembered()["base_port"] + 102)):
+        code, _, err = shell("up")
+
+    assert (code, "a cluster keeps the ports that it began with" in err) == (78, True)
+    shell.document("up")
+    assert shell("get", "greeting")[1] == "hello\n"
+
+
 def test_another_size_is_refused_with_both_ways_out(shell: Shell) -> None:
     shell("up")
     shell("down")
