@@ -139,3 +139,11 @@ def test_of_two_nodes_that_claim_to_lead_the_one_with_the_higher_term_is_shown(t
         shown = wait_until(complete_view, "all nodes answer")
 
     assert (shown["leader"], shown["term"]) == (f"n{terms.index(3) + 1}", 3)
+
+
+def test_metrics_count_only_writes_without_success_as_failed_proposals(store, running):
+    results = ("ok", "forwarded", "conflict", "timeout")
+    counts = [[op, result, 1] for op in ("get", "set", "txn") for result in results]
+    store.before = lambda _: {"role": "leader", "metrics": {"requests": counts}}
+
+    assert b'failed_proposals_total{node="n1"} 2.0' in running.ask("GET", "/metrics").body

@@ -3,7 +3,9 @@
 import pytest
 
 from raftcache.gateway.http.host_check import Access
+from raftcache.gateway.http.listener import split_address
 from raftcache.gateway.http.responses import HttpError
+from raftcache.gateway.settings import is_loopback
 from tests.client.fake_node import FakeNode
 
 from .harness import Running, Store
@@ -125,3 +127,42 @@ def test_an_ipv4_address_is_accepted_on_a_socket_for_both_families() -> None:
     access.check(["192.0.2.1:7480"], [], local="::ffff:192.0.2.1")
     with pytest.raises(HttpError):
         access.check(["192.0.2.2:7480"], [], local="::ffff:192.0.2.1")
+
+
+@pytest.mark.parametrize(
+    ("listening", "port", "scheme", "accepted", "refused"),
+    [
+        ("2001:db8::1", 8080, "http", "[2001:db8::1]:8080", "2001:db8::1:8080"),
+        ("192.0.2.1", 443, "https", "192.0.2.1", "192.0.2.1:80"),
+        ("192.0.2.1", 80, "https", "192.0.2.1:80", "192.0.2.1"),
+    ],
+)
+def test_an_address_is_accepted_as_a_url_has_it(listening, port, scheme, accepted, refused) -> None:
+    for access, local in (
+        (Access(listening, port, scheme=scheme), ""),
+        (Access("::", port, scheme=scheme), listening),
+    ):
+        access.check([accepted], [f"{scheme}://{accepted}"], local=local)
+        with pytest.raises(HttpError):
+            access.check([refused], [], local=local)
+
+
+def test_a_page_may_use_another_name_of_the_same_gateway_but_every_origin_counts() -> None:
+    access, own = Access("127.0.0.1", 8080), "http://localhost:8080"
+
+    access.check(["127.0.0.1:8080"], [own])
+    with pytest.raises(HttpError):
+        access.check(["127.0.0.1:8080"], [own, "http://localhost:8081"])
+
+
+@pytest.mark.parametrize(
+    ("address", "is_local"),
+    [
+        *((host, True) for host in ("127.0.0.2", "[::1]", "localhost")),
+        *((host, False) for host in ("[::]", "192.0.2.1", "cache.example", "localhost.example")),
+    ],
+)
+def test_only_loopback_addresses_count_as_local(address: str, *, is_local: bool) -> None:
+    host, port = split_address(f"{address}:65535")
+
+    assert (host, port, is_loopback(host)) == (address.strip("[]"), 65_535, is_local)

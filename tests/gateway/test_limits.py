@@ -96,6 +96,13 @@ def test_a_body_that_would_have_to_be_interpreted_is_refused(
     assert gateway.ask("PUT", KEY, b"ab", **headers).status == status
 
 
+@pytest.mark.parametrize(("coding", "is_taken"), [("Identity", True), ("identity, gzip", False)])
+def test_only_the_content_coding_identity_is_accepted(
+    gateway: Running, coding: str, *, is_taken: bool
+) -> None:
+    assert (gateway.ask("PUT", KEY, b"ab", Content_Encoding=coding).status != 415) == is_taken
+
+
 PUT = b"PUT /api/v1/key/a HTTP/1.1\r\nHost: %b\r\n"
 GET = b"GET /healthz HTTP/1.1\r\nHost: %b\r\n"
 

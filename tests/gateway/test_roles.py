@@ -171,3 +171,33 @@ def test_a_request_with_two_tokens_is_refused(tmp_path, has_tokens):
         )
 
     assert (twice.status, once.status) == (401, 200)
+
+
+@pytest.mark.parametrize(
+    ("path", "headers", "status"),
+    [
+        ("/api/v1/batch", {}, 401),
+        ("/api/v1/batch", {"Authorization": f"Bearer {TOKENS['read']}"}, 403),
+        ("/api/v1/node", {"Authorization": f"Bearer {TOKENS['admin']}"}, 403),
+        ("/api/v1/batch", {"Host": "other.example"}, 403),
+        ("/api/v1/batch", {"Origin": "http://other.example"}, 403),
+    ],
+    ids=["no token", "lower role", "off", "host", "origin"],
+)
+def test_a_refused_client_cannot_keep_its_connection(tmp_path, path, headers, status):
+    with gateway_with(tmp_path, routes(tmp_path, "off"), has_tokens=True) as (running, _):
+        answer = running.ask("POST", path, b"{}", **headers)
+
+    assert (answer.status, answer.headers["connection"]) == (status, "close")
+
+
+def test_a_problem_with_the_token_file_is_logged_once_and_not_shown_to_clients(tmp_path, caplog):
+    with gateway_with(tmp_path, routes(tmp_path), has_tokens=True) as (running, _):
+        for change in ((tmp_path / "tokens").unlink, (tmp_path / "tokens").touch):
+            change()
+            for _ in range(2):
+                answer = running.ask("GET", "/metrics", Authorization=f"Bearer {TOKENS['read']}")
+                assert (answer.status, answer.headers["connection"]) == (503, "close")
+                assert str(tmp_path) not in answer.error[0]
+
+    assert caplog.text.count(str(tmp_path / "tokens: ")) == 2

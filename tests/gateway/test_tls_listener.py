@@ -1,9 +1,11 @@
 """The limit for unfinished TLS handshakes, and the files of a certificate."""
 
 import asyncio
+import errno
 import shutil
 import socket
 import ssl
+import subprocess
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -12,7 +14,7 @@ import pytest
 from raftcache.gateway.access import tls_listener
 from raftcache.gateway.access.certificate import Certificate
 from raftcache.gateway.access.tls_listener import TlsListener
-from raftcache.gateway.settings import SettingsError, Tls
+from raftcache.gateway.settings import Settings, SettingsError, Tls
 
 from .certificates import make_certificate, trusting
 from .harness import BOUND_S
@@ -113,3 +115,45 @@ def test_a_missing_file_is_named(files, name):
 
     with pytest.raises(SettingsError, match=f"^{getattr(files, name)}: cannot be read"):
         Certificate(files)
+
+
+def test_a_key_with_a_password_is_refused_without_a_prompt(pairs, files):
+    encrypt = ["openssl", "pkey", "-aes128", "-passout", "pass:secret"]
+    subprocess.run([*encrypt, "-in", pairs[0].key, "-out", files.key], check=True)
+
+    with pytest.raises(SettingsError, match="the key is encrypted"):
+        Certificate(files)
+
+
+def test_connections_are_accepted_again_after_an_error(pairs):
+    class Exhausted(socket.socket):
+        errors = 2
+
+        def accept(self):
+            self.errors -= 1
+            if self.errors >= 0:
+                raise OSError(errno.EMFILE, "Too many open files")
+            return super().accept()
+
+    async def greeting():
+        listening = Exhausted()
+        listening.bind(("127.0.0.1", 0))
+        listener = TlsListener(listening, Greeter, Certificate(pairs[0]).context)
+        listener.start(10)
+        address = listening.getsockname()
+        reader, writer = await asyncio.open_connection(*address, ssl=trusting(pairs[0]))
+        found = await reader.read()
+        writer.close()
+        await writer.wait_closed()
+        await listener.close()
+        return found
+
+    assert asyncio.run(asyncio.wait_for(greeting(), BOUND_S)) == b"hello"
+
+
+def test_with_tls_and_tokens_a_gateway_may_listen_on_any_address(files):
+    remote = {"format": 1, "cluster": "c", "host": "192.0.2.1", "port": 0, "nodes": []}
+
+    Settings(**remote, tls=files, tokens_file="tokens").check()
+    with pytest.raises(SettingsError, match="needs `tls`"):
+        Settings(**remote, tokens_file="tokens").check()

@@ -209,3 +209,45 @@ def test_the_credential_of_another_node_is_refused(tmp_path):
 
     with pytest.raises(KeyFileError, match="of n2, not of n1"):
         read_node_keys(tmp_path, "n1")
+
+
+@pytest.mark.parametrize(
+    ("damage", "message"),
+    [
+        (lambda path: path.chmod(0o666), "so other users can change it"),
+        (lambda path: path.unlink() or path.mkdir(), "is not a file$"),
+        (lambda path: path.unlink() or path.symlink_to(path), "can't be read"),
+        (lambda path: path.write_text("[]"), "is not a file of `raftcache keys`"),
+        (
+            lambda path: path.write_bytes(
+                format_json(replace(read_trusted(path.parent), format=2))
+            ),
+            "reads format 1, not 2",
+        ),
+    ],
+)
+def test_an_unusable_file_is_refused_with_the_reason(tmp_path, damage, message):
+    KeyFolder.create(tmp_path, ["n1"])
+
+    damage(tmp_path / TRUSTED_FILE)
+
+    with pytest.raises(KeyFileError, match=message):
+        read_trusted(tmp_path)
+
+
+def test_each_peer_is_tried_with_both_keys_of_the_cluster_in_turn(node):
+    def expected_key(peer):
+        dealer = Mock()
+        node.authenticator.encrypt(dealer, peer)
+        return dict(call.args for call in dealer.setsockopt.call_args_list)[zmq.CURVE_SERVERKEY]
+
+    assert not node.authenticator.try_other_key("n9")
+    node.folder.replace("cluster", proceed=False)
+    node.tick()
+    old, new = (key.encode() for key in node.folder.trusted.cluster)
+
+    assert expected_key("n2") == old
+    assert node.authenticator.try_other_key("n2")
+    assert (expected_key("n2"), expected_key("n3")) == (new, old)
+    assert node.authenticator.try_other_key("n2")
+    assert expected_key("n2") == old

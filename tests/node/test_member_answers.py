@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from orchestrator.simulation.world.host import CLUSTER_ID
 from raftcache.errors import WrongDirectory
 from raftcache.node.membership import changes, peers
+from raftcache.node.membership.moved_peers import MovedPeers
 from raftcache.node.membership.peers import CALLER_MS, CALLERS_MAX, Announcement
 from raftcache.protocol.join import (
     DiscoveryAnswer,
@@ -15,7 +16,9 @@ from raftcache.protocol.join import (
     decode_join_frame,
     encode_join_frame,
 )
+from raftcache.protocol.peer import PeerFrame, decode_peer_frame, encode_peer_frame
 
+from .builders import keep_copies
 from .membership import administer, configuration, joinable, settle
 
 PEER, CLIENT = "tcp://127.0.0.1:7777", "tcp://127.0.0.1:7778"
@@ -345,3 +348,84 @@ def test_members_shows_who_joins_and_who_leaves_during_a_replacement():
     }
     shown = cluster.ask(other, "members")["members"]
     assert {(one["caught_up"], one["match"]) for one in shown} == {(None, None)}
+
+
+def test_a_first_member_starts_without_a_leader_only_with_its_own_claim():
+    """Another claim means that it has lost its directory, perhaps with a vote in it."""
+    cluster, _, (follower, other) = joinable()
+    state = cluster.process(follower).server.raft.state
+    members = tuple(replace(one, claim=one.node_id) for one in state.configuration.members)
+    state.configurations[0] = (0, replace(state.configuration, members=members))
+
+    own = deliver(cluster, follower, request_in_place(cluster, other, claim=other))
+    lost = deliver(cluster, follower, request_in_place(cluster, other, claim="new"))
+
+    assert (own.verdict, own.incarnation, lost.verdict) == ("granted", 1, "wait")
+
+
+def test_a_configuration_in_an_answer_counts_only_if_it_is_newer_and_has_voters():
+    cluster, leader, (follower, _) = joinable()
+    registry, present = cluster.process(follower).server.peers, configuration(cluster, follower)
+    answer = JoinAnswer(CLUSTER_ID, f"{leader}#1", follower, "", 1, "member")
+
+    for index, mark, voters in ((50, 2, present.voters), (49, 3, present.voters), (51, 4, ())):
+        received = replace(present, incarnation_mark=mark, voters=voters)
+        deliver(cluster, follower, replace(answer, configuration=received, index=index))
+
+    assert registry.committed == (50, replace(present, incarnation_mark=2))
+
+
+def test_a_member_that_was_added_after_this_node_started_is_known():
+    cluster, leader, _ = joinable()
+
+    administer(cluster, leader, "member_add", id="n9", peer=PEER, client=CLIENT)
+
+    assert cluster.process(leader).server.peers.member("n9#2").peer_endpoint == PEER
+
+
+def test_the_frames_of_a_node_that_has_moved_name_its_new_endpoint():
+    cluster, _, (follower, _) = joinable()
+    cluster.process(follower).server.peers.announce(Announcement(PEER, CLIENT))
+    sent = keep_copies(cluster, lambda source, _, frame: source == follower and frame.messages)
+
+    cluster.run_until(lambda: bool(sent))
+
+    assert decode_peer_frame(sent[0][2]).reply_to == PEER
+
+
+def test_the_endpoint_of_a_moved_peer_is_used_until_the_log_has_it_and_no_longer():
+    cluster, leader, (moved, other) = standalone()
+    cluster.kill(moved)
+    frame = PeerFrame(CLUSTER_ID, f"{moved}#1", f"{leader}#1", [], reply_to=PEER)
+    for _ in range(0, 2 * SILENCE_MS, 100):
+        cluster.process(leader).server.on_peer_frame(encode_peer_frame(frame))
+        cluster.run_ms(100)
+    deliver(cluster, leader, request("n9", peer="tcp://h:1", client="tcp://h:2"))
+    cluster.run_ms(100)
+    assert cluster.process(leader).endpoints[f"{moved}#1"] == PEER
+
+    repeat(cluster, leader, request(moved, 1), for_ms=200)
+    assert cluster.process(other).endpoints[f"{moved}#1"] == PEER
+    cluster.process(leader).server.membership.on_moved(request(moved, 1, peer="tcp://h:3"))
+    cluster.run_ms(100)
+
+    assert cluster.process(leader).endpoints[f"{moved}#1"] == "tcp://h:3"
+
+
+def test_a_question_of_an_unknown_member_is_answered_by_a_standalone_node():
+    """It was added in entries that this node does not have yet."""
+    cluster, _, (follower, _) = standalone()
+
+    assert deliver(cluster, follower, request("n9", 5)).verdict == "member"
+
+
+def test_a_follower_forgets_a_second_address_that_it_cannot_check():
+    """Otherwise it would call a node that has moved a copy, because it once heard the old one."""
+    moved = MovedPeers(SILENCE_MS)
+    moved.has_moved("n2#1", PEER, 0)
+    moved.hear("n2#1", SILENCE_MS)
+    assert moved.are_two("n2#1")
+
+    moved.forget("n2#1")
+
+    assert not moved.are_two("n2#1")
