@@ -69,6 +69,7 @@ def test_a_large_value_is_read_in_every_way_through_a_follower(large_values):
         Client(follower, timeout=CALL_S, exactly_once=False) as cache,
         Running([follower]) as gateway,
     ):
+        assert cache.get("a") is None  # Now it knows the leader, where a write may take long.
         cache.set("a", LARGE)
         rev = cache.cas("a", LARGE, if_value=LARGE)  # Together they exceed `limits.request`.
         event = cache.watch("a", from_rev=rev, prev=True).next(CALL_S)
