@@ -1,5 +1,6 @@
 """What the backends for Django and Flask-Caching have in common, with a real cluster."""
 
+import hashlib
 import pickle
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -8,7 +9,7 @@ from decimal import Decimal
 
 import pytest
 
-from raftcache.client import OverQuota, TooLarge
+from raftcache.client import Client, OverQuota, TooLarge
 from raftcache.client.requests.codec import TTL_S_MAX
 from raftcache.integrations.objects import seconds_of
 
@@ -121,7 +122,22 @@ def test_keys_of_up_to_1024_bytes_are_stored_unchanged(cache, client):
     cache.set_many({key: 1, key + "k": 2})
 
     assert client.get(cache.prefix + key) == b"1"
-    assert cache.get(key + "k") == 2
+    name = f"{cache.prefix}{key}k".encode()
+    assert client.get(name[:959] + b"\xff" + hashlib.sha256(name).hexdigest().encode()) == b"2"
+
+
+@pytest.mark.parametrize("number", [-(2**63) - 1, -(2**63), 2**63 - 1, 2**63])
+def test_integers_of_64_bits_are_stored_as_decimal_numbers(cache, client, number):
+    cache.set("n", number)
+
+    assert (client.get(cache.prefix + "n") == b"%d" % number) == (-(2**63) <= number < 2**63)
+
+
+def test_the_cluster_adds_integers_without_a_read_by_the_backend(cache, monkeypatch):
+    cache.set("n", 1)
+    monkeypatch.setattr(Client, "get_record", lambda *_: pytest.fail("the value was read"))
+
+    assert cache.inc("n") == 2
 
 
 def test_keys_and_values_keep_their_types(cache):

@@ -156,3 +156,15 @@ def test_the_serializer_is_a_class_an_object_or_a_name(raft_cluster, client, ser
 
     assert client.get("django::1:a") == b"[1]"
     assert (cache.get("a"), cache.incr("n")) == ([1], 2)
+
+
+@pytest.mark.processes
+def test_incr_uses_the_serializer_even_if_its_output_looks_like_a_number(raft_cluster):
+    class Hexadecimal:
+        dumps = staticmethod("{:x}".format)
+        loads = staticmethod(lambda data: int(data, 16))
+
+    cache = backend.RaftCache(raft_cluster.endpoints, {"OPTIONS": {"serializer": Hexadecimal}})
+    cache.set("n", 16)
+
+    assert cache.incr("n") == cache.get("n") == 17

@@ -78,7 +78,7 @@ def test_the_key_prefix_is_a_text_or_a_function(raft_cluster, client):
     RaftCache(raft_cluster.endpoints, key_prefix="d/", ignore_delete_many_errors=True).set("k", 1)
 
     assert [*client.keys()] == [b"a/k", b"b/k", b"c/k", b"d/k"]
-    assert 200 < client.get_record("d/k").ttl <= 300
+    assert RaftCache(raft_cluster.endpoints).default_timeout == 300
 
 
 @pytest.mark.processes

@@ -15,6 +15,8 @@ from ..client.fake_node import refusal
 from ..client.fake_store import FakeStore
 
 pytestmark = pytest.mark.slow
+DEFAULT_TIMEOUT_S = connection.TIMEOUT_S
+"""Read before the fixtures raise it for a slow host."""
 
 
 class Cluster(FakeStore):
@@ -80,6 +82,7 @@ def test_backends_with_the_same_options_share_a_client(make, cluster):
         make(cluster.endpoint, **options).get("a")
 
     assert the_client()._timeout == connection.TIMEOUT_S
+    assert DEFAULT_TIMEOUT_S == 5
 
 
 @pytest.mark.parametrize(
@@ -137,9 +140,10 @@ def test_keys_that_could_not_be_changed_are_deleted_after_each_outage(cache, clu
     assert [record.levelname for record in caplog.records] == ["WARNING", "INFO"] * 2
 
 
-def test_the_keys_to_delete_after_an_outage_are_limited(cache, cluster, monkeypatch, caplog):
+@pytest.mark.parametrize("spare", [0, 1])
+def test_the_keys_to_delete_after_an_outage_are_limited(cache, cluster, monkeypatch, caplog, spare):
     size = len(cache.prefix + "a") + connection.KEY_OVERHEAD_BYTES
-    monkeypatch.setattr(connection, "OUTDATED_BYTES_MAX", 2 * size)
+    monkeypatch.setattr(connection, "OUTDATED_BYTES_MAX", 2 * size - spare)
     for count in (1, 2):
         cache.set_many(dict.fromkeys("abcd", 1))
         begin_outage(cache, cluster)
@@ -150,6 +154,14 @@ def test_the_keys_to_delete_after_an_outage_are_limited(cache, cluster, monkeypa
 
         assert cache.get_many("abcd") == {"c": 1, "d": 1}
         assert caplog.text.count("too many keys") == count
+
+
+def test_7000_keys_are_deleted_after_an_outage(cache, cluster, caplog):
+    begin_outage(cache, cluster)
+
+    cache.delete_many(f"{number:032}" for number in range(7_000))
+
+    assert "too many keys" not in caplog.text
 
 
 def test_clear_is_repeated_after_an_outage(cache, cluster, monkeypatch):
