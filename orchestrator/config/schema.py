@@ -33,7 +33,7 @@ MEANINGS = {
     "size of its last snapshot if that is more, and then deletes the log before it. A smaller "
     "value takes less disk space and makes restarts faster, but writes more.",
     "storage.snapshots_kept": "Number of snapshots to keep, with the log since the oldest one. A "
-    "damaged snapshot is replaced by the one before it.",
+    "damaged snapshot is replaced by the one before it. Fewer are kept while space is low.",
     "limits": "Limits for clients.",
     "limits.value": "Largest value.",
     "limits.request": "Largest request, batches included.",

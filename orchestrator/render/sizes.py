@@ -1,21 +1,40 @@
-"""Derives the resources of a node from cluster.yaml; docs/operations.md has the measurements."""
+"""Derives the resources of a node from cluster.yaml; docs/operations.md has the formulas."""
 
-from ..config.spec import GIB, KIB, MIB, Spec
+import msgspec
+
+from raftcache.sizing import Sizing
+
+from ..config.spec import GIB, MIB, Spec
+
+
+def memory_bytes(spec: Spec, clients: int | None = None) -> int:
+    """Return the most memory of a node with so many connections; None: as many as it allows."""
+    return _sizing_of(spec).memory_bytes(
+        nodes=len(spec.hosts) or spec.nodes,
+        clients=spec.clients if clients is None else clients,
+        has_disk=spec.durability != "memory",
+    )
+
+
+def disk_bytes(spec: Spec) -> int:
+    """Return the most disk space of a node."""
+    return _sizing_of(spec).disk_bytes
 
 
 def memory_mib(spec: Spec) -> int:
-    """Return the memory of a node with a full cache and all clients, in MiB."""
-    data = spec.cache_bytes * 3 // 2  # with the log, and what the allocator does not return
-    return 64 + -(-(data + spec.clients * 64 * KIB) // MIB)
+    """Return the memory to request for a node, in MiB."""
+    return -(-memory_bytes(spec) // MIB)
 
 
 def disk_gib(spec: Spec) -> int:
-    """Return the disk space of a node whose cache is full, in GiB."""
-    snapshots = (spec.snapshots_kept + 1) * spec.cache_bytes  # while one more is written
-    log = max(2 * spec.snapshot_wal_bytes, spec.cache_bytes) + 2 * spec.segment_bytes
-    return -(-(snapshots + log) // GIB)
+    """Return the size of the volume to request for a node, in GiB."""
+    return -(-disk_bytes(spec) // GIB)
 
 
 def start_seconds(spec: Spec) -> int:
     """Return how long a node may take to read a full cache from its disk, with a wide margin."""
     return 60 + 30 * -(-spec.cache_bytes // GIB)
+
+
+def _sizing_of(spec: Spec) -> Sizing:
+    return msgspec.convert(spec, Sizing, from_attributes=True)

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from raftcache.node.snapshots.take import SnapshotSizes
+from raftcache.node.snapshots.setup import SnapshotSizes
 from raftcache.protocol.limits import Eviction, Limits
 from raftcache.raft.types import Options
 from raftcache.storage.identity import Durability
@@ -23,6 +23,9 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     segment_bytes: int = 8192
     cache_bytes: int = NO_LIMIT_BYTES
     """The size of keys and values above which keys are evicted."""
+    history_bytes: int = 8 * 1024 * 1024
+    value_bytes_max: int = 1024 * 1024
+    request_bytes: int = 4 * 1024 * 1024
     eviction: Eviction = "volatile-lru"
     """The keys that may be evicted."""
     add_two_nodes: bool = False
@@ -127,7 +130,13 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
 
     def limits(self) -> Limits:
         """Return the nodes' limits for clients."""
-        return Limits(cache_bytes=self.cache_bytes, eviction=self.eviction)
+        return Limits(
+            value_bytes=self.value_bytes_max,
+            request_bytes=self.request_bytes,
+            cache_bytes=self.cache_bytes,
+            eviction=self.eviction,
+            history_bytes=self.history_bytes,
+        )
 
     @property
     def is_full(self) -> bool:

@@ -5,6 +5,7 @@ nor on each other.
 """
 
 from collections import Counter
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -50,6 +51,10 @@ class NodeContext:
     """How many frames of peers were ignored, by reason."""
     faults: LinkFaults | None = None
     """Faults injected into the links to the peers; None: ``chaos.enabled`` is not set."""
+    is_disk_short: bool = False
+    """Whether the disk has no room for snapshots of the present data, so that none is stored."""
+    slow_clients: AbstractSet[bytes] = frozenset()
+    """The routing ids of clients that have many replies left to read. Their reads wait."""
     has_background_work: bool = True
     """Whether membership changes, transfers of the leadership or snapshots may have work to do.
 
@@ -76,6 +81,11 @@ class NodeContext:
     def publish(self, kind: str, **fields: Any) -> None:
         """Publish and log an event of this node, with the current term."""
         self.events.publish(kind, self.raft.current_term, **fields)
+
+    @property
+    def has_room(self) -> bool:
+        """Whether commands may be appended to the log now."""
+        return self.storage.has_room and self.raft.state.room_bytes > 0
 
     @property
     def leader_contact_ms(self) -> int:

@@ -60,6 +60,18 @@ class Storage(Protocol):
     def size_bytes(self) -> int:
         """The size of the log on disk."""
 
+    @property
+    def queued_bytes(self) -> int:
+        """The size of the entries that were submitted and are not durable yet."""
+
+    @property
+    def free_bytes(self) -> int:
+        """How much the file system had left a moment ago."""
+
+    @property
+    def is_releasing(self) -> bool:
+        """Whether a :meth:`release` is not complete yet."""
+
     def release(self, index: Index) -> None:
         """Free the log up to ``index``, which snapshots replace."""
 

@@ -21,7 +21,8 @@ from ..storage.snapshot_file import StoredSnapshot
 from ..storage.wal import Wal
 from ..store.machine import StateMachine
 from ..store.snapshots.reader import Restorer
-from .snapshots.take import JobRunner, SnapshotSetup, SnapshotSizes, check_position, position_of
+from .snapshots.setup import JobRunner, SnapshotSetup, SnapshotSizes
+from .snapshots.take import check_position, position_of
 
 
 class RecoveredState(NamedTuple):
@@ -100,6 +101,8 @@ def restore_state(
         catalog=catalog,
         runner=runner,
         newest=recovered.snapshot,
+        stored_bytes=catalog.sizes(),
+        segment_bytes=opened.wal.segment_bytes if opened.wal is not None else 0,
         log_bytes=log_bytes,
         # In memory each snapshot needs as much space as on disk: one is enough.
         kept=kept if opened.wal is not None else 1,

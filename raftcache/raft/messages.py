@@ -11,6 +11,9 @@ import msgspec
 
 from .types import Entry, Index, ServerId, Term
 
+ROOM_BYTES_MAX = 2**31 - 1
+"""More room than any window of entries needs."""
+
 
 class PreVote(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
     """Asks whether a server would vote for the sender. Changes no state (thesis §9.6)."""
@@ -88,7 +91,8 @@ class AppendEntriesResponse(msgspec.Struct, frozen=True, array_like=True, gc=Fal
     ``conflict_index`` the first index of that term; if its log is too short they are 0 and the
     index after its last entry. ``prev_log_index`` and ``read_round`` repeat those of the request,
     to identify late responses. ``needs_snapshot``: the sender has lost its state up to this index;
-    0: it has not. ``fit_to_lead``: the sender's disk has space and is fast.
+    0: it has not. ``fit_to_lead``: the sender's disk has space and is fast. ``room_bytes``: how
+    many more bytes of commands the sender accepts at the moment.
     """
 
     source: ServerId
@@ -102,6 +106,7 @@ class AppendEntriesResponse(msgspec.Struct, frozen=True, array_like=True, gc=Fal
     read_round: int = 0
     needs_snapshot: Index = 0
     fit_to_lead: bool = True
+    room_bytes: int = ROOM_BYTES_MAX
 
 
 class InstallSnapshot(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=8):

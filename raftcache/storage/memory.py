@@ -14,7 +14,7 @@ import msgspec
 from ..errors import StorageError
 from ..raft.types import Index
 from .directory import check_owner, lock_directory, lost_memory_state, usable
-from .files import OS_FILES, Files
+from .files import OS_FILES, UNLIMITED_BYTES, Files
 from .identity import Identity, read_identity, write_identity
 from .wal import Batch
 
@@ -84,6 +84,8 @@ class MemoryLog:
         self.queued_bytes = 0
         self.has_room = True
         self.size_bytes = 0
+        self.free_bytes = UNLIMITED_BYTES
+        self.is_releasing = False
         self.failure = None
         self.wanted = True
         self._release = release
@@ -168,6 +170,10 @@ class MemoryFiles:
 
     def sync_directory(self, path: str) -> None:
         """Do nothing."""
+
+    def free_bytes(self, path: str) -> int:  # noqa: ARG002 - part of the interface
+        """Return a number that is no limit."""
+        return UNLIMITED_BYTES
 
     def lock(self, path: str, owner: str) -> int:
         """Open the file: nobody else can see it."""

@@ -4,6 +4,7 @@ A damaged snapshot is renamed and never deleted (failure E10). Several snapshots
 log from the oldest of them on. So if the newest one is damaged, no data is lost.
 """
 
+import contextlib
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -59,6 +60,21 @@ class SnapshotCatalog:
             raise snapshot_failed("read", self._directory, error) from error
         found = (snapshot_position(name) for name in names)
         return sorted((position for position in found if position), reverse=True)
+
+    def sizes(self) -> dict[Index, int]:
+        """Return the sizes of the snapshots that can be opened, by their last entries.
+
+        Raises:
+            SnapshotFailed: the directory can't be read.
+        """
+        sizes = {}
+        for position in self.positions():
+            path = join(self._directory, snapshot_name(*position))
+            with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
+                handle = self._files.open(path, write=False)
+                stack.callback(self._files.close, handle)
+                sizes[position[0]] = self._files.size(handle)
+        return sizes
 
     def open(self, position: tuple[Index, Term]) -> SnapshotReader:
         """Open one of :meth:`positions` for reading.

@@ -29,7 +29,7 @@ class SegmentSummary:
     segment: int
     """Its number."""
     used_bytes: int = 0
-    """Its length; 0 for the segment that is written to."""
+    """The size of its file; 0 for the segment that is written to."""
     last_index: Index = 0
     """The highest index of its valid entries; 0 if there are none."""
 

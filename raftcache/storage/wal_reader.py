@@ -182,6 +182,12 @@ class LogReplay:
             self._entries += batch.entries
         return ""
 
+    def forget_before(self, index: Index) -> None:
+        """Drop the entries before ``index`` from memory, because a snapshot contains them."""
+        count = min(max(0, index - self._first_index), len(self._entries))
+        del self._entries[:count]
+        self._first_index += count
+
     def term_at(self, index: Index) -> Term | None:
         """Return the term of an entry, or of the position before the first; None for others."""
         position = index - self._first_index

@@ -62,6 +62,10 @@ class History:
         self._dropped_bytes = 0
         """The size of these."""
 
+    def __len__(self) -> int:
+        """Return the number of changes."""
+        return self._count
+
     def resize(self, changes_max: int, bytes_max: int) -> None:
         """Change the limits, which the next :meth:`forget` applies."""
         self._changes_max, self._bytes_max = changes_max, bytes_max

@@ -115,6 +115,16 @@ class Keyspace:
         deadlines = costs.deadline_bytes * len(self._deadlines)
         return self._payload_bytes + records + deadlines + self.sessions.keys_bytes
 
+    @property
+    def payload_bytes(self) -> int:
+        """The total length of all keys and values."""
+        return self._payload_bytes
+
+    @property
+    def history_use(self) -> tuple[int, int]:
+        """The number of changes in the history, and their size."""
+        return len(self._history), self._history.size_bytes
+
     def record_bytes(self, key: bytes, value_bytes: int, *, timed: bool) -> int:
         """Return the memory of a record with a value of this length; ``timed``: with a deadline."""
         costs = self._costs

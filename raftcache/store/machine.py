@@ -33,7 +33,7 @@ from .keyspace import Keyspace, are_plain
 from .records import EXPIRE, Record
 from .results import CompactResult, ExpireResult, Failure, Result, SingleResult
 from .session_commands import expire_sessions
-from .snapshots.writer import SnapshotRun
+from .snapshots.writer import SnapshotRun, snapshot_bytes_of
 from .transactions import DELETED_MAX
 from .watch_events import EventFeed
 
@@ -96,6 +96,11 @@ class StateMachine:
     def data_bytes(self) -> int:
         """The memory that all keys and values use, by the formula in ``keyspace``."""
         return self._keyspace.data_bytes
+
+    @property
+    def snapshot_bytes(self) -> int:
+        """About how large a snapshot file of the present state is; rather more."""
+        return snapshot_bytes_of(self._keyspace)
 
     @property
     def time_ms(self) -> int:

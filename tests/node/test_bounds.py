@@ -109,3 +109,36 @@ def test_hashes_that_wait_for_their_index_are_bounded() -> None:
     cluster.run_ms(1_100)
     assert outcomes(calls).count("timeout/no") == BOUND
     assert cluster.unanswered_calls() == []
+
+
+@pytest.mark.parametrize("place", ["read index", "forwarded", "no leader"])
+def test_waiting_requests_are_bounded_in_bytes(place, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(router, "HELD_BYTES_MAX", 3_000)
+    cluster, leader, (follower, other) = elected()
+    if place == "no leader":
+        cluster.kill(leader)
+        cluster.kill(other)
+        cluster.run_ms(500)
+    else:
+        cluster.isolate(leader)
+    node, op = (leader, "get") if place == "read index" else (follower, "incr")
+
+    calls = crowd(cluster, node, op, key=b"k" * 1_024)
+
+    assert outcomes(calls).count("overloaded/no") == 3 * BOUND - 3
+
+
+def test_small_writes_are_accepted_while_large_ones_are_refused(monkeypatch) -> None:
+    monkeypatch.setattr(router, "PROPOSED_BYTES_MAX", 40_000)
+    cluster, leader, followers = elected()
+    for name in followers:
+        cluster.process(name).writer.paused = True
+    large = crowd(cluster, leader, "set", key=b"k", value=bytes(router.SMALL_BYTES))
+
+    small = cluster.request(leader, "set", key=b"k", value=b"v")
+    cluster.run_ms(10)
+    cluster.process(followers[0]).writer.resume()
+    cluster.run_until(lambda: small.done)
+
+    assert large[-1].outcome == "overloaded/no"
+    assert small.outcome == "ok"

@@ -196,13 +196,14 @@ def test_a_disk_that_fails_ends_the_node_and_nothing_is_promised(failing: str) -
 def full_disk() -> tuple[SimulatedCluster, str, list[str]]:
     """Return a cluster whose disks have no room for another segment."""
     cluster, leader, _ = elected(capacity_bytes=10**6)
+    assert cluster.ask(leader, "set", key=b"a", value=b"1")["ok"]
     for name in cluster.names:
         cluster.hosts[name].disk.capacity_bytes = 1
     number = 0
     while any(cluster.process(name).writer.has_room for name in cluster.names):
         number += 1
         assert number < 50, "a segment is soon full"
-        cluster.ask(cluster.leader() or leader, "set", key=b"a", value=b"x" * 500)
+        cluster.ask(cluster.leader() or leader, "delete", key=b"x" * 500)
     # Who had room for longest may have been handed the leadership.
     leader = cluster.elect()
     return cluster, leader, [name for name in cluster.names if name != leader]

@@ -86,7 +86,7 @@ def test_the_log_in_memory_is_counted_as_it_is(profile: Profile) -> None:
             applied = [one for one in state.log.entries if one.index <= state.last_applied]
             size_bytes = sum(len(one.data) + ENTRY_OVERHEAD_BYTES for one in applied)
             assert server.snapshots is not None
-            assert server.snapshots.snapshots._applied._size_bytes == size_bytes
+            assert server.snapshots.snapshots.log._size_bytes == size_bytes
 
 
 def test_a_leader_keeps_what_a_follower_lacks() -> None:
@@ -196,6 +196,7 @@ def test_a_tick_lets_go_of_little_and_memory_is_given_back_in_portions() -> None
     applied = LogTrimmer(
         raft,
         applied_bytes=0,
+        held_bytes_max=2**40,
         release_memory=lambda: given_back.append(log.base_index),
     )
     for _ in range(raft.state.last_applied):

@@ -130,6 +130,21 @@ def test_a_server_without_room_stores_no_commands() -> None:
     assert (raft.state.log.last_index, raft.state.commit_index) == (2, 2)
 
 
+def test_leader_sends_no_more_commands_than_a_follower_has_room_for() -> None:
+    raft = leader(1, term=1)
+    stored = success("n2", term=2, match_index=2)
+
+    def sent_to_n2(room_bytes: int) -> list[Index]:
+        out = turn(raft, msgspec.structs.replace(stored, room_bytes=room_bytes))
+        appends = [one for one in of(out, AppendEntries) if one.target == "n2"]
+        return [entry.index for one in appends for entry in one.entries]
+
+    for _ in range(4):
+        raft.propose(bytes(10))
+
+    assert [sent_to_n2(0), sent_to_n2(20), sent_to_n2(20), sent_to_n2(21)] == [[], [3, 4], [], [5]]
+
+
 def test_commit_index_never_falls() -> None:
     """A late message carries an older leader_commit (Figure 2: increases monotonically)."""
     raft = core("n1", 1, 1, term=1)

@@ -59,3 +59,16 @@ def test_entries_that_are_numbered_wrongly_between_the_right_ends_are_refused() 
     wrong = [entry(1), Entry(1, 1, EntryKind.COMMANDS, b""), entry(3)]
 
     assert replay.take(batch(*wrong, term=1)) != ""
+
+
+def test_replay_drops_entries_before_a_snapshot_and_still_accepts_replacements() -> None:
+    replay = LogReplay()
+    replay.wal_index.segments.append(SegmentSummary(1))
+    assert replay.take(batch(entry(1), entry(2), entry(3), entry(4), term=1)) == ""
+
+    replay.forget_before(3)
+    assert (replay.term_at(2), replay.term_at(3), replay.entries_after(3)) == (None, 1, [entry(4)])
+    assert replay.take(batch(entry(2), entry(3))) == ""
+    replay.forget_before(3)
+
+    assert (replay.term_at(2), replay.term_at(3), replay.entries_after(3)) == (None, 1, [])

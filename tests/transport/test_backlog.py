@@ -130,8 +130,8 @@ class Model:
         of_client = sum(map(len, self.kept[client]))
         of_all = sum(len(one) for kept in self.kept.values() for one in kept)
         if (
-            of_client + len(reply) > client_socket.BACKLOG_BYTES_MAX
-            or of_all + len(reply) > client_socket.BACKLOGS_BYTES_MAX
+            of_client >= client_socket.BACKLOG_BYTES_MAX
+            or of_all >= client_socket.BACKLOGS_BYTES_MAX
         ):
             self.dropped += 1
         else:

@@ -13,6 +13,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from random import Random
 
+from raftcache.storage.files import UNLIMITED_BYTES
+
 SECTOR_BYTES = 512
 
 
@@ -291,6 +293,12 @@ class SimulatedDisk:
         if not self.ignore_syncs:
             self._durable_names = dict(self._names)
             self._renames.clear()
+
+    def free_bytes(self, path: str) -> int:  # noqa: ARG002 - part of the interface
+        """Return how much space is left."""
+        if self.capacity_bytes is None:
+            return UNLIMITED_BYTES
+        return max(0, self.capacity_bytes - self.used_bytes)
 
     def lock(self, path: str, owner: str) -> int:
         """Lock a file and write the owner into it."""

@@ -96,6 +96,16 @@ class SimulatedWriter(_IoThread):
             self._after(RETRY_US, self._retry)
 
     @property
+    def free_bytes(self) -> int:
+        """How much the disk has left."""
+        return self.wal.free_bytes()
+
+    @property
+    def is_releasing(self) -> bool:
+        """Whether segments wait to be freed."""
+        return self._release_index is not None
+
+    @property
     def restart_under_way(self) -> Index:
         """The index after which the log restarts by a write that is not synced yet; 0: none.
 
@@ -246,7 +256,7 @@ def _overwrites(group: list[Batch], last_index: Index) -> bool:
 
 
 class SimulatedWorker(_IoThread):
-    """Implements ``raftcache.node.snapshots.take.JobRunner``: one job at a time, in order.
+    """Implements ``raftcache.node.snapshots.setup.JobRunner``: one job at a time, in order.
 
     Results wait until the loop takes them. The process may crash before and after each job, and
     before each change to a file.

@@ -22,6 +22,7 @@ LOCK_VALUE_BYTES_MAX: Final = 1024
 """A bound key with a longer value is data, and no lock."""
 _NUMBER_BYTES: Final = 20
 _SETS: Final = frozenset({Set, SetExpiring, SetFully})
+_STORING: Final = _SETS | {Incr, IncrExpiring}
 
 
 def growth_of(command: Any, store: StateMachine) -> int:
@@ -65,6 +66,11 @@ def grows_by_locks_only(command: Any, store: StateMachine) -> bool:
     if parts := _parts_of(command):
         return all(grows_by_locks_only(part, store) for part in parts)
     return growth_of(command, store) <= 0
+
+
+def stores_values(command: Any) -> bool:
+    """Return whether a command may store a value, and not only read or delete."""
+    return type(command) in _STORING or any(map(stores_values, _parts_of(command)))
 
 
 def keys_of(commands: Iterable[Any]) -> set[bytes]:

@@ -81,7 +81,7 @@ class TtlRefresher:
         is_pending = term == node.raft.current_term and index > node.store.last_applied
         if is_pending and self._time.now_ms < self._urgent_ms:
             return False
-        return node.raft.accepts_proposals and node.storage.has_room
+        return node.raft.accepts_proposals and node.has_room
 
     def _take(self) -> list[tuple[bytes, int]]:
         waiting = [*self.waiting.items()]

@@ -4,7 +4,7 @@ A request waits in one place at a time and is answered once. Requests that arriv
 together, so that checking deadlines costs one comparison for each group.
 """
 
-from collections.abc import Hashable, Iterable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -161,6 +161,10 @@ class ForwardedRequests:
         """Return how many requests wait."""
         return len(self._by_number)
 
+    def __iter__(self) -> Iterator[Pending]:
+        """Yield the requests that wait."""
+        return (pending for pending, _, _ in self._by_number.values())
+
     def add(self, pending: Pending, leader: ServerId, term: Term) -> int:
         """Record that ``pending`` is forwarded to the leader of this term; return its number."""
         self._last_number += 1
@@ -289,3 +293,31 @@ class ProposedTable:
             expired += group.take_expired(now_ms)
         self.request_count -= len(expired)
         return expired
+
+
+class HeldBytes:
+    """Limits the size of waiting requests, without counting each one that is answered.
+
+    Requests are added up as they arrive. When the sum reaches the limit, those that still wait
+    are counted again, but at most once in a millisecond.
+
+    Args:
+        bytes_max: the limit.
+        waiting: returns the requests that wait now.
+    """
+
+    def __init__(self, bytes_max: int, waiting: Callable[[], Iterable[Pending]]) -> None:
+        self._bytes_max = bytes_max
+        self._waiting = waiting
+        self._size_bytes = 0
+        self._counted_ms = -1
+
+    def admit(self, pending: Pending, now_ms: int) -> bool:
+        """Count a request that is about to wait; False: too much waits already."""
+        if self._size_bytes >= self._bytes_max and now_ms != self._counted_ms:
+            self._counted_ms = now_ms
+            self._size_bytes = sum([len(one.frame) for one in self._waiting()])
+        if self._size_bytes >= self._bytes_max:
+            return False
+        self._size_bytes += len(pending.frame)
+        return True

@@ -33,6 +33,8 @@ class ReplySender:
         self.metrics = NodeMetrics()
         self.on_refused: Callable[[bytes], None] = lambda _: None
         """Called with the frame of each request that is refused."""
+        self.turn_bytes = 0
+        """The size of the replies of this turn."""
         self._outbox = outbox
         self._replies: list[tuple[int, list[bytes], bytes]] = []
         self._counted: list[Reply] = []
@@ -79,6 +81,7 @@ class ReplySender:
 
     def raw(self, origin: Origin, frame: bytes) -> None:
         """Send an encoded reply."""
+        self.turn_bytes += len(frame)
         if isinstance(origin, ClientOrigin):
             self._replies.append((origin.socket, origin.envelope, frame))
         else:
@@ -93,5 +96,5 @@ class ReplySender:
         if self._counted:
             self.metrics.on_replies(self._counted)
             self._counted = []
-        replies, self._replies = self._replies, []
+        replies, self._replies, self.turn_bytes = self._replies, [], 0
         return replies

@@ -1,7 +1,9 @@
 """A snapshot that is being taken: the loop reads the state, the worker thread writes the file.
 
 A slice delays the requests that arrived with it. So a tick reads only a few slices, and half as
-many while much is written: a snapshot may take long, but it must not slow writes down.
+many while much is written: a snapshot may take long, as long as the log has room meanwhile. If
+writes use up that room faster than the snapshot advances, it is not throttled any more. If it still
+falls behind, writes wait for it, a little at a time instead of all at the end.
 
 Each slice also costs a turn of the loop and a switch to the worker thread. While much is written,
 requests wait for other writes anyway, so slices are fewer and larger then.
@@ -11,11 +13,18 @@ from ...errors import RaftCacheError
 from ...storage.snapshot_file import SnapshotWriter, StoredSnapshot
 from ...storage.snapshot_format import SnapshotMeta
 from ...store.snapshots.writer import SnapshotRun
+from .disk_space import UnfinishedFile
 
 BUSY_BYTES = 16 * 1024
 """If a tick has applied so much, applying took as long as a slice or more."""
 AVERAGED_TICKS = 8
 """Large batches arrive only every few ticks. The node is not idle between them."""
+LATE_SLICES = 16
+"""A slice of a snapshot that is behind the writes has so many times the usual size."""
+PACED_SHARE = 0.7
+"""Writes get this share of the room in step with the snapshot, and the rest at its start."""
+HEAD_START_SHARE = 0.05
+"""How much of the room writes may use ahead of the snapshot before it counts as behind."""
 
 
 class SnapshotThrottle:
@@ -28,15 +37,19 @@ class SnapshotThrottle:
     def __init__(self, tick_bytes: int) -> None:
         self._tick_bytes = self._left_bytes = tick_bytes
         self._is_disabled = False
+        self.is_behind = False
+        """Whether writes use up the room of the log faster than the snapshot advances."""
         self._mean_applied_bytes = 0
 
     @property
     def allows_more(self) -> bool:
         """Whether another slice may be read in this tick."""
-        return self._left_bytes > 0 or self._is_disabled
+        return self._left_bytes > 0 or self._is_disabled or self.is_behind
 
     def slice_bytes(self, usual_bytes: int) -> int:
         """Return the size of the next slice: under load, as much as a tick applies on average."""
+        if self.is_behind:
+            return LATE_SLICES * usual_bytes
         if self._mean_applied_bytes < BUSY_BYTES:
             return usual_bytes
         return max(usual_bytes, min(self._mean_applied_bytes, self._left_bytes))
@@ -60,9 +73,14 @@ class SnapshotThrottle:
 
 
 class SnapshotInProgress:
-    """One snapshot on its way to disk."""
+    """One snapshot on its way to disk, which replaces ``log_bytes`` of the log."""
 
-    def __init__(self, run: SnapshotRun, meta: SnapshotMeta, throttle: SnapshotThrottle) -> None:
+    def __init__(
+        self, run: SnapshotRun, meta: SnapshotMeta, throttle: SnapshotThrottle, log_bytes: int
+    ) -> None:
+        self.log_bytes = log_bytes
+        self.cut_bytes = 0
+        self._room_bytes_max = 0
         self.run = run
         self.meta = meta
         self.throttle = throttle
@@ -70,6 +88,20 @@ class SnapshotInProgress:
         self.queued = 0
         self.read_to_end = False
         self._failure: RaftCacheError | None = None
+
+    @property
+    def file(self) -> UnfinishedFile:
+        """How large the file will be, and how far it is."""
+        written_bytes = self.writer.written_bytes if self.writer is not None else 0
+        return UnfinishedFile(self.run.snapshot_bytes, self.cut_bytes, written_bytes)
+
+    def keep_pace(self, room_bytes: int) -> int:
+        """Return how much of the room that the log has left may be used at this point."""
+        self._room_bytes_max = whole = max(self._room_bytes_max, room_bytes)
+        done = 1.0 if self.read_to_end else min(1.0, self.cut_bytes / self.run.snapshot_bytes)
+        on_schedule = whole * (1 - HEAD_START_SHARE - PACED_SHARE * done)
+        self.throttle.is_behind = room_bytes <= on_schedule
+        return room_bytes - int(whole * PACED_SHARE * (1 - done))
 
     # Runs in the worker thread, where slices may follow one that could not be written.
 

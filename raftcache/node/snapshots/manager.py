@@ -3,14 +3,18 @@
 from random import Random
 
 from ...protocol.peer import PeerFrame
+from ...sizing import Sizing
 from ..context import NodeContext
 from ..requests.message_checks import is_plausible_snapshot
 from ..requests.outbox import Outgoing
+from .disk_space import DiskSpace
 from .download import SnapshotDownloads
+from .flow_control import FlowControl
 from .install import SnapshotInstaller
 from .progress import SnapshotProgress
 from .send import SnapshotSender
-from .take import Snapshots, SnapshotSetup
+from .setup import SnapshotSetup
+from .take import Snapshots
 
 
 class SnapshotManager:
@@ -18,10 +22,13 @@ class SnapshotManager:
 
     def __init__(self, node: NodeContext, setup: SnapshotSetup, random: Random) -> None:
         self._node = node
-        self.snapshots = Snapshots(node, setup, random)
+        self.sizing = sizing = _sizing_of(node, setup)
+        self._disk = disk = DiskSpace(node, setup, sizing)
+        self.snapshots = Snapshots(node, setup, disk, random, held_bytes_max=sizing.log_bytes // 2)
+        self._flow_control = FlowControl(node, sizing, self.snapshots, disk)
         self._sender = SnapshotSender(node, setup, self.snapshots)
         self.snapshots.retention = self._sender.retention
-        self._installer = SnapshotInstaller(node, setup, self.snapshots)
+        self._installer = SnapshotInstaller(node, setup, self.snapshots, disk)
         self.downloads = SnapshotDownloads(setup)
         self.on_applied = self.snapshots.on_applied
 
@@ -61,6 +68,7 @@ class SnapshotManager:
 
     def on_tick(self) -> None:
         """Process one tick."""
+        self._disk.on_tick()
         self.snapshots.on_tick()
         self._sender.on_tick()
         self._installer.on_tick()
@@ -71,4 +79,22 @@ class SnapshotManager:
         self.snapshots.on_turn()
         self._installer.on_turn()
         self._sender.on_turn()
+        in_use = {**self._sender.in_use(), **self.downloads.in_use}
+        is_full = self._flow_control.update(self._installer.incoming, in_use)
+        if is_full and in_use and (oldest := min(in_use)) < self.snapshots.newest_index:
+            self._sender.close(oldest)
+            self.downloads.close(oldest)
         return self._sender.take()
+
+
+def _sizing_of(node: NodeContext, setup: SnapshotSetup) -> Sizing:
+    limits = node.limits
+    return Sizing(
+        cache_bytes=limits.cache_bytes,
+        history_bytes=limits.history_bytes,
+        value_bytes=limits.value_bytes,
+        request_bytes=limits.request_bytes,
+        segment_bytes=setup.segment_bytes,
+        snapshot_wal_bytes=setup.log_bytes,
+        snapshots_kept=setup.kept,
+    )

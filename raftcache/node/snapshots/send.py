@@ -14,7 +14,8 @@ from ...storage.snapshot_file import SnapshotReader, StoredSnapshot
 from ..context import NodeContext
 from ..monitoring.events import name_of
 from ..requests.outbox import Outgoing
-from .take import LogRetention, Snapshots, SnapshotSetup, position_of
+from .setup import SnapshotSetup
+from .take import LogRetention, Snapshots, position_of
 
 WINDOW_CHUNKS = 16
 """How many chunks may be unacknowledged for each follower. This limits the cost of a slow one."""
@@ -67,6 +68,8 @@ class SnapshotSender:
         self._bulk: list[Outgoing] = []
         self._examined: StoredSnapshot | None = None
         self._rest_ticks = 0
+        self._awaited: Index | None = None
+        """The snapshot that is being taken for a follower."""
 
     @property
     def has_work(self) -> bool:
@@ -80,6 +83,7 @@ class SnapshotSender:
             self._catching_up[peer] = self._by_peer[peer].stored.size_bytes
             self._end(peer)
         self._forget_caught_up()
+        self._awaited = None
         for peer in in_need:
             sending = self._by_peer.get(peer)
             if self._raft.state.progress[peer].ticks_since_contact >= CONTACT_TICKS_MAX:
@@ -151,16 +155,29 @@ class SnapshotSender:
     def retention(self) -> LogRetention:
         """Return how much of the log must stay so that no follower needs another snapshot at once.
 
-        These are the entries after each snapshot that is being sent, and those that a follower
-        lacks after it has installed one.
+        These are the entries after each snapshot that is being taken for one or sent, and those
+        that a follower lacks after it has installed one.
         """
+        if not self.has_work and self._awaited is None:
+            return LogRetention(None, 0)
         progress = self._raft.state.progress
         sent = [sending for sending in self._by_peer.values() if not sending.is_lost]
         size_bytes = max((sending.stored.size_bytes for sending in sent), default=0)
         indexes = [sending.index for sending in sent]
-        indexes += [progress[peer].match_index for peer in self._catching_up]
+        indexes += [progress[peer].match_index for peer in self._catching_up if peer in progress]
+        if self._awaited is not None:
+            indexes.append(self._awaited)
         size_bytes = max([size_bytes, *self._catching_up.values()])
         return LogRetention(min(indexes, default=None), size_bytes)
+
+    def in_use(self) -> dict[Index, int]:
+        """Return the sizes of the snapshots that are being sent, by their last entries."""
+        return {sending.index: sending.stored.size_bytes for sending in self._by_peer.values()}
+
+    def close(self, index: Index) -> None:
+        """Stop sending this snapshot. Its followers get a newer one."""
+        for peer in [peer for peer, one in self._by_peer.items() if one.index == index]:
+            self._end(peer)
 
     def take(self) -> list[Outgoing]:
         """Return the chunks of this turn."""
@@ -193,6 +210,9 @@ class SnapshotSender:
             if state.last_applied >= needed:
                 urgent = self._raft.commits_wait_for_snapshot
                 self._snapshots.begin_for_follower(needed, urgent=urgent)
+                taking = self._snapshots.taking
+                if taking is not None and taking.meta.last_included_index >= needed:
+                    self._awaited = taking.meta.last_included_index
             return
         sending = _Sending(stored, self._raft.current_term)
         self._by_peer[peer] = sending

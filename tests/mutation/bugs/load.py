@@ -34,7 +34,7 @@ LOAD_BUGS = (
     bug(
         "answers all reads in one turn",
         _RULE,
-        Edit(f"{_ROUTER}._answer_group", "return requests[position:]", "pass"),
+        Edit(f"{_ROUTER}._answer_group", "return left + requests[position:]", "pass"),
     ),
     bug(
         "limits an entry by its requests, whatever they do",

@@ -194,7 +194,7 @@ NODE_BUGS = (
         "Figure 13, rule 7",
         Edit(
             "raftcache.raft.log:Log.reset",
-            "self.entries = []",
+            "self._remove(0, len(self.entries))",
             "self.entries = [entry for entry in self.entries if entry.index > index]",
         ),
     ),

@@ -1,0 +1,65 @@
+"""Where the snapshots of a node are stored, when they are taken, and in which portions."""
+
+from collections.abc import Callable, Mapping
+from typing import Protocol, TypeVar
+
+import msgspec
+
+from ...errors import RaftCacheError
+from ...raft.types import Index
+from ...storage.files import Files
+from ...storage.snapshot_catalog import SnapshotCatalog
+from ...storage.snapshot_file import StoredSnapshot
+
+_T = TypeVar("_T")
+
+
+class JobRunner(Protocol):
+    """Runs file operations elsewhere: a ``Worker`` in a process, the scheduler in a simulation."""
+
+    def submit(self, job: Callable[[], _T], done: Callable[[_T | RaftCacheError], None]) -> None:
+        """Run ``job``; ``done`` receives its result, or the RaftCacheError that it raised."""
+
+
+class SnapshotSizes(msgspec.Struct, frozen=True, kw_only=True):
+    """The sizes of the parts of a snapshot, and of the log that stays in memory, in bytes."""
+
+    slice_bytes: int = 16 * 1024
+    """A slice, which one turn of the loop reads; more while much is written (``in_progress``)."""
+    pace_bytes: int = 128 * 1024
+    """What one tick reads at most; half of it while much is written (``in_progress``)."""
+    chunk_bytes: int = 64 * 1024
+    """The part of a file in one message to a follower."""
+    applied_bytes: int = 8 * 1024 * 1024
+    """Applied entries that stay in memory even if all followers have them."""
+    tail_bytes: int = 4 * 1024 * 1024
+    """Entries after a snapshot that stay in memory for followers that are a little behind."""
+    held_bytes: int = 64 * 1024 * 1024
+    """The maximum that stays in memory for a follower that receives a snapshot, unless the snapshot
+    is larger."""
+
+
+class SnapshotSetup(msgspec.Struct, frozen=True):
+    """Where snapshots are stored and when they are taken."""
+
+    files: Files
+    directory: str
+    cluster_id: str
+    catalog: SnapshotCatalog
+    runner: JobRunner
+    newest: StoredSnapshot | None
+    """The snapshot that the node was restored from."""
+    stored_bytes: Mapping[Index, int]
+    """The sizes of all snapshots that the node has found, by their last entries."""
+    segment_bytes: int
+    """The size of a file of the log; 0: there is none."""
+    log_bytes: int
+    """A snapshot is taken after about so many bytes of log, or after half the size of the last
+    snapshot if that is more. Each node draws its own value."""
+    kept: int
+    """How many snapshots stay on disk, if there is room. The log reaches back to the oldest."""
+    sizes: SnapshotSizes = SnapshotSizes()
+    release_memory: Callable[[], None] | None = None
+    """Returns freed memory to the system, where the jobs run; None: that is not necessary."""
+    wall_clock: Callable[[], float] | None = None
+    """Returns the seconds since 1970; None: snapshots do not record when they were taken."""

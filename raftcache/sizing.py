@@ -1,0 +1,68 @@
+"""The most disk space and memory that a node uses, in terms of its settings.
+
+Nodes enforce these bounds, ``render`` requests them, and docs/operations.md explains them.
+"""
+
+from typing import Final
+
+import msgspec
+
+_KIB, _MIB = 1024, 1024**2
+
+VALUES_IN_HISTORY: Final = 3
+"""The history has room for so many of the largest values, whatever its setting."""
+PROCESS_BYTES: Final = 128 * _MIB
+"""The interpreter, the libraries, the reserve for locks, and tables and queues of a fixed size."""
+QUEUED_REQUESTS: Final = 32
+"""Queues and buffers hold about so many copies of the largest request at most."""
+PEER_BYTES: Final = 16 * _MIB
+"""Entries on their way to a peer, and requests that it has forwarded."""
+CLIENT_BYTES: Final = 64 * _KIB
+"""A connection and its session, without large requests and replies in transit."""
+
+
+class Sizing(msgspec.Struct, frozen=True, kw_only=True):
+    """The settings that determine the size of a node."""
+
+    cache_bytes: int
+    history_bytes: int
+    value_bytes: int
+    request_bytes: int
+    segment_bytes: int
+    snapshot_wal_bytes: int
+    snapshots_kept: int
+
+    @property
+    def snapshot_bytes(self) -> int:
+        """The size of a snapshot of a full cache."""
+        return self.cache_bytes + self._history_bytes
+
+    @property
+    def log_bytes(self) -> int:
+        """The most log after the newest snapshot: twice the interval between two snapshots."""
+        return max(2 * self.snapshot_wal_bytes, self.cache_bytes)
+
+    @property
+    def disk_bytes(self) -> int:
+        """The most disk space. The second term is the least with which a snapshot can be taken."""
+        snapshots = (self.snapshots_kept + 1) * self.cache_bytes
+        return max(
+            snapshots + self.log_bytes + 2 * self.segment_bytes,
+            self.snapshot_bytes * 9 // 4 + 3 * self.segment_bytes + 2 * self.request_bytes,
+        )
+
+    def memory_bytes(self, *, nodes: int, clients: int, has_disk: bool = True) -> int:
+        """Return the most memory with so many nodes and client connections.
+
+        The term for the log covers a start, which reads it, and otherwise the entries that are
+        kept for followers together with the former values that a snapshot still has to write.
+        """
+        data = (self.cache_bytes + self.log_bytes) * 5 // 4  # with what the allocator wastes
+        queues = QUEUED_REQUESTS * self.request_bytes + (nodes - 1) * PEER_BYTES
+        files = 2 * self.segment_bytes if has_disk else self.disk_bytes
+        history = 4 * self._history_bytes
+        return PROCESS_BYTES + data + history + queues + files + clients * CLIENT_BYTES
+
+    @property
+    def _history_bytes(self) -> int:
+        return max(self.history_bytes, VALUES_IN_HISTORY * self.value_bytes)
