@@ -201,3 +201,12 @@ def test_a_problem_with_the_token_file_is_logged_once_and_not_shown_to_clients(t
                 assert str(tmp_path) not in answer.error[0]
 
     assert caplog.text.count(str(tmp_path / "tokens: ")) == 2
+
+
+def test_the_token_for_nodes_is_not_read_through_a_symbolic_link(tmp_path):
+    node_routes = routes(tmp_path)
+    (tmp_path / "http-token").rename(tmp_path / "elsewhere")
+    (tmp_path / "http-token").symlink_to(tmp_path / "elsewhere")
+
+    with gateway_with(tmp_path, node_routes, has_tokens=False) as (running, _):
+        assert running.ask("GET", "/api/v1/command", Authorization=f"Bearer {TOKEN}").status == 503

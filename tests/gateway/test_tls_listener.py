@@ -127,11 +127,14 @@ def test_a_key_with_a_password_is_refused_without_a_prompt(pairs, files):
 
 def test_connections_are_accepted_again_after_an_error(pairs):
     class Exhausted(socket.socket):
-        errors = 2
+        errors, has_yielded = 2, True
 
         def accept(self):
+            assert self.has_yielded, "other work continues between two attempts"
             self.errors -= 1
             if self.errors >= 0:
+                self.has_yielded = False
+                asyncio.get_running_loop().call_soon(setattr, self, "has_yielded", True)
                 raise OSError(errno.EMFILE, "Too many open files")
             return super().accept()
 

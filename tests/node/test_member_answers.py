@@ -251,6 +251,8 @@ def test_a_node_obeys_only_an_answer_for_its_own_name_and_incarnation(verdict):
             deliver(cluster, follower, answer)
     else:
         deliver(cluster, follower, answer)
+        deliver(cluster, follower, answer)
+        assert cluster.published[follower, "member_removed"] == 1
         assert registry.alarms()[0].startswith("removed: ")
         assert cluster.ask(follower, "get", key=b"k", read="local")["error"] == "no_leader"
 
