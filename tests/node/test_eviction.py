@@ -76,6 +76,20 @@ def test_what_is_new_fits_and_what_is_old_goes(eviction: Eviction) -> None:
     assert status["sizes"]["bytes_max"] == CACHE_BYTES
 
 
+@pytest.mark.parametrize(
+    ("eviction", "count"), [("none", 0), ("volatile-lru", 1), ("allkeys-lru", 2)]
+)
+def test_status_has_the_memory_that_eviction_can_free(eviction: Eviction, count: int) -> None:
+    cluster, leader, _ = ready()
+    limit(cluster, eviction)
+    expected = [0]
+    for key, ttl_ms in ((b"expires", 10**9), (b"stays", None)):
+        assert put(cluster, leader, key, ttl_ms)["ok"]
+        expected.append(weight(cluster, leader))
+
+    assert cluster.ask(leader, "status")["sizes"]["evictable_bytes"] == expected[count]
+
+
 @pytest.mark.parametrize("over", [0, 1])
 def test_nothing_goes_while_all_fits_to_the_last_byte(over: int) -> None:
     """Time after time: what was let go or deleted before is room again."""

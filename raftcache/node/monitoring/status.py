@@ -140,11 +140,17 @@ def _sizes(node: NodeContext) -> dict[str, int]:
         "keys": node.store.key_count,
         "bytes": node.store.data_bytes,
         "bytes_max": node.limits.cache_bytes,
+        "evictable_bytes": _evictable_bytes(node),
         "sessions": node.store.session_count,
         "wal_bytes": node.storage.size_bytes,
         "log_entries": len(entries),
         "log_bytes": _log_bytes(entries),
     }
+
+
+def _evictable_bytes(node: NodeContext) -> int:
+    eviction = node.limits.eviction
+    return 0 if eviction == "none" else node.store.unbound_bytes(timed=eviction == "volatile-lru")
 
 
 def _log_bytes(entries: Sequence[Entry]) -> int:
