@@ -7,7 +7,7 @@ install, so that pytest still runs the tests that need no cluster.
 import pytest
 
 from .extra import MissingPackage, require_extra
-from .pytest_options import add_marker, add_options
+from .fixture_options import add_marker, add_options
 
 
 def _obstacle() -> str:

@@ -34,7 +34,7 @@ except MissingPackage as error:
     raise pytest.UsageError(f"{__name__}: {error.message}: {error.hint}") from error
 
 from ..errors import OrchestratorError, UsageError
-from ..pytest_options import add_marker, add_options
+from ..fixture_options import add_marker, add_options
 from .cluster import RaftCluster
 from .current import Current
 from .pool import Pool, Shape, read_shape
