@@ -39,11 +39,15 @@ class SnapshotThrottle:
         self._is_disabled = False
         self.is_behind = False
         """Whether writes use up the room of the log faster than the snapshot advances."""
+        self.waits_for_space = False
+        """Whether the disk has no room for more of the snapshot until old files are removed."""
         self._mean_applied_bytes = 0
 
     @property
     def allows_more(self) -> bool:
         """Whether another slice may be read in this tick."""
+        if self.waits_for_space:
+            return False
         return self._left_bytes > 0 or self._is_disabled or self.is_behind
 
     def slice_bytes(self, usual_bytes: int) -> int:

@@ -3,18 +3,22 @@
 from random import Random
 
 from ...protocol.peer import PeerFrame
+from ...raft.types import Index
 from ...sizing import Sizing
 from ..context import NodeContext
 from ..requests.message_checks import is_plausible_snapshot
 from ..requests.outbox import Outgoing
 from .disk_space import DiskSpace
 from .download import SnapshotDownloads
-from .flow_control import FlowControl
+from .flow_control import SLOWING_REST_MS, FlowControl
 from .install import SnapshotInstaller
 from .progress import SnapshotProgress
 from .send import SnapshotSender
 from .setup import SnapshotSetup
 from .take import Snapshots
+
+TRANSFER_WAIT_MS = 10_000
+"""For how long writes may wait for the space of a snapshot that is being sent or downloaded."""
 
 
 class SnapshotManager:
@@ -30,6 +34,9 @@ class SnapshotManager:
         self.snapshots.retention = self._sender.retention
         self._installer = SnapshotInstaller(node, setup, self.snapshots, disk)
         self.downloads = SnapshotDownloads(setup)
+        self._awaited: tuple[Index, int] = (0, 0)
+        """The open snapshot whose space is needed, and when it is closed."""
+        self._rests_until_ms = 0
         self.on_applied = self.snapshots.on_applied
 
     @property
@@ -82,9 +89,23 @@ class SnapshotManager:
         in_use = {**self._sender.in_use(), **self.downloads.in_use}
         is_full = self._flow_control.update(self._installer.incoming, in_use)
         if is_full and in_use and (oldest := min(in_use)) < self.snapshots.newest_index:
-            self._sender.close(oldest)
-            self.downloads.close(oldest)
+            self._close_if_slow(oldest)
         return self._sender.take()
+
+    def _close_if_slow(self, index: Index) -> None:
+        """Close an old snapshot whose space is needed, unless its transfer ends soon.
+
+        Writes wait meanwhile. Otherwise, no transfer might ever end under heavy writes.
+        """
+        now_ms = self._node.now_ms
+        if self._awaited[0] != index and now_ms >= self._rests_until_ms:
+            self._awaited = (index, now_ms + TRANSFER_WAIT_MS)
+        is_late = now_ms >= self._awaited[1]
+        if is_late and self._awaited[0] == index:
+            self._rests_until_ms = now_ms + SLOWING_REST_MS
+        if is_late or self._sender.is_lost(index):
+            self._sender.close(index)
+            self.downloads.close(index)
 
 
 def _sizing_of(node: NodeContext, setup: SnapshotSetup) -> Sizing:
