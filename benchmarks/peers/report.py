@@ -36,10 +36,14 @@ Groups: TypeAlias = Mapping[str, Mapping[str, Result]]
 """The results that are compared with each other, by title, and by name."""
 
 
+def describe_host() -> str:
+    """Return what results depend on: the processors and the build of Python."""
+    return f"{os.cpu_count()} processors, {describe_python()}"
+
+
 def save(groups: Groups, folder: Path, name: str) -> None:
     """Print the table; write it, the chart and the data to ``folder``."""
-    about = f"{os.cpu_count()} processors, {describe_python()}"
-    text = f"{about}, load generator and servers on one host.\n\n{table(groups)}"
+    text = f"{describe_host()}, load generator and servers on one host.\n\n{table(groups)}"
     results = [result for group in groups.values() for result in group.values()]
     folder.mkdir(parents=True, exist_ok=True)
     (folder / f"{name}.md").write_text(text)
@@ -89,9 +93,14 @@ def chart(groups: Groups) -> str:
             )
             y += _ROW
         y += _TITLE - _ROW
+    return svg(parts, y)
+
+
+def svg(parts: Sequence[str], height: int) -> str:
+    """Return an SVG image of these elements. Text of class h is a heading, of l right-aligned."""
     return (
-        f'<svg xmlns="http://www.w3.org/2000/svg" width="{_WIDTH}" height="{y}" '
-        f'viewBox="0 0 {_WIDTH} {y}"><style>{_STYLE}</style>'
+        f'<svg xmlns="http://www.w3.org/2000/svg" width="{_WIDTH}" height="{height}" '
+        f'viewBox="0 0 {_WIDTH} {height}"><style>{_STYLE}</style>'
         f'<rect width="100%" height="100%" fill="white"/>{"".join(parts)}</svg>\n'
     )
 

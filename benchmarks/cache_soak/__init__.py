@@ -1,0 +1,1 @@
+"""The cache workload of ``benchmarks/run soak``: a full cache under faults, for a long time."""

@@ -1,0 +1,52 @@
+"""Takes a backup as an operator does, and checks its content."""
+
+import subprocess
+import sys
+from collections.abc import Mapping
+from contextlib import closing
+from pathlib import Path
+
+from orchestrator.cluster import Cluster
+from raftcache.errors import RaftCacheError
+from raftcache.storage.snapshot_export import read_export
+from raftcache.store.machine import StateMachine
+from raftcache.store.snapshots.reader import Restorer
+
+from .expected import version_of
+
+_ROOT = Path(__file__).resolve().parents[2]
+
+
+def save(cluster: Cluster, file: Path) -> str | None:
+    """Run `snapshot save`; return why it failed."""
+    command = [sys.executable, "-m", "orchestrator.cli", "snapshot", "save", str(file), "--force"]
+    command += ["--file", str(cluster.paths.file)]
+    done = subprocess.run(command, cwd=_ROOT, capture_output=True, text=True, check=False)
+    return f"a backup failed: {done.stderr.strip()}" if done.returncode else None
+
+
+def check(file: Path, counters: Mapping[str, int]) -> str | None:
+    """Restore a backup in memory; return what is wrong with it.
+
+    ``counters`` are the values that were acknowledged before it was requested.
+    """
+    try:
+        store = _restore(file)
+    except RaftCacheError as error:
+        return f"a backup can't be restored: {error}"
+    for key, acknowledged in counters.items():
+        record = store.find(key.encode())
+        if (found := 0 if record is None else int(record.value)) < acknowledged:
+            return f"a backup lacks acknowledged writes: {key} is {found}, not {acknowledged}"
+    for name in store.keys_at(0, store.count_keys(timed=True), timed=True):
+        if (record := store.find(name)) is None or version_of(record.value) is None:
+            return f"a backup has a damaged value of {name.decode()}"
+    return None
+
+
+def _restore(file: Path) -> StateMachine:
+    restorer = Restorer()
+    with closing(read_export(str(file))) as reader:
+        for piece in reader.slices():
+            restorer.feed(piece)
+    return restorer.finish()

@@ -1,0 +1,255 @@
+"""The course of a run: fill the cache, inject faults and take backups, read everything back."""
+
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from typing import NamedTuple
+
+from peers.report import describe_host
+
+from orchestrator.config.cluster_file import parse_spec
+from orchestrator.config.spec import KIB, MIB, Spec
+from orchestrator.errors import OrchestratorError
+from orchestrator.render.sizes import disk_bytes, disk_gib, memory_bytes
+from orchestrator.temporary import NODES, TemporaryCluster
+from raftcache.errors import RequestError
+
+from . import backups, volumes
+from .clients import HOLDERS, WATCHERS, Holder, Holders, Watcher, Worker, Writer
+from .findings import Findings
+from .result import Fault, Result
+from .usage import Meter
+
+PATIENCE_SECONDS = 300.0
+"""How long anything may take that must happen, such as catching up under full load."""
+PROGRESS_SECONDS = 10.0
+ROUND_SECONDS = 1_200.0
+"""One round of faults. A shorter run has one round, in which everything is shorter."""
+CONNECTIONS_PER_CLIENT = 3
+"""To one node: for calls, for the session, and for a watch."""
+SPARE_CONNECTIONS = 10
+CACHE_BYTES_PER_KEY = 2 * KIB
+"""A fourth of the mean size of a value: most writes evict keys, and some overwrite one."""
+
+
+class Step(NamedTuple):
+    """A fault, which lasts for a share of a round."""
+
+    kind: str
+    role: str
+    share: float
+
+
+ROUND = (
+    Step("killed", "follower", 0.2),
+    Step("paused", "leader", 0.05),
+    Step("killed", "leader", 0.0),
+    Step("paused", "follower", 0.1),
+    Step("killed", "leader", 0.2),
+)
+CALM_SHARE = 0.08
+"""The share of a round before each fault."""
+
+
+class Failed(Exception):  # noqa: N818 - the violation is in the findings
+    """A violation was found, so the run ends."""
+
+
+def settings_of(cache: str, more: str) -> str:
+    """Return the lines of cluster.yaml. A node that crashes stays down, so that it is noticed."""
+    return f"cache: {{max_bytes: {cache}, eviction: volatile-lru}}\nrestart: never\n{more}".strip()
+
+
+def run(settings: str, *, seconds: float, writers: int, mount: bool) -> Result:
+    """Start a cluster, and run the workload against it."""
+    clients = CONNECTIONS_PER_CLIENT * (writers + HOLDERS + WATCHERS) + SPARE_CONNECTIONS
+    all_settings = f"{settings}\nlimits: {{clients: {clients}}}"
+    spec = parse_spec(all_settings.encode(), "the settings").spec
+    with ExitStack() as stack:
+        mounted = stack.enter_context(volumes.mounted(NODES if mount else 0, disk_gib(spec)))
+        temporary = stack.enter_context(TemporaryCluster(shape=f"{settings}\n", clients=clients))
+        temporary.up()
+        if mount:
+            volumes.move_data(temporary.cluster, mounted)
+            temporary.up()
+        soak = Soak(temporary, spec, seconds, writers)
+        soak.carry_out()
+        if soak.findings.violations:
+            temporary.keep = True
+            print(f"the logs of the nodes are in {temporary.cluster.paths.logs}", file=sys.stderr)
+        return soak.result(all_settings, disk_gib(spec) if mount else None)
+
+
+class Soak:
+    """One run against a cluster that is up."""
+
+    def __init__(
+        self, temporary: TemporaryCluster, spec: Spec, seconds: float, writers: int
+    ) -> None:
+        self.findings = findings = Findings()
+        self._cluster = cluster = temporary.cluster
+        self._backup_file = temporary.folder / "backup"
+        self._seconds = seconds
+        self._meter = Meter(
+            cluster, findings, seconds, memory=memory_bytes(spec), disk=disk_bytes(spec)
+        )
+        endpoints, holders = cluster.client_endpoints, Holders()
+        keys = spec.cache_bytes // CACHE_BYTES_PER_KEY // writers + 1
+        self._writers = [Writer(endpoints, findings, f"w{n}/", keys) for n in range(writers)]
+        self._workers: list[Worker] = [
+            *self._writers,
+            *(Holder(endpoints, findings, holders) for _ in range(HOLDERS)),
+            *(Watcher(endpoints, findings, one.prefix) for one in self._writers[:WATCHERS]),
+        ]
+        self._faults: list[Fault] = []
+        self._backups: list[float] = []
+
+    def carry_out(self) -> None:
+        """Run to the end, or to the first violation."""
+        try:
+            with self._measured():
+                with self._load():
+                    self._await("the cache is full", lambda: self._node_count("evictions") > 0)
+                    self._inject_faults()
+                    self._await("a key expires", lambda: self._node_count("expiries") > 0)
+                self._cluster.wait("ready", seconds=PATIENCE_SECONDS)
+                for writer in self._writers:
+                    writer.read_all(PATIENCE_SECONDS)
+        except Failed:
+            pass
+        except (OrchestratorError, RequestError) as error:
+            self.findings.violation(f"{type(error).__name__}: {error}")
+        finally:
+            for worker in self._workers:
+                worker.client.close()
+            self._backup_file.unlink(missing_ok=True)
+
+    def result(self, settings: str, volume_gib: int | None) -> Result:
+        """Return what was measured."""
+        return Result(
+            host=describe_host(),
+            settings=settings,
+            volume_gib=volume_gib,
+            seconds=self._meter.seconds,
+            interval_seconds=self._meter.interval_seconds,
+            counts=dict(self.findings.counts()),
+            faults=self._faults,
+            backups=self._backups,
+            memory=self._meter.memory,
+            disk=self._meter.disk,
+            violations=self.findings.violations,
+        )
+
+    @contextmanager
+    def _measured(self) -> Iterator[None]:
+        threads = [self._meter, threading.Thread(target=self._show_progress, daemon=True)]
+        for thread in threads:
+            thread.start()
+        try:
+            yield
+        finally:
+            self._meter.stopping.set()
+            for thread in threads:
+                thread.join()
+            self._meter.sample()
+
+    @contextmanager
+    def _load(self) -> Iterator[None]:
+        for worker in self._workers:
+            worker.start()
+        try:
+            yield
+        finally:
+            for worker in self._workers:
+                worker.stopping.set()
+            for worker in self._workers:
+                worker.join()
+
+    def _inject_faults(self) -> None:
+        """Keep to the timetable where possible. On a slow host, the run takes longer."""
+        rounds = max(1, round(self._seconds / ROUND_SECONDS))
+        round_seconds, due = self._seconds / rounds, 0.0
+        for step in ROUND * rounds:
+            due += CALM_SHARE * round_seconds
+            self._sleep_until(due)
+            self._inject(step, step.share * round_seconds)
+            due += step.share * round_seconds
+        self._await_clients()
+        self._back_up()
+        self._sleep_until(self._seconds)
+
+    def _inject(self, step: Step, seconds: float) -> None:
+        """Take one node away, take a backup without it, and let it catch up."""
+        cluster, meter = self._cluster, self._meter
+        view = cluster.wait("ready", seconds=PATIENCE_SECONDS)
+        name = next(
+            n.name for n in view.nodes if (n.name == view.leader) == (step.role == "leader")
+        )
+        self._say(f"{name}, a {step.role}, is {step.kind} for {seconds:.0f} s")
+        meter.sample()
+        fault = Fault(step.kind, name, step.role, began=meter.seconds)
+        self._faults.append(fault)
+        (cluster.kill if step.kind == "killed" else cluster.pause)(name, wait=False)
+        if seconds:
+            self._await_clients()
+            self._back_up()
+            self._sleep_until(fault.began + seconds)
+        fault.ended = meter.seconds
+        if step.kind == "killed":
+            cluster.start(name, seconds=PATIENCE_SECONDS)
+        else:
+            cluster.resume(name)
+        cluster.wait("ready", seconds=PATIENCE_SECONDS)
+        fault.catch_up = round(meter.seconds - fault.ended, 1)
+        self._say(f"{name} has caught up after {fault.catch_up} s")
+
+    def _back_up(self) -> None:
+        counters = {writer.counter.key: writer.counter.value for writer in self._writers}
+        self._backups.append(self._meter.seconds)
+        file = self._backup_file
+        failure = backups.save(self._cluster, file) or backups.check(file, counters)
+        if failure is not None:
+            self.findings.violation(failure)
+            raise Failed
+        self._say(f"a backup of {file.stat().st_size / MIB:,.0f} MiB is valid")
+
+    def _await_clients(self) -> None:
+        """Wait until each kind of client has made progress."""
+        before, kinds = self.findings.counts(), {"writes", "locks held", "events watched"}
+        self._await(
+            "clients write, hold the lock and watch",
+            lambda: kinds <= (self.findings.counts() - before).keys(),
+        )
+        self._cluster.wait("leader", seconds=PATIENCE_SECONDS)
+
+    def _node_count(self, name: str) -> int:
+        nodes = self._cluster.status().nodes
+        return max((int(node.status["counts"][name]) for node in nodes if node.status), default=0)
+
+    def _await(self, what: str, condition: Callable[[], bool]) -> None:
+        deadline = time.monotonic() + PATIENCE_SECONDS
+        while not condition():
+            if time.monotonic() > deadline:
+                self.findings.violation(f"not within {PATIENCE_SECONDS:.0f} s: {what}")
+            self._sleep_until(self._meter.seconds + 0.2)
+
+    def _sleep_until(self, seconds: float) -> None:
+        if self.findings.failed.wait(max(0.0, seconds - self._meter.seconds)):
+            raise Failed
+
+    def _show_progress(self) -> None:
+        meter, before = self._meter, 0
+        while not meter.stopping.wait(PROGRESS_SECONDS):
+            counts = self.findings.counts()
+            rate, before = (counts["bytes written"] - before) / MIB, counts["bytes written"]
+            self._say(
+                f"{counts['writes']:,} writes, {rate / PROGRESS_SECONDS:.1f} MiB/s; peaks: "
+                f"memory {meter.memory.peak_mib:,} of {meter.memory.formula_mib:,.0f} MiB, "
+                f"disk {meter.disk.peak_mib:,} of {meter.disk.formula_mib:,.0f} MiB"
+            )
+
+    def _say(self, text: str) -> None:
+        minutes, seconds = divmod(int(self._meter.seconds), 60)
+        print(f"{minutes:3}:{seconds:02}  {text}", file=sys.stderr, flush=True)
