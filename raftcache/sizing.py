@@ -44,12 +44,14 @@ class Sizing(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def disk_bytes(self) -> int:
-        """The most disk space. The second term is the least with which a snapshot can be taken."""
+        """The most disk space."""
         snapshots = (self.snapshots_kept + 1) * self.cache_bytes
-        return max(
-            snapshots + self.log_bytes + 2 * self.segment_bytes,
-            self.snapshot_bytes * 9 // 4 + 3 * self.segment_bytes + 2 * self.request_bytes,
-        )
+        return max(snapshots + self.log_bytes + 2 * self.segment_bytes, self.least_disk_bytes)
+
+    @property
+    def least_disk_bytes(self) -> int:
+        """The least disk space with which a snapshot of a full cache can be taken."""
+        return self.snapshot_bytes * 9 // 4 + 3 * self.segment_bytes + 2 * self.request_bytes
 
     def memory_bytes(self, *, nodes: int, clients: int, has_disk: bool = True) -> int:
         """Return the most memory with so many nodes and client connections.

@@ -17,6 +17,7 @@ from raftcache.protocol.peer import decode_peer_frame
 from raftcache.raft.configuration import Member, bootstrap_configuration
 from raftcache.storage.wal import Batch
 
+from .invariants.bounds import Bounds
 from .invariants.durable_log import DurableLog
 from .invariants.safety import Checks
 from .profile import CALM, Profile
@@ -41,7 +42,7 @@ class SimulatedCluster:
     Args:
         seed: determines everything random.
         profile: the speed and the faults of the environment.
-        capacity_bytes: the size of each disk; None: unlimited.
+        capacity_bytes: the size of each disk; None: as the profile says.
         verbose: keep a line for each message.
     """
 
@@ -77,6 +78,7 @@ class SimulatedCluster:
         """Called when a node's process has ended."""
         self.watched: dict[str, list[Callable[[Process, Any], None]]] = {}
         self._detection = Random(f"{seed}/detection")
+        self._bounds = Bounds(profile.sizing()) if profile.disk_share else None
         self._retired: set[str] = set()
         numbers = range(1, profile.nodes + 1)
         configuration = bootstrap_configuration(tuple(map(member_at, numbers)))
@@ -356,6 +358,8 @@ class SimulatedCluster:
     def on_turn(self, process: Process) -> None:
         """Check the invariants."""
         self.checks.on_turn(process, lambda: self.running)
+        if self._bounds is not None:
+            self._bounds.on_turn(process, self.hosts[process.name].disk)
 
     def on_exit(self, process: Process, defect: Exception | None) -> None:
         """Release the process's resources; a defect fails the run unless it is expected."""

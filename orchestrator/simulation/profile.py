@@ -5,6 +5,7 @@ import msgspec
 from raftcache.node.snapshots.setup import SnapshotSizes
 from raftcache.protocol.limits import Eviction, Limits
 from raftcache.raft.types import Options
+from raftcache.sizing import Sizing
 from raftcache.storage.identity import Durability
 
 NO_LIMIT_BYTES = 512 * 1024 * 1024
@@ -28,6 +29,9 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     request_bytes: int = 4 * 1024 * 1024
     eviction: Eviction = "volatile-lru"
     """The keys that may be evicted."""
+    disk_share: int = 0
+    """The size of each disk, in thousandths of the formula. With it, the formulas for disk space
+    and memory are checked; 0: disks are unlimited."""
     add_two_nodes: bool = False
     """Each node that is added is followed by another one at once."""
     diverge_state: bool = False
@@ -112,6 +116,8 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """The probability that such a client uses an invalid sequence number."""
     watchers: int = 0
     """How many clients watch keys; see ``watch_clients``."""
+    heavy_writers: int = 0
+    """How many clients write large values without a pause; see ``heavy_writes``."""
     think_us: tuple[int, int] = (0, 20_000)
     """How long a client waits between an answer and its next request."""
     value_bytes: int = 0
@@ -137,6 +143,15 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
             eviction=self.eviction,
             history_bytes=self.history_bytes,
         )
+
+    def sizing(self) -> Sizing:
+        """Return the settings from which the most disk space and memory follow."""
+        settings = {
+            **msgspec.structs.asdict(self),
+            **msgspec.structs.asdict(self.limits()),
+            "snapshot_wal_bytes": self.snapshot_log_bytes,
+        }
+        return msgspec.convert(settings, Sizing)
 
     @property
     def is_full(self) -> bool:

@@ -197,6 +197,40 @@ def draw_overload(random: Random) -> Profile:
     )
 
 
+draw_bounded = _variant(
+    lambda _: Profile(),
+    nodes=one_of(1, 3, 3, 3),
+    cache_bytes=256 * 1024,
+    history_bytes=32 * 1024,
+    value_bytes_max=8 * 1024,
+    request_bytes=16 * 1024,
+    segment_bytes=64 * 1024,
+    snapshot_log_bytes=one_of(32 * 1024, 128 * 1024),
+    snapshots_kept=one_of(1, 2, 2, 3),
+    disk_share=one_of(1_000, 4_000),
+    append_bytes=16 * 1024,
+    applied_bytes=16 * 1024,
+    tail_bytes=8 * 1024,
+    slice_bytes=1_024,
+    pace_bytes=2_048,
+    chunk_bytes=8 * 1024,
+    job_us=one_of((500, 2_000), (5_000, 20_000)),
+    disk_us=(2_000, 8_000),
+    heavy_writers=6,
+    clients=1,
+    faults=lambda random, _: tuple(
+        random.sample(
+            ("kill", "away", "pause", "isolate", "hang_disk", "fill_disk", "snapshot", "transfer"),
+            4,
+        )
+    ),
+    fault_pause_us=(200_000, 800_000),
+    away_us=(100_000, 1_000_000),
+    events=6_000,
+)
+"""A full cache on a finite disk, whose clients write faster than snapshots are written."""
+
+
 PROFILES: Final[dict[str, Draw]] = {
     "swarm": draw_swarm,
     "wild": draw_wild,
@@ -238,6 +272,7 @@ PROFILES: Final[dict[str, Draw]] = {
         fault_pause_us=one_of((20_000, 200_000), (100_000, 500_000)),
     ),
     "overload": draw_overload,
+    "bounded": draw_bounded,
     **{group: _of_group(group) for group in GROUPS},
     "calm": lambda _: Profile(),
 }

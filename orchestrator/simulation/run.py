@@ -18,8 +18,10 @@ from .nemesis.injector import FaultInjector
 from .profile import Profile
 from .profiles import draw_profile
 from .verdict.final_state import check_divergence, check_final_state, check_service
+from .verdict.full_disks import check_full_disks
 from .verdict.liveness import heal_cluster
 from .workload.clients import Workload
+from .workload.heavy_writes import start_heavy_writers
 from .workload.overload import check_overload
 from .workload.session_clients import SessionClients
 from .workload.watch_clients import WatchClients
@@ -96,6 +98,7 @@ class Run:
         self.cluster = SimulatedCluster(whole, profile, verbose=verbose).up()
         let_join(self.cluster)
         self.workload = Workload(self.cluster, whole)
+        start_heavy_writers(self.cluster, self.workload, str(whole))
         self._session_clients = SessionClients(self.workload, self.cluster, whole)
         self._watch_clients = WatchClients(self.workload, self.cluster, whole)
         self.faults = FaultInjector(self.cluster, f"{whole}/faults", KINDS)
@@ -116,6 +119,8 @@ class Run:
         self.faults.stop()
         self.workload.stop()
         heal_cluster(self.faults)
+        if self.profile.disk_share and self.profile.heavy_writers:
+            check_full_disks(cluster, self.workload)
         self._session_clients.settle_all()
         self.workload.read_all()
         cluster.elect()

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from orchestrator.simulation.run import SWARM
 
+from .bugs.bounds import BOUND_BUGS
 from .bugs.conditions import CONDITION_BUGS
 from .bugs.detection import DETECTION_BUGS
 from .bugs.elections import ELECTION_BUGS
@@ -48,6 +49,7 @@ BUGS: Sequence[Bug] = (
     *_in("sessions", CONDITION_BUGS),
     *_in("watch", WATCH_BUGS),
     *_in("overload", RETRY_BUGS),
+    *_in("bounded", BOUND_BUGS),
 )
 
 

@@ -85,8 +85,8 @@ def run_simulate(call: Call) -> int:
     snapshots), sessions, watch (with such clients), narrow (small limits), full (small caches),
     moves (membership and leadership changes), points (only crashes at chosen steps); process, link,
     office, disk, directory, member, cluster (one group of faults each); overload (too many
-    clients); calm (no faults). Exit codes: 0 all guarantees held; 1 one was violated; 64 usage; 130
-    interrupted.
+    clients); bounded (heavy writes, a finite disk); calm (no faults). Exit codes: 0 all guarantees
+    held; 1 one was violated; 64 usage; 130 interrupted.
 
     Examples:
         bin/cluster simulate                     # one minute on all cores

@@ -51,7 +51,7 @@ def fill_disk(faults: FaultInjector, random: Random, name: str) -> None:
     disk = faults.cluster.hosts[name].disk
     disk.capacity_bytes = disk.used_bytes + random.randint(0, FREE_BYTES_MAX)
     faults.cluster.note(f"{name}: its disk is nearly full")
-    faults.at_end(random, partial(setattr, disk, "capacity_bytes", None))
+    faults.at_end(random, faults.cluster.hosts[name].restore_capacity)
 
 
 @on_node

@@ -77,7 +77,7 @@ class FaultInjector:
             host = cluster.hosts[name]
             host.clock_rate = NORMAL_RATE
             host.disk.stop_failing()
-            host.disk.capacity_bytes = None
+            host.restore_capacity()
         for process in cluster.running:
             process.crashes_at = None
             process.set_clock(rate=NORMAL_RATE)

@@ -52,6 +52,8 @@ class SimulatedDisk:
 
     def __init__(self, capacity_bytes: int | None = None) -> None:
         self.capacity_bytes = capacity_bytes
+        self.needed_bytes_max = 0
+        """The most space that was asked for on a disk of finite size, even if in vain."""
         self.ignore_syncs = False
         """True: syncs succeed and do nothing."""
         self.interrupt_at: int | None = None
@@ -85,8 +87,9 @@ class SimulatedDisk:
 
     @property
     def used_bytes(self) -> int:
-        """The used space."""
-        return sum(len(file.cache) for file in self._names.values())
+        """The used space. A removed file takes space until it is closed."""
+        files = [*self._names.values(), *(file for _, file in self._handles.values())]
+        return sum({id(file): len(file.cache) for file in files}.values())
 
     def kill_process(self) -> None:
         """Close the handles and locks of the process. The page cache stays."""
@@ -333,7 +336,9 @@ class SimulatedDisk:
     def _check_room(self, more: int) -> None:
         if self.capacity_bytes is None or more <= 0:
             return
-        if self.used_bytes + more > self.capacity_bytes:
+        needed_bytes = self.used_bytes + more
+        self.needed_bytes_max = max(self.needed_bytes_max, needed_bytes)
+        if needed_bytes > self.capacity_bytes:
             raise _error(errno.ENOSPC, "")
 
     def _file(self, path: str) -> _File:

@@ -23,7 +23,7 @@ class SimulatedHost:
     Args:
         number: the number of the node, from 1.
         profile: determines its clock and its durability.
-        capacity_bytes: the size of its disk; None: unlimited.
+        capacity_bytes: the size of its disk; None: as the profile says.
     """
 
     def __init__(self, number: int, profile: Profile, capacity_bytes: int | None = None) -> None:
@@ -35,7 +35,9 @@ class SimulatedHost:
         """The id of the kernel's present boot."""
         self.join_peers: list[str] = []
         """The nodes that it asks to join when it has no state. Empty: it doesn't start then."""
-        self.disk = SimulatedDisk(capacity_bytes)
+        share_bytes = profile.sizing().disk_bytes * profile.disk_share // 1_000
+        self._capacity_bytes = capacity_bytes or share_bytes or None
+        self.disk = SimulatedDisk(self._capacity_bytes)
         self.directory = f"/nodes/{self.member.node_id}"
         """The path of the node's data directory."""
         self.process: Process | None = None
@@ -50,6 +52,10 @@ class SimulatedHost:
     def is_running(self) -> bool:
         """Whether a process runs."""
         return self.process is not None and self.process.alive
+
+    def restore_capacity(self) -> None:
+        """Give the node its whole disk again, after other files have taken a part."""
+        self.disk.capacity_bytes = self._capacity_bytes
 
     def bootstrap(self, configuration: Configuration) -> None:
         """Create the data directory as the first start of a cluster does."""
