@@ -32,8 +32,8 @@ sys.path.insert(0, str(Path(__file__).resolve().parent))
 
 from peers.report import summary
 
-from orchestrator.cluster import Cluster
-from orchestrator.temporary import TemporaryCluster
+from orchestrator.hosting.cluster import Cluster
+from orchestrator.hosting.temporary import TemporaryCluster
 from raftcache.client import Client, RequestError
 
 PAUSE_SECONDS: Final = 0.002

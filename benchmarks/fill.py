@@ -31,9 +31,9 @@ import psutil
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from orchestrator.cluster import Cluster
-from orchestrator.observe.events import listen
-from orchestrator.temporary import TemporaryCluster
+from orchestrator.admin.observe.events import listen
+from orchestrator.hosting.cluster import Cluster
+from orchestrator.hosting.temporary import TemporaryCluster
 from raftcache.client import AsyncClient, Client, Set
 
 BATCH: Final = 1_000

@@ -28,12 +28,12 @@ import zmq
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from orchestrator.bench.load_generator import Clock
-from orchestrator.bench.loads import ID, Load, Request
-from orchestrator.bench.measure import Speed, measure
-from orchestrator.cluster import Cluster
-from orchestrator.observe.probe import Prober
-from orchestrator.temporary import TemporaryCluster
+from orchestrator.admin.observe.probe import Prober
+from orchestrator.hosting.cluster import Cluster
+from orchestrator.hosting.temporary import TemporaryCluster
+from orchestrator.verification.bench.load_generator import Clock
+from orchestrator.verification.bench.loads import ID, Load, Request
+from orchestrator.verification.bench.measure import Speed, measure
 from raftcache.client import Client, Set
 
 BATCH: Final = 500

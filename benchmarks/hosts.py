@@ -24,8 +24,8 @@ sys.path.insert(0, str(Path(__file__).resolve().parent))
 from peers.report import summary
 
 from orchestrator.cli.command import to_seconds
-from orchestrator.config.spec import Spec
-from orchestrator.render.timing import with_round_trip
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.render.timing import with_round_trip
 from raftcache.client import Client
 
 hosts: Any = import_module("tests.hosts.network")  # tests have no types

@@ -25,9 +25,9 @@ sys.path.insert(0, str(Path(__file__).resolve().parent))
 from fill import PAUSE_SECONDS, VALUE, batches, fill_by_batches
 from growth import take_snapshots
 
-from orchestrator.cluster import Cluster
-from orchestrator.observe.events import subscribe
-from orchestrator.temporary import TemporaryCluster
+from orchestrator.admin.observe.events import subscribe
+from orchestrator.hosting.cluster import Cluster
+from orchestrator.hosting.temporary import TemporaryCluster
 from raftcache.client import Client
 from raftcache.errors import RequestError
 

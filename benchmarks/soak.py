@@ -24,10 +24,10 @@ sys.path.insert(0, str(Path(__file__).resolve().parent))
 from cache_soak import result, run, volumes
 from peers.report import RESULTS
 
-from orchestrator.bench.load_generator import Clock, drive
-from orchestrator.bench.loads import Load, requests_of
 from orchestrator.errors import BadConfiguration
-from orchestrator.temporary import TemporaryCluster
+from orchestrator.hosting.temporary import TemporaryCluster
+from orchestrator.verification.bench.load_generator import Clock, drive
+from orchestrator.verification.bench.loads import Load, requests_of
 
 ROUND_SECONDS = 20.0
 """The latencies of one round are kept: those of an hour would need too much memory."""

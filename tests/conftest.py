@@ -9,8 +9,8 @@ from unittest.mock import patch
 import pytest
 from hypothesis import HealthCheck, settings
 
-from orchestrator.folder import new_cluster
-from orchestrator.processes.ports import reserve_ports
+from orchestrator.hosting.folder import new_cluster
+from orchestrator.hosting.processes.ports import reserve_ports
 from tests.effort import scaled
 
 # How long an example takes says nothing but how busy the host is.

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from contextlib import closing
 from pathlib import Path
 
-from orchestrator.cluster import Cluster
+from orchestrator.hosting.cluster import Cluster
 from raftcache.errors import RaftCacheError
 from raftcache.storage.snapshot_export import read_export
 from raftcache.store.machine import StateMachine

@@ -9,11 +9,11 @@ from typing import NamedTuple
 
 from peers.report import describe_host
 
-from orchestrator.config.cluster_file import parse_spec
-from orchestrator.config.spec import KIB, MIB, Spec
 from orchestrator.errors import OrchestratorError
-from orchestrator.render.sizes import disk_bytes, disk_gib, memory_bytes
-from orchestrator.temporary import NODES, TemporaryCluster
+from orchestrator.hosting.config.cluster_file import parse_spec
+from orchestrator.hosting.config.spec import KIB, MIB, Spec
+from orchestrator.hosting.render.sizes import disk_bytes, disk_gib, memory_bytes
+from orchestrator.hosting.temporary import NODES, TemporaryCluster
 from raftcache.errors import RequestError
 
 from . import backups, volumes

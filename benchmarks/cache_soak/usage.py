@@ -10,10 +10,10 @@ from pathlib import Path
 import msgspec
 import psutil
 
-from orchestrator.cluster import Cluster
-from orchestrator.config.spec import KIB, MIB
 from orchestrator.errors import OrchestratorError
-from orchestrator.supervision.supervisor import Supervisor
+from orchestrator.hosting.cluster import Cluster
+from orchestrator.hosting.config.spec import KIB, MIB
+from orchestrator.hosting.supervision.supervisor import Supervisor
 
 from .findings import Findings
 from .volumes import used_bytes

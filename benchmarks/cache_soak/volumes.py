@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from orchestrator.cluster import Cluster
+from orchestrator.hosting.cluster import Cluster
 
 _OWN_MOUNTS = ("unshare", "--map-root-user", "--mount")
 

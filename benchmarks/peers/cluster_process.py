@@ -14,7 +14,7 @@ def main() -> None:
     """Run the cluster until the input ends."""
     temporary: Any
     try:
-        temporary = import_module("orchestrator.temporary").TemporaryCluster
+        temporary = import_module("orchestrator.hosting.temporary").TemporaryCluster
     except ModuleNotFoundError:  # older commits
         temporary = import_module("orchestrator.throwaway").Throwaway
 

@@ -34,9 +34,9 @@ _decode: Final = msgspec.msgpack.Decoder().decode
 def ours_req(target: str, work: Work) -> Sample:
     """Use one REQ socket per caller, all in one loop."""
     sys.path.insert(0, str(ROOT))  # this version's load generator measures the others, too
-    from orchestrator.bench.load_generator import drive  # noqa: PLC0415 - each driver loads its own client
-    from orchestrator.bench.loads import Load, requests_of  # noqa: PLC0415 - likewise
-    from orchestrator.bench.measure import prepare  # noqa: PLC0415 - likewise
+    from orchestrator.verification.bench.load_generator import drive  # noqa: PLC0415 - each driver loads its own client
+    from orchestrator.verification.bench.loads import Load, requests_of  # noqa: PLC0415 - likewise
+    from orchestrator.verification.bench.measure import prepare  # noqa: PLC0415 - likewise
 
     load = Load(work.callers, mix=work.mix, batch=work.batch)
     requests = requests_of(load)

@@ -11,7 +11,7 @@ from peers.system import ROOT, System
 
 sys.path.insert(0, str(ROOT))
 
-from orchestrator.keys.folder import KeyFolder
+from orchestrator.hosting.credentials.folder import KeyFolder
 from raftcache.client import Client, RequestError
 
 _START_SECONDS: Final = 60

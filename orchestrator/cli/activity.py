@@ -3,11 +3,11 @@
 import time
 from typing import Any
 
-from ..access import ClusterAccess
-from ..folder.state import ClusterState
-from ..observe.probe import Prober
-from ..observe.view import ClusterView, endpoints
-from ..top.rates import rates
+from ..admin.access import ClusterAccess
+from ..admin.observe.probe import Prober
+from ..admin.observe.view import ClusterView, endpoints
+from ..hosting.folder.state import ClusterState
+from .top.rates import rates
 
 
 class Activity:

@@ -5,14 +5,14 @@ from collections.abc import Callable
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
-from ..config.units import parse_duration_ms
 from ..errors import NoCluster
-from ..folder.paths import Paths, locate
+from ..hosting.config.units import parse_duration_ms
+from ..hosting.folder.paths import Paths, locate
 from .console import Console
 
 if TYPE_CHECKING:
-    from ..access import ClusterAccess
-    from ..remote.access import RemoteAccess
+    from ..admin.access import ClusterAccess
+    from ..admin.remote.access import RemoteAccess
 
 
 class Call:
@@ -38,7 +38,7 @@ class Call:
         """Access to the cluster that the command is for."""
         if self.remote is not None:
             return self.remote
-        from ..access import LocalAccess
+        from ..admin.access import LocalAccess
 
         return LocalAccess(self.paths)
 

@@ -4,9 +4,9 @@ from typing import Any
 
 import msgspec
 
-from ..config.units import format_size
-from ..observe.view import ClusterView, NodeView
-from ..supervision.gateway import GatewayView
+from ..admin.observe.view import ClusterView, NodeView
+from ..hosting.config.units import format_size
+from ..hosting.supervision.gateway import GatewayView
 from .console import Console
 
 _STATE_COLOURS = {

@@ -10,12 +10,12 @@ from raftcache.client.discovery import ENDPOINTS_VARIABLE
 
 from ..display import shell_word
 from ..errors import OrchestratorError, UsageError
-from ..folder.paths import NoClusterFile, Paths, locate
+from ..hosting.folder.paths import NoClusterFile, Paths, locate
 from .console import Console
 from .registry import WITH_ENDPOINTS
 
 if TYPE_CHECKING:
-    from ..remote.access import RemoteAccess
+    from ..admin.remote.access import RemoteAccess
 
 FLAG = "--endpoints"
 _COMMAND = re.compile(r"bin/cluster ([a-z]+)")
@@ -23,7 +23,7 @@ _COMMAND = re.compile(r"bin/cluster ([a-z]+)")
 
 def endpoints_of(text: str) -> tuple[str, ...]:
     """Parse a list of endpoints, for argparse."""
-    from ..remote.endpoints import parse_endpoints
+    from ..admin.remote.endpoints import parse_endpoints
 
     try:
         return parse_endpoints(text)
@@ -36,7 +36,7 @@ def find_remote(options: argparse.Namespace, console: Console) -> "RemoteAccess 
     named = os.environ.get(ENDPOINTS_VARIABLE, "").strip()
     if options.endpoints is None and not named:
         return None
-    from ..remote.access import RemoteAccess
+    from ..admin.remote.access import RemoteAccess
 
     key = options.key_file or os.environ.get(KEY_VARIABLE, "")
     if options.endpoints is not None:
@@ -112,7 +112,7 @@ def _from_variable(named: str) -> tuple[str, ...]:
 
 def _warn_of_others(paths: Paths, named: str, console: Console) -> None:
     """Say which cluster is meant if the variable names another one than that of the folder."""
-    from ..folder.state import load_existing
+    from ..hosting.folder.state import load_existing
 
     try:
         own = {node.client for node in load_existing(paths).nodes}

@@ -14,12 +14,12 @@ from typing import Self, TypeVar
 
 from raftcache.client import Client, Delete, RequestError
 
+from ..admin.links.control import LinkChange
+from ..admin.observe.failover import Failover
+from ..admin.observe.logs import last_lines
+from ..admin.observe.view import ClusterView
 from ..errors import CheckFailed, OrchestratorError, TryAgain
-from ..links.control import LinkChange
-from ..observe.failover import Failover
-from ..observe.logs import last_lines
-from ..observe.view import ClusterView
-from ..temporary import TemporaryCluster
+from ..hosting.temporary import TemporaryCluster
 from .recording import Recordable, Recording, RecordingClient, assert_linearizable
 
 __tracebackhide__ = True

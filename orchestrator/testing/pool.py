@@ -15,7 +15,7 @@ import msgspec
 from raftcache.client import RequestError
 
 from ..errors import BadConfiguration, OrchestratorError, UsageError
-from ..temporary import TemporaryCluster
+from ..hosting.temporary import TemporaryCluster
 from .cluster import RaftCluster
 from .current import Current
 

@@ -4,11 +4,11 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from ..chaos.recording import HistoryRecorder, Recordable, Text
-from ..chaos.recording import RecordingClient as _RecordingClient
-from ..verify.check import Judgement, judge
-from ..verify.history import History, HistoryWriter
-from ..verify.linearizability import Verdict
+from ..verification.chaos.recording import HistoryRecorder, Recordable, Text
+from ..verification.chaos.recording import RecordingClient as _RecordingClient
+from ..verification.checker.check import Judgement, judge
+from ..verification.checker.history import History, HistoryWriter
+from ..verification.checker.linearizability import Verdict
 
 __all__ = ["Recordable", "Recording", "RecordingClient", "Text", "assert_linearizable"]
 __tracebackhide__ = True

@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestrator.bench.loads import (
+from orchestrator.verification.bench.loads import (
     ENCODED_BYTES_MAX,
     Load,
     fill_requests,

@@ -7,13 +7,19 @@ from typing import TypeVar
 import msgspec
 import pytest
 
-from orchestrator.bench.load_generator import Clock, slot_in
-from orchestrator.bench.loads import Load, requests_of
-from orchestrator.bench.measure import Row, Times, measure_both, speed_of, started_floor
-from orchestrator.bench.suite import Site, run_suite
 from orchestrator.cli.commands.bench import _HEAD, _many, _short
 from orchestrator.errors import CheckFailed
-from orchestrator.temporary import TemporaryCluster
+from orchestrator.hosting.temporary import TemporaryCluster
+from orchestrator.verification.bench.load_generator import Clock, slot_in
+from orchestrator.verification.bench.loads import Load, requests_of
+from orchestrator.verification.bench.measure import (
+    Row,
+    Times,
+    measure_both,
+    speed_of,
+    started_floor,
+)
+from orchestrator.verification.bench.suite import Site, run_suite
 from raftcache.client import Client
 
 T = TypeVar("T")

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.bench.profiling import KINDS, Profile, kind_of, shares
 from orchestrator.errors import CheckFailed, UsageError
+from orchestrator.verification.bench.profiling import KINDS, Profile, kind_of, shares
 
 LOOP = "thread (0x1): MainThread;run (raftcache/node/loop.py:142);_turn (raftcache/node/loop.py:9)"
 

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from orchestrator.report.report import Run, render
+from orchestrator.verification.report.report import Run, render
 
 if TYPE_CHECKING:
     from playwright.sync_api import Browser

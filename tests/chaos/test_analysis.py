@@ -1,8 +1,8 @@
 """Times without an acknowledged write, each with the fault that caused it."""
 
-from orchestrator.chaos.analysis import describe, find_windows, gaps_ms
-from orchestrator.chaos.faults import Fault
-from orchestrator.verify.history import Operation, Result
+from orchestrator.verification.chaos.analysis import describe, find_windows, gaps_ms
+from orchestrator.verification.chaos.faults import Fault
+from orchestrator.verification.checker.history import Operation, Result
 from raftcache.narration.elections import Election
 
 from ..verify.builders import op

@@ -3,7 +3,7 @@
 import io
 import json
 
-from orchestrator.chaos.event_log import EventLog
+from orchestrator.verification.chaos.event_log import EventLog
 
 
 def test_what_comes_later_than_it_is_held_for_is_put_in_its_place_at_the_end() -> None:

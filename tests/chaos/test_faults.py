@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from orchestrator.chaos import faults as module
-from orchestrator.chaos.faults import Fault, FaultInjector, drive
-from orchestrator.chaos.scenario import Planned, Step
 from orchestrator.errors import TryAgain
-from orchestrator.lifecycle.selectors import Candidates
+from orchestrator.hosting.lifecycle.selectors import Candidates
+from orchestrator.verification.chaos import faults as module
+from orchestrator.verification.chaos.faults import Fault, FaultInjector, drive
+from orchestrator.verification.chaos.scenario import Planned, Step
 
 NAMES = ["n1", "n2", "n3"]
 

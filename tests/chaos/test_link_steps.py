@@ -6,16 +6,16 @@ from typing import Any
 
 import pytest
 
-from orchestrator.chaos import link_faults as module
-from orchestrator.chaos.analysis import describe, describe_end
-from orchestrator.chaos.faults import Fault
-from orchestrator.chaos.link_faults import Links, plan, words_of
-from orchestrator.chaos.parser import parse_scenario
-from orchestrator.chaos.scenario import Step
+from orchestrator.admin.links.control import LinkPlan
+from orchestrator.admin.links.state import LinkFault, LinkState, cuts_around, cuts_between
 from orchestrator.errors import BadConfiguration
-from orchestrator.lifecycle.selectors import Candidates
-from orchestrator.links.control import LinkPlan
-from orchestrator.links.state import LinkFault, LinkState, cuts_around, cuts_between
+from orchestrator.hosting.lifecycle.selectors import Candidates
+from orchestrator.verification.chaos import link_faults as module
+from orchestrator.verification.chaos.analysis import describe, describe_end
+from orchestrator.verification.chaos.faults import Fault
+from orchestrator.verification.chaos.link_faults import Links, plan, words_of
+from orchestrator.verification.chaos.parser import parse_scenario
+from orchestrator.verification.chaos.scenario import Step
 from raftcache.protocol.fault_rules import FaultRule
 
 NAMES = ["n1", "n2", "n3"]

@@ -4,9 +4,17 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.chaos.parser import parse_scenario, read_scenario
-from orchestrator.chaos.scenario import OPERATIONS, SHIPPED, Load, Scenario, Step, find, shipped
 from orchestrator.errors import BadConfiguration, UsageError
+from orchestrator.verification.chaos.parser import parse_scenario, read_scenario
+from orchestrator.verification.chaos.scenario import (
+    OPERATIONS,
+    SHIPPED,
+    Load,
+    Scenario,
+    Step,
+    find,
+    shipped,
+)
 
 WHOLE = b"""
 name: mine

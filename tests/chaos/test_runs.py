@@ -13,16 +13,16 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.chaos import faults, runner
-from orchestrator.chaos.faults import Fault
-from orchestrator.chaos.parser import parse_scenario
-from orchestrator.chaos.recording import HistoryRecorder
-from orchestrator.chaos.results import Results
-from orchestrator.chaos.runner import run_scenario
-from orchestrator.chaos.workload import Workload
-from orchestrator.processes.process import processes_of_run
-from orchestrator.supervision import supervisor
-from orchestrator.verify.history import read_history
+from orchestrator.hosting.processes.process import processes_of_run
+from orchestrator.hosting.supervision import supervisor
+from orchestrator.verification.chaos import faults, runner
+from orchestrator.verification.chaos.faults import Fault
+from orchestrator.verification.chaos.parser import parse_scenario
+from orchestrator.verification.chaos.recording import HistoryRecorder
+from orchestrator.verification.chaos.results import Results
+from orchestrator.verification.chaos.runner import run_scenario
+from orchestrator.verification.chaos.workload import Workload
+from orchestrator.verification.checker.history import read_history
 
 from ..causes import assert_causes_come_first
 from ..orchestrator.shell import ROOT, Shell

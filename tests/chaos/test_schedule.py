@@ -1,7 +1,7 @@
 """When steps fire: exactly, around a period, so often, and always the same for a seed."""
 
-from orchestrator.chaos.parser import parse_scenario
-from orchestrator.chaos.scenario import plan
+from orchestrator.verification.chaos.parser import parse_scenario
+from orchestrator.verification.chaos.scenario import plan
 
 
 def times(steps: str, seed: int = 1) -> list[tuple[int, str]]:

@@ -2,14 +2,14 @@
 
 import msgspec
 
-from orchestrator.chaos.analysis import (
+from orchestrator.verification.chaos.analysis import (
     Judgement,
     States,
     judge,
 )
-from orchestrator.verify.check import judge as verify
-from orchestrator.verify.history import Arguments, Header, History, Operation, Result
-from orchestrator.verify.summary import Summary, Writes
+from orchestrator.verification.checker.check import judge as verify
+from orchestrator.verification.checker.history import Arguments, Header, History, Operation, Result
+from orchestrator.verification.checker.summary import Summary, Writes
 
 EQUAL = States(True, "the same on n1 and n2")
 SECOND = 1_000_000_000

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 import zmq
 
-from orchestrator.observe.probe import Prober
+from orchestrator.admin.observe.probe import Prober
 from raftcache import address_family
 from raftcache.client import Client, Unreachable
 from raftcache.client.connections import connector

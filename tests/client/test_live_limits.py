@@ -10,7 +10,7 @@ from contextlib import contextmanager
 import pytest
 import zmq
 
-from orchestrator.temporary import TemporaryCluster
+from orchestrator.hosting.temporary import TemporaryCluster
 from orchestrator.testing import RaftCluster
 from raftcache.client import AsyncClient, Client, Compacted, Conflict, Get, Set
 from raftcache.client.requests import specs

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.chaos import faults
-from orchestrator.demo.demo import DemoPrinter, as_json, run_demo
-from orchestrator.processes.process import processes_of_run
-from orchestrator.temporary import TemporaryCluster
+from orchestrator.hosting.processes.process import processes_of_run
+from orchestrator.hosting.temporary import TemporaryCluster
+from orchestrator.verification.chaos import faults
+from orchestrator.verification.demo.demo import DemoPrinter, as_json, run_demo
 
 from ..end_to_end.nodes import wait_until
 

@@ -8,8 +8,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestrator.chaos.faults import Fault
-from orchestrator.demo.demo import SCENARIO, DemoPrinter
+from orchestrator.verification.chaos.faults import Fault
+from orchestrator.verification.demo.demo import SCENARIO, DemoPrinter
 from raftcache.narration.names import join_names
 from raftcache.narration.sentences import Rules, narrate
 

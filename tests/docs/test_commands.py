@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.config.spec import PORT_BAND
-from orchestrator.processes.ports import reserve_ports
+from orchestrator.hosting.config.spec import PORT_BAND
+from orchestrator.hosting.processes.ports import reserve_ports
 
 from ..effort import scaled
 from .pages import PAGES, ROOT, Block, blocks, files, steps

@@ -9,7 +9,7 @@ import pytest
 
 from orchestrator import errors
 from orchestrator.cli import EXIT_OUTPUT_FAILED
-from orchestrator.lifecycle.selectors import WORDS
+from orchestrator.hosting.lifecycle.selectors import WORDS
 from raftcache.client import Client
 from raftcache.node import main
 from raftcache.node.requests import router, watches
@@ -47,7 +47,7 @@ def test_the_exit_codes_of_nodes_are_all_there() -> None:
 
 
 def test_every_alarm_is_explained() -> None:
-    paths = [*(ROOT / "raftcache/node").rglob("*.py"), ROOT / "orchestrator/observe/view.py"]
+    paths = [*(ROOT / "raftcache/node").rglob("*.py"), ROOT / "orchestrator/admin/observe/view.py"]
     source = "".join(path.read_text() for path in paths)
     alarms = {*re.findall(r"f?\"([a-z]+(?:_[a-z]+)*): ", source)} - {"usage"}
     section = TROUBLESHOOTING.partition("## Alarms")[2].partition("\n## ")[0]
@@ -125,7 +125,9 @@ def test_every_method_of_the_client_is_on_its_page() -> None:
 
 def test_every_scenario_is_on_its_page() -> None:
     page = (ROOT / "docs/chaos.md").read_text(encoding="utf-8")
-    names = [path.stem for path in (ROOT / "orchestrator/chaos/scenarios").glob("*.yaml")]
+    names = [
+        path.stem for path in (ROOT / "orchestrator/verification/chaos/scenarios").glob("*.yaml")
+    ]
 
     assert names
     assert [name for name in names if f"`{name}`" not in page] == []

@@ -17,7 +17,7 @@ from typing import Any, Self, TypeVar
 import msgspec
 import zmq
 
-from orchestrator.processes.ports import reserve_ports
+from orchestrator.hosting.processes.ports import reserve_ports
 from raftcache.raft.configuration import Member, bootstrap_configuration, server_id_of
 from raftcache.storage.directory import bootstrap
 from raftcache.storage.identity import Durability, Identity

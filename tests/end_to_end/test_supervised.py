@@ -6,9 +6,15 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.cluster import Cluster
-from orchestrator.processes.process import Process, identify, processes_of_run, send, wait_gone
-from orchestrator.supervision.supervisor import Supervisor
+from orchestrator.hosting.cluster import Cluster
+from orchestrator.hosting.processes.process import (
+    Process,
+    identify,
+    processes_of_run,
+    send,
+    wait_gone,
+)
+from orchestrator.hosting.supervision.supervisor import Supervisor
 from raftcache.client import Client
 
 from .nodes import BOUND_S

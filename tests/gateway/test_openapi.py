@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestrator.temporary import TemporaryCluster
+from orchestrator.hosting.temporary import TemporaryCluster
 from raftcache.gateway.api.data_routes import (
     Batch,
     Transaction,

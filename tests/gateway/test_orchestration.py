@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.config.spec import GATEWAY, GATEWAY_OFFSET, Spec
 from orchestrator.errors import BadConfiguration
-from orchestrator.folder.paths import Paths
-from orchestrator.folder.state import ClusterState, new_state
-from orchestrator.supervision import gateway
+from orchestrator.hosting.config.spec import GATEWAY, GATEWAY_OFFSET, Spec
+from orchestrator.hosting.folder.paths import Paths
+from orchestrator.hosting.folder.state import ClusterState, new_state
+from orchestrator.hosting.supervision import gateway
 from raftcache.gateway.settings import Settings, SettingsError, read_settings
 
 SPEC = Spec(gateway_host="127.0.0.1", gateway_port=7480)

@@ -2,11 +2,11 @@
 
 from contextlib import contextmanager
 
-from orchestrator.chaos.recording import HistoryRecorder
-from orchestrator.chaos.scenario import Load
-from orchestrator.chaos.workload import Workload, read_back
 from orchestrator.testing.recording import assert_linearizable
-from orchestrator.verify.history import History
+from orchestrator.verification.chaos.recording import HistoryRecorder
+from orchestrator.verification.chaos.scenario import Load
+from orchestrator.verification.chaos.workload import Workload, read_back
+from orchestrator.verification.checker.history import History
 from tests.end_to_end.nodes import wait_until
 
 

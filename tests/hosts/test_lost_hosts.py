@@ -7,7 +7,7 @@ from contextlib import closing, suppress
 
 import pytest
 
-from orchestrator.observe.probe import Prober
+from orchestrator.admin.observe.probe import Prober
 from raftcache.client import RequestError
 from raftcache.client.connections.event_subscription import EventSubscription
 from raftcache.key_files import read_client_keys

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from orchestrator.chaos.recording import HistoryRecorder
+from orchestrator.verification.chaos.recording import HistoryRecorder
 from tests.docs.pages import ROOT, files
 from tests.end_to_end.nodes import wait_until
 from tests.released.releases import RELEASES, check_out

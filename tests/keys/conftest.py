@@ -8,7 +8,7 @@ from random import SystemRandom
 
 import pytest
 
-from orchestrator.keys.folder import KeyFolder
+from orchestrator.hosting.credentials.folder import KeyFolder
 from raftcache.client import Client, RequestError
 from tests.end_to_end.nodes import ROOT, wait_until
 from tests.end_to_end.test_protocol_page import node_js

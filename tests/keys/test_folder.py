@@ -9,7 +9,7 @@ import pytest
 
 from orchestrator.cli import main
 from orchestrator.errors import BadConfiguration
-from orchestrator.keys.folder import KeyFolder
+from orchestrator.hosting.credentials.folder import KeyFolder
 from raftcache.errors import KeyFileError
 from raftcache.key_files import read_client_keys, read_node_keys, read_trusted
 
@@ -102,8 +102,8 @@ def test_an_interrupted_replacement_never_ends_with_a_key_that_nobody_has(
 ) -> None:
     folder.add_client("web", "write")
     with monkeypatch.context() as patch:
-        patch.setattr("orchestrator.keys.folder._node_keys", interrupt)
-        patch.setattr("orchestrator.keys.folder._client_keys", interrupt)
+        patch.setattr("orchestrator.hosting.credentials.folder._node_keys", interrupt)
+        patch.setattr("orchestrator.hosting.credentials.folder._client_keys", interrupt)
         with pytest.raises(KeyboardInterrupt):
             folder.replace(name, proceed=False)
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.temporary import TemporaryCluster
+from orchestrator.hosting.temporary import TemporaryCluster
 from raftcache.client import Client, Conflict
 
 from ..end_to_end.nodes import wait_until

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from orchestrator.simulation.run import SWARM
+from orchestrator.verification.simulation.run import SWARM
 
 from .bugs.bounds import BOUND_BUGS
 from .bugs.conditions import CONDITION_BUGS

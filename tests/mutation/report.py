@@ -5,7 +5,7 @@ from pathlib import Path
 from statistics import median
 from typing import Final, NamedTuple
 
-from orchestrator.simulation.run import SWARM
+from orchestrator.verification.simulation.run import SWARM
 
 from .planting import Bug
 

@@ -13,7 +13,11 @@ from .hunt import ROOT, Catch
 from .planting import Bug
 from .report import Found, noted_tests
 
-SEED_CODE = ("raftcache", "orchestrator/simulation", "orchestrator/verify")
+SEED_CODE = (
+    "raftcache",
+    "orchestrator/verification/simulation",
+    "orchestrator/verification/checker",
+)
 """The code on which a run of a seed depends."""
 
 

@@ -3,7 +3,7 @@
 import re
 from typing import Final
 
-from orchestrator.simulation.run import SWARM, Options, run_seed
+from orchestrator.verification.simulation.run import SWARM, Options, run_seed
 
 _WHERE: Final = re.compile(r"^(?:seed \d+: )?(?:n\d+: )?")
 _ASSERTION: Final = re.compile(r"""AssertionError\((["'])(.*)\1\)$""")

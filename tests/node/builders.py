@@ -2,9 +2,9 @@
 
 from collections.abc import Callable
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.profile import CALM, Profile
-from orchestrator.simulation.world.calls import peer_frame
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.profile import CALM, Profile
+from orchestrator.verification.simulation.world.calls import peer_frame
 from raftcache.protocol.peer import PeerFrame
 
 FrameTest = Callable[[str, str, PeerFrame], bool]

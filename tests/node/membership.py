@@ -2,12 +2,12 @@
 
 from typing import Any
 
-from orchestrator.simulation.cluster import (
+from orchestrator.verification.simulation.cluster import (
     SimulatedCluster,
     let_join,
     new_host,
 )
-from orchestrator.simulation.profile import CALM, Profile
+from orchestrator.verification.simulation.profile import CALM, Profile
 from raftcache.raft.configuration import Configuration, Member
 
 from .builders import elected

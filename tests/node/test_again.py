@@ -3,8 +3,8 @@
 import msgspec
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster, wipe
-from orchestrator.simulation.profile import CALM
+from orchestrator.verification.simulation.cluster import SimulatedCluster, wipe
+from orchestrator.verification.simulation.profile import CALM
 from raftcache.node.maintenance import state_check
 from raftcache.node.monitoring.events import COMMIT_MS
 from raftcache.store.machine import StateDiverged

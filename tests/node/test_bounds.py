@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.world.calls import Call
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.world.calls import Call
 from raftcache.node import admin
 from raftcache.node.requests import router
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from orchestrator.simulation.profile import Profile
+from orchestrator.verification.simulation.profile import Profile
 from raftcache.node import server as server_module
 from raftcache.node.interfaces import Effects
 from raftcache.node.raft_driver import LONG_BYTES

@@ -5,8 +5,8 @@ from random import Random
 import msgspec
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.profile import CALM, Profile
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.profile import CALM, Profile
 from raftcache.node.maintenance.cluster_clock import ClusterTime
 from raftcache.store.machine import EXPIRED_MAX
 

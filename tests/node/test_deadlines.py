@@ -8,8 +8,8 @@ import random
 
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.world.calls import Call, routing_id
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.world.calls import Call, routing_id
 
 from ..protocol.page import examples
 from .builders import elected

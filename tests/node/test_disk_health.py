@@ -4,7 +4,7 @@ import errno
 
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.raft.types import Role
 from raftcache.storage.wal_format import NEXT_NAME
 

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.protocol.limits import Eviction
 from raftcache.raft.types import EntryKind
 from raftcache.store.commands import Evict, Set, decode_commands

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from orchestrator.simulation.profile import CALM
+from orchestrator.verification.simulation.profile import CALM
 
 from .builders import elected, elections
 

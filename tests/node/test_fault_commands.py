@@ -3,7 +3,7 @@
 import random
 from typing import Any
 
-from orchestrator.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.protocol.fault_rules import KINDS
 from raftcache.transport.fault_injection import LinkFaults
 

@@ -5,8 +5,8 @@ from itertools import count
 import msgspec
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.profile import Profile
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.profile import Profile
 from raftcache.node.snapshots import flow_control
 from raftcache.raft.messages import AppendEntries
 

@@ -4,7 +4,7 @@ import errno
 
 import pytest
 
-from orchestrator.simulation.world.disk import SimulatedDisk
+from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.errors import DiskFailed
 from raftcache.raft.configuration import bootstrap_configuration
 from raftcache.raft.types import Entry, EntryKind, HardState

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import zmq
 
-from orchestrator.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.node import loop as loops
 from raftcache.node.file_worker import Worker
 from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET, Effects

@@ -1,6 +1,6 @@
 """A request goes to the leader once, and its answer comes back to whoever asked (failure B20)."""
 
-from orchestrator.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.protocol.peer import PeerFrame, decode_peer_frame
 
 from .builders import counter, elected, keep_copies, lose

@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.node.maintenance.history_size import history_size_of
 from raftcache.protocol.limits import Limits
 from raftcache.store.commands import COMMAND_VERSION

@@ -3,13 +3,13 @@
 import msgspec
 import pytest
 
-from orchestrator.simulation.cluster import (
+from orchestrator.verification.simulation.cluster import (
     SimulatedCluster,
     new_host,
     wipe,
 )
-from orchestrator.simulation.profile import Profile
-from orchestrator.simulation.world.process import Process
+from orchestrator.verification.simulation.profile import Profile
+from orchestrator.verification.simulation.world.process import Process
 from raftcache.errors import StateLost
 from raftcache.protocol.join import JoinRequest, encode_join_frame
 

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from orchestrator.simulation.cluster import new_host
+from orchestrator.verification.simulation.cluster import new_host
 from raftcache.errors import MalformedFrames
 from raftcache.node.membership.peers import CALLERS_MAX
 from raftcache.protocol.join import (

@@ -5,8 +5,12 @@ from typing import Any
 
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.world.process import EXIT_DEFECT, EXIT_DISK_FAILED, EXIT_STOPPED
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.world.process import (
+    EXIT_DEFECT,
+    EXIT_DISK_FAILED,
+    EXIT_STOPPED,
+)
 from raftcache.store.machine import StateMachine
 
 from .builders import counter, elected, lose

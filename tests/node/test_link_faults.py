@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.profile import CALM
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.profile import CALM
 from raftcache.transport.fault_injection import DelayedFrame, LinkFaults
 
 from .builders import counter, elections

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from orchestrator.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.node.monitoring.live_events import LiveEvents
 
 from .builders import elected, fill

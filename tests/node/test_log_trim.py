@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from orchestrator.simulation.profile import CALM, Profile
+from orchestrator.verification.simulation.profile import CALM, Profile
 from raftcache.node.snapshots.log_trim import (
     CUT_BYTES,
     ENTRY_OVERHEAD_BYTES,

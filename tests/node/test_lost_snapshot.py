@@ -5,7 +5,7 @@ import errno
 import msgspec
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.errors import CorruptRecord
 
 from .builders import SNAPPY, elected, elections, fill, lose

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from orchestrator.simulation.world.host import CLUSTER_ID
+from orchestrator.verification.simulation.world.host import CLUSTER_ID
 from raftcache.errors import WrongDirectory
 from raftcache.node.membership import changes, peers
 from raftcache.node.membership.moved_peers import MovedPeers

@@ -4,13 +4,13 @@ from typing import Any
 
 import pytest
 
-from orchestrator.simulation.cluster import (
+from orchestrator.verification.simulation.cluster import (
     new_host,
     wipe,
 )
-from orchestrator.simulation.profile import Profile
-from orchestrator.simulation.verdict.history import history_errors
-from orchestrator.simulation.workload.clients import Workload
+from orchestrator.verification.simulation.profile import Profile
+from orchestrator.verification.simulation.verdict.history import history_errors
+from orchestrator.verification.simulation.workload.clients import Workload
 
 from .builders import SNAPPY, counter, elected, fill, keep_copies, lose
 from .membership import add, administer, configuration, endpoints, joinable, settle, voters

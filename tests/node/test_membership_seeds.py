@@ -6,15 +6,15 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestrator.simulation.cluster import (
+from orchestrator.verification.simulation.cluster import (
     SimulatedCluster,
     let_join,
     new_host,
     wipe,
 )
-from orchestrator.simulation.profile import Profile
-from orchestrator.simulation.verdict.history import history_errors
-from orchestrator.simulation.workload.clients import Workload
+from orchestrator.verification.simulation.profile import Profile
+from orchestrator.verification.simulation.verdict.history import history_errors
+from orchestrator.verification.simulation.workload.clients import Workload
 
 from ..effort import scaled
 from .membership import endpoints, settle

@@ -2,8 +2,8 @@
 
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.world.host import CLUSTER_ID
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.world.host import CLUSTER_ID
 from raftcache.node.membership.moved_peers import MovedPeers
 from raftcache.node.membership.peers import Announcement
 from raftcache.node.server import Server

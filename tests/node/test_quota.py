@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.gateway.api.metrics import exposition
 from raftcache.node.maintenance import eviction, quota
 from raftcache.protocol.limits import Eviction

@@ -1,6 +1,6 @@
 """A node is ready while nothing is the matter, and behind once it falls behind."""
 
-from orchestrator.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.node.membership.changes import members_fields
 from raftcache.protocol.peer import PeerFrame
 from raftcache.raft.messages import AppendEntries

@@ -5,7 +5,7 @@ from typing import get_args
 import msgspec
 import pytest
 
-from orchestrator.simulation.world.calls import routing_id
+from orchestrator.verification.simulation.world.calls import routing_id
 from raftcache.key_files import ClientRole
 from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET
 from raftcache.protocol.schema import OPERATION_WIRES, REQUEST_WIRES

@@ -5,8 +5,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.world.calls import Call
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.world.calls import Call
 from raftcache.node.requests import repeated
 from raftcache.protocol.limits import Limits
 from raftcache.store.sessions import WINDOW

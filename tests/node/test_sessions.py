@@ -6,8 +6,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.profile import CALM, Profile
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.profile import CALM, Profile
 
 from .builders import SNAPPY, base_index, counter, elected, fill
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.node.maintenance import ttl_refresh as module
 from raftcache.node.maintenance.ttl_refresh import TOUCHES_MAX
 from raftcache.raft.types import EntryKind

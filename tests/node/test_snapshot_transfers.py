@@ -7,8 +7,8 @@ from random import Random
 import msgspec
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.world.process import EXIT_DISK_FAILED
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.world.process import EXIT_DISK_FAILED
 from raftcache.node.snapshots.send import QUIET_TICKS_MAX, WINDOW_CHUNKS
 from raftcache.protocol.peer import decode_peer_frame
 from raftcache.storage.recovery import Recovered

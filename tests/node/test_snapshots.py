@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.protocol.peer import PeerFrame
 from raftcache.raft.messages import AppendEntries
 

@@ -3,8 +3,8 @@
 import msgspec
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.world.host import CLUSTER_ID
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.world.host import CLUSTER_ID
 from raftcache.protocol.peer import Answer, ForwardedRequest, PeerFrame, encode_peer_frame
 from raftcache.raft.messages import AppendEntries, Message, PreVote, RequestVote
 from raftcache.raft.types import Entry, EntryKind

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from orchestrator.simulation.profile import CALM
+from orchestrator.verification.simulation.profile import CALM
 from raftcache.node.snapshots.in_progress import BUSY_BYTES, SnapshotThrottle
 
 from .builders import SNAPPY, elected, fill, snapshot_size

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.world.calls import routing_id
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.world.calls import routing_id
 from raftcache.store.commands import COMMAND_VERSION
 
 from .builders import elected

@@ -2,8 +2,8 @@
 
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster, new_host
-from orchestrator.simulation.world.host import CLUSTER_ID
+from orchestrator.verification.simulation.cluster import SimulatedCluster, new_host
+from orchestrator.verification.simulation.world.host import CLUSTER_ID
 from raftcache.node.membership.peers import CALLER_MS, CALLERS_MAX
 from raftcache.node.server import Server
 from raftcache.protocol.peer import PeerFrame, encode_peer_frame

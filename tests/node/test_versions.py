@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.supervision.supervisor import NEVER_RESTARTED
+from orchestrator.hosting.supervision.supervisor import NEVER_RESTARTED
+from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.node import main
 from raftcache.node.maintenance.state_check import GRID
 from raftcache.node.settings import Settings

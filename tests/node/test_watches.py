@@ -5,8 +5,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.world.calls import Call
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.world.calls import Call
 from raftcache.node.interfaces import CLIENT_SOCKET
 from raftcache.store.commands import COMMAND_VERSION
 

@@ -4,8 +4,8 @@ from random import Random
 
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.profile import Profile
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.profile import Profile
 from raftcache.node.requests import router
 from raftcache.store.commands import decode_commands
 

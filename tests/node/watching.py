@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.world.calls import Call
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.world.calls import Call
 from raftcache.node.requests.watches import Watches
 from raftcache.store.commands import COMMAND_VERSION
 

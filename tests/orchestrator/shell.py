@@ -19,11 +19,11 @@ from typing import Any, TypeVar
 
 from orchestrator.cli import main
 from orchestrator.cli.registry import TAKES_COMMAND
-from orchestrator.cluster import Cluster
-from orchestrator.config.spec import GATEWAY
-from orchestrator.processes.ports import PortReservation
-from orchestrator.processes.process import processes_of_run
-from orchestrator.supervision.supervisor import Supervisor
+from orchestrator.hosting.cluster import Cluster
+from orchestrator.hosting.config.spec import GATEWAY
+from orchestrator.hosting.processes.ports import PortReservation
+from orchestrator.hosting.processes.process import processes_of_run
+from orchestrator.hosting.supervision.supervisor import Supervisor
 
 ROOT = Path(__file__).resolve().parents[2]
 BOUND_S = 60.0

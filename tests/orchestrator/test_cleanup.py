@@ -5,7 +5,7 @@ import signal
 
 import pytest
 
-from orchestrator.lifecycle.cleanup import CleanupStack
+from orchestrator.hosting.lifecycle.cleanup import CleanupStack
 
 
 def test_undos_run_the_last_first() -> None:

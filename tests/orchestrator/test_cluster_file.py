@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.config.cluster_file import parse_spec, read_spec
-from orchestrator.config.spec import MIB, Spec
 from orchestrator.errors import BadConfiguration
-from orchestrator.supervision.gateway import gateway_address
+from orchestrator.hosting.config.cluster_file import parse_spec, read_spec
+from orchestrator.hosting.config.spec import MIB, Spec
+from orchestrator.hosting.supervision.gateway import gateway_address
 
 ROOT = Path(__file__).resolve().parents[2]
 

@@ -5,10 +5,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from orchestrator.config.spec import Spec
-from orchestrator.data.client import OneShotClient
+from orchestrator.admin.data.client import OneShotClient
 from orchestrator.errors import CheckFailed, NoCluster, NoQuorum, OutcomeUnknown, TryAgain
-from orchestrator.folder.state import LastLeader, new_state
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.folder.state import LastLeader, new_state
 
 from ..client.fake_node import FakeNode, Fields, Request, Script, found, refusal
 from ..nowhere import NOWHERE

@@ -11,9 +11,9 @@ import pytest
 
 from orchestrator.cli import main
 from orchestrator.display import from_here
-from orchestrator.processes.environment import program_environment
-from orchestrator.processes.process import processes_of_run
-from orchestrator.supervision import supervisord
+from orchestrator.hosting.processes.environment import program_environment
+from orchestrator.hosting.processes.process import processes_of_run
+from orchestrator.hosting.supervision import supervisord
 from raftcache.client.discovery import NoLocalCluster, local_endpoints
 
 from .shell import ROOT, Shell, until

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from orchestrator.cluster import Cluster
+from orchestrator.hosting.cluster import Cluster
 from tests.causes import assert_causes_come_first
 from tests.orchestrator.shell import Shell, until
 

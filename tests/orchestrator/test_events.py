@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from orchestrator.observe import events
-from orchestrator.observe.events import listen_in_order
+from orchestrator.admin.observe import events
+from orchestrator.admin.observe.events import listen_in_order
 
 
 @pytest.fixture

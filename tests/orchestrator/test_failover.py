@@ -6,17 +6,17 @@ from typing import Any
 import msgspec
 import pytest
 
+from orchestrator.admin.links.state import LinkState, cuts_between
+from orchestrator.admin.observe import failover, view
+from orchestrator.admin.observe.failover import Failover, await_new_leader
+from orchestrator.admin.observe.probe import Prober
+from orchestrator.admin.observe.view import ClusterView, NodeView
 from orchestrator.cli.commands import status
 from orchestrator.cli.commands.process import who_leads
 from orchestrator.cli.console import Console
-from orchestrator.config.spec import Spec
-from orchestrator.folder.state import new_state
-from orchestrator.links.state import LinkState, cuts_between
-from orchestrator.observe import failover, view
-from orchestrator.observe.failover import Failover, await_new_leader
-from orchestrator.observe.probe import Prober
-from orchestrator.observe.view import ClusterView, NodeView
-from orchestrator.supervision.supervisor import Child
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.folder.state import new_state
+from orchestrator.hosting.supervision.supervisor import Child
 
 
 class Answers(Prober):

@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from orchestrator.processes.process import processes_of_run
+from orchestrator.hosting.processes.process import processes_of_run
 from raftcache.client.discovery import NoLocalCluster, local_endpoints
 
 from .shell import Shell, run_here, until

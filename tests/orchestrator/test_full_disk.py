@@ -12,7 +12,7 @@ from supervisor import loggers
 
 from orchestrator import files
 from orchestrator.files import DiskFull, replace_file
-from orchestrator.supervision.supervisord import LogFile
+from orchestrator.hosting.supervision.supervisord import LogFile
 
 from .shell import ROOT
 

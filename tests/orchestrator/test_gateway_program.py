@@ -13,11 +13,11 @@ from typing import TypeVar
 
 import pytest
 
-from orchestrator.cluster import Cluster
 from orchestrator.errors import BadConfiguration
-from orchestrator.processes.process import identify, wait_gone
-from orchestrator.supervision.gateway import GatewayView, read_status
-from orchestrator.supervision.supervisor import Supervisor
+from orchestrator.hosting.cluster import Cluster
+from orchestrator.hosting.processes.process import identify, wait_gone
+from orchestrator.hosting.supervision.gateway import GatewayView, read_status
+from orchestrator.hosting.supervision.supervisor import Supervisor
 from raftcache.gateway.settings import SettingsError, read_settings
 
 from .shell import BOUND_S, Shell, until

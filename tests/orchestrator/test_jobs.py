@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.processes.process import identify, sample
+from orchestrator.hosting.processes.process import identify, sample
 from raftcache.client import Client
 from raftcache.client.recipes import Lock
 

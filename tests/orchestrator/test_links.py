@@ -6,14 +6,9 @@ from itertools import permutations, product
 import msgspec
 import pytest
 
-from orchestrator.cli.commands.network import probability
-from orchestrator.config.spec import Spec
-from orchestrator.errors import UsageError
-from orchestrator.folder.state import new_state
-from orchestrator.lifecycle.selectors import Candidates
-from orchestrator.links.control import LinkPlan, plan_link
-from orchestrator.links.description import describe_cuts, describe_faults, describe_order
-from orchestrator.links.state import (
+from orchestrator.admin.links.control import LinkPlan, plan_link
+from orchestrator.admin.links.description import describe_cuts, describe_faults, describe_order
+from orchestrator.admin.links.state import (
     LinkFault,
     LinkState,
     Pair,
@@ -26,6 +21,11 @@ from orchestrator.links.state import (
     reachable_peers,
     rules_for,
 )
+from orchestrator.cli.commands.network import probability
+from orchestrator.errors import UsageError
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.folder.state import new_state
+from orchestrator.hosting.lifecycle.selectors import Candidates
 from raftcache.protocol.fault_rules import FaultRule
 
 from .test_failover import BEFORE as VIEW

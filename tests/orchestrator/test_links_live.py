@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
+from orchestrator.admin.observe.probe import Prober, Reply
+from orchestrator.admin.observe.view import endpoints
 from orchestrator.cli import main
-from orchestrator.cluster import Cluster
-from orchestrator.observe.probe import Prober, Reply
-from orchestrator.observe.view import endpoints
+from orchestrator.hosting.cluster import Cluster
 
 from .shell import BOUND_S, Shell, until
 

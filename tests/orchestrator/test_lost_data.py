@@ -4,12 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.config.spec import Spec
+from orchestrator.admin.observe import readiness
+from orchestrator.admin.observe.view import ClusterView, NodeView
 from orchestrator.errors import TryAgain
-from orchestrator.folder.paths import Paths
-from orchestrator.folder.state import new_state
-from orchestrator.observe import readiness
-from orchestrator.observe.view import ClusterView, NodeView
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.folder.paths import Paths
+from orchestrator.hosting.folder.state import new_state
 
 LOST = {"alarms": [readiness.DATA_IS_GONE + "n1, n3 lost their state"], "last_index": 0}
 HAS_DATA = {"alarms": [], "last_index": 5}

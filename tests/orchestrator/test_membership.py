@@ -14,21 +14,21 @@ import msgspec
 import pytest
 
 from orchestrator import progress
-from orchestrator.config.spec import NODES_MAX, Spec
-from orchestrator.errors import CheckFailed, NoQuorum, TryAgain, UsageError
-from orchestrator.folder.state import ClusterState, MembershipChange, NodeRecord, new_state
-from orchestrator.membership import execute
-from orchestrator.membership.admin_client import Member, Members
-from orchestrator.membership.commands import resolve_interrupted
-from orchestrator.membership.execute import ChangeExecutor
-from orchestrator.membership.plan import (
+from orchestrator.admin.membership import execute
+from orchestrator.admin.membership.admin_client import Member, Members
+from orchestrator.admin.membership.commands import resolve_interrupted
+from orchestrator.admin.membership.execute import ChangeExecutor
+from orchestrator.admin.membership.plan import (
     choose_removals,
     plan_addition,
     plan_removal,
     plan_replacement,
 )
-from orchestrator.observe import start_progress
-from orchestrator.observe.view import ClusterView, NodeView
+from orchestrator.admin.observe import start_progress
+from orchestrator.admin.observe.view import ClusterView, NodeView
+from orchestrator.errors import CheckFailed, NoQuorum, TryAgain, UsageError
+from orchestrator.hosting.config.spec import NODES_MAX, Spec
+from orchestrator.hosting.folder.state import ClusterState, MembershipChange, NodeRecord, new_state
 
 from .test_start_progress import view_of
 

@@ -2,10 +2,10 @@
 
 from pathlib import Path
 
-from orchestrator.config.node_settings import extend_settings, write_settings
-from orchestrator.config.spec import MIB, Spec
-from orchestrator.folder.paths import Paths
-from orchestrator.folder.state import new_record, new_state
+from orchestrator.hosting.config.node_settings import extend_settings, write_settings
+from orchestrator.hosting.config.spec import MIB, Spec
+from orchestrator.hosting.folder.paths import Paths
+from orchestrator.hosting.folder.state import new_record, new_state
 from raftcache.node.settings import StorageSettings, read_settings
 
 

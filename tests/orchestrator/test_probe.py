@@ -2,7 +2,7 @@
 
 from contextlib import closing
 
-from orchestrator.observe.probe import Prober
+from orchestrator.admin.observe.probe import Prober
 
 from ..client.fake_node import FakeNode
 

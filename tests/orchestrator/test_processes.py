@@ -12,14 +12,14 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.config.spec import GATEWAY_OFFSET, PORTS_REFUSED_BY_BROWSERS, Spec
-from orchestrator.folder import new_cluster
-from orchestrator.folder.paths import Paths
-from orchestrator.folder.state import port_offsets, save
-from orchestrator.lifecycle import start
-from orchestrator.lifecycle.start import StartPlan
-from orchestrator.processes import ports
-from orchestrator.processes.ports import (
+from orchestrator.hosting.config.spec import GATEWAY_OFFSET, PORTS_REFUSED_BY_BROWSERS, Spec
+from orchestrator.hosting.folder import new_cluster
+from orchestrator.hosting.folder.paths import Paths
+from orchestrator.hosting.folder.state import port_offsets, save
+from orchestrator.hosting.lifecycle import start
+from orchestrator.hosting.lifecycle.start import StartPlan
+from orchestrator.hosting.processes import ports
+from orchestrator.hosting.processes.ports import (
     AUTO_FIRST,
     AUTO_STEP,
     PortReservation,
@@ -27,7 +27,7 @@ from orchestrator.processes.ports import (
     owner_of,
     reserve_ports,
 )
-from orchestrator.processes.process import (
+from orchestrator.hosting.processes.process import (
     RUN_ID_VARIABLE,
     Process,
     command_line,
@@ -39,7 +39,7 @@ from orchestrator.processes.process import (
     wait_gone,
     wait_paused,
 )
-from orchestrator.temporary import TemporaryCluster
+from orchestrator.hosting.temporary import TemporaryCluster
 
 pytestmark = pytest.mark.processes
 RUN_ID = f"run-{os.getpid()}-of-this-module"  # tests run in several processes

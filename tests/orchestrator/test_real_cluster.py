@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-from orchestrator.processes.process import processes_of_run
+from orchestrator.hosting.processes.process import processes_of_run
 
 from .shell import BOUND_S, Shell, until
 

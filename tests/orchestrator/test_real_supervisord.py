@@ -11,10 +11,10 @@ from pathlib import Path
 import psutil
 import pytest
 
-from orchestrator.folder.paths import Paths
-from orchestrator.processes.process import Process, send, wait_gone
-from orchestrator.supervision import supervisor
-from orchestrator.supervision.supervisor import LOG_BACKUPS, Supervisor
+from orchestrator.hosting.folder.paths import Paths
+from orchestrator.hosting.processes.process import Process, send, wait_gone
+from orchestrator.hosting.supervision import supervisor
+from orchestrator.hosting.supervision.supervisor import LOG_BACKUPS, Supervisor
 
 pytestmark = pytest.mark.processes
 

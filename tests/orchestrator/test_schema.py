@@ -9,10 +9,10 @@ import pytest
 import yaml
 
 from orchestrator.cli import main
-from orchestrator.config.cluster_file import parse_spec
-from orchestrator.config.schema import MEANINGS, schema
-from orchestrator.config.spec import Spec
 from orchestrator.errors import BadConfiguration
+from orchestrator.hosting.config.cluster_file import parse_spec
+from orchestrator.hosting.config.schema import MEANINGS, schema
+from orchestrator.hosting.config.spec import Spec
 
 from .test_cluster_file import REFUSALS
 

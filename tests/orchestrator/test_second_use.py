@@ -2,9 +2,9 @@
 
 import pytest
 
-from orchestrator.cluster import Cluster
-from orchestrator.lifecycle.start import start_cluster
-from orchestrator.processes.process import processes_of_run, sample
+from orchestrator.hosting.cluster import Cluster
+from orchestrator.hosting.lifecycle.start import start_cluster
+from orchestrator.hosting.processes.process import processes_of_run, sample
 from raftcache.client import Client, Compacted
 from raftcache.client.recipes import Lock
 

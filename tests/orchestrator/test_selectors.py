@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from orchestrator.errors import NoQuorum, UsageError
-from orchestrator.lifecycle.selectors import Candidates, resolve
+from orchestrator.hosting.lifecycle.selectors import Candidates, resolve
 
 FIVE = Candidates(
     names=["n1", "n2", "n3", "n4", "n5"],

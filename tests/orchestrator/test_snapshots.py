@@ -11,10 +11,9 @@ import msgspec
 import pytest
 
 from orchestrator import progress
-from orchestrator.cluster import Cluster
-from orchestrator.config.spec import Spec
-from orchestrator.data import snapshots
-from orchestrator.data.snapshots import restore_snapshot, save_snapshot
+from orchestrator.admin.data import snapshots
+from orchestrator.admin.data.snapshots import restore_snapshot, save_snapshot
+from orchestrator.admin.observe.probe import ProbeResult
 from orchestrator.errors import (
     BadConfiguration,
     CheckFailed,
@@ -23,14 +22,15 @@ from orchestrator.errors import (
     TryAgain,
     UsageError,
 )
-from orchestrator.folder import new_cluster
-from orchestrator.folder.new_cluster import bootstrap_nodes
-from orchestrator.folder.paths import Paths
-from orchestrator.folder.state import load, new_state, save
-from orchestrator.lifecycle.start import plan_start
-from orchestrator.observe.probe import ProbeResult
+from orchestrator.hosting.cluster import Cluster
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.folder import new_cluster
+from orchestrator.hosting.folder.new_cluster import bootstrap_nodes
+from orchestrator.hosting.folder.paths import Paths
+from orchestrator.hosting.folder.state import load, new_state, save
+from orchestrator.hosting.lifecycle.start import plan_start
+from orchestrator.hosting.temporary import TemporaryCluster
 from orchestrator.progress import ProgressNotes
-from orchestrator.temporary import TemporaryCluster
 from raftcache.client import Client, Set
 from raftcache.errors import RaftCacheError
 from raftcache.raft.configuration import Member, bootstrap_configuration

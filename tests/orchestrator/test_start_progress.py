@@ -8,12 +8,13 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from orchestrator import access, progress
+from orchestrator import progress
+from orchestrator.admin import access
+from orchestrator.admin.observe import readiness, start_progress
+from orchestrator.admin.observe.start_progress import StartProgress
+from orchestrator.admin.observe.view import ClusterView, NodeView
 from orchestrator.errors import TryAgain
-from orchestrator.folder.paths import Paths
-from orchestrator.observe import readiness, start_progress
-from orchestrator.observe.start_progress import StartProgress
-from orchestrator.observe.view import ClusterView, NodeView
+from orchestrator.hosting.folder.paths import Paths
 from raftcache.node import main
 
 SECONDS = 60.0

@@ -12,11 +12,11 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from orchestrator.config.spec import GATEWAY_OFFSET, NODES_MAX, PORT_BAND, Spec
 from orchestrator.errors import BadConfiguration, NoCluster, TryAgain
-from orchestrator.folder import state as state_module
-from orchestrator.folder.paths import SOCKET_PATH_BYTES_MAX, Paths, locate
-from orchestrator.folder.state import (
+from orchestrator.hosting.config.spec import GATEWAY_OFFSET, NODES_MAX, PORT_BAND, Spec
+from orchestrator.hosting.folder import state as state_module
+from orchestrator.hosting.folder.paths import SOCKET_PATH_BYTES_MAX, Paths, locate
+from orchestrator.hosting.folder.state import (
     load,
     load_existing,
     locked,
@@ -25,7 +25,7 @@ from orchestrator.folder.state import (
     save,
     update_state,
 )
-from orchestrator.supervision.supervisor import configuration
+from orchestrator.hosting.supervision.supervisor import configuration
 
 
 @pytest.fixture

@@ -8,8 +8,8 @@ from typing import Any, cast
 
 import pytest
 
+from orchestrator.admin.observe.view import ClusterView
 from orchestrator.cli.tables import cache_in_short
-from orchestrator.observe.view import ClusterView
 from raftcache.client import Client
 
 from .shell import Shell

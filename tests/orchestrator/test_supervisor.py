@@ -8,14 +8,14 @@ import pytest
 from supervisor.options import ServerOptions
 
 from orchestrator.errors import BadConfiguration
-from orchestrator.folder.paths import Paths
-from orchestrator.supervision.supervisor import (
+from orchestrator.hosting.folder.paths import Paths
+from orchestrator.hosting.supervision.supervisor import (
     NEVER_RESTARTED,
     Supervisor,
     configuration,
     raise_descriptor_limit,
 )
-from orchestrator.supervision.xmlrpc import Fault, Unreachable, call
+from orchestrator.hosting.supervision.xmlrpc import Fault, Unreachable, call
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.processes.ports import is_free
+from orchestrator.hosting.processes.ports import is_free
 
 ROOT = Path(__file__).resolve().parents[2]
 BOUND_S = 120.0

@@ -5,11 +5,11 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from orchestrator.config.spec import Spec
+from orchestrator.admin.membership import transfer
+from orchestrator.admin.observe.probe import ProbeResult
 from orchestrator.errors import TryAgain, UsageError
-from orchestrator.folder.state import new_state
-from orchestrator.membership import transfer
-from orchestrator.observe.probe import ProbeResult
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.folder.state import new_state
 
 from .test_failover import BEFORE, Answers, node
 

@@ -12,8 +12,8 @@ import pytest
 from orchestrator.cli import main
 from orchestrator.errors import BadConfiguration
 from orchestrator.files import replace_file
-from orchestrator.folder.paths import Paths
-from orchestrator.folder.state import load
+from orchestrator.hosting.folder.paths import Paths
+from orchestrator.hosting.folder.state import load
 
 OTHER = 54_321
 is_root = pytest.mark.skipif(os.getuid() != 0, reason="only root can become another user")

@@ -2,12 +2,12 @@
 
 import pytest
 
-from orchestrator.config.spec import Spec
-from orchestrator.folder.paths import Paths
-from orchestrator.folder.state import new_state
-from orchestrator.observe import view
-from orchestrator.processes.process import Sample
-from orchestrator.supervision.supervisor import Child
+from orchestrator.admin.observe import view
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.folder.paths import Paths
+from orchestrator.hosting.folder.state import new_state
+from orchestrator.hosting.processes.process import Sample
+from orchestrator.hosting.supervision.supervisor import Child
 
 from .test_failover import Answers
 

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.config.spec import Spec
 from orchestrator.errors import BadConfiguration, UsageError
-from orchestrator.folder.paths import Paths
-from orchestrator.folder.state import (
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.folder.paths import Paths
+from orchestrator.hosting.folder.state import (
     ASKED,
     ClusterState,
     MembershipChange,
@@ -16,7 +16,10 @@ from orchestrator.folder.state import (
     new_state,
     save,
 )
-from orchestrator.lifecycle.volatile_data import require_surviving_majority, reset_if_data_lost
+from orchestrator.hosting.lifecycle.volatile_data import (
+    require_surviving_majority,
+    reset_if_data_lost,
+)
 
 
 def remembered(tmp_path: Path, durability: str) -> tuple[Paths, ClusterState]:

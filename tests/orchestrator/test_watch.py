@@ -7,13 +7,13 @@ from typing import Any
 
 import pytest
 
+from orchestrator.admin.data.client import OneShotClient
+from orchestrator.admin.data.watch import WatchStream
 from orchestrator.cli.commands.data import ChangePrinter
 from orchestrator.cli.console import Console
-from orchestrator.config.spec import Spec
-from orchestrator.data.client import OneShotClient
-from orchestrator.data.watch import WatchStream
 from orchestrator.errors import CheckFailed, NoCluster, TryAgain, UsageError
-from orchestrator.folder.state import ClusterState, new_state
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.folder.state import ClusterState, new_state
 
 from ..client.fake_node import FakeNode, Fields, Request, Script, refusal
 from .test_data import CLUSTER_ID, FOREVER_SECONDS, GONE, nodes_of
@@ -88,7 +88,7 @@ def test_it_goes_on_at_another_node_from_the_next_revision(stack: ExitStack) -> 
 def test_it_tells_when_no_node_answers_and_when_one_does_again(
     stack: ExitStack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("orchestrator.data.watch.TIMEOUT_SECONDS", 0)
+    monkeypatch.setattr("orchestrator.admin.data.watch.TIMEOUT_SECONDS", 0)
     refusals = itertools.repeat(refusal("no_leader"), 3)
 
     def answers_late(node: FakeNode, request: Request) -> Fields | None:

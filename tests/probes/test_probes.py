@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from orchestrator.keys.folder import KeyFolder
+from orchestrator.hosting.credentials.folder import KeyFolder
 from raftcache.gateway.http.listener import ListenError
 from raftcache.probes import ProbeServer
 from raftcache.probes.routes import NodeStatus

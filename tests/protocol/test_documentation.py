@@ -4,9 +4,9 @@ import json
 import subprocess
 import sys
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.profile import CALM
-from orchestrator.simulation.world.calls import routing_id
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.profile import CALM
+from orchestrator.verification.simulation.world.calls import routing_id
 from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET
 from raftcache.protocol.requests import ADMIN_OPS
 from raftcache.protocol.schema import REQUEST_WIRES

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from orchestrator.simulation.invariants.raft_state import ClusterChecks
+from orchestrator.verification.simulation.invariants.raft_state import ClusterChecks
 from raftcache.raft.configuration import Configuration, has_quorum
 from raftcache.raft.core import Raft
 from raftcache.raft.membership import may_take_part

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from orchestrator.simulation.invariants.raft_state import snapshot
+from orchestrator.verification.simulation.invariants.raft_state import snapshot
 from raftcache.raft.core import Raft, Ready, SnapshotPosition
 from raftcache.raft.messages import InstallSnapshot
 from raftcache.raft.types import Entry, Index, ServerId

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from orchestrator.processes.ports import reserve_ports
+from orchestrator.hosting.processes.ports import reserve_ports
 from raftcache.client import Client
 
 from ..test_tidy import MACHINE_TRACES

@@ -6,10 +6,10 @@ import threading
 
 import pytest
 
-from orchestrator.config.spec import Spec
-from orchestrator.folder.paths import Paths
-from orchestrator.folder.state import new_state, save
-from orchestrator.observe import view
+from orchestrator.admin.observe import view
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.folder.paths import Paths
+from orchestrator.hosting.folder.state import new_state, save
 
 from ..client.fake_node import FakeNode
 from .situations import ask

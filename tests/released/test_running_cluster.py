@@ -7,8 +7,8 @@ import shutil
 
 import pytest
 
-from orchestrator.processes.ports import PortReservation
-from orchestrator.processes.process import processes_of_run
+from orchestrator.hosting.processes.ports import PortReservation
+from orchestrator.hosting.processes.process import processes_of_run
 from raftcache.client import Client
 
 from ..orchestrator.shell import ROOT, Shell

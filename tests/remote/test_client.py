@@ -5,8 +5,8 @@ from contextlib import closing
 
 import pytest
 
+from orchestrator.admin.remote.access import RemoteAccess
 from orchestrator.errors import OutcomeUnknown
-from orchestrator.remote.access import RemoteAccess
 
 from ..client.fake_node import FakeNode, Fields, Request, found
 

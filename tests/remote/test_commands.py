@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from orchestrator.config.spec import PORT_BAND
+from orchestrator.hosting.config.spec import PORT_BAND
 from raftcache.node.snapshots.download import PART_BYTES
 from raftcache.storage.snapshot_export import read_export
 from raftcache.store.snapshots.reader import Restorer

@@ -6,8 +6,8 @@ from contextlib import ExitStack, closing
 
 import pytest
 
+from orchestrator.admin.remote.access import RemoteAccess
 from orchestrator.errors import NoCluster, NoQuorum, UsageError
-from orchestrator.remote.access import RemoteAccess
 
 from ..client.fake_node import FakeNode, Fields, Request
 

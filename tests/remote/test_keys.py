@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.keys.folder import KeyFolder
-from orchestrator.observe.view import NodeView
-from orchestrator.remote.view import RemoteView
+from orchestrator.admin.observe.view import NodeView
+from orchestrator.admin.remote.view import RemoteView
+from orchestrator.hosting.credentials.folder import KeyFolder
 from raftcache.key_files import Trusted, TrustedClient
 
 from ..end_to_end.nodes import Nodes, wait_until, write_settings

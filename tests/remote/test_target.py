@@ -8,16 +8,16 @@ from types import SimpleNamespace
 
 import pytest
 
+from orchestrator.admin.remote.access import RemoteAccess
 from orchestrator.cli.command import Call
 from orchestrator.cli.console import Console
 from orchestrator.cli.dispatch import build_parser, find_command, run
 from orchestrator.cli.registry import ENTRIES, WITH_ENDPOINTS
 from orchestrator.cli.target import hint_for, require_remote_command
-from orchestrator.config.spec import Spec
 from orchestrator.errors import UsageError
-from orchestrator.folder.paths import locate
-from orchestrator.folder.state import new_state, save
-from orchestrator.remote.access import RemoteAccess
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.folder.paths import locate
+from orchestrator.hosting.folder.state import new_state, save
 
 from ..orchestrator.shell import run_here
 

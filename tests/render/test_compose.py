@@ -8,8 +8,8 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 import yaml
 
-from orchestrator.config.cluster_file import parse_spec
-from orchestrator.render.compose import render_compose
+from orchestrator.hosting.config.cluster_file import parse_spec
+from orchestrator.hosting.render.compose import render_compose
 
 from .checkers import complaints_of
 

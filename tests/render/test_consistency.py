@@ -5,16 +5,16 @@ import re
 import pytest
 import yaml
 
-from orchestrator.config.cluster_file import parse_spec
-from orchestrator.config.node_settings import shared_sections
 from orchestrator.errors import BadConfiguration
-from orchestrator.render.compose import render_compose
-from orchestrator.render.files import write_files
-from orchestrator.render.kubernetes import render_kubernetes
-from orchestrator.render.node_names import kubernetes_name, names_of
-from orchestrator.render.systemd import render_systemd
-from orchestrator.render.timing import with_round_trip
-from orchestrator.standalone.options import read_options
+from orchestrator.hosting.config.cluster_file import parse_spec
+from orchestrator.hosting.config.node_settings import shared_sections
+from orchestrator.hosting.render.compose import render_compose
+from orchestrator.hosting.render.files import write_files
+from orchestrator.hosting.render.kubernetes import render_kubernetes
+from orchestrator.hosting.render.node_names import kubernetes_name, names_of
+from orchestrator.hosting.render.systemd import render_systemd
+from orchestrator.hosting.render.timing import with_round_trip
+from orchestrator.hosting.standalone.options import read_options
 
 from ..orchestrator.shell import ROOT
 from .generated import COMMANDS

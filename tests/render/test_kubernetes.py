@@ -3,9 +3,9 @@
 import pytest
 import yaml
 
-from orchestrator.config.cluster_file import parse_spec
 from orchestrator.errors import BadConfiguration
-from orchestrator.render.kubernetes import render_kubernetes
+from orchestrator.hosting.config.cluster_file import parse_spec
+from orchestrator.hosting.render.kubernetes import render_kubernetes
 
 from .checkers import complaints_of
 

@@ -11,8 +11,8 @@ import pytest
 import yaml
 
 from orchestrator.cli import main
-from orchestrator.config.spec import Spec
-from orchestrator.render.kubernetes import render_kubernetes
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.render.kubernetes import render_kubernetes
 from raftcache.client import Client
 
 from ..end_to_end.nodes import ROOT, wait_until

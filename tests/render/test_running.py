@@ -4,8 +4,8 @@ import subprocess
 
 import pytest
 
-from orchestrator.config.cluster_file import parse_spec
-from orchestrator.render.targets import TARGETS
+from orchestrator.hosting.config.cluster_file import parse_spec
+from orchestrator.hosting.render.targets import TARGETS
 from raftcache.client import Client
 
 from ..end_to_end.nodes import ROOT

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.config.cluster_file import parse_spec
-from orchestrator.keys.folder import KeyFolder
-from orchestrator.render.kubernetes import render_kubernetes
+from orchestrator.hosting.config.cluster_file import parse_spec
+from orchestrator.hosting.credentials.folder import KeyFolder
+from orchestrator.hosting.render.kubernetes import render_kubernetes
 from raftcache.client import Client
 
 from ..docs.pages import ROOT, files

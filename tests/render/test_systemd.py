@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from orchestrator.config.cluster_file import parse_spec
 from orchestrator.errors import BadConfiguration
-from orchestrator.render.systemd import render_systemd
+from orchestrator.hosting.config.cluster_file import parse_spec
+from orchestrator.hosting.render.systemd import render_systemd
 from raftcache.node.main import CROWD_FILE_DESCRIPTORS, OWN_FILE_DESCRIPTORS, SPARE_FILE_DESCRIPTORS
 
 from .checkers import complaints_of

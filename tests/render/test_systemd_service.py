@@ -5,8 +5,8 @@ import shutil
 import pytest
 
 from orchestrator.cli import main
-from orchestrator.config.spec import Spec
-from orchestrator.render.systemd import render_systemd
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.render.systemd import render_systemd
 
 from ..end_to_end.nodes import wait_until
 from . import machine

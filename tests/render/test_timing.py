@@ -2,9 +2,9 @@
 
 import pytest
 
-from orchestrator.config.cluster_file import parse_spec
-from orchestrator.config.spec import Spec
-from orchestrator.render.timing import with_round_trip
+from orchestrator.hosting.config.cluster_file import parse_spec
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.render.timing import with_round_trip
 
 
 @pytest.mark.parametrize("round_trip", [0, 1, 10])

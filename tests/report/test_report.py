@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from orchestrator.report.linearization import effect_times
-from orchestrator.report.report import Fault, Run, page_data, render
-from orchestrator.verify.history import Arguments, Operation, Result
+from orchestrator.verification.checker.history import Arguments, Operation, Result
+from orchestrator.verification.report.linearization import effect_times
+from orchestrator.verification.report.report import Fault, Run, page_data, render
 
 MS = 1_000_000
 

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from orchestrator.simulation.run import Options, run_seed
+from orchestrator.verification.simulation.run import Options, run_seed
 
 pytestmark = pytest.mark.slow
 
@@ -15,7 +15,7 @@ SHORTER = Options(changes={"events": 1_500})
 LOOKED_AT = Options(changes={"events": 1_500}, verbose=True)
 PROGRAM = """
 import json, sys
-from orchestrator.simulation.run import Options, run_seed
+from orchestrator.verification.simulation.run import Options, run_seed
 options = Options(changes={"events": 1_500})
 print(json.dumps([run_seed(seed, options).trace_hash for seed in json.loads(sys.argv[1])]))
 """

@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.profile import CALM
-from orchestrator.simulation.verdict.final_state import check_final_state
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.profile import CALM
+from orchestrator.verification.simulation.verdict.final_state import check_final_state
 from raftcache.store.records import Change
 
 KEY = b"k"

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from orchestrator.simulation.run import Options, run_seed
+from orchestrator.verification.simulation.run import Options, run_seed
 
 CALM = Options(profile="calm", changes={"events": 1_500, "faults": ["kill"]})
 

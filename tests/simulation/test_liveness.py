@@ -2,12 +2,12 @@
 
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster, let_join
-from orchestrator.simulation.nemesis.all_faults import KINDS
-from orchestrator.simulation.nemesis.injector import FaultInjector
-from orchestrator.simulation.verdict.final_state import check_answered, check_rest
-from orchestrator.simulation.verdict.liveness import settle_members
-from orchestrator.simulation.world.network import isolated
+from orchestrator.verification.simulation.cluster import SimulatedCluster, let_join
+from orchestrator.verification.simulation.nemesis.all_faults import KINDS
+from orchestrator.verification.simulation.nemesis.injector import FaultInjector
+from orchestrator.verification.simulation.verdict.final_state import check_answered, check_rest
+from orchestrator.verification.simulation.verdict.liveness import settle_members
+from orchestrator.verification.simulation.world.network import isolated
 from raftcache.node.requests.pending import ForwardedRequests
 from raftcache.raft import core, membership
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.simulation.run import Options, run_seed
+from orchestrator.verification.simulation.run import Options, run_seed
 from tests.mutation.bugs.retries import RETRY_BUGS
 from tests.mutation.planting import Planted
 

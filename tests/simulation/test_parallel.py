@@ -6,9 +6,9 @@ import time
 
 import pytest
 
-from orchestrator.simulation import parallel
-from orchestrator.simulation.parallel import Lost, Tally, run_seeds
-from orchestrator.simulation.run import Options, Outcome, run_seed
+from orchestrator.verification.simulation import parallel
+from orchestrator.verification.simulation.parallel import Lost, Tally, run_seeds
+from orchestrator.verification.simulation.run import Options, Outcome, run_seed
 
 pytestmark = pytest.mark.processes
 

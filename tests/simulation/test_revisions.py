@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from orchestrator.simulation.profile import Profile
-from orchestrator.simulation.verdict.history import history_errors, revision_errors
-from orchestrator.simulation.workload.clients import FAILED, OK, UNKNOWN, Operation
+from orchestrator.verification.simulation.profile import Profile
+from orchestrator.verification.simulation.verdict.history import history_errors, revision_errors
+from orchestrator.verification.simulation.workload.clients import FAILED, OK, UNKNOWN, Operation
 
 
 def operation(op: str, at: tuple[int, int], fields: dict[str, Any], **more: Any) -> Operation:

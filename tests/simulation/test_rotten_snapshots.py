@@ -5,12 +5,12 @@ from random import Random
 
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.invariants.durable_log import DurableLog
-from orchestrator.simulation.nemesis.all_faults import KINDS
-from orchestrator.simulation.nemesis.disk_faults import rot_snapshot
-from orchestrator.simulation.nemesis.injector import FaultInjector
-from orchestrator.simulation.profile import Profile
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.invariants.durable_log import DurableLog
+from orchestrator.verification.simulation.nemesis.all_faults import KINDS
+from orchestrator.verification.simulation.nemesis.disk_faults import rot_snapshot
+from orchestrator.verification.simulation.nemesis.injector import FaultInjector
+from orchestrator.verification.simulation.profile import Profile
 from raftcache.raft.types import Entry, EntryKind, HardState, Index, Term
 from raftcache.storage.recovery import Recovered, list_segments
 from raftcache.storage.snapshot_catalog import SnapshotCatalog

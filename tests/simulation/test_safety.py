@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.raft.messages import TimeoutNow
 from raftcache.raft.types import HardState
 

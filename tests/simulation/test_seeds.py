@@ -6,17 +6,17 @@ Repeat one with ``bin/cluster simulate --seed N``.
 import msgspec
 import pytest
 
-from orchestrator.simulation.cluster import SimulatedCluster
-from orchestrator.simulation.nemesis.all_faults import COMPANIONS, KINDS
-from orchestrator.simulation.nemesis.crash_points import (
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.nemesis.all_faults import COMPANIONS, KINDS
+from orchestrator.verification.simulation.nemesis.crash_points import (
     NEEDS,
     POINTS,
 )
-from orchestrator.simulation.profile import Profile
-from orchestrator.simulation.profiles import PROFILES, draw_profile
-from orchestrator.simulation.run import Options, Outcome, run_seed
-from orchestrator.simulation.verdict.history import history_errors
-from orchestrator.simulation.workload.clients import Workload
+from orchestrator.verification.simulation.profile import Profile
+from orchestrator.verification.simulation.profiles import PROFILES, draw_profile
+from orchestrator.verification.simulation.run import Options, Outcome, run_seed
+from orchestrator.verification.simulation.verdict.history import history_errors
+from orchestrator.verification.simulation.workload.clients import Workload
 
 from ..effort import scaled
 

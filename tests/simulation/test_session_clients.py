@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from orchestrator.simulation.run import Options, run_seed
+from orchestrator.verification.simulation.run import Options, run_seed
 from raftcache.store.keyspace import Keyspace
 from raftcache.store.results import Failure, Result
 from raftcache.store.sessions import Sessions

@@ -3,8 +3,8 @@
 import msgspec
 import pytest
 
-from orchestrator.simulation.run import Options, Outcome, run_seed
-from orchestrator.simulation.shrink import shrink, signature
+from orchestrator.verification.simulation.run import Options, Outcome, run_seed
+from orchestrator.verification.simulation.shrink import shrink, signature
 from raftcache.node import raft_driver
 from raftcache.raft.core import Ready
 

@@ -10,10 +10,10 @@ import pytest
 
 from orchestrator.cli import main
 from orchestrator.cli.commands import simulate
-from orchestrator.simulation import run
-from orchestrator.simulation.parallel import Lost
-from orchestrator.simulation.profiles import PROFILES
-from orchestrator.simulation.run import Options, Outcome, run_seed
+from orchestrator.verification.simulation import run
+from orchestrator.verification.simulation.parallel import Lost
+from orchestrator.verification.simulation.profiles import PROFILES
+from orchestrator.verification.simulation.run import Options, Outcome, run_seed
 from raftcache.node import raft_driver
 from raftcache.raft.core import Ready
 

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from orchestrator.cli import main
-from orchestrator.simulation.nemesis.all_faults import KINDS
-from orchestrator.simulation.nemesis.crash_points import POINTS
+from orchestrator.verification.simulation.nemesis.all_faults import KINDS
+from orchestrator.verification.simulation.nemesis.crash_points import POINTS
 
 PAGE = (Path(__file__).resolve().parents[2] / "docs/internals/testing.md").read_text()
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from orchestrator.simulation.run import Options, run_seed
+from orchestrator.verification.simulation.run import Options, run_seed
 from raftcache.store.results import Failure, Watch, WatchResult
 from raftcache.store.watch_events import EventFeed
 

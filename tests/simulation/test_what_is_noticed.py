@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from orchestrator.simulation.run import Options, run_seed
+from orchestrator.verification.simulation.run import Options, run_seed
 from tests.mutation.catalogue import bug_named
 from tests.mutation.planting import Planted
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from orchestrator.simulation.profiles import PROFILES
-from orchestrator.simulation.run import Options, run_seed
+from orchestrator.verification.simulation.profiles import PROFILES
+from orchestrator.verification.simulation.run import Options, run_seed
 from raftcache.node.requests import watches
 from raftcache.store import sessions
 from raftcache.store.sessions import SessionLimits

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from orchestrator.remote.access import RemoteAccess
+from orchestrator.admin.remote.access import RemoteAccess
 from tests.end_to_end.nodes import ROOT, wait_until
 
 pytestmark = pytest.mark.processes

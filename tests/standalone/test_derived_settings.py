@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from orchestrator.errors import BadConfiguration
-from orchestrator.standalone.addresses import parse_address, parse_listen_address
-from orchestrator.standalone.gateway import read_gateway_settings
-from orchestrator.standalone.launch import node_settings
-from orchestrator.standalone.options import read_options
+from orchestrator.hosting.standalone.addresses import parse_address, parse_listen_address
+from orchestrator.hosting.standalone.gateway import read_gateway_settings
+from orchestrator.hosting.standalone.launch import node_settings
+from orchestrator.hosting.standalone.options import read_options
 
 PROTECTION = {"tls-certificate": "c.pem", "tls-key": "k.pem", "tokens": "tokens"}
 

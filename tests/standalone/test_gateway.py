@@ -11,8 +11,8 @@ import time
 import pytest
 
 from orchestrator.errors import BadConfiguration, UsageError
-from orchestrator.keys.folder import KeyFolder
-from orchestrator.standalone.gateway import read_gateway_settings
+from orchestrator.hosting.credentials.folder import KeyFolder
+from orchestrator.hosting.standalone.gateway import read_gateway_settings
 from raftcache.client import Unreachable
 from raftcache.gateway.main import follow_members
 from raftcache.gateway.settings import NodeAddress

@@ -3,8 +3,8 @@
 import pytest
 
 from orchestrator.errors import OrchestratorError
-from orchestrator.standalone.launch import node_settings
-from orchestrator.standalone.options import OWN_KEYS, flags, read_options, variable_of
+from orchestrator.hosting.standalone.launch import node_settings
+from orchestrator.hosting.standalone.options import OWN_KEYS, flags, read_options, variable_of
 
 EXAMPLES = {
     "data": "d",

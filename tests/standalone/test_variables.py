@@ -3,7 +3,7 @@
 import pytest
 
 from orchestrator.errors import BadConfiguration
-from orchestrator.standalone import gateway, options
+from orchestrator.hosting.standalone import gateway, options
 
 from ..orchestrator.shell import Shell
 

@@ -1,6 +1,6 @@
 """What the storage tests are made of: one cluster, one node, small segments."""
 
-from orchestrator.simulation.world.disk import SimulatedDisk
+from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.raft.configuration import Member, bootstrap_configuration
 from raftcache.raft.types import Entry, EntryKind, HardState
 from raftcache.storage.directory import bootstrap, open_directory

@@ -1,6 +1,6 @@
 """What the snapshot tests are made of: metas, slices, files."""
 
-from orchestrator.simulation.world.disk import SimulatedDisk
+from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.raft.configuration import bootstrap_configuration
 from raftcache.storage.files import Files
 from raftcache.storage.snapshot_catalog import SnapshotCatalog

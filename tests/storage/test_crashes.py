@@ -9,7 +9,7 @@ from random import Random
 
 import pytest
 
-from orchestrator.simulation.world.disk import PowerCut, SimulatedDisk
+from orchestrator.verification.simulation.world.disk import PowerCut, SimulatedDisk
 from raftcache.errors import StorageError, WrongDirectory
 from raftcache.raft.types import Entry
 

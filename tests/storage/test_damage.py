@@ -5,7 +5,7 @@ from zlib import crc32
 
 import pytest
 
-from orchestrator.simulation.world.disk import PowerCut, SimulatedDisk
+from orchestrator.verification.simulation.world.disk import PowerCut, SimulatedDisk
 from raftcache.errors import CorruptRecord
 from raftcache.raft.types import HardState
 from raftcache.storage.wal import Batch, decode_batches, encode_batches

@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from orchestrator.simulation.world.disk import SimulatedDisk
+from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.errors import (
     CorruptRecord,
     DirectoryLocked,

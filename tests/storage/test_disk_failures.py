@@ -7,7 +7,7 @@ from itertools import count
 
 import pytest
 
-from orchestrator.simulation.world.disk import SECTOR_BYTES, SimulatedDisk
+from orchestrator.verification.simulation.world.disk import SECTOR_BYTES, SimulatedDisk
 from raftcache.errors import DiskFailed
 from raftcache.storage.wal import Wal
 from raftcache.storage.wal_writer import WalWriter

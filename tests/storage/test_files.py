@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from orchestrator.simulation.world.disk import SimulatedDisk
+from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.storage.files import OS_FILES, Files
 from raftcache.storage.memory import MemoryFiles
 

@@ -11,7 +11,7 @@ from zlib import crc32
 
 import pytest
 
-from orchestrator.simulation.world.disk import SimulatedDisk
+from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.errors import WrongDirectory
 from raftcache.raft.types import Entry, EntryKind, HardState
 from raftcache.storage.wal import Batch, Wal

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from orchestrator.simulation.world.disk import SimulatedDisk
+from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.storage import snapshot_export as export_module
 from raftcache.storage import snapshot_file, wal_format
 from raftcache.storage.snapshot_export import export

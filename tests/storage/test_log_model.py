@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from orchestrator.simulation.world.disk import SimulatedDisk
+from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.raft.types import Entry, HardState
 from raftcache.storage.identity import Durability
 from raftcache.storage.recovery import Recovered

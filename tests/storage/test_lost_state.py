@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 import pytest
 
-from orchestrator.simulation.world.disk import PowerCut, SimulatedDisk
+from orchestrator.verification.simulation.world.disk import PowerCut, SimulatedDisk
 from raftcache.errors import DirectoryLocked, StateLost, StorageError, WrongDirectory
 from raftcache.raft.types import HardState
 from raftcache.storage.directory import bootstrap, open_directory, start_new_incarnation

@@ -6,7 +6,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from orchestrator.simulation.world.disk import SimulatedDisk
+from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.errors import CorruptRecord, WrongDirectory
 from raftcache.raft.types import Entry, HardState
 from raftcache.storage.directory import bootstrap

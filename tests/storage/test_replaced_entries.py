@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.simulation.world.disk import SimulatedDisk
+from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.errors import WrongDirectory
 from raftcache.raft.types import Entry
 from raftcache.storage.wal import Wal

@@ -8,7 +8,7 @@ from itertools import count
 
 import pytest
 
-from orchestrator.simulation.world.disk import PowerCut, SimulatedDisk
+from orchestrator.verification.simulation.world.disk import PowerCut, SimulatedDisk
 from raftcache.errors import StorageError
 from raftcache.raft.types import Entry, HardState
 from raftcache.storage.recovery import Recovered

@@ -6,7 +6,7 @@ from zlib import crc32
 
 import pytest
 
-from orchestrator.simulation.world.disk import SimulatedDisk
+from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.errors import CorruptRecord, DiskFailed, StorageError, WrongDirectory
 from raftcache.raft.configuration import bootstrap_configuration, encode_configuration
 from raftcache.raft.types import Entry, EntryKind

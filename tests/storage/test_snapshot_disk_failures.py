@@ -4,7 +4,7 @@ import errno
 
 import pytest
 
-from orchestrator.simulation.world.disk import SimulatedDisk
+from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.storage.snapshot_file import SnapshotFailed, SnapshotReader, SnapshotWriter
 
 from .builders import (

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from orchestrator.simulation.world.disk import PowerCut, SimulatedDisk
+from orchestrator.verification.simulation.world.disk import PowerCut, SimulatedDisk
 from raftcache.errors import CorruptRecord, StorageError, WrongDirectory
 from raftcache.storage.directory import bootstrap
 from raftcache.storage.files import OS_FILES

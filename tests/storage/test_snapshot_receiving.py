@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from orchestrator.simulation.world.disk import SimulatedDisk
+from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.errors import CorruptRecord, MalformedFrames, WrongDirectory
 from raftcache.storage.snapshot_file import (
     SnapshotReader,

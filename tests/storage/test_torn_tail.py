@@ -7,7 +7,7 @@ from itertools import pairwise, product
 
 import pytest
 
-from orchestrator.simulation.world.disk import SimulatedDisk
+from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.errors import CorruptRecord
 from raftcache.raft.types import Entry
 from raftcache.storage.wal_format import SECTOR_BYTES

@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from orchestrator.errors import OrchestratorError, UsageError
-from orchestrator.temporary import TemporaryCluster
+from orchestrator.hosting.temporary import TemporaryCluster
 from orchestrator.testing import RaftCluster, RecordingClient
 from orchestrator.testing.recording import Recording
 

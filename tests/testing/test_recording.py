@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from orchestrator.testing.recording import Recording, RecordingClient, Text, assert_linearizable
-from orchestrator.verify.history import Arguments, Result, read_history
+from orchestrator.verification.checker.history import Arguments, Result, read_history
 from raftcache.client import Conflict, OutcomeUnknown, Record, Written
 
 

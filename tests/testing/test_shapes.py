@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from orchestrator.config.cluster_file import parse_spec
 from orchestrator.errors import UsageError
+from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.testing.pool import Shape, read_shape
 
 

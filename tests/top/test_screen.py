@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from orchestrator.observe.view import ClusterView, NodeView
-from orchestrator.top.rates import NodeRates, quantile, rates
-from orchestrator.top.screen import Screen
+from orchestrator.admin.observe.view import ClusterView, NodeView
+from orchestrator.cli.top.rates import NodeRates, quantile, rates
+from orchestrator.cli.top.screen import Screen
 
 BUCKETS = 16
 

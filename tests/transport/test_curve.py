@@ -10,7 +10,7 @@ import msgspec
 import pytest
 import zmq
 
-from orchestrator.keys.folder import KeyFolder
+from orchestrator.hosting.credentials.folder import KeyFolder
 from raftcache.errors import KeyFileError
 from raftcache.key_files import (
     encrypt,

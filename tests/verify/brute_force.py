@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from orchestrator.verify.history import Operation
+from orchestrator.verification.checker.history import Operation
 
 MISSING = 0
 INTEGERS = range(-(2**63), 2**63)

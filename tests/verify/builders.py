@@ -4,7 +4,7 @@ import random
 from collections.abc import Sequence
 from typing import Any, Literal
 
-from orchestrator.verify.history import OBSERVING_ERRORS, Arguments, Operation, Result
+from orchestrator.verification.checker.history import OBSERVING_ERRORS, Arguments, Operation, Result
 
 MS = 1_000_000
 Outcome = Literal["ok", "failed", "unknown"]

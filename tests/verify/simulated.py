@@ -12,7 +12,7 @@ from functools import partial
 
 import msgspec
 
-from orchestrator.verify.history import Arguments, Operation, Result, number
+from orchestrator.verification.checker.history import Arguments, Operation, Result, number
 
 MILLISECOND = 1_000_000
 

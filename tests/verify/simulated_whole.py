@@ -9,7 +9,15 @@ from typing import Any
 
 import msgspec
 
-from orchestrator.verify.history import Arguments, Compare, Fence, Operation, Part, Result, number
+from orchestrator.verification.checker.history import (
+    Arguments,
+    Compare,
+    Fence,
+    Operation,
+    Part,
+    Result,
+    number,
+)
 
 from .simulated import MILLISECOND, Load, Recording, Store
 

@@ -4,12 +4,12 @@ import random
 
 import pytest
 
-from orchestrator.verify import (
+from orchestrator.verification.checker import (
     search,
 )
-from orchestrator.verify.linearizability import Verdict, check
-from orchestrator.verify.moves import moves_of
-from orchestrator.verify.search import Evidence, Found
+from orchestrator.verification.checker.linearizability import Verdict, check
+from orchestrator.verification.checker.moves import moves_of
+from orchestrator.verification.checker.search import Evidence, Found
 
 from .brute_force import explained
 from .builders import draw, op

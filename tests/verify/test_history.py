@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orchestrator.verify.history import (
+from orchestrator.verification.checker.history import (
     Binary,
     Header,
     HistoryError,

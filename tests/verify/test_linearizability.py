@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from orchestrator.verify.history import Operation
-from orchestrator.verify.linearizability import Budget, Verdict, check
+from orchestrator.verification.checker.history import Operation
+from orchestrator.verification.checker.linearizability import Budget, Verdict, check
 
 from ..effort import scaled
 from .brute_force import explained

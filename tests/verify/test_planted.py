@@ -9,9 +9,9 @@ import pytest
 from hypothesis import HealthCheck, assume, given, settings
 from hypothesis import strategies as st
 
-from orchestrator.verify.explain import explain, shrink
-from orchestrator.verify.history import Operation, number
-from orchestrator.verify.linearizability import Verdict, check
+from orchestrator.verification.checker.explain import explain, shrink
+from orchestrator.verification.checker.history import Operation, number
+from orchestrator.verification.checker.linearizability import Verdict, check
 
 from ..effort import scaled
 from .simulated import FaultyStore, Load, Recording, record

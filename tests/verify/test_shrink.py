@@ -5,14 +5,14 @@ import random
 import msgspec
 import pytest
 
-from orchestrator.verify.explain import (
+from orchestrator.verification.checker.explain import (
     Contradiction,
     explain,
     show,
     shrink,
 )
-from orchestrator.verify.history import Binary, Operation
-from orchestrator.verify.linearizability import Budget, Verdict, check
+from orchestrator.verification.checker.history import Binary, Operation
+from orchestrator.verification.checker.linearizability import Budget, Verdict, check
 
 from .brute_force import explained
 from .builders import draw, loosened, op

@@ -5,10 +5,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from orchestrator.verify.check import judge
-from orchestrator.verify.history import Header, History, Operation, Result
-from orchestrator.verify.linearizability import Verdict
-from orchestrator.verify.summary import Summary, Writes, summarize
+from orchestrator.verification.checker.check import judge
+from orchestrator.verification.checker.history import Header, History, Operation, Result
+from orchestrator.verification.checker.linearizability import Verdict
+from orchestrator.verification.checker.summary import Summary, Writes, summarize
 
 from .builders import op
 from .simulated import Load, record

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orchestrator.verify.check import judge
-from orchestrator.verify.history import Header, HistoryWriter, read_history
-from orchestrator.verify.linearizability import Verdict, check
+from orchestrator.verification.checker.check import judge
+from orchestrator.verification.checker.history import Header, HistoryWriter, read_history
+from orchestrator.verification.checker.linearizability import Verdict, check
 
 from .simulated import Load
 from .simulated_whole import FAULTS, WholeRecording

@@ -11,14 +11,14 @@ import msgspec
 
 from raftcache.client.discovery import ENDPOINTS_VARIABLE as ENDPOINTS
 
-from ...bench.loads import Load
-from ...bench.measure import Row, Times
-from ...bench.profiling import Profile
-from ...bench.python_build import describe_python
-from ...bench.suite import PROFILE_TIMES, SUITE, SUITE_TIMES, run_suite, site
-from ...config.units import format_size, parse_size_bytes
 from ...display import counted
 from ...errors import EXIT_OK, UsageError
+from ...hosting.config.units import format_size, parse_size_bytes
+from ...verification.bench.loads import Load
+from ...verification.bench.measure import Row, Times
+from ...verification.bench.profiling import Profile
+from ...verification.bench.python_build import describe_python
+from ...verification.bench.suite import PROFILE_TIMES, SUITE, SUITE_TIMES, run_suite, site
 from ..command import Call, argument, command, number
 from ..console import Console
 

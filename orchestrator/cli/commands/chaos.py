@@ -3,15 +3,15 @@
 import secrets
 from pathlib import Path
 
-from ...chaos.parser import read_scenario
-from ...chaos.report import Printer, timeline
-from ...chaos.results import Results, runs_beside
-from ...chaos.runner import run_scenario
-from ...chaos.scenario import SHIPPED, Scenario, find, plan, shipped
-from ...demo import demo
 from ...display import counted
 from ...documentation import find_page
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN, UsageError
+from ...verification.chaos.parser import read_scenario
+from ...verification.chaos.report import Printer, timeline
+from ...verification.chaos.results import Results, runs_beside
+from ...verification.chaos.runner import run_scenario
+from ...verification.chaos.scenario import SHIPPED, Scenario, find, plan, shipped
+from ...verification.demo import demo
 from ..command import Call, argument, command, number
 
 _REPEATS_MAX = 1_000

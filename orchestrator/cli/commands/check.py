@@ -6,12 +6,12 @@ from typing import Literal
 
 import msgspec
 
-from ...config.characters import encoding_of
-from ...config.cluster_file import read_spec
-from ...config.schema import schema
 from ...display import counted, shell_word
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, BadConfiguration, NoCluster
-from ...folder.paths import describe_non_file
+from ...hosting.config.characters import encoding_of
+from ...hosting.config.cluster_file import read_spec
+from ...hosting.config.schema import schema
+from ...hosting.folder.paths import describe_non_file
 from ..command import Call, argument, command
 
 HEAD_BYTES = 4_096
@@ -94,9 +94,9 @@ def run_check(call: Call) -> int:
 
 def _check_history(call: Call, path: Path) -> int:
     """Check a recorded history, as `chaos` does at its end."""
-    from ...verify.check import judge
-    from ...verify.history import HistoryError, read_history
-    from ...verify.linearizability import Verdict
+    from ...verification.checker.check import judge
+    from ...verification.checker.history import HistoryError, read_history
+    from ...verification.checker.linearizability import Verdict
 
     try:
         judgement = judge(read_history(path))

@@ -8,10 +8,10 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import Any
 
-from ...config.units import parse_duration_ms
-from ...data.client import TIMEOUT_SECONDS, OneShotClient
+from ...admin.data.client import TIMEOUT_SECONDS, OneShotClient
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, OrchestratorError, UsageError
-from ...folder.state import ClusterState
+from ...hosting.config.units import parse_duration_ms
+from ...hosting.folder.state import ClusterState
 from ..command import Call, argument, command, exclusive, to_seconds
 from ..console import Console, as_json_value, closed_streams, one_line, printable
 
@@ -372,7 +372,7 @@ def run_watch(call: Call) -> int:
         bin/cluster watch --from-rev 1            # past changes as well
         bin/cluster watch jobs -n 1 && echo new   # wait for one change
     """
-    from ...data.watch import WatchStream
+    from ...admin.data.watch import WatchStream
 
     options, console = call.options, call.console
     if options.key is not None and options.prefix is not None:

@@ -4,10 +4,10 @@ import os
 from pathlib import Path
 
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, UsageError
-from ...folder.paths import FILE_NAME, FILE_VARIABLE, STATE_NAME, Paths, working_folder
-from ...folder.runs import run_in
-from ...lifecycle.stop import StopResult, stop_cluster, stop_run
-from ...lifecycle.volatile_data import stop_loses_data
+from ...hosting.folder.paths import FILE_NAME, FILE_VARIABLE, STATE_NAME, Paths, working_folder
+from ...hosting.folder.runs import run_in
+from ...hosting.lifecycle.stop import StopResult, stop_cluster, stop_run
+from ...hosting.lifecycle.volatile_data import stop_loses_data
 from ..command import Call, argument, command
 from ..console import Console
 

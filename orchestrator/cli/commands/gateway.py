@@ -7,8 +7,8 @@ from pathlib import Path
 
 from ...errors import BadConfiguration
 from ...extra import require_extra
-from ...processes.environment import program_environment
-from ...standalone.gateway import FLAGS, read_gateway_settings
+from ...hosting.processes.environment import program_environment
+from ...hosting.standalone.gateway import FLAGS, read_gateway_settings
 from ..command import Call, argument, command
 
 

@@ -7,7 +7,7 @@ from ...errors import EXIT_OK
 from ..command import Call, argument, command
 
 if TYPE_CHECKING:
-    from ...keys.folder import KeyFolder
+    from ...hosting.credentials.folder import KeyFolder
 
 _FOLDER = argument("folder", metavar="DIR", type=Path, help="the folder with the keys")
 _ROLES = ("read", "write", "admin")
@@ -35,7 +35,7 @@ def run_keys_create(call: Call) -> int:
         raftcache node --keys keys …                  # on each host
         RAFTCACHE_KEY=keys/client-admin.json python service.py
     """
-    from ...keys.folder import KeyFolder
+    from ...hosting.credentials.folder import KeyFolder
 
     folder = KeyFolder.create(call.options.folder, call.options.nodes)
     files = sorted(path.name for path in folder.path.glob("*.json"))
@@ -110,7 +110,7 @@ def run_keys_replace(call: Call) -> int:
         bin/cluster keys replace keys web --next   # when the client has its new file
         bin/cluster keys replace keys cluster      # by which clients know the nodes
     """
-    from ...keys.folder import CLUSTER
+    from ...hosting.credentials.folder import CLUSTER
 
     folder, options = _open(call), call.options
     step = folder.replace(options.name, proceed=options.proceed)
@@ -171,6 +171,6 @@ def run_keys_list(call: Call) -> int:
 
 
 def _open(call: Call) -> "KeyFolder":
-    from ...keys.folder import KeyFolder
+    from ...hosting.credentials.folder import KeyFolder
 
     return KeyFolder(call.options.folder)

@@ -6,16 +6,16 @@ from typing import Any
 from raftcache.narration.elections import Elections, explain
 from raftcache.narration.sentences import narrate
 
-from ...config.spec import GATEWAY
+from ...admin.links.description import describe_order
+from ...admin.links.state import parse_rules
+from ...admin.observe.logs import SUPERVISOR, follow, last_lines, log_path
+from ...admin.observe.probe import is_listening
+from ...admin.observe.view import observe_once
 from ...errors import EXIT_OK, NoCluster
-from ...folder.paths import Paths
-from ...folder.state import ClusterState, load_existing
-from ...lifecycle.selectors import HELP, Candidates, resolve
-from ...links.description import describe_order
-from ...links.state import parse_rules
-from ...observe.logs import SUPERVISOR, follow, last_lines, log_path
-from ...observe.probe import is_listening
-from ...observe.view import observe_once
+from ...hosting.config.spec import GATEWAY
+from ...hosting.folder.paths import Paths
+from ...hosting.folder.state import ClusterState, load_existing
+from ...hosting.lifecycle.selectors import HELP, Candidates, resolve
 from ..command import Call, argument, command, number, to_seconds
 from ..console import Console, printable
 

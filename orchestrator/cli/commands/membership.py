@@ -6,23 +6,23 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from ...config.spec import NODES_MAX
+from ...admin.membership import commands
+from ...admin.membership.commands import MembershipResult
+from ...admin.membership.execute import Outcome
+from ...admin.remote.endpoints import parse_endpoint, shown
 from ...display import from_here
 from ...errors import EXIT_OK, UsageError
-from ...folder.state import load
-from ...lifecycle.selectors import HELP
-from ...membership import commands
-from ...membership.commands import MembershipResult
-from ...membership.execute import Outcome
-from ...remote.endpoints import parse_endpoint, shown
-from ...standalone.addresses import is_ip_address, parse_address
+from ...hosting.config.spec import NODES_MAX
+from ...hosting.folder.state import load
+from ...hosting.lifecycle.selectors import HELP
+from ...hosting.standalone.addresses import is_ip_address, parse_address
 from ..command import Call, argument, command, number, to_seconds
 from ..console import Console
 from ..tables import view_as_json
 from .process import NODES
 
 if TYPE_CHECKING:
-    from ...remote.access import RemoteAccess
+    from ...admin.remote.access import RemoteAccess
 
 _TIMEOUT = argument(
     "--timeout",
@@ -145,7 +145,7 @@ def run_scale(call: Call) -> int:
 
 def _admit(call: Call, cluster: "RemoteAccess", name: str) -> int:
     """Admit a node whose process is started elsewhere."""
-    from ...remote import membership
+    from ...admin.remote import membership
 
     options, console = call.options, call.console
     example = "bin/cluster add n4 --address n4.example"
@@ -177,7 +177,7 @@ def _node_command(name: str, endpoint: str, others: list[str], *, keys: bool) ->
 
 def _dismiss(call: Call, cluster: "RemoteAccess") -> int:
     """Remove nodes whose processes run elsewhere."""
-    from ...remote import membership
+    from ...admin.remote import membership
 
     began = time.monotonic()
     resized = membership.remove(cluster, call.options.nodes, call.console.note)
@@ -270,7 +270,7 @@ def run_transfer(call: Call) -> int:
     """
     console = call.console
     if call.remote is not None:
-        from ...remote import membership
+        from ...admin.remote import membership
 
         moved = membership.transfer(call.remote, call.options.nodes)
     else:

@@ -3,8 +3,8 @@
 import os
 from typing import Any
 
-from ...standalone.launch import become_node
-from ...standalone.options import flags, read_options, variable_of
+from ...hosting.standalone.launch import become_node
+from ...hosting.standalone.options import flags, read_options, variable_of
 from ..command import Call, argument, command
 
 _BARE: dict[str, dict[str, Any]] = {"keep-ttl": {"nargs": "?", "const": "true"}}

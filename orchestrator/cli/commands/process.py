@@ -8,12 +8,12 @@ from typing import Any
 
 import msgspec
 
+from ...admin.observe.failover import Failover
+from ...admin.observe.view import ClusterView
 from ...errors import EXIT_OK
-from ...lifecycle import process_control
-from ...lifecycle.cleanup import CleanupStack
-from ...lifecycle.selectors import HELP
-from ...observe.failover import Failover
-from ...observe.view import ClusterView
+from ...hosting.lifecycle import process_control
+from ...hosting.lifecycle.cleanup import CleanupStack
+from ...hosting.lifecycle.selectors import HELP
 from ..command import Call, argument, command, to_seconds
 from ..console import Console
 from ..tables import view_as_json

@@ -4,16 +4,16 @@ from pathlib import Path
 
 import msgspec
 
-from ...config.cluster_file import read_spec
-from ...config.hosts import parse_hosts
-from ...config.spec import Spec
-from ...config.units import parse_duration_ms
 from ...errors import EXIT_OK
-from ...folder.new_cluster import require_file
-from ...folder.paths import NoClusterFile
-from ...render.files import write_files
-from ...render.targets import TARGETS
-from ...render.timing import with_round_trip
+from ...hosting.config.cluster_file import read_spec
+from ...hosting.config.hosts import parse_hosts
+from ...hosting.config.spec import Spec
+from ...hosting.config.units import parse_duration_ms
+from ...hosting.folder.new_cluster import require_file
+from ...hosting.folder.paths import NoClusterFile
+from ...hosting.render.files import write_files
+from ...hosting.render.targets import TARGETS
+from ...hosting.render.timing import with_round_trip
 from ..command import Call, argument, command
 
 ROUND_TRIP_MS_MAX = 10_000

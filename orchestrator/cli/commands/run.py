@@ -9,19 +9,19 @@ from collections.abc import Mapping
 from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING
 
-from ...config.spec import NODES_MAX
 from ...display import counted, from_here
 from ...errors import EXIT_OK, BadConfiguration, NoCluster, OrchestratorError, UsageError
-from ...folder.state import load_existing
-from ...processes.job import Job, NotExecutable
-from ...supervision.supervisor import Supervisor
+from ...hosting.config.spec import NODES_MAX
+from ...hosting.folder.state import load_existing
+from ...hosting.processes.job import Job, NotExecutable
+from ...hosting.supervision.supervisor import Supervisor
 from ..command import Call, argument, command, number
 from ..console import Console
 
 if TYPE_CHECKING:
-    from ...chaos.command_faults import CommandFaults
-    from ...chaos.scenario import Scenario
-    from ...temporary import TemporaryCluster
+    from ...hosting.temporary import TemporaryCluster
+    from ...verification.chaos.command_faults import CommandFaults
+    from ...verification.chaos.scenario import Scenario
 
 ENDPOINTS = "RAFTCACHE_ENDPOINTS"
 FENCE_KEY, FENCE_CREATE_REV = "RAFTCACHE_FENCE_KEY", "RAFTCACHE_FENCE_CREATE_REV"
@@ -56,7 +56,7 @@ def run_run(call: Call) -> int:
         bin/cluster run --chaos leader-killed-over-and-over -- ./my-service
         bin/cluster run -- sh -c 'echo $RAFTCACHE_ENDPOINTS'
     """
-    from ...temporary import NODES, TemporaryCluster
+    from ...hosting.temporary import NODES, TemporaryCluster
 
     options, console = call.options, call.console
     command: list[str] = options.command
@@ -107,8 +107,8 @@ def require_program(program: str) -> None:
 def _scenario(call: Call) -> "Scenario | None":
     if call.options.chaos is None:
         return None
-    from ...chaos.parser import read_scenario
-    from ...chaos.scenario import find
+    from ...verification.chaos.parser import read_scenario
+    from ...verification.chaos.scenario import find
 
     return read_scenario(find(call.options.chaos), nodes=call.options.nodes)
 
@@ -118,7 +118,7 @@ def _faults(
 ) -> "AbstractContextManager[CommandFaults | None]":
     if scenario is None:
         return nullcontext()
-    from ...chaos.command_faults import CommandFaults
+    from ...verification.chaos.command_faults import CommandFaults
 
     return CommandFaults(site, scenario, console.note)
 
@@ -139,7 +139,7 @@ def _perform(
 
 def _report(call: Call, faults: "CommandFaults", command: list[str], code: int) -> str | None:
     """Write the report of the faults; return its path. A full disk changes no exit code."""
-    from ...chaos.results import runs_beside
+    from ...verification.chaos.results import runs_beside
 
     try:
         path = faults.write_report(runs_beside(call.paths_if_any), command, code)

@@ -8,18 +8,18 @@ from typing import Any
 
 import msgspec
 
-from ...chaos.results import create_runs, runs_beside
 from ...display import from_here
 from ...documentation import find_page
 from ...errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, EXIT_OK, UsageError
-from ...simulation.nemesis.all_faults import KINDS
-from ...simulation.nemesis.crash_points import POINTS
-from ...simulation.parallel import Lost, Tally, cores, run_seeds
-from ...simulation.profile import CALM, Profile
-from ...simulation.profiles import PROFILES
-from ...simulation.run import Options, Outcome, run_seed
-from ...simulation.shrink import Shrunk, shrink
-from ...simulation.workload.clients import OPERATIONS
+from ...verification.chaos.results import create_runs, runs_beside
+from ...verification.simulation.nemesis.all_faults import KINDS
+from ...verification.simulation.nemesis.crash_points import POINTS
+from ...verification.simulation.parallel import Lost, Tally, cores, run_seeds
+from ...verification.simulation.profile import CALM, Profile
+from ...verification.simulation.profiles import PROFILES
+from ...verification.simulation.run import Options, Outcome, run_seed
+from ...verification.simulation.shrink import Shrunk, shrink
+from ...verification.simulation.workload.clients import OPERATIONS
 from ..command import Call, argument, command, number
 from ..console import PROGRAM, Console
 

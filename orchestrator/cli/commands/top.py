@@ -17,8 +17,8 @@ def run_top(call: Call) -> int:
         bin/cluster top
         bin/cluster status --watch     # the same without keys, also for pipes
     """
-    from ...cluster import Cluster
-    from ...top.terminal import run
+    from ...hosting.cluster import Cluster
+    from ..top.terminal import run
 
     if call.console.as_json or not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise UsageError("`top` needs a terminal", hint="bin/cluster status --watch")

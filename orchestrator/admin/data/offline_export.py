@@ -1,0 +1,221 @@
+"""Makes a snapshot of a cluster whose nodes are stopped, or whose folder was deleted.
+
+If they are stopped, this uses the most up-to-date log of a majority, which has all committed
+entries (§5.4.1 of the Raft paper). If the folder was deleted, it reads every key from the nodes.
+"""
+
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from raftcache.errors import RaftCacheError
+from raftcache.raft.configuration import Configuration
+from raftcache.raft.types import EntryKind
+from raftcache.storage.directory import open_directory
+from raftcache.storage.files import OS_FILES, kernel_boot_id
+from raftcache.storage.identity import Identity
+from raftcache.storage.recovery import Recovered
+from raftcache.storage.snapshot_export import write_snapshot
+from raftcache.storage.snapshot_file import SnapshotReader
+from raftcache.storage.snapshot_format import SnapshotMeta, SnapshotTime
+from raftcache.store.commands import COMMAND_VERSION
+from raftcache.store.context import StoreLimits, empty_keyspace
+from raftcache.store.machine import StateMachine
+from raftcache.store.records import Record, make_record
+from raftcache.store.snapshots.new_cluster import skip_revisions
+from raftcache.store.snapshots.reader import Restorer
+from raftcache.store.snapshots.writer import SnapshotRun
+
+from ...errors import CheckFailed
+from ...hosting.config.units import format_size
+from ...hosting.folder.paths import Paths
+from ...hosting.folder.state import ClusterState
+from ...progress import ProgressNotes
+from .client import PAGE, OneShotClient
+
+SLICE_BYTES = 256 * 1024
+
+
+class ClusterData(NamedTuple):
+    """The data of a cluster."""
+
+    node: str
+    """The node from which it was read."""
+    machine: StateMachine
+    configuration: Configuration
+    term: int
+
+
+def data_on_disk(paths: Paths, state: ClusterState, notes: ProgressNotes) -> ClusterData:
+    """Read the data of a stopped cluster.
+
+    Raises:
+        CheckFailed: fewer than a majority of the directories are readable.
+    """
+    best: tuple[str, Recovered] | None = None
+    readable, problems = 0, []
+    for node in state.nodes:
+        if not node.voter:
+            continue
+        notes.say(f"checking the files of {node.name}")
+        try:
+            found = _read(str(paths.data(node.name)), state.cluster_id, node.name)
+        except RaftCacheError as error:
+            problems.append(f"{node.name}: {error}")
+            continue
+        readable += 1
+        if best is None or _position(found) > _position(best[1]):
+            best = node.name, found
+    if best is None or readable < state.quorum():
+        raise CheckFailed(
+            "the data directories of a majority of the nodes are needed, but can't be read:\n"
+            + "\n".join(problems)
+        )
+    return _data(*best, notes)
+
+
+def data_of_node(directory: str, identity: Identity, notes: ProgressNotes) -> ClusterData:
+    """Read the data of a single stopped node, with entries that may not have been committed.
+
+    Raises:
+        RaftCacheError: it can't be read, or the node still runs.
+    """
+    return _data(identity.node_id, _read(directory, identity.cluster_id, identity.node_id), notes)
+
+
+def data_of_stopped_node(
+    paths: Paths, state: ClusterState, name: str, notes: ProgressNotes
+) -> ClusterData:
+    """Read the data of one node of a stopped cluster, as :func:`data_of_node` does.
+
+    Raises:
+        RaftCacheError: it can't be read.
+    """
+    return _data(name, _read(str(paths.data(name)), state.cluster_id, name), notes)
+
+
+def data_in_memory(state: ClusterState, notes: ProgressNotes) -> ClusterData:
+    """Read every key of a running cluster with its revisions, except keys bound to a session.
+
+    Raises:
+        OrchestratorError: as for :meth:`OneShotClient.read`.
+    """
+    limits = StoreLimits()
+    keyspace = empty_keyspace(limits)
+    keyspace.raise_version(COMMAND_VERSION)
+    with closing(OneShotClient(state)) as client:
+        after: dict[str, Any] = {}
+        while True:
+            reply = client.read(op="range", prefix=b"", keys_only=True, limit=PAGE, **after)
+            keys = [item["key"] for item in reply["items"]]
+            if records := dict(_records(client, keys)):
+                keyspace.load([*records], [*records.values()], timed=True)
+            notes.say(f"reading the keys: {len(keyspace):,} so far")
+            if not reply["more"] or not keys:
+                break
+            after = {"after": keys[-1]}
+        skip_revisions(keyspace, int(client.read(op="get", key=b"\0")["store_rev"]))
+    machine = StateMachine.resume(limits, keyspace, 1, [keyspace.digest()])
+    return ClusterData(reply["node"], machine, Configuration(voters=()), 1)
+
+
+@contextmanager
+def open_snapshot(
+    data: ClusterData, cluster_id: str, folder: Path, notes: ProgressNotes
+) -> Iterator[SnapshotReader]:
+    """Write a temporary snapshot below ``folder``; yield a reader for it."""
+    run = data.machine.begin_snapshot()
+    meta = SnapshotMeta(
+        last_included_index=run.last_applied,
+        last_included_term=data.term,
+        configuration=data.configuration,
+        store_rev=run.store_rev,
+        contents=run.contents_version,
+        taken=SnapshotTime(time.time_ns() // 1_000_000, data.machine.time_ms),
+    )
+    with tempfile.TemporaryDirectory(dir=folder, prefix="snapshot-") as scratch:
+        stored = write_snapshot(OS_FILES, scratch, cluster_id, meta, _slices(run, notes))
+        reader = SnapshotReader(OS_FILES, stored.path, cluster_id=cluster_id)
+        try:
+            reader.verify()
+            yield reader
+        finally:
+            reader.close()
+
+
+def _slices(run: SnapshotRun, notes: ProgressNotes) -> Iterator[bytes]:
+    written_bytes = 0
+    while (piece := run.next_slice(SLICE_BYTES)) is not None:
+        yield piece
+        written_bytes += len(piece)
+        notes.say(f"writing the snapshot: {format_size(written_bytes)} so far")
+
+
+def _read(directory: str, cluster_id: str, node_id: str) -> Recovered:
+    wal, found = open_directory(
+        directory,
+        cluster_id=cluster_id,
+        node_id=node_id,
+        incarnation=None,
+        durability="fsync",
+        boot_id=kernel_boot_id(),
+    )
+    wal.close(clean=True)
+    return found
+
+
+def _data(name: str, found: Recovered, notes: ProgressNotes) -> ClusterData:
+    return ClusterData(
+        name, _replay(found, notes), found.identity.configuration, _position(found)[0]
+    )
+
+
+def _position(found: Recovered) -> tuple[int, int]:
+    """Return term and index of the last entry; the larger pair is more up to date (§5.4.1)."""
+    if found.entries:
+        return found.entries[-1].term, found.entries[-1].index
+    index, term = found.base
+    return term, index
+
+
+def _replay(found: Recovered, notes: ProgressNotes) -> StateMachine:
+    machine = StateMachine()
+    if found.snapshot is not None:
+        restorer = Restorer()
+        reader = SnapshotReader(OS_FILES, found.snapshot.path, cluster_id=found.identity.cluster_id)
+        read_bytes = 0
+        try:
+            for piece in reader.slices():
+                restorer.feed(piece)
+                read_bytes += len(piece)
+                notes.share("reading the snapshot", read_bytes / reader.size_bytes)
+        finally:
+            reader.close()
+        machine = restorer.finish()
+    for number, entry in enumerate(found.entries):
+        notes.share("applying the log", number / len(found.entries))
+        if entry.index <= machine.last_applied:
+            continue
+        if entry.kind is EntryKind.COMMANDS:
+            machine.apply(entry.index, entry.data)
+        else:
+            machine.apply_empty(entry.index, begins_term=entry.kind is EntryKind.NOOP)
+    return machine
+
+
+def _records(client: OneShotClient, keys: list[bytes]) -> Iterator[tuple[bytes, Record]]:
+    """Yield the keys that still exist with their records, for a cluster whose time is 0."""
+    if not keys:
+        return
+    reply = client.read(op="batch", ops=[{"op": "get", "key": key} for key in keys])
+    for key, result in zip(keys, reply["results"], strict=True):
+        # An operation fails in the batch if its value does not fit in the reply.
+        found = result if result["ok"] else client.read(op="get", key=key)
+        if not found.get("mod_rev") or found.get("session"):
+            continue
+        revisions = found["mod_rev"], found["create_rev"], found["key_version"]
+        deadline_ms = 0 if found.get("ttl_ms") is None else max(1, found["ttl_ms"])
+        yield key, make_record(found["value"], revisions, deadline_ms)

@@ -1,0 +1,218 @@
+"""Computes the injected faults of the links between nodes, and the rules for each node.
+
+A pair (sender, receiver) is one direction of a link. Both ends of a cut pair have a rule, so that
+it stays cut if one of them restarts, and no message passes while a partition changes. Other faults
+have a rule at the sender only, because they would happen twice otherwise.
+"""
+
+import random
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import permutations
+from typing import Any, TypeAlias
+
+import msgspec
+
+from raftcache.protocol.fault_rules import FaultRule
+
+from ...display import shell_word
+from ...errors import UsageError
+from ...hosting.lifecycle.selectors import Candidates, resolve, split_selectors
+
+Pair: TypeAlias = tuple[str, str]
+"""Sender and receiver."""
+
+
+class LinkFault(msgspec.Struct, frozen=True):
+    """A fault of a pair that is not cut."""
+
+    source: str
+    rule: FaultRule
+    """The rule at the sender."""
+
+    @property
+    def pair(self) -> Pair:
+        """The pair that has the fault."""
+        return self.source, self.rule.peer
+
+
+class LinkState(msgspec.Struct, frozen=True):
+    """All injected faults of the links of a cluster."""
+
+    cuts: frozenset[Pair] = frozenset()
+    faults: tuple[LinkFault, ...] = ()
+
+    def __bool__(self) -> bool:
+        """Return whether there are any faults."""
+        return bool(self.cuts or self.faults)
+
+    def with_faults(self, added: Iterable[LinkFault]) -> "LinkState":
+        """Add faults; they replace others with the same pair and message types."""
+        new = list(added)
+        replaced = {(one.pair, frozenset(one.rule.types)) for one in new}
+        kept = [one for one in self.faults if (one.pair, frozenset(one.rule.types)) not in replaced]
+        return LinkState(self.cuts, (*kept, *new))
+
+    def among(self, names: Iterable[str]) -> "LinkState":
+        """Return the faults between the given nodes only; others have left the cluster."""
+        known = set(names)
+        return LinkState(
+            frozenset(pair for pair in self.cuts if known >= {*pair}),
+            tuple(one for one in self.faults if known >= {*one.pair}),
+        )
+
+    def without(self, names: Iterable[str]) -> "LinkState":
+        """Return the faults without those of the given nodes' links."""
+        healed = set(names)
+        return LinkState(
+            frozenset(pair for pair in self.cuts if not healed & {*pair}),
+            tuple(one for one in self.faults if not healed & {*one.pair}),
+        )
+
+
+def links_from_rules(rules: Mapping[str, Sequence[FaultRule]]) -> LinkState:
+    """Return the faults that result from the rules of all nodes."""
+    cuts: set[Pair] = set()
+    faults: list[LinkFault] = []
+    for name in sorted(rules):
+        for rule in rules[name]:
+            outward = rule.direction == "out"
+            source, target = (name, rule.peer) if outward else (rule.peer, name)
+            if rule.is_cut:
+                cuts.add((source, target))
+            else:
+                plain = msgspec.structs.replace(rule, peer=target, direction="out")
+                faults.append(LinkFault(source, plain))
+    return LinkState(frozenset(cuts), tuple(faults))
+
+
+def parse_rules(fields: object) -> list[FaultRule]:
+    """Decode the rules in a node's reply; skip those of an unknown, newer kind."""
+    found = []
+    for one in fields if isinstance(fields, list) else []:
+        try:
+            found.append(msgspec.convert(one, FaultRule, strict=False))
+        except msgspec.ValidationError:
+            continue
+    return found
+
+
+def rules_for(links: LinkState, name: str, reached: Iterable[str]) -> list[FaultRule]:
+    """Return the rules for a node, cuts first, because the first matching rule applies.
+
+    ``reached`` are the nodes that can get rules. For a sender that can't, the receiver gets them.
+    """
+    reached_nodes = set(reached)
+    rules = []
+    for source, target in sorted(links.cuts):
+        if source == name:
+            rules.append(FaultRule(peer=target, direction="out", drop=1.0))
+        elif target == name:
+            rules.append(FaultRule(peer=source, direction="in", drop=1.0))
+    by_types = sorted(links.faults, key=lambda one: not one.rule.types)
+    for one in by_types:
+        source, target = one.pair
+        if source == name:
+            rules.append(one.rule)
+        elif target == name and source not in reached_nodes:
+            rules.append(msgspec.structs.replace(one.rule, peer=source, direction="in"))
+    return rules
+
+
+def parse_groups(
+    texts: Sequence[str], candidates: Candidates, rng: random.Random | None = None
+) -> list[list[str]]:
+    """Parse the groups of a partition, such as `n1|n2,n3` or `leader|followers`.
+
+    Selectors such as `followers` or `one` match only nodes that are in no earlier group.
+
+    Raises:
+        UsageError: there are fewer than two groups, or one is empty or unknown.
+    """
+    parts = [part.strip() for text in texts for part in text.split("|")]
+    example = "bin/cluster partition 'leader|followers'"
+    if len(parts) < 2:
+        raise UsageError(
+            "a partition has at least two groups, with | between them (and quotes around)",
+            hint=f"{example}\nbin/cluster isolate {shell_word(parts[0] or 'leader')}",
+        )
+    if not all(parts):
+        raise UsageError("one of the groups is empty", hint=example)
+    groups: list[list[str]] = []
+    taken: set[str] = set()
+    for part in parts:
+        names = _group(part, candidates, taken, rng)
+        if not names:
+            raise UsageError(f"no node is left that '{part}' could mean", hint=example)
+        taken.update(names)
+        groups.append(names)
+    return groups
+
+
+_FIXED = {"leader", "old-leader"}
+
+
+def _group(
+    text: str, candidates: Candidates, taken: set[str], rng: random.Random | None
+) -> list[str]:
+    left = msgspec.structs.replace(
+        candidates,
+        up=[name for name in candidates.up if name not in taken],
+        paused=[name for name in candidates.paused if name not in taken],
+    )
+    meant: set[str] = set()
+    for word in split_selectors(text):
+        names = resolve([word], left, rng)
+        if word not in {*_FIXED, *candidates.names}:
+            names = [name for name in names if name not in taken]
+        meant.update(names)
+    return [name for name in candidates.names if name in meant]
+
+
+def cuts_between(groups: Sequence[Sequence[str]]) -> frozenset[Pair]:
+    """Return the pairs between nodes that have no group in common."""
+    named = sorted({name for group in groups for name in group})
+    together = {pair for group in groups for pair in permutations(group, 2)}
+    return frozenset(pair for pair in permutations(named, 2) if pair not in together)
+
+
+def cuts_around(
+    names: Iterable[str], nodes: Iterable[str], *, inward: bool = True, outward: bool = True
+) -> frozenset[Pair]:
+    """Return the pairs to (``inward``) and from (``outward``) each of these nodes."""
+    isolated = set(names)
+    return frozenset(
+        (source, target)
+        for source, target in permutations(nodes, 2)
+        if (outward and source in isolated) or (inward and target in isolated)
+    )
+
+
+def reachable_peers(links: LinkState, alive: Sequence[str]) -> dict[str, list[str]]:
+    """Return for each node those with which it can exchange messages, itself included."""
+    return {
+        name: [
+            other
+            for other in alive
+            if other == name or not {(name, other), (other, name)} & links.cuts
+        ]
+        for name in alive
+    }
+
+
+def as_json(links: LinkState) -> dict[str, Any]:
+    """Return the faults as JSON values."""
+    return {
+        "cuts": [{"from": source, "to": target} for source, target in sorted(links.cuts)],
+        "links": [
+            {
+                "from": one.source,
+                "to": one.rule.peer,
+                **{
+                    name: value
+                    for name, value in msgspec.structs.asdict(one.rule).items()
+                    if name not in {"peer", "direction"} and value not in {None, ()}
+                },
+            }
+            for one in links.faults
+        ],
+    }

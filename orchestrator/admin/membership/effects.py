@@ -1,0 +1,172 @@
+"""Side effects of a membership change: admin requests, processes, files and directories."""
+
+import shutil
+import time
+from contextlib import closing
+from typing import Any
+
+from ...errors import OrchestratorError, TryAgain
+from ...hosting.config.node_settings import extend_settings
+from ...hosting.folder.paths import Paths
+from ...hosting.folder.state import UP, ClusterState, save
+from ...hosting.supervision import gateway
+from ...hosting.supervision.supervisor import Supervisor
+from ..access import LocalAccess
+from ..observe.logs import last_lines
+from ..observe.probe import Prober
+from ..observe.readiness import find_unrecoverable
+from ..observe.view import ClusterView, endpoints, observe, observe_once
+from .admin_client import AdminClient, Members
+from .transfer import transfer_leadership
+
+TRANSFER_SECONDS = 3.0
+QUIET_POLL_SECONDS = 0.05
+
+
+class MembershipEffects:
+    """The side effects of a membership change. All are idempotent; the caller holds the lock."""
+
+    def __init__(self, paths: Paths, state: ClusterState) -> None:
+        self._paths = paths
+        self._state = state
+        self._supervisor = Supervisor(paths)
+        self._admin = AdminClient(LocalAccess(paths), state, self._running)
+        self._failed: dict[str, str] = {}
+
+    def save(self) -> None:
+        """Save the state."""
+        save(self._paths, self._state)
+
+    def members(self) -> Members:
+        """Return the members from the leader."""
+        return self._admin.members()
+
+    def commit(self, fields: dict[str, Any]) -> Members:
+        """Request a change; return once it is committed."""
+        return self._admin.change(fields)
+
+    def transfer_leadership_from(self, leaving: list[str]) -> None:
+        """Try to transfer the leadership to a node that stays.
+
+        A leader that is removed steps down anyway; this only shortens the failover.
+        """
+        with closing(Prober(endpoints(self._state))) as prober:
+            view = observe(self._paths, self._state, prober)
+            if view.leader not in leaving:
+                return
+            staying = [
+                node.name
+                for node in view.nodes
+                if node.state == "ready" and node.voter and node.name not in leaving
+            ]
+            for target in staying:
+                try:
+                    transfer_leadership(
+                        LocalAccess(self._paths),
+                        self._state,
+                        prober,
+                        view,
+                        target,
+                        TRANSFER_SECONDS,
+                    )
+                except OrchestratorError:
+                    continue
+                return
+
+    def start(self, names: list[str]) -> None:
+        """Update the settings of all nodes, and start the given ones."""
+        for name in names:
+            self._state.node(name).wanted = UP
+        self.save()
+        extend_settings(self._paths, self._state)
+        self._supervisor.reload([node.name for node in self._state.nodes])
+        for name in names:
+            self._supervisor.start_program(name)
+        self._failed.clear()
+
+    def stop(self, name: str) -> None:
+        """Stop a node, which stays down."""
+        if name in self._supervisor.children():
+            self._supervisor.shut_down_nodes([name])
+
+    def unregister(self, names: list[str]) -> None:
+        """Remove nodes from supervisord, and delete their settings."""
+        extend_settings(self._paths, self._state)
+        self._supervisor.reload([node.name for node in self._state.nodes])
+        for name in names:
+            self._paths.settings(name).unlink(missing_ok=True)
+            self._paths.admin_socket(name).unlink(missing_ok=True)
+
+    def archive(self, name: str, where: str) -> None:
+        """Move a node's directory to ``where``, unless that exists already.
+
+        This deletes an older archive of a removed node with the same name, because the other nodes
+        had all its data.
+        """
+        directory, kept = self._paths.data(name), self._paths.nodes / where
+        if directory.is_dir() and not kept.exists():
+            directory.rename(kept)
+        if ".removed-" in where:
+            for older in self._paths.nodes.glob(f"{name}.removed-*"):
+                if older != kept:
+                    shutil.rmtree(older, ignore_errors=True)
+
+    def archived_path(self, where: str) -> str | None:
+        """Return the path of an archived directory; None if there is none."""
+        path = self._paths.nodes / where
+        return str(path) if path.is_dir() else None
+
+    def delete_data(self, name: str) -> None:
+        """Delete a node's directory."""
+        shutil.rmtree(self._paths.data(name), ignore_errors=True)
+
+    def update_gateway(self) -> None:
+        """Update the nodes in the settings of the gateway."""
+        gateway.write_nodes(self._paths, self._state)
+
+    def unrecoverable(self, names: list[str]) -> dict[str, str]:
+        """Return the nodes that can't start, with the reasons."""
+        find_unrecoverable(self._supervisor, names, self._failed)
+        return {
+            name: "\n  | ".join([why, *last_lines(self._paths.log(name), 1)])
+            for name, why in self._failed.items()
+        }
+
+    def last_log_lines(self, name: str) -> list[str]:
+        """Return the last log line of a node, if any."""
+        return last_lines(self._paths.log(name), 1)
+
+    def observe(self) -> ClusterView:
+        """Return the state of all nodes."""
+        return observe_once(self._paths, self._state)
+
+    def have_caught_up(self, names: list[str]) -> bool:
+        """Return whether all these nodes report that they have caught up."""
+        with closing(Prober(endpoints(self._state))) as prober:
+            statuses = prober.statuses(names, 0.2)
+        return all(statuses.get(name, {}).get("caught_up") for name in names)
+
+    def _running(self) -> list[str]:
+        children = self._supervisor.children()
+        known = {node.name for node in self._state.nodes}
+        return [name for name, child in children.items() if child.has_process and name in known]
+
+
+def await_quiet(paths: Paths, state: ClusterState, seconds: float) -> None:
+    """Wait until no membership change is under way.
+
+    With durability ``memory``, a restarted node joins as a learner. Until it is a voter again, no
+    other node may stop.
+
+    Raises:
+        TryAgain: a change was still under way after ``seconds``.
+    """
+    effects = MembershipEffects(paths, state)
+    deadline = time.monotonic() + seconds
+    while not effects.members().quiet:
+        if time.monotonic() > deadline:
+            raise TryAgain(
+                f"after {seconds:g} s a restarted node is not a voter again yet",
+                hint="bin/cluster status   shows the state of all nodes",
+            )
+        time.sleep(QUIET_POLL_SECONDS)

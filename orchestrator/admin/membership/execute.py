@@ -1,0 +1,304 @@
+"""Carries out a membership change in steps that can be repeated after a crash.
+
+The progress is stored before each step (``state.change``), and each step is idempotent. So a later
+command can continue an interrupted change (:meth:`ChangeExecutor.resume`), or discard one that was
+not requested yet.
+
+First the cluster commits the change. Then new nodes start and become voters, and the processes of
+removed nodes end.
+"""
+
+import time
+from collections.abc import Callable
+from typing import Any
+
+import msgspec
+
+from raftcache.narration.names import join_names
+
+from ...errors import CheckFailed, TryAgain, UsageError
+from ...hosting.folder.state import (
+    ASKED,
+    COMMITTED,
+    PLANNED,
+    ClusterState,
+    MembershipChange,
+    NodeRecord,
+)
+from ...progress import Deadline
+from ..observe.start_progress import StartProgress
+from .admin_client import Member, Members
+from .effects import MembershipEffects
+from .plan import archive_name, node_order
+
+LEARN_SECONDS = 60.0
+"""How long a change without a time limit waits for new nodes that make no progress."""
+POLL_SECONDS = 0.05
+
+
+class Outcome(msgspec.Struct, frozen=True, kw_only=True):
+    """The result of a change."""
+
+    words: str
+    added: list[str]
+    removed: list[str]
+    replaced: list[str]
+    members: list[Member]
+    former: dict[str, int]
+    """Incarnations before the change, by node."""
+    learners: list[str] = []
+    """Nodes that had no vote before the change."""
+    kept: dict[str, str]
+    """Paths of the archived directories, by node."""
+    seconds: float
+
+
+class ChangeExecutor:
+    """Carries out one change; ``on_step`` is called after each step, for tests of crashes."""
+
+    def __init__(
+        self,
+        state: ClusterState,
+        effects: MembershipEffects,
+        *,
+        notify: Callable[[str], None] = lambda _: None,
+        on_step: Callable[[str], None] = lambda _: None,
+        pause: Callable[[float], None] = time.sleep,
+    ) -> None:
+        self._state = state
+        self._effects = effects
+        self._notify = notify
+        self._on_step = on_step
+        self._pause = pause
+
+    def begin(
+        self,
+        change: MembershipChange,
+        records: list[NodeRecord] | None = None,
+        *,
+        seconds: float | None = None,
+    ) -> Outcome:
+        """Store a change and carry it out; ``records`` describe the added nodes."""
+        assert self._state.change is None, "one change at a time"
+        self._state.nodes = sorted(
+            [*self._state.nodes, *(records or [])], key=lambda record: node_order(record.name)
+        )
+        self._state.change = change
+        self._effects.save()
+        self._on_step("planned")
+        return self.resume(seconds)
+
+    def resume(self, seconds: float | None = None) -> Outcome:
+        """Continue the stored change; ``seconds`` None: for as long as new nodes make progress.
+
+        Raises:
+            TryAgain: it was not finished in time. It stays stored, and can be continued.
+            CheckFailed: a node can't start. Added nodes were removed again.
+        """
+        change = self._change()
+        began = time.monotonic()
+        former = {one.name: one.incarnation for one in self._state.nodes if one.incarnation}
+        learners = [one.name for one in self._state.nodes if one.incarnation and not one.voter]
+        if change.step == PLANNED:
+            self._effects.transfer_leadership_from([*change.removed, *change.replaced])
+            self._on_step("handed over")
+            if change.replaced:
+                members = self._effects.members()
+                for name in change.replaced:
+                    if lives := [one.incarnation for one in members.of(name)]:
+                        change.former[name] = min(lives)
+            self._save_step(ASKED)
+        if change.step == ASKED:
+            self._commit_or_discard(change)
+            self._on_step("committed")
+            for name in change.removed:
+                change.aside.setdefault(name, archive_name(name, "removed"))
+            for name in change.replaced:
+                change.aside.setdefault(name, archive_name(name, "damaged"))
+            self._save_step(COMMITTED)
+        kept = self._apply(change)
+        if change.added or change.replaced:
+            self._await_votes(change, Deadline(seconds, LEARN_SECONDS))
+        for name in change.removed:
+            self._notify(f"{name} is removed, and its process has ended")
+        members = self._effects.members()
+        self._record_members(members)
+        self._state.change = None
+        self._effects.save()
+        self._on_step("done")
+        self._effects.update_gateway()
+        return Outcome(
+            words=change.words,
+            added=change.added,
+            removed=change.removed,
+            replaced=change.replaced,
+            members=members.members,
+            former=former,
+            learners=learners,
+            kept=kept,
+            seconds=time.monotonic() - began,
+        )
+
+    def discard(self) -> None:
+        """Discard a change that was not requested yet."""
+        change = self._change()
+        assert change.step == PLANNED, "what was asked for may be done"
+        self._remove_records(change.added)
+        self._state.change = None
+        self._effects.save()
+
+    def revert_addition(self) -> list[str]:
+        """Undo the addition of nodes after any step; return their names."""
+        change = self._change()
+        assert change.added, "only an addition can be undone"
+        present = [name for name in change.added if self._effects.members().of(name)]
+        if present:
+            self._effects.commit({"op": "member_change", "add": [], "remove": present})
+        self._on_step("undone")
+        for name in change.added:
+            self._effects.stop(name)
+        self._remove_records(change.added)
+        self._effects.unregister(change.added)
+        for name in change.added:
+            self._effects.delete_data(name)  # the other nodes have all of it
+        self._state.change = None
+        self._effects.save()
+        self._effects.update_gateway()
+        return change.added
+
+    def _change(self) -> MembershipChange:
+        assert self._state.change is not None, "there is a change under way"
+        return self._state.change
+
+    def _save_step(self, step: str) -> None:
+        self._change().step = step
+        self._effects.save()
+        self._on_step(step)
+
+    def _commit_or_discard(self, change: MembershipChange) -> None:
+        try:
+            self._commit(change)
+        except UsageError:  # a committed change is never refused, so this one was not committed
+            change.step = PLANNED
+            self.discard()
+            raise
+
+    def _commit(self, change: MembershipChange) -> None:
+        for name in change.replaced:
+            record = self._state.node(name)
+            fields: dict[str, Any] = {"id": name, "peer": record.peer, "client": record.client}
+            if name in change.former:  # missing if an older version stored the change
+                fields["incarnation"] = change.former[name]
+            self._effects.commit({"op": "member_replace", **fields})
+            self._notify(f"{name} is replaced by a new incarnation: committed")
+        if change.added or change.removed:
+            records = [self._state.node(name) for name in change.added]
+            add = [{"id": r.name, "peer": r.peer, "client": r.client} for r in records]
+            self._effects.commit({"op": "member_change", "add": add, "remove": change.removed})
+        if change.added:
+            self._notify(f"{join_names(change.added)} added as learners: committed")
+        if change.removed:
+            self._notify(f"{join_names(change.removed)} removed: committed")
+
+    def _apply(self, change: MembershipChange) -> dict[str, str]:
+        """Update processes and directories after the change was committed."""
+        kept = {}
+        for name in [*change.removed, *change.replaced]:
+            if name not in change.cleared:
+                self._effects.stop(name)
+                self._on_step("stopped")
+                self._effects.archive(name, change.aside[name])
+                self._on_step("set aside")
+                change.cleared.append(name)
+                self._effects.save()
+            path = self._effects.archived_path(change.aside[name])
+            if path is not None:
+                kept[name] = path
+        if change.removed:
+            self._remove_records(change.removed)
+            self._effects.unregister(change.removed)
+            self._effects.save()
+            self._on_step("forgotten")
+        new_nodes = [*change.added, *change.replaced]
+        if new_nodes:
+            self._effects.start(new_nodes)
+            self._on_step("started")
+        return kept
+
+    def _remove_records(self, names: list[str]) -> None:
+        self._state.nodes = [one for one in self._state.nodes if one.name not in names]
+
+    def _await_votes(self, change: MembershipChange, deadline: Deadline) -> None:
+        """Wait until all new nodes are voters and have caught up; report their progress."""
+        new_nodes = [*change.added, *change.replaced]
+        stages = _Stages(new_nodes, self._notify)
+        progress = StartProgress(None, deadline, self._notify)
+        while True:
+            members = self._effects.members()
+            waiting = stages.look(members)
+            if not waiting and members.quiet and self._effects.have_caught_up(new_nodes):
+                self._on_step("voting")
+                return
+            failed = self._effects.unrecoverable(waiting)
+            if failed:
+                raise self._start_failed(change, failed)
+            if progress.is_due:
+                progress.update(self._effects.observe(), waiting or new_nodes)
+            if deadline.has_passed:
+                raise self._timed_out(change, waiting or new_nodes, deadline)
+            self._pause(POLL_SECONDS)
+
+    def _timed_out(
+        self, change: MembershipChange, names: list[str], deadline: Deadline
+    ) -> TryAgain:
+        late = f"{join_names(names)} did not catch up within {deadline}; `{change.words}` continues"
+        said = [f"\n  | {line}" for name in names for line in self._effects.last_log_lines(name)]
+        undo = (
+            f"bin/cluster remove {','.join(change.added)}   undoes it"
+            if change.added
+            else f"bin/cluster logs {','.join(names)}   shows more"
+        )
+        return TryAgain(late + "".join(said), hint=f"bin/cluster up   waits for it again\n{undo}")
+
+    def _start_failed(self, change: MembershipChange, failed: dict[str, str]) -> CheckFailed:
+        why = "\n".join(f"{name} does not start: {words}" for name, words in failed.items())
+        if not change.added:
+            names = ",".join(failed)
+            return CheckFailed(why, hint=f"bin/cluster logs {names}   shows more")
+        taken = join_names(self.revert_addition())
+        return CheckFailed(f"{why}\n{taken}: removed again; the cluster is as it was before")
+
+    def _record_members(self, members: Members) -> None:
+        for record in self._state.nodes:
+            for member in members.of(record.name):
+                if member.stays_voter:
+                    record.voter = True
+                    record.incarnation = member.incarnation
+
+
+class _Stages:
+    """Reports when new nodes run, and when they vote."""
+
+    def __init__(self, names: list[str], notify: Callable[[str], None]) -> None:
+        self._names = names
+        self._notify = notify
+        self._said: dict[str, str] = {}
+
+    def look(self, members: Members) -> list[str]:
+        """Report what has changed; return the nodes that are not voters yet."""
+        waiting = []
+        for name in self._names:
+            latest = max(members.of(name), key=lambda one: one.incarnation, default=None)
+            if latest is not None and latest.stays_voter and len(members.of(name)) == 1:
+                self._say(name, f"{name} has caught up, and votes")
+                continue
+            waiting.append(name)
+            if latest is None or not latest.joined:
+                continue
+            self._say(name, f"{name} runs, and copies the data")
+        return waiting
+
+    def _say(self, name: str, words: str) -> None:
+        if self._said.get(name) != words:
+            self._said[name] = words
+            self._notify(words)

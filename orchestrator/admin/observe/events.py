@@ -1,0 +1,127 @@
+"""Subscribes to the events that the nodes publish over ZeroMQ."""
+
+import itertools
+import time
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+
+from raftcache.client.connections.event_subscription import EventSubscription
+from raftcache.narration.event_times import EventTimes
+from raftcache.narration.order import order_of
+
+from ...hosting.folder.state import ClusterState
+
+TOPIC = b"raft"
+HOLD_MS = 200.0
+"""Delay of events, so that earlier ones of other nodes can be sorted before them."""
+LOST_SECONDS = 2.0
+"""After this time without a connection, no node can be reached."""
+EXPLAIN_SECONDS = 10.0
+"""How often to check whether the reason has changed."""
+CONTINUES = "events are printed as soon as a node can be reached"
+_EVENTS_MAX = 1_000
+_POLL_MS = 200
+_POLL_HELD_MS = 10
+
+
+class EventQueue:
+    """Sorts events by time, since those of different nodes arrive slightly out of order.
+
+    ``times`` converts the times of nodes on other hosts.
+    """
+
+    def __init__(self, times: EventTimes | None = None) -> None:
+        self._times = times
+        self._held: list[tuple[float, int, dict[str, Any]]] = []
+        """Events with the time and the number of their arrival."""
+        self._numbers = itertools.count()
+
+    def add(self, event: dict[str, Any]) -> None:
+        """Add an event; one without a time counts as new."""
+        if self._times is not None and isinstance(event.get("t_ms"), int | float):
+            self._times.on_event(event)
+        self._held.append((time.monotonic() * 1_000, next(self._numbers), event))
+
+    def take(self, until_ms: float = float("inf")) -> Iterator[dict[str, Any]]:
+        """Remove and yield the events up to this time."""
+        due, held = [], []
+        for arrived_ms, number, event in self._held:
+            has_time = isinstance(event.get("t_ms"), int | float)
+            shown = event if self._times is None or not has_time else self._times.convert(event)
+            order = order_of(shown if has_time else {**event, "t_ms": arrived_ms})
+            if order[0] <= until_ms:
+                due.append((order, number, shown))
+            else:
+                held.append((arrived_ms, number, event))
+        self._held = held
+        yield from (shown for *_, shown in sorted(due, key=lambda one: one[:2]))
+
+
+def listen(state: ClusterState, *, seconds: float | None = None) -> Iterator[dict[str, Any]]:
+    """Yield every event of every node as it arrives, for ``seconds`` or without an end.
+
+    Events from before the connection are not available.
+    """
+    endpoints = [node.events for node in state.nodes]
+    return (event for event in subscribe(endpoints, _POLL_MS, seconds) if event is not None)
+
+
+def listen_in_order(
+    state: ClusterState,
+    *,
+    seconds: float | None = None,
+    times: EventTimes | None = None,
+    key: str = "",
+    note: Callable[[str], None] = lambda _: None,
+    explain: Callable[[], str] = str,
+) -> Iterator[dict[str, Any]]:
+    """Yield the same events as :func:`listen`, with a short delay, sorted by time.
+
+    ``times`` converts the times of nodes on other hosts. The other arguments are those of
+    :func:`subscribe`.
+    """
+    queue = EventQueue(times)
+    endpoints = [node.events for node in state.nodes]
+    for event in subscribe(endpoints, _POLL_HELD_MS, seconds, key, note, explain):
+        if event is not None:
+            queue.add(event)
+        yield from queue.take(time.monotonic() * 1_000 - HOLD_MS)
+    yield from queue.take()
+
+
+def subscribe(
+    endpoints: Sequence[str],
+    poll_ms: int,
+    seconds: float | None = None,
+    key: str = "",
+    note: Callable[[str], None] = lambda _: None,
+    explain: Callable[[], str] = str,
+) -> Iterator[dict[str, Any] | None]:
+    """Yield events, and None if there was none for ``poll_ms``.
+
+    ``key`` is the file with the key of this client, if the nodes require one. ``note`` is
+    told when no node can be reached, with the reason that ``explain`` returns, if that changes, and
+    when one can be reached again.
+    """
+    began_s = connected_s = explained_s = time.monotonic()
+    reason: str | None = None
+    subscription = EventSubscription((TOPIC,), key)
+    try:
+        while seconds is None or time.monotonic() < began_s + seconds:
+            subscription.connect(endpoints)
+            if not subscription.wait(poll_ms):
+                yield None
+            yield from subscription.receive(_EVENTS_MAX)
+            if subscription.is_connected:
+                connected_s = time.monotonic()
+            now_s = time.monotonic()
+            if now_s <= connected_s + LOST_SECONDS:
+                if reason is not None:
+                    note("connected again")
+                reason = None
+            elif reason is None or now_s > explained_s + EXPLAIN_SECONDS:
+                before, reason, explained_s = reason, explain(), now_s
+                if reason != before:
+                    note(f"{reason}\n{CONTINUES}")
+    finally:
+        subscription.close()

@@ -1,0 +1,161 @@
+"""Waits until a cluster is ready, or reports which node is not, with the end of its log."""
+
+import time
+from collections.abc import Callable, Iterable
+from contextlib import closing
+
+from ...errors import BadConfiguration, OrchestratorError, TryAgain
+from ...hosting.folder.paths import Paths
+from ...hosting.folder.state import ClusterState
+from ...hosting.supervision.supervisor import NEVER_RESTARTED, Child, Supervisor
+from ...progress import Deadline
+from .logs import last_lines
+from .probe import Prober
+from .start_progress import StartProgress
+from .view import ClusterView, endpoints, observe
+
+POLL_SECONDS = 0.02
+POLL_SHARE = 0.02
+"""The time between two polls, as a share of the time so far. Polls slow down nodes that restore."""
+OTHERS_SECONDS = 2.0
+"""How long to wait for the other nodes, which may not have heard of a new leader yet."""
+LOG_LINES_SHOWN = 10
+DATA_IS_GONE = "data_is_gone: "
+"""How the alarm of a node begins when too many voters have lost their data."""
+
+
+def await_ready(
+    paths: Paths,
+    state: ClusterState,
+    *,
+    seconds: float,
+    names: Iterable[str],
+    notify: Callable[[str], None] = lambda _: None,
+) -> ClusterView:
+    """Wait until there is a leader and the named nodes have caught up with it.
+
+    Other running nodes get a moment to catch up, too, but one that is cut off prevents nothing.
+
+    If a node can't start, this still waits for the others, so that the rest of the cluster works.
+    A node that restores much data may take as long as it needs: the wait ends after ``seconds`` in
+    which no node made progress. ``notify`` receives a line about the progress every two seconds.
+
+    Raises:
+        TryAgain: some node was not ready, and made no progress.
+        BadConfiguration: a node refused to start; the message has the end of its log.
+    """
+    deadline = Deadline(None, seconds)
+    progress = StartProgress(paths, deadline, notify)
+    began = time.monotonic()
+    wanted = set(names)
+    supervisor = Supervisor(paths)
+    failed: dict[str, str] = {}
+    ready_s: float | None = None
+    with closing(Prober(endpoints(state))) as prober:
+        while True:
+            view = observe(paths, state, prober, 0.1)
+            not_ready = [
+                node.name for node in view.nodes if node.name in wanted and node.state != "ready"
+            ]
+            if view.leader is not None and not not_ready:
+                ready_s = ready_s or time.monotonic()
+                others_wait = any(node.state == "behind" for node in view.nodes)
+                if not others_wait or time.monotonic() > ready_s + OTHERS_SECONDS:
+                    return view
+                time.sleep(POLL_SECONDS)
+                continue
+            find_unrecoverable(supervisor, not_ready, failed)
+            quorum_is_lost = len(set(state.voters()) - set(failed)) < state.quorum()
+            only_failed = view.leader is not None and set(not_ready) <= set(failed)
+            progress.update(view, not_ready)
+            is_over = deadline.has_passed or only_failed or quorum_is_lost
+            if gone := _alarm_of_lost_data(view):
+                with_data = _nodes_with_data(view)
+                if with_data or is_over or all(node.status for node in view.nodes):
+                    raise _explain_lost_data(state, gone, with_data)
+            elif is_over or not view.supervisor_running:
+                raise _explain(paths, view, not_ready, failed, time.monotonic() - began)
+            time.sleep(max(POLL_SECONDS, POLL_SHARE * (time.monotonic() - began)))
+
+
+def _alarm_of_lost_data(view: ClusterView) -> str:
+    """Return why a cluster can't continue because too many voters have lost their data."""
+    found = [alarm for _, alarm in view.alarms if alarm.startswith(DATA_IS_GONE)]
+    return found[0].removeprefix(DATA_IS_GONE) if found else ""
+
+
+def _nodes_with_data(view: ClusterView) -> list[str]:
+    return [node.name for node in view.nodes if (node.status or {}).get("last_index")]
+
+
+def _explain_lost_data(state: ClusterState, why: str, with_data: list[str]) -> TryAgain:
+    if not with_data:
+        return TryAgain(why)
+    command = f"bin/cluster snapshot save FILE --from {with_data[0]}"
+    if state.durability != "memory":
+        command = f"bin/cluster down && {command} --offline"
+    return TryAgain(why, hint=f"{command}   saves what {with_data[0]} has")
+
+
+def asks_for_replacement(paths: Paths, name: str) -> bool:
+    """Return whether the last log line of a node asks for `replace`: its directory is damaged."""
+    return any(f"bin/cluster replace {name}" in line for line in last_lines(paths.log(name), 1))
+
+
+def find_unrecoverable(supervisor: Supervisor, names: list[str], failed: dict[str, str]) -> None:
+    """Add nodes that another start can't help to ``failed``, with the reason, and stop them."""
+    children = supervisor.children()
+    for name in names:
+        child = children.get(name)
+        if child is None or name in failed:
+            continue
+        reason = _reason(supervisor, child)
+        if reason:
+            failed[name] = reason
+            supervisor.stop_program(name)  # supervisord would try again and again
+
+
+def _reason(supervisor: Supervisor, child: Child) -> str:
+    if child.state not in {"BACKOFF", "EXITED", "FATAL"}:
+        return ""
+    code = supervisor.last_exit(child.name) if child.state != "EXITED" else child.exit_status
+    if code in NEVER_RESTARTED:
+        why = {
+            0: "it was stopped",
+            65: "its state differs from that of the other nodes",
+            74: "its disk failed",
+            78: "it refused to start",
+        }
+        return f"{why[code]} (exit code {code})"
+    return "it crashed again and again" if child.state == "FATAL" else ""
+
+
+def _explain(
+    paths: Paths,
+    view: ClusterView,
+    not_ready: list[str],
+    failed: dict[str, str],
+    seconds: float,
+) -> OrchestratorError:
+    if not view.supervisor_running:
+        return TryAgain("the cluster was taken down meanwhile", hint="bin/cluster up")
+    lines = []
+    for name in not_ready or [node.name for node in view.nodes]:
+        why = failed.get(name) or f"{view.node(name).state} after {seconds:.0f} s"
+        alarms = [alarm for concerned, alarm in view.alarms if concerned == name]
+        lines.append(f"{name} is not ready: {'; '.join([why, *alarms])}")
+        # A node that refuses to start prints the reason as its last line.
+        count = 1 if name in failed else LOG_LINES_SHOWN
+        lines += [f"  | {line}" for line in last_lines(paths.log(name), count)]
+    if view.faults:
+        lines.append("faults between the nodes are in force:  bin/cluster heal   ends them")
+    if view.leader is not None:
+        lines.append(f"{view.leader} leads, and what runs is left running")
+    refused = any("exit code 78" in reason for reason in failed.values())
+    kind = BadConfiguration if refused else TryAgain
+    hints = [f"bin/cluster logs {','.join(not_ready)} -n 100   shows more"] if not_ready else []
+    damaged = [name for name in failed if asks_for_replacement(paths, name)]
+    if damaged and view.leader is not None:
+        names = ",".join(damaged)
+        hints.insert(0, f"bin/cluster replace {names}   copies its data from the other nodes")
+    return kind("\n".join(lines), hint="\n".join(hints))

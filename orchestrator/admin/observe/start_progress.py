@@ -1,0 +1,101 @@
+"""How far nodes are that start or join: they get and load a snapshot, and then apply their log."""
+
+import re
+import time
+from collections.abc import Callable, Iterable
+from typing import Final, NamedTuple
+
+from ...hosting.config.units import format_size
+from ...hosting.folder.paths import Paths
+from ...progress import Deadline, ProgressNotes
+from .logs import last_lines, log_path
+from .view import ClusterView, NodeView
+
+UPDATE_SECONDS: Final = 1.0
+_RESTORED: Final = re.compile(r"restored (\d+) % of the snapshot$")
+"""What a node writes to its log before it can answer requests."""
+_APPLYING: Final = "applying"
+_DONE: Final = {"receiving": "received", "loading": "loaded"}
+
+
+class _Step(NamedTuple):
+    """What a node does to catch up."""
+
+    name: str
+    done: int
+    """A number that rises while it advances."""
+    words: str
+
+
+class StartProgress:
+    """Reports the progress of nodes that are not ready, and extends a deadline while there is any.
+
+    Args:
+        paths: the folder of the cluster; None: the logs of the nodes can't be read.
+        deadline: is told about progress.
+        notify: receives a line about the progress from time to time.
+    """
+
+    def __init__(
+        self, paths: Paths | None, deadline: Deadline, notify: Callable[[str], None]
+    ) -> None:
+        self._paths = paths
+        self._deadline = deadline
+        self._notes = ProgressNotes(notify)
+        self._next_update = time.monotonic() + UPDATE_SECONDS
+        self._farthest: dict[str, dict[str, int]] = {}
+        """By node and step. A node that begins a step again, for example after a crash, makes no
+        progress until it is farther than before."""
+
+    @property
+    def is_due(self) -> bool:
+        """Whether :meth:`update` would look at the nodes."""
+        return time.monotonic() >= self._next_update
+
+    def update(self, view: ClusterView, names: Iterable[str]) -> None:
+        """Look how far the nodes ``names`` are, which are not ready."""
+        if not self.is_due:
+            return
+        self._next_update = time.monotonic() + UPDATE_SECONDS
+        lines = []
+        for node in map(view.node, names):
+            step = self._step_of(node, view)
+            farthest = self._farthest.setdefault(node.name, {})
+            if step.done > farthest.get(step.name, 0):
+                if step.name == _APPLYING:
+                    farthest.clear()  # It may need another snapshot.
+                farthest[step.name] = step.done
+                self._deadline.on_progress()
+            lines.append(f"{node.name} {step.words}")
+        if lines:
+            self._notes.say("waiting: " + ", ".join(lines))
+
+    def _step_of(self, node: NodeView, view: ClusterView) -> _Step:
+        if node.applied is not None:
+            return _transfer(node, view) or _applying(node.applied, view)
+        lines = last_lines(log_path(self._paths, node.name), 1) if self._paths else []
+        found = [_RESTORED.search(line) for line in lines]
+        done = max((int(match[1]) for match in found if match), default=0)
+        words = f"has restored {done} % of its snapshot" if done else "is starting"
+        return _Step("starting", done, words)
+
+
+def _transfer(node: NodeView, view: ClusterView) -> _Step | None:
+    """Return how far a node is with the snapshot of its leader; None: it needs none."""
+    own = (node.status or {}).get("snapshot_progress")
+    if own and own["step"] in _DONE:
+        share = f"{100 * own['bytes'] // own['size_bytes']} %"
+        return _Step(own["step"], own["bytes"], f"has {_DONE[own['step']]} {share} of a snapshot")
+    leader = next((one.status or {} for one in view.nodes if one.name == view.leader), {})
+    written = leader.get("snapshot_progress")
+    states = {peer["state"] for peer in leader.get("peers", []) if peer["id"] == node.name}
+    if written and "snapshot" in states:
+        words = f"waits for a snapshot, of which {view.leader} has written"
+        return _Step("waiting", written["bytes"], f"{words} {format_size(written['bytes'])}")
+    return None
+
+
+def _applying(applied: int, view: ClusterView) -> _Step:
+    last = max(node.commit or 0 for node in view.nodes)
+    words = f"has applied {applied:,} of {last:,} log entries" if last else "waits for a leader"
+    return _Step(_APPLYING, applied + 1, words)  # To answer at all is progress, too.

@@ -1,0 +1,154 @@
+"""Access to a cluster through the endpoints of some of its nodes."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import closing
+from typing import Any
+
+from raftcache.client.client_key import ClientKey
+from raftcache.errors import KeyFileError
+from raftcache.narration.event_times import EventTimes
+
+from ...errors import BadConfiguration, NoQuorum
+from ...hosting.folder.state import ClusterState
+from ..membership.admin_client import Members
+from ..observe.events import listen_in_order
+from ..observe.probe import Prober
+from ..observe.view import ASK_SECONDS, ClusterView, endpoints
+from .client import RemoteClient
+from .discovery import ANSWER_SECONDS, Found, discover, reasons, unreachable
+from .endpoints import shown
+from .view import UNREACHABLE, view_of
+
+
+class RemoteAccess:
+    """Access to a cluster that this host did not start.
+
+    Args:
+        seeds: the endpoints of one or several nodes.
+        source: where the user has named them, for messages.
+        key: the file with the key of this client; empty if the cluster requires none.
+
+    Raises:
+        BadConfiguration: the file with the key can't be used.
+    """
+
+    is_remote = True
+
+    def __init__(self, seeds: Sequence[str], source: str, key: str = "") -> None:
+        self.seeds = seeds
+        self.source = source
+        try:
+            self.key = ClientKey(key) if key else None
+        except KeyFileError as error:
+            raise BadConfiguration(str(error)) from error
+        self._found: Found | None = None
+
+    def load(self) -> ClusterState:
+        """Ask the nodes for the members; if none answers, return the last known ones.
+
+        Raises:
+            NoCluster: no node has ever answered.
+        """
+        return self._look_up().state
+
+    def members(self) -> Members:
+        """Return the newest configuration that a node knows.
+
+        Raises:
+            NoCluster: no node has ever answered.
+        """
+        return self._look_up().members
+
+    def _look_up(self) -> Found:
+        known = [] if self._found is None else [node.client for node in self._found.state.nodes]
+        places = list(dict.fromkeys([*self.seeds, *known]))
+        with closing(self._prober({place: place for place in places})) as prober:
+            found = discover(places, prober)
+        if found is not None:
+            self._found = found
+        if self._found is None:
+            raise unreachable(self.seeds, self.source, self.key)
+        return self._found
+
+    def load_running(self) -> ClusterState:
+        """Return the same as :meth:`load`: a cluster of which no node answers may still run."""
+        return self.load()
+
+    def load_with_quorum(self) -> ClusterState:
+        """Return the members of a cluster that can take requests.
+
+        Raises:
+            NoCluster: no node has ever answered.
+            NoQuorum: no node knows a leader, and too few of them can be reached.
+        """
+        state = self.load()
+        self._require_quorum(state)
+        return state
+
+    def _require_quorum(self, state: ClusterState) -> None:
+        if state.leader is not None:
+            return
+        with closing(self.prober(state)) as prober:
+            view = self.observe(state, prober, ANSWER_SECONDS)
+        if view.leader is None and view.answering < view.quorum:
+            raise NoQuorum(
+                f"no quorum: {view.answering} of {view.size} nodes answer, and {view.quorum} "
+                "must agree; nothing was done",
+                hint="bin/cluster status   shows which nodes can't be reached",
+            )
+
+    def prober(self, state: ClusterState) -> Prober:
+        """Return a prober for the nodes."""
+        return self._prober(endpoints(state))
+
+    def admin_prober(self, node: str) -> Prober:
+        """Return a prober for a node, which takes these operations on its socket for clients."""
+        state = self.load() if self._found is None else self._found.state
+        return self._prober({node: state.node(node).client})
+
+    def observe(
+        self, state: ClusterState, prober: Prober, seconds: float = ASK_SECONDS
+    ) -> ClusterView:
+        """Return the state of the nodes that answer; the others are unreachable.
+
+        Between hosts, they get more time than ``seconds``: an encrypted connection takes several
+        round trips.
+        """
+        seconds = max(seconds, ANSWER_SECONDS)
+        return view_of(state, prober.statuses([node.name for node in state.nodes], seconds))
+
+    def client(self, seconds: float) -> RemoteClient:
+        """Return a client for single requests."""
+        return RemoteClient(self.load, self._require_quorum, seconds, self.key)
+
+    def explain_silence(self) -> str:
+        """Return the reason for each node, after another attempt to connect."""
+        return unreachable(self.seeds, self.source, self.key).message
+
+    def explain_unreachable(self, view: ClusterView) -> list[str]:
+        """Return the reason for each node that could not be reached."""
+        lost = [node.client for node in view.nodes if node.state == UNREACHABLE]
+        return reasons(lost, self.key)
+
+    def listen(
+        self, state: ClusterState, seconds: float | None, note: Callable[[str], None]
+    ) -> Iterator[dict[str, Any]]:
+        """Yield the events of all nodes, with times of this host."""
+        return listen_in_order(
+            state,
+            seconds=seconds,
+            times=EventTimes(),
+            key="" if self.key is None else str(self.key.path),
+            note=note,
+            explain=lambda: self._explain_lost_events(state),
+        )
+
+    def _explain_lost_events(self, state: ClusterState) -> str:
+        with closing(self._prober({place: place for place in self.seeds})) as prober:
+            if discover(self.seeds, prober) is None:
+                return self.explain_silence()
+        ports = ", ".join(shown(node.events) for node in state.nodes)
+        return f"nodes answer, but can't be reached at their ports for events: {ports}"
+
+    def _prober(self, places: Mapping[str, str]) -> Prober:
+        return Prober(places, None if self.key is None else self.key.read())

@@ -1,0 +1,159 @@
+"""Finds all nodes of a cluster from the endpoints of some of them."""
+
+import socket
+from collections.abc import Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from typing import Any, NamedTuple
+
+import msgspec
+import zmq
+
+from raftcache.client.client_key import ClientKey
+from raftcache.client.connections.blocking_connection import Connection
+
+from ...errors import NoCluster, UsageError
+from ...hosting.folder.state import ClusterState, NodeRecord
+from ...hosting.standalone.addresses import parse_address
+from ..membership.admin_client import Members
+from ..observe.probe import Prober, Reply
+from .endpoints import shown
+
+ANSWER_SECONDS = 2.0
+"""How long to wait for the first reply. With encryption, it takes five round trips."""
+OTHERS_SECONDS = 0.1
+"""How long to wait for other replies afterwards."""
+_CONNECT_SECONDS = 1.0
+
+
+class Found(NamedTuple):
+    """A cluster whose nodes have answered."""
+
+    state: ClusterState
+    members: Members
+    """The newest configuration that a node knows; empty if no node has joined yet."""
+
+
+def discover(endpoints: Sequence[str], prober: Prober) -> Found | None:
+    """Ask the nodes at these endpoints for all members; return None if none of them answers.
+
+    The result has the endpoints through which nodes have answered, because an advertised address
+    may not be reachable from here.
+
+    Raises:
+        UsageError: the nodes belong to different clusters.
+    """
+    statuses = _replies(prober, endpoints, "status")
+    if not statuses:
+        return None
+    _require_one_cluster(statuses)
+    members = _replies(prober, statuses, "members")
+    newest: Reply = max(
+        members.values(),
+        key=lambda reply: int(reply["configuration_index"]),
+        default={"members": []},
+    )
+    working = {str(status["node"]): endpoint for endpoint, status in statuses.items()}
+    told = max(statuses.values(), key=lambda status: bool(status.get("cluster_id")))
+    state = ClusterState(
+        cluster=str(told.get("cluster")),
+        cluster_id=str(told.get("cluster_id")),
+        base_port=0,
+        base_port_auto=False,
+        host="",
+        nodes=_records(newest["members"], working) or _joining(statuses),
+        bootstrapped=True,
+    )
+    for reply in (*statuses.values(), *members.values()):
+        if reply["leader"] is not None:
+            state.saw_leader(str(reply["leader"]["id"]), int(reply["term"]))
+    return Found(state, msgspec.convert(newest, Members))
+
+
+def unreachable(endpoints: Iterable[str], source: str, key: ClientKey | None) -> NoCluster:
+    """Return the error for a cluster of which no node answers, with the reason for each."""
+    return NoCluster(
+        f"no node answers at the addresses in {source}\n" + "\n".join(reasons(endpoints, key)),
+        hint="check that the nodes run, and that these are their ports for clients",
+    )
+
+
+def reasons(endpoints: Iterable[str], key: ClientKey | None) -> list[str]:
+    """Return for each endpoint why its node does not answer, after another attempt to connect."""
+    with ThreadPoolExecutor() as pool:
+        found = pool.map(lambda endpoint: f"{shown(endpoint)}: {_reason(endpoint, key)}", endpoints)
+        return list(found)
+
+
+def _replies(prober: Prober, endpoints: Iterable[str], op: str) -> dict[str, Reply]:
+    asked = prober.ask(endpoints, {"op": op}, ANSWER_SECONDS, others_seconds=OTHERS_SECONDS)
+    return {
+        endpoint: one.reply
+        for endpoint, one in asked.items()
+        if one.reply is not None and one.reply.get("ok") is True
+    }
+
+
+def _require_one_cluster(statuses: Mapping[str, Reply]) -> None:
+    # A node that looks for its cluster has no id.
+    places = {
+        status["cluster_id"]: endpoint
+        for endpoint, status in statuses.items()
+        if status.get("cluster_id")
+    }
+    if len(places) > 1:
+        where = " and ".join(sorted(map(shown, places.values())))
+        raise UsageError(
+            f"{where} belong to different clusters; name the nodes of one",
+            hint="to move a node to another cluster, stop it, delete its data directory, and start "
+            "it with --join",
+        )
+
+
+def _records(members: Sequence[Mapping[str, Any]], working: Mapping[str, str]) -> list[NodeRecord]:
+    """Return a record for each name. A node that is being replaced has two members."""
+    records: dict[str, NodeRecord] = {}
+    for member in sorted(members, key=lambda one: int(one["incarnation"])):
+        name = str(member["id"])
+        client = working.get(name, str(member["client"]))
+        votes = member["role"] == "voter" or (name in records and records[name].voter)
+        records[name] = _record(name, int(member["incarnation"]), client, str(member["peer"]))
+        records[name].voter = votes
+    return [records[name] for name in dict.fromkeys(str(member["id"]) for member in members)]
+
+
+def _joining(statuses: Mapping[str, Reply]) -> list[NodeRecord]:
+    """Return records of nodes that are not members of a cluster yet."""
+    return [
+        _record(str(status["node"]), 0, endpoint, parse_address(endpoint).peer)
+        for endpoint, status in statuses.items()
+    ]
+
+
+def _record(name: str, incarnation: int, client: str, peer: str) -> NodeRecord:
+    return NodeRecord(name, incarnation, client, peer, parse_address(client).events)
+
+
+def _reason(endpoint: str, key: ClientKey | None) -> str:
+    """Return why a node does not answer."""
+    host, port = parse_address(endpoint)
+    try:
+        with socket.create_connection((host, port), timeout=_CONNECT_SECONDS):
+            pass
+    except socket.gaierror:
+        return "there is no host with this name"
+    except TimeoutError:
+        return "does not answer"
+    except OSError as error:
+        return error.strerror or str(error)
+    return _handshake_failure(endpoint, key) or (
+        "accepts connections, but does not answer requests of clients"
+    )
+
+
+def _handshake_failure(endpoint: str, key: ClientKey | None) -> str:
+    """Connect once more; return why the node refuses that, or nothing."""
+    with zmq.Context() as context, closing(Connection(context, endpoint, key=key)) as connection:
+        if connection.wait(_CONNECT_SECONDS * 1_000) and connection.has_ended():
+            return connection.failure().replace("key=FILE", "--key FILE")
+    return ""

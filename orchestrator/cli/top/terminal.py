@@ -1,0 +1,166 @@
+"""Runs `top`: asks the nodes twice a second, listens for events, and handles the keys.
+
+A key starts a command in a thread of its own, so that the screen goes on while a node stops.
+"""
+
+import curses
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+from contextlib import closing
+from typing import TYPE_CHECKING
+
+from raftcache.narration.elections import Elections, explain
+from raftcache.narration.sentences import narrate
+
+from ...admin.membership.commands import transfer
+from ...admin.observe.events import listen_in_order
+from ...admin.observe.logs import last_lines, log_path
+from ...admin.observe.probe import Prober
+from ...admin.observe.view import endpoints, observe
+from ...errors import OrchestratorError
+from ...hosting.cluster import Cluster
+from .rates import rates
+from .screen import HISTORY, Screen
+
+if TYPE_CHECKING:
+    Window = curses.window
+
+_REFRESH_SECONDS = 0.5
+_KEY_MS = 50
+_EVENTS_KEPT = 200
+_LOG_LINES = 100
+_STYLES = {
+    "good": curses.COLOR_GREEN,
+    "warning": curses.COLOR_YELLOW,
+    "bad": curses.COLOR_RED,
+}
+
+
+class Monitor:
+    """Collects what the screen shows, and carries out keys."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._state = cluster.state
+        self._prober = Prober(endpoints(self._state))
+        self._events: deque[str] = deque(maxlen=_EVENTS_KEPT)
+        self._taken = time.monotonic()
+        view = observe(cluster.paths, self._state, self._prober)
+        self.screen = Screen(
+            view=view,
+            rates={},
+            history=deque(maxlen=HISTORY),
+            chosen=view.leader or view.nodes[0].name,
+            events=(),
+        )
+        self._shows_log = False
+        threading.Thread(target=self._listen, daemon=True).start()
+
+    def close(self) -> None:
+        """Close the connections to the nodes."""
+        self._prober.close()
+
+    def refresh(self) -> None:
+        """Ask the nodes again."""
+        screen, now = self.screen, time.monotonic()
+        self._state = self._cluster.state
+        view = observe(self._cluster.paths, self._state, self._prober)
+        screen.rates = rates(screen.view, view, now - self._taken)
+        screen.history.append(sum(rate.operations for rate in screen.rates.values()))
+        screen.view, self._taken = view, now
+        screen.events = [*self._events]
+        path = log_path(self._cluster.paths, screen.chosen)
+        screen.log = last_lines(path, _LOG_LINES) if self._shows_log else None
+
+    def move(self, by: int) -> None:
+        """Choose another node."""
+        names = [node.name for node in self.screen.view.nodes]
+        at = names.index(self.screen.chosen) if self.screen.chosen in names else 0
+        self.screen.chosen = names[(at + by) % len(names)]
+
+    def press(self, key: str) -> None:
+        """Carry out a key for the chosen node."""
+        if key == "l":
+            self._shows_log = not self._shows_log
+            return
+        name, cluster = self.screen.chosen, self._cluster
+        actions: dict[str, tuple[str, Callable[[], object]]] = {
+            "k": (f"kill {name}", lambda: cluster.kill(name)),
+            "s": (f"start {name}", lambda: cluster.start(name)),
+            "p": (f"pause {name}", lambda: cluster.pause(name)),
+            "r": (f"resume {name}", lambda: cluster.resume(name)),
+            "i": (f"isolate {name}", lambda: cluster.isolate(name)),
+            "h": ("heal", cluster.heal),
+            "t": (f"transfer {name}", lambda: transfer(cluster.paths, [name])),
+        }
+        if key in actions:
+            threading.Thread(target=self._carry_out, args=actions[key], daemon=True).start()
+
+    def _carry_out(self, words: str, action: Callable[[], object]) -> None:
+        self.screen.message = f"{words} ..."
+        try:
+            action()
+        except OrchestratorError as error:
+            self.screen.message = f"{words}: {error.message}"
+        else:
+            self.screen.message = f"{words}: done"
+
+    def _listen(self) -> None:
+        """Collect events as sentences, with the time of day."""
+        elections = Elections()
+        names = [node.name for node in self._state.nodes]
+        for event in listen_in_order(self._state):
+            election = elections.add(event)
+            line = narrate(event)
+            texts = explain(election, names)[:2] if election else [line.text] if line else []
+            for text in texts:
+                self._events.append(f"{time.strftime('%H:%M:%S')}  {text}")
+
+
+def run(cluster: Cluster) -> None:
+    """Show the cluster until `q` is pressed."""
+    with closing(Monitor(cluster)) as monitor:
+        curses.wrapper(lambda window: _loop(window, monitor))
+
+
+def _loop(window: "Window", monitor: Monitor) -> None:
+    curses.curs_set(0)
+    styles = _styles()
+    window.timeout(_KEY_MS)
+    due = 0.0
+    while True:
+        key = window.getch()
+        if key in {ord("q"), 27}:
+            return
+        if key in {curses.KEY_UP, curses.KEY_DOWN}:
+            monitor.move(-1 if key == curses.KEY_UP else 1)
+        elif 0 < key < 128:
+            monitor.press(chr(key))
+        elif key == -1 and time.monotonic() < due:
+            continue
+        if time.monotonic() >= due:
+            monitor.refresh()
+            due = time.monotonic() + _REFRESH_SECONDS
+        _draw(window, monitor.screen, styles)
+
+
+def _styles() -> dict[str, int]:
+    """Return the attributes of the styles; without colours, letters and signs still tell all."""
+    found = {"bold": curses.A_BOLD, "dim": curses.A_DIM, "chosen": curses.A_REVERSE}
+    if curses.has_colors():
+        curses.use_default_colors()
+        for number, (name, colour) in enumerate(_STYLES.items(), 1):
+            curses.init_pair(number, colour, -1)
+            found[name] = curses.color_pair(number)
+    return found
+
+
+def _draw(window: "Window", screen: Screen, styles: dict[str, int]) -> None:
+    height, width = window.getmaxyx()
+    window.erase()
+    for row, part in enumerate(screen.lines(width - 1, height)):
+        text = "".join(letter if letter.isprintable() else "?" for letter in part.text)
+        window.addstr(row, 0, text, styles.get(part.style, 0))
+    window.refresh()

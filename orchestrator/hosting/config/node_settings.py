@@ -1,0 +1,105 @@
+"""Writes the settings file of each node before it starts.
+
+A node that joins a running cluster gets the settings of the other nodes, even if cluster.yaml has
+changed, because all nodes need the same timings.
+"""
+
+import os
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from ...errors import BadConfiguration
+from ...files import format_json, replace_if_changed
+from ..folder.paths import Paths
+from ..folder.state import ClusterState, NodeRecord
+from .spec import Spec
+
+SETTINGS_FORMAT = 1
+_SHARED = ("raft", "storage", "limits", "cache", "chaos")
+"""Sections that are the same for all nodes."""
+
+
+def write_settings(paths: Paths, state: ClusterState, spec: Spec) -> list[str]:
+    """Write the settings of every node; return the names of those whose settings changed."""
+    shared = shared_sections(spec)
+    return [node.name for node in state.nodes if _write(paths, state, node, shared)]
+
+
+def shared_sections(spec: Spec) -> dict[str, dict[str, Any]]:
+    """Return the sections that are the same for all nodes."""
+    # The default is left out, because nodes of earlier releases refuse a field they do not know.
+    is_default = spec.history_bytes == Spec().history_bytes
+    return {
+        "raft": {
+            "heartbeat_ms": spec.heartbeat_ms,
+            "election_timeout_min_ms": spec.election_timeout_min_ms,
+            "election_timeout_max_ms": spec.election_timeout_max_ms,
+            "detect_disconnects": spec.detect_disconnects,
+        },
+        "storage": {
+            "durability": spec.durability,
+            "segment_bytes": spec.segment_bytes,
+            "snapshot_wal_bytes": spec.snapshot_wal_bytes,
+            "snapshots_kept": spec.snapshots_kept,
+        },
+        "limits": {
+            "value_bytes": spec.value_bytes,
+            "request_bytes": spec.request_bytes,
+            "clients": spec.clients,
+            **({} if is_default else {"history_bytes": spec.history_bytes}),
+        },
+        "cache": {"max_bytes": spec.cache_bytes, "eviction": spec.eviction},
+        "chaos": {"enabled": spec.chaos_enabled},
+    }
+
+
+def extend_settings(paths: Paths, state: ClusterState) -> None:
+    """Write the settings of every node again, with the shared sections of the existing files.
+
+    Raises:
+        BadConfiguration: no existing file can be read.
+    """
+    shared = _shared(paths, state)
+    for node in state.nodes:
+        _write(paths, state, node, shared)
+
+
+def _shared(paths: Paths, state: ClusterState) -> dict[str, Any]:
+    for node in state.nodes:
+        try:
+            found = msgspec.json.decode(paths.settings(node.name).read_bytes())
+            return {section: found[section] for section in _SHARED if section in found}
+        except (OSError, msgspec.DecodeError, KeyError, TypeError):
+            continue
+    raise BadConfiguration(
+        f"{paths.run} has no settings of a node", hint="bin/cluster up   writes them again"
+    )
+
+
+def _seen_from(folder: Path, path: Path) -> str:
+    return path.name if path.parent == folder else str(path)
+
+
+def _write(paths: Paths, state: ClusterState, node: NodeRecord, shared: dict[str, Any]) -> bool:
+    """Write the settings of a node; return whether they have changed."""
+    settings = {
+        "format": SETTINGS_FORMAT,
+        "cluster": state.cluster,
+        "cluster_id": state.cluster_id,
+        "node_id": node.name,
+        "incarnation": node.incarnation,
+        "run_id": state.run_id,
+        # Relative to the node's working directory, so that the cluster's folder can be renamed.
+        "directory": os.path.relpath(paths.data(node.name), paths.run),
+        "client_endpoint": node.client,
+        "peer_endpoint": node.peer,
+        "events_endpoint": node.events,
+        "admin_endpoint": f"ipc://{_seen_from(paths.run, paths.admin_socket(node.name))}",
+        **shared,
+    }
+    others = [other.peer for other in state.nodes if other is not node]
+    if others:  # the node asks these to join again if it has lost its state
+        settings["join"] = {"peers": others}
+    return replace_if_changed(paths.settings(node.name), format_json(settings))

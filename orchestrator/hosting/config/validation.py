@@ -1,0 +1,233 @@
+"""Checks a YAML tree by a table of keys, and reports all problems with their positions.
+
+Each value has a :data:`Check`. Conditions between several values are left to the caller.
+"""
+
+import difflib
+import re
+from collections.abc import Callable, Iterable
+from typing import Any, TypeAlias
+
+import msgspec
+
+from ...errors import BadConfiguration
+from .characters import unusual_character
+from .units import parse_duration_ms, parse_size_bytes, write_size
+from .yaml_tree import Mapping, Mark, Node, Problem, Scalar, Sequence
+
+
+class InvalidValue(Exception):  # noqa: N818 - caught right here
+    """A value is not allowed; :class:`SpecReader` adds the position."""
+
+
+Check: TypeAlias = Callable[[Scalar], Any]
+"""Converts a scalar; raises :class:`InvalidValue` or ``ValueError`` with the reason."""
+
+
+class Rule(msgspec.Struct, frozen=True):
+    """A check with its JSON Schema."""
+
+    check: Check
+    schema: dict[str, Any]
+    """The allowed values; bounds of values with a unit are in the description."""
+    write: Callable[..., Any] = lambda value: value
+    """Formats the values of all fields as in the file."""
+    takes_list: bool = False
+    """Whether the value can be a list, which is checked as a text with commas."""
+
+    def __call__(self, value: Scalar) -> Any:
+        """Check a value."""
+        return self.check(value)
+
+
+Entry: TypeAlias = "tuple[Check, tuple[str, ...]] | dict[str, Any]"
+"""The check of a value with the fields that it sets, or the table of a section."""
+
+
+class SpecReader:
+    """Collects the values and problems of a tree."""
+
+    def __init__(self) -> None:
+        self.values: dict[str, Any] = {}
+        self.marks: dict[str, Mark] = {}  # positions of the values
+        self.problems: list[Problem] = []
+        self.warnings: list[Problem] = []
+
+    def mapping(self, node: Mapping, path: str, table: "dict[str, Entry]") -> None:
+        """Check keys and values; ``path`` is the prefix of the keys in messages."""
+        for key, (mark, value) in node.items.items():
+            entry = table.get(key)
+            if entry is None:
+                self.problems.append(problem_with(mark, key, unknown_key(key, path, table)))
+            elif isinstance(entry, dict):
+                self.section(value, f"{path}{key}", entry)
+            else:
+                self.leaf(value, f"{path}{key}", entry)
+
+    def section(self, value: Node, path: str, table: "dict[str, Entry]") -> None:
+        """Check a section, which may be empty."""
+        if isinstance(value, Mapping):
+            self.mapping(value, f"{path}.", table)
+        elif not (isinstance(value, Scalar) and value.text == "" and not value.quoted):
+            known = ", ".join(table)
+            text = value.text if isinstance(value, Scalar) else ""
+            self.problems.append(problem_with(value.mark, text, f"{path}: expected keys: {known}"))
+
+    def leaf(self, value: Node, path: str, entry: tuple[Check, tuple[str, ...]]) -> None:
+        """Check and store a single value."""
+        check, fields = entry
+        if isinstance(value, Sequence) and isinstance(check, Rule) and check.takes_list:
+            texts = [one.text if isinstance(one, Scalar) else "" for one in value.items]
+            value = Scalar(value.mark, ",".join(texts), quoted=True)
+        if not isinstance(value, Scalar):
+            self.problems.append(Problem(value.mark, f"{path}: expected a single value"))
+            return
+        try:
+            found = check(value)
+        except (InvalidValue, ValueError) as error:
+            message = f"{path}: {error}"
+            problem = problem_with(value.mark, value.text, message, quoted=value.quoted)
+            self.problems.append(problem)
+            return
+        for field, part in zip(fields, found if len(fields) > 1 else (found,), strict=True):
+            self.values[field] = part
+            self.marks[field] = value.mark
+
+
+def problem_with(mark: Mark, text: str, message: str, *, quoted: bool = False) -> Problem:
+    """Return the problem of a text; an unusual character in it replaces the message."""
+    found = unusual_character(text)
+    if found is None:
+        return Problem(mark, message)
+    return Problem(Mark(mark.line, mark.column + found.offset + quoted), found.message)
+
+
+def unknown_key(key: str, path: str, table: "dict[str, Entry]") -> str:
+    """Return the message for an unknown key, with the most similar known one."""
+    known = list(table)
+    shown = key if len(key) <= 40 else key[:37] + "..."
+    near = difflib.get_close_matches(key[:40].lower().replace("-", "_"), known, n=1)
+    section = _section_with(key, table)
+    guess = f"; did you mean `{near[0]}`?" if near else "."
+    if section:
+        guess = f"; write it below `{section}:`, indented."
+    where = f"in `{path[:-1]}`" if path else "here"
+    return f"unknown key `{path}{shown}`{guess} Allowed {where}: {', '.join(known)}"
+
+
+def _section_with(key: str, table: "dict[str, Entry]") -> str:
+    """Return the section of a key that was written outside of it, or as `section.key`."""
+    sections = {name: entry for name, entry in table.items() if isinstance(entry, dict)}
+    named, _, last = key.rpartition(".")
+    found = (name for name, entry in sections.items() if last in entry and named in {"", name})
+    return next(found, "")
+
+
+def configuration_error(name: str, problems: Iterable[Problem]) -> BadConfiguration:
+    """Return an error with all problems of a file, a line each."""
+    ordered = sorted(problems, key=lambda problem: problem.mark)
+    return BadConfiguration("\n".join(format_problem(name, problem) for problem in ordered))
+
+
+def format_problem(name: str, problem: Problem) -> str:
+    """Format a problem as ``file:line:column: message``."""
+    return f"{name}:{problem.mark.line}:{problem.mark.column}: {problem.message}"
+
+
+def shorten(text: str) -> str:
+    """Shorten a text for messages."""
+    return text if len(text) <= 40 else text[:37] + "..."
+
+
+def integer(low: int, high: int, why: str = "") -> Check:
+    """Return the check of an integer; ``why`` follows the bounds in messages."""
+
+    def check(value: Scalar) -> int:
+        text = value.text.strip().replace("_", "")
+        expected = f"expected a whole number from {low} to {high}{why}"
+        if not text:
+            raise InvalidValue(f"the value is missing; {expected}")
+        if not value.quoted and text.lower() in _BOOLEANS:
+            raise InvalidValue(f"'{value.text}' is a truth value in YAML; {expected}")
+        if not re.fullmatch(r"-?[0-9]{1,18}", text, re.ASCII):
+            raise InvalidValue(f"'{shorten(value.text)}' is not allowed; {expected}")
+        if not low <= int(text) <= high:
+            raise InvalidValue(f"{text} is not allowed; {expected}")
+        return int(text)
+
+    return Rule(check, {"type": "integer", "minimum": low, "maximum": high})
+
+
+_NUMBER = r"[0-9]+(\.[0-9]+)? ?"
+DURATION_PATTERN = f"{_NUMBER}(ms|s|m|h)"
+SIZE_PATTERN = f"{_NUMBER}(B|KiB|MiB|GiB|kB|KB|MB|GB)"
+_UNITS: dict[Callable[[str], int], tuple[str, Callable[[int], str]]] = {
+    parse_duration_ms: (DURATION_PATTERN, lambda milliseconds: f"{milliseconds}ms"),
+    parse_size_bytes: (SIZE_PATTERN, write_size),
+}
+"""Of each measure what is taken, as a pattern, and how an amount is written."""
+
+
+def quantity(parse_text: Callable[[str], int], low: int, high: int, allowed: str) -> Check:
+    """Return the check of a number with a unit."""
+
+    def check(value: Scalar) -> int:
+        amount = parse_text(value.text)
+        if not low <= amount <= high:
+            raise InvalidValue(f"{value.text} is not allowed; {allowed}")
+        return amount
+
+    pattern, write = _UNITS[parse_text]
+    schema = {"type": "string", "pattern": f"^{pattern}$", "description": allowed}
+    return Rule(check, schema, write)
+
+
+def choice(*words: str) -> Check:
+    """Return the check of one word out of several."""
+
+    def check(value: Scalar) -> str:
+        if value.text in words:
+            return value.text
+        near = difflib.get_close_matches(value.text.lower()[:40], words, n=1)
+        guess = f"did you mean {near[0]}? " if near else ""
+        raise InvalidValue(
+            f"'{shorten(value.text)}' is not allowed; {guess}use {' or '.join(words)}"
+        )
+
+    return Rule(check, {"enum": list(words)})
+
+
+_BOOLEANS = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}
+
+
+def _truth(value: Scalar) -> bool:
+    found = _BOOLEANS.get(value.text.strip().lower())
+    if found is None:
+        raise InvalidValue(f"'{shorten(value.text)}' is not allowed; use true or false")
+    return found
+
+
+boolean: Check = Rule(_truth, {"type": "boolean"})
+"""Checks a truth value."""
+
+_NAME = "[A-Za-z0-9][A-Za-z0-9_-]{0,31}"
+
+
+def _plain_name(value: Scalar) -> str:
+    if not value.quoted and value.text.lower() in _BOOLEANS:
+        raise InvalidValue(
+            f"'{value.text}' is a truth value in YAML; put it in quotes if it is a name"
+        )
+    if not re.fullmatch(_NAME, value.text, re.ASCII):
+        raise InvalidValue(
+            f"'{shorten(value.text)}' is not allowed; use 1 to 32 letters (a-z), digits, - and _, "
+            "a letter or digit first"
+        )
+    return value.text
+
+
+plain_name: Check = Rule(
+    _plain_name,
+    {"type": "string", "pattern": f"^{_NAME}$", "description": "use 1 to 32 characters"},
+)
+"""Checks a name that can be part of a file name."""

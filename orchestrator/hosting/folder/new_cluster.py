@@ -1,0 +1,166 @@
+"""Creates a new cluster in a folder, empty or from a snapshot, and deletes an old one."""
+
+import zlib
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import cast
+
+from raftcache.errors import StorageError
+from raftcache.raft.configuration import Member, bootstrap_configuration, server_id_of
+from raftcache.storage.directory import bootstrap
+from raftcache.storage.identity import Durability, Identity
+from raftcache.storage.snapshot_export import Seed
+
+from ...errors import BadConfiguration
+from ..config.spec import GATEWAY_OFFSET, Spec
+from ..lifecycle.stop import delete_data, end_run
+from ..processes.ports import PortReservation, reserve_ports
+from .paths import FILE_NAME, Paths
+from .state import ClusterState, load, new_state, port_offsets, save
+
+
+def require_file(paths: Paths) -> Path:
+    """Return the path of cluster.yaml.
+
+    Raises:
+        BadConfiguration: there is none.
+    """
+    if paths.file is None:
+        raise BadConfiguration(
+            f"there is no {FILE_NAME}", hint="name it: bin/cluster --file PATH up"
+        )
+    return paths.file
+
+
+def wipe_data(paths: Paths, notify: Callable[[str], None]) -> None:
+    """Stop the cluster and delete its data; the caller holds the lock.
+
+    Raises:
+        BadConfiguration: processes, ports or sockets are left, so nothing was deleted.
+    """
+    try:
+        state = load(paths)
+    except BadConfiguration:
+        state = None  # the state file is damaged, and will be deleted
+    if state is not None:
+        ended = end_run(paths, state, wipe=False)
+        if ended.leftovers.found:
+            raise BadConfiguration(
+                "nothing was deleted, because the old cluster has not ended completely: "
+                + "; ".join(ended.leftovers.found)
+            )
+    had_data = paths.nodes.is_dir() and any(paths.nodes.iterdir())
+    delete_data(paths)
+    if had_data:
+        notify("the old cluster and its data are deleted")
+
+
+def new_cluster_state(
+    paths: Paths,
+    spec: Spec,
+    nodes: int,
+    reservations: ExitStack | None = None,
+) -> ClusterState:
+    """Return the state of a new cluster, with a new identity and free ports; write nothing.
+
+    ``reservations`` keeps the ports reserved until it is closed.
+
+    Raises:
+        BadConfiguration: there is data of an unknown cluster, or no ports are free.
+    """
+    if paths.nodes.is_dir() and any(paths.nodes.iterdir()):
+        raise BadConfiguration(
+            f"{paths.nodes} has data, but {paths.cluster_json.name}, which describes its cluster, "
+            "is missing",
+            hint="restore that file, or delete the data:  bin/cluster up --wipe",
+        )
+    base_port = spec.base_port
+    if base_port is None:
+        # After `up --wipe`, programs find the new cluster at the same ports if they are free.
+        start = zlib.crc32(str(paths.state).encode())
+        offsets = [*port_offsets(nodes), *([GATEWAY_OFFSET] if spec.gateway_host else [])]
+        claim = reserve_ports(spec.host, offsets, start=start)
+        if claim is None:
+            raise BadConfiguration("base_port: auto found no free range of ports on this host")
+        if reservations is None:
+            claim.close()
+        else:
+            reservations.callback(claim.close)
+        base_port = claim.base
+    return new_state(spec, nodes, base_port)
+
+
+def reserve_again(state: ClusterState, reservations: ExitStack) -> None:
+    """Keep other clusters from choosing the ports of this one while its nodes start."""
+    if state.base_port_auto:
+        with suppress(OSError):  # another command has reserved them
+            reservations.callback(PortReservation(state.host, state.base_port).close)
+
+
+def create_from_snapshot(
+    paths: Paths,
+    spec: Spec,
+    nodes: int,
+    seed: Seed,
+    source: Path,
+    reservations: ExitStack | None = None,
+) -> ClusterState:
+    """Create a new cluster with the data of the snapshot ``seed``, whose file is ``source``.
+
+    Raises:
+        BadConfiguration: as for :func:`new_cluster_state`.
+    """
+    state = new_cluster_state(paths, spec, nodes, reservations)
+    state.restoring = str(source)
+    save(paths, state)
+    bootstrap_nodes(paths, state, spec, seed)
+    state.restoring = ""
+    state.bootstrapped = True
+    save(paths, state)
+    return state
+
+
+def bootstrap_nodes(
+    paths: Paths, state: ClusterState, spec: Spec, seed: Seed | None = None
+) -> None:
+    """Create a directory for each node, with the initial configuration and the data of ``seed``.
+
+    If it was interrupted, another call with the same state creates the missing directories. It must
+    not be called after ``state.bootstrapped`` is set: a node that lost its directory has lost its
+    vote, too, and could vote twice in a term.
+
+    Raises:
+        BadConfiguration: a directory exists and belongs to another node or cluster.
+    """
+    assert not state.bootstrapped, "a cluster is bootstrapped exactly once"
+    members = tuple(
+        Member(
+            server_id_of(node.name, node.incarnation),
+            node.name,
+            node.incarnation,
+            node.peer,
+            node.client,
+        )
+        for node in state.nodes
+    )
+    initial = bootstrap_configuration(members)
+    for node in state.nodes:
+        identity = Identity(
+            cluster_id=state.cluster_id,
+            node_id=node.name,
+            incarnation=node.incarnation,
+            configuration=initial,
+            durability=cast("Durability", spec.durability),
+        )
+        try:
+            bootstrap(
+                str(paths.data(node.name)),
+                identity,
+                segment_bytes=spec.segment_bytes,
+                seed=seed,
+            )
+        except StorageError as error:
+            raise BadConfiguration(
+                str(error), hint="bin/cluster up --wipe   makes a new cluster and deletes the data"
+            ) from error

@@ -1,0 +1,116 @@
+"""Finds running clusters and their folders.
+
+A running cluster (a run) is a supervisord whose working directory is the folder `run` inside the
+cluster's state folder. The kernel tracks this directory when it is renamed or deleted, and a copy
+is another directory. Nodes end with their supervisord, so there is no run without one.
+"""
+
+import os
+import socket
+import struct
+from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
+
+from ...errors import NoCluster
+from ..processes.process import (
+    Process,
+    arguments_of,
+    folder_of,
+    identify,
+    is_same,
+    processes_with_run_id,
+)
+from .paths import STATE_NAME
+
+_CREDENTIALS = struct.Struct("iII")  # struct ucred: pid, uid, gid
+
+
+class Run(msgspec.Struct, frozen=True):
+    """A running cluster on this host."""
+
+    run_id: str
+    supervisor: Process
+    state: Path
+    """Present path of the state folder, or the last one if it was deleted."""
+    deleted: bool
+    """Whether the folder was deleted, so that the data is only in the memory of the nodes."""
+    foreign: bool = False
+    """Whether the folder is in another container or was unmounted, so its path is invalid here."""
+
+
+class OtherNamespace(NoCluster):
+    """The cluster runs in another pid namespace, so its processes can't be controlled."""
+
+
+def find_runs() -> Iterator[Run]:
+    """Yield every run whose processes this user can read."""
+    for pid, run_id in processes_with_run_id():
+        if not _is_supervisord(arguments_of(pid)):
+            continue
+        process, folder = identify(pid), folder_of(pid)
+        if process is not None and folder is not None:
+            yield Run(run_id, process, folder.path.parent, folder.deleted, folder.foreign)
+
+
+def run_in(run_folder: Path) -> Run | None:
+    """Return the run that belongs to this `run` folder, or None."""
+    found = [run for run in find_runs() if belongs_to(run.supervisor.pid, run_folder)]
+    # A new folder may have the name of a deleted one whose cluster still runs.
+    return min(found, key=lambda run: run.deleted, default=None)
+
+
+def belongs_to(pid: int, run_folder: Path) -> bool:
+    """Return whether a process was started in this `run` folder, or in a deleted one there."""
+    folder = folder_of(pid)
+    if folder is None:
+        return False
+    if folder.deleted:
+        return not folder.foreign and folder.path == Path(os.path.realpath(run_folder))
+    return is_same(folder.link, run_folder)
+
+
+def cluster_folder_of(pid: int) -> str:
+    """Return the folder of the cluster that a process belongs to; empty if there is none."""
+    words, folder = arguments_of(pid), folder_of(pid)
+    is_ours = {"raftcache.node", "raftcache.gateway"} & {*words} or _is_supervisord(words)
+    if not is_ours or folder is None:
+        return ""
+    return describe_folder(folder.path.parent, deleted=folder.deleted, foreign=folder.foreign)
+
+
+def describe_folder(state: Path, *, deleted: bool, foreign: bool) -> str:
+    """Format the folder of a cluster for messages, with a remark if its path is not valid."""
+    name = str(state.parent if state.name == STATE_NAME else state)
+    if foreign:
+        return f"{name} (in another container, or unmounted)"
+    return f"{name} (deleted)" if deleted else name
+
+
+def check_listener(connection: socket.socket, run_folder: Path) -> bool:
+    """Return whether the supervisord at the other end of a Unix socket belongs to ``run_folder``.
+
+    Raises:
+        OtherNamespace: it runs in another pid namespace.
+    """
+    raw = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
+    pid = _CREDENTIALS.unpack(raw)[0]
+    if pid == 0 or _namespace(str(pid)) != _namespace("self"):
+        raise OtherNamespace(
+            f"the cluster in {run_folder.parent} runs in another container (pid namespace), so its "
+            "processes can't be seen or controlled from here; nothing was done",
+            hint="run the command where the cluster was started, as with `docker exec`",
+        )
+    return belongs_to(pid, run_folder)
+
+
+def _is_supervisord(arguments: list[str]) -> bool:
+    return any(word.endswith(".supervisord") for word in arguments)
+
+
+def _namespace(pid: str) -> str:
+    try:
+        return str(Path(f"/proc/{pid}/ns/pid").readlink())
+    except OSError:  # a process of another user: its pid is checked, which is enough
+        return str(Path("/proc/self/ns/pid").readlink())

@@ -1,0 +1,315 @@
+"""Stores the state of a cluster between commands in ``.cluster/cluster.json``.
+
+A command holds the cluster's lock while it changes the file, which is replaced atomically. The file
+has the identity, nodes and ports of the cluster, the wanted state of each node (killed or stopped
+on purpose), and an unfinished membership change.
+"""
+
+import fcntl
+import os
+import secrets
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+import msgspec
+
+from ...errors import BadConfiguration, NoCluster, TryAgain
+from ...files import DiskFull, format_json, replace_file
+from ..config.spec import GATEWAY, PORT_BAND, Spec
+from ..processes.process import Process, is_alive
+from .paths import Paths, access_denied
+from .runs import belongs_to
+
+FORMAT = 1
+LOCK_SECONDS_MAX = 30.0
+BLOCK_BYTES = 4096
+GROWTH_BYTES = 512
+"""Reserve of the state file, by which its content may grow on a full disk."""
+
+UP, KILLED, STOPPED, PAUSED = "up", "killed", "stopped", "paused"
+"""Wanted states of a node."""
+
+
+class NodeRecord(msgspec.Struct):
+    """One node; its endpoints don't change while it is in the cluster."""
+
+    name: str
+    incarnation: int
+    client: str
+    peer: str
+    events: str
+    wanted: str = UP
+    voter: bool = True
+    """False for a new node that is still a learner."""
+
+
+PLANNED, ASKED, COMMITTED = "planned", "asked", "committed"
+"""Steps of a membership change; each is stored before it begins."""
+
+
+class MembershipChange(msgspec.Struct, kw_only=True):
+    """An unfinished membership change, from which a later command continues after a crash."""
+
+    words: str
+    """The command, such as ``scale 5``."""
+    step: str = PLANNED
+    """``planned``: not requested yet. ``asked``: requested, and maybe committed. ``committed``."""
+    added: list[str] = []
+    removed: list[str] = []
+    replaced: list[str] = []
+    former: dict[str, int] = {}
+    """Incarnation of each replaced node, so that a repeated request does not replace its successor.
+    """
+    aside: dict[str, str] = {}
+    """Names of the archived directories by node. They are stored before a directory is moved, so
+    that the directory of a new incarnation is not archived in its place."""
+    cleared: list[str] = []
+    """Nodes whose process has ended and whose directory is archived."""
+
+
+class LastLeader(msgspec.Struct, frozen=True):
+    """The last known leader, with its term."""
+
+    node: str
+    term: int
+
+
+class ClusterState(msgspec.Struct, kw_only=True):
+    """The content of cluster.json."""
+
+    format: int = FORMAT
+    cluster: str
+    cluster_id: str
+    """32 random hexadecimal digits, chosen by the first `up`."""
+    base_port: int
+    base_port_auto: bool
+    host: str
+    nodes: list[NodeRecord]
+    bootstrapped: bool = False
+    """Whether all node directories were created; a directory that is lost later stays lost."""
+    restoring: str = ""
+    """Path of the snapshot while node directories are created from it; empty afterwards."""
+    run_id: str = ""
+    """In the environment of every process of the run; empty once `down` has found none left."""
+    supervisor: Process | None = None
+    leader: LastLeader | None = None
+    old_leader: str | None = None
+    durability: str = "fsync"
+    """The value at the last `up`. With ``memory``, the data is lost once no node runs."""
+    slowness: float = 1.0
+    """Election timeout of this run relative to the default; at least 1."""
+
+    change: MembershipChange | None = None
+    """A membership change that is under way or was interrupted."""
+
+    gateway: str = ""
+    """Address of the HTTP gateway at the last `up` as ``host:port``; empty if there is none."""
+    gateway_name: str = ""
+    """The name by which clients reach a gateway with TLS; empty if it has none."""
+
+    def node(self, name: str) -> NodeRecord:
+        """Return the record of a node by its name."""
+        return next(record for record in self.nodes if record.name == name)
+
+    def quorum(self) -> int:
+        """Return the size of a majority of the voters."""
+        return len(self.voters()) // 2 + 1
+
+    def voters(self) -> list[str]:
+        """Return the names of the voters."""
+        return [record.name for record in self.nodes if record.voter]
+
+    def ports(self) -> list[tuple[str, str, int]]:
+        """Return every port of the cluster as (node or gateway, purpose, port)."""
+        nodes = [
+            (record.name, what, int(endpoint.rpartition(":")[2]))
+            for record in self.nodes
+            for what, endpoint in (
+                ("clients", record.client),
+                ("peers", record.peer),
+                ("events", record.events),
+            )
+        ]
+        return [*nodes, (GATEWAY, "HTTP", self.gateway_port)] if self.gateway else nodes
+
+    @property
+    def gateway_url(self) -> str:
+        """The URL of the gateway; empty if there is none."""
+        if self.gateway and self.gateway_name:
+            return f"https://{self.gateway_name}:{self.gateway_port}"
+        return f"http://{self.gateway}" if self.gateway else ""
+
+    @property
+    def gateway_port(self) -> int:
+        """The port of the gateway, which must exist."""
+        return int(self.gateway.rpartition(":")[2])
+
+    def saw_leader(self, node: str | None, term: int | None) -> bool:
+        """Record a leader; return whether its term is newer than the last known one."""
+        if node is None or term is None or (self.leader is not None and self.leader.term >= term):
+            return False
+        if self.leader is not None and self.leader.node != node:
+            self.old_leader = self.leader.node
+        self.leader = LastLeader(node, term)
+        return True
+
+
+def port_offsets(nodes: int) -> list[int]:
+    """Return the offsets from ``base_port`` of all ports of the first ``nodes`` nodes."""
+    return [band * PORT_BAND + k for band in range(3) for k in range(1, nodes + 1)]
+
+
+def new_state(spec: Spec, nodes: int, base_port: int) -> ClusterState:
+    """Return the initial state of a new cluster, with a new cluster id."""
+    return ClusterState(
+        cluster=spec.cluster,
+        cluster_id=secrets.token_hex(16),
+        base_port=base_port,
+        base_port_auto=spec.base_port is None,
+        host=spec.host,
+        durability=spec.durability,
+        nodes=[
+            new_record(f"n{k}", spec.host, base_port + k, incarnation=1)
+            for k in range(1, nodes + 1)
+        ],
+    )
+
+
+def new_record(name: str, host: str, port: int, *, incarnation: int = 0) -> NodeRecord:
+    """Return a node with the client port ``port``, and peer and event ports in the next two bands.
+
+    Incarnation 0 means that the cluster has not assigned one yet.
+    """
+    client, peer, events = (f"tcp://{host}:{port + band * PORT_BAND}" for band in range(3))
+    return NodeRecord(name, incarnation, client, peer, events)
+
+
+def load(paths: Paths) -> ClusterState | None:
+    """Read the state; None if there is no cluster in this folder.
+
+    If the file is missing or damaged, the state is rebuilt from other files and running nodes. If
+    the folder is a copy, a running cluster of the original folder is ignored.
+
+    Raises:
+        BadConfiguration: the file can't be rebuilt, or has an unknown format.
+    """
+    try:
+        state = _read(paths)
+    except _Damaged:
+        state = _rebuilt(paths)
+        if state is None:
+            raise
+    if state is None:
+        return _rebuilt(paths)
+    supervisor = state.supervisor
+    if (
+        supervisor is not None
+        and is_alive(supervisor)
+        and not belongs_to(supervisor.pid, paths.run)
+    ):
+        state.run_id, state.supervisor = "", None
+    return state
+
+
+class _Damaged(BadConfiguration):
+    """cluster.json can't be decoded."""
+
+
+def _rebuilt(paths: Paths) -> ClusterState | None:
+    from .rebuild import rebuild  # noqa: PLC0415 - rarely needed
+
+    fields = rebuild(paths)
+    return None if fields is None else msgspec.convert(fields, ClusterState)
+
+
+def _read(paths: Paths) -> ClusterState | None:
+    try:
+        data = paths.cluster_json.read_bytes()
+    except FileNotFoundError:
+        return None
+    except PermissionError as error:
+        raise access_denied(paths.cluster_json) from error
+    except OSError as error:
+        raise BadConfiguration(f"{paths.cluster_json}: {error.strerror}") from error
+    try:
+        state = msgspec.json.decode(data, type=ClusterState)
+    except msgspec.DecodeError as error:
+        raise _Damaged(
+            f"{paths.cluster_json} is damaged: {error}",
+            hint="restore a copy of it, or delete the data:  bin/cluster up --wipe",
+        ) from error
+    if state.format != FORMAT:
+        raise BadConfiguration(
+            f"{paths.cluster_json} has format {state.format}; this version supports {FORMAT}"
+        )
+    return state
+
+
+def load_existing(paths: Paths) -> ClusterState:
+    """Read the state of an existing cluster.
+
+    Raises:
+        NoCluster: there is no cluster in this folder.
+    """
+    state = load(paths)
+    if state is None or not state.bootstrapped:
+        raise NoCluster("there is no cluster here yet", hint="bin/cluster up   makes one")
+    return state
+
+
+def save(paths: Paths, state: ClusterState) -> None:
+    """Replace the state file atomically."""
+    data = format_json(state)
+    # Padded to whole blocks, because on a full disk a file can be overwritten, but can't grow.
+    size = -(-(len(data) + GROWTH_BYTES) // BLOCK_BYTES) * BLOCK_BYTES
+    replace_file(paths.cluster_json, data.ljust(size))
+
+
+def save_if_possible(paths: Paths, state: ClusterState) -> None:
+    """Save the state unless the disk is full, for a command whose work is done already."""
+    with suppress(DiskFull):
+        save(paths, state)
+
+
+@contextmanager
+def locked(paths: Paths, verb: str, *, seconds: float | None = None) -> Iterator[None]:
+    """Hold the lock of the cluster, so that only one command changes it at a time.
+
+    ``seconds`` limits the time to wait for the lock (default: 30).
+
+    Raises:
+        TryAgain: another command, which the message names, holds the lock.
+    """
+    with paths.lock.open("a+b") as file:
+        patience = LOCK_SECONDS_MAX if seconds is None else seconds
+        deadline = time.monotonic() + patience
+        while True:
+            try:
+                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                break
+            except BlockingIOError:
+                if time.monotonic() > deadline:
+                    file.seek(0)
+                    holder = file.read(200).decode("utf-8", "replace").strip()
+                    raise TryAgain(f"another command is running here ({holder})") from None
+                time.sleep(0.02)
+            except OSError as error:
+                raise BadConfiguration(
+                    f"{paths.lock} can't be locked: {error.strerror}",
+                    hint="name a folder on another file system with --state DIR",
+                ) from error
+        with suppress(OSError):  # the disk is full; the text is only for messages
+            file.truncate(0)
+            os.write(file.fileno(), f"pid {os.getpid()}: {verb}".encode())
+        yield
+
+
+@contextmanager
+def update_state(paths: Paths, verb: str) -> Iterator[ClusterState]:
+    """Hold the lock and yield the state; save it unless the block raises an exception."""
+    load_existing(paths)  # the lock file needs the folder
+    with locked(paths, verb):
+        state = load_existing(paths)
+        yield state
+        save_if_possible(paths, state)

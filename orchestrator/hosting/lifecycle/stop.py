@@ -1,0 +1,230 @@
+"""`down`: stops all nodes, then supervisord, and checks that nothing is left."""
+
+import contextlib
+import shutil
+import signal
+import time
+from collections.abc import Callable
+
+import msgspec
+
+from ...errors import NoCluster
+from ..folder.paths import Paths
+from ..folder.runs import Run, find_runs, run_in
+from ..folder.state import ClusterState, load_existing, locked, save_if_possible
+from ..processes.ports import is_free, other_cluster_at, owner_of
+from ..processes.process import (
+    Process,
+    arguments_of,
+    command_line,
+    processes_of_run,
+    send,
+    wait_gone,
+)
+from ..supervision.supervisor import Supervisor
+
+GRACE_SECONDS = 5.0
+"""Time for a node to transfer the leadership, sync its log and end, before it gets SIGKILL."""
+DYING_SECONDS = 10.0
+"""Time for killed processes to release their ports, on a busy host."""
+_POLL_SECONDS = 0.05
+
+
+class Leftovers(msgspec.Struct, frozen=True):
+    """What is left of a run; all lists are empty after a clean stop."""
+
+    processes: list[str]
+    ports: list[str]
+    sockets: list[str]
+
+    @property
+    def found(self) -> list[str]:
+        """All leftovers, a line each."""
+        return [*self.processes, *self.ports, *self.sockets]
+
+
+class StopResult(msgspec.Struct, frozen=True):
+    """The result of `down`."""
+
+    stopped: int
+    """Number of nodes that ended after SIGTERM."""
+    killed: int
+    """Number of nodes that needed SIGKILL."""
+    leftovers: Leftovers
+    seconds: float
+    wiped: bool
+
+
+def stop_cluster(paths: Paths, *, wipe: bool = False) -> StopResult:
+    """Stop the cluster, check that nothing is left, and with ``wipe`` delete its data.
+
+    This also works after supervisord or an earlier `down` was killed.
+
+    Raises:
+        NoCluster: there is no cluster in this folder.
+    """
+    run = run_in(paths.run)
+    if run is not None and run.deleted and not paths.cluster_json.exists():
+        return _end_out_of_reach(run)
+    load_existing(paths)
+    with locked(paths, "down"):
+        state = load_existing(paths)
+        return end_run(paths, state, wipe=wipe)
+
+
+def stop_run(run_id: str) -> StopResult:
+    """Stop the running cluster with this run id, in any folder.
+
+    Raises:
+        NoCluster: there is none.
+    """
+    run = next((run for run in find_runs() if run.run_id == run_id), None)
+    if run is None:
+        raise NoCluster(f"no running cluster has the id {run_id!r}", hint="bin/cluster ps --all")
+    if run.deleted or run.foreign:
+        return _end_out_of_reach(run)
+    return stop_cluster(Paths(run.state, None))
+
+
+def _end_out_of_reach(run: Run) -> StopResult:
+    """Stop a run whose folder is not accessible, so that nothing can be locked or saved."""
+    started = time.monotonic()
+    nodes, stubborn = _end_processes(run.run_id, run)
+    return StopResult(
+        stopped=nodes - stubborn,
+        killed=stubborn,
+        leftovers=Leftovers(processes=_describe_processes(run.run_id), ports=[], sockets=[]),
+        seconds=time.monotonic() - started,
+        wiped=False,
+    )
+
+
+def end_run(paths: Paths, state: ClusterState, *, wipe: bool) -> StopResult:
+    """Stop the cluster as `down` does; the caller holds the lock."""
+    started = time.monotonic()
+    supervisor = Supervisor(paths)
+    supervisor.is_running()  # raises an exception if it runs in another container
+    run = run_in(paths.run)
+    if run is not None:
+        state.run_id = run.run_id  # cluster.json may be outdated
+    nodes, stubborn = _end_processes(state.run_id, run, supervisor.shutdown)
+    _remove_sockets(paths)
+    leftovers = _await_no_leftovers(paths, state)
+    if not leftovers.found and paths.state.is_dir():
+        state.run_id = ""
+        state.supervisor = None
+        save_if_possible(paths, state)
+        if wipe:
+            delete_data(paths)
+    return StopResult(
+        stopped=nodes - stubborn,
+        killed=stubborn,
+        leftovers=leftovers,
+        seconds=time.monotonic() - started,
+        wiped=wipe and not leftovers.found,
+    )
+
+
+def _end_processes(
+    run_id: str, run: Run | None, shutdown: Callable[[], None] = lambda: None
+) -> tuple[int, int]:
+    """End all processes of a run; return the number of nodes, and how many needed SIGKILL."""
+    _end(_processes_of(run_id, "raftcache.gateway"))  # first, so that it can finish its requests
+    nodes = node_processes(run_id)
+    stubborn = _end(nodes)
+    shutdown()
+    if run is not None:
+        _end([run.supervisor])
+    kill_leftovers(run_id)
+    return len(nodes), stubborn
+
+
+def _end(processes: list[Process]) -> int:
+    """Stop processes by SIGTERM; return how many needed SIGKILL."""
+    for process in processes:
+        send(process, signal.SIGCONT)  # a paused process can't handle SIGTERM
+        send(process, signal.SIGTERM)
+    stubborn = wait_gone(processes, GRACE_SECONDS)
+    for process in stubborn:
+        send(process, signal.SIGKILL)
+    return len(stubborn)
+
+
+def kill_leftovers(run_id: str) -> int:
+    """Kill all processes with this run id; return their number."""
+    if not run_id:
+        return 0
+    count = 0
+    for _ in range(3):  # the first look may miss a process that is just being forked
+        left = processes_of_run(run_id)
+        if not left:
+            break
+        count += len(left)
+        for process in left:
+            send(process, signal.SIGKILL)
+        wait_gone(left, 2.0)
+    return count
+
+
+def delete_data(paths: Paths) -> None:
+    """Delete the data, logs and state of the cluster, but not the lock, which the caller holds."""
+    # In this order, an interruption leaves either the whole cluster or nothing that looks like one.
+    discarded = paths.state / "discarded"
+    shutil.rmtree(discarded, ignore_errors=True)
+    sockets = paths.sockets
+    paths.cluster_json.unlink(missing_ok=True)
+    paths.token.unlink(missing_ok=True)
+    if paths.nodes.is_dir():
+        paths.nodes.rename(discarded)
+    for folder in (sockets, paths.run, paths.logs, discarded):
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+def _await_no_leftovers(paths: Paths, state: ClusterState) -> Leftovers:
+    """Wait until nothing is left; return what is left after :data:`DYING_SECONDS`.
+
+    An ending process loses its environment, which identifies it, before it releases its ports.
+    """
+    deadline = time.monotonic() + DYING_SECONDS
+    while (leftovers := _find_leftovers(paths, state)).found and time.monotonic() < deadline:
+        time.sleep(_POLL_SECONDS)
+        kill_leftovers(state.run_id)
+        _remove_sockets(paths)
+    return leftovers
+
+
+def _find_leftovers(paths: Paths, state: ClusterState) -> Leftovers:
+    """Look for processes, ports and sockets of the cluster's last run."""
+    return Leftovers(
+        processes=_describe_processes(state.run_id),
+        ports=[
+            f"port {port} ({node}, {what}): {owner_of(port)}"
+            for node, what, port in state.ports()
+            if not is_free(state.host, port) and not other_cluster_at(port, paths.run)
+        ],
+        sockets=[f"socket {path}" for path in paths.socket_files()],
+    )
+
+
+def _describe_processes(run_id: str) -> list[str]:
+    found = processes_of_run(run_id) if run_id else []
+    return [f"pid {process.pid}: {command_line(process.pid)}" for process in found]
+
+
+def _remove_sockets(paths: Paths) -> None:
+    for path in paths.socket_files():
+        path.unlink(missing_ok=True)
+    if paths.sockets != paths.run:
+        with contextlib.suppress(OSError):  # not empty: then `_find_leftovers` reports it
+            paths.sockets.rmdir()
+
+
+def node_processes(run_id: str) -> list[Process]:
+    """Return the node processes of a run."""
+    return _processes_of(run_id, "raftcache.node")
+
+
+def _processes_of(run_id: str, module: str) -> list[Process]:
+    """Return the processes of a run that run this module."""
+    found = processes_of_run(run_id) if run_id else []
+    return [process for process in found if module in arguments_of(process.pid)]

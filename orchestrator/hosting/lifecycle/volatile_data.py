@@ -1,0 +1,89 @@
+"""Rules for clusters with ``durability: memory``.
+
+A node that ends loses everything, including its vote. It comes back as a new incarnation, and gets
+the data from the other nodes. Once no node runs, the data is lost, and the next `up` makes a new
+cluster.
+"""
+
+import secrets
+import shutil
+from collections.abc import Callable
+
+from ...errors import BadConfiguration, UsageError
+from ..config.spec import Spec
+from ..folder.paths import Paths
+from ..folder.state import ClusterState, load, save
+from ..supervision.supervisor import Supervisor
+from .stop import kill_leftovers
+
+MEMORY = "memory"
+
+
+def reset_if_data_lost(paths: Paths, spec: Spec, notify: Callable[[str], None]) -> None:
+    """Make a new cluster if the data was in memory and no node runs; the caller holds the lock.
+
+    The nodes stay the same. The cluster gets a new id, so that nothing of the old one can join.
+
+    Raises:
+        BadConfiguration: ``durability`` was changed from or to ``memory``, which would lose data.
+    """
+    state = load(paths)
+    if state is None or not state.bootstrapped:
+        return
+    alive = any(child.has_process for child in Supervisor(paths).children().values())
+    _require_same_durability(state, spec, alive=alive)
+    if state.durability != MEMORY or alive:
+        return
+    kill_leftovers(state.run_id)
+    shutil.rmtree(paths.nodes, ignore_errors=True)
+    paths.nodes.mkdir(mode=0o700)
+    state.nodes = [node for node in state.nodes if node.voter]
+    for node in state.nodes:
+        node.incarnation = 1
+    state.cluster_id = secrets.token_hex(16)
+    state.bootstrapped = False
+    state.change = state.leader = state.old_leader = None
+    save(paths, state)
+    notify("no node was running, so the data in memory is lost: this is a new, empty cluster")
+
+
+def require_surviving_majority(state: ClusterState, names: list[str], verb: str) -> None:
+    """Refuse to stop a majority of the nodes at once if the data is in memory.
+
+    Raises:
+        UsageError: the data would be lost.
+    """
+    voters = set(state.voters())
+    if state.durability == MEMORY and len(voters - set(names)) < state.quorum():
+        raise UsageError(
+            f"{verb} of {len(names)} nodes at once would lose all data (durability: memory)",
+            hint=f"bin/cluster {verb} --rolling   keeps it: one at a time",
+        )
+
+
+def stop_loses_data(paths: Paths) -> bool:
+    """Return whether `down` would lose data now."""
+    state = load(paths)
+    return (
+        state is not None
+        and state.durability == MEMORY
+        and any(child.has_process for child in Supervisor(paths).children().values())
+    )
+
+
+def _require_same_durability(state: ClusterState, spec: Spec, *, alive: bool) -> None:
+    if (state.durability == MEMORY) == (spec.durability == MEMORY):
+        return
+    if spec.durability == MEMORY:
+        raise BadConfiguration(
+            "storage.durability: memory does not use the data that the nodes have on disk",
+            hint=f"durability: {state.durability}   keeps the data\n"
+            "bin/cluster up --wipe   deletes it and makes a new cluster",
+        )
+    if alive:
+        raise BadConfiguration(
+            f"storage.durability: {spec.durability} needs a new cluster, because the running nodes "
+            "have their data in memory",
+            hint="bin/cluster snapshot save FILE   keeps the data\n"
+            "bin/cluster up --wipe   deletes it and makes a new cluster",
+        )

@@ -1,0 +1,27 @@
+"""Writes generated files."""
+
+from pathlib import Path
+
+from ...errors import BadConfiguration
+
+
+def write_files(folder: Path, files: dict[str, str], *, force: bool) -> list[Path]:
+    """Write files into a folder, which is created, and return their paths.
+
+    Raises:
+        BadConfiguration: one of them exists with another content, so nothing was written.
+    """
+    paths = {folder / name: text for name, text in files.items()}
+    try:
+        for path, text in paths.items():
+            if not force and path.exists() and path.read_bytes() != text.encode():
+                raise BadConfiguration(
+                    f"{path} exists with another content; nothing was written",
+                    hint="--force replaces it",
+                )
+        folder.mkdir(parents=True, exist_ok=True)
+        for path, text in paths.items():
+            path.write_text(text, encoding="utf-8")
+    except OSError as error:
+        raise BadConfiguration(f"{error.filename or folder}: {error.strerror}") from error
+    return [*paths]

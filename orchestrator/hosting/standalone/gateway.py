@@ -1,0 +1,109 @@
+"""Reads the settings of a gateway for nodes that `up` has not started.
+
+Each setting is a flag or an environment variable; a flag takes precedence.
+"""
+
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+from raftcache.errors import RaftCacheError
+from raftcache.gateway.http.listener import split_address
+from raftcache.gateway.settings import SETTINGS_FORMAT, NodeRoutes, Settings, Tls, is_loopback
+
+from ...admin.remote.endpoints import parse_endpoints
+from ...errors import BadConfiguration, UsageError
+from ..config.gateway_keys import parse_names
+from ..config.validation import InvalidValue
+from .variables import setting_variables
+
+VARIABLES: Final = "RAFTCACHE_GATEWAY_"
+LISTEN: Final = "127.0.0.1:7480"
+FLAGS: Final = {
+    "listen": ("HOST:PORT", f"where to serve HTTP (default: {LISTEN})"),
+    "tls-certificate": ("FILE", "certificate for HTTPS in PEM format; required outside loopback"),
+    "tls-key": ("FILE", "key of the certificate"),
+    "tokens": ("FILE", "tokens that requests need; created if missing, required outside loopback"),
+    "names": ("A,B,C", "host names by which clients reach the gateway, besides its address"),
+}
+"""The flags that only this command has, with their placeholders and meanings."""
+_GENERAL: Final = {"endpoints": "RAFTCACHE_ENDPOINTS", "key": "RAFTCACHE_KEY"}
+"""Flags of all commands, with the variables that count if the gateway's own are not set."""
+
+
+def variable_of(flag: str) -> str:
+    """Return the environment variable that is equivalent to a flag."""
+    return VARIABLES + flag.upper().replace("-", "_")
+
+
+def read_gateway_settings(
+    given: Mapping[str, str | None],
+    environment: Mapping[str, str],
+    warn: Callable[[str], None] = print,
+) -> Settings:
+    """Return the settings from these flags and variables.
+
+    Raises:
+        UsageError: the endpoints of the nodes are missing.
+        BadConfiguration: a value is not allowed, or another one is missing.
+    """
+    own = setting_variables(environment, VARIABLES, [*map(variable_of, (*FLAGS, *_GENERAL))], warn)
+    values = {
+        flag: given.get(flag)
+        or own.get(variable_of(flag))
+        or environment.get(_GENERAL.get(flag, ""), "")
+        for flag in (*FLAGS, *_GENERAL)
+    }
+    if not values["endpoints"]:
+        raise UsageError(
+            "--endpoints is missing: it names one or several nodes of the cluster",
+            hint="raftcache gateway --endpoints n1.example,n2.example,n3.example",
+        )
+    try:
+        host, port = split_address(values["listen"] or LISTEN)
+        seeds = parse_endpoints(values["endpoints"])
+        names = parse_names(values["names"]) if values["names"] else ()
+    except (InvalidValue, RaftCacheError, ValueError) as error:
+        raise BadConfiguration(str(error)) from error
+    _require_protection(host, values)
+    key = str(Path(values["key"]).absolute()) if values["key"] else ""
+    files = Tls(values["tls-certificate"], values["tls-key"])
+    return Settings(
+        format=SETTINGS_FORMAT,
+        cluster="",
+        host=host,
+        port=port,
+        nodes=[],
+        seeds=[*seeds],
+        key=key,
+        tls=files if files.certificate else None,
+        tokens_file=values["tokens"],
+        names=[*names],
+        node_routes=NodeRoutes(
+            access="token" if values["tokens"] else "off",
+            command=_command(seeds, key),
+            reason="changes of the cluster need a token: start the gateway with --tokens",
+        ),
+    )
+
+
+def _require_protection(host: str, values: Mapping[str, str]) -> None:
+    """Require what protects a gateway that other hosts can reach."""
+    needed = {"tls-certificate", "tls-key", "tokens"}
+    has_tls = values["tls-certificate"] or values["tls-key"]
+    missing = sorted(f"--{flag}" for flag in needed if not values[flag])
+    if missing and (has_tls or not is_loopback(host)):
+        why = "HTTPS needs it" if is_loopback(host) else f"other hosts can reach {host}"
+        raise BadConfiguration(
+            f"{', '.join(missing)} {'is' if len(missing) == 1 else 'are'} missing: {why}",
+            hint="raftcache gateway --help",
+        )
+
+
+def _command(seeds: Sequence[str], key: str) -> list[str]:
+    """Return the command by which the gateway changes the cluster."""
+    package = (__package__ or "").partition(".")[0]
+    keys = ["--key", key] if key else []
+    place = ["--endpoints", ",".join(seeds), *keys]
+    return [sys.executable, "-P", "-m", f"{package}.cli", *place]

@@ -1,0 +1,132 @@
+"""Turns this process into a standalone node."""
+
+import os
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NoReturn
+
+import msgspec
+
+from raftcache.errors import StorageError
+from raftcache.storage.advice import STANDALONE as STATE
+from raftcache.storage.files import OS_FILES
+from raftcache.storage.identity import read_identity
+
+from ...errors import BadConfiguration
+from ...files import format_json
+from ...progress import ProgressNotes
+from ..config.node_settings import SETTINGS_FORMAT, shared_sections
+from ..processes.environment import program_environment
+from .options import NodeOptions
+from .restore import snapshot_to_restore
+
+RUN = "run"
+"""The subfolder with the settings and the socket for administration."""
+SETTINGS = "settings.json"
+
+
+class _FormerNode(msgspec.Struct):
+    cluster: str
+
+
+class _FormerSettings(msgspec.Struct):
+    """The settings of an earlier start, as far as they still matter."""
+
+    node: _FormerNode
+
+
+def become_node(options: NodeOptions, notify: Callable[[str], None]) -> NoReturn:
+    """Write the settings, and replace this process by the node. Its id stays the same.
+
+    Raises:
+        BadConfiguration: the folder can't be used.
+    """
+    folder = Path(options.data).absolute()
+    run = folder / RUN
+    try:
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        run.mkdir(mode=0o700, exist_ok=True)
+        _refuse_other_node(folder, options)
+        if options.restore:
+            restore = snapshot_to_restore(
+                options.restore, folder / STATE, run, ProgressNotes(notify)
+            )
+            options = msgspec.structs.replace(options, restore=restore)
+        settings = format_json(node_settings(options))  # before the working directory changes
+        (run / SETTINGS).write_bytes(settings)
+        os.chdir(run)
+    except OSError as error:
+        raise BadConfiguration(
+            f"{error.filename or folder}: {error.strerror}",
+            hint="--data names a folder that this user may write to",
+        ) from error
+    os.umask(0o077)  # the socket for administration is for this user only
+    arguments = [sys.executable, "-m", "raftcache.standalone", SETTINGS]
+    sys.stdout.flush()
+    os.execve(sys.executable, arguments, program_environment())  # noqa: S606 - our own program
+
+
+def _refuse_other_node(folder: Path, options: NodeOptions) -> None:
+    """Refuse the data of another node or cluster.
+
+    This may be the same node, if its name was derived from an address that has changed.
+    """
+    try:
+        identity = read_identity(OS_FILES, str(folder / STATE))
+    except StorageError:
+        return  # the node explains what is wrong with it
+    if identity is None:
+        return
+    if identity.node_id != options.name:
+        raise BadConfiguration(
+            f"{folder} has the data of the node {identity.node_id}, but this one is called "
+            f"{options.name}",
+            hint=f"--name {identity.node_id}   if it is the same node at another address\n"
+            "--data DIR   names another folder",
+        )
+    cluster = _former_cluster(folder / RUN / SETTINGS)
+    if cluster not in {"", options.cluster}:
+        raise BadConfiguration(
+            f"{folder} has data of the cluster {cluster}, but this node is for the cluster "
+            f"{options.cluster}",
+            hint=f"--cluster {cluster}   if it is the same cluster\n"
+            "--data DIR   names another folder",
+        )
+
+
+def _former_cluster(settings: Path) -> str:
+    """Return for which cluster this node was started last; empty if that is unknown."""
+    with suppress(FileNotFoundError, msgspec.DecodeError):
+        return msgspec.json.decode(settings.read_bytes(), type=_FormerSettings).node.cluster
+    return ""
+
+
+def node_settings(options: NodeOptions) -> dict[str, Any]:
+    """Return the settings of the process, as ``raftcache.standalone`` reads them."""
+    listen, advertise = options.listen, options.advertise
+    assert advertise is not None, "it has a default"
+    spec = options.spec
+    shared = shared_sections(spec)
+    node = {
+        "format": SETTINGS_FORMAT,
+        "cluster": options.cluster,
+        "node_id": options.name,
+        "directory": str(Path(options.data).absolute() / STATE),
+        "client_endpoint": advertise.client,
+        "peer_endpoint": advertise.peer,
+        "events_endpoint": listen.events,
+        "admin_endpoint": "ipc://admin.sock",
+        "bind": {"client": listen.client, "peer": listen.peer},
+        "client_role": "admin",
+        "keys": str(Path(options.keys).absolute()) if options.keys else "",
+        "discovery": {
+            "peers": [address.peer for address in options.join],
+            "expect": options.expect,
+            "restore": options.restore,
+            "keep_ttl": options.keep_ttl,
+        },
+        **shared,
+    }
+    return {"node": node, "http": options.http}

@@ -1,0 +1,198 @@
+"""A cluster in a temporary folder, on free ports.
+
+    with TemporaryCluster() as cluster:
+        cluster.up()
+
+Leaving the block stops the cluster, checks that nothing is left, and deletes the folder. Ctrl-C,
+SIGTERM and SIGHUP leave the block like an exception, and are ignored during the clean-up. After a
+SIGKILL, this module runs as a program in a second process, and cleans up.
+"""
+
+import shutil
+import sys
+import tempfile
+import time
+import zlib
+from collections.abc import Mapping
+from pathlib import Path
+from types import TracebackType
+from typing import Self
+
+from raftcache.client.client_key import KEY_VARIABLE
+from raftcache.client.discovery import ENDPOINTS_VARIABLE
+
+from ..errors import BadConfiguration, CheckFailed, NoCluster, OrchestratorError
+from .cluster import Cluster
+from .config.cluster_file import parse_spec
+from .folder.paths import FILE_NAME, FILE_VARIABLE
+from .folder.state import NodeRecord, new_state, port_offsets
+from .lifecycle.cleanup import CleanupStack
+from .processes.ports import PortReservation, reserve_ports
+from .processes.watchdog import Watchdog
+
+NODES = 3
+UP_SECONDS_MAX = 60.0
+START_SECONDS_MAX = 60.0
+"""Enough for a busy host; usually it takes one second."""
+CLIENTS = 500
+"""Maximum client connections per node: few, so that any limit of file descriptors suffices."""
+_CHAOS = "chaos: {enabled: true}\n"
+_REMOVE_ATTEMPTS = 5
+
+
+class TemporaryCluster:
+    """A cluster that exists during a ``with`` block."""
+
+    def __init__(
+        self,
+        nodes: int = NODES,
+        *,
+        prefix: str = "raftcache-",
+        shape: str = "",
+        clients: int = CLIENTS,
+        signals: bool = True,
+    ) -> None:
+        """Create the folder and cluster.yaml.
+
+        Args:
+            nodes: number of nodes.
+            prefix: prefix of the folder's name.
+            shape: more lines for cluster.yaml, already checked.
+            clients: maximum client connections per node.
+            signals: whether signals leave the block. Pass False if the process handles them
+                itself; if it ends without leaving the block, the second process cleans up.
+        """
+        self._cleanup = CleanupStack(signals=signals)
+        self.keep = False
+        """Set this to keep the folder with logs and data."""
+        self._folder = Path(tempfile.mkdtemp(prefix=prefix))
+        self._claim: PortReservation | None = None
+        """Reserves the ports until the end, because all nodes may be down for a while."""
+        try:
+            self.records = self._describe(nodes, clients, shape)
+        except BaseException:
+            shutil.rmtree(self._folder, ignore_errors=True)
+            raise
+        self.cluster = Cluster.at(self._folder / FILE_NAME)
+
+    @property
+    def folder(self) -> Path:
+        """The folder with cluster.yaml, logs and data."""
+        return self._folder
+
+    @property
+    def endpoints(self) -> Mapping[str, str]:
+        """Client endpoints by node, available before the cluster is up."""
+        return {record.name: record.client for record in self.records}
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """Environment variables by which other processes find this cluster."""
+        return {
+            ENDPOINTS_VARIABLE: ",".join(self.endpoints.values()),
+            KEY_VARIABLE: "",
+            FILE_VARIABLE: str(self._folder / FILE_NAME),
+        }
+
+    @property
+    def events(self) -> list[str]:
+        """Event endpoints of the nodes, available before the cluster is up."""
+        return [record.events for record in self.records]
+
+    def up(self) -> None:
+        """Start all nodes and wait until they are ready.
+
+        Raises:
+            TryAgain: they were not ready in time.
+        """
+        self.cluster.up(seconds=UP_SECONDS_MAX)
+
+    def kill(self, node: str) -> None:
+        """Send SIGKILL to a node, which stays down; don't wait for an election."""
+        self.cluster.kill(node, wait=False)
+
+    def start(self, node: str) -> None:
+        """Start a node that is down, and wait until it has caught up.
+
+        Raises:
+            TryAgain: it had not caught up in time.
+        """
+        self.cluster.start(node, seconds=START_SECONDS_MAX)
+
+    def down(self) -> None:
+        """Stop the cluster, and delete its folder unless ``keep`` is set.
+
+        Raises:
+            CheckFailed: processes, ports or sockets are left, so nothing was deleted.
+        """
+        try:
+            ended = self.cluster.down(wipe=not self.keep)
+        except NoCluster:
+            ended = None  # it was never started
+        finally:
+            if self._claim is not None:
+                self._claim.close()
+        if ended is not None and ended.leftovers.found:
+            raise CheckFailed("still there: " + "; ".join(ended.leftovers.found))
+        if not self.keep:
+            shutil.rmtree(self._folder, ignore_errors=True)
+
+    def __enter__(self) -> Self:
+        """Install the signal handlers, and start the second process."""
+        self._cleanup.__enter__()
+        program = [sys.executable, "-P", "-m", __name__, str(self._folder)]
+        self._cleanup.callback(self._end, Watchdog(program, new_session=True))
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        """Stop the cluster, and restore the signal handlers."""
+        self._cleanup.__exit__(kind, error, traceback)
+
+    def _end(self, watchdog: Watchdog) -> None:
+        """Stop the cluster. If that is interrupted, the second process does it."""
+        try:
+            self.down()
+        except Exception:
+            watchdog.dismiss()
+            raise
+        watchdog.dismiss()
+
+    def _describe(self, nodes: int, clients: int, shape: str) -> list[NodeRecord]:
+        """Write cluster.yaml with free ports; return the future nodes."""
+        text = (
+            f"cluster: throwaway\nnodes: {nodes}\nlimits: {{clients: {clients}}}\n{_CHAOS}{shape}"
+        )
+        spec = parse_spec(text.encode()).spec
+        start = zlib.crc32(bytes(self._folder))
+        self._claim = reserve_ports(spec.host, port_offsets(nodes), start=start)
+        if self._claim is None:
+            raise BadConfiguration("found no free range of ports on this host")
+        base_port = self._claim.base
+        (self._folder / FILE_NAME).write_text(f"{text}base_port: {base_port}\n")
+        return new_state(spec, nodes, base_port).nodes
+
+
+def main(arguments: list[str]) -> int:
+    """Remove a temporary cluster whose owner was killed; return 0 if nothing is left of it."""
+    (folder,) = map(Path, arguments)
+    for attempt in range(_REMOVE_ATTEMPTS):
+        time.sleep(0.2 * attempt)
+        try:
+            if Cluster.at(folder / FILE_NAME).down(wipe=True).leftovers.found:
+                continue
+        except NoCluster:
+            pass  # the owner was killed before it started the cluster
+        except (OrchestratorError, OSError):
+            continue
+        shutil.rmtree(folder, ignore_errors=True)
+        return 0
+    return 1
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

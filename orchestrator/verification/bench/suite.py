@@ -1,0 +1,91 @@
+"""Measures several loads, on the running cluster or on a temporary one."""
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+
+import msgspec
+
+from raftcache.client import Client, Delete
+
+from ...errors import NoQuorum
+from ...hosting.cluster import Cluster
+from ...hosting.folder.paths import Paths
+from ...hosting.folder.state import load as load_state
+from ...hosting.supervision.supervisor import Supervisor
+from ...hosting.temporary import TemporaryCluster
+from .loads import KEY_PREFIX, Load
+from .measure import Row, Times, measure_both
+
+SUITE = (
+    Load(clients=1),
+    Load(clients=64),
+    Load(clients=4, in_flight=256),
+    Load(clients=4, in_flight=8, batch=100),
+    Load(clients=64, mix="get"),
+    Load(clients=64, mix="90/10"),
+)
+SUITE_TIMES = Times(warm_up=0.5, cluster=3.0, floor=1.5)
+PROFILE_TIMES = Times(warm_up=0.5, cluster=8.0, floor=1.5)
+_DELETED_AT_ONCE = 500
+
+
+class Site(msgspec.Struct, frozen=True):
+    """The cluster that is measured."""
+
+    endpoint: str
+    """The client endpoint of its leader."""
+    pids: list[int]
+    leader_pid: int
+    durability: str
+    own: bool
+    """Whether it was started for the measurement."""
+
+
+@contextmanager
+def site(paths: Paths | None) -> Iterator[Site]:
+    """Yield the cluster at ``paths`` if it is running, else a temporary one.
+
+    Raises:
+        NoQuorum: it has no leader.
+    """
+    if paths is not None and load_state(paths) is not None and Supervisor(paths).is_running():
+        found = _describe_site(Cluster(paths), own=False)
+        try:
+            yield found
+        finally:
+            _clean(found.endpoint)
+        return
+    with TemporaryCluster(prefix="raftcache-bench-") as throwaway:
+        throwaway.up()
+        yield _describe_site(throwaway.cluster, own=True)
+
+
+def run_suite(
+    where: Site,
+    loads: Sequence[Load],
+    times: Times,
+    *,
+    begins: Callable[[Load], None],
+    tick: Callable[[int, float], None] | None,
+) -> Iterator[Row]:
+    """Measure the loads. ``begins`` is called for each, ``tick`` with the progress."""
+    for load in loads:
+        begins(load)
+        yield measure_both(where.endpoint, load, where.pids, times, tick)
+
+
+def _describe_site(cluster: Cluster, *, own: bool) -> Site:
+    view = cluster.status()
+    leader = next((node for node in view.nodes if node.name == view.leader), None)
+    if leader is None or leader.status is None or leader.pid is None:
+        raise NoQuorum("nobody leads, so nothing can be measured", hint="bin/cluster status")
+    pids = [node.pid for node in view.nodes if node.pid is not None]
+    return Site(leader.client, pids, leader.pid, str(leader.status.get("durability")), own)
+
+
+def _clean(endpoint: str) -> None:
+    """Delete the keys that were written."""
+    with Client(endpoint, timeout=30, exactly_once=False, key="") as client:
+        keys = list(client.keys(KEY_PREFIX))
+        for start in range(0, len(keys), _DELETED_AT_ONCE):
+            client.batch([Delete(key) for key in keys[start : start + _DELETED_AT_ONCE]])

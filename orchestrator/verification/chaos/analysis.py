@@ -1,0 +1,275 @@
+"""Judges a run, and finds the times in which no write was acknowledged, with their causes.
+
+The verdict is from the checked history, the states of the nodes, and the recovery. ``violated``
+needs a proof. A check that could not be completed makes the verdict ``unknown``.
+"""
+
+import time
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import pairwise
+
+import msgspec
+
+from raftcache.client import Client, RequestError
+from raftcache.narration.elections import Election
+from raftcache.narration.names import join_names
+
+from ..checker.check import Judgement as Verified
+from ..checker.history import UNCHANGING, Operation
+from ..checker.linearizability import Verdict
+from ..checker.summary import Summary
+from .faults import Fault
+from .scenario import CUTTING
+
+WINDOW_MS_MIN = 100.0
+"""Shorter gaps between acknowledged writes are not reported."""
+UNEXPLAINED_MS_MIN = 250.0
+"""Gaps without a fault near them must be this long: a busy host causes shorter ones, too."""
+GAPS_PER_WINDOW = 10
+"""Gaps are only reported if they are this many times longer than the median gap."""
+_DURING = "during: "
+_CAUSE_BEFORE_MS = 1_000.0
+"""A fault this long before the last acknowledgement may still be the cause of a gap."""
+
+
+class Window(msgspec.Struct, frozen=True, kw_only=True):
+    """A time in which no write was acknowledged. Times count from the start of the load."""
+
+    begin_s: float
+    end_s: float | None
+    """None: until the end of the load."""
+    ms: float
+    cause: str
+    """The fault that caused it, in words; empty if there is none."""
+    fault: int | None
+    """The number of that fault."""
+    elected_ms: float | None
+    """From the fault to the next leader, if there was an election in between."""
+
+
+def longest_gap_ms(operations: Iterable[Operation], began_ms: float, ended_ms: float) -> float:
+    """Return the longest time without an acknowledged write."""
+    return round(max(end - start for start, end in gaps_ms(operations, began_ms, ended_ms)), 1)
+
+
+def gaps_ms(
+    operations: Iterable[Operation], began_ms: float, ended_ms: float
+) -> list[tuple[float, float]]:
+    """Return the times between acknowledged writes."""
+    times = sorted(
+        (one.return_ns or 0) / 1e6
+        for one in operations
+        if one.outcome == "ok" and one.op not in UNCHANGING
+    )
+    within = [at_ms for at_ms in times if began_ms < at_ms < ended_ms]
+    return list(pairwise([began_ms, *within, ended_ms]))
+
+
+def find_windows(
+    operations: Iterable[Operation],
+    faults: Sequence[Fault],
+    elections: Sequence[Election],
+    *,
+    began_ms: float,
+    ended_ms: float,
+) -> list[Window]:
+    """Return the times without an acknowledged write, each with the fault that caused it.
+
+    ``began_ms`` and ``ended_ms`` are the start and the end of the load (CLOCK_MONOTONIC).
+    """
+    gaps = gaps_ms(operations, began_ms, ended_ms)
+    lengths = sorted(end - start for start, end in gaps)
+    usual_ms = lengths[len(lengths) // 2] if len(lengths) > GAPS_PER_WINDOW else 0.0
+    least_ms = max(WINDOW_MS_MIN, usual_ms * GAPS_PER_WINDOW)
+    windows = []
+    for before, after in gaps:
+        if after - before < least_ms:
+            continue
+        fault, moment_ms, cause = _cause(faults, before, after)
+        explained = fault is not None and not cause.startswith(_DURING)
+        if not explained and after - before < UNEXPLAINED_MS_MIN:
+            continue
+        since_ms = max(before, moment_ms)
+        won = [one.won_ms for one in elections if since_ms <= one.won_ms <= after + WINDOW_MS_MIN]
+        windows.append(
+            Window(
+                begin_s=round((before - began_ms) / 1_000, 3),
+                end_s=None if after == gaps[-1][1] else round((after - began_ms) / 1_000, 3),
+                ms=round(after - before, 1),
+                cause=cause,
+                fault=None if fault is None else fault.number,
+                elected_ms=round(min(won) - moment_ms, 1) if fault is not None and won else None,
+            )
+        )
+    return windows
+
+
+def _cause(
+    faults: Sequence[Fault], begin_ms: float, end_ms: float
+) -> tuple[Fault | None, float, str]:
+    """Return the fault that caused a gap, its time, and its description.
+
+    That is the fault injected nearest to the start of the gap, else the one undone nearest to it,
+    else one that disturbed the links during the gap.
+    """
+    injected = [fault for fault in faults if not fault.skipped]
+    starts = [(fault.at_ms, fault, describe(fault)) for fault in injected]
+    undos = [
+        (fault.undone_ms, fault, describe_end(fault))
+        for fault in injected
+        if fault.undone_ms is not None
+    ]
+    lasting = [
+        (begin_ms, fault, f"{_DURING}{describe(fault)}")
+        for fault in injected
+        if fault.action in CUTTING and fault.at_ms < begin_ms < (fault.undone_ms or float("inf"))
+    ]
+    for moments in (starts, undos, lasting):
+        near = [
+            (abs(at_ms - begin_ms), fault.number, at_ms, fault, words)
+            for at_ms, fault, words in moments
+            if begin_ms - _CAUSE_BEFORE_MS <= at_ms <= end_ms
+        ]
+        if near:
+            _, _, at_ms, fault, words = min(near, key=lambda item: item[:2])
+            return fault, at_ms, words
+    return None, begin_ms, ""
+
+
+def describe(fault: Fault) -> str:
+    """Return a fault in words: the action, the nodes, and which of them was the leader."""
+    if fault.skipped:
+        return f"{fault.action} {fault.selector}: skipped, {fault.skipped}"
+    targets = ", ".join(fault.targets) or "no node"
+    role = ""
+    if fault.leader in fault.targets:
+        leader = "the leader" if len(fault.targets) == 1 else f"{fault.leader} was the leader"
+        role = f" ({leader} of term {fault.term})"
+    if fault.action == "link":
+        return f"link {fault.words}"
+    return f"{fault.action} {fault.words or targets}{role}"
+
+
+def describe_end(fault: Fault) -> str:
+    """Return the end of a fault in words."""
+    if fault.action == "isolate":
+        return f"healed: the links of {', '.join(fault.targets)}"
+    if fault.action in CUTTING:
+        return f"healed: {fault.words.partition(':')[0]}"
+    is_one = len(fault.targets) == 1
+    if fault.action == "pause":
+        return f"{join_names(fault.targets)} {'continues' if is_one else 'continue'}"
+    return f"{join_names(fault.targets)} {'is' if is_one else 'are'} started again"
+
+
+STATES_SECONDS_MAX = 5.0
+_POLL_SECONDS = 0.05
+
+
+class States(msgspec.Struct, frozen=True):
+    """Whether all nodes have the same state; None if they could not be compared."""
+
+    equal: bool | None
+    note: str
+
+
+class Judgement(msgspec.Struct, frozen=True, kw_only=True):
+    """The verdict and its reasons."""
+
+    verdict: str
+    """``ok``, ``violated`` or ``unknown``."""
+    violations: list[str]
+    doubts: list[str]
+    """Checks that could not be completed."""
+    linearizable: str
+    """``valid``, ``invalid`` or ``unknown``."""
+    operations: int
+    keys: int
+    states: States
+
+    @property
+    def sentence(self) -> str:
+        """The verdict in words."""
+        if self.violations:
+            return f"VIOLATED: {'; '.join(self.violations)}."
+        if self.doubts:
+            return f"UNKNOWN: {'; '.join(self.doubts)}. No violation was found."
+        return (
+            "No acknowledged write was lost, none was applied twice, and all "
+            f"{self.operations:,} operations are linearizable."
+        )
+
+
+def judge(verified: Verified, states: States, *, heal_failure: str = "") -> Judgement:
+    """Judge a run by its checked history, the states of its nodes, and its recovery."""
+    checked, writes = verified.check, verified.summary.writes
+    invalid = sum(fault.verdict is Verdict.INVALID for fault in checked.faults)
+    violations = [
+        *_wrong_counts(verified.summary),
+        *([heal_failure] if heal_failure else []),
+        *([f"the nodes' states differ: {states.note}"] if states.equal is False else []),
+        *(f"not linearizable: {violation.sentence}" for violation in verified.violations),
+    ]
+    if invalid > len(verified.violations):
+        more = invalid - len(verified.violations)
+        violations.append(f"{more} more keys are not linearizable")
+    doubts = []
+    if len(checked.faults) > invalid:
+        undecided = len(checked.faults) - invalid
+        doubts.append(f"the check of {undecided} keys took too long and was given up")
+    if writes.unread:
+        doubts.append(f"{writes.unread} keys could not be read at the end")
+    if states.equal is None and not heal_failure:
+        doubts.append(f"the nodes' states could not be compared: {states.note}")
+    if not writes.acknowledged:
+        doubts.append("no write was acknowledged, so none could be lost")
+    return Judgement(
+        verdict="violated" if violations else "unknown" if doubts else "ok",
+        violations=violations,
+        doubts=doubts,
+        linearizable=checked.verdict.value,
+        operations=checked.operations,
+        keys=checked.keys,
+        states=states,
+    )
+
+
+def _wrong_counts(summary: Summary) -> list[str]:
+    found = []
+    writes, keys = summary.writes, [str(key) for key in summary.lost_keys]
+    if writes.lost:
+        shown = f"{', '.join(keys[:3])}{' and more' if len(keys) > 3 else ''}"
+        plural = "writes were" if writes.lost > 1 else "write was"
+        found.append(f"{writes.lost:,} acknowledged {plural} lost ({shown})")
+    if writes.twice:
+        plural = "writes were" if writes.twice > 1 else "write was"
+        found.append(f"{writes.twice:,} {plural} applied twice")
+    return found
+
+
+def compare_states(endpoints: Mapping[str, str]) -> States:
+    """Compare the digests of all nodes' states, once they are at the same index."""
+    deadline = time.monotonic() + STATES_SECONDS_MAX
+    with Client(list(endpoints.values()), key="") as client:
+        while True:
+            digests = {node: _digest(client, place) for node, place in endpoints.items()}
+            known = [digest for digest in digests.values() if digest is not None]
+            if len(known) == len(digests) and len(set(known)) == 1:
+                return States(True, f"the same on {join_names(digests)}, at index {known[0][0]:,}")
+            if time.monotonic() > deadline:
+                break
+            time.sleep(_POLL_SECONDS)
+    shown = ", ".join(
+        f"{node} {'does not answer' if digest is None else f'{digest[1]} at {digest[0]}'}"
+        for node, digest in digests.items()
+    )
+    at_one_index = len(known) == len(digests) and len({digest[0] for digest in known}) == 1
+    return States(False if at_one_index else None, shown)
+
+
+def _digest(client: Client, endpoint: str) -> tuple[int, str] | None:
+    try:
+        reply = client.hash(endpoint, timeout=0.5)
+    except RequestError:
+        return None
+    return int(reply["at"]), str(reply["digest"])

@@ -1,0 +1,98 @@
+"""Records the events of a run: those of the nodes, and the faults that were injected.
+
+Each line is written at once, so that an interrupted run leaves its events. Events that arrive very
+late, on a busy host, are sorted in at the end.
+"""
+
+import threading
+import time
+from collections.abc import Callable, Sequence
+from typing import Any, BinaryIO
+
+import msgspec
+
+from raftcache.narration.elections import Election, Elections
+from raftcache.narration.order import order_of, time_of
+
+from ...admin.observe.events import HOLD_MS, EventQueue, subscribe
+
+_POLL_MS = 10
+
+
+class EventLog:
+    """Writes all events of a run to a file, from a thread of its own.
+
+    ``on_event`` gets each event when it is written, and ``on_election`` each election.
+    """
+
+    def __init__(
+        self,
+        endpoints: Sequence[str],
+        file: BinaryIO,
+        on_event: Callable[[dict[str, Any]], None] = lambda _: None,
+        on_election: Callable[[Election], None] = lambda _: None,
+    ) -> None:
+        self.elections: list[Election] = []
+        self._endpoints = endpoints
+        self._file = file
+        self._on_event = on_event
+        self._on_election = on_election
+        self._collected = Elections()
+        self._lock = threading.Lock()
+        self._queue = EventQueue()
+        self._zero_ms = time.monotonic() * 1_000
+        self._end = threading.Event()
+        self._ready = threading.Event()
+        self._thread = threading.Thread(target=self._run, name="event log")
+
+    def start(self) -> None:
+        """Start to receive; returns when the sockets exist."""
+        self._thread.start()
+        self._ready.wait()
+
+    def stop(self) -> None:
+        """Write the remaining events, and stop. Harmless if repeated or not started."""
+        self._end.set()
+        if self._thread.ident is not None:
+            self._thread.join()
+        self._write(float("inf"))
+        self._file.seek(0)
+        lines = sorted(self._file.readlines(), key=lambda line: order_of(msgspec.json.decode(line)))
+        self._file.seek(0)
+        self._file.writelines(lines)
+        self._file.flush()
+
+    def count_from(self, zero_ms: float) -> None:
+        """From now on ``at_s`` counts from this time, the start of the load."""
+        self._zero_ms = zero_ms
+
+    def add(self, at_ms: float, kind: str, **fields: Any) -> None:
+        """Add an event of the run itself."""
+        with self._lock:
+            self._queue.add({"t_ms": round(at_ms, 3), "kind": kind, **fields})
+
+    def _run(self) -> None:
+        try:
+            for event in subscribe(self._endpoints, _POLL_MS):
+                self._ready.set()
+                if event is not None and isinstance(event.get("t_ms"), int | float):
+                    with self._lock:
+                        self._queue.add(event)
+                self._write(time.monotonic() * 1_000 - HOLD_MS)
+                if self._end.is_set():
+                    return
+        finally:
+            self._ready.set()
+
+    def _write(self, until_ms: float) -> None:
+        with self._lock:
+            for event in self._queue.take(until_ms):
+                at_s = round((time_of(event) - self._zero_ms) / 1_000, 3)
+                line = msgspec.json.encode({"at_s": at_s, **event}, enc_hook=str)
+                self._file.write(line + b"\n")
+                self._file.flush()
+                self._on_event(event)
+                election = self._collected.add(event)
+                if election is not None:
+                    self.elections.append(election)
+                    self._on_election(election)

@@ -1,0 +1,123 @@
+"""The faults of links during a run.
+
+The nodes always get the sum of all faults. So the end of one fault does not end another one on the
+same link, and a node that could not be reached gets the right rules later.
+"""
+
+import random
+from collections.abc import Iterable
+
+from ...admin.links import control
+from ...admin.links.control import LinkPlan
+from ...admin.links.description import describe_rule
+from ...admin.links.state import LinkState
+from ...admin.observe.view import ClusterView
+from ...hosting.folder.paths import Paths
+from ...hosting.folder.state import ClusterState
+from .parser import ends_of
+from .scenario import Step
+
+
+class Links:
+    """The links of one cluster during a run."""
+
+    def __init__(self, paths: Paths) -> None:
+        self._paths = paths
+        self._faults: dict[int, LinkState] = {}
+        self._has_sent = False
+
+    @property
+    def links(self) -> LinkState:
+        """The sum of all faults."""
+        whole = LinkState()
+        for _, one in sorted(self._faults.items()):
+            cuts = whole.cuts | one.cuts
+            whole = LinkState(cuts, whole.faults).with_faults(one.faults)
+        return whole
+
+    def apply(self, number: int, change: LinkPlan) -> float:
+        """Inject the fault with this number; return its time."""
+        if change.replaces_cuts:
+            for other, one in self._faults.items():
+                self._faults[other] = LinkState(frozenset(), one.faults)
+        self._faults[number] = change.applied(LinkState())
+        return self._send()
+
+    def end(self, number: int) -> None:
+        """End a fault. Harmless if it has ended, or was never injected."""
+        if self._faults.pop(number, None):
+            self._send()
+
+    def heal(self, names: Iterable[str]) -> float:
+        """Remove the faults of the links of these nodes; return the time."""
+        healed = set(names)
+        self._faults = {number: one.without(healed) for number, one in self._faults.items()}
+        return self._send()
+
+    def take_ended(self) -> list[int]:
+        """Return the faults that were removed completely, each once."""
+        ended = [number for number, one in self._faults.items() if not one]
+        for number in ended:
+            del self._faults[number]
+        return ended
+
+    def resend(self) -> None:
+        """Send the rules again: some nodes may not have been reachable before."""
+        if self._has_sent:
+            self._send()
+
+    def _send(self) -> float:
+        self._has_sent = True
+        return control.set_links(self._paths, self.links, "chaos")
+
+
+def plan(
+    step: Step, view: ClusterView, state: ClusterState, rng: random.Random
+) -> tuple[LinkPlan, list[str]]:
+    """Return the change of the links by a step, and the nodes that it affects.
+
+    Raises:
+        UsageError: no node matches the selector.
+        NoQuorum: the selector needs a leader, and there is none.
+    """
+    everybody = [node.name for node in view.nodes]
+    if step.action == "partition":
+        change = control.plan_partition(view, state, [step.selector], rng)
+        about = {name for group in change.groups for name in group}
+    elif step.action == "isolate":
+        change = control.plan_isolation(
+            view,
+            state,
+            [step.selector],
+            inward=step.direction != "out",
+            outward=step.direction != "in",
+            rng=rng,
+        )
+        about = set(change.isolated)
+    else:
+        assert step.rule is not None, "the grammar gives every link its rule"
+        ends = ends_of(step.selector)
+        change = control.plan_link(view, state, ends, step.rule, one_way=step.one_way, rng=rng)
+        about = {name for way in (*change.cuts, *(c.pair for c in change.faults)) for name in way}
+    return change, [name for name in everybody if name in about]
+
+
+def words_of(step: Step, change: LinkPlan) -> str:
+    """Describe a change of the links in a few words."""
+    if step.action == "partition":
+        return " | ".join(", ".join(group) for group in change.groups)
+    if step.action == "isolate":
+        names = ", ".join(change.isolated)
+        if step.direction == "out":
+            return f"{names}, whose messages are lost"
+        receive = "receives" if len(change.isolated) == 1 else "receive"
+        return f"{names}, which {receive} nothing" if step.direction == "in" else names
+    assert step.rule is not None, "the grammar gives every link its rule"
+    ways = sorted({*change.cuts, *(one.pair for one in change.faults)})
+    pairs = [
+        f"{a} <-> {b}" if (b, a) in ways else f"{a} -> {b}"
+        for a, b in ways
+        if a < b or (b, a) not in ways
+    ]
+    shown = ", ".join(pairs) if len(pairs) <= 2 else f"{len(pairs)} links"
+    return f"{shown}: {describe_rule(step.rule)}"

@@ -1,0 +1,417 @@
+"""Reads scenario files: every problem at once, each with its line and what is right.
+
+The grammar is the tables at the bottom.
+"""
+
+import re
+from pathlib import Path
+from typing import Any
+
+from raftcache.protocol.fault_rules import BANDWIDTH_MAX, FaultRule, kind_named
+
+from ...admin.links.state import cuts_between, parse_groups
+from ...errors import BadConfiguration, OrchestratorError, UsageError
+from ...hosting.config.cluster_file import read_scenario_cluster
+from ...hosting.config.spec import MIB, Spec
+from ...hosting.config.units import format_size, parse_duration_ms, parse_size_bytes
+from ...hosting.config.validation import (
+    Entry,
+    InvalidValue,
+    SpecReader,
+    boolean,
+    choice,
+    configuration_error,
+    integer,
+    plain_name,
+    quantity,
+    shorten,
+)
+from ...hosting.config.yaml_text import parse
+from ...hosting.config.yaml_tree import (
+    MalformedText,
+    Mapping,
+    Mark,
+    Node,
+    Problem,
+    Scalar,
+    Sequence,
+)
+from ...hosting.lifecycle.selectors import Candidates, resolve
+from .scenario import ACTIONS, CUTTING, LASTING, MENDING, MIX, OPERATIONS, Load, Scenario, Step
+
+EFFECTS = ("drop", "delay", "jitter", "duplicate", "reorder", "bandwidth")
+"""The keys of a `link` that describe its fault."""
+FIRINGS_MAX = 1_000
+"""Of all steps together: more is a mistake in `every`."""
+STEPS_MAX = 100
+
+
+def read_scenario(path: Path, *, nodes: int | None = None) -> Scenario:
+    """Read and check a scenario; ``nodes`` overrules what it says of its cluster's size.
+
+    Raises:
+        BadConfiguration: the message has a line for every problem: ``file:line:column: what``.
+    """
+    try:
+        data = path.read_bytes()
+    except OSError as error:
+        raise BadConfiguration(f"{path}: can't be read: {error.strerror}") from error
+    return parse_scenario(data, path.name, nodes=nodes)
+
+
+def parse_scenario(
+    data: bytes, name: str = "scenario.yaml", *, nodes: int | None = None
+) -> Scenario:
+    """Check the bytes of a scenario; ``name`` is how messages call it."""
+    try:
+        tree = parse(data)
+    except MalformedText as error:
+        raise configuration_error(name, [error.problem]) from error
+    if not isinstance(tree, Mapping):
+        what = "expected keys and values, such as `duration: 30s` and `steps:`"
+        raise configuration_error(name, [Problem(Mark() if tree is None else tree.mark, what)])
+    reading = _Reading(tree, nodes)
+    if reading.problems:
+        raise configuration_error(name, reading.problems)
+    fallback = re.sub(r"[^A-Za-z0-9_-]", "-", Path(name).stem)[:32].strip("-") or "scenario"
+    return reading.scenario(fallback)
+
+
+class _Reading:
+    """One file's tree, on its way to a scenario."""
+
+    def __init__(self, tree: Mapping, nodes: int | None) -> None:
+        self.problems: list[Problem] = []
+        parts = {key: tree.items.get(key) for key in ("cluster", "steps")}
+        plain = {key: item for key, item in tree.items.items() if key not in parts}
+        self.walk = SpecReader()
+        self.walk.mapping(Mapping(tree.mark, plain), "", _TOP)
+        self.spec, self.shape = self._read_cluster(parts["cluster"])
+        self.nodes = nodes or self.spec.nodes
+        self._check_load()
+        self.duration_ms: int = self.walk.values.get("duration_ms", Scenario(name="").duration_ms)
+        self.steps = self._read_steps(tree.mark, parts["steps"])
+        self.problems += self.walk.problems
+
+    def scenario(self, fallback: str) -> Scenario:
+        """Return the scenario, if there was no problem."""
+        values = dict(self.walk.values)
+        given = {word: values.pop(f"mix_{word}", 0) for word in OPERATIONS}
+        mix = {word: count for word, count in given.items() if count or word in MIX}
+        load = {key: values.pop(key) for key in Load.__struct_fields__ if key in values}
+        if any(mix.values()):
+            load["mix"] = mix
+        return Scenario(
+            name=values.pop("name", fallback),
+            nodes=self.nodes,
+            shape=self.shape,
+            load=Load(**load),
+            steps=tuple(self.steps),
+            **values,
+        )
+
+    def _read_cluster(self, part: tuple[Mark, Node] | None) -> tuple[Spec, str]:
+        if part is None:
+            return Spec(), ""
+        node = part[1]
+        if not isinstance(node, Mapping):
+            if not (isinstance(node, Scalar) and node.text == ""):
+                self._problem(node.mark, "cluster: expected keys: nodes, raft, storage")
+            return Spec(), ""
+        spec, walk = read_scenario_cluster(node, "cluster.")
+        if walk.problems:
+            self.problems += walk.problems
+            return spec, ""
+        rest = {key: value for key, (_, value) in node.items.items() if key != "nodes"}
+        return spec, "".join(f"{key}: {_flow(value)}\n" for key, value in rest.items())
+
+    def _check_load(self) -> None:
+        values, marks = self.walk.values, self.walk.marks
+        given = {word: values[f"mix_{word}"] for word in OPERATIONS if f"mix_{word}" in values}
+        if given and not any(count for word, count in given.items() if word != "get"):
+            mark = marks[f"mix_{next(iter(given))}"]
+            self._problem(mark, "load.mix: nothing writes, so nothing could be lost; add `set: 1`")
+        largest = values.get("value_bytes_max", 0)
+        if largest > self.spec.value_bytes:
+            limit = format_size(self.spec.value_bytes)
+            self._problem(marks["value_bytes_max"], f"load.value: a node takes at most {limit}")
+
+    def _read_steps(self, top: Mark, part: tuple[Mark, Node] | None) -> list[Step]:
+        if part is None:
+            self._problem(top, "`steps:` is missing: a list such as `- {at: 2s, kill: leader}`")
+            return []
+        mark, node = part
+        if not isinstance(node, Sequence):
+            self._problem(
+                mark if isinstance(node, Scalar) and not node.text else node.mark,
+                "steps: expected a list, each item such as `- {at: 2s, kill: leader, for: 3s}`",
+            )
+            return []
+        if len(node.items) > STEPS_MAX:
+            self._problem(node.items[STEPS_MAX].mark, f"steps: more than {STEPS_MAX}")
+            return []
+        steps = [step for item in node.items if (step := self._read_step(item)) is not None]
+        firings = sum(_firings(step, self.duration_ms) for step in steps)
+        if firings > FIRINGS_MAX:
+            worst = max(steps, key=lambda step: _firings(step, self.duration_ms))
+            count = _firings(worst, self.duration_ms)
+            self._problem(
+                Mark(worst.line, 1),
+                f"steps: they would fire {firings:,} times, this one {count:,} times; "
+                f"at most {FIRINGS_MAX:,} in all",
+            )
+        return steps
+
+    def _read_step(self, item: Node) -> Step | None:
+        if not isinstance(item, Mapping):
+            what = "a step has keys and values, such as `- {at: 2s, kill: leader}`"
+            self._problem(item.mark, what)
+            return None
+        walk = SpecReader()
+        walk.mapping(item, "", _STEP)
+        self.problems += walk.problems
+        for mark, what in _step_problems(walk, item, self.duration_ms):
+            self._problem(mark, what)
+        actions = [word for word in ACTIONS if word in walk.values]
+        if len(actions) != 1:
+            return None
+        action = actions[0]
+        selector = walk.values.pop(action)
+        problem = _selector_problem(action, selector, [f"n{k}" for k in range(1, self.nodes + 1)])
+        if problem:
+            self._problem(walk.marks[action], f"{action}: {problem}")
+        if walk.problems:
+            return None
+        rule = _take_rule(walk.values)
+        return Step(
+            line=item.mark.line,
+            action=action,
+            selector=selector,
+            rule=rule if action == "link" else None,
+            **walk.values,
+        )
+
+    def _problem(self, mark: Mark, message: str) -> None:
+        self.problems.append(Problem(mark, message))
+
+
+def _link_problems(
+    action: str, values: dict[str, Any], marks: dict[str, Mark]
+) -> list[tuple[Mark, str]]:
+    """Return what is wrong with a step's keys about links, taken together."""
+    found = []
+    of_links = {*EFFECTS, "types", "one_way"}
+    for field in sorted(of_links.intersection(values), key=lambda field: marks[field]):
+        if action != "link":
+            key = "type" if field == "types" else field
+            found.append((marks[field], f"{key}: goes with `link`, and not with {action}"))
+    if "direction" in values and action != "isolate":
+        found.append((marks["direction"], f"direction: goes with `isolate`, not with {action}"))
+    return found
+
+
+def _take_rule(values: dict[str, Any]) -> FaultRule:
+    """Remove the values about a link, and return them as a rule."""
+    given = {field: values.pop(field) for field in (*EFFECTS, "types") if field in values}
+    for field in ("delay", "jitter"):
+        if field in given:
+            given[f"{field}_ms"] = float(given.pop(field))
+    return FaultRule(peer="", direction="out", **given)
+
+
+def ends_of(selector: str) -> tuple[str, str]:
+    """Return the two ends of a link, as they are named.
+
+    Raises:
+        UsageError: there are not two.
+    """
+    ends = selector.split()
+    if len(ends) != 2:
+        raise UsageError("a link has two ends, as in `link: leader followers`")
+    return ends[0], ends[1]
+
+
+def _selector_problem(action: str, selector: str, names: list[str]) -> str:
+    """Return what is wrong with the selector of a step, if all nodes run; empty: nothing."""
+    all_nodes = Candidates(names, names, [] if action in CUTTING else names, names[0], names[0])
+    try:
+        if action == "partition":
+            if not cuts_between(parse_groups([selector], all_nodes)):
+                return "these groups share their nodes, so nothing would be cut"
+        elif action == "link":
+            first, second = (resolve([end], all_nodes) for end in ends_of(selector))
+            if not any(a != b for a in first for b in second):
+                return "a link has two different ends"
+        else:
+            resolve([selector], all_nodes)
+            if action == "isolate" and len(names) == 1:
+                return "a cluster of one node has no links"
+    except OrchestratorError as error:
+        return error.message + (f"; {' '.join(error.hint.split())}" if error.hint else "")
+    return ""
+
+
+def _step_problems(walk: SpecReader, item: Mapping, duration_ms: int) -> list[tuple[Mark, str]]:
+    """Return what no single value of a step shows."""
+    found: list[tuple[Mark, str]] = []
+    values, marks = walk.values, walk.marks
+    actions = [word for word in ACTIONS if word in item.items]
+    if not actions and not walk.problems:
+        found.append((item.mark, f"this step does nothing; say one of {', '.join(ACTIONS)}"))
+    if len(actions) > 1:
+        mark = item.items[actions[1]][0]
+        found.append((mark, f"{' and '.join(actions)} in one step; make a step of each"))
+    if "at" not in item.items and "every" not in item.items and not walk.problems:
+        found.append((item.mark, "when? Add `at: 2s`, or `every: 5s`"))
+    if actions and actions[0] in values:
+        found += _link_problems(actions[0], values, marks)
+        is_harmless = not any(values.get(field) for field in EFFECTS)
+        if actions[0] == "link" and is_harmless and not walk.problems:
+            what = f"link: which fault? Add one of {', '.join(EFFECTS)}"
+            found.append((marks["link"], what))
+    if actions and actions[0] not in LASTING and "for_ms" in values:
+        what = f"for: {actions[0]} leaves nothing to undo; it goes with {', '.join(LASTING)}"
+        found.append((marks["for_ms"], what))
+    if "repeat" in values and "every" not in item.items:
+        found.append((marks["repeat"], "repeat: how often? Add `every: 5s`"))
+    for key in ("at_ms", "every_ms"):
+        if values.get(key, 0) >= duration_ms and not (key == "every_ms" and "at_ms" in values):
+            what = f"{key[:-3]}: never comes, for the run ends after {duration_ms / 1000:g} s"
+            found.append((marks[key], f"{what}; shorten it, or raise `duration`"))
+    return found
+
+
+def _firings(step: Step, duration_ms: int) -> int:
+    if step.every_ms is None:
+        return 1
+    count = max(0, duration_ms - 1 - step.first_ms) // step.every_ms + 1
+    return count if step.repeat is None else min(count, step.repeat)
+
+
+def _flow(node: Node) -> str:
+    """Write checked values as they are read: none of them needs quotes."""
+    if isinstance(node, Mapping):
+        inside = ", ".join(f"{key}: {_flow(value)}" for key, (_, value) in node.items.items())
+        return f"{{{inside}}}"
+    assert isinstance(node, Scalar), "a cluster's keys have single values or sections"
+    return node.text
+
+
+def _duration(low_ms: int, high_ms: int, allowed: str) -> Any:
+    return quantity(parse_duration_ms, low_ms, high_ms, allowed)
+
+
+_PERIOD = _duration(100, 3_600_000, "use 100ms to 1h")
+
+
+def _every(value: Scalar) -> tuple[int, int]:
+    period, sign, jitter = value.text.partition("+-")
+    every_ms: int = _PERIOD(Scalar(value.mark, period, value.quoted))
+    if not sign:
+        return every_ms, 0
+    jitter_ms = parse_duration_ms(jitter)
+    if jitter_ms >= every_ms:
+        raise InvalidValue(
+            f"{value.text.strip()} could be negative; the part after +- is the smaller"
+        )
+    return every_ms, jitter_ms
+
+
+def _rate(value: Scalar) -> float | None:
+    if value.text == "max":
+        return None
+    found = re.fullmatch(r"([0-9]{1,6}(?:\.[0-9]{1,3})?) ?/ ?s", value.text, re.ASCII)
+    if found is None:
+        number = re.fullmatch(r"[0-9.]+", value.text, re.ASCII)
+        if number:
+            raise InvalidValue(f"{value.text} per what? Write {value.text}/s")
+        raise InvalidValue(f"'{shorten(value.text)}' is not allowed; use a rate as 200/s, or max")
+    if not 0.1 <= float(found[1]) <= 100_000:
+        raise InvalidValue(f"{value.text} is not allowed; use 0.1/s to 100000/s, or max")
+    return float(found[1])
+
+
+def _sizes(value: Scalar) -> tuple[int, int]:
+    low_text, dash, high_text = value.text.partition("-")
+    low = parse_size_bytes(low_text)
+    high = parse_size_bytes(high_text) if dash else low
+    if low > high:
+        raise InvalidValue(f"{value.text} is empty; the second must be the larger, as in 16B-4KiB")
+    if not 1 <= low <= high <= MIB:
+        raise InvalidValue(f"{value.text} is not allowed; use 1B to 1MiB, or a range as 16B-4KiB")
+    return low, high
+
+
+def _about(value: Scalar) -> str:
+    text = " ".join(value.text.split())
+    if len(text) > 500:
+        raise InvalidValue(f"{len(text)} characters; at most 500")
+    return text
+
+
+def _selector(action: str) -> Any:
+    def check(value: Scalar) -> str:
+        text = value.text.strip()
+        if not text and action in MENDING:
+            return MENDING[action]
+        if not text:
+            raise InvalidValue("which nodes? A name, or leader, followers, one, minority, all ...")
+        return text
+
+    return check
+
+
+def _chance(value: Scalar) -> float:
+    found = re.fullmatch(r"([0-9]{1,3}(?:\.[0-9]{1,9})?) ?(%?)", value.text.strip(), re.ASCII)
+    chance = float(found[1]) / (100 if found[2] else 1) if found else 2.0
+    if chance > 1:
+        raise InvalidValue(f"'{shorten(value.text)}' is not allowed; use 0 to 1, or 10%")
+    return chance
+
+
+def _kinds(value: Scalar) -> tuple[str, ...]:
+    return tuple(kind_named(part) for part in value.text.split(","))
+
+
+_LATE = quantity(parse_duration_ms, 0, 60_000, "use 0ms to 1m")
+
+_LINK_KEYS: dict[str, Entry] = {
+    "direction": (choice("in", "out"), ("direction",)),
+    "drop": (_chance, ("drop",)),
+    "delay": (_LATE, ("delay",)),
+    "jitter": (_LATE, ("jitter",)),
+    "duplicate": (_chance, ("duplicate",)),
+    "reorder": (_chance, ("reorder",)),
+    "bandwidth": (
+        quantity(parse_size_bytes, 1, BANDWIDTH_MAX, "use 1B to 900GiB, a second"),
+        ("bandwidth",),
+    ),
+    "type": (_kinds, ("types",)),
+    "one_way": (boolean, ("one_way",)),
+}
+
+_TOP: dict[str, Entry] = {
+    "name": (plain_name, ("name",)),
+    "about": (_about, ("about",)),
+    "seed": (integer(0, 2**32 - 1), ("seed",)),
+    "duration": (_duration(1_000, 3_600_000, "use 1s to 1h"), ("duration_ms",)),
+    "cluster": {},
+    "load": {
+        "clients": (integer(1, 100), ("clients",)),
+        "rate": (_rate, ("rate",)),
+        "mix": {word: (integer(0, 1_000), (f"mix_{word}",)) for word in OPERATIONS},
+        "keys": (integer(1, 10_000), ("keys",)),
+        "value": (_sizes, ("value_bytes_min", "value_bytes_max")),
+        "timeout": (_duration(50, 60_000, "use 50ms to 1m"), ("timeout_ms",)),
+    },
+    "steps": {},
+}
+
+_STEP: dict[str, Entry] = {
+    "at": (_duration(0, 3_600_000, "use 0s to 1h"), ("at_ms",)),
+    "every": (_every, ("every_ms", "jitter_ms")),
+    "for": (_duration(1, 3_600_000, "use 1ms to 1h"), ("for_ms",)),
+    "repeat": (integer(1, FIRINGS_MAX), ("repeat",)),
+    **{action: (_selector(action), (action,)) for action in ACTIONS},
+    **_LINK_KEYS,
+}

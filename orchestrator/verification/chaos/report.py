@@ -1,0 +1,186 @@
+"""Prints a run at 80 columns: a line for each event, the progress, and the report.
+
+Events and the report go to stdout. The progress goes to stderr, where it overwrites itself on a
+terminal.
+"""
+
+import sys
+import textwrap
+import threading
+import time
+from collections.abc import Callable
+
+from raftcache.narration.elections import Election
+from raftcache.narration.names import join_names
+
+from ...display import counted, from_here
+from .analysis import Judgement, describe, describe_end
+from .faults import Fault
+from .html_report import REPORT
+from .recording import HistoryRecorder
+from .results import WIDTH, Results, summary_row, summary_rows
+from .runner import RunObserver
+from .scenario import LASTING, Planned, Scenario
+
+WINDOWS_SHOWN = 15
+_INDENT = 11
+_AFTER_FAULT_MS_MAX = 5_000
+"""An election that is won later than this after a fault has another cause."""
+_NOUNS = {"isolate": "isolation", "link": "link fault"}
+_PROGRESS_SECONDS_TERMINAL = 0.2
+_PROGRESS_SECONDS_FILE = 5.0
+_CLEAR_LINE = "\r\x1b[K"
+
+
+class Printer(RunObserver):
+    """Prints a run while it goes on, and its results.
+
+    Args:
+        paint: returns a text in a colour.
+        lines: False prints only the progress.
+    """
+
+    def __init__(self, paint: Callable[[str, str], str], *, lines: bool = True) -> None:
+        self._paint = paint
+        self._lines = lines
+        self._zero_ms = float("inf")
+        self._terminal = sys.stderr.isatty()
+        self._progress_at = 0.0
+        self._fault: Fault | None = None
+        self._lock = threading.Lock()
+
+    def begin(self, scenario: Scenario, seed: int) -> None:
+        """Print what the run consists of."""
+        self._zero_ms = float("inf")  # elections before the load are not printed
+        self._fault = None
+        load = scenario.load
+        rate = "as fast as they can" if load.rate is None else f"{load.rate:g} operations/s"
+        head = f"{scenario.name}, seed {seed}"
+        what = (
+            f"{counted(scenario.nodes, 'node')}, {counted(load.clients, 'client')}, {rate}, "
+            f"{scenario.duration_ms / 1_000:g} s"
+        )
+        self._print([self._paint(head, "bold") + f": {what}"])
+        self._print(
+            textwrap.wrap(scenario.about, WIDTH - 2, initial_indent="  ", subsequent_indent="  ")
+        )
+        self._print([""])
+
+    def load_started(self, at_ms: float) -> None:
+        """Count times from now on."""
+        self._zero_ms = at_ms
+        self._line(at_ms, "the load starts")
+
+    def fault(self, fault: Fault) -> None:
+        """Print a fault, or its end."""
+        if fault.undone_ms is not None:
+            self._line(fault.undone_ms, describe_end(fault))
+            return
+        if fault.skipped:
+            self._line(fault.at_ms, describe(fault))
+            return
+        self._fault = fault
+        is_plain = fault.selector in {",".join(fault.targets), fault.words}
+        selector = "" if is_plain else f"  [{fault.selector}]"
+        self._line(fault.at_ms, describe(fault) + selector, "bold")
+
+    def election(self, election: Election) -> None:
+        """Print who was elected, and how long after a fault."""
+        if election.won_ms < self._zero_ms:
+            return
+        after = ""
+        if self._fault is not None:
+            after_ms = election.won_ms - self._fault.at_ms
+            if 0 <= after_ms < _AFTER_FAULT_MS_MAX:
+                action = _NOUNS.get(self._fault.action, self._fault.action)
+                after = f", {after_ms:.0f} ms after the {action}"
+                self._fault = None  # a second election has another cause
+        votes = f", by the votes of {join_names(election.votes)}" if election.votes else ""
+        self._line(
+            election.won_ms, f"{election.leader} leads in term {election.term}{votes}{after}"
+        )
+
+    def say(self, text: str) -> None:
+        """Print a line with the time of now."""
+        self._line(time.monotonic() * 1_000, text)
+
+    def progress(self, recorder: HistoryRecorder, seconds: float, total_seconds: float) -> None:
+        """Print the progress from time to time."""
+        every = _PROGRESS_SECONDS_TERMINAL if self._terminal else _PROGRESS_SECONDS_FILE
+        now = time.monotonic()
+        if now - self._progress_at < every:
+            return
+        self._progress_at = now
+        text = (
+            f"{seconds:7.1f} s  of {total_seconds:g} s: {recorder.acknowledged:,} writes "
+            f"acknowledged, {recorder.unknown:,} unknown"
+        )
+        with self._lock:
+            sys.stderr.write(f"{_CLEAR_LINE}{text}" if self._terminal else f"{text}\n")
+            sys.stderr.flush()
+
+    def report(self, results: Results) -> None:
+        """Print the report."""
+        rows = summary_rows(results, windows_max=WINDOWS_SHOWN)
+        if results.folder.exists():
+            rows += summary_row("picture", "", from_here(results.folder / REPORT))
+        self._print(["", *rows, ""])
+        self._print(self._verdict(results.judgement))
+
+    def _verdict(self, judgement: Judgement) -> list[str]:
+        colour = {"ok": "green", "violated": "red"}.get(judgement.verdict, "yellow")
+        parts = [judgement.sentence]
+        if len(judgement.violations) > 1:
+            parts = ["VIOLATED:", *(f"- {violation}" for violation in judgement.violations)]
+        lines = [
+            line
+            for part in parts
+            for line in textwrap.wrap(
+                part, WIDTH - 2, subsequent_indent="  " * part.startswith("- ")
+            )
+        ]
+        return [f"  {self._paint(line, colour)}" for line in lines]
+
+    def _line(self, at_ms: float, text: str, colour: str = "") -> None:
+        parts = textwrap.wrap(text, WIDTH - _INDENT) or [""]
+        if colour:
+            parts = [self._paint(part, colour) for part in parts]
+        times = [self._time(at_ms), *[""] * (len(parts) - 1)]
+        self._print([f"{at:>9}  {part}" for at, part in zip(times, parts, strict=True)])
+
+    def _time(self, at_ms: float) -> str:
+        return f"{(at_ms - self._zero_ms) / 1_000:7.2f} s"
+
+    def _print(self, lines: list[str]) -> None:
+        if not self._lines:
+            return
+        with self._lock:
+            if self._terminal:
+                sys.stderr.write(_CLEAR_LINE)
+                sys.stderr.flush()
+            try:
+                sys.stdout.write("".join(f"{line}\n" for line in lines))
+                sys.stdout.flush()
+            except BrokenPipeError:
+                # The next line of the main thread ends the run; the event log must continue.
+                if threading.current_thread() is threading.main_thread():
+                    raise
+
+
+def timeline(scenario: Scenario, planned: list[Planned]) -> list[str]:
+    """Return the steps with their times, for ``--dry-run``."""
+    lines = []
+    for one in planned:
+        step = one.step
+        until = ""
+        if step.for_ms is not None:
+            end_s = (one.at_ms + step.for_ms) / 1_000
+            late = one.at_ms + step.for_ms >= scenario.duration_ms
+            until = "   undone at the end" if late else f"   undone at {end_s:.2f} s"
+        elif step.action in LASTING:
+            until = "   undone at the end"
+        lines.append(f"{one.at_ms / 1_000:7.2f} s  {step.action} {step.selector}{until}")
+    lines.append(
+        f"{scenario.duration_ms / 1_000:7.2f} s  the end: undo all faults, and wait for all nodes"
+    )
+    return lines

@@ -1,0 +1,254 @@
+"""The results of a run, and its folder: ``runs/<stamp>-<name>/``.
+
+It has the scenario (``scenario.yaml``), every operation (``history.jsonl``), the events
+(``events.jsonl``), the report for programs (``results.json``) and for people (``summary.md``), and
+the logs of the nodes (``logs/``). Git ignores the folder of all runs.
+"""
+
+import textwrap
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from raftcache.narration.elections import Election
+
+from ...display import shell_word
+from ...errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN, BadConfiguration
+from ...hosting.folder.paths import Paths
+from ..checker.summary import Writes
+from .analysis import Judgement, Window, describe
+from .faults import Fault
+
+SCHEMA = 1
+WIDTH = 79
+RUNS = "runs"
+SCENARIO, HISTORY, EVENTS, RESULTS, SUMMARY, LOGS = (
+    "scenario.yaml",
+    "history.jsonl",
+    "events.jsonl",
+    "results.json",
+    "summary.md",
+    "logs",
+)
+_EXIT_CODES = {"ok": EXIT_OK, "violated": EXIT_CHECK_FAILED, "unknown": EXIT_UNKNOWN}
+
+
+class Results(msgspec.Struct, frozen=True, kw_only=True):
+    """The results of one run."""
+
+    name: str
+    seed: int
+    nodes: int
+    folder: Path
+    seconds: float
+    """Duration of the load; all other times count from its start."""
+    began_ms: float
+    judgement: Judgement
+    writes: Writes
+    longest_gap_ms: float
+    """The longest time without an acknowledged write."""
+    windows: list[Window]
+    elections: list[Election]
+    faults: list[Fault]
+    healed_s: float | None
+    """How long the cluster took to recover after the last step; None: it did not."""
+
+    @property
+    def exit_code(self) -> int:
+        """0; 1 for a violation; 2 if the verdict is unknown."""
+        return _EXIT_CODES[self.judgement.verdict]
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the document for results.json."""
+        return {
+            "schema": SCHEMA,
+            "name": self.name,
+            "seed": self.seed,
+            "nodes": self.nodes,
+            "seconds": round(self.seconds, 3),
+            "sentence": self.judgement.sentence,
+            **msgspec.to_builtins(self.judgement),
+            **msgspec.to_builtins(self.writes),
+            "longest_gap_ms": self.longest_gap_ms,
+            "unavailable": msgspec.to_builtins(self.windows),
+            "elections": [self._election(one) for one in self.elections],
+            "faults": [self._fault(fault) for fault in self.faults],
+            "healed_s": self.healed_s,
+            "exit_code": self.exit_code,
+            "folder": str(self.folder),
+        }
+
+    def since_s(self, at_ms: float) -> float:
+        """Return a time as seconds since the start of the load."""
+        return round((at_ms - self.began_ms) / 1_000, 3)
+
+    def _election(self, one: Election) -> dict[str, Any]:
+        return {
+            "at_s": self.since_s(one.won_ms),
+            "leader": one.leader,
+            "term": one.term,
+            "before": one.before,
+            "reason": one.reason,
+            "votes": one.votes,
+            "took_ms": round(one.won_ms - one.began_ms, 1),
+        }
+
+    def _fault(self, fault: Fault) -> dict[str, Any]:
+        names = ("number", "line", "action", "selector", "targets", "leader", "term")
+        return {
+            **{name: getattr(fault, name) for name in names},
+            "planned_s": fault.planned_ms / 1_000,
+            "at_s": self.since_s(fault.at_ms),
+            "undone_s": None if fault.undone_ms is None else self.since_s(fault.undone_ms),
+            "skipped": fault.skipped or None,
+        }
+
+
+def make_folder(runs: Path, name: str) -> Path:
+    """Create the folder of a new run.
+
+    Raises:
+        BadConfiguration: it can't be created.
+    """
+    stamp = time.strftime("%Y%m%d-%H%M%S")
+    create_runs(runs)
+    try:
+        for number in range(1, 1_000):
+            folder = runs / f"{stamp}-{name}{'' if number == 1 else f'-{number}'}"
+            try:
+                folder.mkdir()
+            except FileExistsError:
+                continue
+            return folder
+    except OSError as error:
+        raise BadConfiguration(f"{error.filename}: {error.strerror}") from error
+    raise BadConfiguration(f"{runs}: this second already has a thousand runs; try again")
+
+
+def runs_beside(paths: Paths | None) -> Path:
+    """Return the folder of all runs: beside cluster.yaml, or in the working directory."""
+    return (Path.cwd() if paths is None or paths.file is None else paths.file.parent) / RUNS
+
+
+def create_runs(runs: Path) -> None:
+    """Create the folder of all runs.
+
+    Raises:
+        BadConfiguration: it can't be created.
+    """
+    try:
+        runs.mkdir(parents=True, exist_ok=True)
+        ignore = runs / ".gitignore"
+        if not ignore.exists():
+            ignore.write_text("# Created by bin/cluster for the results of its runs.\n*\n")
+    except OSError as error:
+        raise BadConfiguration(f"{error.filename}: {error.strerror}") from error
+
+
+def write(results: Results) -> None:
+    """Write results.json and summary.md."""
+    document = msgspec.json.format(msgspec.json.encode(results.as_json()), indent=2)
+    (results.folder / RESULTS).write_bytes(document + b"\n")
+    (results.folder / SUMMARY).write_text("\n".join(_summary(results)) + "\n")
+
+
+def write_broken_off(folder: Path, *, name: str, seed: int, why: str) -> None:
+    """Write the results of a run that was ended early."""
+    sentence = f"Ended early: {why}. All faults were undone, and the cluster was stopped."
+    document = {"schema": SCHEMA, "name": name, "seed": seed, "verdict": "broken off"}
+    (folder / RESULTS).write_bytes(msgspec.json.encode({**document, "sentence": sentence}) + b"\n")
+    (folder / SUMMARY).write_text(f"# {name}, seed {seed}\n\n{sentence}\n")
+
+
+def summary_rows(results: Results, windows_max: int | None = None) -> list[str]:
+    """Return the counts of writes, the times without any, and the states of the nodes."""
+    writes = results.writes
+    unknown = "no answer" if writes.unknown else ""
+    if writes.unknown_applied:
+        unknown += f"; at least {writes.unknown_applied:,} took effect"
+    rows = summary_row("acknowledged", f"{writes.acknowledged:,}", "writes")
+    rows += summary_row("lost", f"{writes.lost:,}", "")
+    rows += summary_row("unknown", f"{writes.unknown:,}", unknown)
+    if writes.refused:
+        rows += summary_row("refused", f"{writes.refused:,}", "without effect")
+    if writes.twice:
+        rows += summary_row("twice", f"{writes.twice:,}", "applied more than once")
+    for number, window in enumerate(results.windows[:windows_max]):
+        name = "" if number else "unavailable"
+        rows += summary_row(name, f"{window.ms:,.0f} ms", _cause(window))
+    if windows_max is not None and len(results.windows) > windows_max:
+        more = f"and {len(results.windows) - windows_max} times more, in {SUMMARY}"
+        rows += summary_row("", "...", more)
+    if not results.windows:
+        longest = f"{results.longest_gap_ms:,.0f} ms"
+        rows += summary_row("unavailable", longest, "at most, between two acknowledged writes")
+    healed = "no" if results.healed_s is None else f"{results.healed_s:.1f} s"
+    rows += summary_row("healed in", healed, "until all nodes had caught up, after the last step")
+    return rows + summary_row("states", "", results.judgement.states.note)
+
+
+def _cause(window: Window) -> str:
+    until = " until the end" if window.end_s is None else ""
+    cause = window.cause or "no fault was near"
+    leader = "" if window.elected_ms is None else f"; a new leader after {window.elected_ms:.0f} ms"
+    return f"from {window.begin_s:.2f} s{until}: {cause}{leader}"
+
+
+def summary_row(name: str, figure: str, note: str) -> list[str]:
+    """Return a row, in several lines if the note is long."""
+    if not figure:
+        lines = textwrap.wrap(note, WIDTH - 16, break_long_words=False, break_on_hyphens=False) or [
+            ""
+        ]
+        return [f"  {name if number == 0 else '':<13} {part}" for number, part in enumerate(lines)]
+    parts = textwrap.wrap(note, WIDTH - 29) or [""]
+    first = f"  {name:<13}{figure:>10}   {parts[0]}".rstrip()
+    return [first, *(f"{'':28}{part}" for part in parts[1:])]
+
+
+def _summary(results: Results) -> list[str]:
+    lines = [
+        f"# {results.name}, seed {results.seed}",
+        "",
+        f"**{results.judgement.sentence}**",
+        "",
+        "```text",
+        *summary_rows(results),
+        "```",
+    ]
+    lines += ["", "## Faults", ""]
+    fault_rows = [
+        [
+            f"{results.since_s(fault.at_ms):.3f} s",
+            f"{fault.action} {fault.selector}",
+            f"none: {fault.skipped}" if fault.skipped else describe(fault),
+            "" if fault.undone_ms is None else f"{results.since_s(fault.undone_ms):.3f} s",
+        ]
+        for fault in results.faults
+    ]
+    lines += _table(["at", "step", "fault", "undone at"], fault_rows)
+    lines += ["", "## Elections", ""]
+    election_rows = [
+        [
+            f"{results.since_s(one.won_ms):.3f} s",
+            one.leader,
+            str(one.term),
+            ", ".join(one.votes),
+            one.reason,
+        ]
+        for one in results.elections
+    ]
+    lines += _table(["at", "leader", "term", "votes", "reason"], election_rows)
+    file = shell_word(results.folder / SCENARIO)
+    command = f"    bin/cluster chaos run {file} --seed {results.seed}"
+    return [*lines, "", "## Repeat", "", command]
+
+
+def _table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]:
+    def line(cells: Sequence[str]) -> str:
+        return f"| {' | '.join(cell.replace('|', '/') for cell in cells)} |"
+
+    return [line(head), line(["---"] * len(head)), *map(line, rows)]

@@ -1,0 +1,229 @@
+"""Runs a scenario: a temporary cluster, a load, faults, the recovery, and the verdict.
+
+However a run ends, every fault is undone, every client stopped and the cluster taken down, in that
+order. What was recorded until then stays in the folder of the run.
+"""
+
+import shutil
+import time
+from functools import partial
+from pathlib import Path
+from typing import Any, BinaryIO
+
+import msgspec
+
+from raftcache.narration.elections import Election
+
+from ...errors import CheckFailed, OrchestratorError
+from ...hosting.lifecycle.cleanup import CleanupStack
+from ...hosting.temporary import TemporaryCluster
+from ..checker.check import judge as verify
+from ..checker.history import Header, History, Operation
+from ..checker.linearizability import Budget
+from . import results as files
+from .analysis import (
+    compare_states,
+    find_windows,
+    judge,
+    longest_gap_ms,
+)
+from .event_log import EventLog
+from .faults import Fault, FaultInjector, drive
+from .html_report import write_chaos_report
+from .recording import HistoryRecorder
+from .results import Results
+from .scenario import (
+    Scenario,
+    chance_of_targets,
+    plan,
+)
+from .workload import Workload, read_back
+
+AFTER_HEAL_SECONDS = 1.0
+"""How long the load continues after the cluster has recovered."""
+READ_BACK_SECONDS_MAX = 10.0
+"""For each key."""
+EARLY_MS = 300
+"""So much earlier than its TTL a key may expire: a leader that is paused between reading its clock
+and handling a request takes the request for older, by at most the default election timeout."""
+CHECK_SECONDS_MAX = 60.0
+
+
+class RunObserver:
+    """Follows a run. The methods are called from two threads, and do nothing here."""
+
+    def begin(self, scenario: Scenario, seed: int) -> None:
+        """The cluster is about to start."""
+
+    def load_started(self, at_ms: float) -> None:
+        """The load has started."""
+
+    def event(self, event: dict[str, Any]) -> None:
+        """A node published an event, or a fault is about to be injected, or was undone."""
+
+    def fault(self, fault: Fault) -> None:
+        """A fault was injected, or undone."""
+
+    def election(self, election: Election) -> None:
+        """A node was elected."""
+
+    def say(self, text: str) -> None:
+        """The run has reached its next step."""
+
+    def progress(self, recorder: HistoryRecorder, seconds: float, total_seconds: float) -> None:
+        """The load continues; called about ten times a second."""
+
+
+def run_scenario(
+    scenario: Scenario,
+    *,
+    seed: int,
+    runs: Path,
+    file: Path | None = None,
+    observer: RunObserver | None = None,
+) -> Results:
+    """Run a scenario on a temporary cluster, and write the results to a new folder in ``runs``.
+
+    ``file`` is the file of the scenario; the folder gets a copy.
+
+    Raises:
+        OrchestratorError: the run was ended early; all faults were undone.
+    """
+    folder = files.make_folder(runs, scenario.name)
+    if file is not None:
+        shutil.copyfile(file, folder / files.SCENARIO)
+    try:
+        with (
+            (folder / files.HISTORY).open("wb") as history,
+            (folder / files.EVENTS).open("w+b") as events,
+        ):
+            run = _Run(scenario, seed, folder, observer or RunObserver())
+            return run.perform(history, events)
+    except (OrchestratorError, KeyboardInterrupt) as reason:
+        why = str(reason) if isinstance(reason, OrchestratorError) else "it was interrupted"
+        files.write_broken_off(folder, name=scenario.name, seed=seed, why=why)
+        raise
+
+
+class _Run:
+    """One run."""
+
+    def __init__(self, scenario: Scenario, seed: int, folder: Path, observer: RunObserver) -> None:
+        self.scenario = scenario
+        self.seed = seed
+        self.folder = folder
+        self.observer = observer
+        self._blamed: list[Operation] = []
+        """Operations that contradict each other."""
+
+    def perform(self, history: BinaryIO, events: BinaryIO) -> Results:
+        """Start the cluster, run the load with its faults, and judge the history."""
+        scenario = self.scenario
+        with TemporaryCluster(
+            scenario.nodes, prefix="raftcache-chaos-", shape=scenario.shape
+        ) as site:
+            log = EventLog(site.events, events, self.observer.event, self.observer.election)
+            try:
+                self.observer.begin(scenario, self.seed)
+                log.start()
+                site.up()
+                results = self._run_load(site, log, history)
+            finally:
+                log.stop()
+                shutil.copytree(
+                    site.cluster.paths.logs, self.folder / files.LOGS, dirs_exist_ok=True
+                )
+            files.write(results)
+            history.flush()
+            write_chaos_report(self.folder, self._blamed)
+        return results
+
+    def _run_load(self, site: TemporaryCluster, log: EventLog, history: BinaryIO) -> Results:
+        """Run the load while the steps fire, heal the cluster, and judge the history."""
+        began_ns = time.monotonic_ns()
+        began_ms = began_ns / 1_000_000
+        header = Header(name=self.scenario.name, started_ns=began_ns, early_ms=EARLY_MS)
+        recorder = HistoryRecorder(header, history)
+        load = Workload(self.scenario.load, list(site.endpoints.values()), recorder, seed=self.seed)
+
+        def after(fault: Fault) -> None:
+            if fault.undone_ms is not None:
+                log.add(fault.undone_ms, "undone", fault=msgspec.to_builtins(fault))
+            self.observer.fault(fault)
+
+        def before(fault: Fault) -> None:
+            log.add(fault.at_ms, "fault", fault=msgspec.to_builtins(fault))
+
+        faults = FaultInjector(site.cluster, chance_of_targets(self.seed), after, before)
+        with CleanupStack() as undoing:
+            undoing.callback(load.stop)
+            undoing.callback(faults.undo_all)
+            log.count_from(began_ms)
+            self.observer.load_started(began_ms)
+            load.start()
+            drive(
+                faults,
+                plan(self.scenario, self.seed),
+                began_ms=began_ms,
+                end_ms=self.scenario.duration_ms,
+                go_on=partial(self._go_on, load, recorder),
+            )
+            healing_ms = time.monotonic() * 1_000
+            failure = self._heal(faults)
+            healed_ms = time.monotonic() * 1_000
+            time.sleep(AFTER_HEAL_SECONDS)
+        load.check()
+        healed_s = None if failure else round((healed_ms - healing_ms) / 1_000, 3)
+        return self._judge(site, log, recorder, faults.faults, healed_s, failure)
+
+    def _go_on(self, load: Workload, recorder: HistoryRecorder, now_ms: float) -> bool:
+        load.check()
+        self.observer.progress(recorder, now_ms / 1_000, self.scenario.duration_ms / 1_000)
+        return True
+
+    def _heal(self, faults: FaultInjector) -> str:
+        self.observer.say("the last step is done; undoing all faults and starting all nodes")
+        try:
+            view = faults.heal()
+        except CheckFailed as failure:
+            self.observer.say(failure.message)
+            return failure.message
+        self.observer.say(f"all nodes are ready; {view.leader} leads in term {view.term}")
+        return ""
+
+    def _judge(
+        self,
+        site: TemporaryCluster,
+        log: EventLog,
+        recorder: HistoryRecorder,
+        faults: list[Fault],
+        healed_s: float | None,
+        heal_failure: str,
+    ) -> Results:
+        began_ms, ended_ms = (recorder.header.started_ns or 0) / 1e6, time.monotonic() * 1_000
+        self.observer.say("the load has ended; every key is read once more")
+        read_back(list(site.endpoints.values()), recorder, READ_BACK_SECONDS_MAX)
+        states = compare_states(site.endpoints)
+        log.stop()
+        self.observer.say(f"{len(recorder.operations):,} operations are checked")
+        history = History(recorder.header, tuple(recorder.operations))
+        verified = verify(history, Budget(seconds=CHECK_SECONDS_MAX))
+        for violation in verified.violations:
+            self._blamed += violation.contradiction.operations
+        return Results(
+            name=self.scenario.name,
+            seed=self.seed,
+            nodes=self.scenario.nodes,
+            folder=self.folder,
+            seconds=(ended_ms - began_ms) / 1_000,
+            began_ms=began_ms,
+            judgement=judge(verified, states, heal_failure=heal_failure),
+            writes=verified.summary.writes,
+            longest_gap_ms=longest_gap_ms(recorder.operations, began_ms, ended_ms),
+            windows=find_windows(
+                recorder.operations, faults, log.elections, began_ms=began_ms, ended_ms=ended_ms
+            ),
+            elections=[one for one in log.elections if one.won_ms >= began_ms],
+            faults=faults,
+            healed_s=healed_s,
+        )

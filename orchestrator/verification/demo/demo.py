@@ -1,0 +1,151 @@
+"""The scenario of the demo, its output, and its result as JSON."""
+
+import shutil
+import tempfile
+import textwrap
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from raftcache.narration.elections import Election
+from raftcache.narration.sentences import Line, Rules, narrate
+
+from ...errors import OrchestratorError, TryAgain
+from ..chaos.faults import Fault
+from ..chaos.html_report import REPORT
+from ..chaos.recording import HistoryRecorder
+from ..chaos.report import Printer
+from ..chaos.results import WIDTH, Results
+from ..chaos.runner import run_scenario
+from ..chaos.scenario import Load, Scenario, Step
+
+SCENARIO = Scenario(
+    name="demo",
+    about=(
+        "Three nodes store the same keys, each with its own log on disk. Clients write, the leader "
+        "is killed with SIGKILL, and at the end it is checked that no acknowledged write is lost."
+    ),
+    duration_ms=6_000,
+    load=Load(clients=4, rate=400.0, mix={"get": 1, "set": 3}, keys=100, timeout_ms=5_000),
+    steps=(Step(line=0, action="kill", selector="leader", at_ms=2_000, for_ms=2_500),),
+)
+
+
+class DemoPrinter(Printer):
+    """Prints what the nodes do, with the rule of the Raft paper if ``explain`` is set.
+
+    Times are seconds since the start; while the old leader is down, milliseconds since the kill.
+    """
+
+    def __init__(
+        self, paint: Callable[[str, str], str], *, lines: bool = True, explain: bool = False
+    ) -> None:
+        super().__init__(paint, lines=lines)
+        self.printed: list[Line] = []
+        self._explain = explain
+        self._killed_ms: float | None = None
+
+    def begin(self, scenario: Scenario, seed: int) -> None:  # noqa: ARG002 - the same in each demo
+        """Print what will happen."""
+        self._zero_ms = time.monotonic() * 1_000
+        self._print([*textwrap.wrap(scenario.about, WIDTH), ""])
+        self.say(f"{scenario.nodes} nodes start", Rules.QUORUM)
+
+    def load_started(self, at_ms: float) -> None:
+        """Print that the clients start."""
+        clients = SCENARIO.load.clients
+        text = f"{clients} clients read and write; all replies are recorded"
+        self._add(Line(at_ms, text, Rules.COMMIT))
+
+    def event(self, event: dict[str, Any]) -> None:
+        """Print an event, if it is worth a line."""
+        line = narrate(event)
+        if line is not None:
+            self._add(line)
+
+    def fault(self, fault: Fault) -> None:
+        """Count times from the kill, until the node is started again."""
+        self._killed_ms = fault.at_ms if fault.undone_ms is None else None
+
+    def election(self, election: Election) -> None:
+        """Print nothing: the events of the election are printed."""
+
+    def say(self, text: str, rule: str = "") -> None:
+        """Print a line with the time of now."""
+        self._add(Line(time.monotonic() * 1_000, text, rule))
+
+    def report(self, results: Results) -> None:
+        """Print the rules behind the report, if they are wanted, and the report."""
+        if self._explain:
+            self.say("every key was read once more, at the leader", Rules.READ)
+            self.say("the states of all nodes were compared", Rules.SAFETY)
+        super().report(results)
+
+    def progress(self, recorder: HistoryRecorder, seconds: float, total_seconds: float) -> None:
+        """Print nothing: the demo is short."""
+
+    def _add(self, line: Line) -> None:
+        self.printed.append(line)
+        self._line(line.at_ms, line.text, "bold" if line.headline else "")
+        if self._explain and line.rule:
+            self._print([f"{'':11}{self._paint(line.rule, 'dim')}"])
+
+    def _time(self, at_ms: float) -> str:
+        if self._killed_ms is None or at_ms < self._killed_ms:
+            return super()._time(at_ms)
+        return f"{at_ms - self._killed_ms:+6.0f} ms"
+
+
+def run_demo(printer: DemoPrinter) -> Results:
+    """Run the demo. Of its folder, only the report is kept, unless a check failed.
+
+    Raises:
+        OrchestratorError: the demo was ended early.
+    """
+    folder = Path(tempfile.mkdtemp(prefix="raftcache-demo-"))
+    try:
+        results = run_scenario(SCENARIO, seed=1, runs=folder, observer=printer)
+    except OrchestratorError:
+        printer.say(f"logs and history are kept in {folder}")
+        raise
+    except BaseException:
+        shutil.rmtree(folder, ignore_errors=True)
+        raise
+    if results.exit_code == 0:
+        _keep_only(folder, REPORT)
+        if results.faults[0].skipped:
+            raise TryAgain(f"no leader was killed: {results.faults[0].skipped}")
+    return results
+
+
+def _keep_only(folder: Path, name: str) -> None:
+    """Delete all files with other names in a folder, and in those inside it."""
+    for path in folder.rglob("*"):
+        if path.is_file() and path.name != name:
+            path.unlink()
+
+
+def as_json(results: Results) -> dict[str, Any]:
+    """Return the result for programs."""
+    kill, writes, judgement = results.faults[0], results.writes, results.judgement
+    elected = [one for one in results.elections if one.won_ms >= kill.at_ms]
+    return {
+        "acknowledged": writes.acknowledged,
+        "lost": writes.lost,
+        "unknown": writes.unknown,
+        "unknown_applied": writes.unknown_applied,
+        "refused": writes.refused,
+        "twice": writes.twice,
+        "wrong": sum(one.startswith("not linearizable") for one in judgement.violations),
+        "unavailable_ms": results.longest_gap_ms,
+        "elected_ms": round(elected[0].won_ms - kill.at_ms, 1) if elected else None,
+        "killed": ", ".join(kill.targets),
+        "leader": elected[-1].leader if elected else None,
+        "term": elected[-1].term if elected else 0,
+        "caught_up": results.healed_s is not None,
+        "hashes_equal": judgement.states.equal is True,
+        "hash_note": judgement.states.note,
+        "verdict": judgement.sentence,
+        "seconds": round(results.seconds, 2),
+    }
