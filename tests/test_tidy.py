@@ -109,7 +109,7 @@ STORES_OBJECTS = "raftcache/integrations/objects.py"
 
 
 def test_nothing_turns_data_into_code() -> None:
-    """No pickle, no eval, no unsafe YAML, no shell in anything that ships (failure F15).
+    """No pickle, no eval, no unsafe YAML, no shell in anything that ships.
 
     Tests may: planted bugs are made by changing the source and running it.
     """

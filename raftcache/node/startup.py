@@ -124,7 +124,7 @@ def restore_state(
 def _position(recovered: Recovered) -> SnapshotPosition | None:
     """Return the position of the newest snapshot, which may be lost.
 
-    If none is intact another node must send one (failure E10). Its configuration is lost, too. A
+    If none is intact another node must send one. Its configuration is lost, too. A
     follower needs that only to know its peers, and receives it again with the snapshot.
     """
     if recovered.lacks_snapshot:

@@ -1,8 +1,8 @@
 """The frames between nodes: one per peer and step of the event loop.
 
 A frame names its cluster, its sender and its target, including their incarnations. So a node can
-drop frames for an outdated address, from a node that lost its state, or from another cluster
-(failures C10 to C12). A frame contains Raft messages, forwarded requests and their replies.
+drop frames for an outdated address, from a node that lost its state, or from another cluster. A
+frame contains Raft messages, forwarded requests and their replies.
 """
 
 import msgspec

@@ -12,7 +12,7 @@ A follower asks the leader for a read index, and answers from its own state mach
 applied that entry. One request covers all reads since the last one. The leader keeps only the
 newest request of each follower, because its response is valid for the older ones too. The numbers
 of requests rise, and begin at random with each start of a server, so that a late response to its
-former process is ignored (failure B3). All requests end with the term.
+former process is ignored. All requests end with the term.
 """
 
 from collections.abc import Sequence

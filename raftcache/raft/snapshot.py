@@ -39,7 +39,7 @@ def holds_up_commits(state: RaftState) -> bool:
 
 
 def lose(state: RaftState) -> None:
-    """Start without a state machine: all snapshots are damaged (failure E10).
+    """Start without a state machine: all snapshots are damaged.
 
     Term, vote and log are intact, so the server votes and stores entries as usual: the lost entries
     were committed, and its log still has the same end (§5.4.1). It starts no election and applies

@@ -2,7 +2,7 @@
 
 :func:`open_directory` changes nothing before it has locked the directory and checked that it is
 complete and belongs to the node. A node whose state is missing, incomplete or of another node never
-votes (failures A2, C10, C11).
+votes.
 """
 
 import contextlib
@@ -245,7 +245,7 @@ def _release(files: Files, directory: str, opened: Identity, lock: int) -> Calla
 
 
 def _write_first(wal: Wal, batch: Batch) -> None:
-    """Make durable where the log restarts, before an entry can follow there (failure D4)."""
+    """Make durable where the log restarts, before an entry can follow there."""
     try:
         wal.write([batch])
         wal.sync()

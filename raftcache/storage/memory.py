@@ -1,8 +1,8 @@
 """Storage for durability ``memory``, which keeps nothing on disk.
 
 An incarnation ends with its process. The identity file says so before the process sends its first
-message, so after a restart the node must join again and never votes as its former incarnation
-(failure C10). The consensus core has the log in memory already. Snapshots are files in memory.
+message, so after a restart the node must join again and never votes as its former incarnation. The
+consensus core has the log in memory already. Snapshots are files in memory.
 """
 
 import errno

@@ -1,6 +1,6 @@
 """Lists, opens and removes the snapshots in a node's directory.
 
-A damaged snapshot is renamed and never deleted (failure E10). Several snapshots are kept, and the
+A damaged snapshot is renamed and never deleted. Several snapshots are kept, and the
 log from the oldest of them on. So if the newest one is damaged, no data is lost.
 """
 

@@ -1,7 +1,7 @@
 """Snapshot files: written slice by slice, read back with every byte checked (§7, Figure 13).
 
 Rules: a snapshot gets its name only when all of it is on disk, so a file under that name is whole
-or damaged, never unfinished (failure D7). What goes wrong here costs the snapshot, never the node:
+or damaged, never unfinished. What goes wrong here costs the snapshot, never the node:
 the log still holds what the snapshot would have replaced. One thread at a time uses an object.
 """
 

@@ -16,7 +16,7 @@ from ..raft.configuration import Configuration
 from ..raft.types import Index, Term
 
 FORMAT: Final = 2
-"""The version of this file. A golden file of each version stays readable (failure E15)."""
+"""The version of this file. A golden file of each version stays readable."""
 FORMATS: Final = (1, 2)
 """The versions that can be read. Format 1 lacked fields of the configuration that have defaults."""
 

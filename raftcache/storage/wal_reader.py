@@ -106,7 +106,7 @@ def refuse_unsealed(scan: SegmentScan) -> CorruptRecord:
 
 
 def _check_place(scan: SegmentScan, frame: FrameHeader, check: int) -> None:
-    """Refuse an intact header that was not written for this place (failures E5, E11)."""
+    """Refuse an intact header that was not written for this place."""
     why = ""
     if frame.segment_check != check:
         why = "a frame of another file is here"

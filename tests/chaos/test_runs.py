@@ -212,7 +212,7 @@ def descendants_of(pid: int) -> set[str]:
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_run_that_is_ended_early_leaves_nothing(shell: Shell, number: signal.Signals) -> None:
-    """Not even a frozen node, which hears no SIGTERM (failure G9)."""
+    """Not even a frozen node, which hears no SIGTERM."""
     # By name: whom `leader` means is open while a busy host holds an election.
     scenario = "duration: 10m\nsteps: [{at: 100ms, pause: n1}, {at: 200ms, kill: n2}]\n"
     (shell.folder / "mine.yaml").write_text(scenario)

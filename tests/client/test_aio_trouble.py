@@ -100,7 +100,7 @@ def test_a_node_that_accepts_and_shakes_no_hand_is_passed_over() -> None:
 
 
 def test_a_connection_that_dies_ends_all_mutations_and_sends_all_reads_elsewhere() -> None:
-    """Each may have been applied; a second sending could apply it twice (failure B6)."""
+    """Each may have been applied; a second sending could apply it twice."""
 
     def dies_of_the_tenth(node: FakeNode, _request: Request) -> None:
         if len(node.requests) == 10:
@@ -209,7 +209,7 @@ def test_connections_kept_for_late_answers_are_few() -> None:
     [b"", b"\xc1", b"\x80", b"hello", b"\x81\xa2ok\x01", b"\x82\xa2ok\xc3\xa2id\x90"],
 )
 def test_what_is_no_reply_is_dropped_and_counted(body: bytes) -> None:
-    """Garbage from a wrong port must neither crash a client nor settle a call (failure F14)."""
+    """Garbage from a wrong port must neither crash a client nor settle a call."""
 
     def script(node: FakeNode, _request: Request) -> None:
         node.send_raw(body)

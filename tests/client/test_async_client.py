@@ -131,7 +131,7 @@ def test_all_pages_are_of_one_moment() -> None:
 
 
 def test_answers_in_another_order_find_their_calls_on_one_connection() -> None:
-    """Ids, not turns, match answers to requests (failure F6)."""
+    """Ids, not turns, match answers to requests."""
     connections = set()
 
     def ten_by_ten_the_last_first(node: FakeNode, request: Request) -> Fields | None:

@@ -131,7 +131,7 @@ def test_numbers_stay_within_the_window_however_many_calls_there_are(store: Fake
 
 
 def test_a_batch_whose_answer_was_lost_is_sent_again_and_done_once(store: FakeStore) -> None:
-    """Each of its operations kept its number (failure B6)."""
+    """Each of its operations kept its number."""
     struck: list[FakeNode] = []
 
     def trouble(node: FakeNode, request: Request) -> bool:

@@ -25,7 +25,7 @@ WRITERS = 32
 
 
 def test_what_32_writers_count_is_what_was_acknowledged(raft_cluster: RaftCluster) -> None:
-    """Each increment once, over a killed and a paused leader (failure B6); none is in doubt."""
+    """Each increment once, over a killed and a paused leader; none is in doubt."""
     stop = threading.Event()
 
     def break_things() -> None:

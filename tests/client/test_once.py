@@ -108,7 +108,7 @@ def test_a_batch_is_repeated_in_a_session_of_its_own(
 def test_a_write_whose_answer_was_lost_is_asked_for_again_and_done_once(
     kind: str, store: FakeStore
 ) -> None:
-    """The node died after it had counted: the other one gives the first answer (failure B6)."""
+    """The node died after it had counted: the other one gives the first answer."""
     store.trouble = dies_of("incr")
     with playing(store, 2) as nodes, connected(kind, *nodes) as client:
         assert client.incr("n") == 1
@@ -122,7 +122,7 @@ def test_a_write_whose_answer_was_lost_is_asked_for_again_and_done_once(
 def test_a_silent_node_is_left_for_another_and_the_write_done_once(
     kind: str, store: FakeStore
 ) -> None:
-    """A leader that is paused: the deadline, a minute away, plays no part (failure B6)."""
+    """A leader that is paused: the deadline, a minute away, plays no part."""
     paused: list[FakeNode] = []
 
     def trouble(node: FakeNode, request: Request) -> bool:

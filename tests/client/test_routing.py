@@ -187,7 +187,7 @@ def test_nobody_there_is_unreachable_and_names_each_node(kind: Kind) -> None:
 def test_a_mutation_that_may_have_happened_is_sent_once(
     outcome: tuple[float, Outcome], error: type[RequestError]
 ) -> None:
-    """A second sending could apply it twice (failure B6)."""
+    """A second sending could apply it twice."""
     world = World(leader=A).at(A, outcome, ok()).at(B, ok()).at(C, ok())
 
     with pytest.raises(error):

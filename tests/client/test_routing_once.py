@@ -44,7 +44,7 @@ ELECTION_TIMEOUT_MS = 300
     [DIES, DOWN, PAUSED, no("timeout"), no("no_leader"), no("overloaded", applied="unknown")],
 )
 def test_what_is_not_answered_is_sent_again_elsewhere(outcome: tuple[float, Outcome]) -> None:
-    """The session tells the second sending from a second write (failure B6)."""
+    """The session tells the second sending from a second write."""
     world = World(leader=A).at(A, outcome).at(B, ok(B)).at(C, ok(B))
 
     assert world.run(Kind.ONCE) in {B, C}

@@ -110,7 +110,7 @@ def test_a_node_that_accepts_and_shakes_no_hand_is_passed_over() -> None:
 
 
 def test_a_connection_that_dies_makes_a_mutation_unknown_and_it_is_not_sent_again() -> None:
-    """It may have been applied; a second sending could apply it twice (failure B6)."""
+    """It may have been applied; a second sending could apply it twice."""
     with (
         FakeNode(die) as first,
         FakeNode(always({"value": 1})) as second,
@@ -147,11 +147,11 @@ def test_no_leader_till_the_deadline_is_definite() -> None:
         ends_with(NoLeader, lambda s: client.set("k", "v", timeout=s))
 
 
-# Replies that are not ours (failure F6)
+# Replies that are not ours
 
 
 def test_a_late_answer_is_never_taken_for_another_request() -> None:
-    """The first request's answer arrives during the second, ahead of its own (failure F6)."""
+    """The first request's answer arrives during the second, ahead of its own."""
 
     def script(node: FakeNode, request: Request) -> Fields | None:
         if request["key"] == b"slow":
@@ -165,7 +165,7 @@ def test_a_late_answer_is_never_taken_for_another_request() -> None:
 
 
 def test_an_answer_to_another_id_on_the_same_connection_is_dropped() -> None:
-    """Ids, not turns, match answers to requests (failure F6)."""
+    """Ids, not turns, match answers to requests."""
 
     def script(node: FakeNode, request: Request) -> Fields:
         node._reply(node._envelope, {"id": request["id"] - 1}, found(b"stale"))
@@ -180,7 +180,7 @@ def test_an_answer_to_another_id_on_the_same_connection_is_dropped() -> None:
     "body", [b"", b"\xc1", b"\x80", b"\x90" * 5_000, b"hello", b"\x81\xa2ok\x01", b"\xdf\xff\xff"]
 )
 def test_what_is_no_reply_is_dropped_and_counted(body: bytes) -> None:
-    """Garbage from a wrong port must neither crash a client nor settle a call (failure F14)."""
+    """Garbage from a wrong port must neither crash a client nor settle a call."""
 
     def script(node: FakeNode, _request: Request) -> None:
         node.send_raw(body)

@@ -67,7 +67,7 @@ def test_a_watch_from_now_on_tells_nothing_older(kind: str, store: FakeStore) ->
 def test_a_node_that_dies_in_the_middle_costs_no_event_and_repeats_none(
     kind: str, store: FakeStore
 ) -> None:
-    """The next node goes on from the revision that was read last (failures B14, B15)."""
+    """The next node goes on from the revision that was read last."""
     polls = 0
 
     def dies_at_the_second_poll(node: FakeNode, request: Request) -> bool:
@@ -92,7 +92,6 @@ def test_a_node_that_dies_in_the_middle_costs_no_event_and_repeats_none(
 
 @BOTH_CLIENTS
 def test_what_is_no_longer_kept_is_said_and_not_skipped(kind: str, store: FakeStore) -> None:
-    """Failure B16."""
     store.oldest = 5
     with playing(store) as nodes, connected(kind, *nodes) as client:
         watch = client.watch("a", from_rev=4)

@@ -64,7 +64,7 @@ def _fail_inside(throwaway: TemporaryCluster) -> None:
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_an_interrupted_demo_leaves_nothing(number: signal.Signals, tmp_path: Path) -> None:
-    """Ctrl-C in the middle of the load (failure G9)."""
+    """Ctrl-C in the middle of the load."""
     command = [sys.executable, "-m", "orchestrator.cli", "demo"]
     with started(command, tmp_path, stdout=subprocess.PIPE) as demo:
         assert demo.stdout is not None
@@ -86,7 +86,7 @@ def test_an_interrupted_demo_leaves_nothing(number: signal.Signals, tmp_path: Pa
 def test_a_command_that_is_killed_leaves_nothing_either(
     tmp_path: Path, *, whole_group: bool
 ) -> None:
-    """SIGKILL runs no `finally`; its cluster ends all the same, a paused node too (failure G9)."""
+    """SIGKILL runs no `finally`; its cluster ends all the same, a paused node too."""
     command = [sys.executable, "-m", "orchestrator.cli", "run", "--", "cat"]
     with started(command, tmp_path, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as run:
         assert run.stderr is not None

@@ -82,7 +82,7 @@ class Writer(threading.Thread):
             self.register_value = value
 
     def _read_register(self, client: Client) -> None:
-        """Read back what was acknowledged, wherever the leader is now (B1)."""
+        """Read back what was acknowledged, wherever the leader is now."""
         try:
             found = client.get(self.register)
         except RequestError:  # a read may be without an answer, at the deadline

@@ -1,4 +1,4 @@
-"""More connections than a node may have files open, while others go on writing (F8)."""
+"""More connections than a node may have files open, while others go on writing."""
 
 from collections.abc import Iterator
 from contextlib import ExitStack

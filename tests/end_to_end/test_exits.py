@@ -35,7 +35,7 @@ def running(shared: Nodes) -> Nodes:
 
 
 def test_a_leader_that_is_asked_to_stop_hands_over_and_exits_0(running: Nodes) -> None:
-    """Failure C14: nobody waits for a timeout, and no request is left without an answer."""
+    """Nobody waits for a timeout, and no request is left without an answer."""
     with Load(running.endpoints, "handover") as load:
         # On a busy host another election may come first, or after it.
         wait_until(lambda: _stops_and_hands_over(running, load), "a leader that hands over")
@@ -61,7 +61,6 @@ def _stops_and_hands_over(nodes: Nodes, load: Load) -> bool:
 def test_a_second_process_on_the_same_directory_names_the_first_and_exits_78(
     running: Nodes, tmp_path: Path
 ) -> None:
-    """Failure E13."""
     running.wait_ready()
     node = running["n1"]
     second = node.copy(tmp_path / "second.json")
@@ -82,7 +81,6 @@ def test_a_second_process_on_the_same_directory_names_the_first_and_exits_78(
 
 
 def test_a_port_in_use_is_named_and_exits_78(running: Nodes, nodes: Nodes) -> None:
-    """Failure G8."""
     taken = running["n1"].client_endpoint
     write_settings(nodes["n1"], client_endpoint=taken)
 
@@ -100,7 +98,7 @@ def test_a_port_in_use_is_named_and_exits_78(running: Nodes, nodes: Nodes) -> No
 def test_a_directory_in_the_wrong_place_is_refused_and_left_as_it_is(
     nodes: Nodes, tmp_path_factory: pytest.TempPathFactory, *, stranger: bool
 ) -> None:
-    """Failure C11: a node on another's state would vote twice, or forget what it promised."""
+    """A node on another's state would vote twice, or forget what it promised."""
     if stranger:
         with Nodes(tmp_path_factory.mktemp("other")) as others:
             theirs = others["n1"].directory
@@ -121,7 +119,7 @@ def test_a_directory_in_the_wrong_place_is_refused_and_left_as_it_is(
 
 
 def test_swapped_directories_that_are_put_back_serve_as_before(nodes: Nodes) -> None:
-    """Failure C11: refusing costs nothing but the time to put it right."""
+    """Refusing costs nothing but the time to put it right."""
     nodes.start()
     nodes.done("n1", "set", key="kept", value="here")
     for node in nodes:
@@ -142,7 +140,7 @@ def test_swapped_directories_that_are_put_back_serve_as_before(nodes: Nodes) -> 
 
 
 def test_a_directory_that_was_removed_is_not_made_anew(nodes: Nodes) -> None:
-    """Failure C10: what is gone held a vote; an empty node under its name could vote again."""
+    """What is gone held a vote; an empty node under its name could vote again."""
     directory = nodes["n1"].directory
     directory.rename(directory.with_name("gone"))
 
@@ -173,7 +171,7 @@ def test_settings_that_can_not_be_read_are_named_and_exit_78(nodes: Nodes, damag
 
 
 def test_a_disk_that_fails_ends_the_leader_with_74_and_loses_nothing(nodes: Nodes) -> None:
-    """Failure E6: after a failed fsync nothing is known of the disk; trying again would lie."""
+    """After a failed fsync nothing is known of the disk; trying again would lie."""
     trigger = nodes.folder / "disk-fails"
     for node in nodes:
         node.start(
@@ -199,7 +197,7 @@ def test_a_disk_that_fails_ends_the_leader_with_74_and_loses_nothing(nodes: Node
 
 
 def test_durability_os_survives_the_end_of_every_process(tmp_path: Path) -> None:
-    """Failures A3 and E12: without a sync the kernel still has it, and so has the next process."""
+    """Without a sync the kernel still has it, and so has the next process."""
     with Nodes(tmp_path, durability="os") as nodes:
         nodes.start()
         with Load(nodes.endpoints, "os") as load:
@@ -215,7 +213,7 @@ def test_durability_os_survives_the_end_of_every_process(tmp_path: Path) -> None
 
 
 def test_all_nodes_asked_to_stop_at_once_exit_0_and_answer_all(nodes: Nodes) -> None:
-    """Failure C14: with nobody left to hand over to, the last one ends as well."""
+    """With nobody left to hand over to, the last one ends as well."""
     nodes.start()
     with Load(nodes.endpoints, "end") as load:
         load.wait_for_success(time.monotonic())

@@ -25,10 +25,10 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
 
 
 def test_ten_kills_of_the_leader_lose_nothing_and_count_nothing_twice(nodes: Nodes) -> None:
-    """Failures A1, A2, B6, B19, E12: the promise of the whole thing.
+    """The promise of the whole thing.
 
     And some of the deaths are noticed by what the kernel says of the port, not by a timeout.
-    Whoever watches, from node to node, has seen every change once and in order (failures B14, B15).
+    Whoever watches, from node to node, has seen every change once and in order.
     Increments in sessions, sent until they are answered, add up to exactly what was acknowledged.
     """
     windows_ms = []
@@ -65,7 +65,7 @@ def test_ten_kills_of_the_leader_lose_nothing_and_count_nothing_twice(nodes: Nod
 
 
 def test_three_kills_of_all_nodes_together_lose_nothing(nodes: Nodes) -> None:
-    """Failures A3, B7, E7 and E12: what was acknowledged is on the disks of a majority.
+    """What was acknowledged is on the disks of a majority.
 
     What was answered under a number is answered so again by nodes that have all been dead.
     """
@@ -92,7 +92,7 @@ def test_three_kills_of_all_nodes_together_lose_nothing(nodes: Nodes) -> None:
 def test_a_read_right_after_a_restart_of_all_never_misses_an_acknowledged_key(
     nodes: Nodes,
 ) -> None:
-    """Failures B2 and B19: nothing is served before the log of earlier terms is known again."""
+    """Nothing is served before the log of earlier terms is known again."""
     name = nodes.leader()
     nodes.done(name, "set", key="early", value="bird")
     for node in nodes:

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.processes
 def test_a_node_is_added_another_loses_all_it_had_and_one_is_removed(
     tmp_path: Path, durability: Durability
 ) -> None:
-    """Connections follow the configuration, without a restart of anybody (failures C10, C17)."""
+    """Connections follow the configuration, without a restart of anybody."""
     with Nodes(tmp_path, durability=durability) as nodes:
         let_join(nodes)
         nodes.start()

@@ -1,4 +1,4 @@
-"""A leader that is paused and goes on: it must not act on what it believed before (F13)."""
+"""A leader that is paused and goes on: it must not act on what it believed before."""
 
 import time
 from collections.abc import Iterator
@@ -28,7 +28,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
 
 @pytest.mark.parametrize("link", ["alive", "dead"])
 def test_a_resumed_leader_serves_no_stale_read(nodes: Nodes, link: str) -> None:
-    """Failures B1 and F13: reads that wait in its sockets are its first work when it wakes up.
+    """Reads that wait in its sockets are its first work when it wakes up.
 
     It still believes that it leads. With a link that is alive its successor's messages wait there
     too; with a dead one nothing that it can see says otherwise, and only that no majority confirms
@@ -57,7 +57,7 @@ def test_a_resumed_leader_serves_no_stale_read(nodes: Nodes, link: str) -> None:
 
 
 def test_a_write_that_a_resumed_leader_takes_is_done_once_or_not_at_all(nodes: Nodes) -> None:
-    """Failure F13: an acknowledgement needs the quorum, whoever believes to lead."""
+    """An acknowledgement needs the quorum, whoever believes to lead."""
     paused = nodes.wait_ready()
     with nodes.dealer(nodes[paused].client_endpoint) as dealer:
         _exchange(dealer, "get")
@@ -82,7 +82,7 @@ def test_a_write_that_a_resumed_leader_takes_is_done_once_or_not_at_all(nodes: N
 def test_what_a_leader_had_proposed_before_it_was_replaced_is_answered_when_it_hears_so(
     nodes: Nodes,
 ) -> None:
-    """Failure A9: other entries stand where the proposals stood, and are applied in their place.
+    """Other entries stand where the proposals stood, and are applied in their place.
 
     The replies must not wait for the deadline, a minute away, nor be forgotten altogether.
     """
@@ -111,7 +111,7 @@ def test_what_a_leader_had_proposed_before_it_was_replaced_is_answered_when_it_h
 
 
 def test_pauses_of_the_leader_under_load_lose_nothing(nodes: Nodes) -> None:
-    """Failures B1, B4, F13: each writer also checks that it never reads older than it knows."""
+    """Each writer also checks that it never reads older than it knows."""
     with Load(nodes.endpoints, "paused", timeout_s=SHORT_S) as load:
         for _ in range(PAUSES):
             paused = nodes.wait_ready()
@@ -129,7 +129,7 @@ def test_pauses_of_the_leader_under_load_lose_nothing(nodes: Nodes) -> None:
 
 
 def test_a_paused_follower_is_not_missed(nodes: Nodes) -> None:
-    """Failure A13: a majority goes on in the same term, and so it does when the node is back."""
+    """A majority goes on in the same term, and so it does when the node is back."""
     wait_until(lambda: _goes_on_without_a_follower(nodes), "a pause that costs no election")
 
 

@@ -77,7 +77,7 @@ def keeps_little(nodes: Nodes, name: str) -> bool:
 
 
 def test_a_node_that_was_away_gets_a_snapshot_and_leaders_may_die_after_that(nodes: Nodes) -> None:
-    """The leader keeps little log for it, and all keys remain (failures D1, D12)."""
+    """The leader keeps little log for it, and all keys remain."""
     leader = nodes.wait_ready()
     away = nodes.followers()[0]
     nodes[away].kill()
@@ -122,7 +122,7 @@ def test_a_node_stops_at_once_while_snapshots_are_taken_sent_and_received(nodes:
 
 
 def test_a_damaged_newest_snapshot_is_set_aside_at_the_start(nodes: Nodes) -> None:
-    """The older one and the log since then stand in, and the file is kept (failure E10)."""
+    """The older one and the log since then stand in, and the file is kept."""
     leader = nodes.wait_ready()
     victim = nodes.followers()[0]
     what = "two snapshots stand for the log"
@@ -143,7 +143,7 @@ def test_a_damaged_newest_snapshot_is_set_aside_at_the_start(nodes: Nodes) -> No
 
 
 def test_a_node_with_nothing_but_damaged_snapshots_asks_a_peer_for_one(nodes: Nodes) -> None:
-    """It comes back by itself, and the damaged files are kept aside (failure E10)."""
+    """It comes back by itself, and the damaged files are kept aside."""
     leader = nodes.wait_ready()
     victim = nodes.followers()[0]
     what = "two snapshots stand for the log"

@@ -38,7 +38,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 def test_a_killed_supervisord_takes_its_nodes_along_and_up_brings_all_back(
     cluster: Cluster,
 ) -> None:
-    """Failure G1: a node that outlived its keeper would hold port and directory, and nobody it."""
+    """A node that outlived its keeper would hold port and directory, and nobody it."""
     with Client(cluster.client_endpoints) as client:
         client.set("greeting", "hello")
     run_id = cluster.state.run_id
@@ -59,7 +59,7 @@ def test_a_killed_supervisord_takes_its_nodes_along_and_up_brings_all_back(
 
 
 def test_a_node_that_is_killed_behind_its_keeper_s_back_is_started_again(cluster: Cluster) -> None:
-    """Failure G5: `restart: on-crash` means that nobody has to look after it."""
+    """`restart: on-crash` means that nobody has to look after it."""
     view = cluster.status()
     assert view.leader is not None
     pid = view.node(view.leader).pid

@@ -50,7 +50,7 @@ def test_a_dealer_without_delimiter_is_told_what_is_missing(target: Bystander, c
 def test_two_hundred_thousand_frames_in_one_message_are_one_bad_request(
     target: Bystander,
 ) -> None:
-    """Failure F7: libzmq bounds a frame, not their number; we read on and keep sixteen."""
+    """ZeroMQ limits the size of frames, not their number. A node keeps the first sixteen."""
     reply = unpack(target.send(b"", *[b"x"] * 200_000))
 
     assert (reply["ok"], reply["error"]) == (False, "bad_request")
@@ -69,7 +69,7 @@ def test_an_envelope_comes_back_as_it_was(target: Bystander) -> None:
 def test_a_req_socket_that_correlates_gets_its_own_answer_after_a_timeout(
     target: Bystander,
 ) -> None:
-    """Failure F6: without REQ_CORRELATE it would take the answer before for this one's."""
+    """Without REQ_CORRELATE it would take the answer before for this one's."""
     with target.dealer(zmq.REQ) as req:
         req.setsockopt(zmq.REQ_RELAXED, 1)
         req.setsockopt(zmq.REQ_CORRELATE, 1)
@@ -104,7 +104,7 @@ def test_a_request_over_the_limit_is_told_so(target: Bystander, size: int, *, js
 
 @BOTH
 def test_a_frame_far_over_the_limit_ends_its_connection_and_no_other(target: Bystander) -> None:
-    """Failure F9: neither side is told more than that, so a client needs its timeout."""
+    """Neither side is told more than that, so a client needs its timeout."""
     with target.dealer() as good, target.dealer() as bad:
         _assert_answered(good)
         with _watched(bad, zmq.Event.DISCONNECTED) as monitor:
@@ -119,7 +119,7 @@ def test_a_frame_far_over_the_limit_ends_its_connection_and_no_other(target: Bys
 def test_a_peer_s_frame_on_the_clients_port_is_a_bad_request(
     target: Bystander, *, with_delimiter: bool
 ) -> None:
-    """Failure C12: an address that another cluster's node used before."""
+    """An address that another cluster's node used before."""
     frame = _peer_frame(target, target.nodes.cluster_id)
 
     reply = unpack(target.send(*([b""] if with_delimiter else []), frame))
@@ -129,7 +129,7 @@ def test_a_peer_s_frame_on_the_clients_port_is_a_bad_request(
 
 @BOTH
 def test_whatever_comes_to_the_peers_port_is_dropped_and_counted(target: Bystander) -> None:
-    """Failures C9, C10, C12 and F14: strangers there get no answer, and change nothing."""
+    """Strangers there get no answer, and change nothing."""
     # On a busy host there may be an election without any cause, but not each time.
     wait_until(lambda: _leaves_role_and_term(target), "frames that change nothing")
 
@@ -170,7 +170,7 @@ def _leaves_role_and_term(target: Bystander) -> bool:
 
 
 def test_silent_connections_are_closed_and_keep_nobody_out(target: Bystander) -> None:
-    """Failure F8: each holds a file descriptor until the handshake's time is up."""
+    """Each holds a file descriptor until the handshake's time is up."""
     with ExitStack() as stack:
         silent = [
             stack.enter_context(socket.create_connection(target.address(), timeout=BOUND_S))
@@ -186,7 +186,7 @@ def test_silent_connections_are_closed_and_keep_nobody_out(target: Bystander) ->
 
 @BOTH
 def test_a_client_that_never_reads_harms_nobody(target: Bystander) -> None:
-    """Failures F2 and F3: its replies are dropped beyond a bound; the loop never waits for it.
+    """Its replies are dropped beyond a bound; the loop never waits for it.
 
     So many requests at once may keep a busy host from its heartbeats, and cost an election.
     """

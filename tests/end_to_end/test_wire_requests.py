@@ -1,6 +1,6 @@
 """Requests that are no requests, to a real node: each is answered, names its fault, harms nobody.
 
-The decoder has its own tests; here the whole way from the socket counts. Failure F14.
+The decoder has its own tests; here the whole way from the socket counts.
 """
 
 import json

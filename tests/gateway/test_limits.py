@@ -1,4 +1,4 @@
-"""What a connection may take: bodies, heads, time, and how many there are (failures F14, F4)."""
+"""What a connection may take: bodies, heads, time, and how many there are."""
 
 import asyncio
 import errno

@@ -45,7 +45,7 @@ def test_a_definite_no_is_never_504(method: str, code: str, status: int) -> None
 
 @pytest.mark.parametrize("script", [never, die, always(refusal("timeout", "unknown"))])
 def test_a_write_whose_outcome_is_unknown_is_504_and_sent_once(script: Script) -> None:
-    """It may have been done: whoever repeats it must know that (failure B6)."""
+    """It may have been done: whoever repeats it must know that."""
 
     @patiently
     def check(timeout_ms: int) -> None:

@@ -52,7 +52,7 @@ def test_a_leader_hands_over_each_time_that_its_disk_hangs() -> None:
 
 
 def test_a_node_that_loses_its_disk_again_comes_back_again() -> None:
-    """Each time as a new incarnation, and the one before it leaves (failure C10)."""
+    """Each time as a new incarnation, and the one before it leaves."""
     cluster, leader, (lost, other) = joinable()
     fill(cluster, leader, 5)
     incarnations = []
@@ -75,7 +75,7 @@ def test_a_node_that_loses_its_disk_again_comes_back_again() -> None:
 def test_a_state_that_goes_astray_is_found_however_many_checks_were_passed(
     checks: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """States are compared for as long as a cluster lives (failure D11)."""
+    """States are compared for as long as a cluster lives."""
     monkeypatch.setattr(state_check, "GRID", 4)
     monkeypatch.setattr(state_check, "CHECK_TICKS", 2)
     cluster, leader, (astray, _) = elected()

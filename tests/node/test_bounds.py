@@ -39,7 +39,7 @@ def outcomes(calls: list[Call]) -> list[str]:
 
 
 def test_proposals_beyond_the_bound_are_overloaded(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A definite no with the time to come back; what was taken is done (failure F11)."""
+    """A definite no with the time to come back; what was taken is done."""
     monkeypatch.setattr(router, "PROPOSED_BYTES_MAX", 2_000)
     cluster, leader, followers = elected()
     for name in followers:
@@ -60,7 +60,7 @@ def test_proposals_beyond_the_bound_are_overloaded(monkeypatch: pytest.MonkeyPat
 
 
 def test_reads_that_wait_for_a_majority_are_bounded() -> None:
-    """However many turns of the loop they came in over (failure F12)."""
+    """However many turns of the loop they came in over."""
     cluster, leader, followers = elected()
     for name in followers:
         cluster.network.cut({(name, leader)})

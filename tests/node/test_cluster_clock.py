@@ -88,7 +88,7 @@ def test_a_crowd_of_keys_goes_in_few_entries() -> None:
 
 
 def test_time_stands_still_while_nobody_leads() -> None:
-    """Whoever could not renew in that time loses nothing (failure B12)."""
+    """Whoever could not renew in that time loses nothing."""
     cluster, leader, others = ready()
     put(cluster, leader, b"a", 1_000)
     for name in others:
@@ -115,7 +115,7 @@ def test_time_stands_still_for_a_leader_that_nobody_answers() -> None:
 
 
 def test_a_leader_that_was_paused_does_not_jump() -> None:
-    """Its clock went on, and perhaps nobody could have renewed (failures B11, F13)."""
+    """Its clock went on, and perhaps nobody could have renewed."""
     cluster, leader, _ = ready(profile=msgspec.structs.replace(CALM, nodes=1))
     put(cluster, leader, b"a", 2_000)
     cluster.pause(leader)
@@ -130,7 +130,7 @@ def test_a_leader_that_was_paused_does_not_jump() -> None:
 
 
 def test_a_deposed_leader_lets_nothing_go_when_it_wakes_up() -> None:
-    """The key was given more time meanwhile, elsewhere (failures B11, F13)."""
+    """The key was given more time meanwhile, elsewhere."""
     cluster, leader, others = ready()
     put(cluster, leader, b"a", 1_000)
     cluster.pause(leader)
@@ -164,7 +164,7 @@ def test_a_new_leader_goes_on_where_the_log_ends() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 4))
 def test_replicas_agree_on_what_has_gone_whatever_their_clocks_say(seed: int) -> None:
-    """Rates from a half to twice; leaders come and go (failures B8, B9)."""
+    """Rates from a half to twice; leaders come and go."""
     profile = msgspec.structs.replace(CALM, clock_rates=(500, 1_000, 2_000))
     cluster, _, _ = ready(seed, profile)
     draw = Random(f"{seed}/keys")

@@ -11,7 +11,7 @@ from .watching import follow, let_wait, raised, told
 @pytest.mark.parametrize("who", ["leader", "follower"])
 @pytest.mark.parametrize("json", [True, False])
 def test_every_node_forgets_up_to_the_same_revision(who: str, *, json: bool) -> None:
-    """Pages and watches that come too late are told so, wherever they ask (failure B16)."""
+    """Pages and watches that come too late are told so, wherever they ask."""
     cluster, leader, followers = raised()
     node = leader if who == "leader" else followers[0]
     fill(cluster, leader, 5, size=1)
@@ -58,7 +58,7 @@ def test_who_waits_is_told_of_what_comes() -> None:
 
 
 def test_what_was_forgotten_does_not_come_back_with_a_snapshot() -> None:
-    """Nor with the log, after all nodes have started anew (failure B7)."""
+    """Nor with the log, after all nodes have started anew."""
     cluster, leader, _ = elected(profile=SNAPPY)
     cluster.run_ms(3_000)
     fill(cluster, leader, 3)

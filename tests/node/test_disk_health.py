@@ -28,7 +28,7 @@ def alarms(cluster: SimulatedCluster, name: str) -> list[str]:
 
 
 def test_a_leader_whose_disk_hangs_hands_over() -> None:
-    """Commits go on without its disk, but a node that can't write should not lead (failure E14)."""
+    """Commits go on without its disk, but a node that can't write should not lead."""
     cluster, leader, followers = elected()
     hang(cluster, leader)
     call = cluster.request(leader, "incr", key=b"hits")
@@ -65,7 +65,7 @@ def test_a_disk_that_is_busy_and_quick_is_not_slow() -> None:
 
 
 def test_a_node_that_was_stopped_accuses_no_disk() -> None:
-    """The time that it slept through is one tick (failure F13)."""
+    """The time that it slept through is one tick."""
     cluster, leader, (follower, _) = elected()
     cluster.request(leader, "incr", key=b"hits")
     cluster.run_ms(1)
@@ -79,7 +79,7 @@ def test_a_node_that_was_stopped_accuses_no_disk() -> None:
 
 
 def test_a_follower_whose_disk_hangs_does_not_campaign_and_is_not_chosen() -> None:
-    """It could not even write its own vote down (failure E14)."""
+    """It could not even write its own vote down."""
     cluster, leader, (slow, other) = elected()
     hang(cluster, slow)
     cluster.ask(leader, "incr", key=b"hits")
@@ -172,7 +172,7 @@ def fill_segment(cluster: SimulatedCluster, leader: str, full: str) -> None:
 
 
 def test_a_leader_without_room_hands_over_to_a_node_with_room() -> None:
-    """Writes go on there, and reads everywhere (failure E9)."""
+    """Writes go on there, and reads everywhere."""
     cluster, leader, followers = elected(capacity_bytes=10**6)
     cluster.hosts[leader].disk.capacity_bytes = 1
     fill_segment(cluster, leader, leader)
@@ -186,7 +186,7 @@ def test_a_leader_without_room_hands_over_to_a_node_with_room() -> None:
 
 
 def test_a_follower_without_room_takes_no_commands_and_lives() -> None:
-    """It votes and follows; the others have the majority. With room again it has all (E9)."""
+    """It votes and follows; the others have the majority. With room again it has all."""
     cluster, leader, (full, other) = elected(capacity_bytes=10**7)
     cluster.hosts[full].disk.capacity_bytes = 1
     fill_segment(cluster, leader, full)
@@ -215,7 +215,7 @@ def test_a_follower_without_room_takes_no_commands_and_lives() -> None:
 
 @pytest.mark.parametrize("code", [errno.EMFILE, errno.ENFILE])
 def test_without_a_file_descriptor_for_the_next_segment_nothing_is_lost(code: int) -> None:
-    """The segment in use is sound: that is no failed disk (failure E9)."""
+    """The segment in use is sound: that is no failed disk."""
     cluster, leader, followers = elected()
     cluster.hosts[leader].disk.fail("create", code, path=NEXT_NAME, times=10_000)
     fill_segment(cluster, leader, leader)

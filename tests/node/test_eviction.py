@@ -243,7 +243,7 @@ def test_a_limit_that_was_lowered_is_reached_by_and_by() -> None:
 
 
 def test_a_new_leader_knows_from_the_records_what_was_written_late() -> None:
-    """Recency of writes is part of the state; only that of reads is lost (failure B7)."""
+    """Recency of writes is part of the state; only that of reads is lost."""
     cluster, leader, other = full("allkeys-lru")
     cluster.kill(leader)
     cluster.elect()

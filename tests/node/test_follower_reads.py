@@ -31,7 +31,7 @@ def test_a_follower_answers_what_it_is_asked() -> None:
 
 
 def test_a_follower_waits_until_it_has_applied_what_a_read_must_see() -> None:
-    """An acknowledged write is on the way to it still (PROTOCOL promise 1)."""
+    """An acknowledged write is on the way to it still."""
     cluster, leader, (follower, _) = elected()
     lose(
         cluster,
@@ -63,7 +63,7 @@ def test_one_question_is_about_all_that_came_in_together() -> None:
 
 
 def test_an_answer_that_comes_after_the_leader_was_deposed_is_not_used() -> None:
-    """It is of an earlier term: a newer leader may have committed since (failures B1, B3)."""
+    """It is of an earlier term: a newer leader may have committed since."""
     cluster, leader, (follower, other) = elected()
     cluster.ask(leader, "set", key=b"a", value=b"old")
     copies = keep_copies(
@@ -92,7 +92,7 @@ def test_an_answer_that_comes_after_the_leader_was_deposed_is_not_used() -> None
 
 
 def test_an_answer_to_a_former_life_is_not_used() -> None:
-    """The term, the names and the leader are the same after a restart (failure B3)."""
+    """The term, the names and the leader are the same after a restart."""
     cluster, leader, (follower, _) = elected()
     cluster.ask(leader, "set", key=b"a", value=b"old")
     copies = keep_copies(cluster, answers, lost=True)

@@ -1,4 +1,4 @@
-"""A request goes to the leader once, and its answer comes back to whoever asked (failure B20)."""
+"""A request goes to the leader once, and its answer comes back to whoever asked."""
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.protocol.peer import PeerFrame, decode_peer_frame
@@ -15,7 +15,7 @@ def answers(_source: str, _target: str, frame: PeerFrame) -> bool:
 
 
 def test_every_node_takes_every_request() -> None:
-    """Applied once each, whoever was asked (failure B20)."""
+    """Applied once each, whoever was asked."""
     cluster, leader, _ = elected()
 
     replies = [cluster.ask(name, "incr", key=b"hits") for name in cluster.names]
@@ -25,7 +25,7 @@ def test_every_node_takes_every_request() -> None:
 
 
 def test_a_handed_on_request_goes_no_further() -> None:
-    """Two nodes that take each other for the leader would pass it to and fro (failure B20)."""
+    """Two nodes that take each other for the leader would pass it to and fro."""
     cluster, leader, (follower, other) = elected()
     copies = keep_copies(cluster, hands_on, lost=True)
     call = cluster.request(follower, "incr", key=b"hits", timeout_ms=100)
@@ -43,7 +43,7 @@ def test_a_handed_on_request_goes_no_further() -> None:
 
 
 def test_a_request_handed_on_to_a_leader_that_died_is_unknown_as_soon_as_another_leads() -> None:
-    """Only the dead leader knew; there is no sense in waiting for the deadline (failure A9)."""
+    """Only the dead leader knew; there is no sense in waiting for the deadline."""
     cluster, leader, (follower, _) = elected()
     lose(cluster, answers)
     call = cluster.request(follower, "set", key=b"a", value=b"1", timeout_ms=60_000)
@@ -86,7 +86,7 @@ def test_a_leader_that_restarts_and_leads_again_is_another_leader() -> None:
 
 
 def test_a_request_that_reaches_the_leader_twice_is_executed_once() -> None:
-    """The counter counts once, however often the frame comes (failure B6)."""
+    """The counter counts once, however often the frame comes."""
     cluster, _, (follower, _) = elected()
     copies = keep_copies(cluster, hands_on)
     reply = cluster.ask(follower, "incr", key=b"hits")
@@ -185,7 +185,7 @@ def test_a_request_is_not_handed_on_where_that_is_not_wanted() -> None:
 
 
 def test_requests_that_waited_go_to_the_new_leader() -> None:
-    """None is forgotten in a queue after a failover (failure B23)."""
+    """None is forgotten in a queue after a failover."""
     cluster, leader, followers = elected()
     cluster.kill(leader)
     cluster.run_ms(10)

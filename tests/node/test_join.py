@@ -56,7 +56,7 @@ def test_a_node_may_be_started_before_it_is_added() -> None:
 
 
 def test_a_voter_that_lost_its_disk_comes_back_under_a_new_incarnation() -> None:
-    """It never votes as its former self, which one joint change replaces (failure C10)."""
+    """It never votes as its former self, which one joint change replaces."""
     cluster, leader, (lost, _) = joinable()
     fill(cluster, leader, 20)
     cluster.kill(lost)
@@ -71,7 +71,7 @@ def test_a_voter_that_lost_its_disk_comes_back_under_a_new_incarnation() -> None
 
 
 def test_a_leader_that_lost_its_disk_comes_back_too() -> None:
-    """The others elect one of their own first, which lets it join (failures A8, C10)."""
+    """The others elect one of their own first, which lets it join."""
     cluster, leader, _ = joinable()
     fill(cluster, leader, 20)
     cluster.kill(leader)
@@ -86,7 +86,6 @@ def test_a_leader_that_lost_its_disk_comes_back_too() -> None:
 
 
 def test_without_anybody_to_ask_a_node_without_state_does_not_start() -> None:
-    """Failure C10."""
     cluster, _, (lost, _) = elected()
     cluster.kill(lost)
     wipe(cluster, lost)
@@ -96,7 +95,7 @@ def test_without_anybody_to_ask_a_node_without_state_does_not_start() -> None:
 
 
 def test_after_another_boot_a_node_that_left_its_writes_to_the_kernel_joins_anew() -> None:
-    """Under ``os`` the last vote may be lost with the host's cache (failures A2, C10)."""
+    """Under ``os`` the last vote may be lost with the host's cache."""
     cluster, leader, (lost, _) = joinable(profile=Profile(durability="os"))
     fill(cluster, leader, 20)
     cluster.kill(lost, power=True)
@@ -122,7 +121,7 @@ def test_under_os_a_killed_process_goes_on_as_it_was() -> None:
 
 
 def test_where_a_majority_lost_its_state_nobody_joins_and_all_say_why() -> None:
-    """What was committed is not known any more; nothing is made up (failures A3, C10)."""
+    """What was committed is not known any more; nothing is made up."""
     cluster, leader, (first, second) = joinable()
     fill(cluster, leader, 5)
     for name in (first, second):
@@ -172,7 +171,7 @@ def test_two_processes_never_share_an_incarnation() -> None:
 
 
 def test_a_name_that_is_alive_is_not_given_away() -> None:
-    """A second process under its name, without its state, is no heir (failures C10, F5)."""
+    """A second process under its name, without its state, is no heir."""
     cluster, leader, (alive, _) = joinable()
     member, about = cluster.hosts[alive].member, cluster.process(alive).server.info
     impostor = JoinRequest(
@@ -212,7 +211,7 @@ def test_a_learner_gets_a_snapshot_when_the_log_is_gone(profile: Profile) -> Non
 
 
 def test_nodes_that_live_in_memory_come_back_one_after_the_other() -> None:
-    """Each joins anew, under a new incarnation (failure C10)."""
+    """Each joins anew, under a new incarnation."""
     cluster, leader, _ = joinable(profile=MEMORY)
     fill(cluster, leader, 20)
 
@@ -244,7 +243,7 @@ def test_what_lived_in_memory_is_gone_when_all_have_stopped() -> None:
 
 @pytest.mark.parametrize("power", [False, True])
 def test_a_node_that_dies_at_any_step_of_joining_goes_on(*, power: bool) -> None:
-    """Each change to its disk may be the last one; it is never a voter twice (C10)."""
+    """Each change to its disk may be the last one; it is never a voter twice."""
     steps = 0
     while join_and_die(steps, power=power):
         steps += 1

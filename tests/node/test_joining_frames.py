@@ -39,7 +39,7 @@ def test_a_frame_comes_back_as_it_was(frame: JoinRequest | JoinAnswer) -> None:
     ],
 )
 def test_what_names_no_node_is_malformed(data: bytes) -> None:
-    """An endpoint from the wire is connected to; so it must be one (failure F14)."""
+    """An endpoint from the wire is connected to; so it must be one."""
     with pytest.raises(MalformedFrames):
         decode_join_frame(data)
 
@@ -50,7 +50,7 @@ def test_what_names_no_node_is_malformed(data: bytes) -> None:
 
 
 def test_a_node_of_another_cluster_gets_no_place_and_no_answer() -> None:
-    """Addresses are used again; ids of clusters are not (failure C12)."""
+    """Addresses are used again; ids of clusters are not."""
     cluster, leader, _ = joinable()
     server = cluster.process(leader).server
     member = cluster.hosts[leader].member
@@ -64,7 +64,7 @@ def test_a_node_of_another_cluster_gets_no_place_and_no_answer() -> None:
 
 
 def test_those_who_ask_are_bounded() -> None:
-    """Each is connected to for a while: so many, and no more (failure F7)."""
+    """Each is connected to for a while: so many, and no more."""
     cluster, leader, _ = joinable()
     server = cluster.process(leader).server
     for number in range(CALLERS_MAX + 5):
@@ -81,7 +81,7 @@ def test_those_who_ask_are_bounded() -> None:
 
 
 def test_an_answer_for_a_former_life_is_no_answer() -> None:
-    """A claim is one process's; what comes late for another one is dropped (failure C10)."""
+    """A claim is one process's; what comes late for another one is dropped."""
     cluster, leader, _ = joinable()
     member = new_host(cluster)
     process = cluster.start(member.node_id)
@@ -103,7 +103,7 @@ def test_an_answer_for_a_former_life_is_no_answer() -> None:
 
 
 def test_a_learner_stays_one_when_its_place_is_taken() -> None:
-    """Neither the claim nor another's change may lose what it is (failure C18)."""
+    """Neither the claim nor another's change may lose what it is."""
     cluster, leader, _ = joinable()
     first = add(cluster, leader, learner=True)
     cluster.run_until(lambda: cluster.process(first).is_open)
@@ -116,7 +116,7 @@ def test_a_learner_stays_one_when_its_place_is_taken() -> None:
 
 
 def test_a_promoted_learner_votes_though_it_has_not_heard_of_its_promotion() -> None:
-    """Who asks for its vote knows best; with it alone there is a majority (failure C6)."""
+    """Who asks for its vote knows best; with it alone there is a majority."""
     cluster, leader, others = joinable()
     name = add(cluster, leader)
     settle(cluster)

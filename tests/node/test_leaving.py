@@ -17,7 +17,7 @@ from .builders import counter, elected, lose
 
 
 def test_a_transfer_leaves_no_request_without_its_answer() -> None:
-    """Those that come in during it wait for the next leader (failure C14)."""
+    """Those that come in during it wait for the next leader."""
     cluster, leader, followers = elected()
     calls = []
     for number in range(60):
@@ -36,7 +36,7 @@ def test_a_transfer_leaves_no_request_without_its_answer() -> None:
 
 
 def test_a_transfer_to_a_node_that_does_not_answer_ends_and_proposals_go_on() -> None:
-    """After an election timeout the leader takes proposals again (thesis §3.10; failure C14)."""
+    """After an election timeout the leader takes proposals again (thesis §3.10)."""
     cluster, leader, (dead, _) = elected()
     cluster.kill(dead)
     transfer = cluster.request(leader, "leader_transfer", admin=True, to=dead)
@@ -55,7 +55,7 @@ def test_a_transfer_to_a_node_that_does_not_answer_ends_and_proposals_go_on() ->
 
 
 def test_a_deadline_during_a_transfer_is_a_definite_no() -> None:
-    """What waits for a transfer to end is in no log (failure C14)."""
+    """What waits for a transfer to end is in no log."""
     cluster, leader, (dead, _) = elected()
     cluster.kill(dead)
     transfer = cluster.request(leader, "leader_transfer", admin=True, to=dead)
@@ -181,7 +181,7 @@ def test_a_defect_in_apply_ends_the_node_before_any_reply(monkeypatch: pytest.Mo
 
 @pytest.mark.parametrize("failing", ["write", "sync"])
 def test_a_disk_that_fails_ends_the_node_and_nothing_is_promised(failing: str) -> None:
-    """EIO is never tried again (failure E6): exit 74, and the others go on."""
+    """EIO is never tried again: exit 74, and the others go on."""
     cluster, leader, followers = elected()
     cluster.hosts[leader].disk.fail(failing, errno.EIO)
     lose(cluster, lambda source, _target, _frame: source == leader)
@@ -214,7 +214,7 @@ def full_disk() -> tuple[SimulatedCluster, str, list[str]]:
 
 
 def test_a_full_disk_refuses_writes_and_goes_on_reading_and_voting() -> None:
-    """``no_space`` is definite; reads, heartbeats and elections need no room (failure E9)."""
+    """``no_space`` is definite; reads, heartbeats and elections need no room."""
     cluster, leader, followers = full_disk()
 
     refused = cluster.ask(leader, "incr", key=b"hits")
@@ -231,7 +231,7 @@ def test_a_full_disk_refuses_writes_and_goes_on_reading_and_voting() -> None:
 
 
 def test_writes_are_taken_again_once_the_disk_has_room() -> None:
-    """Each node looks by itself every second; a majority needs room (failure E9)."""
+    """Each node looks by itself every second; a majority needs room."""
     cluster, leader, _ = full_disk()
 
     for name in cluster.names:
@@ -243,7 +243,7 @@ def test_writes_are_taken_again_once_the_disk_has_room() -> None:
 
 
 def test_a_node_without_room_still_votes() -> None:
-    """A majority may depend on it (failure E9)."""
+    """A majority may depend on it."""
     cluster, leader, (voter, other) = full_disk()
     cluster.kill(other)
     cluster.kill(leader)

@@ -99,7 +99,7 @@ def linked(seed: int = 1) -> tuple[LinkedCluster, str, list[str]]:
 
 
 def test_a_leader_whose_acknowledgements_alone_are_lost_steps_down() -> None:
-    """Its heartbeats arrive and keep the others quiet: CheckQuorum must end that (failure A18)."""
+    """Its heartbeats arrive and keep the others quiet: CheckQuorum must end that."""
     cluster, leader, others = linked()
     term = cluster.process(leader).server.raft.current_term
 
@@ -112,7 +112,7 @@ def test_a_leader_whose_acknowledgements_alone_are_lost_steps_down() -> None:
 
 
 def test_a_follower_cut_off_in_one_direction_deposes_nobody() -> None:
-    """Neither one that hears nobody nor one that nobody hears (failures A13, A17)."""
+    """Neither one that hears nobody nor one that nobody hears."""
     for direction in ("in", "out"):
         cluster, leader, (cut_off, other) = linked()
         term = cluster.process(leader).server.raft.current_term
@@ -128,7 +128,7 @@ def test_a_follower_cut_off_in_one_direction_deposes_nobody() -> None:
 
 
 def test_an_answer_that_is_lost_leaves_the_outcome_unknown_and_the_change_is_made_once() -> None:
-    """The request was handed on and carried out; only the answer is gone (failures B6, B20)."""
+    """The request was handed on and carried out; only the answer is gone."""
     cluster, leader, (follower, _) = linked()
 
     cluster.harm({leader: [rule(follower, "out", types=["Answer"])]})

@@ -1,4 +1,4 @@
-"""Nodes whose every snapshot is damaged: they come back, and a peer gives them another (E10)."""
+"""Nodes whose every snapshot is damaged: they come back, and a peer gives them another."""
 
 import errno
 
@@ -48,7 +48,7 @@ def needs(cluster: SimulatedCluster, name: str) -> int:
 
 @pytest.mark.parametrize("seed", range(1, 6))
 def test_a_node_with_nothing_but_damaged_snapshots_gets_one_from_its_leader(seed: int) -> None:
-    """It comes back by itself, and the damaged files are kept (failure E10)."""
+    """It comes back by itself, and the damaged files are kept."""
     cluster, leader, (lost, _), found = with_lost_snapshots(seed)
     fill(cluster, leader, 5)
     before = elections(cluster)
@@ -70,7 +70,7 @@ def test_a_node_with_nothing_but_damaged_snapshots_gets_one_from_its_leader(seed
 
 
 def test_meanwhile_it_says_so_and_answers_nothing_by_itself() -> None:
-    """Nothing is read from an empty state; linearizable requests pass through (failure E10)."""
+    """Nothing is read from an empty state; linearizable requests pass through."""
     cluster, leader, (lost, _), _ = with_lost_snapshots()
     lose(cluster, lambda _, target, frame: target == lost and bool(frame.chunks))
     cluster.start(lost)
@@ -94,7 +94,7 @@ def test_meanwhile_it_says_so_and_answers_nothing_by_itself() -> None:
 
 
 def test_a_leader_that_needs_its_vote_and_its_disk_takes_the_snapshot_it_lacks() -> None:
-    """The third node is away: what is lost here counts as stored, and writes go on (E10)."""
+    """The third node is away: what is lost here counts as stored, and writes go on."""
     cluster, leader, (lost, other), _ = with_lost_snapshots()
     cluster.kill(other)
     cluster.kill(leader)
@@ -112,7 +112,7 @@ def test_a_leader_that_needs_its_vote_and_its_disk_takes_the_snapshot_it_lacks()
 
 
 def test_it_may_die_and_come_back_before_it_has_one() -> None:
-    """The damaged files are out of the way by then; it still knows what it lacks (E10)."""
+    """The damaged files are out of the way by then; it still knows what it lacks."""
     cluster, leader, (lost, _), _ = with_lost_snapshots()
     lose(cluster, lambda _, target, frame: target == lost and bool(frame.chunks))
     for power in (False, True):
@@ -128,7 +128,7 @@ def test_it_may_die_and_come_back_before_it_has_one() -> None:
 
 
 def test_a_leader_with_older_snapshots_takes_a_newer_one_for_it() -> None:
-    """The follower's log may begin behind the newest snapshot of its leader (failure E10)."""
+    """The follower's log may begin behind the newest snapshot of its leader."""
     cluster, leader, (lost, _) = elected(profile=SMALL_SEGMENTS)
     cluster.hosts[leader].disk.fail("create", errno.ENOSPC, path="snapshot-next", times=1)
     fill(cluster, leader, 150)
@@ -145,7 +145,7 @@ def test_a_leader_with_older_snapshots_takes_a_newer_one_for_it() -> None:
 
 
 def test_when_all_have_lost_theirs_nobody_leads_and_each_says_so() -> None:
-    """An empty state would be worse than none (failure E10)."""
+    """An empty state would be worse than none."""
     cluster, leader, others, _ = with_lost_snapshots()
     for name in (leader, others[1]):
         cluster.kill(name)
@@ -159,7 +159,7 @@ def test_when_all_have_lost_theirs_nobody_leads_and_each_says_so() -> None:
 
 
 def test_the_only_node_of_a_cluster_is_refused_and_changes_nothing() -> None:
-    """Nobody could ever send it another: it names the file and the ways out (failure E10)."""
+    """Nobody could ever send it another: it names the file and the ways out."""
     cluster, _, _ = elected(profile=msgspec.structs.replace(SMALL_SEGMENTS, nodes=1))
     fill(cluster, "n1", 150)
     cluster.run_ms(500)

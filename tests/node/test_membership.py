@@ -214,7 +214,7 @@ def test_members_come_and_go_under_load_without_a_failed_write() -> None:
 
 
 def test_a_second_change_is_refused_while_one_is_under_way() -> None:
-    """Two changes side by side could end in two majorities (failures C1, C3)."""
+    """Two changes side by side could end in two majorities."""
     cluster, leader, (first, second, _, _) = joinable(profile=Profile(nodes=5))
     lose(cluster, lambda _source, _target, frame: bool(frame.messages))
 
@@ -230,7 +230,7 @@ def test_a_second_change_is_refused_while_one_is_under_way() -> None:
 
 
 def test_a_change_that_is_lost_with_its_leader_is_answered_unknown() -> None:
-    """An isolated leader can't change anybody's members but its own (failures C2, C4)."""
+    """An isolated leader can't change anybody's members but its own."""
     cluster, leader, (other, _) = joinable()
     cluster.isolate(leader)
 
@@ -279,7 +279,7 @@ def test_the_last_voter_stays() -> None:
 
 
 def test_a_learner_is_promoted_only_once_it_has_caught_up() -> None:
-    """One that lags would hold up every commit (failure C5)."""
+    """One that lags would hold up every commit."""
     cluster, leader, _ = joinable()
     fill(cluster, leader, 20)
     name = add(cluster, leader)
@@ -308,7 +308,7 @@ def test_a_planned_change_goes_on_under_the_next_leader() -> None:
 
 
 def test_a_removed_node_that_was_away_is_told_and_disturbs_nobody() -> None:
-    """It has the old configuration and asks; nobody hears its candidacies (failure C9)."""
+    """It has the old configuration and asks; nobody hears its candidacies."""
     cluster, leader, (gone, _) = joinable()
     cluster.kill(gone)
     cluster.run_ms(500)
@@ -327,7 +327,7 @@ def test_a_removed_node_that_was_away_is_told_and_disturbs_nobody() -> None:
 
 
 def test_a_removed_name_may_return_with_a_new_incarnation() -> None:
-    """Incarnations are never given twice (failure C9)."""
+    """Incarnations are never given twice."""
     cluster, leader, (gone, _) = joinable()
     member = cluster.hosts[gone].member
     assert administer(cluster, leader, "member_remove", id=gone)["ok"]
@@ -380,7 +380,7 @@ def test_a_planned_replacement_is_given_up_with_its_newcomer() -> None:
 
 
 def test_a_snapshot_tells_a_newcomer_who_takes_part_today() -> None:
-    """Not who did when the cluster began: its settings and its log may know none of them (C16)."""
+    """Not who did when the cluster began: its settings and its log may know none of them."""
     cluster, leader, _ = joinable(profile=SNAPPY)
     first = add(cluster, leader)
     settle(cluster)

@@ -27,7 +27,7 @@ MEMBERS_MAX = 6
 
 @pytest.mark.parametrize("seed", range(1, 1 + scaled(3)))
 def test_whatever_happens_to_the_members_no_promise_is_broken(seed: int) -> None:
-    """Rows C1 to C5, C9, C10 and C16 of the catalogue, in worlds of all kinds."""
+    """Random membership changes meet crashes, partitions and lost disks."""
     run(seed)
 
 

@@ -41,7 +41,7 @@ def test_an_applied_entry_frees_those_who_proposed_it() -> None:
 
 
 def test_an_entry_of_another_term_leaves_who_proposed_at_its_index_to_be_answered() -> None:
-    """Failure A9: a leader that was replaced can apply its successor's entry at that index.
+    """A leader that was replaced can apply its successor's entry at that index.
 
     That may come in the very turn in which it learns of the successor, before it answers all that
     waited for its own log; whoever is not in the table then never hears anything.

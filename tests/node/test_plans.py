@@ -102,14 +102,13 @@ def test_a_plan_that_waits_for_nobody_is_dropped() -> None:
 
 
 def test_incarnations_are_never_given_twice() -> None:
-    """Failure C9."""
     gone = changed(changed(THREE, newcomer(4)), remove=("n4#2",))
 
     assert changed(gone, newcomer(4)).learners == ("n4#3",)
 
 
 def test_a_place_belongs_to_the_process_that_took_it() -> None:
-    """Another life of the same node has lost what this one promised (failure C10)."""
+    """Another life of the same node has lost what this one promised."""
     planned = changed(THREE, newcomer(4))
 
     granted = plans.grant(planned, request(4, "a"))

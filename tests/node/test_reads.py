@@ -8,7 +8,7 @@ from .builders import elected
 
 
 def test_a_deposed_leader_never_answers_with_what_it_has() -> None:
-    """Its clients still reach it, and the others have gone on (failure B1)."""
+    """Its clients still reach it, and the others have gone on."""
     cluster, leader, followers = elected()
     cluster.ask(leader, "set", key=b"a", value=b"old")
     cluster.isolate(leader)
@@ -28,7 +28,7 @@ def test_a_deposed_leader_never_answers_with_what_it_has() -> None:
 
 
 def test_a_read_waits_until_the_new_leader_has_committed_its_no_op() -> None:
-    """Before that it does not know what its predecessors committed (§8; failure B2)."""
+    """Before that it does not know what its predecessors committed (§8)."""
     cluster, leader, followers = elected()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     cluster.kill(leader)
@@ -50,7 +50,7 @@ def test_a_read_waits_until_the_new_leader_has_committed_its_no_op() -> None:
 
 
 def test_reads_alone_get_their_answers_after_an_election() -> None:
-    """The no-op commits without any write of a client (failures B22, B2)."""
+    """The no-op commits without any write of a client."""
     cluster, leader, followers = elected()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     cluster.kill(leader)
@@ -62,7 +62,7 @@ def test_reads_alone_get_their_answers_after_an_election() -> None:
 
 
 def test_a_read_right_after_all_nodes_restarted_sees_what_was_acknowledged() -> None:
-    """Asked before anything is replayed or a leader known (failure B19)."""
+    """Asked before anything is replayed or a leader known."""
     cluster, leader, _ = elected()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     for name in cluster.names:
@@ -77,7 +77,7 @@ def test_a_read_right_after_all_nodes_restarted_sees_what_was_acknowledged() -> 
 
 @pytest.mark.parametrize("pause_ms", [100, 1_000, 5_000, 30_000])
 def test_a_leader_that_slept_wakes_up_to_find_out_and_not_to_answer(pause_ms: int) -> None:
-    """What it was asked before and during its sleep gets no stale answer (failure F13)."""
+    """What it was asked before and during its sleep gets no stale answer."""
     cluster, leader, followers = elected()
     cluster.ask(leader, "set", key=b"a", value=b"old")
     before = cluster.request(leader, "get", key=b"a", timeout_ms=60_000)
@@ -102,7 +102,7 @@ def test_a_leader_that_slept_wakes_up_to_find_out_and_not_to_answer(pause_ms: in
 
 
 def test_acknowledgements_of_an_older_round_do_not_release_a_newer_read() -> None:
-    """Copies of old answers confirm nothing about now (failure B3)."""
+    """Copies of old answers confirm nothing about now."""
     cluster, leader, followers = elected()
     copies: list[tuple[str, bytes]] = []
 
@@ -169,7 +169,7 @@ def test_a_hash_waits_for_the_index_that_it_is_asked_for() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 21))
 def test_every_node_of_a_fresh_cluster_answers_soon(seed: int) -> None:
-    """No node is left without a leader (failures B21, A12)."""
+    """No node is left without a leader."""
     cluster = SimulatedCluster(seed).up()
 
     calls = [cluster.request(name, "get", key=b"a") for name in cluster.names]

@@ -65,7 +65,7 @@ def test_a_client_of_another_cluster_has_no_session_here() -> None:
 
 
 def test_a_write_whose_answer_was_lost_is_done_once() -> None:
-    """The leader commits it and dies before it answers (failure B6)."""
+    """The leader commits it and dies before it answers."""
     cluster, leader, others = ready()
     session = open_session(cluster, others[0])
     call = cluster.request(leader, **incr(session, 1))
@@ -83,7 +83,7 @@ def test_a_write_whose_answer_was_lost_is_done_once() -> None:
 
 
 def test_a_retry_that_overtakes_is_done_once() -> None:
-    """Two sends through two nodes, both under way at once (failure B6)."""
+    """Two sends through two nodes, both under way at once."""
     cluster, leader, others = ready()
     session = open_session(cluster, leader)
 
@@ -96,7 +96,7 @@ def test_a_retry_that_overtakes_is_done_once() -> None:
 
 @pytest.mark.parametrize("power", [False, True], ids=["killed", "without power"])
 def test_answers_outlive_a_restart_of_all_nodes(*, power: bool) -> None:
-    """What is answered stands in the log, or in the snapshot that it gave way to (failure B7)."""
+    """What is answered stands in the log, or in the snapshot that it gave way to."""
     cluster, leader, _ = ready(profile=SNAPPY)
     session = open_session(cluster, leader)
     first = cluster.ask(leader, **incr(session, 1))
@@ -120,7 +120,7 @@ def test_answers_outlive_a_restart_of_all_nodes(*, power: bool) -> None:
 
 
 def test_a_node_that_was_sent_a_snapshot_answers_as_the_others() -> None:
-    """It comes back from far behind, leads, and is asked again (failure B7)."""
+    """It comes back from far behind, leads, and is asked again."""
     cluster, leader, (other, behind) = ready(profile=SNAPPY)
     session = open_session(cluster, leader)
     cluster.kill(behind)
@@ -139,7 +139,7 @@ def test_a_node_that_was_sent_a_snapshot_answers_as_the_others() -> None:
 
 
 def test_a_window_of_requests_is_answered_after_a_failover() -> None:
-    """All that was under way is sent again to whoever leads then (failures B6, B23)."""
+    """All that was under way is sent again to whoever leads then."""
     cluster, leader, others = ready()
     session = open_session(cluster, leader)
     calls = [cluster.request(leader, **incr(session, seq)) for seq in range(1, 201)]
@@ -177,7 +177,7 @@ def test_a_session_ends_by_itself_when_nobody_writes() -> None:
 
 
 def test_a_session_that_is_kept_alive_outlives_a_paused_leader() -> None:
-    """What the old one believes when it wakes up counts for nothing (failure B11)."""
+    """What the old one believes when it wakes up counts for nothing."""
     cluster, leader, others = ready()
     session = open_session(cluster, leader, 1_000)
     cluster.pause(leader)
@@ -193,7 +193,7 @@ def test_a_session_that_is_kept_alive_outlives_a_paused_leader() -> None:
 
 
 def test_a_session_has_its_whole_time_from_a_new_leader() -> None:
-    """Nobody led for longer than it lives, and little was left of it before (failure B12)."""
+    """Nobody led for longer than it lives, and little was left of it before."""
     cluster, leader, others = ready()
     session = open_session(cluster, leader, 2_000)
     cluster.run_ms(1_700)
@@ -211,7 +211,7 @@ def test_a_session_has_its_whole_time_from_a_new_leader() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 4))
 def test_replicas_agree_on_who_is_gone_whatever_their_clocks_say(seed: int) -> None:
-    """Rates from a half to twice; leaders come and go (failures B8, B9)."""
+    """Rates from a half to twice; leaders come and go."""
     profile = msgspec.structs.replace(SNAPPY, clock_rates=(500, 1_000, 2_000))
     cluster, _, _ = ready(seed, profile)
     draw = Random(f"{seed}/sessions")
@@ -258,7 +258,7 @@ def test_keepalives_that_come_together_share_an_entry() -> None:
 
 
 def test_sessions_wait_for_the_last_node_that_does_not_know_them() -> None:
-    """Refused by name until then, and nothing of them in the log (failure E15)."""
+    """Refused by name until then, and nothing of them in the log."""
     cluster = SimulatedCluster(1).up()
     cluster.process("n1").server.maintenance.versions.own = VERSION - 1
     cluster.elect()
@@ -298,7 +298,7 @@ def test_status_tells_how_many_sessions_there_are() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 7))
 def test_a_bound_key_goes_with_its_session_whoever_dies_then(seed: int) -> None:
-    """The leader dies around the end of a session, at another moment each time (failure B13)."""
+    """The leader dies around the end of a session, at another moment each time."""
     cluster, leader, others = ready(seed)
     session = open_session(cluster, others[0], 300)
     for number in range(20):

@@ -131,7 +131,7 @@ def test_more_keys_than_one_entry_tells_of_live_on_while_they_are_read(
 
 
 def test_a_new_leader_goes_on_with_what_followers_tell() -> None:
-    """No node has to remember anything for that (failure B12)."""
+    """No node has to remember anything for that."""
     cluster, leader, others = ready()
     put(cluster, leader, b"a")
     cluster.kill(leader)
@@ -143,7 +143,7 @@ def test_a_new_leader_goes_on_with_what_followers_tell() -> None:
 
 
 def test_what_is_told_and_lost_is_told_again() -> None:
-    """A frame may get lost; the next tenth of the time has the next one (failure F2)."""
+    """A frame may get lost; the next tenth of the time has the next one."""
     cluster, leader, others = ready()
     put(cluster, leader, b"a")
     lose(cluster, lambda _source, _target, frame: bool(frame.keys_read))

@@ -29,7 +29,7 @@ def caught_up(cluster: SimulatedCluster) -> None:
 
 
 def test_a_transfer_goes_on_where_it_was_after_a_loss() -> None:
-    """Each loss costs a window at most, never a new beginning (failures D9, F2)."""
+    """Each loss costs a window at most, never a new beginning."""
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     size = snapshot_size(cluster, leader)
     assert size > 3 * WINDOW_BYTES
@@ -65,7 +65,7 @@ def test_a_link_that_is_cut_in_the_middle_costs_no_new_beginning() -> None:
 
 
 def test_a_new_leader_goes_on_with_a_snapshot_of_its_own() -> None:
-    """Two nodes' files are not mixed, whatever their positions (failure D9)."""
+    """Two nodes' files are not mixed, whatever their positions."""
     cluster, leader, other, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     size = snapshot_size(cluster, leader)
     cluster.start(behind)
@@ -103,7 +103,7 @@ def test_a_receiver_that_dies_with_all_of_it_gets_it_again(point: str) -> None:
 
 @pytest.mark.parametrize("call", ["create", "write", "sync", "rename"])
 def test_a_receiver_whose_disk_refuses_gets_it_again(call: str) -> None:
-    """Many chunks wait behind the one that fails, and none of them ends the node (failure E9)."""
+    """Many chunks wait behind the one that fails, and none of them ends the node."""
     cluster, _, _, behind = left_behind(profile=SMALL_CHUNKS)
     process = cluster.start(behind)
     cluster.hosts[behind].disk.fail(call, errno.ENOSPC, path="incoming", times=2)
@@ -117,7 +117,7 @@ def test_a_receiver_whose_disk_refuses_gets_it_again(call: str) -> None:
 
 @pytest.mark.parametrize("call", ["create", "write", "sync", "rename"])
 def test_a_snapshot_that_the_disk_refuses_costs_nothing_but_itself(call: str) -> None:
-    """Slices wait behind the one that fails; the log stays, and the next attempt works (E9)."""
+    """Slices wait behind the one that fails; the log stays, and the next attempt works."""
     profile = msgspec.structs.replace(SNAPPY, slice_bytes=70_000, snapshot_log_bytes=500_000)
     cluster, leader, _ = elected(profile=profile)
     disk = cluster.hosts[leader].disk
@@ -154,7 +154,7 @@ def test_a_full_disk_is_left_alone_for_a_while() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 6))
 def test_a_leader_whose_newest_snapshot_is_damaged_takes_another(seed: int) -> None:
-    """The receiver finds out; the file is set aside and never deleted (failure E10)."""
+    """The receiver finds out; the file is set aside and never deleted."""
     cluster, leader, _, behind = left_behind(seed)
     cluster.run_ms(1_000)
     before = elections(cluster)
@@ -175,7 +175,7 @@ def test_a_leader_whose_newest_snapshot_is_damaged_takes_another(seed: int) -> N
 
 
 def test_a_snapshot_that_was_cut_short_is_found_out_while_it_is_read() -> None:
-    """Not sent for ever in pieces of nothing (failure E10)."""
+    """Not sent for ever in pieces of nothing."""
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     host = cluster.hosts[leader]
     # Until none is being taken: it would take the place of the one that is sent.
@@ -193,7 +193,7 @@ def test_a_snapshot_that_was_cut_short_is_found_out_while_it_is_read() -> None:
 
 
 def test_a_snapshot_that_is_replaced_while_it_is_sent_is_no_damage() -> None:
-    """A slow receiver keeps the file that it began with (failure D14)."""
+    """A slow receiver keeps the file that it began with."""
     profile = msgspec.structs.replace(SMALL_CHUNKS, snapshots_kept=1)
     cluster, leader, _, behind = left_behind(profile=profile, writes=80)
     cluster.start(behind)
@@ -210,7 +210,7 @@ def test_a_snapshot_that_is_replaced_while_it_is_sent_is_no_damage() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 4))
 def test_a_follower_with_a_damaged_newest_snapshot_starts_from_an_older_one(seed: int) -> None:
-    """The older one and the log since then are enough (failure E10)."""
+    """The older one and the log since then are enough."""
     cluster, leader, (victim, _) = elected(seed, SNAPPY)
     fill(cluster, leader, 60)
     cluster.kill(victim, power=True)
@@ -256,7 +256,7 @@ def test_what_is_not_needed_any_more_is_not_kept_half_received() -> None:
 
 
 def test_a_lost_chunk_is_sent_again_without_waiting_for_silence() -> None:
-    """The receiver's repeated word is enough; each loss cost a fifth of a second (failure D9)."""
+    """The receiver's repeated word is enough; each loss cost a fifth of a second."""
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     assert snapshot_size(cluster, leader) > 3 * WINDOW_BYTES
     chunks = 0
@@ -279,7 +279,7 @@ def test_a_lost_chunk_is_sent_again_without_waiting_for_silence() -> None:
 
 
 def test_a_transfer_that_outlasts_what_is_held_of_the_log_is_the_last_one() -> None:
-    """As long as no more is written meanwhile than it holds; else it would never end (D9, D14)."""
+    """As long as no more is written meanwhile than it holds; else it would never end."""
     profile = msgspec.structs.replace(
         SMALL_CHUNKS, chunk_bytes=512, job_us=(5_000, 15_000), held_bytes=2_000
     )
@@ -304,7 +304,7 @@ def test_a_transfer_that_outlasts_what_is_held_of_the_log_is_the_last_one() -> N
 
 @pytest.mark.parametrize("call", ["open", "read"])
 def test_a_checked_snapshot_that_can_not_be_read_for_a_moment_is_read_later(call: str) -> None:
-    """No descriptor was free, say: that is no reason to end the node (failures D7, F11)."""
+    """No descriptor was free, say: that is no reason to end the node."""
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     process = cluster.start(behind)
     cluster.run_until(lambda: cluster.published[leader, "snapshot_sending"] > 0)
@@ -319,7 +319,7 @@ def test_a_checked_snapshot_that_can_not_be_read_for_a_moment_is_read_later(call
 
 
 def test_a_checked_snapshot_that_stays_unreadable_ends_the_node() -> None:
-    """The next life reads all there is, and knows what else it has (failure E6)."""
+    """The next life reads all there is, and knows what else it has."""
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     process = cluster.start(behind)
     cluster.run_until(lambda: cluster.published[leader, "snapshot_sending"] > 0)

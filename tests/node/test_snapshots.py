@@ -36,7 +36,7 @@ def caught_up(cluster: SimulatedCluster, *, within_ms: int = 10_000) -> None:
 
 
 def test_all_keys_remain_while_leader_after_leader_dies() -> None:
-    """What only a snapshot holds any more is still there on every node (failure D1)."""
+    """What only a snapshot holds any more is still there on every node."""
     cluster, leader, followers = elected(profile=SNAPPY)
     fill(cluster, leader, 30)
     dead = followers[0]
@@ -57,7 +57,7 @@ def test_all_keys_remain_while_leader_after_leader_dies() -> None:
 
 
 def test_a_log_that_conflicts_is_replaced_once() -> None:
-    """The tail of a deposed leader goes, and one transfer is enough (failure D2)."""
+    """The tail of a deposed leader goes, and one transfer is enough."""
     cluster, old, others = elected(profile=SNAPPY)
     fill(cluster, old, 5)
     lose(cluster, lambda source, target, _: old in (source, target))
@@ -83,7 +83,7 @@ def test_a_log_that_conflicts_is_replaced_once() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("power", [False, True])
 def test_a_follower_may_die_at_any_step_of_an_install(*, power: bool) -> None:
-    """Receive, verify, publish, restart of the log, restore: it goes on (failures D3, D4, D7, D13).
+    """Receive, verify, publish, restart of the log, restore: it goes on.
 
     It dies at every few points where something leaves it or its disk changes, and comes back.
     """
@@ -130,7 +130,7 @@ def die_at(step: int, *, power: bool) -> None:
 
 
 def test_late_appends_change_nothing_behind_an_installed_snapshot() -> None:
-    """Entries from before, in any order, during the install and after it (failure D5, A6)."""
+    """Entries from before, in any order, during the install and after it."""
     cluster, leader, (other, behind) = elected(profile=SNAPPY)
     copies = keep_copies(
         cluster,
@@ -161,7 +161,7 @@ def test_late_appends_change_nothing_behind_an_installed_snapshot() -> None:
 
 
 def test_a_second_snapshot_waits_for_the_first_one() -> None:
-    """Chunks of another file while one is checked or restored are dropped (failure D8)."""
+    """Chunks of another file while one is checked or restored are dropped."""
     cluster, leader, _, behind = left_behind(profile=SLOW_FILES)
     others = keep_copies(cluster, lambda _, target, frame: target == behind and bool(frame.chunks))
     process = cluster.start(behind)
@@ -180,7 +180,7 @@ def test_a_second_snapshot_waits_for_the_first_one() -> None:
 
 
 def test_appends_and_heartbeats_do_not_begin_a_transfer_anew() -> None:
-    """It takes many heartbeats, under load, and arrives at the first attempt (failures D9, F10)."""
+    """It takes many heartbeats, under load, and arrives at the first attempt."""
     cluster, leader, _, behind = left_behind(
         profile=msgspec.structs.replace(SLOW_FILES, chunk_bytes=256)
     )
@@ -197,7 +197,7 @@ def test_appends_and_heartbeats_do_not_begin_a_transfer_anew() -> None:
 
 
 def test_slow_files_delay_neither_heartbeats_nor_clients() -> None:
-    """A snapshot is taken and installed at a snail's pace; nobody notices (failure D10)."""
+    """A snapshot is taken and installed at a snail's pace; nobody notices."""
     profile = msgspec.structs.replace(SNAPPY, job_us=(200_000, 400_000))
     cluster, leader, _, behind = left_behind(profile=profile)
     before = elections(cluster)
@@ -212,7 +212,7 @@ def test_slow_files_delay_neither_heartbeats_nor_clients() -> None:
 
 
 def test_snapshots_slower_than_the_writes_between_them_come_one_at_a_time() -> None:
-    """The next is due long before one is done; states stay equal and logs short (failure D11)."""
+    """The next is due long before one is done; states stay equal and logs short."""
     cluster, leader, _ = elected(profile=SLOW_FILES)
 
     fill(cluster, leader, 250)
@@ -248,7 +248,7 @@ def test_a_node_that_catches_up_after_a_start_takes_no_snapshot_before() -> None
 
 
 def test_a_follower_that_is_down_costs_its_leader_bounded_memory_and_disk() -> None:
-    """However much is written meanwhile; then a snapshot brings it back (failure D12, F11)."""
+    """However much is written meanwhile; then a snapshot brings it back."""
     profile = msgspec.structs.replace(SNAPPY, segment_bytes=4096, slice_bytes=16_384)
     cluster, leader, followers = elected(profile=profile)
     fill(cluster, leader, 20)
@@ -271,7 +271,7 @@ def test_a_follower_that_is_down_costs_its_leader_bounded_memory_and_disk() -> N
 
 
 def test_a_receiver_that_stands_still_does_not_keep_its_leader_from_snapshots() -> None:
-    """Nor from freeing its log, once what is held for the receiver is too much (failure D14)."""
+    """Nor from freeing its log, once what is held for the receiver is too much."""
     profile = msgspec.structs.replace(SNAPPY, held_bytes=2_000)
     cluster, leader, _, behind = left_behind(profile=profile)
     lose(cluster, lambda _, target, frame: target == behind and bool(frame.chunks))
@@ -288,7 +288,7 @@ def test_a_receiver_that_stands_still_does_not_keep_its_leader_from_snapshots() 
 
 
 def test_whoever_waits_for_what_is_compacted_away_is_answered() -> None:
-    """Digests of the past, and one that comes with the snapshot that is installed (failure D15)."""
+    """Digests of the past, and one that comes with the snapshot that is installed."""
     cluster, leader, _, behind = left_behind(profile=SLOW_FILES)
     base = base_index(cluster, leader)
     cluster.start(behind)
@@ -397,7 +397,7 @@ def test_a_node_stops_at_once_in_the_middle_of_a_snapshot(who: str) -> None:
 
 
 def test_snapshots_on_request_are_answered_in_time_whatever_the_disk_does() -> None:
-    """The answer is `unknown` when the disk takes longer (failure C14)."""
+    """The answer is `unknown` when the disk takes longer."""
     cluster, leader, _ = elected(profile=SNAPPY)
     fill(cluster, leader, 3)
     cluster.process(leader).worker.paused = True

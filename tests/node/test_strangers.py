@@ -32,37 +32,37 @@ def incr_frame() -> bytes:
         pytest.param(
             PeerFrame("f" * 32, "n2#1", "n1#1", [vote_request("n2#1", "n1#1")]),
             "other_cluster",
-            id="another cluster on an old port (failure C12)",
+            id="another cluster on an old port",
         ),
         pytest.param(
             PeerFrame(CLUSTER_ID, "n2#1", "n1#2", [vote_request("n2#1", "n1#2")]),
             "other_target",
-            id="for another incarnation of this node (failure C10)",
+            id="for another incarnation of this node",
         ),
         pytest.param(
             PeerFrame(CLUSTER_ID, "n2#1", "n3#1", [vote_request("n2#1", "n3#1")]),
             "other_target",
-            id="for another node at this address (failure C12)",
+            id="for another node at this address",
         ),
         pytest.param(
             PeerFrame(CLUSTER_ID, "n2#0", "n1#1", [vote_request("n2#0", "n1#1")]),
             "stranger",
-            id="from a member's former life (failure C10)",
+            id="from a member's former life",
         ),
         pytest.param(
             PeerFrame(CLUSTER_ID, "n9#1", "n1#1", [vote_request("n9#1", "n1#1")]),
             "stranger",
-            id="from no member (failure C9)",
+            id="from no member",
         ),
         pytest.param(
             PeerFrame(CLUSTER_ID, "n2#1", "n1#1", [vote_request("n3#1", "n1#1")]),
             "malformed",
-            id="a message in another's name (failure F18)",
+            id="a message in another's name",
         ),
         pytest.param(
             PeerFrame("f" * 32, "n2#1", "n1#1", [], [ForwardedRequest(1, 99, 1_000, incr_frame())]),
             "other_cluster",
-            id="a request of another cluster (failure C11)",
+            id="a request of another cluster",
         ),
     ],
 )
@@ -97,7 +97,7 @@ def test_a_stranger_is_counted_and_not_heard(frame: PeerFrame, counted: str) -> 
     ids=lambda data: data[:12].hex() or "empty",
 )
 def test_bytes_that_are_no_frame_change_nothing(data: bytes) -> None:
-    """A client's request on the peers' port, half a frame, an absurd length (failure F14)."""
+    """A client's request on the peers' port, half a frame, an absurd length."""
     cluster, leader, _ = elected()
 
     for name in cluster.names:
@@ -127,7 +127,7 @@ def entry(index: int, term: int = 1) -> Entry:
     ids=["a gap before", "a gap", "terms fall", "a term to come", "before the log", "-5", "2**64"],
 )
 def test_a_message_that_no_leader_can_mean_does_not_end_a_node(message: Message) -> None:
-    """Bytes from the wire are judged, never asserted on (failure F14)."""
+    """Bytes from the wire are judged, never asserted on."""
     cluster = SimulatedCluster(1).up()
     process = cluster.process("n1")
     frame = encode_peer_frame(PeerFrame(CLUSTER_ID, "n2#1", "n1#1", [message]))
@@ -142,7 +142,7 @@ def test_a_message_that_no_leader_can_mean_does_not_end_a_node(message: Message)
 
 
 def test_messages_of_older_terms_change_nothing() -> None:
-    """All frames of a first leader's time, again, when there is a second (failures A5, F4)."""
+    """All frames of a first leader's time, again, when there is a second."""
     cluster, leader, followers = elected()
     copies: list[tuple[str, bytes]] = []
 
@@ -172,7 +172,7 @@ def test_messages_of_older_terms_change_nothing() -> None:
 
 
 def test_every_frame_twice_changes_nothing() -> None:
-    """Answers, votes, entries and requests alike (failure B6)."""
+    """Answers, votes, entries and requests alike."""
     cluster, _, _ = elected()
     cluster.network.profile = msgspec.structs.replace(
         cluster.profile, duplicate=1_000, late_us=20_000
@@ -213,7 +213,7 @@ def test_only_what_needs_the_leader_is_taken_from_another_node(op: str) -> None:
 
 
 def test_a_node_that_was_away_hears_a_leader_it_does_not_know_and_asks_where_it_listens() -> None:
-    """Else it would follow for ever, and could never say what it lacks (thesis §4.1, C6)."""
+    """Else it would follow for ever, and could never say what it lacks (thesis §4.1)."""
     cluster, leader, others = joinable()
     away = others[0]
     cluster.kill(away)

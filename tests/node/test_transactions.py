@@ -46,7 +46,7 @@ def ask_in_json(cluster: SimulatedCluster, node: str, request: dict[str, Any]) -
 
 @pytest.mark.parametrize("who", ["leader", "follower"])
 def test_any_node_takes_them_in_either_encoding(who: str) -> None:
-    """One that does not lead hands them on, once (failure B20)."""
+    """One that does not lead hands them on, once."""
     cluster, leader, others = ready()
     node = leader if who == "leader" else others[0]
     cluster.ask(node, "set", key=b"lock", value=b"me")
@@ -91,7 +91,7 @@ def test_a_fence_is_looked_at_where_the_write_is_done() -> None:
 
 @pytest.mark.parametrize("newer", NEWER, ids=[str(number) for number in range(len(NEWER))])
 def test_a_member_that_does_not_know_them_holds_them_back(newer: dict[str, Any]) -> None:
-    """They are refused by name, and what is older goes on (failure E15)."""
+    """They are refused by name, and what is older goes on."""
     cluster = SimulatedCluster(1).up()
     cluster.process("n1").server.maintenance.versions.own = 2
     leader = cluster.elect()

@@ -50,7 +50,7 @@ def has_order(frame: PeerFrame) -> bool:
 
 
 def test_a_target_that_has_been_silent_is_refused_at_once() -> None:
-    """No proposal waits for a dead node (failure C13)."""
+    """No proposal waits for a dead node."""
     cluster, leader, (dead, _) = elected()
     cluster.kill(dead)
     cluster.run_ms(200)
@@ -63,7 +63,7 @@ def test_a_target_that_has_been_silent_is_refused_at_once() -> None:
 
 
 def test_a_target_that_lags_is_refused_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It would cost two elections, or leave nobody leading (failure C13)."""
+    """It would cost two elections, or leave nobody leading."""
     monkeypatch.setattr(transfer, "LAG_ENTRIES_MAX", 3)
     cluster, leader, (lagging, _) = elected()
     cluster.process(lagging).writer.paused = True
@@ -77,7 +77,7 @@ def test_a_target_that_lags_is_refused_at_once(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_a_target_that_needs_a_snapshot_is_refused() -> None:
-    """All of the log is behind it (failure C13)."""
+    """All of the log is behind it."""
     cluster, leader, _, behind = left_behind()
     lose(cluster, lambda _source, target, frame: target == behind and bool(frame.chunks))
     cluster.start(behind)
@@ -115,7 +115,7 @@ def test_a_second_transfer_is_refused_while_one_is_under_way() -> None:
 
 
 def test_whether_a_target_that_was_told_to_campaign_does_is_unknown() -> None:
-    """The word may be lost, or only late; who asked must not take it for a no (failure C13)."""
+    """The word may be lost, or only late; who asked must not take it for a no."""
     cluster, leader, (target, _) = elected()
     call = cluster.request(leader, "leader_transfer", admin=True, to=target)
     lose(cluster, lambda source, _to, frame: source == leader and says_timeout_now(frame))
@@ -132,7 +132,7 @@ def says_timeout_now(frame: PeerFrame) -> bool:
 
 
 def test_a_leader_that_loses_its_office_during_a_transfer_says_what_it_knows() -> None:
-    """Cut off, it can't tell who leads; its time is up, and the outcome unknown (failure C15)."""
+    """Cut off, it can't tell who leads; its time is up, and the outcome unknown."""
     cluster, leader, (target, _) = elected()
     call = cluster.request(leader, "leader_transfer", admin=True, to=target, timeout_ms=700)
     cluster.run_ms(1)
@@ -144,7 +144,7 @@ def test_a_leader_that_loses_its_office_during_a_transfer_says_what_it_knows() -
 
 
 def test_another_successor_than_the_chosen_one_is_told_as_such() -> None:
-    """The office has changed hands, and not as was asked: `applied` says yes (failure C14)."""
+    """The office has changed hands, and not as was asked: `applied` says yes."""
     cluster, leader, (target, other) = elected()
     cluster.process(target).writer.paused = True
     cluster.ask(leader, "set", key=b"a", value=b"1")
@@ -168,7 +168,7 @@ def test_another_successor_than_the_chosen_one_is_told_as_such() -> None:
 @pytest.mark.parametrize("asked", ["the successor", "a bystander"])
 @pytest.mark.parametrize("json", [True, False])
 def test_any_node_hands_it_on_and_tells_how_it_has_ended(asked: str, *, json: bool) -> None:
-    """The one who led says so, though it leads no more (failure B20)."""
+    """The one who led says so, though it leads no more."""
     cluster, leader, (successor, bystander) = elected()
     node = successor if asked == "the successor" else bystander
     term = cluster.process(leader).server.raft.current_term
@@ -183,7 +183,7 @@ def test_any_node_hands_it_on_and_tells_how_it_has_ended(asked: str, *, json: bo
 
 
 def test_if_the_leader_dies_meanwhile_nobody_knows_whether_it_was_its_doing() -> None:
-    """Whoever handed it on has the leader's answer to give, or none (failure C15)."""
+    """Whoever handed it on has the leader's answer to give, or none."""
     cluster, leader, (target, other) = elected()
     lose(cluster, lambda source, _to, frame: source == leader and says_timeout_now(frame))
     call = cluster.request(other, "leader_transfer", admin=True, to=target, timeout_ms=2_000)

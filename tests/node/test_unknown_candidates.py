@@ -34,7 +34,7 @@ def replaced(*, snapshots: bool = False) -> tuple[SimulatedCluster, str, str, st
 
 
 def test_a_voter_that_lags_can_give_its_vote_to_a_candidate_it_does_not_know() -> None:
-    """Nobody else is alive whom it could ask where that one listens (thesis §4.1, failure C6)."""
+    """Nobody else is alive whom it could ask where that one listens (thesis §4.1)."""
     cluster, newcomer, asleep, _ = replaced()
     cluster.start(newcomer)
     cluster.start(asleep)
@@ -89,7 +89,7 @@ def test_who_is_newer_than_all_that_is_known_is_answered_where_it_says() -> None
 
 @pytest.mark.parametrize("source", ["n1#1", "n2#1", "n2#0", "n9#1", "n9", ""])
 def test_nobody_else_makes_a_node_connect_to_where_it_says(source: str) -> None:
-    """A member listens where the configuration says; a stranger, or itself, nowhere (C9, C10)."""
+    """A member listens where the configuration says; a stranger, or itself, nowhere."""
     assert heard(frame_of(source, ELSEWHERE))[1] == KNOWN
 
 
@@ -105,7 +105,7 @@ def test_nobody_else_makes_a_node_connect_to_where_it_says(source: str) -> None:
     ],
 )
 def test_what_is_no_endpoint_is_counted_and_not_connected_to(reply_to: str) -> None:
-    """It comes from the wire (failure F14)."""
+    """It comes from the wire."""
     server, endpoints = heard(frame_of("n4#2", reply_to))
 
     assert endpoints == KNOWN
@@ -113,7 +113,7 @@ def test_what_is_no_endpoint_is_counted_and_not_connected_to(reply_to: str) -> N
 
 
 def test_those_who_are_answered_where_they_say_are_bounded() -> None:
-    """Each is a connection (failure F7)."""
+    """Each is a connection."""
     frames = [frame_of(f"n4#{number + 2}", ELSEWHERE) for number in range(CALLERS_MAX + 5)]
 
     server, endpoints = heard(*frames)

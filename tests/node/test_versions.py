@@ -45,7 +45,7 @@ def test_a_cluster_goes_on_to_what_all_members_know() -> None:
 
 @pytest.mark.parametrize("old", ["n1", "n2"])
 def test_a_member_with_an_old_release_holds_the_cluster_back(old: str) -> None:
-    """In a mixed cluster nothing is proposed that it could not read (failure E15)."""
+    """In a mixed cluster nothing is proposed that it could not read."""
     cluster = SimulatedCluster(1).up()
     cluster.process(old).server.maintenance.versions.own = 1
     leader = cluster.elect()
@@ -97,7 +97,7 @@ def test_a_version_that_was_raised_stays_so() -> None:
 
 
 def test_a_node_that_meets_a_version_that_it_does_not_know_stops() -> None:
-    """It does not guess, and says what to do (failure E15)."""
+    """It does not guess, and says what to do."""
     cluster, leader, _ = elected()
     cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
     defects: dict[str, Exception] = {}
@@ -119,7 +119,7 @@ def write_past(cluster: SimulatedCluster, node: str, entries: int) -> None:
 
 @pytest.mark.parametrize("who", ["leader", "follower"])
 def test_a_node_whose_state_went_astray_stops(who: str) -> None:
-    """By what most nodes have, so that it may be the leader itself (failures B10, D11)."""
+    """By what most nodes have, so that it may be the leader itself."""
     cluster, leader, others = elected()
     astray = leader if who == "leader" else others[0]
     cluster.checks.enabled = False  # They would notice at once; here the nodes have to.

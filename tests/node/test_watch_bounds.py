@@ -18,7 +18,7 @@ POLL = pack({"op": "watch", "key": b"a", "from_rev": 1, "wait_ms": 60_000})
 
 
 def test_what_the_history_no_longer_has_is_compacted_and_never_silence() -> None:
-    """At any node, also one that has it from a snapshot (failures B14, B16)."""
+    """At any node, also one that has it from a snapshot."""
     cluster, leader, _ = raised()
     ops = [{"op": "set", "key": b"k%d" % (number % 7), "value": b""} for number in range(1_000)]
     for _ in range(11):
@@ -89,7 +89,7 @@ def test_one_client_can_not_take_the_room_of_all(monkeypatch: pytest.MonkeyPatch
 
 
 def test_the_watches_of_a_client_that_is_gone_are_let_go() -> None:
-    """Of it alone; and what was about it leaves no trace (failure B22)."""
+    """Of it alone; and what was about it leaves no trace."""
     cluster, leader, _ = raised()
     server = cluster.process(leader).server
     for fields in ({"key": b"a"}, {"prefix": b"a"}, {"key": b"a", "from_rev": 99}):
@@ -125,7 +125,7 @@ def test_more_watches_than_a_node_holds_are_overloaded(monkeypatch: pytest.Monke
 
 
 def test_those_who_get_no_turn_are_told_in_the_next_ones(monkeypatch: pytest.MonkeyPatch) -> None:
-    """However many watch one key, a turn stays short; and nobody is forgotten (failure B14)."""
+    """However many watch one key, a turn stays short; and nobody is forgotten."""
     monkeypatch.setattr(watches, "TURN_COST_MAX", 30)
     cluster, leader, _ = raised()
     calls = [let_wait(cluster, leader, key=b"a") for _ in range(20)]
@@ -144,7 +144,7 @@ def test_those_who_get_no_turn_are_told_in_the_next_ones(monkeypatch: pytest.Mon
 
 
 def test_a_turn_tells_only_a_few(monkeypatch: pytest.MonkeyPatch) -> None:
-    """However many wait: else heartbeats would wait for them (failure F11)."""
+    """However many wait: else heartbeats would wait for them."""
     monkeypatch.setattr(watches, "TURN_COST_MAX", 30)
     cluster, leader, _ = raised()
     calls = [let_wait(cluster, leader, key=b"a") for _ in range(20)]
@@ -163,7 +163,7 @@ def test_a_turn_tells_only_a_few(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("node", ["n1", "n3"])
 def test_a_cluster_of_mixed_releases_has_no_watches_yet(node: str) -> None:
-    """Its history does not tell the kinds of changes (failure E15)."""
+    """Its history does not tell the kinds of changes."""
     cluster = SimulatedCluster(1).up()
     cluster.process("n1").server.maintenance.versions.own = 2
     cluster.elect()

@@ -114,7 +114,7 @@ def test_prefixes_of_any_length_are_told_apart() -> None:
 
 
 def test_a_watch_on_a_revision_yet_to_come_is_told_nothing_older() -> None:
-    """It has skipped these on purpose (failure B17)."""
+    """It has skipped these on purpose."""
     cluster, leader, _ = raised()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     call = let_wait(cluster, leader, key=b"a", from_rev=4)
@@ -130,7 +130,7 @@ def test_a_watch_on_a_revision_yet_to_come_is_told_nothing_older() -> None:
 
 
 def test_a_watch_that_moves_to_a_node_that_is_behind_waits_there() -> None:
-    """It is told nothing twice, and nothing that it was told already goes back (failure B15)."""
+    """It is told nothing twice, and nothing that it was told already goes back."""
     cluster, leader, (behind, _) = raised()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     cluster.run_ms(500)
@@ -153,7 +153,7 @@ def test_a_watch_that_moves_to_a_node_that_is_behind_waits_there() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_who_goes_from_node_to_node_over_failovers_has_no_gap_and_nothing_twice(seed: int) -> None:
-    """Its next node may lead, follow, be cut off or just be back (failures B14, B15)."""
+    """Its next node may lead, follow, be cut off or just be back."""
     cluster, _, _ = elected(seed)
     cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
     found: list[Told] = []
@@ -192,7 +192,7 @@ def _another(cluster: SimulatedCluster, than: str) -> str:
 
 
 def test_now_is_not_what_a_deposed_leader_takes_for_it() -> None:
-    """A watch from now on begins behind every write that was acknowledged before (failure B1)."""
+    """A watch from now on begins behind every write that was acknowledged before."""
     cluster, deposed, _ = raised()
     cluster.isolate(deposed)
     call = cluster.request(deposed, "watch", key=b"a", wait_ms=30_000)
@@ -225,7 +225,7 @@ def test_without_a_leader_a_watch_from_a_revision_on_is_served_and_one_from_now_
 
 
 def test_a_watch_ends_when_its_time_is_up_and_says_where_to_go_on() -> None:
-    """Nothing is left of it, so a client that is gone costs no more than that (failure B14)."""
+    """Nothing is left of it, so a client that is gone costs no more than that."""
     cluster, leader, _ = raised()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     calls = [
@@ -247,7 +247,7 @@ def wait_for(cluster: SimulatedCluster, *calls: Call) -> None:
 
 
 def test_what_an_answer_without_events_says_of_progress_is_true() -> None:
-    """Of what lies before the revision that it names, nothing comes later (failure B18)."""
+    """Of what lies before the revision that it names, nothing comes later."""
     cluster, leader, (follower, _) = raised()
     wanted: list[int] = []
     found: list[int] = []
@@ -285,7 +285,7 @@ def test_a_node_that_stops_sends_its_watches_on_with_the_revision_to_go_on_from(
 
 
 def test_a_node_that_takes_over_a_snapshot_tells_what_happened_meanwhile() -> None:
-    """The history is part of it (failures B14, B16)."""
+    """The history is part of it."""
     cluster, leader, _, behind = left_behind()
     cluster.start(behind)
     call = cluster.request(behind, "watch", key=b"key-1", from_rev=1, wait_ms=60_000)

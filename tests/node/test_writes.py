@@ -22,7 +22,7 @@ def holders(cluster: SimulatedCluster, index: int) -> list[str]:
 
 
 def test_the_reply_to_a_set_leaves_only_after_a_majority_has_it_on_disk() -> None:
-    """Watched at each event on the way (failures E7, A11): disks first, then the word."""
+    """Watched at each event on the way: disks first, then the word."""
     cluster, leader, followers = elected()
     index = index_of_next(cluster, leader)
     for name in cluster.names:
@@ -83,7 +83,7 @@ def test_two_followers_are_a_majority_without_the_leaders_disk() -> None:
 
 
 def test_a_lone_node_answers_only_once_its_disk_has_it() -> None:
-    """A cluster of one commits behind its own fsync (failure A11)."""
+    """A cluster of one commits behind its own fsync."""
     cluster, leader, _ = elected(profile=Profile(nodes=1))
     cluster.process(leader).writer.paused = True
     call = cluster.request(leader, "set", key=b"a", value=b"1", timeout_ms=60_000)
@@ -143,7 +143,7 @@ def test_a_turn_with_more_than_one_entry_holds_makes_several_in_order(
 
 
 def test_leadership_lost_answers_all_writes_that_wait_at_once() -> None:
-    """What is in a deposed leader's log may be applied yet, and may not: unknown (failure A9)."""
+    """What is in a deposed leader's log may be applied yet, and may not: unknown."""
     cluster, leader, _ = elected()
     cluster.isolate(leader)
     writes = [cluster.request(leader, "incr", key=b"hits", timeout_ms=60_000) for _ in range(5)]
@@ -177,7 +177,7 @@ def test_a_write_that_was_unknown_and_gave_way_is_gone_everywhere() -> None:
 
 
 def test_an_increment_that_was_acknowledged_counts_once_over_a_failover() -> None:
-    """Acknowledged by the old leader, counted by the new one (failures A3, B6)."""
+    """Acknowledged by the old leader, counted by the new one."""
     cluster, leader, followers = elected()
     for _ in range(10):
         assert cluster.ask(leader, "incr", key=b"hits")["ok"]
@@ -193,7 +193,7 @@ def test_an_increment_that_was_acknowledged_counts_once_over_a_failover() -> Non
 
 @pytest.mark.parametrize("power", [False, True], ids=["kill -9", "power cut"])
 def test_all_nodes_die_together_and_nothing_acknowledged_is_lost(power: bool) -> None:  # noqa: FBT001 - a parameter of the table
-    """Five times over, each time with writes under way (failures A3, E7, E12)."""
+    """Five times over, each time with writes under way."""
     cluster, _, _ = elected(seed=7)
     acknowledged = unknown = 0
     for _ in range(5):

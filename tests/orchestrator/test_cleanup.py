@@ -20,7 +20,7 @@ def test_undos_run_the_last_first() -> None:
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_a_signal_leaves_the_block_in_order(number: signal.Signals) -> None:
-    """A deed between its undo's registration and its own end is undone (failure G9)."""
+    """A deed between its undo's registration and its own end is undone."""
     done: list[str] = []
     before = signal.getsignal(number)
 

@@ -400,7 +400,7 @@ REFUSALS = [
 
 @pytest.mark.parametrize(("text", "expected"), REFUSALS, ids=[str(e)[:60] for _, e in REFUSALS])
 def test_a_refusal_names_place_and_remedy(text: str | bytes, expected: str) -> None:
-    """Place, what is wrong, what is allowed, the nearest right word (failure F16)."""
+    """Place, what is wrong, what is allowed, the nearest right word."""
     assert refusal(text) == f"cluster.yaml:{expected}"
 
 

@@ -73,7 +73,7 @@ def shot(
 
 
 def test_a_write_whose_node_dies_of_it_is_unknown_at_once(stack: ExitStack) -> None:
-    """Not at the deadline: the connection's end is what a client waits for too (failure A9)."""
+    """Not at the deadline: the connection's end is what a client waits for too."""
     nodes = nodes_of(stack, dies, writes)
 
     with pytest.raises(OutcomeUnknown, match="n1 received the write but did not answer"):

@@ -109,7 +109,7 @@ def test_the_limits_of_cluster_yaml_are_the_gateway_s(running: Shell) -> None:
 def test_a_gateway_that_is_frozen_makes_the_status_degraded_until_up_lets_it_go_on(
     running: Shell,
 ) -> None:
-    """Under supervisord it still shows as RUNNING (failure G3)."""
+    """Under supervisord it still shows as RUNNING."""
     pid = seen(running).pid
     assert pid is not None
     os.kill(pid, signal.SIGSTOP)
@@ -167,7 +167,6 @@ def test_a_taken_port_is_found_before_anything_is_started(shell: Shell) -> None:
 
 
 def test_a_killed_supervisord_takes_the_gateway_along_and_up_brings_it_back(shell: Shell) -> None:
-    """Failure G1."""
     shell("up")
     cluster = Cluster.at(shell.folder / "cluster.yaml")
     keeper = Supervisor(cluster.paths).process()

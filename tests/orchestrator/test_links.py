@@ -107,7 +107,7 @@ def test_an_isolation_cuts_one_direction_or_both() -> None:
 
 
 def test_all_64_one_way_cuts_of_three_nodes_come_back_from_the_rules_as_they_were() -> None:
-    """What is told to the nodes is what they tell (failure A17)."""
+    """What is told to the nodes is what they tell."""
     pairs = list(permutations(THREE, 2))
     for chosen in product([False, True], repeat=6):
         cuts = frozenset(pair for pair, cut in zip(pairs, chosen, strict=True) if cut)

@@ -64,7 +64,7 @@ def heal(cluster: Cluster) -> None:
 
 
 def test_a_leader_cut_off_is_replaced_and_nothing_acknowledged_is_lost(cluster: Cluster) -> None:
-    """What it takes on meanwhile is acknowledged to nobody (failures B1, A17)."""
+    """What it takes on meanwhile is acknowledged to nobody."""
     assert ask(cluster, "n1", op="incr", key="hits")["ok"]
     seen = cluster.wait("ready", seconds=BOUND_S)
     old = seen.leader
@@ -84,7 +84,7 @@ def test_a_leader_cut_off_is_replaced_and_nothing_acknowledged_is_lost(cluster: 
 
 
 def test_a_leader_that_speaks_and_hears_nobody_steps_down(cluster: Cluster) -> None:
-    """By CheckQuorum: nobody could tell it of a later term (thesis §6.2, failures A17, A18)."""
+    """By CheckQuorum: nobody could tell it of a later term (thesis §6.2)."""
     before = cluster.wait("ready", seconds=BOUND_S)
     assert before.leader is not None
 

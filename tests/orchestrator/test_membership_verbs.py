@@ -160,7 +160,7 @@ def test_the_leader_is_removed_and_its_name_returns_with_a_new_life(shell: Shell
 
 
 def test_a_node_whose_directory_is_gone_is_replaced(shell: Shell) -> None:
-    """It voted once, so it may only come back with a new life (failure C10)."""
+    """It voted once, so it may only come back with a new life."""
     with Load(shell):
         [victim] = shell.document("kill", "one-follower")["nodes"]
         shutil.rmtree(shell.folder / ".cluster/nodes" / victim)

@@ -160,7 +160,7 @@ ctypes.CDLL(None).pthread_exit(None)
 
 @pytest.mark.skipif(sys.platform != "linux", reason="shown by /proc only")
 def test_a_process_of_which_one_thread_still_runs_is_not_gone() -> None:
-    """A killed node whose disk holds up one thread keeps its ports and its directory (failure G1).
+    """A killed node whose disk holds up one thread keeps its ports and its directory.
 
     Its first thread, which the system shows for the process, has ended by then.
     """
@@ -199,7 +199,7 @@ def test_a_pid_that_is_nobodys_is_nobody() -> None:
 
 
 def test_the_owner_of_a_taken_port_is_named() -> None:
-    """Found late and unnamed elsewhere; here before anything starts (failure G8)."""
+    """Found late and unnamed elsewhere; here before anything starts."""
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()

@@ -109,7 +109,7 @@ def test_a_lost_majority_is_said_and_nothing_is_done(shell: Shell) -> None:
 
 
 def test_a_paused_leader_is_replaced_and_comes_back(shell: Shell) -> None:
-    """It stays alive and connected: only a timeout can tell (failure G3)."""
+    """It stays alive and connected: only a timeout can tell."""
     shell("up")
 
     paused = strike(shell, "pause", undo="resume")
@@ -135,7 +135,7 @@ def test_a_stopped_leader_hands_over_and_restarts_interrupt_nothing(shell: Shell
 
 
 def test_a_killed_supervisord_takes_its_nodes_along_and_up_mends_it(shell: Shell) -> None:
-    """Elsewhere its nodes live on and hold their ports (failure G1)."""
+    """Elsewhere its nodes live on and hold their ports."""
     assert "n1 leads 1 node in term " in shell("up", "--nodes", "1")[1]
     shell("set", "a", "b")
     pids = shell.pids()
@@ -181,7 +181,7 @@ def test_an_up_that_was_killed_goes_on_as_the_same_cluster(shell: Shell) -> None
 
 
 def test_a_taken_port_is_found_before_anything_starts(tmp_path: Path) -> None:
-    """Late and without a name it costs an evening (failure G8)."""
+    """Late and without a name it costs an evening."""
     with socket.socket() as taken:
         taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         taken.bind(("127.0.0.1", 0))
@@ -233,7 +233,7 @@ def test_another_size_is_refused_with_both_ways_out(shell: Shell) -> None:
 
 
 def test_a_node_that_lost_its_data_comes_back_with_a_new_life(shell: Shell) -> None:
-    """It voted once: with an empty directory it must not vote again (failure C10)."""
+    """It voted once: with an empty directory it must not vote again."""
     shell("up")
     shell("set", "a", "b")
     shell("stop", "n3")
@@ -251,7 +251,7 @@ def test_a_node_that_lost_its_data_comes_back_with_a_new_life(shell: Shell) -> N
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGHUP, signal.SIGTERM])
 def test_a_foreground_cluster_ends_with_its_terminal(shell: Shell, number: signal.Signals) -> None:
-    """Ctrl-C, a closed terminal, a plain kill: all of it goes (failure G9)."""
+    """Ctrl-C, a closed terminal, a plain kill: all of it goes."""
     with shell.running("up", "--foreground", "--nodes", "1") as foreground:
         assert foreground.stderr is not None
         for line in foreground.stderr:

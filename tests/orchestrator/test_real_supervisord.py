@@ -71,7 +71,7 @@ def wait_until(condition: Callable[[], bool], what: str) -> None:
 
 
 def test_it_starts_over_what_a_killed_one_left_behind(paths: Paths) -> None:
-    """Its socket and its pid file are still there (failure G2)."""
+    """Its socket and its pid file are still there."""
     first = launch(paths)
     send(first, signal.SIGKILL)
     wait_gone([first], BOUND_S)
@@ -95,7 +95,7 @@ def test_a_deleted_socket_is_made_again(paths):
 
 
 def test_a_nodes_own_children_die_with_it(paths: Paths) -> None:
-    """None runs on without anybody who knows of it (failure G4)."""
+    """None runs on without anybody who knows of it."""
     launch(paths, "n1")
     told = paths.run / "child.pid"
     wait_until(told.exists, "the program has a child")
@@ -115,7 +115,7 @@ def _runs(pid: int) -> bool:
 
 
 def test_what_a_node_prints_takes_a_bounded_room(paths: Paths) -> None:
-    """Ten times as much as is kept: the newest of it is (failure G7)."""
+    """Ten times as much as is kept: the newest of it is."""
     launch(paths, "n2")
     log = paths.log("n2")
     wait_until(

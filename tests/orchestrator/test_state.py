@@ -217,7 +217,7 @@ def test_sockets_move_where_the_file_system_takes_none(paths, monkeypatch):
 
 
 def test_a_sockets_folder_that_others_can_enter_is_refused(paths: Paths) -> None:
-    """Whoever can write there could command the cluster (failure G6)."""
+    """Whoever can write there could command the cluster."""
     paths.sockets.chmod(0o777)
 
     with pytest.raises(BadConfiguration, match="not a private folder of yours"):

@@ -65,7 +65,7 @@ def test_a_node_is_only_ever_stopped_by_force(tmp_path: Path) -> None:
     text = configuration(paths, ["n1"], restart="on-crash", sockets=paths.run)
 
     assert "stopsignal=KILL" in text.split("[program:gateway]")[0]
-    assert "inet_http_server" not in text  # nobody commands it over TCP (failure G6)
+    assert "inet_http_server" not in text  # nobody commands it over TCP
 
 
 def test_more_clients_than_this_host_has_file_descriptors_for_are_refused(

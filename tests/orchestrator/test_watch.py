@@ -66,7 +66,7 @@ def watching(
 
 
 def test_it_goes_on_at_another_node_from_the_next_revision(stack: ExitStack) -> None:
-    """No matter how the node ends: nothing twice, no gap (failures B14, B15)."""
+    """No matter how the node ends: nothing twice, no gap."""
 
     def tells_two_and_dies(node: FakeNode, request: Request) -> Fields | None:
         if request["from_rev"] <= 2:
@@ -146,7 +146,7 @@ def test_a_node_that_stops_tells_where_to_go_on(stack: ExitStack) -> None:
 
 
 def test_what_was_missed_is_told(stack: ExitStack) -> None:
-    """Never silence (failure B16)."""
+    """Never silence."""
 
     def has_forgotten(_node: FakeNode, _request: Request) -> Fields:
         return refusal("compacted", oldest=9)

@@ -23,7 +23,7 @@ from raftcache.protocol.requests import request_frame, split_envelope
 def test_the_envelope_ends_with_the_first_empty_frame(
     frames: list[bytes], envelope: list[bytes], body: list[bytes]
 ) -> None:
-    """REQ_CORRELATE puts a frame before the delimiter (failure F6)."""
+    """REQ_CORRELATE puts a frame before the delimiter."""
     assert split_envelope(frames) == (envelope, body)
 
 

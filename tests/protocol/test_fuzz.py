@@ -1,4 +1,4 @@
-"""Whatever the bytes: a request or a refusal, and an answer that can be sent (failure F14)."""
+"""Whatever the bytes: a request or a refusal, and an answer that can be sent."""
 
 import random
 import tracemalloc

@@ -275,7 +275,7 @@ def test_a_wrong_request_is_told_what_is_wrong(
     ],
 )  # fmt: skip
 def test_bytes_that_are_no_request_are_refused(frame: bytes, code: str, message: str) -> None:
-    """Nothing but a refusal comes out of any bytes: no depth, length or type does (failure F14)."""
+    """Nothing but a refusal comes out of any bytes: no depth, length or type does."""
     refused = refusal(frame)
 
     assert refused.code == code

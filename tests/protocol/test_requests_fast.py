@@ -60,7 +60,7 @@ def test_the_short_cut_leads_to_the_same_place(fields: dict[str, Any], random: A
 
 @given(st.binary(max_size=40), st.sampled_from([*PLAIN_HEADS, b""]))
 def test_no_bytes_get_through_it_that_the_general_way_refuses(tail: bytes, head: bytes) -> None:
-    """What it can't decode, it leaves to the other (failure F14)."""
+    """What it can't decode, it leaves to the other."""
     short = decoded(head + tail)
 
     with pytest.MonkeyPatch.context() as patch:

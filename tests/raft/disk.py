@@ -62,7 +62,7 @@ class Disk:
         """Return the log as a start finds it: what follows the snapshot, if it does follow it.
 
         A log that does not lead up to the snapshot is older than it: the server died between the
-        two writes of installing it (failure D3).
+        two writes of installing it.
         """
         if self.snapshot is None:
             return self.entries

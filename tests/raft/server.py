@@ -112,7 +112,7 @@ class Server:
         return [*self.applied[: log.base_index], *log.entries]
 
     def _check_disk(self) -> None:
-        """What the core believes to be durable is on the disk (failure A10)."""
+        """What the core believes to be durable is on the disk."""
         state, disk = self.raft.state, self.disk
         assert state.persisted_hard_state == disk.hard_state, "term and vote are on the disk"
         count = state.persisted_index

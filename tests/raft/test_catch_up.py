@@ -44,7 +44,7 @@ def slow_round(raft: Raft) -> None:
 
 
 def test_a_learner_that_has_not_answered_is_not_caught_up() -> None:
-    """Thesis §4.2.1: it might hold up all commits (failure C5)."""
+    """Thesis §4.2.1: it might hold up all commits."""
     raft = with_learner()
 
     assert not raft.is_caught_up("n4")
@@ -85,7 +85,7 @@ def test_a_learner_that_falls_behind_again_is_not_caught_up() -> None:
 
 
 def test_a_learner_that_died_is_not_caught_up() -> None:
-    """It had all there is, but answers no more (failure C5)."""
+    """It had all there is, but answers no more."""
     raft = with_learner()
     answer(raft, last_of(raft))
 

@@ -47,7 +47,7 @@ def test_a_command_is_applied_everywhere_in_one_order() -> None:
 
 
 def test_nearly_equal_timeouts_do_not_split_the_votes_for_ever() -> None:
-    """§5.2: five servers, a spread of a few ticks: a leader within 20 timeouts (failure A12)."""
+    """§5.2: five servers, a spread of a few ticks: a leader within 20 timeouts."""
     options = Options(heartbeat_ticks=3, election_ticks_min=10, election_ticks_max=12)
 
     waited = [
@@ -59,7 +59,7 @@ def test_nearly_equal_timeouts_do_not_split_the_votes_for_ever() -> None:
 
 
 def test_a_server_that_was_cut_off_disturbs_nobody_when_it_returns() -> None:
-    """Thesis §9.6 and §4.2.3: no term rises, no leader changes (failure A13)."""
+    """Thesis §9.6 and §4.2.3: no term rises, no leader changes."""
     network = cluster()
     leader = network.elect()
     term = network.servers[leader].raft.current_term
@@ -77,7 +77,7 @@ def test_a_server_that_was_cut_off_disturbs_nobody_when_it_returns() -> None:
 
 @pytest.mark.parametrize("seed", range(5))
 def test_a_long_log_in_an_old_term_and_a_short_one_in_a_new_term_find_a_leader(seed: int) -> None:
-    """Each refuses the other's pre-vote at first; the answer brings the term (failure A14)."""
+    """Each refuses the other's pre-vote at first; the answer brings the term."""
     disks = {"n1": disk(1, 1, 2), "n2": disk(1, 1, term=9), "n3": disk()}
     network = Network(servers=disks, seed=seed, options=OPTIONS)
     network.isolate("n3")
@@ -88,7 +88,7 @@ def test_a_long_log_in_an_old_term_and_a_short_one_in_a_new_term_find_a_leader(s
 
 
 def test_a_server_that_once_led_or_followed_still_votes() -> None:
-    """CheckQuorum and PreVote together: an old leader's name holds no vote back (failure A16)."""
+    """CheckQuorum and PreVote together: an old leader's name holds no vote back."""
     network = cluster()
     leader = network.elect()
     network.isolate(leader)
@@ -109,7 +109,7 @@ LINKS = list(permutations(THREE, 2))
 
 @pytest.mark.parametrize("cuts", range(64))
 def test_whatever_links_are_cut_one_way_a_connected_quorum_keeps_a_leader(cuts: int) -> None:
-    """All 64 one-way cuts of three servers (failure A17).
+    """All 64 one-way cuts of three servers.
 
     Where two servers hear each other there is a leader that commits, and once there is, elections
     end: no term rises any more.
@@ -138,7 +138,7 @@ def test_whatever_links_are_cut_one_way_a_connected_quorum_keeps_a_leader(cuts: 
 
 
 def test_a_leader_that_hears_no_answers_makes_room() -> None:
-    """Its heartbeats get through, so without CheckQuorum it would rule for ever (failure A18)."""
+    """Its heartbeats get through, so without CheckQuorum it would rule for ever."""
     network = cluster()
     deaf = network.elect()
     network.cut = {(other, deaf) for other in others(network, deaf)}
@@ -151,7 +151,7 @@ def test_a_leader_that_hears_no_answers_makes_room() -> None:
 
 
 def test_a_deposed_leader_releases_no_read() -> None:
-    """It believes that it leads; nobody confirms it any more (failure B1)."""
+    """It believes that it leads; nobody confirms it any more."""
     network = cluster()
     old = network.elect()
     network.isolate(old)
@@ -171,7 +171,7 @@ def test_a_deposed_leader_releases_no_read() -> None:
 
 
 def test_a_cluster_that_died_as_a_whole_has_all_it_acknowledged() -> None:
-    """Term, vote and log come from the disks; no term is used twice (failure A3)."""
+    """Term, vote and log come from the disks; no term is used twice."""
     network = cluster()
     for generation in range(10):
         leader = network.elect()
@@ -188,7 +188,7 @@ def test_a_cluster_that_died_as_a_whole_has_all_it_acknowledged() -> None:
 
 
 def test_an_entry_of_a_leader_without_a_majority_gives_way() -> None:
-    """It was never acknowledged; the majority's log stands (§5.3; failure A9)."""
+    """It was never acknowledged; the majority's log stands (§5.3)."""
     network = cluster()
     old = network.elect()
     network.isolate(old)
@@ -206,7 +206,7 @@ def test_an_entry_of_a_leader_without_a_majority_gives_way() -> None:
 
 
 def test_figure_8_an_older_terms_entry_on_a_majority_is_not_yet_committed() -> None:
-    """§5.4.2, Figure 8 (a) to (d): had (c) counted copies, (d) would undo a commit (failure A4)."""
+    """§5.4.2, Figure 8 (a) to (d): had (c) counted copies, (d) would undo a commit."""
     disks = {
         "n1": disk(1, 2, term=3),
         "n2": disk(1, 2, term=3),
@@ -282,7 +282,7 @@ def test_a_cluster_of_any_size_finds_a_leader_and_commits(count: int) -> None:
 
 @pytest.mark.parametrize("phase", range(0, OPTIONS.election_ticks_max, 2))
 def test_two_leaders_at_once_last_no_longer_than_an_election_timeout(phase: int) -> None:
-    """And only the newer one answers reads, whenever the older was cut off (failure B5).
+    """And only the newer one answers reads, whenever the older was cut off.
 
     A leader that looked at its quorum only now and then would go on up to twice as long.
     """

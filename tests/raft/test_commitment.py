@@ -48,7 +48,7 @@ def test_a_leader_that_is_alone_waits_for_its_own_disk() -> None:
 
 
 def test_an_older_terms_entry_is_never_committed_by_counting_copies() -> None:
-    """§5.4.2, Figure 8 (c): on a majority, and yet it may still be overwritten (failure A4)."""
+    """§5.4.2, Figure 8 (c): on a majority, and yet it may still be overwritten."""
     raft = leader(1, 2, term=3)
 
     turn(raft, success("n2", term=4, match_index=2))
@@ -69,7 +69,7 @@ def test_followers_learn_what_is_committed_from_the_next_message() -> None:
 
 
 def test_an_entry_lost_to_a_new_leader_is_never_handed_out() -> None:
-    """A proposal is done only when it comes back at its index and in its term (failure A9)."""
+    """A proposal is done only when it comes back at its index and in its term."""
     raft = leader(1, term=1)
     index = raft.propose(b"mine")
     turn(raft)

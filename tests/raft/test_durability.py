@@ -24,7 +24,7 @@ from .builders import (
 
 
 def test_a_vote_waits_for_the_disk() -> None:
-    """A vote given before it is durable can be given twice (Figure 2; failures A1, A2)."""
+    """A vote given before it is durable can be given twice (Figure 2)."""
     raft = core("n1")
 
     raft.step(vote_request("n2", term=1))
@@ -36,7 +36,7 @@ def test_a_vote_waits_for_the_disk() -> None:
 
 
 def test_a_vote_on_disk_is_kept_after_a_restart() -> None:
-    """Figure 2, persistent state: one vote per term, whatever happens between (failure A1)."""
+    """Figure 2, persistent state: one vote per term, whatever happens between."""
     raft = core("n1", term=1, voted_for="n2")
 
     (answer,) = turn(raft, vote_request("n3", term=1))
@@ -84,7 +84,7 @@ def test_a_lone_voter_leads_only_when_its_own_vote_is_on_disk() -> None:
 
 
 def test_a_lone_voter_commits_only_what_its_disk_has() -> None:
-    """A leader counts itself like any other: by what is durable (thesis §10.2.1; failure A11)."""
+    """A leader counts itself like any other: by what is durable (thesis §10.2.1)."""
     raft = core("n1", voters=("n1",))
     time_out(raft)
     assert raft.state.commit_index == 1
@@ -153,7 +153,7 @@ def test_nothing_is_said_in_a_term_before_the_term_is_on_disk() -> None:
 
 
 def test_a_late_word_of_the_disk_does_not_count_for_what_replaced_the_entry() -> None:
-    """An ABA race: the write was of another entry with the same index (failure A10)."""
+    """An ABA race: the write was of another entry with the same index."""
     raft = core("n1", 1, term=2)
     raft.step(append("n2", term=2, prev=(1, 1), terms=(2, 2)))
     old = raft.ready()
@@ -168,7 +168,7 @@ def test_a_late_word_of_the_disk_does_not_count_for_what_replaced_the_entry() ->
 
 
 def test_a_late_word_of_the_disk_does_not_count_for_an_entry_that_came_back() -> None:
-    """Index and term do not tell an entry written first from the same one put back (failure A10).
+    """Index and term do not tell an entry written first from the same one put back.
 
     3@2 is written, then replaced by 2@3, then put back by a leader that never heard of 2@3. While
     the disk has only done the first of the three, its last word is about to remove 3@2 again.

@@ -163,7 +163,7 @@ def test_a_learner_does_not_campaign_but_sticks_to_nobody() -> None:
 
 
 def test_who_was_promised_a_vote_goes_first() -> None:
-    """Else the two would each vote for themselves (failure A12)."""
+    """Else the two would each vote for themselves."""
     raft = bereaved("n2")
     turn(raft, question("n3", "n2"))
 
@@ -174,7 +174,7 @@ def test_who_was_promised_a_vote_goes_first() -> None:
 
 @pytest.mark.parametrize("under_way", [False, True])
 def test_nobody_gives_way_to_one_that_is_no_voter(under_way: bool) -> None:  # noqa: FBT001 - a parameter
-    """It is heard and promised a vote, as a log that lags can't tell; but it may never win (C9)."""
+    """It is heard and promised a vote, as a log that lags can't tell; but it may never win."""
     raft = bereaved("n2")
     if under_way:
         assert asked(raft) == ["n1", "n3"]

@@ -63,7 +63,7 @@ def test_an_answer_is_for_all_older_questions_too() -> None:
 
 
 def test_an_answer_to_an_older_question_releases_no_newer_read() -> None:
-    """Its index may be from before a write that the newer read must see (failure B3)."""
+    """Its index may be from before a write that the newer read must see."""
     raft = following()
     first = asked(raft, "a")
     asked(raft, "b")
@@ -73,7 +73,7 @@ def test_an_answer_to_an_older_question_releases_no_newer_read() -> None:
 
 
 def test_an_answer_of_an_earlier_term_releases_nothing() -> None:
-    """Who was asked may have been deposed since (failures B1, B3)."""
+    """Who was asked may have been deposed since."""
     raft = following()
     number = asked(raft, "a")
     raft.step(append("n3", "n2", term=3, prev=(2, 2)))
@@ -83,7 +83,7 @@ def test_an_answer_of_an_earlier_term_releases_nothing() -> None:
 
 
 def test_an_answer_to_a_former_life_releases_nothing() -> None:
-    """The term is the same after a restart, and so are all names (failure B3)."""
+    """The term is the same after a restart, and so are all names."""
     numbers = set()
     for seed in range(50):
         raft = following()
@@ -134,7 +134,7 @@ def test_nothing_is_asked_in_a_term_that_is_not_on_disk() -> None:
 
 
 def test_a_leader_answers_with_what_a_majority_has_confirmed() -> None:
-    """As for its own reads: after the question came in (failure B1)."""
+    """As for its own reads: after the question came in."""
     raft = leader(1, term=1)
     turn(raft, success("n2", term=2, match_index=2), success("n3", term=2, match_index=2))
 
@@ -163,7 +163,7 @@ def test_a_question_that_comes_during_a_round_waits_for_the_next() -> None:
 
 
 def test_a_leader_that_has_committed_nothing_of_its_term_does_not_answer() -> None:
-    """It does not know yet what its predecessors committed (§8; failure B2)."""
+    """It does not know yet what its predecessors committed (§8)."""
     raft = leader(1, term=1)
 
     step(raft, question("n2", 5))
@@ -194,7 +194,7 @@ def test_a_refused_read_is_handed_back() -> None:
 
 
 def test_a_candidate_that_wins_confirms_its_reads_itself() -> None:
-    """Those that came in while it stood for election are not forgotten (failure B23)."""
+    """Those that came in while it stood for election are not forgotten."""
     network = Network(3)
     name = network.elect()
     (other, *_) = (one for one in network.servers if one != name)

@@ -121,7 +121,7 @@ def test_a_new_voter_stands_for_election_before_the_change_is_committed() -> Non
 
 
 def test_a_server_votes_that_does_not_know_yet_that_it_may() -> None:
-    """Thesis §4.1: whoever asks counts by its own configuration (failure C6)."""
+    """Thesis §4.1: whoever asks counts by its own configuration."""
     raft = member("n4", conf("n1 n2 n3", learners="n4"), 1, term=1)
 
     out = turn(raft, vote_request("n1", "n4", term=2, last=(2, 1)))
@@ -149,7 +149,7 @@ def test_a_server_follows_a_leader_that_it_does_not_know() -> None:
 
 
 def test_learners_count_for_no_commitment() -> None:
-    """Thesis §4.2.1 (failure C5)."""
+    """Thesis §4.2.1."""
     raft = seated(learners="n4 n5 n6")
     raft.propose(b"x")
     turn(raft)
@@ -196,7 +196,7 @@ def test_learners_confirm_no_read() -> None:
 
 @pytest.mark.parametrize("learners", ["n4", ""])
 def test_who_is_no_voter_never_campaigns(learners: str) -> None:
-    """A learner, or a server that its configuration does not name (failure C7)."""
+    """A learner, or a server that its configuration does not name."""
     raft = member("n4", conf("n1 n2 n3", learners=learners), 1, term=1)
 
     out = tick(raft, 10 * raft.state.options.election_ticks_max)
@@ -219,7 +219,7 @@ def test_a_server_without_any_configuration_follows() -> None:
 
 
 def test_a_truncated_configuration_is_taken_back() -> None:
-    """Thesis §4.1: it goes with its entry, and with it what it made of servers (failure C2)."""
+    """Thesis §4.1: it goes with its entry, and with it what it made of servers."""
     raft = member("n4", conf("n1 n2 n3", learners="n4"), 1, term=1)
     promoted = entry(2, 1, conf("n1 n2 n3 n4", outgoing="n1 n2 n3"))
     turn(raft, appended("n1", promoted, target="n4", prev=(1, 1), term=1))
@@ -235,7 +235,7 @@ def test_a_truncated_configuration_is_taken_back() -> None:
 
 
 def test_a_configuration_that_is_replaced_by_another_leaves_no_trace() -> None:
-    """The new leader's is in force at once, in the old one's place (failure C2)."""
+    """The new leader's is in force at once, in the old one's place."""
     raft = member("n1", conf("n1 n2 n3"), 1, JOINT, term=1)
     other = conf("n1 n2 n3", learners="n7")
 
@@ -245,14 +245,14 @@ def test_a_configuration_that_is_replaced_by_another_leaves_no_trace() -> None:
 
 
 def test_a_configuration_is_in_force_again_after_a_restart() -> None:
-    """It is in the log, and the log is on disk (failure C16)."""
+    """It is in the log, and the log is on disk."""
     raft = member("n1", conf("n1 n2 n3"), 1, JOINT, term=1)
 
     assert raft.state.configuration == JOINT
 
 
 def test_a_late_answer_of_a_removed_server_changes_nothing() -> None:
-    """It is no peer any more (failure C17)."""
+    """It is no peer any more."""
     raft = seated()
     raft.change_configuration(conf("n1 n2"))
     everybody_has_all(raft)

@@ -126,7 +126,7 @@ def test_all_die_at_once_and_go_on_from_their_snapshots(seed: int) -> None:
 
 
 def test_what_is_written_behind_a_snapshot_outlives_two_restarts() -> None:
-    """Init: a start must keep its snapshot in mind when it next writes to the disk (failure D4)."""
+    """Init: a start must keep its snapshot in mind when it next writes to the disk."""
     network = cluster()
     commands = fill(network, "first", on=3)
     for word in (b"second", b"third"):
@@ -143,7 +143,7 @@ def test_what_is_written_behind_a_snapshot_outlives_two_restarts() -> None:
 
 @pytest.mark.parametrize("seed", range(4))
 def test_snapshots_are_doubled_delayed_and_out_of_order(seed: int) -> None:
-    """Any mixture of copies, old and new, of snapshots and entries (failures D5, D8)."""
+    """Any mixture of copies, old and new, of snapshots and entries."""
     network = cluster(seed=seed)
     random = Random(seed)
     agree(network, b"0", on=3)

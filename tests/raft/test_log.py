@@ -42,7 +42,7 @@ def test_splice_replaces_only_what_conflicts(
 
 
 def test_what_splice_replaced_is_handed_to_the_disk_again() -> None:
-    """Else the disk would keep what was removed (failure A7)."""
+    """Else the disk would keep what was removed."""
     log = Log(log_of(1, 1, 1))
     assert log.take_unsaved() == []
 
@@ -53,7 +53,7 @@ def test_what_splice_replaced_is_handed_to_the_disk_again() -> None:
 
 
 def test_what_is_spliced_twice_before_the_disk_takes_it_is_handed_over_once() -> None:
-    """One turn of the loop may replace what the same turn had appended (failure A7)."""
+    """One turn of the loop may replace what the same turn had appended."""
     log = Log(log_of(1))
 
     log.splice(log_of(2, 2, 2, first=2))

@@ -1,4 +1,4 @@
-"""A server whose every snapshot is damaged: it votes and stores, and is sent another one (E10)."""
+"""A server whose every snapshot is damaged: it votes and stores, and is sent another one."""
 
 from random import Random
 
@@ -44,7 +44,7 @@ def flagged(match_index: int, needs: int, *, term: int = 1) -> AppendEntriesResp
 
 
 def test_it_votes_by_the_log_that_it_still_has() -> None:
-    """A candidate without what it has acknowledged gets no vote (§5.4.1, failure E10)."""
+    """A candidate without what it has acknowledged gets no vote (§5.4.1)."""
     behind = turn(loser(2, 2), RequestVote("n2", "n1", 3, 6, 2))
     level = turn(loser(2, 2), RequestVote("n2", "n1", 3, 7, 2))
     empty = turn(loser(), RequestVote("n2", "n1", 3, 4, 2))
@@ -54,7 +54,7 @@ def test_it_votes_by_the_log_that_it_still_has() -> None:
 
 
 def test_it_never_stands_for_election() -> None:
-    """Neither by itself nor when a leader asks it to: it could answer nobody (failure E10)."""
+    """Neither by itself nor when a leader asks it to: it could answer nobody."""
     raft = loser(2, 2)
 
     tick(raft, 5 * OPTIONS.election_ticks_max)
@@ -65,7 +65,7 @@ def test_it_never_stands_for_election() -> None:
 
 
 def test_it_stores_and_acknowledges_but_applies_nothing_and_says_what_it_needs() -> None:
-    """Its log counts towards the majority as before (failure E10)."""
+    """Its log counts towards the majority as before."""
     raft = loser(2)
     raft.step(append(term=2, prev=(6, 2), terms=(2,), commit=7))
     ready = raft.ready()
@@ -96,7 +96,7 @@ def test_a_snapshot_of_what_is_lost_ends_it_even_behind_the_commit_index() -> No
 
 
 def test_an_older_snapshot_does_not_help() -> None:
-    """The leader must not take it for the end of the matter (failures D5, E10)."""
+    """The leader must not take it for the end of the matter."""
     raft = loser(2)
     turn(raft, append(term=2, prev=(6, 2), commit=6))
 
@@ -107,7 +107,7 @@ def test_an_older_snapshot_does_not_help() -> None:
 
 
 def test_its_leader_goes_on_sending_entries_beside_the_snapshot() -> None:
-    """Else a leader that needs this vote to commit could never take that snapshot (failure E10)."""
+    """Else a leader that needs this vote to commit could never take that snapshot."""
     raft = leader(1, 1)
     turn(raft, flagged(3, 2, term=2))
 

@@ -94,7 +94,7 @@ def test_the_change_is_complete_when_the_new_configuration_is_committed() -> Non
 
 
 def test_progress_begins_and_ends_with_membership() -> None:
-    """Who comes is sent the entry that names it; who is gone gets nothing more (failure C17)."""
+    """Who comes is sent the entry that names it; who is gone gets nothing more."""
     raft = seated()
     known = raft.state.progress["n2"]
 
@@ -110,7 +110,7 @@ def test_progress_begins_and_ends_with_membership() -> None:
 
 
 def test_no_change_before_an_entry_of_the_own_term_is_committed() -> None:
-    """Else leaders of two terms change side by side (Ongaro's note of 2015; failure C1)."""
+    """Else leaders of two terms change side by side (Ongaro's note of 2015)."""
     raft = leader(1)
 
     assert "of this leader's term is committed" in refusal(raft, conf("n1 n2"))
@@ -120,7 +120,7 @@ def test_no_change_before_an_entry_of_the_own_term_is_committed() -> None:
 
 
 def test_one_change_at_a_time() -> None:
-    """Thesis §4.1; not while it is uncommitted, and not while it is joint (failure C3)."""
+    """Thesis §4.1; not while it is uncommitted, and not while it is joint."""
     raft = seated()
     raft.change_configuration(conf("n1 n2 n3 n4"))
 
@@ -140,7 +140,7 @@ def test_only_a_leader_changes_the_configuration() -> None:
 
 
 def test_no_change_while_the_leadership_is_handed_over() -> None:
-    """Thesis §3.10: nothing is appended that the successor would have to catch up on (C15)."""
+    """Thesis §3.10: nothing is appended that the successor would have to catch up on."""
     raft = seated()
     raft.transfer_leadership("n2")
 
@@ -160,7 +160,7 @@ def test_an_unsound_configuration_is_refused(target: Configuration, reason: str)
 
 
 def test_the_joint_configuration_is_not_left_while_the_leadership_is_handed_over() -> None:
-    """The successor leaves it: it was told to campaign with the log as it is (failure C15)."""
+    """The successor leaves it: it was told to campaign with the log as it is."""
     raft = seated()
     raft.change_configuration(conf("n1 n2 n4"))
     raft.transfer_leadership("n2")
@@ -191,7 +191,7 @@ def test_a_later_leader_leaves_the_joint_configuration() -> None:
 
 
 def test_a_voter_becomes_a_learner_when_the_joint_configuration_is_left() -> None:
-    """Until then its vote counts among the old voters (failure C18)."""
+    """Until then its vote counts among the old voters."""
     raft = seated()
     raft.change_configuration(conf("n1 n2", learners="n3"))
     joint = newest(raft)
@@ -222,7 +222,7 @@ def test_members_are_named_as_long_as_somebody_has_to_reach_them() -> None:
 
 
 def test_the_mark_of_incarnations_never_falls() -> None:
-    """One that was given once is never given again (failures C9, C10)."""
+    """One that was given once is never given again."""
     raft = seated()
     raft.change_configuration(conf("n1 n2 n3", mark=7))
     everybody_has_all(raft)
@@ -235,7 +235,7 @@ def test_the_mark_of_incarnations_never_falls() -> None:
 
 
 def test_a_configuration_written_before_there_was_a_mark_is_read() -> None:
-    """Identity files, logs and snapshots of older versions hold such (failure E15)."""
+    """Identity files, logs and snapshots of older versions hold such."""
     old = encode_configuration(conf("n1 n2"))[:-1]
     old = bytes([old[0] - 1]) + old[1:]  # An array of one element less.
 

@@ -96,7 +96,7 @@ def test_a_removed_leader_hands_over_without_an_election_timeout() -> None:
 
 
 def test_a_removed_server_disturbs_nobody() -> None:
-    """Thesis §4.2.3: it hears nothing more, asks around, and is refused (failures C9, A13)."""
+    """Thesis §4.2.3: it hears nothing more, asks around, and is refused."""
     network = Network(4)
     leader = network.elect()
     removed = next(name for name in sorted(network.servers) if name != leader)
@@ -111,7 +111,7 @@ def test_a_removed_server_disturbs_nobody() -> None:
 
 
 def test_a_removed_server_that_lacks_even_the_joint_entry_disturbs_nobody() -> None:
-    """It was down during the change, and comes back with the old configuration (failure C9)."""
+    """It was down during the change, and comes back with the old configuration."""
     network = Network(4)
     leader = network.elect()
     removed = next(name for name in sorted(network.servers) if name != leader)
@@ -127,7 +127,7 @@ def test_a_removed_server_that_lacks_even_the_joint_entry_disturbs_nobody() -> N
 
 
 def test_a_removed_leader_that_was_cut_off_cannot_win_again() -> None:
-    """What is committed by the new voters is in the way of its log (§5.4.1; failure C8)."""
+    """What is committed by the new voters is in the way of its log (§5.4.1)."""
     network = Network(3)
     old = network.elect()
     network.isolate(old)
@@ -145,7 +145,7 @@ def test_a_removed_leader_that_was_cut_off_cannot_win_again() -> None:
 
 
 def test_a_change_accepted_by_an_isolated_leader_is_taken_back() -> None:
-    """Nobody else has it; a new leader's log replaces it (failures C2, C4)."""
+    """Nobody else has it; a new leader's log replaces it."""
     network = Network(3)
     old = network.elect()
     network.isolate(old)
@@ -184,7 +184,7 @@ def test_the_joint_configuration_is_left_by_whoever_leads_then() -> None:
 
 
 def test_servers_with_different_configurations_do_not_block_each_other() -> None:
-    """Two of six are removed, one unaware, and the leader dies: the rest elects (failure A15)."""
+    """Two of six are removed, one unaware, and the leader dies: the rest elects."""
     network = Network(6)
     leader = network.elect()
     gone = [name for name in sorted(network.servers) if name != leader][:2]

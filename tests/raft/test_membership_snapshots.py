@@ -12,7 +12,7 @@ FINAL = conf("n1 n2 n4")
 
 
 def test_a_snapshot_holds_the_configuration_of_its_place_not_a_later_one() -> None:
-    """A change goes on while it is taken (failure D6)."""
+    """A change goes on while it is taken."""
     raft = member("n2", FIRST, 1, 1, JOINT, 1, FINAL, term=1)
 
     held = [raft.configuration_at(index) for index in range(6)]
@@ -37,7 +37,7 @@ def test_a_configuration_stays_in_force_when_its_entry_is_compacted() -> None:
 
 
 def test_a_configuration_behind_the_snapshot_is_in_force_after_a_restart() -> None:
-    """The log goes on behind the snapshot, with a change (failure C16)."""
+    """The log goes on behind the snapshot, with a change."""
     position = SnapshotPosition(7, 1, JOINT)
 
     raft = member("n2", FIRST, 1, FINAL, term=1, snapshot=position)
@@ -46,7 +46,7 @@ def test_a_configuration_behind_the_snapshot_is_in_force_after_a_restart() -> No
 
 
 def test_a_truncated_configuration_gives_way_to_that_of_the_snapshot() -> None:
-    """There is always one to go back to (failure C2)."""
+    """There is always one to go back to."""
     raft = member("n2", FIRST, 1, FINAL, term=1, snapshot=SnapshotPosition(7, 1, JOINT))
 
     turn(raft, append("n1", "n2", term=2, prev=(8, 1), terms=(2,)))

@@ -77,7 +77,7 @@ def test_a_server_is_caught_that(planted: Bug) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("planted", [*map(bug_named, OF_MEMBERSHIP)], ids=named, indirect=True)
 def test_a_server_is_caught_during_changes_that(planted: Bug) -> None:
-    """The same for the rules of thesis chapter 4, in runs of configuration changes (C1 to C8)."""
+    """The same for the rules of thesis chapter 4, in runs of configuration changes."""
     for seed in range(SEEDS_MAX):
         try:
             Swarm(seed, of_changes=True).run(EVENTS)

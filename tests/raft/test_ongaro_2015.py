@@ -59,7 +59,7 @@ def with_two_leaders(first: str) -> Script:
 
 @SCHEDULES
 def test_the_second_leader_waits_for_an_entry_of_its_own_term(first: str, second: str) -> None:
-    """Then what it did not hear of can never be committed any more (failure C1)."""
+    """Then what it did not hear of can never be committed any more."""
     script = with_two_leaders(first)
 
     refused = play(script, f"change n2 {second}")
@@ -72,7 +72,7 @@ def test_the_second_leader_waits_for_an_entry_of_its_own_term(first: str, second
 
 @SCHEDULES
 def test_the_first_leader_does_not_come_back(first: str, second: str) -> None:
-    """Whoever it asks has a newer log, or is no majority of both sets (failure C1)."""
+    """Whoever it asks has a newer log, or is no majority of both sets."""
     script = with_two_leaders(first)
     play(script, "wait 5\nsettle\npart n1,n4,n5 n2,n3,n6")
     play(script, f"change n2 {second}\nsettle")

@@ -52,7 +52,7 @@ def test_a_pre_vote_is_refused_to_a_log_that_is_behind() -> None:
 
 
 def test_a_pre_vote_is_refused_while_the_leader_is_heard() -> None:
-    """Thesis §4.2.3: a server that was cut off disturbs nobody (failure A13)."""
+    """Thesis §4.2.3: a server that was cut off disturbs nobody."""
     raft = core("n1", term=1)
     turn(raft, append("n3", term=1))
 
@@ -148,7 +148,7 @@ def test_a_transfer_sets_stickiness_aside() -> None:
 
 
 def test_a_leader_without_answers_steps_down_after_one_election_timeout() -> None:
-    """Thesis §6.2: whom nobody answers must not keep its clients waiting (failure A18).
+    """Thesis §6.2: whom nobody answers must not keep its clients waiting.
 
     Counted from the last answer, not from the last time somebody looked.
     """
@@ -178,7 +178,7 @@ def test_a_leader_with_a_quorum_of_answers_stays() -> None:
 
 
 def test_a_leader_that_stepped_down_votes_for_another() -> None:
-    """No memory of its own office keeps it from voting (failure A16)."""
+    """No memory of its own office keeps it from voting."""
     raft = leader()
     for _ in range(OPTIONS.election_ticks_min):
         raft.tick()

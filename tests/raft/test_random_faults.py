@@ -18,8 +18,7 @@ def test_the_invariants_hold_under_all_mixes_of_faults() -> None:
     """Election Safety, Log Matching, Leader Completeness, State Machine Safety (Figure 3).
 
     And what is said to be durable is on the disk; reads see all that was committed before they
-    were asked for; once all is mended, a leader is found and all servers apply the same (failures
-    A1 to A5, A8, A10, B1 to B3).
+    were asked for; once all is mended, a leader is found and all servers apply the same.
     """
     tally: Counter[str] = Counter()
     for seed in range(SEEDS):
@@ -39,7 +38,7 @@ def test_the_invariants_hold_while_servers_come_and_go() -> None:
 
     Two leaders are never elected in a term, though configurations differ; nothing committed is
     lost; changes that were begun are completed or gone; who was removed disturbs nobody; nobody
-    blocks anybody for ever (failures A15, C1 to C9, C15, C17, C18).
+    blocks anybody for ever.
     """
     tally: Counter[str] = Counter()
     for seed in range(SEEDS_OF_CHANGES):

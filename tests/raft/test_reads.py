@@ -30,7 +30,7 @@ def step(raft: Raft, *messages: Message) -> tuple[Released, list[Message]]:
 
 
 def test_a_read_waits_for_a_majority_to_confirm_the_leader() -> None:
-    """Thesis §6.4, step 3: it might have been deposed without knowing (failure B1)."""
+    """Thesis §6.4, step 3: it might have been deposed without knowing."""
     raft = settled()
 
     raft.read_index("a")
@@ -46,9 +46,9 @@ def test_a_read_waits_for_a_majority_to_confirm_the_leader() -> None:
 
 
 def test_a_read_waits_for_an_entry_of_the_own_term() -> None:
-    """Thesis §6.4, step 1: until then the leader does not know what is committed (failure B2).
+    """Thesis §6.4, step 1: until then the leader does not know what is committed.
 
-    The no-op is what ends the wait, even if nobody writes (failure B22).
+    The no-op is what ends the wait, even if nobody writes.
     """
     raft = leader(1, term=1)
 
@@ -63,7 +63,7 @@ def test_a_read_waits_for_an_entry_of_the_own_term() -> None:
 
 
 def test_an_acknowledgement_counts_for_its_own_round_only() -> None:
-    """One of an earlier round was given before the read was asked for (failure B3)."""
+    """One of an earlier round was given before the read was asked for."""
     raft = settled(FIVE)
     raft.read_index("a")
     step(raft)

@@ -117,7 +117,7 @@ def test_a_removed_leader_that_can_not_hand_over_steps_down_all_the_same() -> No
 
 
 def test_a_removed_leader_never_campaigns_again() -> None:
-    """It knows the change to be committed (failure C8)."""
+    """It knows the change to be committed."""
     raft = seated()
     raft.change_configuration(conf("n2 n3"))
     everybody_has_all(raft)
@@ -214,7 +214,7 @@ def test_who_is_about_to_be_removed_campaigns_without_counting_itself() -> None:
 
 
 def test_a_removed_server_is_heard_until_the_change_is_committed_and_not_after() -> None:
-    """Its vote, or its lead, may be needed as long; later it only disturbs (failure C9)."""
+    """Its vote, or its lead, may be needed as long; later it only disturbs."""
     joint = conf("n2#1 n3#1 n4#2", outgoing="n1#1 n2#1 n3#1", mark=2)
     final = conf("n2#1 n3#1 n4#2", mark=2)
     raft = member("n2#1", conf("n1#1 n2#1 n3#1", mark=1), 1, joint, final, term=1)
@@ -257,7 +257,7 @@ def test_a_server_listens_to_members_that_it_has_not_heard_of_yet() -> None:
 
 
 def test_a_removed_incarnation_stays_out_though_nobody_names_it() -> None:
-    """The mark stands for all that are gone (failures C9, C10)."""
+    """The mark stands for all that are gone."""
     raft = member("n1#1", conf("n1#1 n2#5", mark=5), 1, term=1)
 
     heard = [name for name in ("n2#1", "n3#1", "n3#5", "n3#6") if may_take_part(raft.state, name)]

@@ -81,7 +81,7 @@ def test_only_a_conflict_removes_entries(
 
 
 def test_a_delayed_append_does_not_shorten_the_log() -> None:
-    """A late repeat leaves newer entries, which may be acknowledged, in place (failure A5)."""
+    """A late repeat leaves newer entries, which may be acknowledged, in place."""
     raft = core("n1", 1, term=1)
     turn(raft, append(term=1, prev=(1, 1), terms=(1, 1, 1)))
 
@@ -118,7 +118,7 @@ def test_a_follower_never_commits_beyond_what_matches_the_leader() -> None:
 
 
 def test_a_server_without_room_stores_no_commands() -> None:
-    """It takes a leader's no-op, and claims nothing that it did not store (failure E9)."""
+    """It takes a leader's no-op, and claims nothing that it did not store."""
     raft = core("n1", 1, term=1)
     raft.state.has_room = False
     full = append(term=2, prev=(1, 1), terms=(2, 2), commit=3)
@@ -156,7 +156,7 @@ def test_commit_index_never_falls() -> None:
 
 
 def test_a_leader_commit_beyond_the_log_is_no_reason_to_fall_over() -> None:
-    """As after a loss of the follower's log: it answers, and commits only what it has (A8)."""
+    """As after a loss of the follower's log: it answers, and commits only what it has."""
     raft = core("n1", 1, term=1)
 
     (answer,) = turn(raft, append(term=1, prev=(9, 1), commit=9))
@@ -167,7 +167,7 @@ def test_a_leader_commit_beyond_the_log_is_no_reason_to_fall_over() -> None:
 
 
 def test_an_append_from_before_the_commit_index_is_answered_with_what_is_committed() -> None:
-    """A repeat that begins long ago neither replaces nor doubles what is committed (failure A6)."""
+    """A repeat that begins long ago neither replaces nor doubles what is committed."""
     raft = core("n1", 1, 1, 1, term=1)
     turn(raft, append(term=1, prev=(3, 1), commit=3))
 

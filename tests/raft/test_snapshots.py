@@ -101,7 +101,7 @@ def test_a_follower_whose_next_entry_is_gone_is_in_need_of_a_snapshot() -> None:
 
 
 def test_heartbeats_of_a_waiting_follower_do_not_end_its_wait() -> None:
-    """It hears its leader, and goes on needing the snapshot (failure D9)."""
+    """It hears its leader, and goes on needing the snapshot."""
     raft = compacted_leader()
     turn(raft, rejection("n2", term=2, prev=5, conflict=(0, 1)))
 
@@ -133,7 +133,7 @@ def test_a_number_beyond_the_log_is_not_believed() -> None:
 
 
 def test_a_snapshot_replaces_a_log_that_does_not_lead_up_to_it() -> None:
-    """Figure 13, rule 7: the whole log goes (failures D2, D3)."""
+    """Figure 13, rule 7: the whole log goes."""
     raft = follower(1, 1, 1, commit=1, term=3)
     turn(raft, install_message(5, 2, leader_term=3))
 
@@ -159,7 +159,7 @@ def test_a_snapshot_keeps_the_entries_behind_it_where_the_log_agrees() -> None:
 
 
 def test_entries_that_the_disk_never_got_do_not_leave_a_gap_in_its_log() -> None:
-    """What is compacted before it was written needs a new base on disk (failure D4)."""
+    """What is compacted before it was written needs a new base on disk."""
     raft = follower(1, commit=1, term=1)
     raft.step(append(term=1, prev=(1, 1), terms=(1, 1, 1)))
 
@@ -171,7 +171,7 @@ def test_entries_that_the_disk_never_got_do_not_leave_a_gap_in_its_log() -> None
 
 
 def test_an_old_snapshot_changes_nothing_and_is_still_answered() -> None:
-    """The log is further already; the leader must learn of it (failure D5)."""
+    """The log is further already; the leader must learn of it."""
     raft = follower(1, 1, 1, commit=3, term=1)
 
     assert not raft.install_snapshot(position(2, 1))
@@ -181,7 +181,7 @@ def test_an_old_snapshot_changes_nothing_and_is_still_answered() -> None:
 
 
 def test_an_append_that_reaches_behind_the_base_is_answered_with_the_commit_index() -> None:
-    """Entries below the base are not looked at, and not appended twice (failure A6)."""
+    """Entries below the base are not looked at, and not appended twice."""
     raft = follower(1, commit=1, term=2)
     raft.install_snapshot(position(5, 2))
     turn(raft)
@@ -228,7 +228,7 @@ def test_a_leader_of_an_older_term_learns_that_its_time_is_over() -> None:
 
 
 def test_a_chunk_is_a_sign_of_life_of_the_leader() -> None:
-    """A long transfer is no silence (failure D10)."""
+    """A long transfer is no silence."""
     raft = core("n1", 1, term=3)
 
     for _ in range(10):
@@ -240,7 +240,7 @@ def test_a_chunk_is_a_sign_of_life_of_the_leader() -> None:
 
 
 def test_a_restart_goes_on_from_the_snapshot_and_the_log_behind_it() -> None:
-    """Nothing below the base is applied again (failure D13)."""
+    """Nothing below the base is applied again."""
     raft = Raft(
         "n1",
         Configuration(voters=("n1",)),
@@ -259,7 +259,7 @@ def test_a_restart_goes_on_from_the_snapshot_and_the_log_behind_it() -> None:
 
 
 def test_a_configuration_in_the_snapshot_replaces_what_the_log_had() -> None:
-    """Membership comes from the snapshot, not from how the cluster began (failures C16, D6)."""
+    """Membership comes from the snapshot, not from how the cluster began."""
     raft = follower(1, commit=1, term=2)
     others = Configuration(voters=("n1", "n2", "n4"))
 

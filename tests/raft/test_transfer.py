@@ -41,7 +41,7 @@ def test_a_target_that_has_everything_is_told_to_campaign_at_once() -> None:
 
 
 def test_a_target_that_lags_is_brought_up_to_date_first() -> None:
-    """Thesis §3.10, step 2: else it could not win (failure C13)."""
+    """Thesis §3.10, step 2: else it could not win."""
     raft = settled()
 
     raft.transfer_leadership("n3")
@@ -51,7 +51,7 @@ def test_a_target_that_lags_is_brought_up_to_date_first() -> None:
 
 
 def test_a_leader_takes_no_proposals_while_it_hands_over() -> None:
-    """Thesis §3.10, step 1; the caller sees it and answers, nothing is dropped (failure C14)."""
+    """Thesis §3.10, step 1; the caller sees it and answers, nothing is dropped."""
     raft = settled()
     raft.transfer_leadership("n3")
 
@@ -61,7 +61,7 @@ def test_a_leader_takes_no_proposals_while_it_hands_over() -> None:
 
 
 def test_a_transfer_ends_after_an_election_timeout_and_proposals_go_on() -> None:
-    """Thesis §3.10: the target may be dead (failures C13, C15)."""
+    """Thesis §3.10: the target may be dead."""
     raft = settled()
     raft.transfer_leadership("n3")
 
@@ -175,7 +175,7 @@ def test_the_best_target_is_no_voter_that_leaves_while_another_is_there() -> Non
 
 
 def test_the_best_target_is_one_whose_disk_is_in_order() -> None:
-    """Else the next leader would have to hand over as well (failures E9, E14)."""
+    """Else the next leader would have to hand over as well."""
     raft = settled()
     assert transfer.best_target(raft.state) == "n2"
 
@@ -187,7 +187,7 @@ def test_the_best_target_is_one_whose_disk_is_in_order() -> None:
 
 
 def test_a_server_whose_disk_hangs_stands_for_no_election() -> None:
-    """It could not write its own vote down (failure E14)."""
+    """It could not write its own vote down."""
     raft = core("n2", 1, term=1)
     raft.state.is_disk_stuck = True
 

@@ -23,7 +23,7 @@ print(json.dumps([run_seed(seed, options).trace_hash for seed in json.loads(sys.
 
 @pytest.mark.processes
 def test_a_seed_is_a_run_whatever_the_hash_seed() -> None:
-    """The same events at the same microseconds, in other processes too (failure B10)."""
+    """The same events at the same microseconds, in other processes too."""
     told = {
         subprocess.run(
             [sys.executable, "-c", PROGRAM, json.dumps(SEEDS)],

@@ -49,7 +49,7 @@ def test_a_request_that_is_held_for_longer_is_found_out(monkeypatch: pytest.Monk
 
 
 def test_a_request_that_a_node_forgets_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nobody waits for it any more, and its client never hears of it (failure C14)."""
+    """Nobody waits for it any more, and its client never hears of it."""
     cluster = cluster_that_waits()
     for name in cluster.names:
         monkeypatch.setattr(cluster.process(name).server.router, "_give_up", lambda *_: None)

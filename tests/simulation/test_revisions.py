@@ -163,7 +163,6 @@ def page(at_rev: int, **shown: int) -> Operation:
 
 
 def test_a_page_shows_one_revision_and_always_the_same() -> None:
-    """Failure B7."""
     assert revision_errors([page(5, a=3, b=5), page(5, a=3, b=5), page(4, a=3)]) == []
     assert "shows later ones" in revision_errors([page(5, a=6)])[0]
     assert "has changed" in revision_errors([page(5, a=3, b=5), page(5, b=5)])[0]

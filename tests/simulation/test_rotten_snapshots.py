@@ -88,7 +88,7 @@ def sent_another(cluster: SimulatedCluster, name: str, *, written: bool) -> Inde
 
 
 def test_a_log_restarts_where_the_kernel_alone_knows_of_it() -> None:
-    """Killed before the sync, it is read back all the same (failure E10; seed 30000249)."""
+    """Killed before the sync, it is read back all the same (seed 30000249)."""
     cluster, name = with_a_snapshot()
     restarted = sent_another(cluster, name, written=True)
     older, newest = cluster.hosts[name].snapshots()
@@ -104,7 +104,7 @@ def test_a_log_restarts_where_the_kernel_alone_knows_of_it() -> None:
 
 
 def test_a_restart_that_was_never_written_excuses_nobody() -> None:
-    """What stands in for the snapshot is all there, and must do (failure E10)."""
+    """What stands in for the snapshot is all there, and must do."""
     cluster, name = with_a_snapshot()
     sent_another(cluster, name, written=False)
     older, _ = cluster.hosts[name].snapshots()
@@ -121,7 +121,7 @@ def test_an_older_snapshot_and_the_log_behind_it_must_do(
     frees_too_much: bool,  # noqa: FBT001 - the case
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Whoever freed that log and starts without is found out (failure E10).
+    """Whoever freed that log and starts without is found out.
 
     Segments go as wholes, so too much is asked to be freed before too much is gone.
     """

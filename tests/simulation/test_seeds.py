@@ -43,8 +43,7 @@ def test_promises_are_kept_in_the_worlds_of_these_seeds(part: int) -> None:
 
     After each turn and frame the invariants of ``simulation.checks`` hold too: one leader per
     term, votes and acknowledgements durable before they leave, a majority's disks behind each
-    commit (failures A1, A3, A4, A5, A9, A10, B1, B2, B6, B19, C14, D1 to D5, D7 to D9, D11, D13,
-    E2, E4, E6, E7, E10, E11, E12).
+    commit.
 
     Every point where faults are forced must be reached: what never happens is a hole in the
     simulator.
@@ -202,7 +201,7 @@ def power_cut_of_all(seed: int, *, honest_disks: bool) -> list[str]:
 
 @pytest.mark.parametrize("seed", [1, 2])
 def test_control_disks_that_only_claim_to_sync_lose_writes_and_the_judge_says_so(seed: int) -> None:
-    """With fsync a no-op and the cache dropped, acknowledged writes are gone (failure E7).
+    """With fsync a no-op and the cache dropped, acknowledged writes are gone.
 
     The same run with honest disks keeps all. If this finds nothing, no other test here proves
     anything.

@@ -17,7 +17,7 @@ SEEDS = range(1, 5)
 
 
 def test_what_is_sent_again_is_done_once() -> None:
-    """Over whatever strikes; and much is sent again, or this would tell nothing (failure B6)."""
+    """Over whatever strikes; and much is sent again, or this would tell nothing."""
     found = [run_seed(seed, WORLD) for seed in SEEDS]
 
     assert [outcome.failure for outcome in found if not outcome.ok] == []

@@ -77,7 +77,7 @@ def test_failures_are_of_one_kind_whatever_their_numbers() -> None:
 
 
 def test_a_planted_bug_is_found_shrunk_and_repeated(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Votes that leave before the disk has them (failure A1)."""
+    """Votes that leave before the disk has them."""
 
     def hold_nothing_back(cycle: raft_driver.RaftDriver, made: Ready) -> None:
         cycle._outbox.add_messages(made.after_persist)

@@ -96,7 +96,7 @@ def test_a_series_ends_with_its_tally(capsys: Captured) -> None:
 def test_a_seed_that_fails_says_how_to_repeat_it(
     capsys: Captured, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Votes leave before the disk has them (failure A1)."""
+    """Votes leave before the disk has them."""
 
     def hold_nothing_back(cycle: raft_driver.RaftDriver, made: Ready) -> None:
         cycle._outbox.add_messages(made.after_persist)

@@ -16,7 +16,7 @@ SEEDS_MAX = 40
 
 
 def test_watchers_are_told_what_the_log_has_done() -> None:
-    """Over crashes, cuts and snapshots, from node to node (failures B14, B15, B16)."""
+    """Over crashes, cuts and snapshots, from node to node."""
     outcomes = [run_seed(seed, WATCHED) for seed in range(1, 7)]
 
     assert [outcome.detail for outcome in outcomes] == [""] * 6

@@ -46,7 +46,7 @@ def cut_at_every_step(
 
 
 def test_bootstrap_interrupted_anywhere_is_completed_by_the_next() -> None:
-    """Killed midway and repeated, ``up`` goes on; until then nothing can be opened (failure E8)."""
+    """Killed midway and repeated, ``up`` goes on; until then nothing can be opened."""
     count = 0
 
     for disk in cut_at_every_step(lambda disk: make(DIRECTORY, disk)):
@@ -108,7 +108,7 @@ def lost_promise(disk: SimulatedDisk, writing: _Writing) -> str:
 
 
 def test_no_promised_write_is_lost_at_any_power_cut() -> None:
-    """Whatever survives of the unsynced, across rolls to new segments (failures E1, E4, E7, E8)."""
+    """Whatever survives of the unsynced, across rolls to new segments."""
     writing = _Writing()
     count = 0
 
@@ -120,7 +120,7 @@ def test_no_promised_write_is_lost_at_any_power_cut() -> None:
 
 
 def test_the_same_power_cuts_lose_writes_if_fsync_does_nothing() -> None:
-    """The control: with a disk that lies, the test above must fail (failure E7)."""
+    """The control: with a disk that lies, the test above must fail."""
     writing = _Writing(ignore_syncs=True)
 
     lost = [lost_promise(disk, writing) for disk in cut_at_every_step(writing)]
@@ -129,7 +129,7 @@ def test_the_same_power_cuts_lose_writes_if_fsync_does_nothing() -> None:
 
 
 def test_a_killed_process_loses_nothing_that_was_written() -> None:
-    """Not even under durability ``os``: the kernel has it (failure E12)."""
+    """Not even under durability ``os``: the kernel has it."""
     disk = SimulatedDisk()
     make(DIRECTORY, disk, segment_bytes=4096)
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096, durability="os")

@@ -42,7 +42,7 @@ def many_segments() -> SimulatedDisk:
 
 
 def test_a_frame_from_another_history_does_not_fit_the_chain() -> None:
-    """Right file, right number, right checksum, and yet stale: a lost write (failure E11)."""
+    """Right file, right number, right checksum, and yet stale: a lost write."""
     one = written_disk([batch(entry(i, data=b"a")) for i in range(1, 5)])
     two = written_disk([batch(entry(i, data=b"b")) for i in range(1, 5)])
     mine, theirs = one.content(segment_path()), two.content(segment_path())
@@ -57,7 +57,7 @@ def test_a_frame_from_another_history_does_not_fit_the_chain() -> None:
 
 
 def test_a_frame_written_to_the_wrong_place_is_refused() -> None:
-    """A misdirected write is as wrong as a changed one (failure E11)."""
+    """A misdirected write is as wrong as a changed one."""
     disk = written_disk([batch(entry(i)) for i in range(1, 6)])
     data = disk.content(segment_path())
     offsets = frame_offsets(data)
@@ -75,7 +75,7 @@ def test_a_frame_written_to_the_wrong_place_is_refused() -> None:
 @pytest.mark.parametrize("length", [8192, 2**28 + 1, 2**31, 2**32 - 1])
 @pytest.mark.parametrize("checked", [True, False])
 def test_an_absurd_length_reserves_no_memory(length: int, *, checked: bool) -> None:
-    """With and without a right checksum (failure E5)."""
+    """With and without a right checksum."""
     disk = written_disk([batch(entry(1), term=1)])
     data = bytearray(disk.content(segment_path()))
     at = frame_offsets(bytes(data))[-2]

@@ -64,7 +64,7 @@ def many_segments() -> SimulatedDisk:
 def test_a_directory_of_another_is_refused_and_not_touched(
     cluster_id: str, node_id: str, incarnation: int, says: str
 ) -> None:
-    """Swapped or copied directories are found before anything is written (failure C11)."""
+    """Swapped or copied directories are found before anything is written."""
     disk = written_disk([batch(entry(1), term=1)])
     changes = disk.calls.copy()
 
@@ -75,7 +75,7 @@ def test_a_directory_of_another_is_refused_and_not_touched(
 
 
 def test_an_empty_or_missing_directory_never_becomes_a_node_by_opening(tmp_path: Path) -> None:
-    """A node that lost its state could vote twice in a term (failures A2, C10)."""
+    """A node that lost its state could vote twice in a term."""
     for directory in (tmp_path, tmp_path / "missing"):
         with pytest.raises(WrongDirectory, match="holds no state of a node"):
             reopen(str(directory))
@@ -129,7 +129,7 @@ def test_any_missing_segment_is_noticed_the_last_one_too() -> None:
 
 
 def test_segments_of_others_and_under_wrong_names_are_refused() -> None:
-    """A misplaced file is as wrong as a damaged one (failures C11, E11)."""
+    """A misplaced file is as wrong as a damaged one."""
     disk = many_segments()
     first, second = disk.content(segment_path(1)), disk.content(segment_path(2))
     other = SimulatedDisk()
@@ -148,7 +148,7 @@ def test_segments_of_others_and_under_wrong_names_are_refused() -> None:
 
 
 def test_an_older_copy_of_a_segment_does_not_fit_the_next_one() -> None:
-    """The chain of checksums finds state put back from a backup (failure E11)."""
+    """The chain of checksums finds state put back from a backup."""
     early = written_disk([batch(entry(1, data=bytes(900)), term=1)], segment_bytes=4096)
     mixed = many_segments()
     mixed.put(segment_path(1), early.content(segment_path(1)))
@@ -168,7 +168,7 @@ def test_an_older_copy_of_a_segment_does_not_fit_the_next_one() -> None:
 
 
 def test_a_changed_byte_in_any_segment_is_noticed() -> None:
-    """Wherever it is: refused, or what it hits has no meaning (failure E2)."""
+    """Wherever it is: refused, or what it hits has no meaning."""
     disk = many_segments()
     whole = recovered_from(copy_of(disk))
     for number in (1, 2, 3):
@@ -243,7 +243,7 @@ def test_under_os_a_clean_end_outlives_the_boot() -> None:
 
 @pytest.mark.parametrize("durability", ["os", "fsync"])
 def test_under_os_another_boot_is_refused_after_any_other_end(durability: Durability) -> None:
-    """What the kernel had not yet written is gone, votes among it (failure A2)."""
+    """What the kernel had not yet written is gone, votes among it."""
     disk = written_disk([])
     wal, _ = reopen(DIRECTORY, disk, durability="os")
     append(wal, batch(entry(1), term=1))
@@ -316,7 +316,7 @@ def test_an_identity_is_readable_by_people() -> None:
 
 
 def test_a_second_process_is_told_who_has_the_directory(tmp_path: Path) -> None:
-    """And the lock goes with the process, however it ends (failure E13)."""
+    """And the lock goes with the process, however it ends."""
     make(str(tmp_path))
     program = (
         "import sys; from tests.storage.builders import reopen; "

@@ -54,7 +54,7 @@ class Filling:
 def test_after_a_failed_call_nothing_is_written_and_nothing_promised_is_lost(
     call: str, code: int, after: int
 ) -> None:
-    """A second fsync that succeeds proves nothing, so there is none (failures E6, E9)."""
+    """A second fsync that succeeds proves nothing, so there is none."""
     disk = SimulatedDisk()
     wal = opened(disk)
     disk.fail(call, code, after=after)
@@ -86,7 +86,7 @@ def test_after_a_failed_call_nothing_is_written_and_nothing_promised_is_lost(
 def test_a_restart_after_any_failed_call_keeps_what_it_promises_then(
     call: str, code: int, after: int
 ) -> None:
-    """The cache may hold what the disk never got; nothing may be built on that (failure E6)."""
+    """The cache may hold what the disk never got; nothing may be built on that."""
     disk = SimulatedDisk()
     filling = Filling(opened(disk))
     disk.fail(call, code, after=after)
@@ -103,7 +103,7 @@ def test_a_restart_after_any_failed_call_keeps_what_it_promises_then(
 
 
 def test_what_a_failed_fsync_left_in_the_cache_is_written_again() -> None:
-    """Linux calls such bytes clean: they read well and would be gone after a power cut (E6)."""
+    """Linux calls such bytes clean: they read well and would be gone after a power cut."""
     disk = SimulatedDisk()
     wal = opened(disk)
     append(wal, batch(entry(1), term=1))
@@ -124,7 +124,7 @@ def test_what_a_failed_fsync_left_in_the_cache_is_written_again() -> None:
     ("call", "after"), [("write", 0), ("write", 1), ("sync", 0), ("sync", 1), ("sync_directory", 0)]
 )
 def test_a_start_that_fails_leaves_nothing_of_a_torn_write_for_later(call: str, after: int) -> None:
-    """Zeros may be in the cache alone: the disk then keeps what they were to clear (failure E6)."""
+    """Zeros may be in the cache alone: the disk then keeps what they were to clear."""
     disk = SimulatedDisk()
     wal = opened(disk, segment_bytes=8192)
     append(wal, batch(entry(1), term=1))
@@ -146,7 +146,7 @@ def test_a_start_that_fails_leaves_nothing_of_a_torn_write_for_later(call: str, 
 
 
 def test_a_full_disk_is_noticed_while_there_is_room_for_votes() -> None:
-    """Mutations are refused in time, votes still go in, and space brings all back (failure E9)."""
+    """Mutations are refused in time, votes still go in, and space brings all back."""
     disk = SimulatedDisk(capacity_bytes=4096 * 3)
     wal = opened(disk)
     index = 0
@@ -172,7 +172,7 @@ def test_a_full_disk_is_noticed_while_there_is_room_for_votes() -> None:
 
 
 def test_a_node_whose_disk_ran_full_starts_again() -> None:
-    """Full to the last sector: it stops, and starts even before space is freed (failure E9)."""
+    """Full to the last sector: it stops, and starts even before space is freed."""
     disk = SimulatedDisk(capacity_bytes=4096 * 3)
     wal = opened(disk)
     filling = Filling(wal)

@@ -1,7 +1,7 @@
 """The format on disk: files of each version stay readable, and the page on it tells the truth.
 
 A change that makes these tests fail needs a new format version, and golden files of its own beside
-the old ones (failure E15).
+the old ones.
 """
 
 import re

@@ -1,4 +1,4 @@
-"""A node whose state is gone, or may be, never goes on as its former self (failure C10)."""
+"""A node whose state is gone, or may be, never goes on as its former self."""
 
 from typing import Final
 
@@ -65,7 +65,7 @@ def test_a_new_incarnation_begins_with_nothing_that_a_former_one_left() -> None:
 
 
 def test_interrupted_at_any_change_it_begins_all_the_same() -> None:
-    """Until the identity is there, the former state is; after that, none of it is (C10)."""
+    """Until the identity is there, the former state is; after that, none of it is."""
     change = 0
     outcomes = set()
     while True:
@@ -138,7 +138,6 @@ def test_a_log_on_disk_is_not_forgotten_in_memory() -> None:
 
 
 def test_a_directory_serves_one_process_also_in_memory() -> None:
-    """Failure E13."""
     disk = SimulatedDisk()
     lock_for_memory(DIRECTORY, **OWNER, files=disk)
 

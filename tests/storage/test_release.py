@@ -78,7 +78,7 @@ def test_only_whole_segments_up_to_the_index_go() -> None:
 
 
 def test_the_segment_in_use_never_goes() -> None:
-    """It holds term and vote, whatever entries are gone (failure A2)."""
+    """It holds term and vote, whatever entries are gone."""
     disk = SimulatedDisk()
     wal = opened(disk)
     for i in range(1, 16):
@@ -173,7 +173,7 @@ def test_a_snapshot_behind_the_restart_of_another_term_is_refused() -> None:
 
 @pytest.mark.parametrize("missing", [1, 2, 3, 4])
 def test_a_missing_segment_is_noticed_though_some_may_be_gone(missing: int) -> None:
-    """Only what a snapshot stands for may be missing, and only at the front (failure D4)."""
+    """Only what a snapshot stands for may be missing, and only at the front."""
     disk = SimulatedDisk()
     wal = opened(disk)
     for i in range(1, 12):
@@ -189,7 +189,7 @@ def test_a_missing_segment_is_noticed_though_some_may_be_gone(missing: int) -> N
 
 
 def test_a_segment_of_an_older_history_does_not_pass_for_the_first() -> None:
-    """The header says where the log stood; the segment before must have led there (E11)."""
+    """The header says where the log stood; the segment before must have led there."""
     disk = SimulatedDisk()
     wal = opened(disk)
     for i in range(1, 7):
@@ -207,7 +207,7 @@ def test_a_segment_of_an_older_history_does_not_pass_for_the_first() -> None:
 
 
 def test_a_segment_that_claims_another_place_in_the_log_is_refused() -> None:
-    """One day it may be the first that is left, and its word the only one (failure D4)."""
+    """One day it may be the first that is left, and its word the only one."""
     disk = SimulatedDisk()
     wal = opened(disk)
     for i in range(1, 5):
@@ -234,7 +234,7 @@ def test_a_segment_that_claims_another_place_in_the_log_is_refused() -> None:
 
 
 def test_a_first_segment_without_term_and_vote_is_refused() -> None:
-    """A node that forgot its vote could vote twice (failure A2)."""
+    """A node that forgot its vote could vote twice."""
     disk = SimulatedDisk()
     opened(disk).close(clean=True)
     data = disk.content(segment_path())
@@ -255,7 +255,7 @@ def test_a_first_segment_without_term_and_vote_is_refused() -> None:
 
 @pytest.mark.parametrize("gone", ["identity alone", "identity and most of the log"])
 def test_a_used_directory_is_never_made_anew(gone: str) -> None:
-    """Its first segment may be gone for good reasons; its data is still somebody's (C11)."""
+    """Its first segment may be gone for good reasons; its data is still somebody's."""
     disk = SimulatedDisk()
     wal = opened(disk)
     for i in range(1, 12):

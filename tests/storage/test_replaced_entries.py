@@ -68,7 +68,7 @@ def test_a_log_without_its_snapshots_begins_behind_an_entry_that_counts(first: i
     """A segment can begin behind an entry that a later leader replaced (Figure 2, receiver rule 3).
 
     Once all before it was freed and every snapshot is damaged, the log begins there all the same,
-    with the entry that took that place: its node did not start, as a defect (failure E10; simulated
+    with the entry that took that place: its node did not start, as a defect (simulated
     seed 7002876).
     """
     for covered in range(first, 13):
@@ -89,7 +89,7 @@ def test_a_log_without_its_snapshots_begins_behind_an_entry_that_counts(first: i
 
 
 def test_a_log_that_ends_before_where_it_begins_is_refused_without_a_snapshot() -> None:
-    """Nobody freed anything before the log was that long: the rest of it is gone (failure D4)."""
+    """Nobody freed anything before the log was that long: the rest of it is gone."""
     disk = SimulatedDisk()
     make(DIRECTORY, disk, segment_bytes=SEGMENT_BYTES)
     wal = reopen(DIRECTORY, disk, segment_bytes=SEGMENT_BYTES)[0]

@@ -95,7 +95,7 @@ def wrong_snapshot(disk: SimulatedDisk, recovered: Recovered) -> str:
 
 
 def test_no_promise_is_lost_at_any_power_cut() -> None:
-    """While snapshots are written, named, replaced and stand for log (failures D3, D4, D7, D13)."""
+    """While snapshots are written, named, replaced and stand for log."""
     living = _Living()
     steps = 0
     bases = set()
@@ -133,7 +133,7 @@ class _LyingDisk(SimulatedDisk):
 def test_the_same_power_cuts_lose_promises_on_a_disk_that_lies(
     lies_about: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The control: no fsync of the file, or none of the directory, is found (failures D7, E8)."""
+    """The control: no fsync of the file, or none of the directory, is found."""
     living = _Living()
     monkeypatch.setattr(_LyingDisk, "lies_about", lies_about)
 
@@ -214,7 +214,7 @@ class _Installing:
 
 @pytest.mark.parametrize("tail", [0, 4, 8, 9, 20])
 def test_a_crash_at_any_step_of_an_install_leaves_the_old_log_or_the_snapshot(tail: int) -> None:
-    """Never both, with a conflicting tail that would ask for a snapshot for ever (D2, D3, D4)."""
+    """Never both, with a conflicting tail that would ask for a snapshot for ever."""
     installing = _Installing(tail=tail, more=3)
     seen = set()
 
@@ -288,7 +288,7 @@ def interrupted(prepare: Callable[[], SimulatedDisk]) -> int:
 
 
 def test_an_opening_that_falls_back_can_be_interrupted_anywhere() -> None:
-    """A damaged snapshot is set aside, what was begun is removed, again and again (failure E10)."""
+    """A damaged snapshot is set aside, what was begun is removed, again and again."""
 
     def prepare() -> SimulatedDisk:
         disk = SimulatedDisk()
@@ -305,7 +305,7 @@ def test_an_opening_that_falls_back_can_be_interrupted_anywhere() -> None:
 
 
 def test_an_opening_that_restarts_the_log_can_be_interrupted_anywhere() -> None:
-    """The restart is durable before an entry can follow there (failures D2, D4)."""
+    """The restart is durable before an entry can follow there."""
 
     def prepare() -> SimulatedDisk:
         disk = SimulatedDisk()

@@ -49,7 +49,7 @@ def refused(data: bytes) -> bool:
 
 @pytest.mark.parametrize("pattern", [0xFF, *(1 << bit for bit in range(8))])
 def test_no_changed_byte_goes_unseen(pattern: int) -> None:
-    """Header, members, lengths, checks, payloads, trailer: all of them (failure E10)."""
+    """Header, members, lengths, checks, payloads, trailer: all of them."""
     data = small_file()
     assert not refused(data), "the control: unchanged, it is read"
 
@@ -71,7 +71,7 @@ def test_no_missing_or_added_byte_goes_unseen() -> None:
 
 
 def test_a_chunk_in_another_place_or_of_another_file_does_not_fit() -> None:
-    """A stale or misplaced block has a checksum of its own that is right (failure E11)."""
+    """A stale or misplaced block has a checksum of its own that is right."""
     disk = empty_disk()
     same = [b"a" * CHUNK_BYTES, b"b" * CHUNK_BYTES, b"b" * CHUNK_BYTES]
     mine = disk.content(take(disk, 7, slices=same).path)
@@ -98,7 +98,7 @@ def test_a_chunk_in_another_place_or_of_another_file_does_not_fit() -> None:
 
 @pytest.mark.parametrize("length", [CHUNK_BYTES + 1, 2**31 - 1, 2**31, 2**32 - 1])
 def test_an_absurd_length_reserves_no_memory(length: int) -> None:
-    """Of a chunk, and of the header (failure E5)."""
+    """Of a chunk, and of the header."""
     data = bytearray(small_file())
     header_bytes = len(encode_snapshot_header(CLUSTER_ID, meta(7)))
     for offset in (header_bytes, 36):
@@ -158,7 +158,7 @@ def flipped(disk: SimulatedDisk, path: str, *, at: float = 0.5) -> SimulatedDisk
 
 @pytest.mark.parametrize("at", [0.0, 0.001, 0.01, 0.3, 0.9, 0.999])
 def test_a_damaged_newest_snapshot_costs_nothing_but_time(at: float) -> None:
-    """The older one and the log since it stand in, and the damaged one is kept (failure E10)."""
+    """The older one and the log since it stand in, and the damaged one is kept."""
     disk = flipped(node_with_two_snapshots(), path_of(30), at=at)
     bad = disk.content(path_of(30))
 
@@ -203,7 +203,7 @@ def test_a_first_snapshot_that_rots_leaves_the_whole_log() -> None:
 
 @pytest.mark.parametrize("what", ["damaged", "missing"])
 def test_a_node_without_any_sound_snapshot_never_votes(what: str) -> None:
-    """Its log begins in the middle; it says which file, and changes nothing (failures D4, E10)."""
+    """Its log begins in the middle; it says which file, and changes nothing."""
     disk = node_with_two_snapshots()
     if what == "damaged":
         disk = flipped(flipped(disk, path_of(30)), path_of(20))
@@ -224,7 +224,7 @@ def test_a_node_without_any_sound_snapshot_never_votes(what: str) -> None:
 
 
 def test_a_node_without_any_sound_snapshot_may_ask_another_node_for_one() -> None:
-    """Term, vote and log are whole; what it must not do until then, it is told (failure E10)."""
+    """Term, vote and log are whole; what it must not do until then, it is told."""
     sound = node_with_two_snapshots()
     disk = flipped(flipped(sound, path_of(30)), path_of(20))
 
@@ -255,7 +255,7 @@ def test_who_could_send_a_snapshot_is_told_by_the_newest_configuration(
     changes: list[tuple[str, ...]],
     others: bool,  # noqa: FBT001 - a table's column
 ) -> None:
-    """The members of the beginning may have gone, and others have come (failure E10)."""
+    """The members of the beginning may have gone, and others have come."""
     disk = node_with_two_snapshots()
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096)
     for index, names in enumerate(changes, len(ENTRIES) + 1):
@@ -282,7 +282,7 @@ def test_a_sound_node_is_never_told_that_it_lacks_a_snapshot() -> None:
 
 
 def test_an_old_snapshot_does_not_stand_in_where_the_log_is_gone() -> None:
-    """Between it and the log's beginning, acknowledged entries would be missing (failure D4)."""
+    """Between it and the log's beginning, acknowledged entries would be missing."""
     disk = node_with_two_snapshots()
     for position in ((30, 1), (20, 1)):
         disk.remove(path_of(*position))
@@ -332,7 +332,7 @@ def test_what_is_set_aside_replaces_nothing() -> None:
 
 
 def test_a_snapshot_of_a_newer_format_is_refused_and_not_set_aside() -> None:
-    """A program that was rolled back must not take what it can't read for damage (failure E15)."""
+    """A program that was rolled back must not take what it can't read for damage."""
     disk = node_with_two_snapshots()
     data = bytearray(disk.content(path_of(30)))
     length = struct.unpack_from("<I", data, 36)[0]
@@ -347,7 +347,7 @@ def test_a_snapshot_of_a_newer_format_is_refused_and_not_set_aside() -> None:
 
 
 def test_what_was_never_finished_is_removed_at_the_next_start() -> None:
-    """Nobody was told of it (failure D7)."""
+    """Nobody was told of it."""
     disk = node_with_two_snapshots()
     for name in ("snapshot-next.tmp", f"incoming-{snapshot_name(50, 2)}"):
         disk.put(f"{DIRECTORY}/{name}", b"half")

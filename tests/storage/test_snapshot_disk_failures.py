@@ -39,7 +39,7 @@ SLICE = bytes(range(256)) * 256
 def test_a_refused_snapshot_leaves_the_older_one_and_nothing_half_made(
     call: str, after: int, code: int
 ) -> None:
-    """No call is repeated: a second fsync that succeeds proves nothing (failures D7, E6, E9)."""
+    """No call is repeated: a second fsync that succeeds proves nothing."""
     disk = empty_disk()
     older = take(disk, 1)
     disk.fail(call, code, after=after)
@@ -77,7 +77,7 @@ def test_a_refused_transfer_leaves_nothing_half_made(call: str) -> None:
 
 
 def test_a_snapshot_that_fills_the_disk_takes_nothing_from_the_log() -> None:
-    """The segment in use and the next one are reserved already (failure E9)."""
+    """The segment in use and the next one are reserved already."""
     disk = SimulatedDisk(capacity_bytes=1_000_000)
     make(DIRECTORY, disk, segment_bytes=16_384)
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=16_384)
@@ -117,7 +117,7 @@ def test_a_snapshot_that_may_not_be_read_says_so(call: str) -> None:
 
 @pytest.mark.parametrize("call", ["remove", "sync_directory"])
 def test_a_log_that_can_not_be_freed_ends_the_node(call: str) -> None:
-    """What the disk holds is unknown then, as after any other failure of the log (failure E6)."""
+    """What the disk holds is unknown then, as after any other failure of the log."""
     disk = SimulatedDisk()
     make(DIRECTORY, disk, segment_bytes=4096)
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096)

@@ -164,7 +164,7 @@ def test_a_new_cluster_is_nothing_without_its_export() -> None:
 
 
 def test_a_beginning_that_was_interrupted_anywhere_is_completed() -> None:
-    """``restore`` killed midway and repeated goes on (failure E8)."""
+    """``restore`` killed midway and repeated goes on."""
     reader = reader_of(saving_disk())
     for step in range(1, 100):
         for seed in range(8):

@@ -67,7 +67,7 @@ def test_an_abandoned_snapshot_leaves_nothing() -> None:
 
 
 def test_a_snapshot_of_another_cluster_is_refused_and_left_alone() -> None:
-    """Put into the wrong directory by hand, it is still somebody's data (failure C11)."""
+    """Put into the wrong directory by hand, it is still somebody's data."""
     disk = empty_disk()
     SnapshotWriter(disk, "/nodes/n1", "f" * 32, meta(1)).finish()
 
@@ -78,7 +78,7 @@ def test_a_snapshot_of_another_cluster_is_refused_and_left_alone() -> None:
 
 
 def test_a_snapshot_that_is_being_read_may_be_removed() -> None:
-    """A slow receiver keeps its file, and retention need not wait for it (failure D14)."""
+    """A slow receiver keeps its file, and retention need not wait for it."""
     disk = empty_disk()
     for index in (1, 2, 3):
         take(disk, index)

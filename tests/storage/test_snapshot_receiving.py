@@ -132,7 +132,7 @@ def test_an_announcement_that_makes_no_sense_makes_no_file(changed: dict[str, in
     "changed", [{"last_included_index": 10}, {"last_included_term": 5}, {"check": 1}]
 )
 def test_another_file_than_was_announced_is_refused(changed: dict[str, int]) -> None:
-    """Two nodes' files of one position differ in bytes; a mixture of both is none (failure D9)."""
+    """Two nodes' files of one position differ in bytes; a mixture of both is none."""
     stored, data = sent()
     disk = empty_disk()
     receiver = receiver_of(disk, stored, **changed)
@@ -159,7 +159,7 @@ def test_halves_of_two_nodes_files_make_no_snapshot() -> None:
 
 
 def test_no_byte_that_changes_on_the_way_or_on_the_disk_goes_unseen() -> None:
-    """What is verified is what this disk gives back, not what came (failure E10)."""
+    """What is verified is what this disk gives back, not what came."""
     stored, data = sent(slices=[b"short", b"and a bit longer"])
     for offset in range(len(data)):
         changed = bytearray(data)
@@ -181,7 +181,7 @@ def test_no_byte_that_changes_on_the_way_or_on_the_disk_goes_unseen() -> None:
 
 
 def test_a_snapshot_of_another_cluster_is_refused() -> None:
-    """An address may have a new owner (failure C12)."""
+    """An address may have a new owner."""
     stored, data = sent(cluster_id="f" * 32)
     receiver = receiver_of(empty_disk(), stored)
     receiver.write(0, data)
@@ -207,7 +207,7 @@ def test_a_transfer_begins_anew_after_it_was_given_up() -> None:
 
 
 def test_a_node_takes_its_own_snapshot_while_another_one_arrives() -> None:
-    """Neither waits for the other, nor takes the other's file (failure D8)."""
+    """Neither waits for the other, nor takes the other's file."""
     stored, data = sent()
     disk = SimulatedDisk()
     disk.make_directory(DIRECTORY)
@@ -224,7 +224,7 @@ def test_a_node_takes_its_own_snapshot_while_another_one_arrives() -> None:
 
 
 def test_raw_reads_of_a_file_that_lost_its_name_go_on() -> None:
-    """A slow receiver is served to the end, whatever retention does meanwhile (failure D14)."""
+    """A slow receiver is served to the end, whatever retention does meanwhile."""
     disk = empty_disk()
     stored = take(disk, 1)
     data = disk.content(stored.path)

@@ -40,7 +40,7 @@ def disk_and_segment(entries: list[Entry] = ENTRIES) -> tuple[SimulatedDisk, byt
 
 @pytest.mark.parametrize("back", [1, 2, 3])
 def test_a_write_cut_at_any_byte_is_as_if_it_had_not_begun(back: int) -> None:
-    """The node starts, and has all that came before (failure E1)."""
+    """The node starts, and has all that came before."""
     disk, full = disk_and_segment(ENTRIES[: len(ENTRIES) + 1 - back])
     *_, start, end = frame_offsets(full)
     before = ENTRIES[: len(ENTRIES) - back]
@@ -62,7 +62,7 @@ def test_a_write_cut_at_any_byte_is_as_if_it_had_not_begun(back: int) -> None:
 
 
 def test_a_write_of_which_any_sectors_are_missing_is_as_if_it_had_not_begun() -> None:
-    """Disks write the sectors of one write in any order (failures E3, E4)."""
+    """Disks write the sectors of one write in any order."""
     disk, full = disk_and_segment()
     *_, start, end = frame_offsets(full)
     sectors = (end - start) // SECTOR_BYTES
@@ -118,7 +118,7 @@ def test_the_log_goes_on_behind_a_torn_tail() -> None:
     "pattern", [0xFF, *(pytest.param(1 << bit, marks=pytest.mark.slow) for bit in range(8))]
 )
 def test_no_changed_byte_in_the_last_three_records_goes_unseen(pattern: int) -> None:
-    """Damage is never taken for a torn tail: the log is whole, or refused (failure E2)."""
+    """Damage is never taken for a torn tail: the log is whole, or refused."""
     disk, full = disk_and_segment()
     *_, start, _, _, end = frame_offsets(full)
     refused = 0
@@ -153,7 +153,7 @@ def test_no_changed_byte_in_a_segment_header_goes_unseen() -> None:
 
 
 def test_a_zeroed_frame_with_others_behind_it_is_refused() -> None:
-    """A lost write in the middle is damage, although it looks unwritten (failures E2, E11)."""
+    """A lost write in the middle is damage, although it looks unwritten."""
     disk, full = disk_and_segment()
     offsets = frame_offsets(full)
 

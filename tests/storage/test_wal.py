@@ -70,7 +70,7 @@ def test_the_log_goes_on_over_many_segments(tmp_path: Path, size: int) -> None:
 
 
 def test_a_directory_is_opened_once_at_a_time(tmp_path: Path) -> None:
-    """Two processes that append to one log destroy it (failure E13)."""
+    """Two processes that append to one log destroy it."""
     make(str(tmp_path))
     wal, _ = reopen(str(tmp_path))
 

@@ -60,7 +60,7 @@ def log() -> Log:
 
 
 def test_a_bound_key_goes_when_its_session_is_closed(log: Log) -> None:
-    """All of them in the entry of the close, in order; and nobody else's (failure B13)."""
+    """All of them in the entry of the close, in order; and nobody else's."""
     log.apply(bound(b"b", 1), bound(b"a", 1), bound(b"c", 2), Set(b"d", b""))
     assert [log.session_of(key) for key in (b"a", b"c", b"d")] == [1, 2, None]
 
@@ -72,7 +72,7 @@ def test_a_bound_key_goes_when_its_session_is_closed(log: Log) -> None:
 
 
 def test_a_bound_key_expires_with_its_session(log: Log) -> None:
-    """At the same stamp, before the entry's commands: it is never seen without it (B13)."""
+    """At the same stamp, before the entry's commands: it is never seen without it."""
     log.apply(bound(b"b", 1), bound(b"a", 1), Incr(b"n"))
 
     log.apply(Set(b"a", b"new", 0), after_ms=100)
@@ -83,7 +83,7 @@ def test_a_bound_key_expires_with_its_session(log: Log) -> None:
 
 
 def test_a_session_goes_as_a_whole_however_many_keys_are_bound_to_it(log: Log) -> None:
-    """More than one entry lets go otherwise: none of them is left without it (failure B13)."""
+    """More than one entry lets go otherwise: none of them is left without it."""
     count = EXPIRED_MAX * 2 // 3
     log.apply(OpenSession(100))
     for session in (1, 3):
@@ -140,7 +140,7 @@ def test_nothing_is_bound_to_a_session_that_is_gone(log: Log) -> None:
 
 
 def test_bound_keys_stay_so_in_a_snapshot(log: Log) -> None:
-    """Who was sent one lets the same keys go (failures B7, B13)."""
+    """Who was sent one lets the same keys go."""
     log.apply(*[bound(b"k%03d" % number, 1 + number % 2) for number in range(100)])
     before, log.machine = log.machine, restored(slices_of(log.machine, 512))
     assert_same(before, log.machine)

@@ -24,7 +24,7 @@ def test_a_machine_is_dismantled_bit_by_bit(count: int) -> None:
 
 
 def test_an_unfinished_restore_is_dismantled_too() -> None:
-    """A newer snapshot may arrive while one is being installed (failure D8)."""
+    """A newer snapshot may arrive while one is being installed."""
     restorer = Restorer()
     for data in slices_of(machine_of(numbered(500)), 2000)[:10]:
         restorer.feed(data)

@@ -88,7 +88,7 @@ GOLDEN_3: list[tuple[Command, str]] = [
 
 @pytest.mark.parametrize(("command", "golden"), GOLDEN_3)
 def test_version_3_is_these_bytes_for_ever(command: Command, golden: str) -> None:
-    """An entry is of the oldest version that has all that is in it (failure E15)."""
+    """An entry is of the oldest version that has all that is in it."""
     assert encode_commands([command], 1).hex() == "93030191" + golden
     assert decode_entry(bytes.fromhex("93030191" + golden)) == (1, [command])
     assert version_of(command) == 3
@@ -102,7 +102,7 @@ def test_version_3_is_these_bytes_for_ever(command: Command, golden: str) -> Non
 def test_version_2_is_these_bytes_for_ever(
     stamp_ms: int, commands: list[Command], golden: str
 ) -> None:
-    """What this release writes, later ones must read (failure E15)."""
+    """What this release writes, later ones must read."""
     assert encode_commands(commands, stamp_ms).hex() == golden
     assert decode_entry(bytes.fromhex(golden)) == (stamp_ms, commands)
 
@@ -115,7 +115,7 @@ def test_what_was_in_version_1_is_the_same_in_version_2(command: Command, golden
 
 @pytest.mark.parametrize(("command", "golden"), GOLDEN)
 def test_version_1_is_these_bytes_for_ever(command: Command, golden: str) -> None:
-    """What an old release wrote must be read, and the reverse (failure E15)."""
+    """What an old release wrote must be read, and the reverse."""
     assert encode_commands([command]).hex() == golden
     assert decode_commands(bytes.fromhex(golden)) == [command]
 

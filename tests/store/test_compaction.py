@@ -19,7 +19,7 @@ def apply(machine: StateMachine, *commands: Command) -> list[Result]:
 
 @pytest.mark.parametrize(("to", "oldest"), [(None, 4), (4, 4), (2, 2), (1, 1), (0, 1)])
 def test_the_past_is_forgotten_on_demand(to: int | None, oldest: int) -> None:
-    """Up to a revision, which itself can still be read, as all behind it (failure B16)."""
+    """Up to a revision, which itself can still be read, as all behind it."""
     machine = StateMachine(StoreLimits(history_changes=3))
     apply(machine, *SETS)
     digest = machine.digest()
@@ -55,7 +55,7 @@ def test_a_past_that_is_yet_to_come_is_not_forgotten() -> None:
 
 
 def test_a_snapshot_in_the_making_keeps_the_past_of_its_moment() -> None:
-    """What is forgotten meanwhile is forgotten again when the log goes on (failure B7)."""
+    """What is forgotten meanwhile is forgotten again when the log goes on."""
     machine = StateMachine()
     apply(machine, *SETS)
     run = machine.begin_snapshot()

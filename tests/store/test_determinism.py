@@ -79,7 +79,7 @@ print(f"{seen:08x} {slices}")
     ],
 )
 def test_the_hash_seed_of_a_process_decides_nothing(program: str, seeds: int) -> None:
-    """One log under many seeds: equal states, answers and snapshots (failure B10)."""
+    """One log under many seeds: equal states, answers and snapshots."""
     outputs = set()
     for seed in range(seeds):
         environment = {**os.environ, "PYTHONHASHSEED": str(seed)}
@@ -116,7 +116,7 @@ ALLOWED_IMPORTS = {
 
 @pytest.mark.parametrize("path", sorted(STORE.rglob("*.py")), ids=lambda path: path.name)
 def test_the_store_can_not_even_ask_for_time_or_chance(path: Path) -> None:
-    """No clock, randomness, environment or file in what every server must repeat (failure B9)."""
+    """No clock, randomness, environment or file in what every server must repeat."""
     imported: set[str] = set()
     called: set[str] = set()
     for node in ast.walk(ast.parse(path.read_text())):

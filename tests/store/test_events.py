@@ -99,7 +99,7 @@ def last_of_revision(wanted: list[Told]) -> list[bool]:
 def test_a_watch_is_told_what_the_log_has_done_in_its_order(
     revisions: list[list[tuple[bytes, bytes | None, int]]], watch: Watch, from_rev: int
 ) -> None:
-    """Answer by answer, none splits a revision, and together they are all of it (promise 6)."""
+    """Answer by answer, none splits a revision, and together they are all of it."""
     model = Model()
     for changes in revisions:
         model.change(*changes)
@@ -147,7 +147,7 @@ def test_who_follows_is_told_all_of_it_however_little_the_history_keeps(
 def test_what_is_no_longer_kept_is_told_to_be_gone_and_nothing_else_is(
     revisions: list[list[tuple[bytes, bytes | None, int]]], kept: int
 ) -> None:
-    """At the revision of the compaction, one before and one after (failure B16)."""
+    """At the revision of the compaction, one before and one after."""
     model = Model(history_changes=kept)
     for changes in revisions:
         model.change(*changes)
@@ -194,7 +194,7 @@ def of_one_key(model: Model, *, prev: bool = False) -> WatchResult:
 
 
 def test_an_answer_has_a_megabyte_and_the_next_one_goes_on() -> None:
-    """A watcher that stalls is not owed more than that at once (failure B14)."""
+    """A watcher that stalls is not owed more than that at once."""
     model = Model(history_bytes=2**30)
     for letter in b"0123456789":
         model.change((b"a", bytes([letter]) * 300_000, DELETE))

@@ -44,7 +44,7 @@ def keys(machine: StateMachine, at_rev: int | None = None) -> list[bytes]:
 
 
 def test_a_key_goes_with_the_first_entry_made_at_its_deadline_and_no_earlier() -> None:
-    """Not by any server's own clock (failures B8, B9)."""
+    """Not by any server's own clock."""
     machine = StateMachine()
     at(machine, 1_000, SetExpiring(b"a", b"1", 500))
 

@@ -206,7 +206,7 @@ def test_a_page_ends_at_its_bytes_but_is_never_empty() -> None:
 
 
 def test_a_moment_that_is_no_longer_kept_is_refused_and_never_wrong() -> None:
-    """At the last kept revision, one before and one after it (failure B16)."""
+    """At the last kept revision, one before and one after it."""
     machine = machine_with(a=b"1", b=b"2", c=b"3")
     apply(machine, *(Set(b"a", b"%d" % number) for number in range(4)))
 
@@ -371,7 +371,7 @@ def test_the_digest_tells_states_apart_that_are_nearly_equal() -> None:
 
 
 def test_the_digest_is_the_same_in_every_release() -> None:
-    """Nodes of two releases compare digests during an upgrade (failure E15)."""
+    """Nodes of two releases compare digests during an upgrade."""
     machine = StateMachine()
     apply(machine, Set(b"a", b"1"), Set(b"b", b"2"), Incr(b"a", 5), Delete(b"b"), Set(b"c", b""))
 

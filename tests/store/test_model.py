@@ -225,7 +225,7 @@ def test_the_store_of_version_3_does_what_a_dict_does(
 
 @given(st.lists(st.lists(PLAIN_MUTATIONS, min_size=1, max_size=4), max_size=10))
 def test_entries_without_a_stamp_do_the_same(entries: list[list[Command]]) -> None:
-    """What the first release wrote is applied as it was then, digest and all (failure E15)."""
+    """What the first release wrote is applied as it was then, digest and all."""
     machine = StateMachine()
     model = Model()
     for entry in entries:

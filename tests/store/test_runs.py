@@ -76,7 +76,7 @@ STEP = st.tuples(
 
 @given(st.lists(STEP, max_size=25))
 def test_a_run_does_what_its_operations_would_do_one_by_one(steps: list[Any]) -> None:
-    """New or sent again, overtaken, overlapping, without a session, outside of the window (B6)."""
+    """New or sent again, overtaken, overlapping, without a session, outside of the window."""
     together, apart = Log(), Log()
 
     for session, first_seq, ack, ops, is_run in steps:
@@ -96,7 +96,7 @@ def test_a_run_does_what_its_operations_would_do_one_by_one(steps: list[Any]) ->
 
 
 def test_a_number_of_a_run_may_be_sent_again_alone() -> None:
-    """And gets its own first answer, as long as it is not settled (failure B6)."""
+    """And gets its own first answer, as long as it is not settled."""
     log = Log()
     first = log.one(run_of(1, Incr(b"n"), Incr(b"n", 5), Incr(b"n")))
 

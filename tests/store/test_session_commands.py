@@ -84,7 +84,7 @@ def log() -> Log:
 
 
 def test_a_retry_takes_effect_once_and_gets_the_first_answer(log: Log) -> None:
-    """Even after other writes to the same key (failure B6)."""
+    """Even after other writes to the same key."""
     first = log.one(once(1, Incr(b"n", 5)))
     log.one(Incr(b"n", 1))
 
@@ -95,7 +95,7 @@ def test_a_retry_takes_effect_once_and_gets_the_first_answer(log: Log) -> None:
 
 
 def test_a_retry_in_the_same_entry_is_a_retry(log: Log) -> None:
-    """Both were on their way at once: only where they are applied it is seen (failure B6)."""
+    """Both were on their way at once: only where they are applied it is seen."""
     results = log.apply(once(1, Incr(b"n")), once(1, Incr(b"n")))
 
     assert results == [IncrResult(1, 1)] * 2
@@ -186,7 +186,7 @@ def test_recorded_answers_share_the_room_of_a_reply(log: Log) -> None:
 
 
 def test_a_session_ends_by_the_stamp_and_never_early(log: Log) -> None:
-    """At the first entry that is stamped at its end, before the commands of it (failure B8)."""
+    """At the first entry that is stamped at its end, before the commands of it."""
     assert log.one(KeepAlive(1), 99) == SessionResult(1, 100)
     assert log.one(KeepAlive(1), 99) == SessionResult(1, 100)
     assert log.one(once(1, Incr(b"n")), 99) == IncrResult(1, 1)
@@ -206,7 +206,7 @@ def test_requests_do_not_prolong_a_session(log: Log) -> None:
 
 
 def test_a_session_has_its_full_time_from_a_new_leader(log: Log) -> None:
-    """Nobody could reach the one before: what was left then must not count (failure B12)."""
+    """Nobody could reach the one before: what was left then must not count."""
     log.one(Incr(b"n"), 95)
 
     log.machine.apply_empty(log.machine.last_applied + 1, begins_term=True)
@@ -260,7 +260,7 @@ def test_the_end_of_many_sessions_is_spread_over_entries(log: Log) -> None:
 
 
 def test_a_snapshot_holds_what_was_answered() -> None:
-    """A retry behind it, and behind the log that it stands for, gets the first answer (B7)."""
+    """A retry behind it, and behind the log that it stands for, gets the first answer."""
     log = Log()
     log.one(OpenSession(1_000))
     log.one(Set(b"k", b"x" * 50_000))
@@ -306,7 +306,7 @@ ENTRIES = st.lists(st.tuples(st.integers(0, 25), st.lists(COMMANDS, max_size=4))
 
 
 def test_a_snapshot_tells_nothing_of_what_is_answered_while_it_is_taken(log: Log) -> None:
-    """The log behind it has that again (failure D13)."""
+    """The log behind it has that again."""
     log.one(once(1, Incr(b"n")))
     of_the_moment = slices_of(log.machine)
 
@@ -320,7 +320,7 @@ def test_a_snapshot_tells_nothing_of_what_is_answered_while_it_is_taken(log: Log
 def test_a_machine_that_was_restored_goes_on_like_the_one_that_lived(
     before: Any, meanwhile: Any, after: Any, slice_bytes: int
 ) -> None:
-    """Same answers, same ends, same digests, whatever came while the snapshot was cut (B7)."""
+    """Same answers, same ends, same digests, whatever came while the snapshot was cut."""
     lived, other = Log(), Log()
     for after_ms, commands in before:
         lived.apply(*commands, after_ms=after_ms)

@@ -170,7 +170,7 @@ STEP = st.one_of(
 
 @given(st.lists(STEP, max_size=60))
 def test_the_table_does_what_a_plain_model_does(steps: list[Any]) -> None:
-    """Ids, the window, first answers, expiry in order, and the bounds (failures B6, B8)."""
+    """Ids, the window, first answers, expiry in order, and the bounds."""
     run = Run(SMALL)
 
     for name, *arguments in steps:
@@ -185,7 +185,7 @@ def test_the_table_does_what_a_plain_model_does(steps: list[Any]) -> None:
 def test_a_snapshot_of_the_table_is_of_its_moment(
     before: list[Any], meanwhile: list[Any], room: int
 ) -> None:
-    """What changes or ends while the slices are cut is written as it was (failure B7)."""
+    """What changes or ends while the slices are cut is written as it was."""
     run = Run(SMALL)
     for name, *arguments in before:
         getattr(run, name)(*arguments)
@@ -269,7 +269,7 @@ def test_an_id_is_never_given_twice() -> None:
 
 
 def test_a_new_term_gives_every_session_its_full_time() -> None:
-    """Who could not reach the leader that is gone has its time to live from the next (B12)."""
+    """Who could not reach the leader that is gone has its time to live from the next."""
     table = Sessions()
     table.begin(100, 0)
     table.keep_alive(1, 50)

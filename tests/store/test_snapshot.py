@@ -80,7 +80,7 @@ WORLDS = worlds([], SIMPLE | COMMANDS) | worlds([[RaiseVersion(3)]], NEWER)
 def test_what_is_restored_is_the_state_at_the_beginning(
     world: World, limits: StoreLimits, passed_over_max: int
 ) -> None:
-    """In any order of writes and slices; and from there on it goes on alike (failures D1, D13)."""
+    """In any order of writes and slices; and from there on it goes on alike."""
     before, steps, later = world
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(record_scan, "SKIPPED_MAX", passed_over_max)
@@ -173,7 +173,7 @@ def test_what_is_kept_for_a_run(meanwhile: list[Command], kept: int | None) -> N
 )
 @pytest.mark.parametrize("bytes_max", [SLICE_BYTES_MIN, 1000, 65536, 10_000_000])
 def test_every_state_comes_back(entries: list[Entry], bytes_max: int) -> None:
-    """Of whatever size; and no slice is larger than was asked for (failures D1, D10)."""
+    """Of whatever size; and no slice is larger than was asked for."""
     machine = machine_of(entries)
 
     slices = slices_of(machine, bytes_max)
@@ -226,7 +226,7 @@ def test_a_huge_value_is_in_parts_even_if_it_is_overwritten_between_them() -> No
 
 
 def test_a_run_ends_although_writes_outrun_it() -> None:
-    """Every key is rewritten, and many made, for each slice (failure D11)."""
+    """Every key is rewritten, and many made, for each slice."""
     before = numbered(200, 50)
     machine = machine_of(before)
     slices_in_peace = len(slices_of(machine, 600))
@@ -243,7 +243,7 @@ def test_a_run_ends_although_writes_outrun_it() -> None:
 
 
 def test_no_slice_looks_at_more_than_it_holds(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Not the first, not the last, and not where thousands of keys are new (failure D10)."""
+    """Not the first, not the last, and not where thousands of keys are new."""
     monkeypatch.setattr(record_scan, "SKIPPED_MAX", 50)
     before = numbered(1000, 20)
     machine = machine_of(before)

@@ -53,7 +53,7 @@ EACH = pytest.mark.parametrize(
 
 @EACH
 def test_every_flipped_bit_is_noticed(machine: StateMachine) -> None:
-    """Wherever it is, and never by another error than the one for it (failure E1)."""
+    """Wherever it is, and never by another error than the one for it."""
     slices = slices_of(machine, 256)
     for number, data in enumerate(slices):
         for bit in thinned(range(8 * len(data))):
@@ -64,7 +64,7 @@ def test_every_flipped_bit_is_noticed(machine: StateMachine) -> None:
 
 @EACH
 def test_every_cut_is_noticed(machine: StateMachine) -> None:
-    """Between slices and within them (failure D7)."""
+    """Between slices and within them."""
     slices = slices_of(machine, 256)
     for number, data in enumerate(slices):
         for length in thinned(range(len(data))):
@@ -104,7 +104,7 @@ def test_a_slice_of_another_snapshot_is_noticed() -> None:
 
 @pytest.mark.parametrize("begin", ["920006", "97000603050002a0", "9400cd0100c0c3"])
 def test_another_version_is_told_from_damage(begin: str) -> None:
-    """It must be neither set aside nor guessed at (failure E15)."""
+    """It must be neither set aside nor guessed at."""
     error = restore_or_refuse([bytes.fromhex(begin)])
 
     assert isinstance(error, UnknownContents)
@@ -339,7 +339,7 @@ def test_bytes_that_are_no_header_are_corrupt(data: str) -> None:
 
 
 def test_an_absurd_length_takes_no_memory() -> None:
-    """A length is believed only as far as there are bytes (failure E5)."""
+    """A length is believed only as far as there are bytes."""
     first = encode_slice(HEADER)
     for data in (
         "960201ddffffffff",

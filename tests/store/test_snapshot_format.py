@@ -71,7 +71,7 @@ def small() -> StateMachine:
 
 
 def test_version_1_is_these_bytes_for_ever() -> None:
-    """What an old release wrote must be read, and the reverse (failure E15)."""
+    """What an old release wrote must be read, and the reverse."""
     slices = slices_of(small(), 256)
 
     assert [data.hex() for data in slices] == GOLDEN
@@ -90,7 +90,7 @@ def timed() -> StateMachine:
 
 
 def test_version_2_is_these_bytes_for_ever() -> None:
-    """With a clock behind the header, and deadlines (failure E15)."""
+    """With a clock behind the header, and deadlines."""
     slices = slices_of(timed(), 256)
 
     assert [data.hex() for data in slices] == GOLDEN_2
@@ -110,7 +110,7 @@ def tied() -> StateMachine:
 
 
 def test_version_3_is_these_bytes_for_ever() -> None:
-    """With what keys are tied to, and a history that tells kinds (failure E15)."""
+    """With what keys are tied to, and a history that tells kinds."""
     slices = slices_of(tied(), 256)
 
     assert [data.hex() for data in slices] == GOLDEN_3

@@ -77,7 +77,7 @@ def test_a_write_behind_a_fence_is_done_while_its_key_stands() -> None:
 
 
 def test_a_fence_is_judged_when_the_command_is_done() -> None:
-    """Not when it was sent: what comes before it in the same entry counts (failure B6)."""
+    """Not when it was sent: what comes before it in the same entry counts."""
     machine = machine_of([[Set(b"lock", b"me")]])
 
     results = at(machine, 0, Delete(b"lock"), Fenced(b"lock", 1, Incr(b"n")))
@@ -198,7 +198,7 @@ def test_an_operation_that_fails_undoes_its_transaction(failing: Step, error: st
 
 
 def test_a_transaction_that_fails_leaves_a_snapshot_meanwhile_as_it_was() -> None:
-    """And so does one that succeeds (failure D13)."""
+    """And so does one that succeeds."""
     entries: list[Entry] = [*numbered(50), [SetExpiring(b"k00049", b"", 10**6)]]
     machine = machine_of(entries)
     run = machine.begin_snapshot()
@@ -212,7 +212,7 @@ def test_a_transaction_that_fails_leaves_a_snapshot_meanwhile_as_it_was() -> Non
 
 
 def test_what_comes_and_goes_in_a_transaction_takes_its_revision() -> None:
-    """Its operations have told that revision, so it must be one (failure B17)."""
+    """Its operations have told that revision, so it must be one."""
     machine = StateMachine()
 
     [done] = at(machine, 0, Txn((), (Set(b"a", b""), Delete(b"a")), ()))
@@ -261,7 +261,7 @@ def test_a_transaction_that_only_reads_takes_no_revision() -> None:
 
 
 def test_the_answer_of_a_transaction_is_bounded_alike_on_every_server() -> None:
-    """A limit of one server's own must not decide whether it is done (failure B10)."""
+    """A limit of one server's own must not decide whether it is done."""
     values = [Set(b"%d" % n, b"v" * 10**6) for n in range(5)]
     reads = tuple(Get(b"%d" % n) for n in range(5))
     states = []
@@ -279,7 +279,7 @@ def test_the_answer_of_a_transaction_is_bounded_alike_on_every_server() -> None:
 
 @pytest.mark.parametrize("changes_max", [1, 4, 5, 100])
 def test_the_past_is_forgotten_by_whole_revisions(changes_max: int) -> None:
-    """So no page is of half a transaction, before a snapshot and after it (failure B16)."""
+    """So no page is of half a transaction, before a snapshot and after it."""
     machine = StateMachine(StoreLimits(history_changes=changes_max))
     at(machine, 0, RaiseVersion(3), *[Set(b"%d" % n, b"") for n in range(4)])
     at(machine, 0, DeleteRange(b"0", b"3"), Set(b"9", b""), DeleteRange(b"3", None))
@@ -405,7 +405,7 @@ def test_an_eviction_is_of_what_was_seen() -> None:
 
 
 def test_with_version_3_the_past_begins_anew() -> None:
-    """What a server was told by an old snapshot has no kinds: all forget it alike (failure B16)."""
+    """What a server was told by an old snapshot has no kinds: all forget it alike."""
     entries: list[list[Command]] = [[Set(b"a", b"1")], [Set(b"a", b"2")]]
     direct, copied = machine_of(entries), restored(slices_of(machine_of(entries)))
     for machine in (direct, copied):

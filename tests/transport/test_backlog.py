@@ -28,7 +28,7 @@ def connected(context: zmq.Context[Socket]) -> tuple[ClientSocket, Socket, list[
 
 
 def test_a_client_that_reads_nothing_costs_a_bounded_amount(context: zmq.Context[Socket]) -> None:
-    """Beyond the bounds its replies are dropped and counted (failure F2)."""
+    """Beyond the bounds its replies are dropped and counted."""
     server, client, envelope = connected(context)
 
     for _ in range(2_000):

@@ -60,7 +60,7 @@ def test_connections_within_the_limit_are_left_alone(
 def test_the_newest_beyond_the_limit_is_cut_and_the_others_are_served(
     connected: Callable[[], Socket], listener: ClientSocket
 ) -> None:
-    """Failure F8: who was there first keeps its place."""
+    """Who was there first keeps its place."""
     clients = [connected() for _ in range(3)]
     monitor = clients[-1].get_monitor_socket(int(zmq.Event.DISCONNECTED))
 
@@ -135,7 +135,7 @@ def test_a_frame_may_have_exactly_so_many_bytes(
 def test_of_a_message_with_many_frames_only_the_first_are_kept(
     connected: Callable[[], Socket], listener: ClientSocket
 ) -> None:
-    """The rest is read, so that the next message is read from its beginning (failure F7)."""
+    """The rest is read, so that the next message is read from its beginning."""
     client = connected()
     for count in (1, FRAMES_MAX - 2, FRAMES_MAX - 1, FRAMES_MAX, 3 * FRAMES_MAX, 2):
         sent = [b"%d" % number for number in range(count)]

@@ -277,7 +277,7 @@ def count_descriptors() -> int:
 
 
 def test_who_is_connected_follows_the_configuration(context: zmq.Context[Socket]) -> None:
-    """Peers come, go and come back while all others stay connected (failure C17)."""
+    """Peers come, go and come back while all others stay connected."""
     first, second = (listening(context, "tcp://127.0.0.1:*") for _ in range(2))
     waiter = Poller()
     peers = listening(context, "tcp://127.0.0.1:*")

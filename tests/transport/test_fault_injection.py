@@ -78,7 +78,7 @@ def terms(frames: Sequence[bytes]) -> list[int]:
 
 
 def test_a_cut_loses_everything_in_its_direction_and_nothing_else() -> None:
-    """A one-way cut (failure A17)."""
+    """A one-way cut."""
     world = World(rule("out", drop=1))
     one = frame(heartbeat())
     coming = frame(ack(), source=PEER, target=HERE)
@@ -239,7 +239,7 @@ def test_a_bandwidth_lets_so_many_bytes_through_in_a_second() -> None:
 
 
 def test_snapshots_and_messages_do_not_wait_for_each_other() -> None:
-    """They have a connection each (failure F10)."""
+    """They have a connection each."""
     chunk = SnapshotChunk(InstallSnapshot(PEER, HERE, 1, 1, 1), 1, 1, 0, bytes(100_000))
     slow = {"bandwidth": 100_000}
     world = World(rule("out", **slow), rule("in", **slow))

@@ -32,7 +32,7 @@ def client(context: zmq.Context[Socket], server: ClientSocket, name: bytes) -> S
 def test_a_reply_to_nobody_is_counted_and_ends_nothing(
     context: zmq.Context[Socket], server: ClientSocket
 ) -> None:
-    """A ROUTER drops it unseen unless it is told not to; and then it raises (failure F1)."""
+    """A ROUTER drops it unseen unless it is told not to; and then it raises."""
     server.send([b"gone long ago", b""], b"a reply")
 
     assert (server.dropped, server.backlogs) == (1, {})
@@ -49,7 +49,7 @@ def test_a_reply_to_nobody_is_counted_and_ends_nothing(
 def test_who_takes_anothers_name_gets_none_of_its_replies(
     context: zmq.Context[Socket], server: ClientSocket
 ) -> None:
-    """A ROUTER that hands names over would send them to the newcomer (failure F5)."""
+    """A ROUTER that hands names over would send them to the newcomer."""
     first = client(context, server, b"the same name")
     first.send_multipart([b"", b"a question"])
     assert server.router.poll(BOUND_MS)
@@ -70,7 +70,7 @@ def test_who_takes_anothers_name_gets_none_of_its_replies(
 def test_a_node_that_starts_anew_is_heard_beside_what_is_left_of_its_former_life(
     context: zmq.Context[Socket],
 ) -> None:
-    """With the node's name as its routing id the new one would be mute (failure F5)."""
+    """With the node's name as its routing id the new one would be mute."""
     receiver = peers(context)
     endpoint = receiver.router.getsockopt_string(zmq.LAST_ENDPOINT)
     lives = [peers(context), peers(context)]
@@ -101,7 +101,7 @@ def peers(context: zmq.Context[Socket]) -> PeerSockets:
 def test_a_libzmq_with_known_holes_is_refused(
     version: tuple[int, int, int], *, refused: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Before 4.3.3 anybody who could connect could end or flood a process (failure F17)."""
+    """Before 4.3.3 anybody who could connect could end or flood a process."""
     monkeypatch.setattr(zmq, "zmq_version_info", lambda: version)
 
     objection = socket_options.libzmq_objection()

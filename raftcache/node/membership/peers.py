@@ -3,8 +3,7 @@
 Peers and endpoints come from the configuration in the log. A node whose log is far behind may know
 none of the present members. It asks, and uses the reply until its log has caught up. A node that
 was removed can't learn that from its log, because no leader sends it entries. A node that has heard
-no leader for a while therefore asks whether it is still a member, and stays silent if it is not
-(failure C9).
+no leader for a while therefore asks whether it is still a member, and stays silent if it is not.
 
 Every frame of a peer contains the endpoint where it listens. The endpoint is used only if the
 sender may take part but is in no configuration that is known here. A lagging node must be able to

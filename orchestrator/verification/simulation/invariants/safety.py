@@ -108,7 +108,7 @@ class Checks:
         decoded = peer_frame(frame)
         for request in decoded.forwarded:
             is_own = request.frame in source.requests_taken
-            assert is_own, "forwards a request that another node has forwarded (B20)"
+            assert is_own, "forwards a request that another node has forwarded"
         for message in decoded.messages:
             self._messages.on_message(source, message)
             self.elections.on_message(source, message)
@@ -224,7 +224,7 @@ class Checks:
             self._check_majority(index, entry.term, in_force)
 
     def _add_configuration(self, configuration: Configuration) -> None:
-        """Record a committed configuration; incarnations are unique (failures C9, C10)."""
+        """Record a committed configuration; incarnations are unique."""
         self.configuration = configuration
         newest = max(map(incarnation_of, self.members))
         members = {one.server_id for one in configuration.members}
@@ -246,7 +246,7 @@ class Checks:
         assert is_stored, f"entry {index}@{term} is committed, and not on a majority's disks"
 
     def _check_persisted(self, process: Process) -> None:
-        """Check that what a node considers durable is, in its present term (failure A10)."""
+        """Check that what a node considers durable is, in its present term."""
         state = process.server.raft.state
         index, disk = state.persisted_index, self.durable[process.name]
         is_stored = index <= state.log.base_index or disk.has(index, state.log.term_at(index))

@@ -160,7 +160,6 @@ def _restores(process: Process, _effects: object) -> bool:
 
 
 _TABLE: Final[dict[str, tuple[tuple[str, str, When], ...]]] = {
-    # Failures A1 and A2.
     "votes": (
         ("before a vote for another is written", "write", _vote_for_another),
         ("between a vote's write and its sync", "sync", _vote_for_another),
@@ -179,7 +178,6 @@ _TABLE: Final[dict[str, tuple[tuple[str, str, When], ...]]] = {
         ("before a leader's first entry is written", "write", _first_entry),
         ("between a leader's first entry and its commit", "synced", _first_entry),
     ),
-    # Failures A4, A5, A10, A11 and E7.
     "entries": (
         ("before a follower writes entries", "write", _follower_entries),
         ("between a follower's write and its sync", "sync", _follower_entries),
@@ -193,14 +191,12 @@ _TABLE: Final[dict[str, tuple[tuple[str, str, When], ...]]] = {
         ("before a group of batches is synced", "sync", lambda _, batches: len(batches) > 1),
         ("a commit is known and not applied", "frame", _commit_news),
     ),
-    # Failures A5 and A10.
     "overwriting": (
         ("before an entry is overwritten", "write", _overwrites),
         ("between overwriting an entry and the sync", "sync", _overwrites),
         ("after an entry was overwritten", "synced", _overwrites),
         ("after a rejection has left", "sent", _rejection),
     ),
-    # Failures B1 and B6.
     "answers": (
         ("between a leader's decision and its replies", "turned", _leader_replies),
         ("between a follower's decision and its replies", "turned", _follower_replies),
@@ -210,14 +206,12 @@ _TABLE: Final[dict[str, tuple[tuple[str, str, When], ...]]] = {
         ("before a handed-on request's answer leaves", "send", _has("answers")),
         ("a handed-on request's answer has arrived", "frame", _has("answers")),
     ),
-    # Failures C13 to C15.
     "handing over": (
         ("before the order to campaign leaves", "send", _sends(TimeoutNow)),
         ("after the order to campaign has left", "sent", _sends(TimeoutNow)),
         ("the order to campaign has arrived", "frame", _sends(TimeoutNow)),
     ),
     "stopping": (("while a node stops", "turned", _if(lambda process: process.stopping)),),
-    # Failures D4, E1 and E8.
     "files": (
         ("before the next segment is made", "disk create", _file(NEXT_NAME)),
         ("before a segment is renamed", "disk rename", _file(NEXT_NAME)),
@@ -232,7 +226,6 @@ _TABLE: Final[dict[str, tuple[tuple[str, str, When], ...]]] = {
         ("between reading the log back and its sync", "disk sync", _starting),
         ("while the directory is put right at a start", "disk sync_directory", _starting),
     ),
-    # Failures D1 to D9.
     "snapshots": (
         ("before a snapshot's file is made", "disk create", _file(NEXT_SNAPSHOT_NAME)),
         ("in the middle of a snapshot's file", "disk write", _file(NEXT_SNAPSHOT_NAME)),
@@ -245,7 +238,6 @@ _TABLE: Final[dict[str, tuple[tuple[str, str, When], ...]]] = {
         ("between a snapshot and the news of it", "job done", _after("sync_directory", "")[1]),
         ("before an old snapshot is removed", "disk remove", _file("snapshot-0")),
     ),
-    # Failures D2 to D9.
     "installing": (
         ("a chunk of a snapshot has left", "send bulk", _has("chunks")),
         ("a chunk of a snapshot has arrived", "frame", _has("chunks")),

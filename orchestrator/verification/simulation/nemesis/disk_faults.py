@@ -2,8 +2,8 @@
 
 Damage to old data must be noticed when the node starts: it refuses, and an operator restores the
 file. The last write of a log is never damaged, because that can't be distinguished from a write
-that a crash interrupted (failures E1, E2). A node must also refuse to start with the directory of
-another node, or with files of its own earlier incarnation (failures C10, C11).
+that a crash interrupted. A node must also refuse to start with the directory of
+another node, or with files of its own earlier incarnation.
 """
 
 import errno
@@ -25,7 +25,7 @@ POWER_CUT_WITHIN_US = 2_000_000
 
 @on_node
 def fail_sync(faults: FaultInjector, random: Random, name: str) -> None:
-    """Let one of the next syncs fail; the page cache then claims to be clean (failure E6)."""
+    """Let one of the next syncs fail; the page cache then claims to be clean."""
     faults.cluster.hosts[name].disk.fail("sync", errno.EIO, after=random.randint(0, 10))
 
 
@@ -56,7 +56,7 @@ def fill_disk(faults: FaultInjector, random: Random, name: str) -> None:
 
 @on_node
 def hang_disk(faults: FaultInjector, random: Random, name: str) -> None:
-    """Let a disk finish nothing for a while (failure E14)."""
+    """Let a disk finish nothing for a while."""
     process = faults.cluster.process(name)
     process.writer.paused = True
     faults.cluster.note(f"{name}: its disk hangs")
@@ -67,9 +67,9 @@ def hang_disk(faults: FaultInjector, random: Random, name: str) -> None:
 def rot_snapshot(faults: FaultInjector, random: Random, name: str) -> bool:
     """Kill a process, and damage its newest snapshot if an older one can replace it.
 
-    The log must continue from the older one. It doesn't if it has restarted after the newest one
-    (failure E10), even by a write that is not synced yet (seed 30000249), or if it was freed up to
-    the newest one and a power cut then restored the older one (seed 50000492).
+    The log must continue from the older one. It doesn't if it has restarted after the newest one,
+    even by a write that is not synced yet (seed 30000249), or if it was freed up to the newest one
+    and a power cut then restored the older one (seed 50000492).
     """
     if faults.cluster.profile.snapshots_kept < 2:
         return False
@@ -90,7 +90,7 @@ def rot_snapshot(faults: FaultInjector, random: Random, name: str) -> bool:
 
 
 def rot_snapshots(faults: FaultInjector, random: Random) -> bool:
-    """Kill a process, and damage all its snapshots: another node must send it one (failure E10).
+    """Kill a process, and damage all its snapshots: another node must send it one.
 
     Other nodes must have the lost data, so at most one node is affected at a time.
     """
@@ -118,7 +118,7 @@ def rot_snapshots(faults: FaultInjector, random: Random) -> bool:
 def lose_sync(faults: FaultInjector, random: Random, name: str) -> None:
     """Let a sync of a node's log fail, start the node again, and then cut its power.
 
-    The data of the failed sync is lost then, unless the start has synced it again (failure E6).
+    The data of the failed sync is lost then, unless the start has synced it again.
     """
     cluster, host = faults.cluster, faults.cluster.hosts[name]
     host.disk.fail("sync", errno.EIO, path="wal-", after=random.randint(0, 4))
@@ -142,7 +142,7 @@ def lose_sync(faults: FaultInjector, random: Random, name: str) -> None:
 
 @on_node
 def rot_log(faults: FaultInjector, random: Random, name: str) -> bool:
-    """Kill a process, and damage a sector of its log: a flipped bit, zeros or a copy (E2, E11)."""
+    """Kill a process, and damage a sector of its log: a flipped bit, zeros or a copy."""
     faults.cluster.kill(name, power=random.random() < 0.5)
     host = faults.cluster.hosts[name]
     path = random.choice([f"{host.directory}/{one}" for one in host.files() if segment_number(one)])

@@ -103,14 +103,14 @@ class FaultInjector:
                 self.cluster.record.faults["damage refused"] += 1
                 repair()
             return False
-        assert name not in self.misplaced, f"{name} starts with what is not its own (failure C11)"
+        assert name not in self.misplaced, f"{name} starts with what is not its own"
         self.repairs.pop(name, None)
         if not self.running:
             process.end_disk_faults()  # After the faults, no node gets a slow disk (seed 1006040).
         if name in self.with_older_snapshot and process.is_open:
             self.with_older_snapshot.discard(name)
             lacks = process.recovered.lacks_snapshot
-            assert not lacks, f"{name} can't continue from its older snapshot (failure E10)"
+            assert not lacks, f"{name} can't continue from its older snapshot"
         return True
 
     # Used by the kinds of faults

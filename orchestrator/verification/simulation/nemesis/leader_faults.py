@@ -2,7 +2,7 @@
 
 A leader is cut off or paused with entries that no other node has. Another one is elected and
 commits entries. Then the former leader returns: either the new one has failed too, or the former
-one is still cut off and receives reads (§5.4.1, Figures 7 and 8; failures A5, A7, A10, B1 to B3).
+one is still cut off and receives reads (§5.4.1, Figures 7 and 8).
 """
 
 from random import Random
@@ -54,7 +54,7 @@ class _DeposedLeader:
         if random.random() < 0.3:
             after(random.randint(0, 20_000), self._pause)
         if random.random() < 0.5:
-            # A write then ends after its entries were replaced (A10).
+            # A write then ends after its entries were replaced.
             writer = getattr(former, "writer", None)
             if writer is not None:
                 writer.paused = self._disk_hangs = True
@@ -73,7 +73,7 @@ class _DeposedLeader:
             self._cluster.pause(self._former.name)
 
     def _delay_messages(self) -> None:
-        """Delay all that it hears, and keep sending it reads (failure B3)."""
+        """Delay all that it hears, and keep sending it reads."""
         former, random = self._former.name, self._random
         late_us = random.choice(((50_000, 200_000), (100_000, 400_000)))
 

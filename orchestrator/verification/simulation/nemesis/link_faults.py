@@ -140,7 +140,7 @@ def _has(data: bytes, kind: str) -> bool:
 
 
 def other_cluster(faults: FaultInjector, random: Random) -> bool:
-    """Connect a node to one of another cluster with the same names (failure C12)."""
+    """Connect a node to one of another cluster with the same names."""
     running = faults.cluster.running
     if len(running) < 2:
         return False

@@ -118,7 +118,7 @@ def _waiting(cluster: SimulatedCluster) -> list[str]:
 
 
 def check_answered(cluster: SimulatedCluster) -> None:
-    """Check that each running process has answered its requests in time (failure C14)."""
+    """Check that each running process has answered its requests in time."""
     late_us = LATE_TICKS * cluster.profile.tick_ms * 1_000 + GRACE_MS * 1_000
     for call in _unanswered(cluster):
         in_time = end_us(cluster, call) + late_us > cluster.scheduler.now_us

@@ -1,7 +1,7 @@
 """Clients that watch keys. The events that they receive are compared with the log.
 
 They change nodes during crashes, pauses and partitions. Each must receive every matching change
-once, in order and unmodified, or the error that it is no longer kept (promise 6).
+once, in order and unmodified, or the error that it is no longer kept.
 """
 
 from random import Random
