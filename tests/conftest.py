@@ -9,7 +9,7 @@ from unittest.mock import patch
 import pytest
 from hypothesis import HealthCheck, settings
 
-from orchestrator.hosting.folder import new_cluster
+from orchestrator.hosting.lifecycle import new_cluster
 from orchestrator.hosting.processes.ports import reserve_ports
 from tests.effort import scaled
 

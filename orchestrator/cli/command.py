@@ -6,8 +6,8 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from ..errors import NoCluster
-from ..hosting.config.units import parse_duration_ms
 from ..hosting.folder.paths import Paths, locate
+from ..units import parse_duration_ms
 from .console import Console
 
 if TYPE_CHECKING:

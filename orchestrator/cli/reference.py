@@ -12,8 +12,8 @@ import textwrap
 from pathlib import Path
 from typing import Any
 
+from ..admin.selectors import HELP
 from ..hosting.config.schema import schema
-from ..hosting.lifecycle.selectors import HELP
 from .console import PROGRAM
 from .dispatch import build_parser, describe, find_command
 from .registry import GROUPS

@@ -5,8 +5,8 @@ from typing import Any
 import msgspec
 
 from ..admin.observe.view import ClusterView, NodeView
-from ..hosting.config.units import format_size
 from ..hosting.supervision.gateway import GatewayView
+from ..units import format_size
 from .console import Console
 
 _STATE_COLOURS = {

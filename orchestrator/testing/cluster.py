@@ -14,11 +14,11 @@ from typing import Self, TypeVar
 
 from raftcache.client import Client, Delete, RequestError
 
-from ..admin.links.control import LinkChange
 from ..admin.observe.failover import Failover
-from ..admin.observe.logs import last_lines
 from ..admin.observe.view import ClusterView
 from ..errors import CheckFailed, OrchestratorError, TryAgain
+from ..hosting.folder.logs import last_lines
+from ..hosting.lifecycle.link_control import LinkChange
 from ..hosting.temporary import TemporaryCluster
 from .recording import Recordable, Recording, RecordingClient, assert_linearizable
 

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from orchestrator.admin.selectors import Candidates
 from orchestrator.errors import TryAgain
-from orchestrator.hosting.lifecycle.selectors import Candidates
 from orchestrator.verification.chaos import faults as module
 from orchestrator.verification.chaos.faults import Fault, FaultInjector, drive
 from orchestrator.verification.chaos.scenario import Planned, Step

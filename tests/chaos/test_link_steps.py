@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from orchestrator.admin.links.control import LinkPlan
 from orchestrator.admin.links.state import LinkFault, LinkState, cuts_around, cuts_between
+from orchestrator.admin.selectors import Candidates
 from orchestrator.errors import BadConfiguration
-from orchestrator.hosting.lifecycle.selectors import Candidates
+from orchestrator.hosting.lifecycle.link_control import LinkPlan
 from orchestrator.verification.chaos import link_faults as module
 from orchestrator.verification.chaos.analysis import describe, describe_end
 from orchestrator.verification.chaos.faults import Fault

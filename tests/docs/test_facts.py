@@ -8,8 +8,8 @@ from types import CodeType
 import pytest
 
 from orchestrator import errors
+from orchestrator.admin.selectors import WORDS
 from orchestrator.cli import EXIT_OUTPUT_FAILED
-from orchestrator.hosting.lifecycle.selectors import WORDS
 from raftcache.client import Client
 from raftcache.node import main
 from raftcache.node.requests import router, watches

@@ -6,7 +6,6 @@ from itertools import permutations, product
 import msgspec
 import pytest
 
-from orchestrator.admin.links.control import LinkPlan, plan_link
 from orchestrator.admin.links.description import describe_cuts, describe_faults, describe_order
 from orchestrator.admin.links.state import (
     LinkFault,
@@ -21,11 +20,12 @@ from orchestrator.admin.links.state import (
     reachable_peers,
     rules_for,
 )
+from orchestrator.admin.selectors import Candidates
 from orchestrator.cli.commands.network import probability
 from orchestrator.errors import UsageError
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import new_state
-from orchestrator.hosting.lifecycle.selectors import Candidates
+from orchestrator.hosting.lifecycle.link_control import LinkPlan, plan_link
 from raftcache.protocol.fault_rules import FaultRule
 
 from .test_failover import BEFORE as VIEW

@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.admin.observe.logs import _Tail, last_lines
+from orchestrator.hosting.folder.logs import _Tail, last_lines
 
 
 @pytest.mark.parametrize("count", [0, 1, 2, 3, 4])

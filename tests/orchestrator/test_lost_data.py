@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.admin.observe import readiness
 from orchestrator.admin.observe.view import ClusterView, NodeView
 from orchestrator.errors import TryAgain
+from orchestrator.hosting import readiness
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import new_state

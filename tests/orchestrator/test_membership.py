@@ -14,21 +14,21 @@ import msgspec
 import pytest
 
 from orchestrator import progress
-from orchestrator.admin.membership import execute
 from orchestrator.admin.membership.admin_client import Member, Members
-from orchestrator.admin.membership.commands import resolve_interrupted
-from orchestrator.admin.membership.execute import ChangeExecutor
-from orchestrator.admin.membership.plan import (
-    choose_removals,
-    plan_addition,
-    plan_removal,
-    plan_replacement,
-)
 from orchestrator.admin.observe import start_progress
 from orchestrator.admin.observe.view import ClusterView, NodeView
 from orchestrator.errors import CheckFailed, NoQuorum, TryAgain, UsageError
 from orchestrator.hosting.config.spec import NODES_MAX, Spec
 from orchestrator.hosting.folder.state import ClusterState, MembershipChange, NodeRecord, new_state
+from orchestrator.hosting.membership import execute
+from orchestrator.hosting.membership.commands import resolve_interrupted
+from orchestrator.hosting.membership.execute import ChangeExecutor
+from orchestrator.hosting.membership.plan import (
+    choose_removals,
+    plan_addition,
+    plan_removal,
+    plan_replacement,
+)
 
 from .test_start_progress import view_of
 

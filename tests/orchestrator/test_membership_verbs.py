@@ -15,11 +15,11 @@ from typing import Self
 
 import pytest
 
-from orchestrator.admin.membership import commands
-from orchestrator.admin.membership.effects import MembershipEffects
-from orchestrator.admin.membership.execute import ChangeExecutor
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.folder.state import load_existing
+from orchestrator.hosting.membership import commands
+from orchestrator.hosting.membership.effects import MembershipEffects
+from orchestrator.hosting.membership.execute import ChangeExecutor
 from raftcache.client import Client
 from raftcache.errors import RaftCacheError
 

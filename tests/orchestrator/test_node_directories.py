@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from orchestrator.hosting.config.node_settings import extend_settings, write_settings
 from orchestrator.hosting.config.spec import MIB, Spec
+from orchestrator.hosting.folder.node_settings import extend_settings, write_settings
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import new_record, new_state
 from raftcache.node.settings import StorageSettings, read_settings

@@ -13,10 +13,9 @@ from pathlib import Path
 import pytest
 
 from orchestrator.hosting.config.spec import GATEWAY_OFFSET, PORTS_REFUSED_BY_BROWSERS, Spec
-from orchestrator.hosting.folder import new_cluster
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import port_offsets, save
-from orchestrator.hosting.lifecycle import start
+from orchestrator.hosting.lifecycle import new_cluster, start
 from orchestrator.hosting.lifecycle.start import StartPlan
 from orchestrator.hosting.processes import ports
 from orchestrator.hosting.processes.ports import (

@@ -23,8 +23,8 @@ from hypothesis.stateful import (
     rule,
 )
 
-from orchestrator.hosting.folder.runs import find_runs
 from orchestrator.hosting.processes.process import identify
+from orchestrator.hosting.processes.runs import find_runs
 from tests.effort import scaled
 
 from .shell import ROOT, Shell, until

@@ -5,8 +5,8 @@ import random
 import msgspec
 import pytest
 
+from orchestrator.admin.selectors import Candidates, resolve
 from orchestrator.errors import NoQuorum, UsageError
-from orchestrator.hosting.lifecycle.selectors import Candidates, resolve
 
 FIVE = Candidates(
     names=["n1", "n2", "n3", "n4", "n5"],

@@ -11,9 +11,9 @@ import msgspec
 import pytest
 
 from orchestrator import progress
-from orchestrator.admin.data import snapshots
-from orchestrator.admin.data.snapshots import restore_snapshot, save_snapshot
+from orchestrator.admin import snapshots
 from orchestrator.admin.observe.probe import ProbeResult
+from orchestrator.admin.snapshots import restore_snapshot, save_snapshot
 from orchestrator.errors import (
     BadConfiguration,
     CheckFailed,
@@ -24,10 +24,10 @@ from orchestrator.errors import (
 )
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.config.spec import Spec
-from orchestrator.hosting.folder import new_cluster
-from orchestrator.hosting.folder.new_cluster import bootstrap_nodes
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import load, new_state, save
+from orchestrator.hosting.lifecycle import new_cluster
+from orchestrator.hosting.lifecycle.new_cluster import bootstrap_nodes
 from orchestrator.hosting.lifecycle.start import plan_start
 from orchestrator.hosting.temporary import TemporaryCluster
 from orchestrator.progress import ProgressNotes

@@ -10,10 +10,11 @@ import pytest
 
 from orchestrator import progress
 from orchestrator.admin import access
-from orchestrator.admin.observe import readiness, start_progress
+from orchestrator.admin.observe import start_progress
 from orchestrator.admin.observe.start_progress import StartProgress
 from orchestrator.admin.observe.view import ClusterView, NodeView
 from orchestrator.errors import TryAgain
+from orchestrator.hosting import readiness
 from orchestrator.hosting.folder.paths import Paths
 from raftcache.node import main
 

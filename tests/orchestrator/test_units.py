@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.hosting.config.units import (
+from orchestrator.units import (
     format_size,
     parse_duration_ms,
     parse_size_bytes,

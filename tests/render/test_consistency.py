@@ -7,7 +7,7 @@ import yaml
 
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.config.cluster_file import parse_spec
-from orchestrator.hosting.config.node_settings import shared_sections
+from orchestrator.hosting.folder.node_settings import shared_sections
 from orchestrator.hosting.render.compose import render_compose
 from orchestrator.hosting.render.files import write_files
 from orchestrator.hosting.render.kubernetes import render_kubernetes

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from orchestrator.admin.addresses import parse_address, parse_listen_address
 from orchestrator.errors import BadConfiguration
-from orchestrator.hosting.standalone.addresses import parse_address, parse_listen_address
 from orchestrator.hosting.standalone.gateway import read_gateway_settings
 from orchestrator.hosting.standalone.launch import node_settings
 from orchestrator.hosting.standalone.options import read_options

@@ -16,7 +16,7 @@ from raftcache.protocol.fault_rules import FaultRule
 
 from ...display import shell_word
 from ...errors import UsageError
-from ...hosting.lifecycle.selectors import Candidates, resolve, split_selectors
+from ..selectors import Candidates, resolve, split_selectors
 
 Pair: TypeAlias = tuple[str, str]
 """Sender and receiver."""

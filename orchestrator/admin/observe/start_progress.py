@@ -5,10 +5,10 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
-from ...hosting.config.units import format_size
+from ...hosting.folder.logs import last_lines, log_path
 from ...hosting.folder.paths import Paths
 from ...progress import Deadline, ProgressNotes
-from .logs import last_lines, log_path
+from ...units import format_size
 from .view import ClusterView, NodeView
 
 UPDATE_SECONDS: Final = 1.0

@@ -11,12 +11,12 @@ import msgspec
 
 from ...errors import BadConfiguration, NoCluster
 from ...hosting.folder.paths import Paths
-from ...hosting.folder.runs import OtherNamespace, run_in
 from ...hosting.folder.state import KILLED, STOPPED, ClusterState, NodeRecord, load_existing
-from ...hosting.lifecycle.selectors import Candidates
 from ...hosting.processes.ports import is_free, owner_of
 from ...hosting.processes.process import Sample, is_alive, sample
+from ...hosting.processes.runs import OtherNamespace, run_in
 from ...hosting.supervision.supervisor import Child, Supervisor
+from ..selectors import Candidates
 from .probe import Prober, Reply, is_listening
 
 if TYPE_CHECKING:

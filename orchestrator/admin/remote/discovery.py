@@ -14,7 +14,7 @@ from raftcache.client.connections.blocking_connection import Connection
 
 from ...errors import NoCluster, UsageError
 from ...hosting.folder.state import ClusterState, NodeRecord
-from ...hosting.standalone.addresses import parse_address
+from ..addresses import parse_address
 from ..membership.admin_client import Members
 from ..observe.probe import Prober, Reply
 from .endpoints import shown

@@ -1,6 +1,6 @@
 """The endpoints of nodes, from the addresses that users write."""
 
-from ...hosting.standalone.addresses import parse_address
+from ..addresses import parse_address
 
 
 def parse_endpoint(text: str) -> str:

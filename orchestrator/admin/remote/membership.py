@@ -9,16 +9,16 @@ import msgspec
 
 from ...errors import CheckFailed, NoQuorum, NoSuchNode, OrchestratorError, TryAgain, UsageError
 from ...hosting.folder.state import ClusterState
-from ...hosting.lifecycle.selectors import resolve, split_selectors
-from ...hosting.standalone.addresses import parse_address
+from ...hosting.membership.commands import MembershipResult
+from ...hosting.membership.execute import Outcome
+from ...hosting.membership.plan import parity_warning
+from ..addresses import parse_address
 from ..membership import transfer as transfers
 from ..membership.admin_client import AdminClient, Members
-from ..membership.commands import MembershipResult
-from ..membership.execute import Outcome
-from ..membership.plan import parity_warning
 from ..membership.transfer import Transfer
 from ..observe.probe import Prober
 from ..observe.view import ClusterView
+from ..selectors import resolve, split_selectors
 from .access import RemoteAccess
 from .discovery import ANSWER_SECONDS
 from .endpoints import shown

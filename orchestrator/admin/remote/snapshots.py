@@ -14,9 +14,9 @@ from raftcache.storage.snapshot_file import SnapshotFailed
 
 from ...errors import CheckFailed, NoQuorum, TryAgain, UsageError
 from ...progress import ProgressNotes
-from ..data.snapshots import Saved, agreed_revision, export_to, refuse_target, take_snapshot
 from ..observe.probe import Prober, Reply
 from ..observe.view import ClusterView
+from ..snapshots import Saved, agreed_revision, export_to, refuse_target, take_snapshot
 from .access import RemoteAccess
 
 PART_SECONDS = 5.0

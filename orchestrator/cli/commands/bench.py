@@ -13,7 +13,7 @@ from raftcache.client.discovery import ENDPOINTS_VARIABLE as ENDPOINTS
 
 from ...display import counted
 from ...errors import EXIT_OK, UsageError
-from ...hosting.config.units import format_size, parse_size_bytes
+from ...units import format_size, parse_size_bytes
 from ...verification.bench.loads import Load
 from ...verification.bench.measure import Row, Times
 from ...verification.bench.profiling import Profile

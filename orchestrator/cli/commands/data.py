@@ -10,8 +10,8 @@ from typing import Any
 
 from ...admin.data.client import TIMEOUT_SECONDS, OneShotClient
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, OrchestratorError, UsageError
-from ...hosting.config.units import parse_duration_ms
 from ...hosting.folder.state import ClusterState
+from ...units import parse_duration_ms
 from ..command import Call, argument, command, exclusive, to_seconds
 from ..console import Console, as_json_value, closed_streams, one_line, printable
 

@@ -5,9 +5,9 @@ from pathlib import Path
 
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, UsageError
 from ...hosting.folder.paths import FILE_NAME, FILE_VARIABLE, STATE_NAME, Paths, working_folder
-from ...hosting.folder.runs import run_in
 from ...hosting.lifecycle.stop import StopResult, stop_cluster, stop_run
 from ...hosting.lifecycle.volatile_data import stop_loses_data
+from ...hosting.processes.runs import run_in
 from ..command import Call, argument, command
 from ..console import Console
 

@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING
 from raftcache.client.client_key import KEY_VARIABLE
 
 from ...errors import NoCluster, TryAgain, UsageError
-from ...hosting.config.units import parse_duration_ms
 from ...hosting.folder.paths import FILE_VARIABLE
 from ...hosting.folder.state import ClusterState
 from ...hosting.processes.job import EXIT_SIGNALLED
 from ...hosting.processes.job_cleanup import GRACE_SECONDS_WITHOUT_LOCK
 from ...hosting.processes.signals import ENDING
+from ...units import parse_duration_ms
 from ..command import Call, argument, command, to_seconds
 from ..console import Console
 from .run import ENDPOINTS, FENCE_CREATE_REV, FENCE_KEY, require_program, start_command

@@ -8,14 +8,14 @@ from raftcache.narration.sentences import narrate
 
 from ...admin.links.description import describe_order
 from ...admin.links.state import parse_rules
-from ...admin.observe.logs import SUPERVISOR, follow, last_lines, log_path
 from ...admin.observe.probe import is_listening
 from ...admin.observe.view import observe_once
+from ...admin.selectors import HELP, Candidates, resolve
 from ...errors import EXIT_OK, NoCluster
 from ...hosting.config.spec import GATEWAY
+from ...hosting.folder.logs import SUPERVISOR, follow, last_lines, log_path
 from ...hosting.folder.paths import Paths
 from ...hosting.folder.state import ClusterState, load_existing
-from ...hosting.lifecycle.selectors import HELP, Candidates, resolve
 from ..command import Call, argument, command, number, to_seconds
 from ..console import Console, printable
 

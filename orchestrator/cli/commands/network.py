@@ -5,13 +5,13 @@ import shlex
 
 from raftcache.protocol.fault_rules import BANDWIDTH_MAX, DELAY_MS_MAX, FaultRule, kind_named
 
-from ...admin.links import control
-from ...admin.links.control import HealResult, LinkChange, LinkPlan
 from ...admin.links.description import describe_cuts, describe_faults, describe_groups
 from ...admin.links.state import LinkState, as_json
+from ...admin.selectors import HELP
 from ...errors import EXIT_OK, UsageError
-from ...hosting.config.units import parse_size_bytes
-from ...hosting.lifecycle.selectors import HELP
+from ...hosting.lifecycle import link_control as control
+from ...hosting.lifecycle.link_control import HealResult, LinkChange, LinkPlan
+from ...units import parse_size_bytes
 from ..command import Call, argument, command, exclusive, to_seconds
 from ..console import Console
 from .process import DURATION, NO_WAIT, NODES, document_failover, undone_after, who_leads

@@ -10,10 +10,10 @@ import msgspec
 
 from ...admin.observe.failover import Failover
 from ...admin.observe.view import ClusterView
+from ...admin.selectors import HELP
 from ...errors import EXIT_OK
 from ...hosting.lifecycle import process_control
 from ...hosting.lifecycle.cleanup import CleanupStack
-from ...hosting.lifecycle.selectors import HELP
 from ..command import Call, argument, command, to_seconds
 from ..console import Console
 from ..tables import view_as_json

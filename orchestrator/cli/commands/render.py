@@ -8,12 +8,12 @@ from ...errors import EXIT_OK
 from ...hosting.config.cluster_file import read_spec
 from ...hosting.config.hosts import parse_hosts
 from ...hosting.config.spec import Spec
-from ...hosting.config.units import parse_duration_ms
-from ...hosting.folder.new_cluster import require_file
 from ...hosting.folder.paths import NoClusterFile
+from ...hosting.lifecycle.new_cluster import require_file
 from ...hosting.render.files import write_files
 from ...hosting.render.targets import TARGETS
 from ...hosting.render.timing import with_round_trip
+from ...units import parse_duration_ms
 from ..command import Call, argument, command
 
 ROUND_TRIP_MS_MAX = 10_000

@@ -5,7 +5,7 @@ from pathlib import Path
 from ...display import counted
 from ...errors import EXIT_OK, UsageError
 from ...hosting.config.spec import NODES_MAX
-from ...hosting.config.units import format_size
+from ...units import format_size
 from ..command import Call, argument, command, number
 
 _SAVE_ONLY = {"force": "force", "offline": "offline", "timeout": "timeout", "node": "from"}
@@ -57,8 +57,8 @@ def run_snapshot(call: Call) -> int:
 
 
 def _save(call: Call) -> int:
-    from ...admin.data.snapshots import save_snapshot
     from ...admin.remote import snapshots
+    from ...admin.snapshots import save_snapshot
 
     options = call.options
     target = Path(options.path)
@@ -115,7 +115,7 @@ def _save(call: Call) -> int:
 
 
 def _restore(call: Call) -> int:
-    from ...admin.data.snapshots import restore_snapshot
+    from ...admin.snapshots import restore_snapshot
 
     options = call.options
     if call.remote is not None:

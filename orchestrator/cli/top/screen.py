@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from ...admin.observe.view import ClusterView, NodeView
-from ...hosting.config.units import format_size
+from ...units import format_size
 from .rates import NodeRates, quantile
 
 HISTORY = 120

@@ -11,8 +11,8 @@ from typing import Any, TypeAlias
 import msgspec
 
 from ...errors import BadConfiguration
+from ...units import parse_duration_ms, parse_size_bytes, write_size
 from .characters import unusual_character
-from .units import parse_duration_ms, parse_size_bytes, write_size
 from .yaml_tree import Mapping, Mark, Node, Problem, Scalar, Sequence
 
 

@@ -15,8 +15,8 @@ import msgspec
 from ...admin.observe.probe import Prober, Reply
 from ..config.spec import GATEWAY, PORT_BAND
 from ..processes.process import arguments_of, listening_ports, processes_of_run
+from ..processes.runs import Run, run_in
 from .paths import Paths
-from .runs import Run, run_in
 
 ASK_SECONDS = 1.0
 _NODE_NAME = re.compile(r"n([1-9][0-9]*)")

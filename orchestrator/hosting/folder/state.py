@@ -18,8 +18,8 @@ from ...errors import BadConfiguration, NoCluster, TryAgain
 from ...files import DiskFull, format_json, replace_file
 from ..config.spec import GATEWAY, PORT_BAND, Spec
 from ..processes.process import Process, is_alive
+from ..processes.runs import belongs_to
 from .paths import Paths, access_denied
-from .runs import belongs_to
 
 FORMAT = 1
 LOCK_SECONDS_MAX = 30.0

@@ -10,7 +10,6 @@ import msgspec
 
 from ...errors import NoCluster
 from ..folder.paths import Paths
-from ..folder.runs import Run, find_runs, run_in
 from ..folder.state import ClusterState, load_existing, locked, save_if_possible
 from ..processes.ports import is_free, other_cluster_at, owner_of
 from ..processes.process import (
@@ -21,6 +20,7 @@ from ..processes.process import (
     send,
     wait_gone,
 )
+from ..processes.runs import Run, find_runs, run_in
 from ..supervision.supervisor import Supervisor
 
 GRACE_SECONDS = 5.0

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from ..config.spec import PORT_BAND, PORTS_REFUSED_BY_BROWSERS
-from ..folder.runs import belongs_to, cluster_folder_of
 from .process import command_line
+from .runs import belongs_to, cluster_folder_of
 
 AUTO_FIRST, AUTO_LAST, AUTO_STEP = 10_000, 32_000, 400
 

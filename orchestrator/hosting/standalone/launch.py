@@ -17,7 +17,7 @@ from raftcache.storage.identity import read_identity
 from ...errors import BadConfiguration
 from ...files import format_json
 from ...progress import ProgressNotes
-from ..config.node_settings import SETTINGS_FORMAT, shared_sections
+from ..folder.node_settings import SETTINGS_FORMAT, shared_sections
 from ..processes.environment import program_environment
 from .options import NodeOptions
 from .restore import snapshot_to_restore

@@ -15,6 +15,7 @@ import msgspec
 
 from raftcache.gateway.http.listener import ListenError, split_address
 
+from ...admin.addresses import PORT, Address, is_ip_address, parse_address, parse_listen_address
 from ...errors import BadConfiguration, UsageError
 from ..config.cluster_file import KEYS, check_combinations
 from ..config.schema import MEANINGS
@@ -30,7 +31,6 @@ from ..config.validation import (
 )
 from ..config.yaml_text import parse
 from ..config.yaml_tree import MalformedText, Mapping, Mark, Node, Problem, Scalar, Sequence
-from .addresses import PORT, Address, is_ip_address, parse_address, parse_listen_address
 from .variables import setting_variables
 
 VARIABLES = "RAFTCACHE_NODE_"

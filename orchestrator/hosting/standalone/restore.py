@@ -11,10 +11,10 @@ from raftcache.errors import RaftCacheError
 from raftcache.storage.files import OS_FILES
 from raftcache.storage.identity import IDENTITY_NAME, read_identity
 
-from ...admin.data.offline_export import data_of_node, open_snapshot
-from ...admin.data.snapshots import export_to
+from ...admin.snapshots import export_to
 from ...errors import BadConfiguration
 from ...progress import ProgressNotes
+from ..folder.offline_export import data_of_node, open_snapshot
 
 SNAPSHOT = "restore.snapshot"
 

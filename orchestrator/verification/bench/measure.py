@@ -13,7 +13,7 @@ import psutil
 import zmq
 
 from ...errors import CheckFailed, TryAgain
-from ...hosting.config.units import format_size
+from ...units import format_size
 from . import echo_server as floor_program
 from .load_generator import Clock, drive, slot_in
 from .loads import Load, Request, fill_requests, requests_of, whole

@@ -12,13 +12,13 @@ from contextlib import closing
 
 import msgspec
 
-from ...admin.links.control import LinkPlan
 from ...admin.observe.probe import Prober
 from ...admin.observe.view import ClusterView, endpoints, observe
+from ...admin.selectors import resolve
 from ...errors import CheckFailed, NoQuorum, OrchestratorError, TryAgain, UsageError
 from ...hosting.cluster import Cluster
 from ...hosting.lifecycle import process_control
-from ...hosting.lifecycle.selectors import resolve
+from ...hosting.lifecycle.link_control import LinkPlan
 from .link_faults import Links, plan, words_of
 from .scenario import BREAKING, CUTTING, LASTING, Planned, Step
 

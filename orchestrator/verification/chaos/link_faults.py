@@ -7,13 +7,13 @@ same link, and a node that could not be reached gets the right rules later.
 import random
 from collections.abc import Iterable
 
-from ...admin.links import control
-from ...admin.links.control import LinkPlan
 from ...admin.links.description import describe_rule
 from ...admin.links.state import LinkState
 from ...admin.observe.view import ClusterView
 from ...hosting.folder.paths import Paths
 from ...hosting.folder.state import ClusterState
+from ...hosting.lifecycle import link_control as control
+from ...hosting.lifecycle.link_control import LinkPlan
 from .parser import ends_of
 from .scenario import Step
 

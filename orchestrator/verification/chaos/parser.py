@@ -10,10 +10,10 @@ from typing import Any
 from raftcache.protocol.fault_rules import BANDWIDTH_MAX, FaultRule, kind_named
 
 from ...admin.links.state import cuts_between, parse_groups
+from ...admin.selectors import Candidates, resolve
 from ...errors import BadConfiguration, OrchestratorError, UsageError
 from ...hosting.config.cluster_file import read_scenario_cluster
 from ...hosting.config.spec import MIB, Spec
-from ...hosting.config.units import format_size, parse_duration_ms, parse_size_bytes
 from ...hosting.config.validation import (
     Entry,
     InvalidValue,
@@ -36,7 +36,7 @@ from ...hosting.config.yaml_tree import (
     Scalar,
     Sequence,
 )
-from ...hosting.lifecycle.selectors import Candidates, resolve
+from ...units import format_size, parse_duration_ms, parse_size_bytes
 from .scenario import ACTIONS, CUTTING, LASTING, MENDING, MIX, OPERATIONS, Load, Scenario, Step
 
 EFFECTS = ("drop", "delay", "jitter", "duplicate", "reorder", "bandwidth")

@@ -9,9 +9,15 @@ from contextlib import closing, contextmanager
 
 import msgspec
 
+from ...admin.access import LocalAccess
+from ...admin.membership import transfer as transfers
+from ...admin.membership.transfer import Transfer
+from ...admin.observe.probe import Prober
+from ...admin.observe.view import ClusterView, endpoints, observe_once, require_running
+from ...admin.selectors import resolve
 from ...errors import CheckFailed, NoQuorum, NoSuchNode, OrchestratorError, TryAgain, UsageError
-from ...hosting.folder.paths import Paths
-from ...hosting.folder.state import (
+from ..folder.paths import Paths
+from ..folder.state import (
     PLANNED,
     ClusterState,
     MembershipChange,
@@ -21,11 +27,6 @@ from ...hosting.folder.state import (
     locked,
     save,
 )
-from ...hosting.lifecycle.selectors import resolve
-from ..access import LocalAccess
-from ..observe.probe import Prober
-from ..observe.view import ClusterView, endpoints, observe_once, require_running
-from . import transfer as transfers
 from .effects import MembershipEffects
 from .execute import ChangeExecutor, Outcome
 from .plan import (
@@ -36,7 +37,6 @@ from .plan import (
     plan_replacement,
     require_quorum,
 )
-from .transfer import Transfer
 
 ELECTION_SECONDS = 3.0
 RESOLVE_SECONDS = 10.0

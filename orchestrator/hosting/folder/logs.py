@@ -5,7 +5,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from ...hosting.folder.paths import Paths
+from .paths import Paths
 
 SUPERVISOR = "supervisord"
 POLL_SECONDS = 0.1

@@ -5,19 +5,19 @@ import time
 from contextlib import closing
 from typing import Any
 
+from ...admin.access import LocalAccess
+from ...admin.membership.admin_client import AdminClient, Members
+from ...admin.membership.transfer import transfer_leadership
+from ...admin.observe.probe import Prober
+from ...admin.observe.view import ClusterView, endpoints, observe, observe_once
 from ...errors import OrchestratorError, TryAgain
-from ...hosting.config.node_settings import extend_settings
-from ...hosting.folder.paths import Paths
-from ...hosting.folder.state import UP, ClusterState, save
-from ...hosting.supervision import gateway
-from ...hosting.supervision.supervisor import Supervisor
-from ..access import LocalAccess
-from ..observe.logs import last_lines
-from ..observe.probe import Prober
-from ..observe.readiness import find_unrecoverable
-from ..observe.view import ClusterView, endpoints, observe, observe_once
-from .admin_client import AdminClient, Members
-from .transfer import transfer_leadership
+from ..folder.logs import last_lines
+from ..folder.node_settings import extend_settings
+from ..folder.paths import Paths
+from ..folder.state import UP, ClusterState, save
+from ..readiness import find_unrecoverable
+from ..supervision import gateway
+from ..supervision.supervisor import Supervisor
 
 TRANSFER_SECONDS = 3.0
 QUIET_POLL_SECONDS = 0.05

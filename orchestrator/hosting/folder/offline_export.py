@@ -29,12 +29,12 @@ from raftcache.store.snapshots.new_cluster import skip_revisions
 from raftcache.store.snapshots.reader import Restorer
 from raftcache.store.snapshots.writer import SnapshotRun
 
+from ...admin.data.client import PAGE, OneShotClient
 from ...errors import CheckFailed
-from ...hosting.config.units import format_size
-from ...hosting.folder.paths import Paths
-from ...hosting.folder.state import ClusterState
 from ...progress import ProgressNotes
-from .client import PAGE, OneShotClient
+from ...units import format_size
+from .paths import Paths
+from .state import ClusterState
 
 SLICE_BYTES = 256 * 1024
 

@@ -9,16 +9,16 @@ from contextlib import ExitStack
 
 from raftcache.storage.snapshot_export import export, read_export
 
-from ...admin.data.offline_export import data_on_disk, open_snapshot
 from ...progress import ProgressNotes
 from ..config.spec import Spec
-from ..lifecycle.stop import delete_data
-from ..lifecycle.volatile_data import MEMORY
+from ..folder.offline_export import data_on_disk, open_snapshot
+from ..folder.paths import Paths
+from ..folder.state import ClusterState, load
 from ..processes.ports import is_free, other_cluster_at
+from ..processes.runs import run_in
 from .new_cluster import create_from_snapshot
-from .paths import Paths
-from .runs import run_in
-from .state import ClusterState, load
+from .stop import delete_data
+from .volatile_data import MEMORY
 
 
 def move_from_used_ports(

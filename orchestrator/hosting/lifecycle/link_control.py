@@ -16,14 +16,7 @@ import msgspec
 
 from raftcache.protocol.fault_rules import FaultRule
 
-from ...errors import BadConfiguration, CheckFailed, TryAgain, UsageError
-from ...hosting.folder.paths import Paths
-from ...hosting.folder.state import ClusterState, update_state
-from ...hosting.lifecycle.selectors import resolve
-from ..observe.failover import WAIT_SECONDS, Failover, await_new_leader
-from ..observe.probe import Prober, Reply
-from ..observe.view import ASK_SECONDS, ClusterView, endpoints, observe, require_running
-from .state import (
+from ...admin.links.state import (
     LinkFault,
     LinkState,
     cuts_around,
@@ -34,6 +27,13 @@ from .state import (
     reachable_peers,
     rules_for,
 )
+from ...admin.observe.failover import WAIT_SECONDS, Failover, await_new_leader
+from ...admin.observe.probe import Prober, Reply
+from ...admin.observe.view import ASK_SECONDS, ClusterView, endpoints, observe, require_running
+from ...admin.selectors import resolve
+from ...errors import BadConfiguration, CheckFailed, TryAgain, UsageError
+from ..folder.paths import Paths
+from ..folder.state import ClusterState, update_state
 
 REQUEST_SECONDS = 1.0
 """Time for a node to confirm new rules."""

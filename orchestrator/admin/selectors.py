@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from ...errors import NoQuorum, UsageError
+from ..errors import NoQuorum, UsageError
 
 WORDS = (
     "leader",

@@ -12,9 +12,9 @@ import msgspec
 
 from ...errors import BadConfiguration
 from ...files import format_json, replace_if_changed
-from ..folder.paths import Paths
-from ..folder.state import ClusterState, NodeRecord
-from .spec import Spec
+from ..config.spec import Spec
+from .paths import Paths
+from .state import ClusterState, NodeRecord
 
 SETTINGS_FORMAT = 1
 _SHARED = ("raft", "storage", "limits", "cache", "chaos")

@@ -4,15 +4,15 @@ import time
 from collections.abc import Callable, Iterable
 from contextlib import closing
 
-from ...errors import BadConfiguration, OrchestratorError, TryAgain
-from ...hosting.folder.paths import Paths
-from ...hosting.folder.state import ClusterState
-from ...hosting.supervision.supervisor import NEVER_RESTARTED, Child, Supervisor
-from ...progress import Deadline
-from .logs import last_lines
-from .probe import Prober
-from .start_progress import StartProgress
-from .view import ClusterView, endpoints, observe
+from ..admin.observe.probe import Prober
+from ..admin.observe.start_progress import StartProgress
+from ..admin.observe.view import ClusterView, endpoints, observe
+from ..errors import BadConfiguration, OrchestratorError, TryAgain
+from ..progress import Deadline
+from .folder.logs import last_lines
+from .folder.paths import Paths
+from .folder.state import ClusterState
+from .supervision.supervisor import NEVER_RESTARTED, Child, Supervisor
 
 POLL_SECONDS = 0.02
 POLL_SHARE = 0.02

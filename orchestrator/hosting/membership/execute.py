@@ -16,8 +16,11 @@ import msgspec
 
 from raftcache.narration.names import join_names
 
+from ...admin.membership.admin_client import Member, Members
+from ...admin.observe.start_progress import StartProgress
 from ...errors import CheckFailed, TryAgain, UsageError
-from ...hosting.folder.state import (
+from ...progress import Deadline
+from ..folder.state import (
     ASKED,
     COMMITTED,
     PLANNED,
@@ -25,9 +28,6 @@ from ...hosting.folder.state import (
     MembershipChange,
     NodeRecord,
 )
-from ...progress import Deadline
-from ..observe.start_progress import StartProgress
-from .admin_client import Member, Members
 from .effects import MembershipEffects
 from .plan import archive_name, node_order
 
