@@ -16,9 +16,9 @@ from ..raft.types import Role, ServerId
 from ..store.machine import StateMachine
 from ..transport.fault_injection import LinkFaults
 from .interfaces import NodeInfo, Storage
+from .messages.outbox import Outbox
+from .messages.replies import ReplySender
 from .monitoring.events import EventBridge
-from .requests.outbox import Outbox
-from .requests.replies import ReplySender
 
 
 @dataclass(slots=True, kw_only=True)

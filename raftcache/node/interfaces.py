@@ -7,7 +7,7 @@ import msgspec
 
 from ..raft.types import Index, ServerId
 from ..storage.wal import Batch
-from .requests.outbox import Outgoing
+from .messages.outbox import Outgoing
 
 CLIENT_SOCKET = 0
 ADMIN_SOCKET = 1

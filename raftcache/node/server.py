@@ -24,27 +24,27 @@ from ..raft.types import Options, ServerId
 from .access.roles import refusal_of
 from .admin import NodeOperations
 from .context import NodeContext
+from .deduplication.decoder import RequestDecoder
+from .deduplication.forwarded import PROCESS_BITS, DuplicateFilter
 from .interfaces import ADMIN_SOCKET, Effects, EventSink, NodeInfo, Storage
 from .leadership.disk_health import DiskWatch
 from .leadership.leader_changes import LeadershipObserver
 from .leadership.readiness import ReadinessTracker
 from .leadership.transfer import Transfers
+from .live_events import LiveEvents
 from .maintenance.maintenance import Maintenance
 from .membership.changes import MEMBER_OPS, Membership
 from .membership.peers import PeerRegistry
+from .messages.message_checks import is_plausible
+from .messages.outbox import Outbox, Outgoing
+from .messages.pending import TRANSFER_OP, ClientOrigin, Origin, PeerOrigin, Pending
+from .messages.replies import ReplySender
 from .monitoring.events import EventBridge
-from .monitoring.live_events import LiveEvents
-from .monitoring.status import status_fields
 from .raft_driver import RaftDriver
-from .requests.duplicates import PROCESS_BITS, DuplicateFilter
-from .requests.message_checks import is_plausible
-from .requests.outbox import Outbox, Outgoing
-from .requests.pending import TRANSFER_OP, ClientOrigin, Origin, PeerOrigin, Pending
-from .requests.repeated import RequestDecoder
-from .requests.replies import ReplySender
 from .requests.router import RequestRouter
 from .snapshots.manager import SnapshotManager
 from .startup import RecoveredState
+from .status import status_fields
 
 FORWARDED_BYTES_PER_TURN = 256 * 1024
 """How many bytes of forwarded requests one turn takes. The rest waits for the next one."""

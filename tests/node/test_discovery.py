@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from raftcache.node.interfaces import NodeInfo
-from raftcache.node.membership.discovery import Discovery, DiscoveryTarget
+from raftcache.node.join.discovery import Discovery, DiscoveryTarget
 from raftcache.protocol.join import (
     DiscoveryRequest,
     JoinAnswer,

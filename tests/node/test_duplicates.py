@@ -2,7 +2,7 @@
 
 from random import Random
 
-from raftcache.node.requests.duplicates import (
+from raftcache.node.deduplication.forwarded import (
     COUNT_BITS,
     OVERTAKEN_MAX,
     PROCESSES_MAX,

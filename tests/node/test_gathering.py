@@ -15,7 +15,7 @@ from raftcache.node import loop as loops
 from raftcache.node.file_worker import Worker
 from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET, Effects
 from raftcache.node.loop import Loop, Sockets, Waker
-from raftcache.node.requests.outbox import Outgoing
+from raftcache.node.messages.outbox import Outgoing
 from raftcache.node.requests.router import CROWD
 from raftcache.parent_watch import ParentWatch
 from raftcache.storage.memory import MemoryLog

@@ -3,7 +3,7 @@
 from typing import Any
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from raftcache.node.monitoring.live_events import LiveEvents
+from raftcache.node.live_events import LiveEvents
 
 from .builders import elected, fill
 

@@ -4,8 +4,8 @@ from random import Random
 
 import pytest
 
-from raftcache.node.maintenance import eviction as module
-from raftcache.node.maintenance.eviction import LruEstimate
+from raftcache.node.requests import eviction as module
+from raftcache.node.requests.eviction import LruEstimate
 from raftcache.store.records import Record
 
 

@@ -4,8 +4,8 @@ from random import Random
 
 import pytest
 
-from raftcache.node.requests import outbox as module
-from raftcache.node.requests.outbox import Outbox
+from raftcache.node.messages import outbox as module
+from raftcache.node.messages.outbox import Outbox
 from raftcache.protocol.peer import Answer, ForwardedRequest, decode_peer_frame
 from raftcache.raft.messages import TimeoutNow
 

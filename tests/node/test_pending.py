@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from raftcache.node.requests.pending import (
+from raftcache.node.messages.pending import (
     TRANSFER_OP,
     ClientOrigin,
     ForwardedRequests,

@@ -6,7 +6,7 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.gateway.api.metrics import exposition
-from raftcache.node.maintenance import eviction, quota
+from raftcache.node.requests import eviction, quota
 from raftcache.protocol.limits import Eviction
 from raftcache.raft.types import EntryKind
 from raftcache.store.commands import Evict, decode_commands

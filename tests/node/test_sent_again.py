@@ -7,7 +7,7 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.world.calls import Call
-from raftcache.node.requests import repeated
+from raftcache.node.deduplication import decoder as repeated
 from raftcache.protocol.limits import Limits
 from raftcache.store.sessions import WINDOW
 

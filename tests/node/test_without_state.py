@@ -7,8 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from raftcache.node.interfaces import CLIENT_SOCKET, NodeInfo
-from raftcache.node.membership.discovery import HEARD_MS, Discovery, DiscoveryTarget
-from raftcache.node.membership.join import ASK_MS, MEMBERS_GONE_MS, Joiner, JoinTarget
+from raftcache.node.join.discovery import HEARD_MS, Discovery, DiscoveryTarget
+from raftcache.node.join.joiner import ASK_MS, MEMBERS_GONE_MS, Joiner, JoinTarget
 from raftcache.node.membership.peers import CALLER_MS, CALLERS_MAX, lost_voters
 from raftcache.protocol.join import (
     DiscoveryAnswer,

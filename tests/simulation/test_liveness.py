@@ -8,7 +8,7 @@ from orchestrator.verification.simulation.nemesis.injector import FaultInjector
 from orchestrator.verification.simulation.verdict.final_state import check_answered, check_rest
 from orchestrator.verification.simulation.verdict.liveness import settle_members
 from orchestrator.verification.simulation.world.network import isolated
-from raftcache.node.requests.pending import ForwardedRequests
+from raftcache.node.messages.pending import ForwardedRequests
 from raftcache.raft import core, membership
 
 pytestmark = pytest.mark.slow

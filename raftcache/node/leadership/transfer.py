@@ -10,9 +10,9 @@ from ...raft import transfer
 from ...raft.state import ProgressState
 from ...raft.types import ServerId, Term
 from ..context import NodeContext
+from ..messages.pending import Pending
+from ..messages.replies import UNKNOWN
 from ..monitoring.events import name_of
-from ..requests.pending import Pending
-from ..requests.replies import UNKNOWN
 
 LAG_ENTRIES_MAX = 1_000
 """A target that lacks more entries could not catch up within an election timeout."""

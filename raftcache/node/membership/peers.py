@@ -34,7 +34,7 @@ from ...protocol.join import (
 from ...raft.configuration import Configuration, Member, server_id_of
 from ...raft.types import Index, Role, ServerId
 from ..context import NodeContext
-from ..requests.outbox import Outgoing
+from ..messages.outbox import Outgoing
 from ..requests.watches import Watches
 from .moved_peers import MovedPeers
 

@@ -6,8 +6,8 @@ from ...protocol.peer import PeerFrame
 from ...raft.types import Index
 from ...sizing import Sizing
 from ..context import NodeContext
-from ..requests.message_checks import is_plausible_snapshot
-from ..requests.outbox import Outgoing
+from ..messages.message_checks import is_plausible_snapshot
+from ..messages.outbox import Outgoing
 from .disk_space import DiskSpace
 from .download import SnapshotDownloads
 from .flow_control import SLOWING_REST_MS, FlowControl

@@ -12,8 +12,8 @@ from ...raft.state import ProgressState
 from ...raft.types import Index, ServerId, Term
 from ...storage.snapshot_file import SnapshotReader, StoredSnapshot
 from ..context import NodeContext
+from ..messages.outbox import Outgoing
 from ..monitoring.events import name_of
-from ..requests.outbox import Outgoing
 from .setup import SnapshotSetup
 from .take import LogRetention, Snapshots, position_of
 

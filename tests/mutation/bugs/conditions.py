@@ -7,8 +7,8 @@ _WRITES = "raftcache.store.writes"
 _MACHINE = "raftcache.store.machine:StateMachine"
 _DRAFT = "raftcache.store.context:StagedChanges"
 _KEYSPACE = "raftcache.store.keyspace:Keyspace"
-_ROOM = "raftcache.node.maintenance.eviction:Evictor"
-_QUOTA = "raftcache.node.maintenance.quota:Quota"
+_ROOM = "raftcache.node.requests.eviction:Evictor"
+_QUOTA = "raftcache.node.requests.quota:Quota"
 _TOUCHES = "raftcache.node.maintenance.ttl_refresh:TtlRefresher"
 
 CONDITION_BUGS = (

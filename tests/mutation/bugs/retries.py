@@ -3,11 +3,11 @@
 from ..planting import Edit, bug
 
 _RULE = "a cluster recovers once the load ends"
-_JOIN = "raftcache.node.requests.pending:ProposedTable.join"
+_JOIN = "raftcache.node.messages.pending:ProposedTable.join"
 _ROUTING = "raftcache.client.requests.routing"
 
 _FORGETS = Edit(
-    "raftcache.node.requests.repeated:AppliedBatches.result",
+    "raftcache.node.deduplication.decoder:AppliedBatches.result",
     "if type(command) is not IdempotentBatch:",
     "if True:",
 )

@@ -15,7 +15,8 @@ from functools import partial
 from typing import Any, Final
 from unittest.mock import patch
 
-from raftcache.node.requests import repeated, router, watches
+from raftcache.node.deduplication import decoder as repeated
+from raftcache.node.requests import router, watches
 from raftcache.protocol.limits import Limits
 from raftcache.store import machine, session_replies, sessions, watch_events
 from raftcache.store.context import StoreLimits

@@ -14,8 +14,8 @@ from typing import Any, NamedTuple, Protocol
 
 from raftcache.errors import DiskFailed, StateLost
 from raftcache.node.interfaces import Effects, NodeInfo
-from raftcache.node.membership.join import Joiner, JoinTarget
-from raftcache.node.requests.outbox import Outgoing
+from raftcache.node.join.joiner import Joiner, JoinTarget
+from raftcache.node.messages.outbox import Outgoing
 from raftcache.node.server import Server
 from raftcache.node.startup import (
     DataDirectory,

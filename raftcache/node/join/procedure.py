@@ -12,29 +12,29 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from .. import __version__
-from ..parent_watch import ParentWatch
-from ..protocol.join import JoinAnswer
-from ..protocol.limits import Limits
-from ..raft.configuration import server_id_of
-from ..restore import RestoredSnapshot
-from ..storage.claim import take_claim
-from ..storage.directory import bootstrap
-from ..storage.identity import Identity
-from ..storage.memory import MemoryLog
-from ..storage.snapshot_export import read_export
-from ..storage.snapshot_file import SnapshotReader
-from ..storage.wal_writer import WalWriter
-from .file_worker import Worker
-from .interfaces import NodeInfo
-from .loop import EventPublisher, Loop, Sockets, Waker
-from .membership.discovery import Discovery, DiscoveryTarget
-from .membership.join import Joiner, JoinTarget, draw_claim
-from .membership.without_state import NodeWithoutState
-from .runtime import control_garbage_collection
-from .server import Server
-from .settings import Settings, tick_ms_of
-from .startup import DataDirectory, OpenedState, open_data_directory, start_incarnation
+from ... import __version__
+from ...parent_watch import ParentWatch
+from ...protocol.join import JoinAnswer
+from ...protocol.limits import Limits
+from ...raft.configuration import server_id_of
+from ...restore import RestoredSnapshot
+from ...storage.claim import take_claim
+from ...storage.directory import bootstrap
+from ...storage.identity import Identity
+from ...storage.memory import MemoryLog
+from ...storage.snapshot_export import read_export
+from ...storage.snapshot_file import SnapshotReader
+from ...storage.wal_writer import WalWriter
+from ..file_worker import Worker
+from ..interfaces import NodeInfo
+from ..loop import EventPublisher, Loop, Sockets, Waker
+from ..runtime import control_garbage_collection
+from ..server import Server
+from ..settings import Settings, tick_ms_of
+from ..startup import DataDirectory, OpenedState, open_data_directory, start_incarnation
+from .discovery import Discovery, DiscoveryTarget
+from .joiner import Joiner, JoinTarget, draw_claim
+from .without_state import NodeWithoutState
 
 PROGRESS_SECONDS: Final = 2.0
 

@@ -12,7 +12,7 @@ from ...protocol.limits import Limits
 from ...protocol.requests import Request, decode_request
 from ...store.commands import IdempotentBatch
 from ...store.results import Failure, ReplyNotKept
-from .pending import idempotency_key_of
+from ..messages.pending import idempotency_key_of
 
 LARGE_BYTES = 1024
 """Smaller requests are decoded almost as fast as they are found."""

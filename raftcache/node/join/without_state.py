@@ -12,10 +12,10 @@ from ...protocol.requests import decode_request, request_frame, split_envelope
 from ...raft.configuration import server_id_of
 from ...raft.types import ServerId
 from ..interfaces import Effects, EventSink, NodeInfo
+from ..messages.outbox import Outbox, Outgoing
+from ..messages.pending import ClientOrigin, Pending
+from ..messages.replies import ReplySender
 from ..monitoring.events import EventBridge
-from ..requests.outbox import Outbox, Outgoing
-from ..requests.pending import ClientOrigin, Pending
-from ..requests.replies import ReplySender
 
 
 class NodeWithoutState:

@@ -16,7 +16,7 @@ from typing import Any, Final
 from ...raft.types import Index, Term
 from ...store.commands import Command, Evict, KeepAlive, OpenSession
 from ..context import NodeContext
-from ..requests.pending import Pending
+from ..messages.pending import Pending
 from .eviction import Evictor
 from .growth import grows_by_locks_only, growth_of, keys_of
 

@@ -7,7 +7,7 @@ subscribers, a tick costs one check, and nothing is sampled.
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from ...raft.messages import (
+from ..raft.messages import (
     AppendEntries,
     AppendEntriesResponse,
     Message,
@@ -16,11 +16,11 @@ from ...raft.messages import (
     RequestVote,
     RequestVoteResponse,
 )
-from ...raft.state import RaftState
-from ..admin import rules_in_force
-from ..context import NodeContext
-from ..interfaces import EventSink
-from .events import name_of
+from ..raft.state import RaftState
+from .admin import rules_in_force
+from .context import NodeContext
+from .interfaces import EventSink
+from .monitoring.events import name_of
 
 STATE_MS = 100
 """How often the state is published. Messages are published at every tick."""

@@ -13,8 +13,8 @@ from ...protocol.limits import Limits
 from ...raft.configuration import Configuration, server_id_of
 from ...raft.types import Index, ServerId
 from ..interfaces import EventSink, NodeInfo
-from ..requests.outbox import Outgoing
-from .peers import CALLER_MS, CALLERS_MAX, data_is_gone, lost_voters, read_join_frame
+from ..membership.peers import CALLER_MS, CALLERS_MAX, data_is_gone, lost_voters, read_join_frame
+from ..messages.outbox import Outgoing
 from .without_state import NodeWithoutState
 
 ASK_MS = 100

@@ -1,0 +1,1 @@
+"""Recognises requests that arrive more than once."""

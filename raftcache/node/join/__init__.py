@@ -1,0 +1,1 @@
+"""How a node without state finds its cluster, or creates it, and joins it."""

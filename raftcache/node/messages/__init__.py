@@ -1,0 +1,1 @@
+"""What a node receives and sends: waiting requests, replies, and frames for its peers."""
