@@ -29,7 +29,7 @@ from .requests import codec, routing, specs
 from .requests.clock import now_ms
 from .requests.codec import Fields
 from .requests.routing import Kind
-from .requests.sessions import RETRY_UNSUPPORTED_MS, TTL_S, Session, State
+from .requests.sessions import TTL_S, OpenBackoff, Session, State
 from .requests.specs import RequestSpec, Results
 from .requests.steps import Changed, Steps
 from .requests.values import AnyCodec, Codec, CodecName, StrCodec, Text, V
@@ -106,7 +106,7 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
         self._session = None
         self._transport = AsyncTransport(self._routing)
         self._queues: dict[Kind, BatchQueue] = {}
-        self._no_session_until_ms = 0.0
+        self._backoff = OpenBackoff()
         self._opening: asyncio.Task[None] | None = None
         self._keepalive = AsyncSessionKeepalive(self._transport, self._listeners)
         self._clearing: dict[asyncio.Task[None], tuple[Session, RequestSpec[Results]]] = {}
@@ -183,7 +183,7 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
         if not self._exactly_once:
             raise Unsupported("this client was made with exactly_once=False: it has no session")
         self._notice_fork()
-        self._no_session_until_ms = 0.0
+        self._backoff.retry_at_ms = 0
         session = await self._live_session(self._deadline_ms(timeout))
         if session is None:
             raise Unsupported("the cluster knows no sessions: all of its nodes must be upgraded")
@@ -312,12 +312,12 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
         One task at a time opens a session, and it ends independently of the calls that wait for it.
         An ``asyncio.Lock`` could stay locked if a signal handler raises an exception.
         """
-        loop = self._own_loop()
+        loop, started_ms = self._own_loop(), now_ms()
         while self.state in (None, State.LOST):
             if self._is_closing:
                 raise ValueError(_CLOSED)
             now = now_ms()
-            if now < self._no_session_until_ms:
+            if started_ms < self._backoff.retry_at_ms:
                 return None
             if self._opening is None or self._opening.done():
                 self._opening = loop.create_task(self._open_session(deadline_ms))
@@ -340,7 +340,7 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
         try:
             reply = await self._transport.perform(call, "session_open", {"ttl_ms": self._ttl_ms})
         except (Unsupported, BadRequest):
-            self._no_session_until_ms = now + RETRY_UNSUPPORTED_MS
+            await asyncio.sleep(self._backoff.on_refusal(now_ms(), deadline_ms) / 1_000)
             return
         except IndefiniteError as error:
             raise specs.no_session(error) from error

@@ -19,6 +19,7 @@ from raftcache.client import (
     Unreachable,
     Unsupported,
 )
+from raftcache.client.requests import sessions
 
 from .both import BOTH_CLIENTS, Face, connected, playing
 from .fake_node import FakeNode, Fields, Request, refusal
@@ -221,6 +222,43 @@ def test_a_cluster_that_knows_no_sessions_gets_each_write_once(kind: str, store:
         with pytest.raises(OutcomeUnknown):
             client.incr("n")
     assert store.ops().count("incr") == 2
+
+
+@BOTH_CLIENTS
+def test_first_write_waits_until_a_new_cluster_supports_sessions(kind, store, monkeypatch):
+    """Its leader refuses them until it has heard from every member."""
+    monkeypatch.setattr(sessions, "NEW_CLUSTER_MS", 60_000)
+    refusals = [refusal("unsupported")] * 3
+    store.refuse = lambda r: refusals.pop() if r["op"] == "session_open" and refusals else None
+    with playing(store) as nodes, connected(kind, *nodes, timeout=120) as client:
+        client.incr("n")
+
+        assert store.ops() == ["session_open"] * 4 + ["incr"]
+        assert store.requests[-1]["seq"] == 1
+
+
+@BOTH_CLIENTS
+def test_writes_use_a_session_once_the_cluster_supports_it(kind, store, monkeypatch):
+    monkeypatch.setattr(sessions, "NEW_CLUSTER_MS", 0)
+    store.refuse = lambda r: refusal("unsupported") if r["op"] == "session_open" else None
+    with playing(store) as nodes, connected(kind, *nodes, timeout=60) as client:
+        client.incr("n")
+        assert client.state is None
+
+        store.refuse = lambda _request: None
+        client.until(lambda: client.incr("n") and client.state is State.CONNECTED)
+        assert store.requests[-1]["seq"] == 1
+
+
+@pytest.mark.parametrize(("deadline_ms", "waited_ms"), [(60_000, 2_000), (1_000, 500), (0, 0)])
+def test_wait_for_sessions_happens_once_and_leaves_half_of_the_timeout(deadline_ms, waited_ms):
+    backoff, now_ms = sessions.OpenBackoff(), 0
+    while pause_ms := backoff.on_refusal(now_ms, deadline_ms):
+        now_ms += pause_ms
+
+    assert now_ms == waited_ms
+    assert backoff.retry_at_ms == now_ms + sessions.RETRY_UNSUPPORTED_MS
+    assert backoff.on_refusal(backoff.retry_at_ms, 120_000) == 0
 
 
 @BOTH_CLIENTS

@@ -12,7 +12,7 @@ from ..keepalive import SessionKeepalive
 from ..requests import codec, routing, specs
 from ..requests.clock import now_ms
 from ..requests.codec import Fields
-from ..requests.sessions import RETRY_UNSUPPORTED_MS, AllocatedNumbers, Session, State
+from ..requests.sessions import AllocatedNumbers, OpenBackoff, Session, State
 from .blocking_transport import BlockingTransport
 from .threads import allocate_lock, sleep
 
@@ -28,7 +28,7 @@ class SharedSession:
         self.current: Session | None = None
         self._keepalive = keepalive
         self._ttl_ms = ttl_ms
-        self._no_session_until_ms = 0.0
+        self._backoff = OpenBackoff()
         self._opening = allocate_lock()
         self._numbering = allocate_lock()
 
@@ -55,7 +55,7 @@ class SharedSession:
 
     def try_again(self) -> None:
         """Ask for a session even if the cluster did not support sessions a moment ago."""
-        self._no_session_until_ms = 0.0
+        self._backoff.retry_at_ms = 0
 
     def number(
         self, session: Session, fields: Fields, deadline_ms: float, check: Callable[[], None]
@@ -90,14 +90,17 @@ class SharedSession:
             session, now = self.current, now_ms()
             if session is not None and session.state(now) is not State.LOST:
                 return session
-            if now < self._no_session_until_ms:
+            if now < self._backoff.retry_at_ms:
                 return None
             call = routing.Call(transport.routing, routing.Kind.READ, deadline_ms)
             try:
                 reply = transport.perform(call, "session_open", {"ttl_ms": self._ttl_ms})
             except (Unsupported, BadRequest):
-                self._no_session_until_ms = now + RETRY_UNSUPPORTED_MS
-                return None
+                pause_ms = self._backoff.on_refusal(now_ms(), deadline_ms)
+                if not pause_ms:
+                    return None
+                sleep(pause_ms / 1_000)
+                continue
             except IndefiniteError as error:
                 raise specs.no_session(error) from error
             session = Session(reply["session"], self._ttl_ms, now)
