@@ -61,8 +61,15 @@ def _yaml(value: Any) -> str:
 
 
 def commands() -> str:
-    """Return a section for each command, by the groups of the help page."""
-    parts = []
+    """Return an index and a section for each command, by the groups of the help page."""
+    index = [
+        _row(
+            group.capitalize(),
+            ", ".join(f"[`{name}`](#{name.replace(' ', '-')})" for name in names),
+        )
+        for group, names in GROUPS.items()
+    ]
+    parts = ["## Index\n", "| topic | commands |\n| --- | --- |\n" + "".join(index)]
     for group, entries in GROUPS.items():
         parts.append(f"## {group.capitalize()}\n")
         parts += [_command(name, entry.usage) for name, entry in entries.items()]

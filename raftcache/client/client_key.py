@@ -1,4 +1,4 @@
-"""The key with which a client authenticates, from a file that ``raftcache keys`` has created.
+"""The credential of a client, from a file that ``raftcache credentials`` has created.
 
 The file is read again for each new connection, so a running client uses a replaced key.
 """

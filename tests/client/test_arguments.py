@@ -145,7 +145,7 @@ def test_a_list_of_no_endpoints_is_shown(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 def test_a_key_file_that_is_missing_is_refused_at_once(tmp_path: Path) -> None:
-    with pytest.raises(KeyFileError, match=r"raftcache keys create"):
+    with pytest.raises(KeyFileError, match=r"raftcache credentials create"):
         Client("tcp://127.0.0.1:1", key=tmp_path / "client-web.json")
 
 

@@ -44,4 +44,4 @@ def parse(words: list[str]) -> None:
 def test_every_command_in_a_sentence_exists(page: Path) -> None:
     named = re.findall(r"`bin/cluster ([a-z]+)", page.read_text(encoding="utf-8"))
 
-    assert {*named} <= {*ENTRIES}
+    assert {*named} <= {verb.split()[0] for verb in ENTRIES}

@@ -1,4 +1,4 @@
-"""The files of `raftcache keys`, and who may read them."""
+"""The files of `raftcache credentials`, and who may read them."""
 
 import os
 import re
@@ -45,7 +45,7 @@ def test_a_folder_with_keys_is_never_overwritten(folder: KeyFolder, capsys: Capt
 
     assert main(["keys", "create", str(folder.path), "--nodes", "n1,n2"]) == 78
 
-    assert "has keys already" in capsys.readouterr().err
+    assert "has credentials already" in capsys.readouterr().err
     assert {path: path.read_bytes() for path in folder.path.iterdir()} == before
 
 
@@ -130,7 +130,7 @@ def test_a_revoked_key_is_gone(folder: KeyFolder, capsys: Captured) -> None:
 
     assert not (folder.path / "client-web.json").exists()
     assert "web" not in read_trusted(folder.path).clients
-    assert "has no key of 'web'" in capsys.readouterr().err
+    assert "has no credential of 'web'" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("name", ["../n1", "", "cluster", "a b", ".n1", "n1"])
@@ -200,7 +200,9 @@ def test_other_files_are_refused_without_showing_them(text: str, tmp_path: Path)
 
 
 def test_a_missing_file_names_the_command_that_creates_it(tmp_path: Path) -> None:
-    with pytest.raises(KeyFileError, match=r"node-n1\.json does not exist.*raftcache keys create"):
+    with pytest.raises(
+        KeyFileError, match=r"node-n1\.json does not exist.*raftcache credentials create"
+    ):
         read_node_keys(tmp_path, "n1")
 
 
@@ -211,7 +213,7 @@ def test_a_client_is_told_which_file_it_needs(folder: KeyFolder, name: str) -> N
 
 
 def test_a_node_without_a_file_is_told_how_to_get_one(folder: KeyFolder) -> None:
-    with pytest.raises(KeyFileError, match=r"raftcache keys add .*keys n9 --node"):
+    with pytest.raises(KeyFileError, match=r"raftcache credentials add .*keys n9 --node"):
         read_node_keys(folder.path, "n9")
 
 
@@ -259,3 +261,26 @@ def test_the_advice_for_a_key_on_a_read_only_mount_is_not_chmod(
         read_client_keys(path)
 
     assert "chmod" not in str(caught.value)
+
+
+@pytest.mark.parametrize("word", ["credentials", "keys"])
+def test_both_spellings_manage_credentials_and_name_themselves_in_json(
+    word, tmp_path, capsys
+) -> None:
+    folder = str(tmp_path / "keys")
+    for action, *rest in (
+        ("create", "--nodes", "n1"),
+        ("add", "web"),
+        ("replace", "web"),
+        ("revoke", "web"),
+        ("list",),
+    ):
+        assert main([word, action, folder, *rest, "--json"]) == 0
+        assert f'"{word} {action}"' in capsys.readouterr().out
+
+
+def test_credentials_without_an_action_names_the_actions(capsys) -> None:
+    assert main(["credentials"]) == 64
+    assert "create, add, replace, revoke, list" in capsys.readouterr().err
+    assert main(["credentials", "--help"]) == 0
+    assert "credentials revoke DIR NAME" in capsys.readouterr().out

@@ -217,7 +217,7 @@ def test_the_credential_of_another_node_is_refused(tmp_path):
         (lambda path: path.chmod(0o666), "so other users can change it"),
         (lambda path: path.unlink() or path.mkdir(), "is not a file$"),
         (lambda path: path.unlink() or path.symlink_to(path), "can't be read"),
-        (lambda path: path.write_text("[]"), "is not a file of `raftcache keys`"),
+        (lambda path: path.write_text("[]"), "is not a file of `raftcache credentials`"),
         (
             lambda path: path.write_bytes(
                 format_json(replace(read_trusted(path.parent), format=2))

@@ -61,7 +61,7 @@ def test_a_client_without_a_valid_key_is_told_why(cluster, web, tmp_path, monkey
     monkeypatch.delenv("RAFTCACHE_KEY", raising=False)
     with (
         Client(endpoints, timeout=1) as client,
-        pytest.raises(Unreachable, match=r"the node may require a key .*RAFTCACHE_KEY"),
+        pytest.raises(Unreachable, match=r"the node may require a credential .*RAFTCACHE_KEY"),
     ):
         client.get("greeting")
 
@@ -153,7 +153,7 @@ def test_events_tell_that_a_key_was_revoked_and_continue_later(cluster, web):
             cluster.keys.revoke(web)
             reason = (
                 "no node answers",
-                "does not accept the key",
+                "does not accept the credential",
                 "as soon as a node can be reached",
             )
             wait_until(lambda: says_all(*reason), "the reason")
@@ -314,4 +314,4 @@ def test_a_node_that_other_hosts_can_reach_does_not_start_without_keys(tmp_path)
     )
 
     assert done.returncode == 78
-    assert "raftcache keys create DIR --nodes" in done.stdout + done.stderr
+    assert "raftcache credentials create DIR --nodes" in done.stdout + done.stderr

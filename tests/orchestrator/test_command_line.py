@@ -8,7 +8,7 @@ import pytest
 from orchestrator.cli import console, main
 from orchestrator.cli.commands import check
 from orchestrator.cli.console import printable
-from orchestrator.cli.registry import ENTRIES
+from orchestrator.cli.registry import ALIASES, ENTRIES, LISTED
 from raftcache.storage import snapshot_format, wal_format
 
 Captured = pytest.CaptureFixture[str]
@@ -27,8 +27,9 @@ def test_help_goes_to_stdout_and_names_every_verb(arguments: list[str], capsys: 
 
     told = capsys.readouterr()
     assert told.err == ""
-    for verb in ENTRIES:
+    for verb in LISTED:
         assert f"\n  {verb} " in told.out, verb
+    assert [alias for alias in ALIASES if alias in told.out] == []
     assert max(len(line) for line in told.out.splitlines()) <= 80
 
 

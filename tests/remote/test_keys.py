@@ -58,7 +58,7 @@ def test_commands_use_a_key_also_while_that_of_the_cluster_is_replaced(
             assert run_here(*refused, "--key", reader)[0] == 64, refused
         code, said, _ = run_here("status", "--json")
         assert code == 69
-        assert "require a key" in json.loads(said)["message"]
+        assert "require a credential" in json.loads(said)["message"]
 
 
 def test_status_reports_a_node_that_still_trusts_a_revoked_key(tmp_path, monkeypatch):

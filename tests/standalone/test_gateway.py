@@ -68,7 +68,7 @@ def test_a_misspelt_variable_is_refused():
 def test_the_log_says_once_why_no_node_answers(monkeypatch, caplog):
     caplog.set_level("INFO")
     monkeypatch.setattr("raftcache.gateway.main.CHECK_SECONDS", 0)
-    refused = Unreachable("the node may require a key")
+    refused = Unreachable("the node may require a credential")
     nodes = [NodeAddress("n1", "tcp://n1.example:7400")]
     answers = iter([refused, refused, nodes, refused, nodes, nodes])
 
@@ -87,8 +87,8 @@ def test_the_log_says_once_why_no_node_answers(monkeypatch, caplog):
         asyncio.run(follow_members(Nodes()))
 
     assert caplog.messages == [
-        *("the node may require a key", "the nodes are now n1"),
-        *("the node may require a key", "a node answers again"),
+        *("the node may require a credential", "the nodes are now n1"),
+        *("the node may require a credential", "a node answers again"),
     ]
 
 

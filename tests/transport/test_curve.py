@@ -317,7 +317,7 @@ def test_keys_are_required_where_other_hosts_can_connect(endpoint, is_local):
     if is_local:
         require_keys([endpoint], "")
     else:
-        with pytest.raises(KeyFileError, match="raftcache keys create"):
+        with pytest.raises(KeyFileError, match="raftcache credentials create"):
             require_keys(["tcp://127.0.0.1:1", endpoint], "")
 
 

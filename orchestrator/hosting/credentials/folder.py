@@ -60,7 +60,7 @@ class KeyFolder:
         """Create the keys of a cluster, of its nodes, and of a client with the role admin.
 
         Raises:
-            BadConfiguration: the folder has keys already.
+            BadConfiguration: the folder has credentials already.
         """
         for name in nodes:
             _check_name(name)
@@ -68,9 +68,9 @@ class KeyFolder:
             raise UsageError(f"the names of the nodes must differ, and none can be '{ADMIN}'")
         if (path / TRUSTED_FILE).exists():
             raise BadConfiguration(
-                f"{path} has keys already",
-                hint=f"bin/cluster keys list {path}   shows them\n"
-                f"bin/cluster keys add {path} NAME   adds one",
+                f"{path} has credentials already",
+                hint=f"bin/cluster credentials list {path}   shows them\n"
+                f"bin/cluster credentials add {path} NAME   adds one",
             )
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
         cluster, admin = new_pair(), new_pair()
@@ -125,11 +125,11 @@ class KeyFolder:
         """
         keys = self._keys_of(name)
         if proceed != (len(keys) > 1):
-            command = f"bin/cluster keys replace {self.path} {name}"
+            command = f"bin/cluster credentials replace {self.path} {name}"
             if proceed:
-                raise UsageError(f"the key of {name} is not being replaced", hint=command)
+                raise UsageError(f"the credential of {name} is not being replaced", hint=command)
             raise UsageError(
-                f"the key of {name} is being replaced already", hint=f"{command} --next"
+                f"the credential of {name} is being replaced already", hint=f"{command} --next"
             )
         if name == CLUSTER:
             return self._replace_cluster()
@@ -188,7 +188,7 @@ class KeyFolder:
                 return list(self._node(name).cluster)
         raise BadConfiguration(
             f"{self.path} has no file of a node, and only those have the secret key of the cluster",
-            hint="run this command where the keys were created",
+            hint="run this command where the credentials were created",
         )
 
     def _client_path(self, name: str) -> Path:
@@ -231,15 +231,16 @@ class KeyFolder:
         _check_name(name)
         if name in self.trusted.nodes or name in self.trusted.clients:
             raise UsageError(
-                f"{self.path} has a key of {name} already",
-                hint=f"bin/cluster keys replace {self.path} {name}   replaces it",
+                f"{self.path} has a credential of {name} already",
+                hint=f"bin/cluster credentials replace {self.path} {name}   replaces it",
             )
 
     def _check_known(self, name: str) -> None:
         known = [*self.trusted.nodes, *self.trusted.clients]
         if name not in known:
             raise UsageError(
-                f"{self.path} has no key of '{name[:40]}'", hint=f"it has: {', '.join(known)}"
+                f"{self.path} has no credential of '{name[:40]}'",
+                hint=f"it has: {', '.join(known)}",
             )
 
 

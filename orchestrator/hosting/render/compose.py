@@ -57,7 +57,7 @@ def render_compose(spec: Spec) -> dict[str, str]:
 
 def _keys(nodes: list[str]) -> dict[str, Any]:
     """Return the service that creates the keys at the first start."""
-    create = f"raftcache keys create {_KEYS} --nodes {','.join(nodes)}"
+    create = f"raftcache credentials create {_KEYS} --nodes {','.join(nodes)}"
     return {
         "image": f"raftcache:{__version__}",
         "entrypoint": ["sh", "-c", f"test -e {_KEYS}/trusted.json || {create}"],

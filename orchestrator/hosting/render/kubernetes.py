@@ -33,9 +33,9 @@ def render_kubernetes(spec: Spec) -> dict[str, str]:
 
 def _first_lines(name: str, pods: list[str]) -> str:
     return f"""
-A cluster of Raft Cache with {len(pods)} nodes. Create its keys first:
-  raftcache keys create keys --nodes {",".join(pods)}
-  mkdir secret && cp keys/trusted.json keys/node-*.json secret    # not the keys of clients
+A cluster of Raft Cache with {len(pods)} nodes. Create its credentials first:
+  raftcache credentials create keys --nodes {",".join(pods)}
+  mkdir secret && cp keys/trusted.json keys/node-*.json secret    # not those of clients
   kubectl create secret generic {name}-keys --from-file=secret
   kubectl apply -f {FILE}
 docs/deployment.md describes what can be changed.

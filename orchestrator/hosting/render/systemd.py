@@ -15,7 +15,7 @@ _UNIT = """\
 # The file HOST.env is different on each host, and becomes
 #   /etc/raftcache/node.env
 # The keys are in /etc/raftcache/keys, for example from
-#   raftcache keys create keys --nodes {names}
+#   raftcache credentials create keys --nodes {names}
 # docs/deployment.md describes all steps.
 
 [Unit]

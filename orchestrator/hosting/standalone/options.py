@@ -126,7 +126,7 @@ OWN_KEYS = {
         "How many nodes the addresses of `--join` belong to (default: one each). A new cluster is",
         "created when all addresses answer, and the folders of all these nodes are empty.",
     ),
-    "keys": _own(_path, "keys", "DIR", "Folder with the keys. Required outside loopback."),
+    "keys": _own(_path, "keys", "DIR", "Folder with the credentials. Required outside loopback."),
     "http": _own(
         *(_http_address, "http", "HOST:PORT"),
         "Serve `/livez`, `/readyz` and `/metrics` there (default: off).",

@@ -35,7 +35,7 @@ _HANDSHAKE_FAILED: Final = {
     int(zmq.Event.HANDSHAKE_FAILED_PROTOCOL),
     int(zmq.Event.HANDSHAKE_FAILED_AUTH),
 }
-_NO_KEY: Final = f"no handshake: the node may require a key (key=FILE or {KEY_VARIABLE})"
+_NO_KEY: Final = f"no handshake: the node may require a credential (key=FILE or {KEY_VARIABLE})"
 
 _HANDSHAKE_MS = 2_000
 _CONNECT_MS = 2_000
@@ -177,9 +177,10 @@ class Connection:
         if self._key is None:
             return _NO_KEY
         if kind == zmq.Event.HANDSHAKE_FAILED_AUTH:
-            return f"the node does not accept the key in {self._key.path}: it is new or was revoked"
+            path = self._key.path
+            return f"the node does not accept the credential in {path}: it is new or was revoked"
         if value == zmq.PROTOCOL_ERROR_ZMTP_MECHANISM_MISMATCH:
-            return "the node has no keys: connect without one"
+            return "the node has no credentials: connect without one"
         self._key.on_failure(self.endpoint)
         return f"no handshake: the cluster may have another key than {self._key.path} names"
 

@@ -12,7 +12,7 @@ def refusal_of(request: Request, role: ClientRole | None) -> tuple[str, str] | N
     if role == "admin":
         return None
     if role is None:
-        return "unauthorized", "the key of this client was revoked"
+        return "unauthorized", "the credential of this client was revoked"
     if request.op in ADMIN_OPS:
         return "forbidden", (
             f"`{request.op}` is for administration: use the node's admin socket, or a key with the"

@@ -1,4 +1,4 @@
-"""`keys create`, `add`, `replace`, `revoke` and `list`: the keys that authenticate connections."""
+"""`credentials create`, `add`, `replace`, `revoke` and `list`: what authenticates connections."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -9,7 +9,7 @@ from ..command import Call, argument, command
 if TYPE_CHECKING:
     from ...hosting.credentials.folder import KeyFolder
 
-_FOLDER = argument("folder", metavar="DIR", type=Path, help="the folder with the keys")
+_FOLDER = argument("folder", metavar="DIR", type=Path, help="the folder with the credentials")
 _ROLES = ("read", "write", "admin")
 
 
@@ -21,17 +21,17 @@ def _names(text: str) -> list[str]:
 
 
 @command(
-    argument("folder", metavar="DIR", type=Path, help="the folder for the keys"),
+    argument("folder", metavar="DIR", type=Path, help="the folder for the credentials"),
     argument("--nodes", type=_names, required=True, metavar="N1,N2", help="the names of the nodes"),
 )
-def run_keys_create(call: Call) -> int:
-    """Create the keys of a cluster that listens on a network.
+def run_credentials_create(call: Call) -> int:
+    """Create the credentials of a cluster that listens on a network.
 
     The folder gets a file for each node, a file for a client with the role admin, and
     `trusted.json` with all public keys. A node needs `trusted.json` and its own file.
 
     Examples:
-        bin/cluster keys create keys --nodes n1,n2,n3
+        bin/cluster credentials create keys --nodes n1,n2,n3
         raftcache node --keys keys …                  # on each host
         RAFTCACHE_KEY=keys/client-admin.json python service.py
     """
@@ -49,18 +49,18 @@ def run_keys_create(call: Call) -> int:
     _FOLDER,
     argument("name", metavar="NAME", help="the name of the client or the node"),
     argument("--role", choices=_ROLES, help="what the client may do (default: write)"),
-    argument("--node", action="store_true", help="create the keys of a node, not of a client"),
+    argument("--node", action="store_true", help="create it for a node, not for a client"),
 )
-def run_keys_add(call: Call) -> int:
-    """Create a key for a client or for another node.
+def run_credentials_add(call: Call) -> int:
+    """Create a credential for a client or for another node.
 
     The role read allows reading all data and the status, write also changing data, and admin also
     changing the cluster.
 
     Examples:
-        bin/cluster keys add keys web --role write
-        bin/cluster keys add keys dashboard --role read
-        bin/cluster keys add keys n4 --node
+        bin/cluster credentials add keys web --role write
+        bin/cluster credentials add keys dashboard --role read
+        bin/cluster credentials add keys n4 --node
     """
     from ...errors import UsageError
 
@@ -72,15 +72,15 @@ def run_keys_add(call: Call) -> int:
     else:
         path = folder.add_client(options.name, options.role or "write")
     call.console.say(f"created {path}")
-    call.console.say("copy trusted.json to all nodes: they accept the key within a second")
+    call.console.say("copy trusted.json to all nodes: they accept it within a second")
     call.console.document(file=str(path))
     return EXIT_OK
 
 
 _DONE = {
-    "added": "{name} has a new key; the old one is valid, too",
+    "added": "{name} has a new credential; the old one is valid, too",
     "used": "the nodes use the new key from their next start; clients accept both",
-    "removed": "the old key of {name} is not valid any more",
+    "removed": "the old credential of {name} is not valid any more",
 }
 """What a step has done."""
 _ADVICE = {
@@ -90,25 +90,25 @@ _ADVICE = {
     ("cluster", "used"): "copy their files to all nodes, and restart the nodes one by one",
     ("cluster", "removed"): "copy trusted.json to all nodes, and their files to all clients",
 }
-"""What to do afterwards, by the kind of the key and the step."""
+"""What to do afterwards, by the kind of the credential and the step."""
 _REFUSED = "copy trusted.json to all nodes: they refuse the key within a second"
 
 
 @command(
     _FOLDER,
-    argument("name", metavar="NAME", help="a client or a node; cluster: the key of all nodes"),
+    argument("name", metavar="NAME", help="a client or a node; cluster: that of all nodes"),
     argument("--next", dest="proceed", action="store_true", help="take the next step"),
 )
-def run_keys_replace(call: Call) -> int:
-    """Replace a key while the cluster and its clients run.
+def run_credentials_replace(call: Call) -> int:
+    """Replace a credential while the cluster and its clients run.
 
-    The old key and the new one are valid until the last step, so that no connection fails while
+    The old one and the new one are valid until the last step, so that no connection fails while
     files are copied. Each step prints what to do before the next one.
 
     Examples:
-        bin/cluster keys replace keys web
-        bin/cluster keys replace keys web --next   # when the client has its new file
-        bin/cluster keys replace keys cluster      # by which clients know the nodes
+        bin/cluster credentials replace keys web
+        bin/cluster credentials replace keys web --next   # the client has its file
+        bin/cluster credentials replace keys cluster      # identifies the nodes
     """
     from ...hosting.credentials.folder import CLUSTER
 
@@ -126,34 +126,36 @@ def run_keys_replace(call: Call) -> int:
                 f"client-{absent}.json is not here: write this into its `cluster`: {keys}"
             )
     if step != "removed":
-        call.console.say(f"then run  bin/cluster keys replace {folder.path} {options.name} --next")
+        call.console.say(
+            f"then run  bin/cluster credentials replace {folder.path} {options.name} --next"
+        )
     call.console.document(name=options.name, step=step, advice=advice)
     return EXIT_OK
 
 
 @command(_FOLDER, argument("name", metavar="NAME", help="a client or a node"))
-def run_keys_revoke(call: Call) -> int:
-    """Make a key invalid, and delete its file.
+def run_credentials_revoke(call: Call) -> int:
+    """Make a credential invalid, and delete its file.
 
-    A node closes the connections of the key within a second after it has the new `trusted.json`.
+    A node closes the connections that use it within a second after it has the new `trusted.json`.
 
     Examples:
-        bin/cluster keys revoke keys web
+        bin/cluster credentials revoke keys web
     """
     folder = _open(call)
     path = folder.revoke(call.options.name)
-    call.console.say(f"revoked the key of {call.options.name}, and deleted {path}")
+    call.console.say(f"revoked the credential of {call.options.name}, and deleted {path}")
     call.console.say(_REFUSED)
     call.console.document(name=call.options.name, file=str(path))
     return EXIT_OK
 
 
 @command(_FOLDER)
-def run_keys_list(call: Call) -> int:
-    """Show whose keys are valid, and their roles.
+def run_credentials_list(call: Call) -> int:
+    """Show whose credentials are valid, and their roles.
 
     Examples:
-        bin/cluster keys list keys
+        bin/cluster credentials list keys
     """
     trusted = _open(call).trusted
     rows = [("cluster", "", trusted.cluster)]
