@@ -24,7 +24,7 @@ _ADDRESS = re.compile(r"(?:localhost|127(?:\.[0-9]{1,3}){3}):([0-9]{4,5})", re.A
 
 
 class Wanted(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The body of a request to add a node, as in the Go original."""
+    """The body of a request to add a node."""
 
     node_id: str
     addr: str = ""

@@ -1,6 +1,6 @@
 """Builds responses, and converts errors of the client library to HTTP errors.
 
-An error is JSON in the form of the Go original: ``{"message", "status"}``, with the status as text.
+An error is JSON of the form ``{"message", "status"}``, with the status as text.
 Only status 504 means that a write may have taken effect.
 """
 
