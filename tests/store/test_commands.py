@@ -2,6 +2,7 @@
 
 import pytest
 
+from raftcache.store import commands as formats
 from raftcache.store.commands import (
     Batch,
     CheckDigest,
@@ -14,6 +15,8 @@ from raftcache.store.commands import (
     Expire,
     Fenced,
     Get,
+    IdempotentBatch,
+    IdempotentCommand,
     Incr,
     IncrExpiring,
     RaiseVersion,
@@ -165,6 +168,33 @@ def test_a_batch_is_as_new_as_what_is_in_it() -> None:
     assert version_of(Batch((Get(b"a"), Incr(b"a")))) == 1
     assert version_of(Batch((Get(b"a"), Expire(b"a", 1)))) == 2
     assert version_of(Batch((Expire(b"a", 1), DeleteRange(b"a", None)))) == 3
+
+
+def test_a_compound_command_has_the_version_of_its_newest_part(monkeypatch) -> None:
+    """Otherwise a new operation within an old command would reach nodes that cannot read it."""
+
+    class Future(Incr, frozen=True, tag=99):
+        since = 99
+
+    monkeypatch.setattr(formats, "_MAY_HAVE_NEWER_PARTS", formats._COMPOUND)  # as with such a part
+    new = Future(b"k")
+    for command in (
+        Fenced(b"l", 1, new),
+        IdempotentCommand(1, 1, 0, 0, new),
+        IdempotentBatch(1, 1, 0, bytes(16), (Set(b"k", b"v"), Fenced(b"l", 1, new))),
+        Batch((Get(b"k"), IdempotentCommand(1, 1, 0, 0, new))),
+        Txn((), (), (new,)),
+    ):
+        assert version_of(command) == 99
+        assert encode_commands([Set(b"k", b"v"), command], 1)[1] == 99
+
+
+@pytest.mark.parametrize(
+    "members", [{}, {"since": 6}, {"growth": Set.growth}], ids=["neither", "since", "growth"]
+)
+def test_a_command_without_version_or_growth_cannot_be_defined(members: dict) -> None:
+    with pytest.raises(TypeError, match="Append must define `since` and `growth`"):
+        type("Append", (formats._Storing,), members)
 
 
 @pytest.mark.parametrize("stamp_ms", [None, 1_000_000])

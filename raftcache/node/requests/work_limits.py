@@ -8,45 +8,16 @@ short. So the work of a command is estimated, in operations on single keys.
 from collections.abc import Callable
 from typing import Any, Final
 
-from ...store.commands import (
-    Batch,
-    CloseSession,
-    DeleteRange,
-    Fenced,
-    IdempotentBatch,
-    IdempotentCommand,
-    Range,
-    Txn,
-)
+from ...store.commands import RANGE_WORK as RANGE_WORK  # noqa: PLC0414
 
 ENTRY_WORK_MAX: Final = 1_000
 """The work of one entry. A command with more work gets an entry of its own."""
-RANGE_WORK: Final = 250
-"""What an operation on a range counts. The number of its keys is unknown beforehand."""
-
-_RANGES: Final = frozenset({Range, DeleteRange, CloseSession})
-_COMPOUND: Final = frozenset({Batch, IdempotentBatch, Txn, IdempotentCommand, Fenced, *_RANGES})
 
 
 def work_of(command: Any) -> int:
     """Return how many operations on single keys a command stands for."""
-    kind = type(command)
-    if kind not in _COMPOUND:
-        return 1
-    if kind in _RANGES:
-        return RANGE_WORK
-    if kind is IdempotentCommand or kind is Fenced:
-        return work_of(command.op)
-    if kind is Txn:
-        branches = max(_work_of_all(command.then), _work_of_all(command.otherwise))
-        return len(command.compares) + branches
-    return _work_of_all(command.ops)
-
-
-def _work_of_all(ops: Any) -> int:
-    if _COMPOUND.isdisjoint({*map(type, ops)}):
-        return len(ops)
-    return sum(map(work_of, ops))
+    work: int = command.work()
+    return work
 
 
 APPLY_MS = 10.0
