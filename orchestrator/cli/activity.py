@@ -4,9 +4,9 @@ import time
 from typing import Any
 
 from ..admin.access import ClusterAccess
+from ..admin.cluster import ClusterInfo, endpoints
 from ..admin.observe.probe import Prober
-from ..admin.observe.view import ClusterView, endpoints
-from ..hosting.folder.state import ClusterState
+from ..admin.observe.view import ClusterView
 from .top.rates import rates
 
 
@@ -22,7 +22,7 @@ class Activity:
         self._has_lost = False
         """Whether a node does not answer any more: keys may have been replaced."""
 
-    def prober(self, cluster: ClusterAccess, state: ClusterState) -> Prober:
+    def prober(self, cluster: ClusterAccess, state: ClusterInfo) -> Prober:
         """Return the connections to the nodes, new ones if nodes have changed or are silent."""
         found = endpoints(state)
         if self._prober is None or found != self._endpoints or self._has_lost:

@@ -38,7 +38,7 @@ class Call:
         """Access to the cluster that the command is for."""
         if self.remote is not None:
             return self.remote
-        from ..admin.access import LocalAccess
+        from ..hosting.access import LocalAccess
 
         return LocalAccess(self.paths)
 

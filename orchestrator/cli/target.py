@@ -23,7 +23,7 @@ _COMMAND = re.compile(r"bin/cluster ([a-z]+)")
 
 def endpoints_of(text: str) -> tuple[str, ...]:
     """Parse a list of endpoints, for argparse."""
-    from ..admin.remote.endpoints import parse_endpoints
+    from ..admin.addresses import parse_endpoints
 
     try:
         return parse_endpoints(text)

@@ -4,11 +4,13 @@ import time
 from collections.abc import Callable, Iterable
 from contextlib import closing
 
+from ..admin.cluster import endpoints
 from ..admin.observe.probe import Prober
 from ..admin.observe.start_progress import StartProgress
-from ..admin.observe.view import ClusterView, endpoints, observe
+from ..admin.observe.view import ClusterView
 from ..errors import BadConfiguration, OrchestratorError, TryAgain
 from ..progress import Deadline
+from .access import LocalAccess, observe
 from .folder.logs import last_lines
 from .folder.paths import Paths
 from .folder.state import ClusterState
@@ -45,7 +47,7 @@ def await_ready(
         BadConfiguration: a node refused to start; the message has the end of its log.
     """
     deadline = Deadline(None, seconds)
-    progress = StartProgress(paths, deadline, notify)
+    progress = StartProgress(deadline, notify, LocalAccess(paths).last_log_lines)
     began = time.monotonic()
     wanted = set(names)
     supervisor = Supervisor(paths)

@@ -21,11 +21,13 @@ from typing import Self
 from raftcache.client.client_key import KEY_VARIABLE
 from raftcache.client.discovery import ENDPOINTS_VARIABLE
 
+from ..admin.cluster import NodeRecord
 from ..errors import BadConfiguration, CheckFailed, NoCluster, OrchestratorError
 from .cluster import Cluster
+from .config import FILE_NAME
 from .config.cluster_file import parse_spec
-from .folder.paths import FILE_NAME, FILE_VARIABLE
-from .folder.state import NodeRecord, new_state, port_offsets
+from .folder.paths import FILE_VARIABLE
+from .folder.state import new_state, port_offsets
 from .lifecycle.cleanup import CleanupStack
 from .processes.ports import PortReservation, reserve_ports
 from .processes.watchdog import Watchdog

@@ -5,10 +5,11 @@ from contextlib import ExitStack
 
 import pytest
 
+from orchestrator.admin.cluster import LastLeader
 from orchestrator.admin.data.client import OneShotClient
 from orchestrator.errors import CheckFailed, NoCluster, NoQuorum, OutcomeUnknown, TryAgain
 from orchestrator.hosting.config.spec import Spec
-from orchestrator.hosting.folder.state import LastLeader, new_state
+from orchestrator.hosting.folder.state import new_state
 
 from ..client.fake_node import FakeNode, Fields, Request, Script, found, refusal
 from ..nowhere import NOWHERE

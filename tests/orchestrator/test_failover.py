@@ -14,6 +14,7 @@ from orchestrator.admin.observe.view import ClusterView, NodeView
 from orchestrator.cli.commands import status
 from orchestrator.cli.commands.process import who_leads
 from orchestrator.cli.console import Console
+from orchestrator.hosting import access
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import new_state
 from orchestrator.hosting.supervision.supervisor import Child
@@ -178,7 +179,7 @@ def test_a_node_that_was_removed_and_runs_on_is_said_so(capsys: pytest.CaptureFi
     told = {"role": "removed", "term": 4, "alarms": alarms, "sizes": {"keys": 0}}
     child = Child("n3", "RUNNING", 1, 0)
 
-    seen = view._node_view(record, child, None, told)
+    seen = view._node_view(record, access._process_view(record, child, None), told)
 
     assert (seen.state, seen.voter) == ("removed", False)
     whole = msgspec.structs.replace(BEFORE, nodes=[*BEFORE.nodes[:2], seen])
@@ -242,5 +243,6 @@ def test_the_state_of_a_node_is_what_it_does_and_else_what_was_wanted(
 ) -> None:
     record = new_state(Spec(), 3, 7400).nodes[0]
     record.wanted = wanted
+    process = access._process_view(record, child, None)
 
-    assert view._state_of(record, child, None, status) == state
+    assert view._node_view(record, process, status).state == state

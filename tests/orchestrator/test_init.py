@@ -7,7 +7,7 @@ import pytest
 
 from orchestrator.cli import main
 from orchestrator.cli.commands import init
-from orchestrator.hosting.folder.paths import FILE_NAME
+from orchestrator.hosting.config import FILE_NAME
 from raftcache.client import Client, Set
 
 from .shell import Shell

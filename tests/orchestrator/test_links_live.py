@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from orchestrator.admin.cluster import endpoints
 from orchestrator.admin.observe.probe import Prober, Reply
-from orchestrator.admin.observe.view import endpoints
 from orchestrator.cli import main
 from orchestrator.hosting.cluster import Cluster
 

@@ -14,12 +14,13 @@ import msgspec
 import pytest
 
 from orchestrator import progress
+from orchestrator.admin.cluster import NodeRecord
 from orchestrator.admin.membership.admin_client import Member, Members
 from orchestrator.admin.observe import start_progress
 from orchestrator.admin.observe.view import ClusterView, NodeView
 from orchestrator.errors import CheckFailed, NoQuorum, TryAgain, UsageError
 from orchestrator.hosting.config.spec import NODES_MAX, Spec
-from orchestrator.hosting.folder.state import ClusterState, MembershipChange, NodeRecord, new_state
+from orchestrator.hosting.folder.state import ClusterState, MembershipChange, new_state
 from orchestrator.hosting.membership import execute
 from orchestrator.hosting.membership.commands import resolve_interrupted
 from orchestrator.hosting.membership.execute import ChangeExecutor

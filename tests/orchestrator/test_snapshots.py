@@ -13,7 +13,6 @@ import pytest
 from orchestrator import progress
 from orchestrator.admin import snapshots
 from orchestrator.admin.observe.probe import ProbeResult
-from orchestrator.admin.snapshots import restore_snapshot, save_snapshot
 from orchestrator.errors import (
     BadConfiguration,
     CheckFailed,
@@ -28,6 +27,7 @@ from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import load, new_state, save
 from orchestrator.hosting.lifecycle import new_cluster
 from orchestrator.hosting.lifecycle.new_cluster import bootstrap_nodes
+from orchestrator.hosting.lifecycle.snapshots import restore_snapshot, save_snapshot
 from orchestrator.hosting.lifecycle.start import plan_start
 from orchestrator.hosting.temporary import TemporaryCluster
 from orchestrator.progress import ProgressNotes

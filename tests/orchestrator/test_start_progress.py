@@ -15,6 +15,7 @@ from orchestrator.admin.observe.start_progress import StartProgress
 from orchestrator.admin.observe.view import ClusterView, NodeView
 from orchestrator.errors import TryAgain
 from orchestrator.hosting import readiness
+from orchestrator.hosting.access import LocalAccess
 from orchestrator.hosting.folder.paths import Paths
 from raftcache.node import main
 
@@ -43,7 +44,9 @@ class Start:
         self._log.parent.mkdir(parents=True)
         self.lines: list[str] = []
         self.deadline = progress.Deadline(None, SECONDS)
-        self.progress = StartProgress(paths, self.deadline, self.lines.append)
+        self.progress = StartProgress(
+            self.deadline, self.lines.append, LocalAccess(paths).last_log_lines
+        )
 
     def pass_time(self, seconds: float, *, log: str = "", applied: int | None = None) -> bool:
         """Look again after some time; return whether it goes on."""
@@ -155,7 +158,13 @@ def wait_for_ready(tmp_path, monkeypatch, views, seconds):
         return next(views)
 
     prober = SimpleNamespace(close=lambda: None)
-    cluster = SimpleNamespace(is_remote=True, load=dict, prober=lambda _: prober, observe=observe)
+    cluster = SimpleNamespace(
+        is_remote=True,
+        load=dict,
+        prober=lambda _: prober,
+        observe=observe,
+        last_log_lines=lambda _: [],
+    )
     access.await_condition(cluster, "ready", seconds, start.lines.append)
     return start.lines
 

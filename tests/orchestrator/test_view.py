@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.admin.observe import view
+from orchestrator.hosting import access
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import new_state
@@ -32,15 +32,15 @@ def look(tmp_path, monkeypatch):
                 created=1, paused=f"n{pid}" in paused, zombie=False, resident_bytes=pid * 1_000
             )
 
-        monkeypatch.setattr(view, "Supervisor", Keeps)
-        monkeypatch.setattr(view, "sample", seen)
+        monkeypatch.setattr(access, "Supervisor", Keeps)
+        monkeypatch.setattr(access, "sample", seen)
         told = [
             {**one, "cluster_id": "0" * 32 if one["node"] in foreign else state.cluster_id}
             for one in statuses
         ]
         answers = Answers(*told)
         try:
-            return view.observe(Paths(tmp_path, None), state, answers)
+            return access.observe(Paths(tmp_path, None), state, answers)
         finally:
             answers.close()
 

@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from orchestrator.admin.observe import view
+from orchestrator.hosting import access
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import new_state, save
@@ -19,7 +19,7 @@ from .situations import ask
 def cluster(tmp_path, monkeypatch):
     """Have a cluster of one node here that does as a script says."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(view, "run_in", lambda _folder: "a supervisord")
+    monkeypatch.setattr(access, "run_in", lambda _folder: "a supervisord")
     (tmp_path / "cluster.yaml").write_text("nodes: 1\n")
     state = new_state(Spec(), 1, 7400)
     state.bootstrapped = True

@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.admin.remote.endpoints import parse_endpoint, parse_endpoints
+from orchestrator.admin.addresses import parse_endpoint, parse_endpoints
 
 
 def test_a_list_names_each_node_once() -> None:

@@ -6,8 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.admin.observe.view import NodeView
-from orchestrator.admin.remote.view import RemoteView
+from orchestrator.admin.observe.view import ClusterView, NodeView
 from orchestrator.hosting.credentials.folder import KeyFolder
 from raftcache.key_files import Trusted, TrustedClient
 
@@ -122,7 +121,7 @@ def test_nodes_outside_the_majority_of_those_that_report_their_trusted_keys_diff
         )
         for place, digest in enumerate(digests)
     ]
-    view = RemoteView(
+    view = ClusterView(
         cluster="", nodes=nodes, leader="0", term=1, quorum=2, supervisor_running=None
     )
 

@@ -12,7 +12,7 @@ from typing import Any
 from raftcache.client.requests.codec import events_of
 
 from ...errors import CheckFailed, NoCluster, OrchestratorError, TryAgain, UsageError
-from ...hosting.folder.state import ClusterState
+from ..cluster import ClusterInfo as ClusterState
 from ..observe.probe import Reply
 from .client import INVALID_REQUEST, RETRY_SECONDS, TIMEOUT_SECONDS, OneShotClient
 

@@ -12,8 +12,8 @@ from typing import Any
 import msgspec
 
 from ...errors import NoQuorum, TryAgain, UsageError
-from ...hosting.folder.state import ClusterState
 from ..access import AdminAccess
+from ..cluster import ClusterInfo as ClusterState
 from ..observe.probe import Reply
 
 ASK_SECONDS = 10.0

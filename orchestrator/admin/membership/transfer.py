@@ -7,8 +7,8 @@ from typing import Any
 import msgspec
 
 from ...errors import NoQuorum, TryAgain, UsageError
-from ...hosting.folder.state import ClusterState
 from ..access import AdminAccess
+from ..cluster import ClusterInfo
 from ..observe.failover import await_leader, elected_after_ms
 from ..observe.probe import Prober, Reply
 from ..observe.view import ClusterView
@@ -55,7 +55,7 @@ def choose_target(view: ClusterView, names: list[str]) -> str | None:
 
 def transfer_leadership(
     admin: AdminAccess,
-    state: ClusterState,
+    state: ClusterInfo,
     prober: Prober,
     view: ClusterView,
     target: str | None,

@@ -9,7 +9,7 @@ from raftcache.client.connections.event_subscription import EventSubscription
 from raftcache.narration.event_times import EventTimes
 from raftcache.narration.order import order_of
 
-from ...hosting.folder.state import ClusterState
+from ..cluster import ClusterInfo
 
 TOPIC = b"raft"
 HOLD_MS = 200.0
@@ -57,7 +57,7 @@ class EventQueue:
         yield from (shown for *_, shown in sorted(due, key=lambda one: one[:2]))
 
 
-def listen(state: ClusterState, *, seconds: float | None = None) -> Iterator[dict[str, Any]]:
+def listen(state: ClusterInfo, *, seconds: float | None = None) -> Iterator[dict[str, Any]]:
     """Yield every event of every node as it arrives, for ``seconds`` or without an end.
 
     Events from before the connection are not available.
@@ -67,7 +67,7 @@ def listen(state: ClusterState, *, seconds: float | None = None) -> Iterator[dic
 
 
 def listen_in_order(
-    state: ClusterState,
+    state: ClusterInfo,
     *,
     seconds: float | None = None,
     times: EventTimes | None = None,

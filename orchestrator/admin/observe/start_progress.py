@@ -5,8 +5,6 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
-from ...hosting.folder.logs import last_lines, log_path
-from ...hosting.folder.paths import Paths
 from ...progress import Deadline, ProgressNotes
 from ...units import format_size
 from .view import ClusterView, NodeView
@@ -31,15 +29,18 @@ class StartProgress:
     """Reports the progress of nodes that are not ready, and extends a deadline while there is any.
 
     Args:
-        paths: the folder of the cluster; None: the logs of the nodes can't be read.
         deadline: is told about progress.
         notify: receives a line about the progress from time to time.
+        last_log_lines: returns the last log line of a node, if it can be read.
     """
 
     def __init__(
-        self, paths: Paths | None, deadline: Deadline, notify: Callable[[str], None]
+        self,
+        deadline: Deadline,
+        notify: Callable[[str], None],
+        last_log_lines: Callable[[str], list[str]] = lambda _: [],
     ) -> None:
-        self._paths = paths
+        self._last_log_lines = last_log_lines
         self._deadline = deadline
         self._notes = ProgressNotes(notify)
         self._next_update = time.monotonic() + UPDATE_SECONDS
@@ -73,8 +74,7 @@ class StartProgress:
     def _step_of(self, node: NodeView, view: ClusterView) -> _Step:
         if node.applied is not None:
             return _transfer(node, view) or _applying(node.applied, view)
-        lines = last_lines(log_path(self._paths, node.name), 1) if self._paths else []
-        found = [_RESTORED.search(line) for line in lines]
+        found = [_RESTORED.search(line) for line in self._last_log_lines(node.name)]
         done = max((int(match[1]) for match in found if match), default=0)
         words = f"has restored {done} % of its snapshot" if done else "is starting"
         return _Step("starting", done, words)

@@ -9,15 +9,21 @@ from raftcache.errors import KeyFileError
 from raftcache.narration.event_times import EventTimes
 
 from ...errors import BadConfiguration, NoQuorum
-from ...hosting.folder.state import ClusterState
+from ..addresses import shown
+from ..cluster import ClusterInfo, endpoints
 from ..membership.admin_client import Members
 from ..observe.events import listen_in_order
 from ..observe.probe import Prober
-from ..observe.view import ASK_SECONDS, ClusterView, endpoints
+from ..observe.view import (
+    ASK_SECONDS,
+    OTHER_CLUSTER,
+    UNREACHABLE,
+    ClusterView,
+    ProcessView,
+    view_of,
+)
 from .client import RemoteClient
 from .discovery import ANSWER_SECONDS, Found, discover, reasons, unreachable
-from .endpoints import shown
-from .view import UNREACHABLE, view_of
 
 
 class RemoteAccess:
@@ -43,7 +49,7 @@ class RemoteAccess:
             raise BadConfiguration(str(error)) from error
         self._found: Found | None = None
 
-    def load(self) -> ClusterState:
+    def load(self) -> ClusterInfo:
         """Ask the nodes for the members; if none answers, return the last known ones.
 
         Raises:
@@ -70,11 +76,11 @@ class RemoteAccess:
             raise unreachable(self.seeds, self.source, self.key)
         return self._found
 
-    def load_running(self) -> ClusterState:
+    def load_running(self) -> ClusterInfo:
         """Return the same as :meth:`load`: a cluster of which no node answers may still run."""
         return self.load()
 
-    def load_with_quorum(self) -> ClusterState:
+    def load_with_quorum(self) -> ClusterInfo:
         """Return the members of a cluster that can take requests.
 
         Raises:
@@ -85,7 +91,7 @@ class RemoteAccess:
         self._require_quorum(state)
         return state
 
-    def _require_quorum(self, state: ClusterState) -> None:
+    def _require_quorum(self, state: ClusterInfo) -> None:
         if state.leader is not None:
             return
         with closing(self.prober(state)) as prober:
@@ -97,7 +103,7 @@ class RemoteAccess:
                 hint="bin/cluster status   shows which nodes can't be reached",
             )
 
-    def prober(self, state: ClusterState) -> Prober:
+    def prober(self, state: ClusterInfo) -> Prober:
         """Return a prober for the nodes."""
         return self._prober(endpoints(state))
 
@@ -107,15 +113,26 @@ class RemoteAccess:
         return self._prober({node: state.node(node).client})
 
     def observe(
-        self, state: ClusterState, prober: Prober, seconds: float = ASK_SECONDS
+        self, state: ClusterInfo, prober: Prober, seconds: float = ASK_SECONDS
     ) -> ClusterView:
         """Return the state of the nodes that answer; the others are unreachable.
 
         Between hosts, they get more time than ``seconds``: an encrypted connection takes several
         round trips.
         """
-        seconds = max(seconds, ANSWER_SECONDS)
-        return view_of(state, prober.statuses([node.name for node in state.nodes], seconds))
+        names = [node.name for node in state.nodes]
+        statuses = prober.statuses(names, max(seconds, ANSWER_SECONDS))
+        own = {
+            name: status
+            for name, status in statuses.items()
+            # A node that looks for its cluster has no cluster id.
+            if status.get("cluster_id") in {None, "", state.cluster_id}
+            and status.get("node") == name
+        }
+        processes = {
+            name: ProcessView(OTHER_CLUSTER if name in statuses else UNREACHABLE) for name in names
+        }
+        return view_of(state, own, processes)
 
     def client(self, seconds: float) -> RemoteClient:
         """Return a client for single requests."""
@@ -125,13 +142,17 @@ class RemoteAccess:
         """Return the reason for each node, after another attempt to connect."""
         return unreachable(self.seeds, self.source, self.key).message
 
+    def last_log_lines(self, node: str) -> list[str]:  # noqa: ARG002 - part of ClusterAccess
+        """Return nothing: the log is on the host of the node."""
+        return []
+
     def explain_unreachable(self, view: ClusterView) -> list[str]:
         """Return the reason for each node that could not be reached."""
         lost = [node.client for node in view.nodes if node.state == UNREACHABLE]
         return reasons(lost, self.key)
 
     def listen(
-        self, state: ClusterState, seconds: float | None, note: Callable[[str], None]
+        self, state: ClusterInfo, seconds: float | None, note: Callable[[str], None]
     ) -> Iterator[dict[str, Any]]:
         """Yield the events of all nodes, with times of this host."""
         return listen_in_order(
@@ -143,7 +164,7 @@ class RemoteAccess:
             explain=lambda: self._explain_lost_events(state),
         )
 
-    def _explain_lost_events(self, state: ClusterState) -> str:
+    def _explain_lost_events(self, state: ClusterInfo) -> str:
         with closing(self._prober({place: place for place in self.seeds})) as prober:
             if discover(self.seeds, prober) is None:
                 return self.explain_silence()

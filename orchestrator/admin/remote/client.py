@@ -5,7 +5,7 @@ from typing import Any
 
 from raftcache.client.client_key import ClientKey
 
-from ...hosting.folder.state import ClusterState
+from ..cluster import ClusterInfo as ClusterState
 from ..data.client import OneShotClient
 from ..observe.probe import Reply
 

@@ -13,11 +13,10 @@ from raftcache.client.client_key import ClientKey
 from raftcache.client.connections.blocking_connection import Connection
 
 from ...errors import NoCluster, UsageError
-from ...hosting.folder.state import ClusterState, NodeRecord
-from ..addresses import parse_address
+from ..addresses import parse_address, shown
+from ..cluster import ClusterInfo, NodeRecord
 from ..membership.admin_client import Members
 from ..observe.probe import Prober, Reply
-from .endpoints import shown
 
 ANSWER_SECONDS = 2.0
 """How long to wait for the first reply. With encryption, it takes five round trips."""
@@ -29,7 +28,7 @@ _CONNECT_SECONDS = 1.0
 class Found(NamedTuple):
     """A cluster whose nodes have answered."""
 
-    state: ClusterState
+    state: ClusterInfo
     members: Members
     """The newest configuration that a node knows; empty if no node has joined yet."""
 
@@ -55,14 +54,10 @@ def discover(endpoints: Sequence[str], prober: Prober) -> Found | None:
     )
     working = {str(status["node"]): endpoint for endpoint, status in statuses.items()}
     told = max(statuses.values(), key=lambda status: bool(status.get("cluster_id")))
-    state = ClusterState(
+    state = ClusterInfo(
         cluster=str(told.get("cluster")),
         cluster_id=str(told.get("cluster_id")),
-        base_port=0,
-        base_port_auto=False,
-        host="",
         nodes=_records(newest["members"], working) or _joining(statuses),
-        bootstrapped=True,
     )
     for reply in (*statuses.values(), *members.values()):
         if reply["leader"] is not None:

@@ -8,20 +8,17 @@ from typing import Any
 import msgspec
 
 from ...errors import CheckFailed, NoQuorum, NoSuchNode, OrchestratorError, TryAgain, UsageError
-from ...hosting.folder.state import ClusterState
-from ...hosting.membership.commands import MembershipResult
-from ...hosting.membership.execute import Outcome
-from ...hosting.membership.plan import parity_warning
-from ..addresses import parse_address
+from ..addresses import parse_address, shown
+from ..cluster import ClusterInfo
 from ..membership import transfer as transfers
 from ..membership.admin_client import AdminClient, Members
+from ..membership.outcome import MembershipResult, Outcome, parity_warning
 from ..membership.transfer import Transfer
 from ..observe.probe import Prober
 from ..observe.view import ClusterView
 from ..selectors import resolve, split_selectors
 from .access import RemoteAccess
 from .discovery import ANSWER_SECONDS
-from .endpoints import shown
 
 Notify = Callable[[str], None]
 
@@ -105,7 +102,7 @@ def transfer(cluster: RemoteAccess, texts: Sequence[str]) -> Transfer:
         return msgspec.structs.replace(moved, after_ms=after_ms)
 
 
-def _change(cluster: RemoteAccess, state: ClusterState, fields: dict[str, Any]) -> Members:
+def _change(cluster: RemoteAccess, state: ClusterInfo, fields: dict[str, Any]) -> Members:
     """Request a change through any node; return once it is committed."""
 
     def answering() -> list[str]:
@@ -115,14 +112,14 @@ def _change(cluster: RemoteAccess, state: ClusterState, fields: dict[str, Any]) 
 
 
 def _transfer(
-    cluster: RemoteAccess, state: ClusterState, prober: Prober, view: ClusterView, to: str | None
+    cluster: RemoteAccess, state: ClusterInfo, prober: Prober, view: ClusterView, to: str | None
 ) -> Transfer:
     return transfers.transfer_leadership(
         cluster, state, prober, view, to, ask_seconds=ANSWER_SECONDS
     )
 
 
-def _transfer_from(cluster: RemoteAccess, state: ClusterState, leaving: Sequence[str]) -> None:
+def _transfer_from(cluster: RemoteAccess, state: ClusterInfo, leaving: Sequence[str]) -> None:
     with closing(cluster.prober(state)) as prober:
         view = cluster.observe(state, prober)
         staying = [

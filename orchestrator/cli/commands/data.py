@@ -8,9 +8,9 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import Any
 
+from ...admin.cluster import ClusterInfo
 from ...admin.data.client import TIMEOUT_SECONDS, OneShotClient
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, OrchestratorError, UsageError
-from ...hosting.folder.state import ClusterState
 from ...units import parse_duration_ms
 from ..command import Call, argument, command, exclusive, to_seconds
 from ..console import Console, as_json_value, closed_streams, one_line, printable
@@ -381,7 +381,7 @@ def run_watch(call: Call) -> int:
     wanted = {"prefix": prefix} if options.key is None else {"key": _non_empty(options.key)}
     printer = ChangePrinter(console, prev=options.prev)
 
-    def load() -> ClusterState:
+    def load() -> ClusterInfo:
         return call.cluster.load_running()  # the folder may have been renamed
 
     with closing(call.cluster.client(TIMEOUT_SECONDS)) as client:

@@ -4,7 +4,8 @@ import os
 from pathlib import Path
 
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, UsageError
-from ...hosting.folder.paths import FILE_NAME, FILE_VARIABLE, STATE_NAME, Paths, working_folder
+from ...hosting.config import FILE_NAME, STATE_NAME
+from ...hosting.folder.paths import FILE_VARIABLE, Paths, working_folder
 from ...hosting.lifecycle.stop import StopResult, stop_cluster, stop_run
 from ...hosting.lifecycle.volatile_data import stop_loses_data
 from ...hosting.processes.runs import run_in

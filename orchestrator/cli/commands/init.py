@@ -4,7 +4,7 @@ from importlib.resources import files
 from pathlib import Path
 
 from ...errors import EXIT_OK, BadConfiguration
-from ...hosting.folder.paths import FILE_NAME
+from ...hosting.config import FILE_NAME
 from ..command import Call, argument, command
 from ..console import localised
 

@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING
 
 from raftcache.client.client_key import KEY_VARIABLE
 
+from ...admin.cluster import ClusterInfo
 from ...errors import NoCluster, TryAgain, UsageError
 from ...hosting.folder.paths import FILE_VARIABLE
-from ...hosting.folder.state import ClusterState
 from ...hosting.processes.job import EXIT_SIGNALLED
 from ...hosting.processes.job_cleanup import GRACE_SECONDS_WITHOUT_LOCK
 from ...hosting.processes.signals import ENDING
@@ -136,7 +136,7 @@ def run_lock(call: Call) -> int:
     return code
 
 
-def _check_cluster(client: "Client[bytes]", state: ClusterState) -> None:
+def _check_cluster(client: "Client[bytes]", state: ClusterInfo) -> None:
     """Check that this cluster answers: another one may use its ports while it is down."""
     answered = client.status().get("cluster_id")
     if answered != state.cluster_id:

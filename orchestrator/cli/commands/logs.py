@@ -9,9 +9,9 @@ from raftcache.narration.sentences import narrate
 from ...admin.links.description import describe_order
 from ...admin.links.state import parse_rules
 from ...admin.observe.probe import is_listening
-from ...admin.observe.view import observe_once
 from ...admin.selectors import HELP, Candidates, resolve
 from ...errors import EXIT_OK, NoCluster
+from ...hosting.access import observe_once
 from ...hosting.config.spec import GATEWAY
 from ...hosting.folder.logs import SUPERVISOR, follow, last_lines, log_path
 from ...hosting.folder.paths import Paths

@@ -6,16 +6,14 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from ...admin.addresses import is_ip_address, parse_address
-from ...admin.remote.endpoints import parse_endpoint, shown
+from ...admin.addresses import is_ip_address, parse_address, parse_endpoint, shown
+from ...admin.membership.outcome import MembershipResult, Outcome
 from ...admin.selectors import HELP
 from ...display import from_here
 from ...errors import EXIT_OK, UsageError
 from ...hosting.config.spec import NODES_MAX
 from ...hosting.folder.state import load
 from ...hosting.membership import commands
-from ...hosting.membership.commands import MembershipResult
-from ...hosting.membership.execute import Outcome
 from ..command import Call, argument, command, number, to_seconds
 from ..console import Console
 from ..tables import view_as_json

@@ -58,7 +58,7 @@ def run_snapshot(call: Call) -> int:
 
 def _save(call: Call) -> int:
     from ...admin.remote import snapshots
-    from ...admin.snapshots import save_snapshot
+    from ...hosting.lifecycle.snapshots import save_snapshot
 
     options = call.options
     target = Path(options.path)
@@ -115,7 +115,7 @@ def _save(call: Call) -> int:
 
 
 def _restore(call: Call) -> int:
-    from ...admin.snapshots import restore_snapshot
+    from ...hosting.lifecycle.snapshots import restore_snapshot
 
     options = call.options
     if call.remote is not None:

@@ -14,10 +14,11 @@ from typing import TYPE_CHECKING
 from raftcache.narration.elections import Elections, explain
 from raftcache.narration.sentences import narrate
 
+from ...admin.cluster import endpoints
 from ...admin.observe.events import listen_in_order
 from ...admin.observe.probe import Prober
-from ...admin.observe.view import endpoints, observe
 from ...errors import OrchestratorError
+from ...hosting.access import observe
 from ...hosting.cluster import Cluster
 from ...hosting.folder.logs import last_lines, log_path
 from ...hosting.membership.commands import transfer

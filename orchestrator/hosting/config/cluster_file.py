@@ -9,7 +9,7 @@ import msgspec
 
 from ...errors import BadConfiguration
 from ...units import format_size, parse_duration_ms, parse_size_bytes
-from ..folder.paths import FILE_NAME
+from . import FILE_NAME
 from .gateway_keys import GATEWAY_KEYS, check_gateway, ipv4_address
 from .hosts import HOSTS
 from .spec import GIB, KIB, MIB, NODES_MAX, PORT_BAND, Spec

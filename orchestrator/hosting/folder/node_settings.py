@@ -10,11 +10,12 @@ from typing import Any
 
 import msgspec
 
+from ...admin.cluster import NodeRecord
 from ...errors import BadConfiguration
 from ...files import format_json, replace_if_changed
 from ..config.spec import Spec
 from .paths import Paths
-from .state import ClusterState, NodeRecord
+from .state import ClusterState
 
 SETTINGS_FORMAT = 1
 _SHARED = ("raft", "storage", "limits", "cache", "chaos")

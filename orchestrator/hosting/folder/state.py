@@ -14,6 +14,7 @@ from contextlib import contextmanager, suppress
 
 import msgspec
 
+from ...admin.cluster import ClusterInfo, NodeRecord
 from ...errors import BadConfiguration, NoCluster, TryAgain
 from ...files import DiskFull, format_json, replace_file
 from ..config.spec import GATEWAY, PORT_BAND, Spec
@@ -26,22 +27,6 @@ LOCK_SECONDS_MAX = 30.0
 BLOCK_BYTES = 4096
 GROWTH_BYTES = 512
 """Reserve of the state file, by which its content may grow on a full disk."""
-
-UP, KILLED, STOPPED, PAUSED = "up", "killed", "stopped", "paused"
-"""Wanted states of a node."""
-
-
-class NodeRecord(msgspec.Struct):
-    """One node; its endpoints don't change while it is in the cluster."""
-
-    name: str
-    incarnation: int
-    client: str
-    peer: str
-    events: str
-    wanted: str = UP
-    voter: bool = True
-    """False for a new node that is still a learner."""
 
 
 PLANNED, ASKED, COMMITTED = "planned", "asked", "committed"
@@ -68,24 +53,13 @@ class MembershipChange(msgspec.Struct, kw_only=True):
     """Nodes whose process has ended and whose directory is archived."""
 
 
-class LastLeader(msgspec.Struct, frozen=True):
-    """The last known leader, with its term."""
-
-    node: str
-    term: int
-
-
-class ClusterState(msgspec.Struct, kw_only=True):
+class ClusterState(ClusterInfo, kw_only=True):
     """The content of cluster.json."""
 
     format: int = FORMAT
-    cluster: str
-    cluster_id: str
-    """32 random hexadecimal digits, chosen by the first `up`."""
     base_port: int
     base_port_auto: bool
     host: str
-    nodes: list[NodeRecord]
     bootstrapped: bool = False
     """Whether all node directories were created; a directory that is lost later stays lost."""
     restoring: str = ""
@@ -93,12 +67,8 @@ class ClusterState(msgspec.Struct, kw_only=True):
     run_id: str = ""
     """In the environment of every process of the run; empty once `down` has found none left."""
     supervisor: Process | None = None
-    leader: LastLeader | None = None
-    old_leader: str | None = None
     durability: str = "fsync"
     """The value at the last `up`. With ``memory``, the data is lost once no node runs."""
-    slowness: float = 1.0
-    """Election timeout of this run relative to the default; at least 1."""
 
     change: MembershipChange | None = None
     """A membership change that is under way or was interrupted."""
@@ -107,18 +77,6 @@ class ClusterState(msgspec.Struct, kw_only=True):
     """Address of the HTTP gateway at the last `up` as ``host:port``; empty if there is none."""
     gateway_name: str = ""
     """The name by which clients reach a gateway with TLS; empty if it has none."""
-
-    def node(self, name: str) -> NodeRecord:
-        """Return the record of a node by its name."""
-        return next(record for record in self.nodes if record.name == name)
-
-    def quorum(self) -> int:
-        """Return the size of a majority of the voters."""
-        return len(self.voters()) // 2 + 1
-
-    def voters(self) -> list[str]:
-        """Return the names of the voters."""
-        return [record.name for record in self.nodes if record.voter]
 
     def ports(self) -> list[tuple[str, str, int]]:
         """Return every port of the cluster as (node or gateway, purpose, port)."""
@@ -144,15 +102,6 @@ class ClusterState(msgspec.Struct, kw_only=True):
     def gateway_port(self) -> int:
         """The port of the gateway, which must exist."""
         return int(self.gateway.rpartition(":")[2])
-
-    def saw_leader(self, node: str | None, term: int | None) -> bool:
-        """Record a leader; return whether its term is newer than the last known one."""
-        if node is None or term is None or (self.leader is not None and self.leader.term >= term):
-            return False
-        if self.leader is not None and self.leader.node != node:
-            self.old_leader = self.leader.node
-        self.leader = LastLeader(node, term)
-        return True
 
 
 def port_offsets(nodes: int) -> list[int]:

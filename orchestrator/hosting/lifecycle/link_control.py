@@ -16,6 +16,7 @@ import msgspec
 
 from raftcache.protocol.fault_rules import FaultRule
 
+from ...admin.cluster import endpoints
 from ...admin.links.state import (
     LinkFault,
     LinkState,
@@ -29,9 +30,10 @@ from ...admin.links.state import (
 )
 from ...admin.observe.failover import WAIT_SECONDS, Failover, await_new_leader
 from ...admin.observe.probe import Prober, Reply
-from ...admin.observe.view import ASK_SECONDS, ClusterView, endpoints, observe, require_running
+from ...admin.observe.view import ASK_SECONDS, ClusterView
 from ...admin.selectors import resolve
 from ...errors import BadConfiguration, CheckFailed, TryAgain, UsageError
+from ..access import observe, require_running
 from ..folder.paths import Paths
 from ..folder.state import ClusterState, update_state
 

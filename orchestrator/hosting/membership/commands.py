@@ -7,51 +7,34 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
 
-import msgspec
-
-from ...admin.access import LocalAccess
+from ...admin.cluster import NodeRecord, endpoints
 from ...admin.membership import transfer as transfers
+from ...admin.membership.outcome import MembershipResult, Outcome, parity_warning
 from ...admin.membership.transfer import Transfer
 from ...admin.observe.probe import Prober
-from ...admin.observe.view import ClusterView, endpoints, observe_once, require_running
+from ...admin.observe.view import ClusterView
 from ...admin.selectors import resolve
 from ...errors import CheckFailed, NoQuorum, NoSuchNode, OrchestratorError, TryAgain, UsageError
+from ..access import LocalAccess, observe_once, require_running
 from ..folder.paths import Paths
 from ..folder.state import (
     PLANNED,
     ClusterState,
     MembershipChange,
-    NodeRecord,
     load,
     load_existing,
     locked,
     save,
 )
 from .effects import MembershipEffects
-from .execute import ChangeExecutor, Outcome
-from .plan import (
-    choose_removals,
-    parity_warning,
-    plan_addition,
-    plan_removal,
-    plan_replacement,
-    require_quorum,
-)
+from .execute import ChangeExecutor
+from .plan import choose_removals, plan_addition, plan_removal, plan_replacement, require_quorum
 
 ELECTION_SECONDS = 3.0
 RESOLVE_SECONDS = 10.0
 """How long other commands wait to finish an interrupted membership change."""
 
 Notify = Callable[[str], None]
-
-
-class MembershipResult(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of an operation; without outcomes, there was nothing to do."""
-
-    outcomes: list[Outcome]
-    before: list[str]
-    """The nodes before the operation."""
-    view: ClusterView
 
 
 class _Operation:

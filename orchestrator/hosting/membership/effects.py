@@ -5,16 +5,17 @@ import time
 from contextlib import closing
 from typing import Any
 
-from ...admin.access import LocalAccess
+from ...admin.cluster import UP, endpoints
 from ...admin.membership.admin_client import AdminClient, Members
 from ...admin.membership.transfer import transfer_leadership
 from ...admin.observe.probe import Prober
-from ...admin.observe.view import ClusterView, endpoints, observe, observe_once
+from ...admin.observe.view import ClusterView
 from ...errors import OrchestratorError, TryAgain
+from ..access import LocalAccess, observe, observe_once
 from ..folder.logs import last_lines
 from ..folder.node_settings import extend_settings
 from ..folder.paths import Paths
-from ..folder.state import UP, ClusterState, save
+from ..folder.state import ClusterState, save
 from ..readiness import find_unrecoverable
 from ..supervision import gateway
 from ..supervision.supervisor import Supervisor

@@ -12,45 +12,21 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-import msgspec
-
 from raftcache.narration.names import join_names
 
-from ...admin.membership.admin_client import Member, Members
+from ...admin.cluster import NodeRecord
+from ...admin.membership.admin_client import Members
+from ...admin.membership.outcome import Outcome
 from ...admin.observe.start_progress import StartProgress
 from ...errors import CheckFailed, TryAgain, UsageError
 from ...progress import Deadline
-from ..folder.state import (
-    ASKED,
-    COMMITTED,
-    PLANNED,
-    ClusterState,
-    MembershipChange,
-    NodeRecord,
-)
+from ..folder.state import ASKED, COMMITTED, PLANNED, ClusterState, MembershipChange
 from .effects import MembershipEffects
 from .plan import archive_name, node_order
 
 LEARN_SECONDS = 60.0
 """How long a change without a time limit waits for new nodes that make no progress."""
 POLL_SECONDS = 0.05
-
-
-class Outcome(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of a change."""
-
-    words: str
-    added: list[str]
-    removed: list[str]
-    replaced: list[str]
-    members: list[Member]
-    former: dict[str, int]
-    """Incarnations before the change, by node."""
-    learners: list[str] = []
-    """Nodes that had no vote before the change."""
-    kept: dict[str, str]
-    """Paths of the archived directories, by node."""
-    seconds: float
 
 
 class ChangeExecutor:
@@ -232,7 +208,7 @@ class ChangeExecutor:
         """Wait until all new nodes are voters and have caught up; report their progress."""
         new_nodes = [*change.added, *change.replaced]
         stages = _Stages(new_nodes, self._notify)
-        progress = StartProgress(None, deadline, self._notify)
+        progress = StartProgress(deadline, self._notify)
         while True:
             members = self._effects.members()
             waiting = stages.look(members)

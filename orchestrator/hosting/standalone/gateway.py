@@ -12,7 +12,7 @@ from raftcache.errors import RaftCacheError
 from raftcache.gateway.http.listener import split_address
 from raftcache.gateway.settings import SETTINGS_FORMAT, NodeRoutes, Settings, Tls, is_loopback
 
-from ...admin.remote.endpoints import parse_endpoints
+from ...admin.addresses import parse_endpoints
 from ...errors import BadConfiguration, UsageError
 from ..config.gateway_keys import parse_names
 from ..config.validation import InvalidValue

@@ -12,10 +12,12 @@ from contextlib import closing
 
 import msgspec
 
+from ...admin.cluster import endpoints
 from ...admin.observe.probe import Prober
-from ...admin.observe.view import ClusterView, endpoints, observe
+from ...admin.observe.view import ClusterView
 from ...admin.selectors import resolve
 from ...errors import CheckFailed, NoQuorum, OrchestratorError, TryAgain, UsageError
+from ...hosting.access import observe
 from ...hosting.cluster import Cluster
 from ...hosting.lifecycle import process_control
 from ...hosting.lifecycle.link_control import LinkPlan
