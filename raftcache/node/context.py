@@ -1,24 +1,29 @@
 """The state that the parts of a node share.
 
-The server creates it and passes it to each part. The parts therefore depend neither on the server
-nor on each other.
+``Server`` extends it, and creates each part with it and with the other parts that this one needs.
+A part sees only what is declared here, so none depends on the server.
 """
 
 from collections import Counter
+from collections.abc import Callable, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, TypeAlias
 
 from ..protocol.limits import Limits
 from ..protocol.replies import Leader, ReplyHeader
 from ..raft.core import Raft
-from ..raft.types import Role, ServerId
+from ..raft.types import Index, Role, ServerId
+from ..store.commands import Command
 from ..store.machine import StateMachine
 from ..transport.fault_injection import LinkFaults
 from .interfaces import NodeInfo, Storage
 from .messages.outbox import Outbox
 from .messages.replies import ReplySender
 from .monitoring.events import EventBridge
+
+Propose: TypeAlias = Callable[[Sequence[Command]], Index]
+"""Appends commands of the leader itself to the log, as one entry; returns its index."""
 
 
 @dataclass(slots=True, kw_only=True)

@@ -1,7 +1,6 @@
 """Interfaces between a server and what runs it: a process or a simulation."""
 
-from collections.abc import Callable
-from typing import Any, Protocol, TypeAlias
+from typing import Protocol
 
 import msgspec
 
@@ -39,10 +38,6 @@ class Effects(msgspec.Struct, frozen=True, gc=False):
     """Whether to wake the loop when the next write is durable, because something waits for it."""
     is_crowded: bool = False
     """Whether many requests wait for a majority, so that new ones may gather for a moment."""
-
-
-EventSink: TypeAlias = Callable[[str, dict[str, Any]], None]
-"""Takes the kind and the fields of an event. ``events`` lists the kinds."""
 
 
 class Storage(Protocol):

@@ -19,8 +19,7 @@ from ..raft.messages import (
 from ..raft.state import RaftState
 from .admin import rules_in_force
 from .context import NodeContext
-from .interfaces import EventSink
-from .monitoring.events import name_of
+from .monitoring.events import EventSink, name_of
 
 STATE_MS = 100
 """How often the state is published. Messages are published at every tick."""

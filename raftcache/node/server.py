@@ -1,7 +1,8 @@
 """One node: Raft, the store and the waiting requests, without I/O and clock.
 
-The ``on_`` methods take input. :meth:`Server.send` and :meth:`Server.turn` return the output for
-all of it. The same code runs in a process (``loop``) and in simulations with virtual time.
+The ``on_`` methods take input. :meth:`Server.propose_and_replicate` and then
+:meth:`Server.apply_and_reply` return the output for all of it. The same code runs in a process
+(``loop``) and in simulations with virtual time.
 """
 
 from collections import deque
@@ -26,7 +27,7 @@ from .admin import NodeOperations
 from .context import NodeContext
 from .deduplication.decoder import RequestDecoder
 from .deduplication.forwarded import PROCESS_BITS, DuplicateFilter
-from .interfaces import ADMIN_SOCKET, Effects, EventSink, NodeInfo, Storage
+from .interfaces import ADMIN_SOCKET, Effects, NodeInfo, Storage
 from .leadership.disk_health import DiskWatch
 from .leadership.leader_changes import LeadershipObserver
 from .leadership.readiness import ReadinessTracker
@@ -39,8 +40,11 @@ from .messages.message_checks import is_plausible
 from .messages.outbox import Outbox, Outgoing
 from .messages.pending import TRANSFER_OP, ClientOrigin, Origin, PeerOrigin, Pending
 from .messages.replies import ReplySender
-from .monitoring.events import EventBridge
+from .monitoring.events import EventBridge, EventSink
 from .raft_driver import RaftDriver
+from .requests.eviction import Evictor
+from .requests.log_entries import EntryBuilder
+from .requests.quota import Quota
 from .requests.router import RequestRouter
 from .snapshots.manager import SnapshotManager
 from .startup import RecoveredState
@@ -109,10 +113,14 @@ class Server(NodeContext):
             replies=ReplySender(header, outbox),
             events=events,
         )
-        self.maintenance = Maintenance(self, random)
+        self.maintenance = maintenance = Maintenance(self)
+        self._quota = Quota(self, Evictor(self, maintenance.recency))
+        entries = EntryBuilder(self, maintenance.time, maintenance.versions, self._quota, random)
+        self._propose_own = entries.propose_own
         process_id = random.getrandbits(PROCESS_BITS)
-        self.router = RequestRouter(self, self.maintenance, process_id=process_id)
-        self.router.administer = self._administer
+        self.router = RequestRouter(
+            self, entries, administer=self._administer, process_id=process_id
+        )
         received = (recovered.configuration_index, recovered.configuration)
         self.peers = PeerRegistry(self, received, self.router.watches)
         self.membership = Membership(self, self.peers, self.router.wait_for_leader)
@@ -147,8 +155,8 @@ class Server(NodeContext):
             disk=self.disk,
             leadership=self._leadership,
             readiness=self.readiness,
-            maintenance=self.maintenance,
             snapshots=self.snapshots,
+            data_alarms=[*self.maintenance.state_checker.alarms, *self._quota.alarms()],
         )
 
     def start(self, now_ms: int) -> None:
@@ -231,7 +239,7 @@ class Server(NodeContext):
         self.disk.on_tick()
         self.raft.tick()
         self.readiness.on_tick()
-        self.maintenance.on_tick()
+        self.maintenance.on_tick(self._propose_own)
         self.refresh_header()
         self.router.retry_waiting()
         self.router.expire(self.now_ms)
@@ -247,16 +255,15 @@ class Server(NodeContext):
         """Handle a frame that could not be sent. Raft repeats its messages; requests wait."""
         self.router.on_not_sent(outgoing.forwarded)
 
-    def send(self) -> Effects | None:
-        """Process the input since the last turn.
+    def propose_and_replicate(self) -> Effects | None:
+        """Propose the collected writes, and hand Raft's output to the disk and to the outbox.
 
-        Return what must be sent before entries are applied.
-
-        If this is None, :meth:`turn` returns everything.
+        Return the frames that must be sent before entries are applied. If this is None,
+        :meth:`apply_and_reply` returns them.
         """
         if self._forwarded:
             self._take_forwarded()
-        self.maintenance.on_turn()
+        self.maintenance.on_turn(self._propose_own)
         self.router.start_turn()
         if not self.is_header_current:
             self.refresh_header()
@@ -266,7 +273,7 @@ class Server(NodeContext):
         wanted, crowded = self._driver.wants_disk, self.router.is_crowded
         return Effects([], self.outbox.take(), [], None, wanted, crowded)
 
-    def turn(self) -> Effects:
+    def apply_and_reply(self) -> Effects:
         """Apply committed entries and answer what can be answered."""
         self._driver.apply()
         if self.has_background_work:

@@ -194,7 +194,7 @@ def test_a_stalled_turn_moves_time_by_one_election_timeout_at_most() -> None:
     time = ClusterTime(server)
     server.now_ms = 1_000
     time.on_turn()
-    time.on_tick()
+    time.on_tick(lambda _: 0)
     begun_ms = time.now_ms
 
     server.now_ms = 1_100

@@ -75,7 +75,7 @@ class Network:
                 self.connections[endpoint] = endpoints
                 # Frames for a new endpoint are lost: a connection takes a moment.
                 connected = dict(before.items() & endpoints.items())
-                self._deliver(node.turn().peer_frames, connected)
+                self._deliver(node.apply_and_reply().peer_frames, connected)
                 if node.is_finished:
                     self._finish(endpoint, node)
 

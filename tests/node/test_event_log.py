@@ -4,8 +4,7 @@ import logging
 
 import pytest
 
-from raftcache.node.monitoring.event_log import REPEAT_MS
-from raftcache.node.monitoring.events import EventBridge
+from raftcache.node.monitoring.events import REPEAT_MS, EventBridge
 from raftcache.raft.types import Role, TraceEvent
 
 

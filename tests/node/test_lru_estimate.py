@@ -4,8 +4,8 @@ from random import Random
 
 import pytest
 
-from raftcache.node.requests import eviction as module
-from raftcache.node.requests.eviction import LruEstimate
+from raftcache.node.maintenance import maintenance as module
+from raftcache.node.maintenance.maintenance import LruEstimate
 from raftcache.store.records import Record
 
 

@@ -5,13 +5,12 @@ from typing import Any
 
 import pytest
 
+from raftcache.node.deduplication.writes import ProposedGroup, ProposedTable
 from raftcache.node.messages.pending import (
     TRANSFER_OP,
     ClientOrigin,
     ForwardedRequests,
     Pending,
-    ProposedGroup,
-    ProposedTable,
     RequestGroup,
 )
 from raftcache.protocol.limits import Limits

@@ -76,7 +76,7 @@ class Node:
         return sum(kind in event for event in self.events)
 
     def _sent(self):
-        frames, endpoints = self.node.turn().peer_frames, self.node.peer_endpoints()
+        frames, endpoints = self.node.apply_and_reply().peer_frames, self.node.peer_endpoints()
         return {endpoints[one.peer]: decode_join_frame(one.frame) for one in frames}
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import Profile
-from raftcache.node.requests import router
+from raftcache.node.requests import log_entries
 from raftcache.store.commands import decode_commands
 
 from .builders import counter, elected
@@ -57,17 +57,17 @@ def test_a_disk_wakes_its_loop_only_for_what_waits_for_it() -> None:
     call = cluster.request(leader, "set", key=b"a", value=b"1")
 
     cluster.run_ms(40)
-    assert not server.turn().wants_disk
-    assert cluster.process(followers[0]).server.turn().wants_disk
+    assert not server.apply_and_reply().wants_disk
+    assert cluster.process(followers[0]).server.apply_and_reply().wants_disk
     cluster.process(followers[0]).writer.resume()
     cluster.run_ms(40)
-    assert server.turn().wants_disk
-    assert not cluster.process(followers[0]).server.turn().wants_disk
+    assert server.apply_and_reply().wants_disk
+    assert not cluster.process(followers[0]).server.apply_and_reply().wants_disk
     cluster.process(followers[1]).writer.resume()
     cluster.run_ms(40)
 
     assert call.outcome == "ok"
-    assert not server.turn().wants_disk
+    assert not server.apply_and_reply().wants_disk
 
 
 def test_two_followers_are_a_majority_without_the_leaders_disk() -> None:
@@ -117,8 +117,8 @@ def test_a_turn_with_more_than_one_entry_holds_makes_several_in_order(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Each as full as the limits allow; a request that is larger has an entry of its own."""
-    monkeypatch.setattr(router, "ENTRY_WORK_MAX", 4)
-    monkeypatch.setattr(router, "ENTRY_BYTES_MAX", 300)
+    monkeypatch.setattr(log_entries, "ENTRY_WORK_MAX", 4)
+    monkeypatch.setattr(log_entries, "ENTRY_BYTES_MAX", 300)
     cluster, leader, _ = elected(profile=Profile(turn_us=(5_000, 5_000), delay_us=(100, 100)))
     state, random = cluster.process(leader).server.raft.state, Random(1)
     for count in (1, 4, 5, 8, 9, *random.choices(range(20), k=20)):

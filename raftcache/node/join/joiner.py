@@ -12,9 +12,10 @@ from ...protocol.join import JoinAnswer, JoinRequest, encode_join_frame, is_join
 from ...protocol.limits import Limits
 from ...raft.configuration import Configuration, server_id_of
 from ...raft.types import Index, ServerId
-from ..interfaces import EventSink, NodeInfo
+from ..interfaces import NodeInfo
 from ..membership.peers import CALLER_MS, CALLERS_MAX, data_is_gone, lost_voters, read_join_frame
 from ..messages.outbox import Outgoing
+from ..monitoring.events import EventSink
 from .without_state import NodeWithoutState
 
 ASK_MS = 100

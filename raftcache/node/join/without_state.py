@@ -11,11 +11,11 @@ from ...protocol.replies import ReplyHeader, ping_fields
 from ...protocol.requests import decode_request, request_frame, split_envelope
 from ...raft.configuration import server_id_of
 from ...raft.types import ServerId
-from ..interfaces import Effects, EventSink, NodeInfo
+from ..interfaces import Effects, NodeInfo
 from ..messages.outbox import Outbox, Outgoing
 from ..messages.pending import ClientOrigin, Pending
 from ..messages.replies import ReplySender
-from ..monitoring.events import EventBridge
+from ..monitoring.events import EventBridge, EventSink
 
 
 class NodeWithoutState:
@@ -97,12 +97,12 @@ class NodeWithoutState:
     def begin_stop(self) -> None:
         """Do nothing: this node does not lead."""
 
-    def send(self) -> Effects | None:
+    def propose_and_replicate(self) -> Effects | None:
         """Do nothing: this node has no log."""
 
     def finish_stop(self) -> Effects:
         """Send the last replies."""
-        return self.turn()
+        return self.apply_and_reply()
 
     def on_client_gone(self, socket: int, client: bytes) -> None:
         """Do nothing: no request waits here."""
@@ -125,7 +125,7 @@ class NodeWithoutState:
         else:
             self._replies.refuse(pending, "no_leader", self._reason())
 
-    def turn(self) -> Effects:
+    def apply_and_reply(self) -> Effects:
         """Return the frames and replies to send."""
         outgoing, self._outgoing = self._outgoing, []
         endpoints = self.peer_endpoints()

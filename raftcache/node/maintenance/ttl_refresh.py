@@ -14,9 +14,9 @@ from typing import Final
 
 from ...protocol.peer import KeysRead
 from ...raft.types import Index, Term
-from ...store.commands import Touch, encode_commands
+from ...store.commands import Touch
 from ...store.records import NEVER, Record
-from ..context import NodeContext
+from ..context import NodeContext, Propose
 from .cluster_clock import ClusterTime
 
 WAITING_MAX: Final = 10_000
@@ -56,7 +56,7 @@ class TtlRefresher:
                 self._reported_ms.clear()
             self._reported_ms[key] = now_ms
 
-    def on_turn(self) -> None:
+    def on_turn(self, propose: Propose) -> None:
         """Propose the refreshed keys, or report them to the leader.
 
         Call it before time is advanced.
@@ -67,8 +67,7 @@ class TtlRefresher:
         if raft.is_leader:
             if self._time.is_active() and self._may_propose():
                 touches = [Touch(key, mod_rev) for key, mod_rev in self._take()]
-                data = encode_commands(touches, self._time.now_ms)
-                self._proposed = (raft.current_term, raft.propose(data))
+                self._proposed = (raft.current_term, propose(touches))
         elif leader is not None:
             keys_read = KeysRead([key for key, _ in self._take()])
             self._node.outbox.frame(leader).keys_read.append(keys_read)

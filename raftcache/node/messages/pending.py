@@ -4,20 +4,17 @@ A request waits in one place at a time and is answered once. Requests that arriv
 together, so that checking deadlines costs one comparison for each group.
 """
 
-from collections.abc import Callable, Hashable, Iterable, Iterator
-from typing import Any, Final, TypeAlias
+from collections.abc import Callable, Iterable, Iterator
+from typing import TypeAlias
 
 import msgspec
 
 from ...protocol.requests import Request
-from ...raft.types import Index, ServerId, Term
-from ...store.commands import Batch, Get, IdempotentBatch, IdempotentCommand, Range
+from ...raft.types import ServerId, Term
 
 TRANSFER_OP = "leader_transfer"
 """A leader that was forwarded this request may reply after it has stepped down: that is how a
 transfer ends."""
-
-_READS: Final = frozenset({Get, Range})
 
 
 class ClientOrigin(msgspec.Struct, frozen=True, gc=False):
@@ -75,74 +72,6 @@ class RequestGroup:
         deadlines = (pending.deadline_ms for pending in self.requests)
         self.deadline_ms = min(deadlines, default=now_ms + 1_000)
         return expired
-
-
-class ProposedGroup(RequestGroup):
-    """The requests of one log entry, in the order of its commands.
-
-    The results of the entry have the same order, so a request that was answered early leaves None
-    in its place.
-    """
-
-    __slots__ = ("keys", "repeated", "size_bytes", "slots")
-
-    def __init__(
-        self, requests: list[Pending], term: Term, slots: list[Pending | None] | None = None
-    ) -> None:
-        super().__init__(requests, term)
-        self.slots: list[Pending | None] = list(requests) if slots is None else slots
-        self.size_bytes = 0
-        """The size of the entry."""
-        self.keys: list[Hashable] = []
-        """The idempotency keys of the requests that have one."""
-        self.repeated: list[tuple[int, Pending]] = []
-        """Repeated requests, each with the position of the command that it repeats."""
-
-    def join(self, position: int, pending: Pending) -> None:
-        """Let a repeated request wait for the result of the command at ``position``."""
-        self.repeated.append((position, pending))
-        self.requests.append(pending)
-        self.deadline_ms = min(self.deadline_ms, pending.deadline_ms)
-
-    def waiting(self) -> Iterator[Pending]:
-        """Yield all requests without a reply."""
-        yield from (pending for pending in self.slots if pending is not None)
-        yield from (pending for _, pending in self.repeated)
-
-    def take_expired(self, now_ms: int) -> list[Pending]:
-        """Remove and return the requests whose deadline has passed."""
-        expired = super().take_expired(now_ms)
-        if expired:
-            gone = {id(pending) for pending in expired}
-            self.slots = [
-                None if pending is None or id(pending) in gone else pending
-                for pending in self.slots
-            ]
-            self.repeated = [each for each in self.repeated if id(each[1]) not in gone]
-        return expired
-
-
-def idempotency_key_of(command: Any) -> Hashable | None:
-    """Return a value that a write shares only with its repetitions.
-
-    The state machine treats commands with the same session, number and digest as one. If ``ack`` is
-    the same too, applying one of them is enough. None means that some of the writes have no
-    sequence number, so every copy must be applied.
-    """
-    kind = type(command)
-    if kind is IdempotentBatch:
-        return (command.session, command.first_seq, command.ack, command.digests)
-    if kind is IdempotentCommand:
-        return (command.session, command.seq, command.ack, command.digest)
-    if kind is not Batch:
-        return None
-    keys: list[Hashable] = []
-    for op in command.ops:
-        key = op if type(op) in _READS else idempotency_key_of(op)
-        if key is None:
-            return None
-        keys.append(key)
-    return tuple(keys)
 
 
 class ForwardedRequests:
@@ -209,90 +138,6 @@ class ForwardedRequests:
             if (target != leader or target_term != term) and pending.request.op != TRANSFER_OP
         ]
         return [self._by_number.pop(number)[0] for number in numbers]
-
-
-class ProposedTable:
-    """Requests whose entry is in the log but not yet applied, by the index of the entry."""
-
-    def __init__(self) -> None:
-        self._by_index: dict[Index, ProposedGroup] = {}
-        self.request_count = 0
-        """How many requests wait."""
-        self.bytes = 0
-        """The size of the proposals that are not yet applied. It is limited."""
-        self._by_key: dict[Hashable, tuple[ProposedGroup, int]] = {}
-        """The group that has the command with an idempotency key, and its position there."""
-
-    def join(self, requests: list[Pending], term: Term) -> tuple[list[Pending], list[Pending]]:
-        """Let repeated requests wait for the entry of ``term`` that holds the original.
-
-        Return the others in two lists: those to propose now, and those that repeat one of these.
-        """
-        new: list[Pending] = []
-        again: list[Pending] = []
-        seen: set[Hashable] = set()
-        for pending in requests:
-            key = idempotency_key_of(pending.request.command)
-            if key is None:
-                new.append(pending)
-                continue
-            group, position = self._by_key.get(key, (None, 0))
-            if group is not None and group.term == term:
-                group.join(position, pending)
-                self.request_count += 1
-            elif key in seen:
-                again.append(pending)
-            else:
-                seen.add(key)
-                new.append(pending)
-        return new, again
-
-    def add(self, index: Index, group: ProposedGroup, size_bytes: int) -> None:
-        """Record that ``group`` waits for the entry at ``index``."""
-        for position, pending in enumerate(group.slots):
-            key = None if pending is None else idempotency_key_of(pending.request.command)
-            if key is not None:
-                self._by_key[key] = (group, position)
-                group.keys.append(key)
-        self._by_index[index] = group
-        self.request_count += len(group.requests)
-        group.size_bytes = size_bytes
-        self.bytes += size_bytes
-
-    def take(self, index: Index, term: Term) -> ProposedGroup | None:
-        """Remove and return the requests of this entry. Index and term must be as proposed.
-
-        Requests whose entry was replaced by one of another term stay for :meth:`take_all`.
-        """
-        group = self._by_index.get(index)
-        if group is None or group.term != term:
-            return None
-        del self._by_index[index]
-        for key in group.keys:
-            self._by_key.pop(key, None)
-        self.request_count -= len(group.requests)
-        self.bytes -= group.size_bytes
-        return group
-
-    def __len__(self) -> int:
-        """Return how many entries are not yet applied."""
-        return len(self._by_index)
-
-    def take_all(self) -> Iterator[Pending]:
-        """Remove and yield all requests, because the leadership is lost."""
-        groups, self._by_index = self._by_index, {}
-        self.bytes = self.request_count = 0
-        self._by_key = {}
-        for group in groups.values():
-            yield from group.waiting()
-
-    def take_expired(self, now_ms: int) -> Iterable[Pending]:
-        """Remove and return the requests whose deadline has passed."""
-        expired: list[Pending] = []
-        for group in self._by_index.values():
-            expired += group.take_expired(now_ms)
-        self.request_count -= len(expired)
-        return expired
 
 
 class HeldBytes:

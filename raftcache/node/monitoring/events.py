@@ -7,17 +7,26 @@ Published kinds: ``role``, ``vote_granted``, ``vote_refused``, ``election_starte
 depends on their delivery.
 """
 
+import logging
 import re
-from typing import Any
+from collections.abc import Callable
+from typing import Any, Final, TypeAlias
 
-from ...raft.types import Index, ServerId, Term, TraceEvent
-from ..interfaces import EventSink
-from .event_log import EventLog
+from ...raft.types import Index, ServerId, Term, TraceEvent, format_event
+
+EventSink: TypeAlias = Callable[[str, dict[str, Any]], None]
+"""Takes the kind and the fields of an event."""
 
 COMMIT_MS = 200
 """How often the commit index is published. At every tick, sending it to 20 subscribers would take
 more CPU time than the writes."""
+REPEAT_MS: Final = 60_000
+"""How often the same transition is logged. A node without a quorum starts an election several times
+per second, and the others refuse it as often."""
+REMEMBERED_MAX: Final = 100
 
+_WARNINGS = frozenset({"data_is_gone", "member_removed"})
+_log = logging.getLogger("raftcache.node")
 _INCARNATION = re.compile(r"#\d+\b")
 
 _KINDS = {
@@ -91,6 +100,44 @@ class EventBridge:
         """Publish and log an event of the node itself."""
         self._log.event(kind, fields)
         self._publish(kind, {"term": term, **fields})
+
+
+class EventLog:
+    """Writes the log lines of one node, such as ``joined incarnation=2``."""
+
+    def __init__(self) -> None:
+        self._logged: dict[str, int] = {}
+        """When each transition was logged, in the order of time."""
+
+    def transition(self, event: TraceEvent, now_ms: int) -> None:
+        """Log a transition of Raft's core, unless the same one was logged a moment ago."""
+        if not _log.isEnabledFor(logging.INFO):
+            return
+        line = format_event(event)
+        logged_ms = self._logged.get(line)
+        if logged_ms is not None and now_ms < logged_ms + REPEAT_MS:
+            return
+        self._logged.pop(line, None)
+        if len(self._logged) >= REMEMBERED_MAX:
+            del self._logged[next(iter(self._logged))]
+        self._logged[line] = now_ms
+        _log.info("%s", line)
+
+    def on_leader(self) -> None:
+        """Log all transitions again: the node has found a leader."""
+        self._logged.clear()
+
+    def event(self, kind: str, fields: dict[str, Any]) -> None:
+        """Log an event of the node itself."""
+        if [*fields] == ["reason"]:
+            line = f"{kind}: {fields['reason']}"
+        else:
+            line = " ".join([kind, *(f"{name}={_text(value)}" for name, value in fields.items())])
+        _log.log(logging.WARNING if kind in _WARNINGS else logging.INFO, "%s", line)
+
+
+def _text(value: Any) -> str:
+    return ",".join(map(str, value)) if isinstance(value, list) else str(value)
 
 
 def _has_no_leader(event: TraceEvent) -> bool:

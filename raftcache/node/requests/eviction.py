@@ -15,33 +15,7 @@ from typing import Final
 from ...store.commands import Evict
 from ...store.records import Record
 from ..context import NodeContext
-
-READ_MAX: Final = 100_000
-"""How many keys the last read is known of."""
-
-
-class LruEstimate:
-    """Estimates when keys were last used.
-
-    The record of a key has the revision of its last write. This has the revision of its last read.
-    The larger of the two orders keys by their last use.
-    """
-
-    def __init__(self) -> None:
-        self._read_rev: dict[bytes, int] = {}
-
-    def on_read(self, key: bytes, store_rev: int) -> None:
-        """Record that a key was read while the store was at ``revision``."""
-        read_rev = self._read_rev
-        read_rev.pop(key, None)
-        read_rev[key] = store_rev
-        if len(read_rev) > READ_MAX:
-            del read_rev[next(iter(read_rev))]
-
-    def of(self, key: bytes, record: Record) -> int:
-        """Return the revision at which a key was last used, as far as it is known."""
-        return max(record.mod_rev, self._read_rev.get(key, 0))
-
+from ..maintenance.maintenance import LruEstimate
 
 SAMPLE_SIZE: Final = 5
 """How many keys are sampled for each eviction."""

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from ...raft.types import Index, Term
-from ...store.commands import Command, Evict, KeepAlive, OpenSession
+from ...store.commands import Evict, KeepAlive, OpenSession
 from ..context import NodeContext
 from ..messages.pending import Pending
 from .eviction import Evictor
@@ -48,7 +48,7 @@ class Plan:
 
 
 class Quota:
-    """Admits writes to the entries that are about to be proposed, and adds evictions."""
+    """Admits writes to the entries that are about to be proposed, and plans evictions."""
 
     def __init__(self, node: NodeContext, evictor: Evictor) -> None:
         self._node = node
@@ -68,11 +68,6 @@ class Quota:
         self._refused = (0, 0)
         """The growth of the last write that was refused, and the end of its alarm."""
 
-    @property
-    def is_half_full(self) -> bool:
-        """Whether the use of keys has to be tracked."""
-        return self._node.store.data_bytes * 2 > self._node.limits.cache_bytes
-
     def alarms(self) -> list[str]:
         """Return the alarms for ``status``."""
         node, (growth, until_ms) = self._node, self._refused
@@ -86,18 +81,16 @@ class Quota:
             return []
         return [f"over_quota: writes are refused, because {self._why_full}"]
 
-    def make(
-        self, requests: list[Pending]
-    ) -> tuple[list[Command], list[Pending], list[Pending | None]]:
-        """Return the commands of an entry, its requests, and the request of each command.
+    def admit(self, requests: list[Pending]) -> tuple[list[Evict], list[Pending]]:
+        """Return the evictions that an entry needs, and which of these writes it may contain.
 
-        The other requests are refused, or left for :meth:`end_turn`.
+        The other writes are refused, or left for :meth:`end_turn`.
         """
-        commands: list[Any] = [pending.request.command for pending in requests]
         self._entry = Plan()
         # Before version 3 there are neither evictions nor a limit.
         if self._node.store.command_version < EVICTING_VERSION or self._fit_easily(requests):
-            return commands, requests, list(requests)
+            return [], requests
+        commands: list[Any] = [pending.request.command for pending in requests]
         # No key of the entry is evicted: a condition on it must not fail because of that. If only
         # such keys are left, the first write gets the entry for itself.
         sharing = 1 if self._is_stuck else len(commands)
@@ -108,13 +101,12 @@ class Quota:
                 admitted.append(pending)
             elif self._waiting or position >= sharing:
                 self._waiting.append(pending)
-            elif self._admit(pending, kept):
+            elif self._find_memory(pending, kept):
                 admitted.append(pending)
         evictions = self._entry.evictions
         if kept:
             self._is_stuck = bool(self._waiting) and not (evictions or admitted or self._unapplied)
-        made: list[Any] = [*evictions, *(pending.request.command for pending in admitted)]
-        return made, admitted, [*[None] * len(evictions), *admitted]
+        return evictions, admitted
 
     def on_proposed(self, index: Index) -> None:
         """Record the index of the entry that was built last."""
@@ -142,7 +134,7 @@ class Quota:
         self._entry.added = most
         return True
 
-    def _admit(self, pending: Pending, kept: set[bytes]) -> bool:
+    def _find_memory(self, pending: Pending, kept: set[bytes]) -> bool:
         """Find memory for a write; False: it waits, or was refused."""
         command = pending.request.command
         growth = growth_of(command, self._node.store)

@@ -34,15 +34,15 @@ CONDITION_BUGS = (
         "looks at a fence before the log instead of within it",
         "a condition is looked at where the operation is done",
         Edit(
-            f"{_QUOTA}.make",
-            "commands: list[Any] = [pending.request.command for pending in requests]",
+            "raftcache.node.requests.log_entries:EntryBuilder._propose",
+            "commands: list[Any] = [pending.request.command for pending in writes]",
             "commands: list[Any] = [\n"
             "    command.op\n"
             "    if type(command).__name__ == 'Fenced'\n"
             "    and (record := self._node.store.find(command.key)) is not None\n"
             "    and record.create_rev == command.create_rev\n"
             "    else command\n"
-            "    for command in [pending.request.command for pending in requests]\n"
+            "    for command in [pending.request.command for pending in writes]\n"
             "]",
         ),
     ),

@@ -40,9 +40,9 @@ LOAD_BUGS = (
         "limits an entry by its requests, whatever they do",
         _RULE,
         Edit(
-            f"{_ROUTER}._propose_new",
-            "works = [work_of(pending.request.command) for pending in proposals]",
-            "works = [1] * len(proposals)",
+            "raftcache.node.requests.log_entries:_split",
+            "works = [work_of(pending.request.command) for pending in writes]",
+            "works = [1] * len(writes)",
         ),
     ),
     bug(

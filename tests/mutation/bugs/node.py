@@ -4,7 +4,7 @@ from ..planting import Edit, bug
 
 _READY = "raftcache.node.raft_driver"
 _REQUESTS = "raftcache.node.requests.router"
-_PENDING = "raftcache.node.messages.pending"
+_WRITES = "raftcache.node.deduplication.writes"
 _SNAPSHOTS = "raftcache.node.snapshots.take"
 _RECEIVING = "raftcache.node.snapshots.install"
 _SENDING = "raftcache.node.snapshots.send"
@@ -57,7 +57,7 @@ NODE_BUGS = (
         "replies before the entry is committed",
         "§5.3: answered once applied",
         Edit(
-            f"{_PENDING}:ProposedTable.take",
+            f"{_WRITES}:ProposedTable.take",
             "if group is None or group.term != term:",
             "if group is None:",
         ),

@@ -3,11 +3,11 @@
 from ..planting import Edit, bug
 
 _RULE = "a cluster recovers once the load ends"
-_JOIN = "raftcache.node.messages.pending:ProposedTable.join"
+_JOIN = "raftcache.node.deduplication.writes:ProposedTable.join"
 _ROUTING = "raftcache.client.requests.routing"
 
 _FORGETS = Edit(
-    "raftcache.node.deduplication.decoder:AppliedBatches.result",
+    "raftcache.node.deduplication.writes:AppliedBatches.result",
     "if type(command) is not IdempotentBatch:",
     "if True:",
 )

@@ -15,8 +15,8 @@ from functools import partial
 from typing import Any, Final
 from unittest.mock import patch
 
-from raftcache.node.deduplication import decoder as repeated
-from raftcache.node.requests import router, watches
+from raftcache.node.deduplication import decoder
+from raftcache.node.requests import log_entries, router, watches
 from raftcache.protocol.limits import Limits
 from raftcache.store import machine, session_replies, sessions, watch_events
 from raftcache.store.context import StoreLimits
@@ -36,10 +36,14 @@ _SMALL_LIMITS: Final[tuple[tuple[Any, str, int | Callable[..., Any]], ...]] = (
         for module in (machine, reader)
     ),
 )
-_WRITE_LIMITS: Final = ("ENTRY_BYTES_MAX", "PROPOSED_BYTES_MAX", "SLOWED_BYTES_MAX")
+_WRITE_LIMITS: Final = (
+    (log_entries, "ENTRY_BYTES_MAX"),
+    (router, "PROPOSED_BYTES_MAX"),
+    (router, "SLOWED_BYTES_MAX"),
+)
 """These shrink in proportion to the largest request."""
 _DECODERS: Final = (
-    (repeated, "decode_request", 1),
+    (decoder, "decode_request", 1),
     (machine, "decode_entry", 1),
     (session_replies, "_decode_run", 6),
 )
@@ -62,7 +66,9 @@ def patched(profile: Profile) -> ExitStack:
     stack.callback(_decoded.clear)
     changes = [*_SMALL_LIMITS] if profile.narrow else []
     if (scale := Limits().request_bytes // profile.request_bytes) > 1:
-        changes += [(router, name, getattr(router, name) // scale) for name in _WRITE_LIMITS]
+        changes += [
+            (module, name, getattr(module, name) // scale) for module, name in _WRITE_LIMITS
+        ]
     if profile.cpu_ns_per_byte:
         changes += [
             (module, name, _counted(getattr(module, name), share))
