@@ -360,7 +360,7 @@ class Server(NodeContext):
             self._take_forwarded()
         self.router.close()
         self.membership.close()
-        self.transfers.give_up(f"{self.info.node_id} is stopping: look at `status`")
+        self.transfers.give_up(f"{self.info.node_id} is stopping: `status` shows which node leads")
         self.operations.close()
         return Effects(self.replies.take(), self.outbox.take(), [])
 
@@ -392,7 +392,7 @@ class Server(NodeContext):
         elif request.local and request.query is not None:
             self.refresh_header()
             if self.snapshots.is_restoring:
-                self.replies.refuse_overloaded(pending, "is taking over a snapshot")
+                self.replies.refuse_overloaded(pending, "is installing a snapshot")
                 return
             result = self.store.read(request.query)
             self.replies.result(pending, result, age_ms=self.leader_contact_ms)

@@ -51,7 +51,7 @@ def test_a_transfer_to_a_node_that_does_not_answer_ends_and_proposals_go_on() ->
     assert waited_ms <= 200
     assert cluster.leader() == leader
     assert transfer.outcome == "timeout/unknown", "the word to campaign has left"
-    assert "leads on" in transfer.reply["message"]
+    assert "is still the leader" in transfer.reply["message"]
 
 
 def test_a_deadline_during_a_transfer_is_a_definite_no() -> None:

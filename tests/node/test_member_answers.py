@@ -119,7 +119,7 @@ def test_a_node_with_the_endpoint_of_another_member_is_not_admitted():
     answer = deliver(cluster, leader, request_in_place(cluster, follower, node_id="n9"))
 
     assert (answer.verdict, len(configuration(cluster, leader).members)) == ("wait", 3)
-    assert f"is where {follower} listens" in answer.message
+    assert f"{follower} listens at" in answer.message
 
 
 @pytest.mark.parametrize("whose", ["leader", "follower"])

@@ -252,7 +252,7 @@ def test_nobody_is_removed_if_too_few_of_the_others_answer() -> None:
     reply = administer(cluster, leader, "member_remove", id=alive)
 
     assert (reply["error"], reply["applied"]) == ("conflict", "no")
-    assert f"{dead}#1 of the voters that would be left can't be heard" in reply["message"]
+    assert f"there is no answer from {dead}#1" in reply["message"]
     assert administer(cluster, leader, "member_remove", id=dead)["ok"]
 
 
@@ -267,7 +267,7 @@ def test_a_new_leader_does_not_count_a_voter_that_has_not_answered_it() -> None:
     reply = administer(cluster, leader, "member_remove", id=alive)
 
     assert (reply["error"], reply["applied"]) == ("conflict", "no")
-    assert f": {dead}#1 of the voters that would be left can't be heard" in reply["message"]
+    assert reply["message"].endswith(f"there is no answer from {dead}#1")
 
 
 def test_the_last_voter_stays() -> None:

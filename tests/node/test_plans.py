@@ -135,12 +135,12 @@ def test_a_voter_without_its_state_is_succeeded_by_itself() -> None:
 @pytest.mark.parametrize(
     ("add", "remove", "says"),
     [
-        ([], ["n1#1", "n2#1", "n3#1"], "nobody would vote any more"),
+        ([], ["n1#1", "n2#1", "n3#1"], "no voter would remain"),
         ([newcomer(4), newcomer(4)], [], "added twice"),
-        ([newcomer(4)._replace(node_id="n#4")], [], "is no name of a node"),
-        ([newcomer(4)._replace(peer_endpoint="ipc://x")], [], "is no endpoint"),
-        ([newcomer(4)._replace(client_endpoint="tcp://h:70000")], [], "is no endpoint"),
-        ([newcomer(4)._replace(peer_endpoint="tcp://h:7501")], [], "is where n1 listens"),
+        ([newcomer(4)._replace(node_id="n#4")], [], "is not a node name"),
+        ([newcomer(4)._replace(peer_endpoint="ipc://x")], [], "is not an endpoint"),
+        ([newcomer(4)._replace(client_endpoint="tcp://h:70000")], [], "is not an endpoint"),
+        ([newcomer(4)._replace(peer_endpoint="tcp://h:7501")], [], "n1 listens at"),
         (
             [newcomer(2)._replace(peer_endpoint="tcp://h:9999")],
             [],
@@ -159,7 +159,7 @@ def test_what_makes_no_sense_is_refused(add: list[NewNode], remove: list[str], s
     ids=str,
 )
 def test_the_name_and_both_endpoints_of_every_new_node_are_checked(wrong: dict[str, str]) -> None:
-    with pytest.raises(PlanRefused, match=r"is no (name|endpoint)"):
+    with pytest.raises(PlanRefused, match=r"is not (a node name|an endpoint)"):
         plans.change(THREE, [newcomer(4), newcomer(5)._replace(**wrong)], [])
 
 
@@ -170,7 +170,7 @@ def test_a_new_node_may_have_an_endpoint_of_a_member_only_if_that_leaves(
 ) -> None:
     node = newcomer(4)._replace(**{own: taken})
 
-    with pytest.raises(PlanRefused, match="is where n3 listens"):
+    with pytest.raises(PlanRefused, match="n3 listens at"):
         plans.change(THREE, [node], [])
     assert changed(THREE, node, remove=("n3#1",)).learners == ("n4#2",)
 

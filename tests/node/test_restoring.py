@@ -55,7 +55,7 @@ def test_a_local_read_is_refused_and_not_answered_from_nothing(
     assert is_restoring(cluster, behind)
     assert call.reply["error"] == "overloaded"
     assert call.reply["applied"] == "no"
-    assert "is taking over a snapshot" in call.reply["message"]
+    assert "is installing a snapshot" in call.reply["message"]
     assert server.store.key_count == 0
     assert cluster.ask(leader, "get", key=b"key-1")["found"] is True
 

@@ -28,7 +28,7 @@ class Transfers:
     def start(self, pending: Pending) -> None:
         """Start a transfer, or refuse it. This node must be the leader."""
         if not self._node.raft.accepts_proposals or self._waiting is not None:
-            self._refuse(pending, "a transfer is under way already")
+            self._refuse(pending, "another leadership transfer is in progress: try again later")
         else:
             self._begin(pending, pending.request.arguments.get("to"))
 
@@ -58,7 +58,7 @@ class Transfers:
         elif state.current_term == term and node.raft.accepts_proposals:
             self._give_back(pending, name_of(target))
         elif node.now_ms >= pending.deadline_ms:
-            self.give_up("nobody leads yet: look at `status`")
+            self.give_up("no leader was elected in time: `status` shows the outcome")
 
     def give_up(self, why: str) -> None:
         """Reply that the outcome is unknown."""
@@ -73,10 +73,10 @@ class Transfers:
         node = self._node
         late = f"{target} did not take over within an election timeout: {node.info.node_id}"
         if node.raft.state.transfer_sent:
-            message = f"{late} leads on, and {target} may have been told to take over all the same"
+            message = f"{late} is still the leader, but {target} may yet start an election"
             node.replies.refuse(pending, "timeout", message, applied=UNKNOWN)
         else:
-            self._refuse(pending, f"{late} leads on, and nothing has changed")
+            self._refuse(pending, f"{late} is still the leader, and nothing has changed")
 
     def _begin(self, pending: Pending, wanted: object) -> None:
         node = self._node
@@ -86,7 +86,7 @@ class Transfers:
             known = [one for one in state.configuration.members if one.node_id == wanted]
             target = known[-1].server_id if known else None
             if target is None or target == node.server_id:
-                what = "leads already" if known else "is no member of this cluster"
+                what = "is already the leader" if known else "is not a member of this cluster"
                 node.replies.refuse(pending, "bad_request", f"`to`: {wanted!r} {what}")
                 return
         objection = "no other voter is connected and caught up"
@@ -102,7 +102,7 @@ class Transfers:
         """Return why this member can't take over now; empty if it can."""
         state, name = self._node.raft.state, name_of(target)
         if not state.configuration.is_voter(target) or target not in state.progress:
-            return f"{name} is no voter, and only voters lead"
+            return f"{name} is not a voter, so it cannot lead"
         progress = state.progress[target]
         if progress.ticks_since_contact >= state.options.election_ticks_min:
             silent_ms = progress.ticks_since_contact * self._node.tick_ms

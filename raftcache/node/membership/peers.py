@@ -259,7 +259,7 @@ class PeerRegistry:
         if self.is_removed or state.role is Role.LEADER:
             return  # A leader that was removed waits for its successor.
         if _has_lost(configuration, node.server_id):
-            self._on_removed(f"by the configuration at entry {index}")
+            self._on_removed(f"removed by the configuration at entry {index}")
             return
         # A leader that joined while this node was away is heard, but its endpoint is unknown.
         is_unknown = state.leader_id is not None and self.member(state.leader_id) is None
@@ -371,7 +371,7 @@ class PeerRegistry:
         _, configuration = self.committed
         source = server_id_of(request.node_id, request.incarnation)
         if _has_lost(configuration, source):
-            self.answer(request, "removed", f"{self._node.info.node_id} knows")
+            self.answer(request, "removed", f"according to {self._node.info.node_id}")
             return
         if self.is_second_process(source, request.peer_endpoint):
             if self._movements.are_two(source):
@@ -402,7 +402,7 @@ class PeerRegistry:
     def _on_removed(self, how: str) -> None:
         node = self._node
         self.removed_message = (
-            f"{node.server_id} is no member of the cluster any more ({how}): stop it; a node of "
+            f"{node.server_id} is no longer a member of the cluster ({how}): stop it; a node of "
             f"this name may be added again, with an empty directory"
         )
         node.raft.retire()

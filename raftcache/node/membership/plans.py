@@ -58,7 +58,7 @@ def change(
         _check(newcomer)
     names = [newcomer.node_id for newcomer in add]
     if len({*names}) < len(names):
-        raise PlanRefused("a member is to be added twice: name each once")
+        raise PlanRefused("a member would be added twice: list each name once")
     draft = _Draft(present)
     for gone in sorted(remove):
         if gone in present.learners:
@@ -230,7 +230,7 @@ class _Draft:
                 self.put(_replace(member, change=0))
         staying = [voter for voter in self._voters if not self._members[voter].change]
         if not staying and not any(waited_for):
-            raise PlanRefused("nobody would vote any more: `bin/cluster down` ends a cluster")
+            raise PlanRefused("no voter would remain: stop a cluster with `bin/cluster down`")
         return _replace(
             self._present,
             voters=tuple(sorted(self._voters)),
@@ -260,16 +260,16 @@ def _endpoints(member: Member) -> tuple[str, str]:
 def _check(newcomer: NewNode) -> None:
     if not is_node_name(newcomer.node_id):
         raise PlanRefused(
-            f"{newcomer.node_id[:40]!r} is no name of a node: letters, digits and `_.-`, 64 at most"
+            f"{newcomer.node_id[:40]!r} is not a node name: use 1 to 64 letters, digits or `_.-`"
         )
     for endpoint in newcomer[1:]:
         if not is_endpoint(endpoint):
-            raise PlanRefused(f"{endpoint[:80]!r} is no endpoint: as in tcp://127.0.0.1:7501")
+            raise PlanRefused(f"{endpoint[:80]!r} is not an endpoint such as tcp://127.0.0.1:7501")
 
 
 def _refuse_shared_endpoint(member: Member, newcomer: NewNode) -> None:
     shared = {*_endpoints(member)} & {*newcomer[1:]}
     if shared:
         raise PlanRefused(
-            f"{min(shared)} is where {member.node_id} listens: {newcomer.node_id} needs its own"
+            f"{member.node_id} listens at {min(shared)}: {newcomer.node_id} needs another endpoint"
         )

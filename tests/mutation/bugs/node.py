@@ -87,7 +87,7 @@ NODE_BUGS = (
             f"{_REQUESTS}:RequestRouter.on_leader",
             "self._give_up(\n"
             "        self._forwarded.take_other_than(leader, self._raft.current_term),\n"
-            '        f"{self._name} had handed this on when the leader changed",\n'
+            '        f"the leader changed after {self._name} had forwarded the request",\n'
             "    )",
             "self.waiting += self._forwarded.take_other_than(leader, self._raft.current_term)",
         ),
