@@ -2,19 +2,21 @@
 
 import re
 
-_DURATIONS_MS = {"ms": 1.0, "s": 1_000.0, "m": 60_000.0, "h": 3_600_000.0}
+_DURATIONS_MS = {"ms": 1, "s": 1_000, "m": 60_000, "h": 3_600_000}
 _SIZES = {
     "B": 1,
     "KiB": 1024,
     "MiB": 1024**2,
     "GiB": 1024**3,
+    "TiB": 1024**4,
     "kB": 1000,
     "KB": 1000,
     "MB": 1000**2,
     "GB": 1000**3,
+    "TB": 1000**4,
 }
 _MEANT_DURATIONS = {"ms": "ms", "mil": "ms", "s": "s", "m": "m", "h": "h"}
-_MEANT_SIZES = {"b": "B", "k": "KiB", "m": "MiB", "g": "GiB"}
+_MEANT_SIZES = {"b": "B", "k": "KiB", "m": "MiB", "g": "GiB", "t": "TiB"}
 _NUMBER_AND_UNIT = re.compile(r"([0-9]+(?:\.[0-9]+)?) ?([A-Za-z]*)", re.ASCII)
 _DIGITS_MAX = 20
 
@@ -32,10 +34,10 @@ def parse_duration_ms(text: str) -> int:
         raise ValueError(
             f"'{unit}' is no unit of time; {_guess(unit, _MEANT_DURATIONS)}use ms, s, m or h"
         )
-    milliseconds = float(number) * _DURATIONS_MS[unit]
-    if milliseconds != int(milliseconds):
+    milliseconds, rest = _multiply(number, _DURATIONS_MS[unit])
+    if rest:
         raise ValueError(f"{text} is finer than a millisecond")
-    return int(milliseconds)
+    return milliseconds
 
 
 def parse_size_bytes(text: str) -> int:
@@ -49,12 +51,12 @@ def parse_size_bytes(text: str) -> int:
         raise ValueError(f"{text} of what? Write {text}B, {text}KiB or {text}MiB")
     if unit not in _SIZES:
         raise ValueError(
-            f"'{unit}' is no unit of size; {_guess(unit, _MEANT_SIZES)}use B, KiB, MiB or GiB"
+            f"'{unit}' is no unit of size; {_guess(unit, _MEANT_SIZES)}use B, KiB, MiB, GiB or TiB"
         )
-    size = float(number) * _SIZES[unit]
-    if size != int(size):
+    size, rest = _multiply(number, _SIZES[unit])
+    if rest:
         raise ValueError(f"{text} is not a whole number of bytes")
-    return int(size)
+    return size
 
 
 def format_size(size: int) -> str:
@@ -78,6 +80,13 @@ def _split(text: str, example: str) -> tuple[str, str]:
     if found is None or len(found[1]) > _DIGITS_MAX:
         raise ValueError(f"'{_shorten(text)}' is not {example}")
     return found[1], found[2]
+
+
+def _multiply(number: str, factor: int) -> tuple[int, int]:
+    """Return the whole part of a product and the remainder. Floats would round ``4.1MB``."""
+    whole, _, fraction = number.partition(".")
+    scale: int = 10 ** len(fraction)
+    return divmod(int(whole + fraction) * factor, scale)
 
 
 def _guess(unit: str, meant: dict[str, str]) -> str:

@@ -7,17 +7,17 @@ from typing import Final
 
 import msgspec
 
-_KIB, _MIB = 1024, 1024**2
+from .settings import KIB, MIB
 
 VALUES_IN_HISTORY: Final = 3
 """The history has room for so many of the largest values, whatever its setting."""
-PROCESS_BYTES: Final = 128 * _MIB
+PROCESS_BYTES: Final = 128 * MIB
 """The interpreter, the libraries, the reserve for locks, and tables and queues of a fixed size."""
 QUEUED_REQUESTS: Final = 32
 """Queues and buffers hold about so many copies of the largest request at most."""
-PEER_BYTES: Final = 16 * _MIB
+PEER_BYTES: Final = 16 * MIB
 """Entries on their way to a peer, and requests that it has forwarded."""
-CLIENT_BYTES: Final = 64 * _KIB
+CLIENT_BYTES: Final = 64 * KIB
 """A connection and its session, without large requests and replies in transit."""
 
 

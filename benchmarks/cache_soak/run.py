@@ -11,10 +11,11 @@ from peers.report import describe_host
 
 from orchestrator.errors import OrchestratorError
 from orchestrator.hosting.config.cluster_file import parse_spec
-from orchestrator.hosting.config.spec import KIB, MIB, Spec
+from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.render.sizes import disk_bytes, disk_gib, memory_bytes
 from orchestrator.hosting.temporary import NODES, TemporaryCluster
 from raftcache.errors import RequestError
+from raftcache.settings import KIB, MIB
 
 from . import backups, volumes
 from .clients import HOLDERS, WATCHERS, Holder, Holders, Watcher, Worker, Writer

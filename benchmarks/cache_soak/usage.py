@@ -12,8 +12,8 @@ import psutil
 
 from orchestrator.errors import OrchestratorError
 from orchestrator.hosting.cluster import Cluster
-from orchestrator.hosting.config.spec import KIB, MIB
 from orchestrator.hosting.supervision.supervisor import Supervisor
+from raftcache.settings import KIB, MIB
 
 from .findings import Findings
 from .volumes import used_bytes

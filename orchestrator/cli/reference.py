@@ -2,7 +2,7 @@
 
     .venv/bin/python -m orchestrator.cli.reference
 
-writes them anew, after a change of an option, a key of cluster.yaml, or a description.
+writes them anew, after a change of an option, a setting, or a description.
 """
 
 import argparse
@@ -28,20 +28,20 @@ _CODE = re.compile(
 
 
 def configuration() -> str:
-    """Return the table of all keys of cluster.yaml."""
-    head = "| key | default | allowed | meaning |\n| --- | --- | --- | --- |\n"
-    return head + "".join(_rows_of_keys(schema(), ""))
+    """Return the table of all settings of cluster.yaml."""
+    head = "| setting | default | allowed | meaning |\n| --- | --- | --- | --- |\n"
+    return head + "".join(_rows_of_settings(schema(), ""))
 
 
-def _rows_of_keys(rule: dict[str, Any], path: str) -> list[str]:
+def _rows_of_settings(rule: dict[str, Any], path: str) -> list[str]:
     rows = []
-    for key, each in rule["properties"].items():
+    for name, each in rule["properties"].items():
         if "properties" in each:
-            rows += _rows_of_keys(each, f"{path}{key}.")
+            rows += _rows_of_settings(each, f"{path}{name}.")
             continue
         meaning, _, allowed = each["description"].partition(" Allowed: ")
         default = f"`{_yaml(each['default'])}`" if "default" in each else "none"
-        cells = (f"`{path}{key}`", default, _allowed(each, allowed), meaning)
+        cells = (f"`{path}{name}`", default, _allowed(each, allowed), meaning)
         rows.append(_row(*cells))
     return rows
 

@@ -25,7 +25,7 @@ ATTEMPTS = 3
 DURABILITIES = ("os", "memory", "fsync")
 _OPTIONS = ("nodes", "durability", "fresh", "settings")
 _OURS = ("cluster", "nodes", "base_port", "limits", "chaos", "gateway")
-"""Keys of cluster.yaml that the fixture sets."""
+"""Settings of cluster.yaml that the fixture sets."""
 
 
 class Shape(msgspec.Struct, frozen=True):
@@ -87,7 +87,7 @@ def _settings(shape: Shape, settings: Any) -> str:
     """Return settings of cluster.yaml as text."""
     if not isinstance(settings, Mapping):
         raise UsageError(
-            f"settings={settings!r}: expected keys of cluster.yaml, "
+            f"settings={settings!r}: expected settings of cluster.yaml, "
             'for example {"raft": {"heartbeat": "20ms"}}'
         )
     for name in settings:

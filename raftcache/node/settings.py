@@ -1,67 +1,17 @@
 """The settings of a node process: a JSON file that the orchestrator writes."""
 
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 
 import msgspec
 
 from ..errors import RaftCacheError
-from ..protocol.limits import Eviction
 from ..raft.types import Options
-from ..storage.identity import Durability
-
-SETTINGS_FORMAT = 1
+from ..settings import SETTINGS_FORMAT, SharedSettings, from_sections
 
 
 class SettingsError(RaftCacheError):
     """The settings can't be used. The message names the file and the field."""
-
-
-class RaftSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Raft's timeouts in milliseconds; see :class:`raftcache.raft.types.Options` for limits.
-
-    ``detect_disconnects``: start an election as soon as the connection to the leader's process is
-    closed.
-    """
-
-    heartbeat_ms: int = 50
-    election_timeout_min_ms: int = 150
-    election_timeout_max_ms: int = 300
-    detect_disconnects: bool = True
-
-
-class StorageSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The durability (``fsync`` or ``os``), the size of a WAL segment, and snapshots.
-
-    A snapshot is taken after about ``snapshot_wal_bytes`` of log. ``snapshots_kept`` stay on disk.
-    """
-
-    durability: Durability = "fsync"
-    segment_bytes: int = 16 * 1024 * 1024
-    snapshot_wal_bytes: int = 64 * 1024 * 1024
-    snapshots_kept: int = 2
-
-
-class LimitSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The largest values and requests, the number of clients, and the size of the history."""
-
-    value_bytes: int = 1024 * 1024
-    request_bytes: int = 4 * 1024 * 1024
-    clients: int = 10_000
-    history_bytes: int = 8 * 1024 * 1024
-
-
-class CacheSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The size of the cache, and which keys are evicted when it is full."""
-
-    max_bytes: int = 512 * 1024 * 1024
-    eviction: Eviction = "volatile-lru"
-
-
-class ChaosSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Whether faults may be injected."""
-
-    enabled: bool = False
 
 
 class JoinSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -90,7 +40,7 @@ class BindSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     peer: str
 
 
-class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+class Settings(SharedSettings, frozen=True, kw_only=True):
     """The settings of one node. Endpoints are ZeroMQ endpoints, ``directory`` is a path.
 
     With ``join``, the directory determines the incarnation, and a node without state asks to join.
@@ -113,16 +63,20 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     peer_endpoint: str
     events_endpoint: str
     admin_endpoint: str
-    raft: RaftSettings = RaftSettings()
-    storage: StorageSettings = StorageSettings()
-    limits: LimitSettings = LimitSettings()
-    cache: CacheSettings = CacheSettings()
-    chaos: ChaosSettings = ChaosSettings()
     join: JoinSettings | None = None
     discovery: DiscoverySettings | None = None
     bind: BindSettings | None = None
     keys: str = ""
     client_role: Literal["write", "admin"] = "write"
+
+
+def settings_of(stored: dict[str, Any]) -> Settings:
+    """Return the settings in the contents of a file.
+
+    Raises:
+        msgspec.ValidationError: a field is missing, unknown or of a wrong type.
+    """
+    return msgspec.convert(from_sections(stored), Settings)
 
 
 def read_settings(path: str) -> Settings:
@@ -132,7 +86,7 @@ def read_settings(path: str) -> Settings:
         SettingsError: the file is missing, unreadable or wrong.
     """
     try:
-        settings = msgspec.json.decode(Path(path).read_bytes(), type=Settings)
+        settings = settings_of(msgspec.json.decode(Path(path).read_bytes(), type=dict))
     except OSError as error:
         raise SettingsError(f"{path}: can't be read: {error.strerror}") from None
     except msgspec.DecodeError as error:
@@ -144,12 +98,12 @@ def read_settings(path: str) -> Settings:
     return settings
 
 
-def tick_ms_of(settings: RaftSettings) -> int:
+def tick_ms_of(settings: SharedSettings) -> int:
     """Return the length of a tick: a fifth of a heartbeat, but at least 1 ms."""
     return max(1, settings.heartbeat_ms // 5)
 
 
-def options_of(settings: RaftSettings) -> Options:
+def options_of(settings: SharedSettings) -> Options:
     """Return the options of Raft's core, in ticks."""
     tick_ms = tick_ms_of(settings)
     return Options(

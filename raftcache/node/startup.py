@@ -11,9 +11,10 @@ from ..protocol.join import JoinAnswer
 from ..raft.configuration import Configuration
 from ..raft.core import SnapshotPosition
 from ..raft.types import Entry, HardState, Index
+from ..settings import Durability
 from ..storage.directory import open_directory, start_new_incarnation
 from ..storage.files import Files
-from ..storage.identity import Durability, Identity
+from ..storage.identity import Identity
 from ..storage.memory import MEMORY_DIRECTORY, MemoryFiles, lock_for_memory, take_identity
 from ..storage.recovery import Recovered
 from ..storage.snapshot_catalog import SnapshotCatalog

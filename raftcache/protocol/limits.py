@@ -1,8 +1,8 @@
 """The limits for requests, and the exceptions for requests that are refused."""
 
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, TypeAlias
 
-import msgspec
+from ..settings import LimitSettings
 
 KEY_BYTES_MAX: Final = 1024
 BATCH_OPS_MAX: Final = 1000
@@ -19,25 +19,8 @@ ID_BYTES_MAX: Final = 1024
 NAME_SHOWN_MAX: Final = 40
 """How many characters of a client's text an error message repeats."""
 
-
-Eviction: TypeAlias = Literal["volatile-lru", "allkeys-lru", "none"]
-
-
-class Limits(msgspec.Struct, frozen=True):
-    """The limits from ``cluster.yaml``. The constants above are fixed by the protocol."""
-
-    value_bytes: int = 1024 * 1024
-    """The maximum size of a value. At most ``request_bytes``, because larger values could not be
-    sent."""
-    request_bytes: int = 4 * 1024 * 1024
-    """The maximum size of a request's frame."""
-    cache_bytes: int = 512 * 1024 * 1024
-    """The maximum size of all keys and values. Above it, the leader evicts entries."""
-    eviction: Eviction = "volatile-lru"
-    """Which entries can be evicted: those with a TTL, all, or none. The least recently used go
-    first."""
-    history_bytes: int = 8 * 1024 * 1024
-    """The size of the past changes that can be read."""
+Limits: TypeAlias = LimitSettings
+"""The limits from ``cluster.yaml``. The constants above are fixed by the protocol."""
 
 
 class Refused(Exception):  # noqa: N818 - the protocol's word, and no error of ours

@@ -8,12 +8,13 @@ import os
 import sys
 from contextlib import ExitStack
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
 from ..errors import RaftCacheError
 from ..node.main import EXIT_REFUSED, run_node
-from ..node.settings import Settings
+from ..node.settings import settings_of
 from ..transport.resolver import Resolver
 from .journal import JournalFormatter, is_journal
 from .liveness import Liveness
@@ -24,7 +25,7 @@ _log = logging.getLogger("raftcache.node")
 class StandaloneSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The settings of a standalone node."""
 
-    node: Settings
+    node: dict[str, Any]
     http: str = ""
     """Where to serve ``/livez``, ``/readyz`` and ``/metrics``; empty: nowhere."""
 
@@ -40,23 +41,23 @@ def main(arguments: list[str]) -> int:
         _log.error("usage: python -m raftcache.standalone SETTINGS.json")
         return EXIT_REFUSED
     settings = msgspec.json.decode(Path(arguments[0]).read_bytes(), type=StandaloneSettings)
+    node = settings_of(settings.node)
     liveness = Liveness()
     with ExitStack() as running:
         try:
-            _start_reporting(settings, liveness, running)
+            _start_reporting(settings.http, node.admin_endpoint, liveness, running)
         except RaftCacheError as error:
             _log.error("%s", error)
             return EXIT_REFUSED
-        Resolver().resolve(settings.node.client_endpoint)  # The log says if the name is unknown.
-        return run_node(settings.node, liveness)
+        Resolver().resolve(node.client_endpoint)  # The log says if the name is unknown.
+        return run_node(node, liveness)
 
 
-def _start_reporting(settings: StandaloneSettings, liveness: Liveness, running: ExitStack) -> None:
-    endpoint = settings.node.admin_endpoint
-    if settings.http:
+def _start_reporting(http: str, endpoint: str, liveness: Liveness, running: ExitStack) -> None:
+    if http:
         from ..probes import ProbeServer  # noqa: PLC0415 - it needs aiohttp, and takes time
 
-        probes = ProbeServer(settings.http, endpoint, liveness.is_alive)
+        probes = ProbeServer(http, endpoint, liveness.is_alive)
         probes.start()
         running.callback(probes.close)
     if address := os.environ.get("NOTIFY_SOCKET"):

@@ -15,10 +15,10 @@ import msgspec
 
 from ..errors import DirectoryLocked, DiskFailed, StateLost, StorageError, WrongDirectory
 from ..raft.types import HardState
+from ..settings import DEFAULTS, Durability
 from .files import DISK_FULL, OS_FILES, Files, join, read_file
 from .identity import (
     IDENTITY_NAME,
-    Durability,
     Identity,
     check_identity,
     read_identity,
@@ -92,14 +92,12 @@ LOCK_NAME: Final = "lock"
 
 _DISK_ERRORS: Final = (errno.EIO, errno.ENOSPC, errno.EDQUOT)
 
-SEGMENT_BYTES: Final = 16 * 1024 * 1024
-
 
 def bootstrap(
     directory: str,
     identity: Identity,
     *,
-    segment_bytes: int = SEGMENT_BYTES,
+    segment_bytes: int = DEFAULTS.segment_bytes,
     files: Files = OS_FILES,
     seed: Seed | None = None,
 ) -> None:
@@ -164,7 +162,7 @@ def open_directory(  # noqa: PLR0913 - each describes the node
     node_id: str,
     incarnation: int | None,
     durability: Durability,
-    segment_bytes: int = SEGMENT_BYTES,
+    segment_bytes: int = DEFAULTS.segment_bytes,
     files: Files = OS_FILES,
     boot_id: str,
     may_lack_snapshot: bool = False,

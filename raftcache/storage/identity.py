@@ -13,6 +13,7 @@ import msgspec
 from ..errors import StorageError, WrongDirectory
 from ..raft.configuration import Configuration
 from ..raft.types import Index
+from ..settings import Durability
 from .files import Files, join, read_file, replace_file
 from .wal_format import NODE_ID_BYTES_MAX, damaged
 
@@ -20,9 +21,6 @@ IDENTITY_NAME: Final = "identity"
 FORMAT: Final = 2
 
 _BYTES_MAX: Final = 1024 * 1024
-
-Durability: TypeAlias = Literal["fsync", "os", "memory"]
-"""``fsync``: survives a power cut. ``os``: survives a killed process. ``memory``: nothing does."""
 
 State: TypeAlias = Literal["kept", "none", "lost"]
 """``kept``: in the directory. ``none``: not begun yet; other files are of a former incarnation.

@@ -17,7 +17,7 @@ from orchestrator.verification.bench.loads import (
 from raftcache.protocol.limits import Limits
 from raftcache.protocol.requests import decode_request
 
-LIMITS = Limits(16 * 1024 * 1024, 64 * 1024 * 1024)
+LIMITS = Limits(value_bytes=16 * 1024 * 1024, request_bytes=64 * 1024 * 1024)
 
 
 def decoded(load: Load) -> list[dict[str, Any]]:

@@ -125,12 +125,15 @@ STEP_KEYS = "at, every, for, repeat, kill, stop, pause, restart, partition, isol
 
 REFUSALS = [
     # The whole.
-    ("", "1:1: expected keys and values, such as `duration: 30s` and `steps:`"),
-    ("- a", "1:1: expected keys and values, such as `duration: 30s` and `steps:`"),
+    ("", "1:1: expected settings, such as `duration: 30s` and `steps:`"),
+    ("- a", "1:1: expected settings, such as `duration: 30s` and `steps:`"),
     ("name: x", "1:1: `steps:` is missing: a list such as `- {at: 2s, kill: leader}`"),
     ("a: b: c", "1:5: a colon within a value; put the value in quotes"),
     ("steps: []\nsteps: []", "2:1: 'steps' is here twice; first in line 1"),
-    ("step: []\nsteps: []", f"1:1: unknown key `step`; did you mean `steps`? Allowed here: {TOP}"),
+    (
+        "step: []\nsteps: []",
+        f"1:1: unknown setting `step`; did you mean `steps`? Allowed here: {TOP}",
+    ),
     ("seed: -1\nsteps: []", "1:7: seed: -1 is not allowed; expected a whole number from 0 to 42"),
     ("duration: 30\nsteps: []", "1:11: duration: 30 of what? Write 30ms or 30s"),
     ("duration: 2h\nsteps: []", "1:11: duration: 2h is not allowed; use 1s to 1h"),
@@ -141,9 +144,9 @@ REFUSALS = [
     ),
     (
         "cluster: {base_port: 7400}\nsteps: []",
-        "1:11: unknown key `cluster.base_port`. Allowed in `cluster`: nodes, raft, storage",
+        "1:11: unknown setting `cluster.base_port`. Allowed in `cluster`: nodes, raft, storage",
     ),
-    ("cluster: 5\nsteps: []", "1:10: cluster: expected keys: nodes, raft, storage"),
+    ("cluster: 5\nsteps: []", "1:10: cluster: expected settings: nodes, raft, storage"),
     (
         "cluster: {raft: {heartbeat: 100ms}}\nsteps: []",
         "1:29: raft.election_timeout: begins at 150ms, but must be at least 3 heartbeats (300ms)",
@@ -161,7 +164,7 @@ REFUSALS = [
     ),
     (
         "load: {mix: {put: 1}}\nsteps: []",
-        f"1:14: unknown key `load.mix.put`. Allowed in `load.mix`: {', '.join(OPERATIONS)}",
+        f"1:14: unknown setting `load.mix.put`. Allowed in `load.mix`: {', '.join(OPERATIONS)}",
     ),
     (
         "load: {mix: {get: 5, set: 0}}\nsteps: []",
@@ -187,7 +190,7 @@ REFUSALS = [
     ("steps:", "1:1: steps: expected a list, each item such as"),
     (
         "steps:\n  - kill leader",
-        "2:5: a step has keys and values, such as `- {at: 2s, kill: leader}`",
+        "2:5: a step has settings, such as `- {at: 2s, kill: leader}`",
     ),
     ("steps:\n  - {kill: leader}", "2:5: when? Add `at: 2s`, or `every: 5s`"),
     (
@@ -200,7 +203,7 @@ REFUSALS = [
     ),
     (
         "steps:\n  - {at: 1s, kil: n1}",
-        f"2:14: unknown key `kil`; did you mean `kill`? Allowed here: {STEP_KEYS}",
+        f"2:14: unknown setting `kil`; did you mean `kill`? Allowed here: {STEP_KEYS}",
     ),
     (
         "steps:\n  - {at: 1s, kill: leadr}",

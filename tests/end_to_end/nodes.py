@@ -19,8 +19,9 @@ import zmq
 
 from orchestrator.hosting.processes.ports import reserve_ports
 from raftcache.raft.configuration import Member, bootstrap_configuration, server_id_of
+from raftcache.settings import Durability
 from raftcache.storage.directory import bootstrap
-from raftcache.storage.identity import Durability, Identity
+from raftcache.storage.identity import Identity
 
 from .link import Link
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from raftcache.storage.identity import Durability
+from raftcache.settings import Durability
 
 from .nodes import HOST, Node, Nodes, wait_until, write_settings
 

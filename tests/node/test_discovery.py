@@ -54,7 +54,9 @@ class Network:
                 restores=restores,
             ),
             tick_ms=TICK_MS,
-            limits=Limits(1_000, 10_000, 1_000_000, "none"),
+            limits=Limits(
+                value_bytes=1_000, request_bytes=10_000, cache_bytes=1_000_000, eviction="none"
+            ),
             publish=lambda *_: None,
         )
         node.start(self.now_ms)

@@ -8,8 +8,8 @@ import msgspec
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from raftcache.protocol.limits import Eviction
 from raftcache.raft.types import EntryKind
+from raftcache.settings import Eviction
 from raftcache.store.commands import Evict, Set, decode_commands
 
 from .test_transactions import ready

@@ -7,8 +7,8 @@ import pytest
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.gateway.api.metrics import exposition
 from raftcache.node.requests import eviction, quota
-from raftcache.protocol.limits import Eviction
 from raftcache.raft.types import EntryKind
+from raftcache.settings import Eviction
 from raftcache.store.commands import Evict, decode_commands
 
 from .test_eviction import keys, limit, put, weight

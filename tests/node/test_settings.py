@@ -2,7 +2,8 @@
 
 import pytest
 
-from raftcache.node.settings import RaftSettings, options_of, tick_ms_of
+from raftcache.node.settings import options_of, tick_ms_of
+from raftcache.settings import SharedSettings
 
 
 @pytest.mark.parametrize(
@@ -19,7 +20,9 @@ def test_timings_in_ticks(
     milliseconds: tuple[int, int, int], tick_ms: int, ticks: tuple[int, int, int]
 ) -> None:
     heartbeat_ms, least_ms, most_ms = milliseconds
-    settings = RaftSettings(heartbeat_ms, least_ms, most_ms)
+    settings = SharedSettings(
+        heartbeat_ms=heartbeat_ms, election_timeout_min_ms=least_ms, election_timeout_max_ms=most_ms
+    )
 
     options = options_of(settings)
 

@@ -7,8 +7,9 @@ import pytest
 
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.config.cluster_file import parse_spec, read_spec
-from orchestrator.hosting.config.spec import MIB, Spec
+from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.supervision.gateway import gateway_address
+from raftcache.settings import MIB
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -104,34 +105,37 @@ def test_quotes_around_a_number_or_a_truth_value_mean_nothing() -> None:
 
 
 TOP = (
-    "cluster, nodes, hosts, host, base_port, raft, storage, limits, chaos, restart, gateway, cache"
+    "cluster, nodes, hosts, host, base_port, restart, raft, storage, limits, cache, chaos, gateway"
 )
 
 REFUSALS = [
     # Keys.
-    ("nod: 3", f"1:1: unknown key `nod`; did you mean `nodes`? Allowed here: {TOP}"),
-    ("zzz: 3", f"1:1: unknown key `zzz`. Allowed here: {TOP}"),
+    ("nod: 3", f"1:1: unknown setting `nod`; did you mean `nodes`? Allowed here: {TOP}"),
+    ("zzz: 3", f"1:1: unknown setting `zzz`. Allowed here: {TOP}"),
     (
         "Base-Port: 1",
-        f"1:1: unknown key `Base-Port`; did you mean `base_port`? Allowed here: {TOP}",
+        f"1:1: unknown setting `Base-Port`; did you mean `base_port`? Allowed here: {TOP}",
     ),
     (
         "raft:\n  hartbeat: 5ms",
         (
-            "2:3: unknown key `raft.hartbeat`; did you mean `heartbeat`? "
+            "2:3: unknown setting `raft.hartbeat`; did you mean `heartbeat`? "
             "Allowed in `raft`: heartbeat, election_timeout, detect_disconnects"
         ),
     ),
     (
         "raft:\nheartbeat: 5ms",
-        f"2:1: unknown key `heartbeat`; write it below `raft:`, indented. Allowed here: {TOP}",
+        f"2:1: unknown setting `heartbeat`; write it below `raft:`, indented. Allowed here: {TOP}",
     ),
     (
         "raft.heartbeat: 5ms",
-        f"1:1: unknown key `raft.heartbeat`; write it below `raft:`, indented. Allowed here: {TOP}",
+        (
+            "1:1: unknown setting `raft.heartbeat`; write it below `raft:`, indented. "
+            f"Allowed here: {TOP}"
+        ),
     ),
     ("nodes: 3\nnodes: 5", "2:1: 'nodes' is here twice; first in line 1"),
-    ("? [a]\n: b", "1:3: a key must be a single word"),
+    ("? [a]\n: b", "1:3: the name of a setting must be a single word"),
     # Hosts.
     ("hosts: {n1: 1}", "1:8: hosts: expected a single value"),
     (
@@ -145,11 +149,11 @@ REFUSALS = [
     ("hosts: [10.0.0.256]", "1:8: hosts: '10.0.0.256' is no IPv4 address"),
     ("hosts: [0.0.0.0]", "1:8: hosts: 0.0.0.0 is not the address of a host"),
     # Shapes.
-    ("- a", "1:1: expected keys and values, such as `nodes: 3`"),
-    ("hello", "1:1: expected keys and values, such as `nodes: 3`"),
+    ("- a", "1:1: expected settings, such as `nodes: 3`"),
+    ("hello", "1:1: expected settings, such as `nodes: 3`"),
     (
         "storage: 5",
-        "1:10: storage: expected keys: durability, segment, snapshot_wal, snapshots_kept",
+        "1:10: storage: expected settings: durability, segment, snapshot_wal, snapshots_kept",
     ),
     ("nodes: [3]", "1:8: nodes: expected a single value"),
     # Whole numbers.
@@ -246,7 +250,7 @@ REFUSALS = [
         "storage: {segment: 16Mib}",
         (
             "1:20: storage.segment: 'Mib' is no unit of size; "
-            "did you mean MiB? use B, KiB, MiB or GiB"
+            "did you mean MiB? use B, KiB, MiB, GiB or TiB"
         ),
     ),
     (
@@ -293,7 +297,10 @@ REFUSALS = [
         "cache: {eviction: lru}",
         "1:19: cache.eviction: 'lru' is not allowed; use volatile-lru or allkeys-lru or none",
     ),
-    ("cache: {size: 1B}", "1:9: unknown key `cache.size`. Allowed in `cache`: max_bytes, eviction"),
+    (
+        "cache: {size: 1B}",
+        "1:9: unknown setting `cache.size`. Allowed in `cache`: max_bytes, eviction",
+    ),
     (
         "gateway: {http: 7480}",
         "1:17: gateway.http: '7480' is no address and port; use 127.0.0.1:7480 or auto",

@@ -213,7 +213,7 @@ def test_a_bad_file_is_exit_code_78_and_nothing_is_made(
     assert main(["up"]) == 78
     assert main(["up", "--dry-run"]) == 78
 
-    assert capsys.readouterr().err.count("cluster.yaml:2:1: unknown key `nod`") == 3
+    assert capsys.readouterr().err.count("cluster.yaml:2:1: unknown setting `nod`") == 3
     assert not (empty_folder / ".cluster").exists()
 
 

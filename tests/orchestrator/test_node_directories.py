@@ -1,16 +1,19 @@
 """What `up` writes for the nodes: settings that a node reads as they were meant."""
 
+import json
 from pathlib import Path
 
-from orchestrator.hosting.config.spec import MIB, Spec
+import pytest
+
+from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.node_settings import extend_settings, write_settings
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import new_record, new_state
-from raftcache.node.settings import StorageSettings, read_settings
+from raftcache.node.settings import SettingsError, read_settings
+from raftcache.settings import MIB, to_sections
 
 
 def test_a_node_reads_what_cluster_yaml_says_of_its_storage(tmp_path: Path) -> None:
-    """The two sides share no code: a field that one of them forgets would be a default for ever."""
     paths = Paths(tmp_path / ".cluster", None)
     paths.make()
     spec = Spec(durability="os", segment_bytes=MIB, snapshot_wal_bytes=3 * MIB, snapshots_kept=5)
@@ -19,9 +22,9 @@ def test_a_node_reads_what_cluster_yaml_says_of_its_storage(tmp_path: Path) -> N
 
     assert changed == ["n1", "n2", "n3"]
     for name in changed:
-        assert read_settings(str(paths.settings(name))).storage == StorageSettings(
-            durability="os", segment_bytes=MIB, snapshot_wal_bytes=3 * MIB, snapshots_kept=5
-        )
+        read = read_settings(str(paths.settings(name)))
+        assert (read.durability, read.segment_bytes) == ("os", MIB)
+        assert (read.snapshot_wal_bytes, read.snapshots_kept) == (3 * MIB, 5)
 
 
 def test_settings_that_did_not_change_are_left_alone(tmp_path: Path) -> None:
@@ -53,8 +56,43 @@ def test_a_newcomer_gets_all_that_the_others_have(tmp_path: Path) -> None:
     extend_settings(paths, state)
 
     old, new = (read_settings(str(paths.settings(name))) for name in ("n1", "n4"))
-    for shared in ("raft", "storage", "limits", "cache", "chaos"):
-        assert getattr(new, shared) == getattr(old, shared) != None, shared  # noqa: E711
-    assert new.chaos.enabled
+    assert to_sections(new) == to_sections(old) == to_sections(spec)
+    assert new.chaos_enabled
     assert new.join is not None
     assert new.join.peers == [node.peer for node in state.nodes[:3]]
+
+
+def test_default_settings_have_only_the_fields_that_the_first_release_reads() -> None:
+    """Its nodes refuse other fields, so a new setting is declared with `omit_default`."""
+    assert {name: list(fields) for name, fields in to_sections(Spec()).items()} == {
+        "raft": [
+            "heartbeat_ms",
+            "election_timeout_min_ms",
+            "election_timeout_max_ms",
+            "detect_disconnects",
+        ],
+        "storage": ["durability", "segment_bytes", "snapshot_wal_bytes", "snapshots_kept"],
+        "limits": ["value_bytes", "request_bytes", "clients"],
+        "cache": ["max_bytes", "eviction"],
+        "chaos": ["enabled"],
+    }
+
+
+@pytest.mark.parametrize(
+    ("change", "message"),
+    [
+        ({"raft": {"beat": 1}}, "unknown field `raft.beat`"),
+        ({"raft": {"clients": 1}}, "unknown field `raft.clients`"),
+        ({"raft": 1}, "unknown field `raft`"),
+        ({"storage": {"durability": "paper"}}, "durability"),
+    ],
+)
+def test_a_node_refuses_a_wrong_field_in_its_settings(tmp_path, change, message) -> None:
+    paths = Paths(tmp_path / ".cluster", None)
+    paths.make()
+    write_settings(paths, new_state(Spec(), 1, 7400), Spec())
+    file = paths.settings("n1")
+    file.write_text(json.dumps(json.loads(file.read_text()) | change))
+
+    with pytest.raises(SettingsError, match=message):
+        read_settings(str(file))

@@ -11,8 +11,10 @@ import yaml
 from orchestrator.cli import main
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.config.cluster_file import parse_spec
-from orchestrator.hosting.config.schema import MEANINGS, schema
-from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.config.schema import schema
+from orchestrator.hosting.config.spec import SECTIONS, Spec
+from orchestrator.hosting.config.table import SETTINGS
+from orchestrator.hosting.config.yaml_tree import Mark, Scalar
 
 from .test_cluster_file import REFUSALS
 
@@ -122,7 +124,7 @@ def test_every_key_has_a_meaning_and_every_meaning_a_key() -> None:
                 found |= paths(each, f"{path}{key}.")
         return found
 
-    assert paths(schema()) == set(MEANINGS)
+    assert paths(schema()) == {*SETTINGS, *SECTIONS}
 
 
 @pytest.mark.parametrize(("text", "expected"), REFUSALS, ids=[str(e)[:60] for _, e in REFUSALS])
@@ -152,3 +154,17 @@ def test_a_value_out_of_bounds_is_refused_by_both() -> None:
         parse_spec(b"nodes: 26")
 
     assert complaints({"nodes": 26}, schema()) == [".nodes: out of bounds"]
+
+
+@pytest.mark.parametrize("name", [name for name, row in SETTINGS.items() if row.setting.bounds])
+def test_both_bounds_of_a_setting_are_allowed_by_its_rule_and_the_schema(name: str) -> None:
+    row = SETTINGS[name]
+
+    for bound in row.setting.bounds:
+        assert row.rule(Scalar(Mark(), str(bound), quoted=False)) > 0
+        assert complaints(bound, row.rule.schema) == []
+
+
+@pytest.mark.parametrize(("text", "size"), [("1TiB", 2**40), ("64TiB", 2**46), ("2TB", 2 * 10**12)])
+def test_the_size_of_the_cache_can_be_given_in_terabytes(text: str, size: int) -> None:
+    assert parse_spec(f"cache: {{max_bytes: {text}}}".encode()).spec.cache_bytes == size

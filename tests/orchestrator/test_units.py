@@ -25,6 +25,11 @@ def test_sizes(text: str, size: int) -> None:
     assert parse_size_bytes(text) == size
 
 
+def test_decimal_fractions_are_not_rounded() -> None:
+    assert parse_size_bytes("4.1MB") == 4_100_000
+    assert parse_duration_ms("1.005s") == 1_005
+
+
 @pytest.mark.parametrize(
     "text", ["", "ms", "-5ms", "1e9s", "٣ms", "9" * 400 + "ms", "5 m s", "nan"]
 )
@@ -52,7 +57,7 @@ def test_a_unit_of_time_in_other_words_is_guessed(text: str, guess: str) -> None
     ("text", "guess"), [("16Mib", "MiB"), ("16mb", "MiB"), ("4K", "KiB"), ("2gigs", "GiB")]
 )
 def test_a_unit_of_size_in_other_words_is_guessed(text: str, guess: str) -> None:
-    with pytest.raises(ValueError, match=rf"did you mean {guess}\? use B, KiB, MiB or GiB"):
+    with pytest.raises(ValueError, match=rf"did you mean {guess}\? use B, KiB, MiB, GiB or TiB"):
         parse_size_bytes(text)
 
 

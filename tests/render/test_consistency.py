@@ -7,7 +7,6 @@ import yaml
 
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.config.cluster_file import parse_spec
-from orchestrator.hosting.folder.node_settings import shared_sections
 from orchestrator.hosting.render.compose import render_compose
 from orchestrator.hosting.render.files import write_files
 from orchestrator.hosting.render.kubernetes import render_kubernetes
@@ -15,6 +14,7 @@ from orchestrator.hosting.render.node_names import kubernetes_name, names_of
 from orchestrator.hosting.render.systemd import render_systemd
 from orchestrator.hosting.render.timing import with_round_trip
 from orchestrator.hosting.standalone.options import read_options
+from raftcache.settings import to_sections
 
 from ..orchestrator.shell import ROOT
 from .generated import COMMANDS
@@ -62,7 +62,7 @@ def test_each_node_expects_all_nodes_and_has_the_settings_of_the_cluster(target)
         assert (node.join, node.expect) == (tuple(one.advertise for one in nodes), 5)
         assert (node.cluster, node.listen.port, node.advertise.port) == ("shop", 9000, 9000)
         assert node.listen.is_wildcard
-        assert shared_sections(node.spec) == shared_sections(SPEC)
+        assert to_sections(node.spec) == to_sections(SPEC)
 
 
 @pytest.mark.parametrize("target", COMMANDS)

@@ -4,7 +4,7 @@ import pytest
 
 from orchestrator.errors import OrchestratorError
 from orchestrator.hosting.standalone.launch import node_settings
-from orchestrator.hosting.standalone.options import OWN_KEYS, flags, read_options, variable_of
+from orchestrator.hosting.standalone.options import OWN_SETTINGS, flags, read_options, variable_of
 
 EXAMPLES = {
     "data": "d",
@@ -46,7 +46,7 @@ def written(tmp_path, text):
 
 def as_yaml(flag, text):
     section, _, key = flag.partition("-")
-    if (own := flag.replace("-", "_")) in OWN_KEYS:
+    if (own := flag.replace("-", "_")) in OWN_SETTINGS:
         return f'{own}: "{text}"\n'
     return f'{section}:\n  {key.replace("-", "_")}: "{text}"\n'
 
@@ -140,5 +140,5 @@ def test_a_misspelt_variable_is_refused():
 
 
 def test_a_wrong_file_is_refused_with_the_line(tmp_path):
-    with pytest.raises(OrchestratorError, match=r"node.yaml:2:1: unknown key `nodes`"):
+    with pytest.raises(OrchestratorError, match=r"node.yaml:2:1: unknown setting `nodes`"):
         settings(file=written(tmp_path, "data: d\nnodes: 3\n"))

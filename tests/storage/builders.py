@@ -3,9 +3,10 @@
 from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.raft.configuration import Member, bootstrap_configuration
 from raftcache.raft.types import Entry, EntryKind, HardState
+from raftcache.settings import Durability
 from raftcache.storage.directory import bootstrap, open_directory
 from raftcache.storage.files import OS_FILES, Files
-from raftcache.storage.identity import Durability, Identity
+from raftcache.storage.identity import Identity
 from raftcache.storage.recovery import Recovered
 from raftcache.storage.wal import Batch, Wal
 from raftcache.storage.wal_format import SECTOR_BYTES, decode_segment_header, segment_name

@@ -7,7 +7,7 @@ import pytest
 
 from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.raft.types import Entry, HardState
-from raftcache.storage.identity import Durability
+from raftcache.settings import Durability
 from raftcache.storage.recovery import Recovered
 from raftcache.storage.wal import Wal
 

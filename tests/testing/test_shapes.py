@@ -40,7 +40,7 @@ def test_equal_wishes_are_equal_shapes() -> None:
         ((), {"nodes": "3"}, "nodes='3': expected a number"),
         ((), {"durability": "none"}, "expected one of os, memory, fsync"),
         ((), {"fresh": 1}, "fresh=1: expected True or False"),
-        ((), {"settings": "raft"}, "settings='raft': expected keys of cluster.yaml"),
+        ((), {"settings": "raft"}, "settings='raft': expected settings of cluster.yaml"),
         ((), {"settings": {"nodes": 5}}, "settings: `nodes` is decided by the fixture"),
     ],
 )

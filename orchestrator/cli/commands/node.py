@@ -24,7 +24,7 @@ def run_node(call: Call) -> int:
     """Run one node in the foreground, on this or any other host.
 
     Start the same command on every host. The first nodes create a cluster, and others join it. Each
-    setting is also a key of the `--config` file and an environment variable, such as
+    setting can also be in the `--config` file or in an environment variable, such as
     `RAFTCACHE_NODE_DATA` for `--data`.
 
     Examples:

@@ -6,8 +6,8 @@ import msgspec
 
 from ...errors import EXIT_OK
 from ...hosting.config.cluster_file import read_spec
-from ...hosting.config.hosts import parse_hosts
 from ...hosting.config.spec import Spec
+from ...hosting.config.syntax import parse_hosts
 from ...hosting.folder.paths import NoClusterFile
 from ...hosting.lifecycle.new_cluster import require_file
 from ...hosting.render.files import write_files

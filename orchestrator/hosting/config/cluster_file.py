@@ -1,38 +1,25 @@
 """Reads and checks cluster.yaml, and reports all problems with line and column.
 
-The table :data:`KEYS` has all keys with their rules.
+The rules of single settings are in :mod:`.table`; those between several settings are here.
 """
 
+import ipaddress
 from pathlib import Path
 
 import msgspec
 
 from ...errors import BadConfiguration
-from ...units import format_size, parse_duration_ms, parse_size_bytes
+from ...units import format_size
 from . import FILE_NAME
-from .gateway_keys import GATEWAY_KEYS, check_gateway, ipv4_address
-from .hosts import HOSTS
-from .spec import GIB, KIB, MIB, NODES_MAX, PORT_BAND, Spec
-from .validation import (
-    DURATION_PATTERN,
-    Entry,
-    InvalidValue,
-    Rule,
-    SpecReader,
-    boolean,
-    choice,
-    configuration_error,
-    format_problem,
-    integer,
-    plain_name,
-    problem_with,
-    quantity,
-    shorten,
-)
+from .spec import GATEWAY_OFFSET, NODES_MAX, PORT_BAND, PORTS_REFUSED_BY_BROWSERS, Spec
+from .table import TREE
+from .validation import SpecReader, configuration_error, format_problem, problem_with
 from .yaml_tree import MalformedText, Mapping, Mark, Problem, Scalar
 
 HEARTBEATS_PER_ELECTION_TIMEOUT_MIN = 3
 EPHEMERAL_PORTS_BEGIN = 32_768
+_IN_SCENARIOS = ("nodes", "raft", "storage")
+"""What a chaos scenario may set for its cluster."""
 
 
 class ParsedSpec(msgspec.Struct, frozen=True):
@@ -65,10 +52,10 @@ def parse_spec(data: bytes, name: str = FILE_NAME) -> ParsedSpec:
         raise configuration_error(name, [error.problem]) from error
     walk = SpecReader()
     if isinstance(tree, Mapping):
-        walk.mapping(tree, "", KEYS)
+        walk.mapping(tree, "", TREE)
     elif tree is not None:
         text = tree.text if isinstance(tree, Scalar) else ""
-        message = "expected keys and values, such as `nodes: 3`"
+        message = "expected settings, such as `nodes: 3`"
         walk.problems.append(problem_with(tree.mark, text, message))
     spec = Spec(**walk.values)
     check_combinations(spec, walk)
@@ -79,9 +66,9 @@ def parse_spec(data: bytes, name: str = FILE_NAME) -> ParsedSpec:
 
 
 def read_scenario_cluster(tree: Mapping, path: str) -> tuple[Spec, SpecReader]:
-    """Check the cluster section of a scenario, which has the keys :data:`_SHAPE`."""
+    """Check the cluster section of a scenario."""
     walk = SpecReader()
-    walk.mapping(tree, path, {key: KEYS[key] for key in _SHAPE})
+    walk.mapping(tree, path, {name: TREE[name] for name in _IN_SCENARIOS})
     spec = Spec(**walk.values)
     check_combinations(spec, walk)
     return spec, walk
@@ -128,122 +115,60 @@ def check_combinations(spec: Spec, walk: SpecReader) -> None:
             "outgoing connections of other programs"
         )
         walk.warnings.append(Problem(walk.marks["base_port"], message))
-    check_gateway(spec, walk)
+    _check_gateway(spec, walk)
 
 
-def _loopback(value: Scalar) -> str:
-    address = ipv4_address(value)
-    if not address.is_loopback:
-        raise InvalidValue(
-            f"{value.text} is not a loopback address; all nodes run on this host, use 127.0.0.1"
+def _check_gateway(spec: Spec, walk: SpecReader) -> None:
+    """Check conditions between the values of the section `gateway` and others."""
+    _check_tls(spec, walk)
+    _check_browsers(spec, walk)
+    port = spec.gateway_port
+    if port is None:
+        return
+    mark = walk.marks["gateway_port"]
+    is_remote = not ipaddress.IPv4Address(spec.gateway_host).is_loopback
+    if is_remote and not (spec.gateway_certificate or spec.gateway_key):
+        message = (
+            f"gateway.http: {spec.gateway_host} is not a loopback address, so it needs "
+            f"`gateway.tls` with `certificate` and `key`; or use {spec.host}:{port}"
         )
-    return str(address)
-
-
-_port = integer(1024, 65_535 - 3 * PORT_BAND, ", or auto for free ports")
-
-
-def _base_port(value: Scalar) -> int | None:
-    if value.text == "auto":
-        return None
-    port: int = _port(value)
-    return port
-
-
-def _timeout_range(value: Scalar) -> tuple[int, int]:
-    low_text, dash, high_text = value.text.partition("-")
-    if not dash:
-        raise InvalidValue(
-            f"'{shorten(value.text)}' is not a range; each node draws its own timeout, so write "
-            "two durations such as 150ms-300ms"
+        walk.problems.append(Problem(mark, message))
+    elif not is_remote and spec.gateway_host != spec.host:
+        message = f"gateway.http: the cluster lives at {spec.host}; use {spec.host}:{port}"
+        walk.problems.append(Problem(mark, message))
+    elif spec.base_port is None:
+        message = (
+            f"gateway.http: with `base_port: auto` a free port is chosen for it too, and {port} is"
+            " not used; write auto here as well"
         )
-    low, high = parse_duration_ms(low_text), parse_duration_ms(high_text)
-    if high <= low:
-        raise InvalidValue(
-            f"{value.text} is empty; the second must be the longer, as in 150ms-300ms"
-        )
-    if high > 600_000:
-        raise InvalidValue(f"{value.text} is too long; at most 10m")
-    return low, high
+        walk.warnings.append(Problem(mark, message))
+    else:
+        band, k = divmod(port - spec.base_port, PORT_BAND)
+        if 0 <= band <= 2 and 1 <= k <= NODES_MAX:
+            message = (
+                f"gateway.http: {port} is among the ports of the nodes; "
+                f"{spec.base_port + GATEWAY_OFFSET} is not"
+            )
+            walk.problems.append(Problem(mark, message))
 
 
-_ADDRESS = r"(localhost|127(\.[0-9]{1,3}){3})"
-_LOOPBACK = Rule(
-    _loopback,
-    {"type": "string", "pattern": f"^{_ADDRESS}$", "description": "use a loopback address"},
-)
-_BASE_PORT = Rule(
-    _base_port,
-    {
-        "oneOf": [
-            {"type": "integer", "minimum": 1024, "maximum": 65_535 - 3 * PORT_BAND},
-            {"const": "auto"},
-        ],
-        "description": f"use 1024 to {65_535 - 3 * PORT_BAND}, or auto",
-    },
-)
-_TIMEOUT_RANGE = Rule(
-    _timeout_range,
-    {
-        "type": "string",
-        "pattern": f"^{DURATION_PATTERN}-{DURATION_PATTERN}$",
-        "description": "use two durations up to 10m",
-    },
-    lambda low, high: f"{low}ms-{high}ms",
-)
-KEYS: dict[str, Entry] = {
-    "cluster": (plain_name, ("cluster",)),
-    "nodes": (integer(1, NODES_MAX), ("nodes",)),
-    "hosts": (HOSTS, ("hosts",)),
-    "host": (_LOOPBACK, ("host",)),
-    "base_port": (_BASE_PORT, ("base_port",)),
-    "raft": {
-        "heartbeat": (
-            quantity(parse_duration_ms, 1, 60_000, "use 1ms to 1m"),
-            ("heartbeat_ms",),
-        ),
-        "election_timeout": (
-            _TIMEOUT_RANGE,
-            ("election_timeout_min_ms", "election_timeout_max_ms"),
-        ),
-        "detect_disconnects": (boolean, ("detect_disconnects",)),
-    },
-    "storage": {
-        "durability": (
-            choice("fsync", "os", "memory"),
-            ("durability",),
-        ),
-        "segment": (
-            quantity(parse_size_bytes, 64 * KIB, GIB, "use 64KiB to 1GiB"),
-            ("segment_bytes",),
-        ),
-        "snapshot_wal": (
-            quantity(parse_size_bytes, 256 * KIB, 64 * GIB, "use 256KiB to 64GiB"),
-            ("snapshot_wal_bytes",),
-        ),
-        "snapshots_kept": (integer(1, 10), ("snapshots_kept",)),
-    },
-    "limits": {
-        "value": (quantity(parse_size_bytes, 1, 32 * MIB, "use 1B to 32MiB"), ("value_bytes",)),
-        "request": (
-            quantity(parse_size_bytes, 4 * KIB, 32 * MIB, "use 4KiB to 32MiB"),
-            ("request_bytes",),
-        ),
-        "clients": (integer(1, 1_000_000), ("clients",)),
-        "history": (quantity(parse_size_bytes, MIB, GIB, "use 1MiB to 1GiB"), ("history_bytes",)),
-    },
-    "chaos": {"enabled": (boolean, ("chaos_enabled",))},
-    "restart": (choice("on-crash", "never"), ("restart",)),
-    "gateway": GATEWAY_KEYS,
-    "cache": {
-        "max_bytes": (
-            quantity(parse_size_bytes, MIB, 64 * 1024 * GIB, "use 1MiB to 64TiB"),
-            ("cache_bytes",),
-        ),
-        "eviction": (choice("volatile-lru", "allkeys-lru", "none"), ("eviction",)),
-    },
-}
-"""Every key with its rule and the fields of :class:`Spec` that it sets."""
+def _check_browsers(spec: Spec, walk: SpecReader) -> None:
+    """Warn if no browser opens the live page."""
+    if not spec.gateway_host or spec.base_port is None:
+        return
+    port = spec.gateway_port or spec.base_port + GATEWAY_OFFSET
+    if port in PORTS_REFUSED_BY_BROWSERS:
+        message = f"gateway.http: browsers refuse to open port {port}; use another one"
+        walk.warnings.append(Problem(walk.marks["gateway_host"], message))
 
-_SHAPE = ("nodes", "raft", "storage")
-"""Keys that a chaos scenario may set for its cluster."""
+
+def _check_tls(spec: Spec, walk: SpecReader) -> None:
+    files = {"key": spec.gateway_key, "certificate": spec.gateway_certificate}
+    missing = [name for name, path in files.items() if not path]
+    if len(missing) == 1:
+        [given] = files.keys() - missing
+        message = f"gateway.tls: `{missing[0]}` is missing: HTTPS needs a certificate and its key"
+        walk.problems.append(Problem(walk.marks[f"gateway_{given}"], message))
+    elif not missing and spec.node_routes == "open":
+        message = "gateway.node_routes: with `gateway.tls` every request needs a token; use token"
+        walk.problems.append(Problem(walk.marks["node_routes"], message))

@@ -1,6 +1,13 @@
-"""The values of cluster.yaml, without its parser, so that few modules import PyYAML."""
+"""Declares the settings of cluster.yaml that only the orchestrator reads.
 
-import msgspec
+:mod:`raftcache.settings` has those of the nodes. The parser is elsewhere, so that few modules
+import PyYAML.
+"""
+
+from typing import Annotated, Literal
+
+from raftcache.settings import SECTIONS as SHARED_SECTIONS
+from raftcache.settings import Setting, SharedSettings
 
 NODES_MAX = 25
 PORT_BAND = 100
@@ -17,46 +24,93 @@ PORTS_REFUSED_BY_BROWSERS = frozenset(
 )
 """Browsers open no page at these ports, because other protocols use them (Fetch standard, "bad
 port"). Ports below 1024 are not listed."""
-KIB, MIB, GIB = 1024, 1024**2, 1024**3
+
+SECTIONS = {
+    **SHARED_SECTIONS,
+    "gateway": "HTTP gateway. There is none unless `http` is set.",
+    "gateway.tls": "HTTPS. Then every request needs a token; `up` prints where the tokens are.",
+}
+"""The sections of cluster.yaml with their descriptions."""
+
+_GATEWAY_HTTP = Setting(
+    "gateway.http",
+    "Address of the HTTP gateway. `auto` is base_port + 80, or a free port with `base_port: auto`. "
+    "An address that other hosts can reach needs `gateway.tls`.",
+)
 
 
-class Spec(msgspec.Struct, frozen=True, kw_only=True):
-    """The values of cluster.yaml, with defaults."""
+class Spec(SharedSettings, frozen=True, kw_only=True):
+    """The values of cluster.yaml. `check --json` prints the names of the fields."""
 
-    cluster: str = "demo"
-    nodes: int = 3
-    hosts: tuple[str, ...] = ()
-    """Hosts for which `render` writes files."""
-    host: str = "127.0.0.1"
-    base_port: int | None = 7400
-    """None: the first `up` chooses free ports."""
-    heartbeat_ms: int = 50
-    election_timeout_min_ms: int = 150
-    election_timeout_max_ms: int = 300
-    detect_disconnects: bool = True
-    durability: str = "fsync"
-    segment_bytes: int = 16 * MIB
-    snapshot_wal_bytes: int = 64 * MIB
-    snapshots_kept: int = 2
-    value_bytes: int = 1 * MIB
-    request_bytes: int = 4 * MIB
-    clients: int = 10_000
-    history_bytes: int = 8 * MIB
-    """Size of the history; it is at least three times ``value_bytes``, whatever this says."""
-    cache_bytes: int = 512 * MIB
-    """Memory for keys and values on each node."""
-    eviction: str = "volatile-lru"
-    """Which keys are evicted: ``volatile-lru``, ``allkeys-lru`` or ``none``."""
-    chaos_enabled: bool = False
-    restart: str = "on-crash"
-    gateway_host: str = ""
-    """Address of the HTTP gateway; empty if there is none."""
-    gateway_port: int | None = None
+    cluster: Annotated[
+        str, Setting("cluster", "Name of the cluster: letters, digits, - and _.")
+    ] = "demo"
+    nodes: Annotated[
+        int,
+        Setting(
+            "nodes",
+            "Number of nodes of a new cluster; they are called n1, n2, n3. With 3 nodes one may "
+            "fail, with 5 nodes two. An even number tolerates no more failures than one node less.",
+            (1, NODES_MAX),
+        ),
+    ] = 3
+    hosts: Annotated[
+        tuple[str, ...],
+        Setting(
+            "hosts",
+            "Host names or IPv4 addresses for which `render` writes files, with one node on each. "
+            "`up` starts all nodes on this host and does not use them.",
+        ),
+    ] = ()
+    host: Annotated[str, Setting("host", "Loopback address on which everything listens.")] = (
+        "127.0.0.1"
+    )
+    base_port: Annotated[
+        int | None,
+        Setting(
+            "base_port",
+            "Node k listens on base_port + k for clients, on base_port + 100 + k for the other "
+            "nodes, and on base_port + 200 + k for subscribers of its events. `auto` chooses free "
+            "ports at the first `up`, and the same ones after `up --wipe` if they are still free.",
+        ),
+    ] = 7400
+    """None: ``auto``."""
+    restart: Annotated[
+        Literal["on-crash", "never"],
+        Setting(
+            "restart",
+            "`on-crash`: a node that crashes is started again. `never`: it stays down. Nodes that "
+            "were stopped with `kill` or `stop` stay down until `start`.",
+        ),
+    ] = "on-crash"
+    gateway_host: Annotated[str, _GATEWAY_HTTP] = ""
+    """Empty if there is no gateway."""
+    gateway_port: Annotated[int | None, _GATEWAY_HTTP] = None
     """None: ``base_port`` + :data:`GATEWAY_OFFSET`."""
-    gateway_certificate: str = ""
-    """Path of the certificate for HTTPS, relative to the folder of cluster.yaml."""
-    gateway_key: str = ""
-    gateway_names: tuple[str, ...] = ()
-    """Names of the gateway besides its address."""
-    node_routes: str = "token"
-    """Who may add and remove nodes over HTTP: ``token``, ``open`` or ``off``."""
+    gateway_certificate: Annotated[
+        str,
+        Setting(
+            "gateway.tls.certificate",
+            "Path of the certificate in PEM format, relative to this file. It is read again when "
+            "it changes.",
+        ),
+    ] = ""
+    gateway_key: Annotated[
+        str, Setting("gateway.tls.key", "Path of the key of the certificate, without a password.")
+    ] = ""
+    gateway_names: Annotated[
+        tuple[str, ...],
+        Setting(
+            "gateway.names",
+            "Names and addresses by which clients reach the gateway, besides that of "
+            "`gateway.http`. Requests to other names are refused.",
+        ),
+    ] = ()
+    node_routes: Annotated[
+        Literal["token", "open", "off"],
+        Setting(
+            "gateway.node_routes",
+            "Adding and removing nodes over HTTP. `token`: needs the token that `up` prints. "
+            "`open`: needs no token. `off`: disabled.",
+        ),
+    ] = "token"

@@ -1,4 +1,4 @@
-"""Checks a YAML tree by a table of keys, and reports all problems with their positions.
+"""Checks a YAML tree by a table of settings, and reports all problems with their positions.
 
 Each value has a :data:`Check`. Conditions between several values are left to the caller.
 """
@@ -15,13 +15,8 @@ from ...units import parse_duration_ms, parse_size_bytes, write_size
 from .characters import unusual_character
 from .yaml_tree import Mapping, Mark, Node, Problem, Scalar, Sequence
 
-
-class InvalidValue(Exception):  # noqa: N818 - caught right here
-    """A value is not allowed; :class:`SpecReader` adds the position."""
-
-
 Check: TypeAlias = Callable[[Scalar], Any]
-"""Converts a scalar; raises :class:`InvalidValue` or ``ValueError`` with the reason."""
+"""Converts a scalar; raises ``ValueError`` with the reason."""
 
 
 class Rule(msgspec.Struct, frozen=True):
@@ -54,24 +49,24 @@ class SpecReader:
         self.warnings: list[Problem] = []
 
     def mapping(self, node: Mapping, path: str, table: "dict[str, Entry]") -> None:
-        """Check keys and values; ``path`` is the prefix of the keys in messages."""
-        for key, (mark, value) in node.items.items():
-            entry = table.get(key)
+        """Check the settings of a mapping; ``path`` is the prefix of their names in messages."""
+        for name, (mark, value) in node.items.items():
+            entry = table.get(name)
             if entry is None:
-                self.problems.append(problem_with(mark, key, unknown_key(key, path, table)))
+                self.problems.append(problem_with(mark, name, _unknown_setting(name, path, table)))
             elif isinstance(entry, dict):
-                self.section(value, f"{path}{key}", entry)
+                self.section(value, f"{path}{name}", entry)
             else:
-                self.leaf(value, f"{path}{key}", entry)
+                self.leaf(value, f"{path}{name}", entry)
 
     def section(self, value: Node, path: str, table: "dict[str, Entry]") -> None:
         """Check a section, which may be empty."""
         if isinstance(value, Mapping):
             self.mapping(value, f"{path}.", table)
         elif not (isinstance(value, Scalar) and value.text == "" and not value.quoted):
-            known = ", ".join(table)
+            message = f"{path}: expected settings: {', '.join(table)}"
             text = value.text if isinstance(value, Scalar) else ""
-            self.problems.append(problem_with(value.mark, text, f"{path}: expected keys: {known}"))
+            self.problems.append(problem_with(value.mark, text, message))
 
     def leaf(self, value: Node, path: str, entry: tuple[Check, tuple[str, ...]]) -> None:
         """Check and store a single value."""
@@ -84,7 +79,7 @@ class SpecReader:
             return
         try:
             found = check(value)
-        except (InvalidValue, ValueError) as error:
+        except ValueError as error:
             message = f"{path}: {error}"
             problem = problem_with(value.mark, value.text, message, quoted=value.quoted)
             self.problems.append(problem)
@@ -102,24 +97,23 @@ def problem_with(mark: Mark, text: str, message: str, *, quoted: bool = False) -
     return Problem(Mark(mark.line, mark.column + found.offset + quoted), found.message)
 
 
-def unknown_key(key: str, path: str, table: "dict[str, Entry]") -> str:
-    """Return the message for an unknown key, with the most similar known one."""
+def _unknown_setting(name: str, path: str, table: "dict[str, Entry]") -> str:
+    """Return the message for an unknown setting, with the most similar known one."""
     known = list(table)
-    shown = key if len(key) <= 40 else key[:37] + "..."
-    near = difflib.get_close_matches(key[:40].lower().replace("-", "_"), known, n=1)
-    section = _section_with(key, table)
+    near = difflib.get_close_matches(name[:40].lower().replace("-", "_"), known, n=1)
+    section = _section_with(name, table)
     guess = f"; did you mean `{near[0]}`?" if near else "."
     if section:
         guess = f"; write it below `{section}:`, indented."
     where = f"in `{path[:-1]}`" if path else "here"
-    return f"unknown key `{path}{shown}`{guess} Allowed {where}: {', '.join(known)}"
+    return f"unknown setting `{path}{shorten(name)}`{guess} Allowed {where}: {', '.join(known)}"
 
 
-def _section_with(key: str, table: "dict[str, Entry]") -> str:
-    """Return the section of a key that was written outside of it, or as `section.key`."""
-    sections = {name: entry for name, entry in table.items() if isinstance(entry, dict)}
-    named, _, last = key.rpartition(".")
-    found = (name for name, entry in sections.items() if last in entry and named in {"", name})
+def _section_with(name: str, table: "dict[str, Entry]") -> str:
+    """Return the section of a setting that was written outside of it, or as `section.name`."""
+    sections = {one: entry for one, entry in table.items() if isinstance(entry, dict)}
+    named, _, last = name.rpartition(".")
+    found = (one for one, entry in sections.items() if last in entry and named in {"", one})
     return next(found, "")
 
 
@@ -139,20 +133,20 @@ def shorten(text: str) -> str:
     return text if len(text) <= 40 else text[:37] + "..."
 
 
-def integer(low: int, high: int, why: str = "") -> Check:
+def integer(low: int, high: int, why: str = "") -> Rule:
     """Return the check of an integer; ``why`` follows the bounds in messages."""
 
     def check(value: Scalar) -> int:
         text = value.text.strip().replace("_", "")
         expected = f"expected a whole number from {low} to {high}{why}"
         if not text:
-            raise InvalidValue(f"the value is missing; {expected}")
+            raise ValueError(f"the value is missing; {expected}")
         if not value.quoted and text.lower() in _BOOLEANS:
-            raise InvalidValue(f"'{value.text}' is a truth value in YAML; {expected}")
+            raise ValueError(f"'{value.text}' is a truth value in YAML; {expected}")
         if not re.fullmatch(r"-?[0-9]{1,18}", text, re.ASCII):
-            raise InvalidValue(f"'{shorten(value.text)}' is not allowed; {expected}")
+            raise ValueError(f"'{shorten(value.text)}' is not allowed; {expected}")
         if not low <= int(text) <= high:
-            raise InvalidValue(f"{text} is not allowed; {expected}")
+            raise ValueError(f"{text} is not allowed; {expected}")
         return int(text)
 
     return Rule(check, {"type": "integer", "minimum": low, "maximum": high})
@@ -160,7 +154,7 @@ def integer(low: int, high: int, why: str = "") -> Check:
 
 _NUMBER = r"[0-9]+(\.[0-9]+)? ?"
 DURATION_PATTERN = f"{_NUMBER}(ms|s|m|h)"
-SIZE_PATTERN = f"{_NUMBER}(B|KiB|MiB|GiB|kB|KB|MB|GB)"
+SIZE_PATTERN = f"{_NUMBER}(B|KiB|MiB|GiB|TiB|kB|KB|MB|GB|TB)"
 _UNITS: dict[Callable[[str], int], tuple[str, Callable[[int], str]]] = {
     parse_duration_ms: (DURATION_PATTERN, lambda milliseconds: f"{milliseconds}ms"),
     parse_size_bytes: (SIZE_PATTERN, write_size),
@@ -168,13 +162,13 @@ _UNITS: dict[Callable[[str], int], tuple[str, Callable[[int], str]]] = {
 """Of each measure what is taken, as a pattern, and how an amount is written."""
 
 
-def quantity(parse_text: Callable[[str], int], low: int, high: int, allowed: str) -> Check:
+def quantity(parse_text: Callable[[str], int], low: int, high: int, allowed: str) -> Rule:
     """Return the check of a number with a unit."""
 
     def check(value: Scalar) -> int:
         amount = parse_text(value.text)
         if not low <= amount <= high:
-            raise InvalidValue(f"{value.text} is not allowed; {allowed}")
+            raise ValueError(f"{value.text} is not allowed; {allowed}")
         return amount
 
     pattern, write = _UNITS[parse_text]
@@ -182,7 +176,7 @@ def quantity(parse_text: Callable[[str], int], low: int, high: int, allowed: str
     return Rule(check, schema, write)
 
 
-def choice(*words: str) -> Check:
+def choice(*words: str) -> Rule:
     """Return the check of one word out of several."""
 
     def check(value: Scalar) -> str:
@@ -190,9 +184,7 @@ def choice(*words: str) -> Check:
             return value.text
         near = difflib.get_close_matches(value.text.lower()[:40], words, n=1)
         guess = f"did you mean {near[0]}? " if near else ""
-        raise InvalidValue(
-            f"'{shorten(value.text)}' is not allowed; {guess}use {' or '.join(words)}"
-        )
+        raise ValueError(f"'{shorten(value.text)}' is not allowed; {guess}use {' or '.join(words)}")
 
     return Rule(check, {"enum": list(words)})
 
@@ -203,11 +195,11 @@ _BOOLEANS = {"true": True, "yes": True, "on": True, "false": False, "no": False,
 def _truth(value: Scalar) -> bool:
     found = _BOOLEANS.get(value.text.strip().lower())
     if found is None:
-        raise InvalidValue(f"'{shorten(value.text)}' is not allowed; use true or false")
+        raise ValueError(f"'{shorten(value.text)}' is not allowed; use true or false")
     return found
 
 
-boolean: Check = Rule(_truth, {"type": "boolean"})
+boolean = Rule(_truth, {"type": "boolean"})
 """Checks a truth value."""
 
 _NAME = "[A-Za-z0-9][A-Za-z0-9_-]{0,31}"
@@ -215,18 +207,18 @@ _NAME = "[A-Za-z0-9][A-Za-z0-9_-]{0,31}"
 
 def _plain_name(value: Scalar) -> str:
     if not value.quoted and value.text.lower() in _BOOLEANS:
-        raise InvalidValue(
+        raise ValueError(
             f"'{value.text}' is a truth value in YAML; put it in quotes if it is a name"
         )
     if not re.fullmatch(_NAME, value.text, re.ASCII):
-        raise InvalidValue(
+        raise ValueError(
             f"'{shorten(value.text)}' is not allowed; use 1 to 32 letters (a-z), digits, - and _, "
             "a letter or digit first"
         )
     return value.text
 
 
-plain_name: Check = Rule(
+plain_name = Rule(
     _plain_name,
     {"type": "string", "pattern": f"^{_NAME}$", "description": "use 1 to 32 characters"},
 )

@@ -10,6 +10,8 @@ from typing import Any
 
 import msgspec
 
+from raftcache.settings import SECTIONS, SETTINGS_FORMAT, to_sections
+
 from ...admin.cluster import NodeRecord
 from ...errors import BadConfiguration
 from ...files import format_json, replace_if_changed
@@ -17,43 +19,11 @@ from ..config.spec import Spec
 from .paths import Paths
 from .state import ClusterState
 
-SETTINGS_FORMAT = 1
-_SHARED = ("raft", "storage", "limits", "cache", "chaos")
-"""Sections that are the same for all nodes."""
-
 
 def write_settings(paths: Paths, state: ClusterState, spec: Spec) -> list[str]:
     """Write the settings of every node; return the names of those whose settings changed."""
-    shared = shared_sections(spec)
+    shared = to_sections(spec)
     return [node.name for node in state.nodes if _write(paths, state, node, shared)]
-
-
-def shared_sections(spec: Spec) -> dict[str, dict[str, Any]]:
-    """Return the sections that are the same for all nodes."""
-    # The default is left out, because nodes of earlier releases refuse a field they do not know.
-    is_default = spec.history_bytes == Spec().history_bytes
-    return {
-        "raft": {
-            "heartbeat_ms": spec.heartbeat_ms,
-            "election_timeout_min_ms": spec.election_timeout_min_ms,
-            "election_timeout_max_ms": spec.election_timeout_max_ms,
-            "detect_disconnects": spec.detect_disconnects,
-        },
-        "storage": {
-            "durability": spec.durability,
-            "segment_bytes": spec.segment_bytes,
-            "snapshot_wal_bytes": spec.snapshot_wal_bytes,
-            "snapshots_kept": spec.snapshots_kept,
-        },
-        "limits": {
-            "value_bytes": spec.value_bytes,
-            "request_bytes": spec.request_bytes,
-            "clients": spec.clients,
-            **({} if is_default else {"history_bytes": spec.history_bytes}),
-        },
-        "cache": {"max_bytes": spec.cache_bytes, "eviction": spec.eviction},
-        "chaos": {"enabled": spec.chaos_enabled},
-    }
 
 
 def extend_settings(paths: Paths, state: ClusterState) -> None:
@@ -71,7 +41,7 @@ def _shared(paths: Paths, state: ClusterState) -> dict[str, Any]:
     for node in state.nodes:
         try:
             found = msgspec.json.decode(paths.settings(node.name).read_bytes())
-            return {section: found[section] for section in _SHARED if section in found}
+            return {section: found[section] for section in SECTIONS if section in found}
         except (OSError, msgspec.DecodeError, KeyError, TypeError):
             continue
     raise BadConfiguration(

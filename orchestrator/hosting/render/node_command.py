@@ -2,15 +2,13 @@
 
 from collections.abc import Sequence
 
-from ..config.cluster_file import KEYS
 from ..config.spec import Spec
-from ..config.validation import Rule
+from ..config.table import NODE_SETTINGS
 
 PORT = 7400
 """Where clients connect, with ``base_port: auto``."""
 PROBES_OFFSET = 90
 """Port of ``/livez`` and ``/readyz`` relative to the client port: beside that of the gateway."""
-_SECTIONS = ("raft", "storage", "cache", "limits")
 _ALWAYS_WRITTEN = ("raft.heartbeat", "raft.election_timeout", "cache.max_bytes")
 """Settings that depend on the hosts, so that they are worth showing with their defaults too."""
 
@@ -52,18 +50,8 @@ def probes_port(spec: Spec) -> int:
 
 def _settings(spec: Spec) -> list[str]:
     """Return an argument for each setting that is not the default."""
-    flags = []
-    for section in _SECTIONS:
-        table = KEYS[section]
-        assert isinstance(table, dict)
-        for key, (rule, fields) in table.items():
-            values = [getattr(spec, field) for field in fields]
-            is_default = values == [getattr(Spec(), field) for field in fields]
-            if is_default and f"{section}.{key}" not in _ALWAYS_WRITTEN:
-                continue
-            assert isinstance(rule, Rule)
-            text = str(rule.write(*values))
-            if isinstance(values[0], bool):
-                text = text.lower()
-            flags.append(f"--{section}-{key.replace('_', '-')}={text}")
-    return flags
+    return [
+        f"--{row.flag}={row.text(spec)}"
+        for row in NODE_SETTINGS
+        if row.value(spec) != row.value(Spec()) or row.setting.name in _ALWAYS_WRITTEN
+    ]

@@ -2,9 +2,10 @@
 
 import msgspec
 
+from raftcache.settings import GIB, MIB
 from raftcache.sizing import Sizing
 
-from ..config.spec import GIB, MIB, Spec
+from ..config.spec import Spec
 
 
 def memory_bytes(spec: Spec, clients: int | None = None) -> int:

@@ -14,8 +14,7 @@ from raftcache.gateway.settings import SETTINGS_FORMAT, NodeRoutes, Settings, Tl
 
 from ...admin.addresses import parse_endpoints
 from ...errors import BadConfiguration, UsageError
-from ..config.gateway_keys import parse_names
-from ..config.validation import InvalidValue
+from ..config.syntax import parse_names
 from .variables import setting_variables
 
 VARIABLES: Final = "RAFTCACHE_GATEWAY_"
@@ -64,7 +63,7 @@ def read_gateway_settings(
         host, port = split_address(values["listen"] or LISTEN)
         seeds = parse_endpoints(values["endpoints"])
         names = parse_names(values["names"]) if values["names"] else ()
-    except (InvalidValue, RaftCacheError, ValueError) as error:
+    except (RaftCacheError, ValueError) as error:
         raise BadConfiguration(str(error)) from error
     _require_protection(host, values)
     key = str(Path(values["key"]).absolute()) if values["key"] else ""

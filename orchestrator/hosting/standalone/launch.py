@@ -10,6 +10,7 @@ from typing import Any, NoReturn
 import msgspec
 
 from raftcache.errors import StorageError
+from raftcache.settings import SETTINGS_FORMAT, to_sections
 from raftcache.storage.advice import STANDALONE as STATE
 from raftcache.storage.files import OS_FILES
 from raftcache.storage.identity import read_identity
@@ -17,7 +18,6 @@ from raftcache.storage.identity import read_identity
 from ...errors import BadConfiguration
 from ...files import format_json
 from ...progress import ProgressNotes
-from ..folder.node_settings import SETTINGS_FORMAT, shared_sections
 from ..processes.environment import program_environment
 from .options import NodeOptions
 from .restore import snapshot_to_restore
@@ -107,8 +107,6 @@ def node_settings(options: NodeOptions) -> dict[str, Any]:
     """Return the settings of the process, as ``raftcache.standalone`` reads them."""
     listen, advertise = options.listen, options.advertise
     assert advertise is not None, "it has a default"
-    spec = options.spec
-    shared = shared_sections(spec)
     node = {
         "format": SETTINGS_FORMAT,
         "cluster": options.cluster,
@@ -127,6 +125,6 @@ def node_settings(options: NodeOptions) -> dict[str, Any]:
             "restore": options.restore,
             "keep_ttl": options.keep_ttl,
         },
-        **shared,
+        **to_sections(options.spec),
     }
     return {"node": node, "http": options.http}

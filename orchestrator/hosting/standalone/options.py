@@ -17,9 +17,9 @@ from raftcache.gateway.http.listener import ListenError, split_address
 
 from ...admin.addresses import PORT, Address, is_ip_address, parse_address, parse_listen_address
 from ...errors import BadConfiguration, UsageError
-from ..config.cluster_file import KEYS, check_combinations
-from ..config.schema import MEANINGS
+from ..config.cluster_file import check_combinations
 from ..config.spec import NODES_MAX, Spec
+from ..config.table import NODE_SECTIONS, NODE_SETTINGS, TREE
 from ..config.validation import (
     Check,
     Entry,
@@ -35,8 +35,6 @@ from .variables import setting_variables
 
 VARIABLES = "RAFTCACHE_NODE_"
 NAME_LENGTH_MAX = 32
-_SECTIONS = ("raft", "storage", "cache", "limits")
-"""The sections of cluster.yaml that apply to a single node."""
 _SAME_PORT = 0
 """Stands for the port of `listen` in the advertised address."""
 
@@ -84,7 +82,7 @@ def _http_address(value: Scalar) -> str:
     return value.text
 
 
-class Setting(NamedTuple):
+class Flag(NamedTuple):
     """A setting as a flag."""
 
     entry: tuple[Check, tuple[str, ...]]
@@ -93,11 +91,11 @@ class Setting(NamedTuple):
     meaning: str
 
 
-def _own(check: Callable[[Scalar], Any], field: str, placeholder: str, *meaning: str) -> Setting:
-    return Setting((check, (field,)), placeholder, " ".join(meaning))
+def _own(check: Callable[[Scalar], Any], field: str, placeholder: str, *meaning: str) -> Flag:
+    return Flag((check, (field,)), placeholder, " ".join(meaning))
 
 
-OWN_KEYS = {
+OWN_SETTINGS = {
     "data": _own(_path, "data", "DIR", "Folder for the data of the node. It is created."),
     "listen": _own(
         *(lambda value: parse_listen_address(value.text), "listen", "HOST[:PORT]"),
@@ -142,22 +140,18 @@ OWN_KEYS = {
 }
 """The settings that cluster.yaml does not have."""
 
-FILE_KEYS: dict[str, Entry] = {
-    **{key: setting.entry for key, setting in OWN_KEYS.items()},
-    **{section: KEYS[section] for section in _SECTIONS},
+_FILE_SETTINGS: dict[str, Entry] = {
+    **{name: flag.entry for name, flag in OWN_SETTINGS.items()},
+    **{section: TREE[section] for section in NODE_SECTIONS},
 }
-"""The keys of the file."""
 
 
-def flags() -> dict[str, Setting]:
-    """Return the setting of each flag, by its name without dashes."""
-    found = {key.replace("_", "-"): setting for key, setting in OWN_KEYS.items()}
-    for section in _SECTIONS:
-        table = KEYS[section]
-        assert isinstance(table, dict), "it is a section"
-        for key, entry in table.items():
-            name = f"{section}-{key}".replace("_", "-")
-            found[name] = Setting(entry, key.upper(), MEANINGS[f"{section}.{key}"])
+def flags() -> dict[str, Flag]:
+    """Return each flag by its name without dashes."""
+    found = {name.replace("_", "-"): flag for name, flag in OWN_SETTINGS.items()}
+    for row in NODE_SETTINGS:
+        placeholder = row.setting.name.rpartition(".")[2].upper()
+        found[row.flag] = Flag((row.rule, row.fields), placeholder, row.setting.description)
     return found
 
 
@@ -205,9 +199,9 @@ def _read_file(path: Path) -> dict[str, Any]:
         raise configuration_error(path.name, [error.problem]) from error
     reader = SpecReader()
     if isinstance(tree, Mapping):
-        reader.mapping(_with_joined_list(tree), "", FILE_KEYS)
+        reader.mapping(_with_joined_list(tree), "", _FILE_SETTINGS)
     elif tree is not None:
-        reader.problems.append(Problem(tree.mark, "expected keys and values, such as `data: DIR`"))
+        reader.problems.append(Problem(tree.mark, "expected settings, such as `data: DIR`"))
     if reader.problems:
         raise configuration_error(path.name, reader.problems)
     return reader.values
@@ -224,8 +218,8 @@ def _with_joined_list(tree: Mapping) -> Mapping:
 
 
 def _combined(values: dict[str, Any]) -> NodeOptions:
-    own = {name: value for name, value in values.items() if name in OWN_KEYS}
-    shared = {name: value for name, value in values.items() if name not in OWN_KEYS}
+    own = {name: value for name, value in values.items() if name in OWN_SETTINGS}
+    shared = {name: value for name, value in values.items() if name not in OWN_SETTINGS}
     walk = SpecReader()
     walk.marks = dict.fromkeys(shared, Mark())
     spec = Spec(**shared)

@@ -8,15 +8,15 @@ from pathlib import Path
 from typing import Any
 
 from raftcache.protocol.fault_rules import BANDWIDTH_MAX, FaultRule, kind_named
+from raftcache.settings import MIB
 
 from ...admin.links.state import cuts_between, parse_groups
 from ...admin.selectors import Candidates, resolve
 from ...errors import BadConfiguration, OrchestratorError, UsageError
 from ...hosting.config.cluster_file import read_scenario_cluster
-from ...hosting.config.spec import MIB, Spec
+from ...hosting.config.spec import Spec
 from ...hosting.config.validation import (
     Entry,
-    InvalidValue,
     SpecReader,
     boolean,
     choice,
@@ -40,7 +40,7 @@ from ...units import format_size, parse_duration_ms, parse_size_bytes
 from .scenario import ACTIONS, CUTTING, LASTING, MENDING, MIX, OPERATIONS, Load, Scenario, Step
 
 EFFECTS = ("drop", "delay", "jitter", "duplicate", "reorder", "bandwidth")
-"""The keys of a `link` that describe its fault."""
+"""The settings of a `link` that describe its fault."""
 FIRINGS_MAX = 1_000
 """Of all steps together: more is a mistake in `every`."""
 STEPS_MAX = 100
@@ -68,7 +68,7 @@ def parse_scenario(
     except MalformedText as error:
         raise configuration_error(name, [error.problem]) from error
     if not isinstance(tree, Mapping):
-        what = "expected keys and values, such as `duration: 30s` and `steps:`"
+        what = "expected settings, such as `duration: 30s` and `steps:`"
         raise configuration_error(name, [Problem(Mark() if tree is None else tree.mark, what)])
     reading = _Reading(tree, nodes)
     if reading.problems:
@@ -116,7 +116,7 @@ class _Reading:
         node = part[1]
         if not isinstance(node, Mapping):
             if not (isinstance(node, Scalar) and node.text == ""):
-                self._problem(node.mark, "cluster: expected keys: nodes, raft, storage")
+                self._problem(node.mark, "cluster: expected settings: nodes, raft, storage")
             return Spec(), ""
         spec, walk = read_scenario_cluster(node, "cluster.")
         if walk.problems:
@@ -164,7 +164,7 @@ class _Reading:
 
     def _read_step(self, item: Node) -> Step | None:
         if not isinstance(item, Mapping):
-            what = "a step has keys and values, such as `- {at: 2s, kill: leader}`"
+            what = "a step has settings, such as `- {at: 2s, kill: leader}`"
             self._problem(item.mark, what)
             return None
         walk = SpecReader()
@@ -198,7 +198,7 @@ class _Reading:
 def _link_problems(
     action: str, values: dict[str, Any], marks: dict[str, Mark]
 ) -> list[tuple[Mark, str]]:
-    """Return what is wrong with a step's keys about links, taken together."""
+    """Return what is wrong with a step's settings about links, taken together."""
     found = []
     of_links = {*EFFECTS, "types", "one_way"}
     for field in sorted(of_links.intersection(values), key=lambda field: marks[field]):
@@ -293,7 +293,7 @@ def _flow(node: Node) -> str:
     if isinstance(node, Mapping):
         inside = ", ".join(f"{key}: {_flow(value)}" for key, (_, value) in node.items.items())
         return f"{{{inside}}}"
-    assert isinstance(node, Scalar), "a cluster's keys have single values or sections"
+    assert isinstance(node, Scalar), "a cluster's settings have single values or sections"
     return node.text
 
 
@@ -311,7 +311,7 @@ def _every(value: Scalar) -> tuple[int, int]:
         return every_ms, 0
     jitter_ms = parse_duration_ms(jitter)
     if jitter_ms >= every_ms:
-        raise InvalidValue(
+        raise ValueError(
             f"{value.text.strip()} could be negative; the part after +- is the smaller"
         )
     return every_ms, jitter_ms
@@ -324,10 +324,10 @@ def _rate(value: Scalar) -> float | None:
     if found is None:
         number = re.fullmatch(r"[0-9.]+", value.text, re.ASCII)
         if number:
-            raise InvalidValue(f"{value.text} per what? Write {value.text}/s")
-        raise InvalidValue(f"'{shorten(value.text)}' is not allowed; use a rate as 200/s, or max")
+            raise ValueError(f"{value.text} per what? Write {value.text}/s")
+        raise ValueError(f"'{shorten(value.text)}' is not allowed; use a rate as 200/s, or max")
     if not 0.1 <= float(found[1]) <= 100_000:
-        raise InvalidValue(f"{value.text} is not allowed; use 0.1/s to 100000/s, or max")
+        raise ValueError(f"{value.text} is not allowed; use 0.1/s to 100000/s, or max")
     return float(found[1])
 
 
@@ -336,16 +336,16 @@ def _sizes(value: Scalar) -> tuple[int, int]:
     low = parse_size_bytes(low_text)
     high = parse_size_bytes(high_text) if dash else low
     if low > high:
-        raise InvalidValue(f"{value.text} is empty; the second must be the larger, as in 16B-4KiB")
+        raise ValueError(f"{value.text} is empty; the second must be the larger, as in 16B-4KiB")
     if not 1 <= low <= high <= MIB:
-        raise InvalidValue(f"{value.text} is not allowed; use 1B to 1MiB, or a range as 16B-4KiB")
+        raise ValueError(f"{value.text} is not allowed; use 1B to 1MiB, or a range as 16B-4KiB")
     return low, high
 
 
 def _about(value: Scalar) -> str:
     text = " ".join(value.text.split())
     if len(text) > 500:
-        raise InvalidValue(f"{len(text)} characters; at most 500")
+        raise ValueError(f"{len(text)} characters; at most 500")
     return text
 
 
@@ -355,7 +355,7 @@ def _selector(action: str) -> Any:
         if not text and action in MENDING:
             return MENDING[action]
         if not text:
-            raise InvalidValue("which nodes? A name, or leader, followers, one, minority, all ...")
+            raise ValueError("which nodes? A name, or leader, followers, one, minority, all ...")
         return text
 
     return check
@@ -365,7 +365,7 @@ def _chance(value: Scalar) -> float:
     found = re.fullmatch(r"([0-9]{1,3}(?:\.[0-9]{1,9})?) ?(%?)", value.text.strip(), re.ASCII)
     chance = float(found[1]) / (100 if found[2] else 1) if found else 2.0
     if chance > 1:
-        raise InvalidValue(f"'{shorten(value.text)}' is not allowed; use 0 to 1, or 10%")
+        raise ValueError(f"'{shorten(value.text)}' is not allowed; use 0 to 1, or 10%")
     return chance
 
 

@@ -3,10 +3,10 @@
 import msgspec
 
 from raftcache.node.snapshots.setup import SnapshotSizes
-from raftcache.protocol.limits import Eviction, Limits
+from raftcache.protocol.limits import Limits
 from raftcache.raft.types import Options
+from raftcache.settings import DEFAULTS, Durability, Eviction
 from raftcache.sizing import Sizing
-from raftcache.storage.identity import Durability
 
 NO_LIMIT_BYTES = 512 * 1024 * 1024
 
@@ -24,10 +24,10 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     segment_bytes: int = 8192
     cache_bytes: int = NO_LIMIT_BYTES
     """The size of keys and values above which keys are evicted."""
-    history_bytes: int = 8 * 1024 * 1024
-    value_bytes_max: int = 1024 * 1024
-    request_bytes: int = 4 * 1024 * 1024
-    eviction: Eviction = "volatile-lru"
+    history_bytes: int = DEFAULTS.history_bytes
+    value_bytes_max: int = DEFAULTS.value_bytes
+    request_bytes: int = DEFAULTS.request_bytes
+    eviction: Eviction = DEFAULTS.eviction
     """The keys that may be evicted."""
     disk_share: int = 0
     """The size of each disk, in thousandths of the formula. With it, the formulas for disk space
@@ -43,9 +43,9 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     append_bytes: int = 1024 * 1024
     """The most bytes of entries in one message between nodes; one entry always fits."""
 
-    snapshot_log_bytes: int = 64 * 1024 * 1024
+    snapshot_log_bytes: int = DEFAULTS.snapshot_wal_bytes
     """The size of the log that triggers a snapshot. By default no run reaches it."""
-    snapshots_kept: int = 2
+    snapshots_kept: int = DEFAULTS.snapshots_kept
     slice_bytes: int = 4096
     chunk_bytes: int = 4096
     pace_bytes: int = 128 * 1024
@@ -54,7 +54,7 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """The size of the log that stays in memory though all followers have it."""
     tail_bytes: int = 4 * 1024 * 1024
     """The size of the log that stays in memory after a snapshot."""
-    held_bytes: int = 64 * 1024 * 1024
+    held_bytes: int = DEFAULTS.snapshot_wal_bytes
     """The same while a snapshot is being sent."""
     job_us: tuple[int, int] = (50, 1_000)
     """How long a job on a snapshot file takes."""

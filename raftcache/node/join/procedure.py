@@ -15,7 +15,6 @@ import msgspec
 from ... import __version__
 from ...parent_watch import ParentWatch
 from ...protocol.join import JoinAnswer
-from ...protocol.limits import Limits
 from ...raft.configuration import server_id_of
 from ...restore import RestoredSnapshot
 from ...storage.claim import take_claim
@@ -141,8 +140,8 @@ def _join_one(
     joiner = Joiner(
         info=node_info(settings, 0),
         target=target,
-        tick_ms=tick_ms_of(settings.raft),
-        limits=limits_of(settings),
+        tick_ms=tick_ms_of(settings),
+        limits=settings,
         random=SystemRandom(),
         publish=EventPublisher(resources.sockets.publisher, settings.node_id),
     )
@@ -178,8 +177,8 @@ def _discover(
             new_cluster_id=draw_claim(SystemRandom()),
             restores=bool(settings.discovery.restore),
         ),
-        tick_ms=tick_ms_of(settings.raft),
-        limits=limits_of(settings),
+        tick_ms=tick_ms_of(settings),
+        limits=settings,
         publish=EventPublisher(resources.sockets.publisher, settings.node_id),
     )
     is_stopped = resources.run(discovery, MemoryLog(lambda: None), detect_disconnects=False)
@@ -247,19 +246,7 @@ def node_info(settings: Settings, incarnation: int) -> NodeInfo:
         cluster_id=settings.cluster_id,
         node_id=settings.node_id,
         incarnation=incarnation,
-        durability=settings.storage.durability,
+        durability=settings.durability,
         build=__version__,
         pid=os.getpid(),
-    )
-
-
-def limits_of(settings: Settings) -> Limits:
-    """Return the limits for requests and for the cache."""
-    limits, cache = settings.limits, settings.cache
-    return Limits(
-        limits.value_bytes,
-        limits.request_bytes,
-        cache.max_bytes,
-        cache.eviction,
-        limits.history_bytes,
     )
