@@ -69,7 +69,7 @@ def test_each_node_expects_all_nodes_and_has_the_settings_of_the_cluster(target)
 def test_the_command_in_the_file_creates_a_credential_for_each_node(target):
     text = "".join(RENDER[target](SPEC).values())
 
-    [names] = re.findall(r"keys\s+create\s+\S+\s+--nodes\s+([\w,-]+)", text)
+    [names] = re.findall(r"credentials\s+create\s+\S+\s+--nodes\s+([\w,-]+)", text)
 
     assert names.split(",") == [node.name for node in options_of(target)]
 
