@@ -7,11 +7,18 @@ import pytest
 
 from orchestrator.admin.cluster import LastLeader
 from orchestrator.admin.data.client import OneShotClient
-from orchestrator.errors import CheckFailed, NoCluster, NoQuorum, OutcomeUnknown, TryAgain
+from orchestrator.errors import (
+    CheckFailed,
+    NoCluster,
+    NoQuorum,
+    OutcomeUnknown,
+    TryAgain,
+    UsageError,
+)
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import new_state
 
-from ..client.fake_node import FakeNode, Fields, Request, Script, found, refusal
+from ..client.fake_node import FakeNode, Fields, Request, Script, found, leader_at, refusal
 from ..nowhere import NOWHERE
 
 FOREVER_SECONDS = 3_600.0
@@ -60,14 +67,18 @@ def asked(nodes: Sequence[FakeNode]) -> list[int]:
 
 
 def shot(
-    stack: ExitStack, nodes: Sequence[FakeNode | str], *, seconds: float = FOREVER_SECONDS
+    stack: ExitStack,
+    nodes: Sequence[FakeNode | str],
+    *,
+    seconds: float = FOREVER_SECONDS,
+    leader: str = "n1",
 ) -> OneShotClient:
     """Return a shot at n1, n2, … in this order."""
     state = new_state(Spec(), len(nodes), 7400)
     for record, node in zip(state.nodes, nodes, strict=True):
         record.client = node if isinstance(node, str) else node.endpoint
     state.cluster_id = CLUSTER_ID
-    state.leader = LastLeader("n1", 4)
+    state.leader = LastLeader(leader, 4)
     made = OneShotClient(state, seconds=seconds)
     stack.callback(made.close)
     return made
@@ -177,6 +188,63 @@ def test_a_node_of_another_cluster_is_passed_over(stack: ExitStack) -> None:
     assert asked([*strangers, *own]) == [0, 1, 0]
 
 
+def test_the_cluster_id_is_checked_once_per_connection(stack: ExitStack) -> None:
+    """Another cluster may take the port between two requests."""
+    answers = iter([found(b"first"), None, found(b"second")])  # silence ends the connection
+    [node] = nodes_of(stack, lambda *_: next(answers))
+    one = shot(stack, [node])
+
+    assert [one.read(op="get", key=b"k")["value"] for _ in range(2)] == [b"first", b"second"]
+    assert [request["op"] for request in node.requests] == ["status", "get", "get", "status", "get"]
+
+
+def test_an_advertised_address_of_the_leader_is_not_used(stack: ExitStack) -> None:
+    [advertised] = nodes_of(stack, writes)
+    answers = iter([refusal("not_leader"), {"mod_rev": 9}, {"mod_rev": 10}])
+    [given] = nodes_of(stack, lambda *_: next(answers) | leader_at(advertised.endpoint))
+    one = shot(stack, [given])
+
+    assert [one.write(op="set", key=b"k", value=b"v")["mod_rev"] for _ in range(2)] == [9, 10]
+    assert not advertised.requests
+
+
+def test_a_follower_gets_the_whole_timeout_for_a_write(stack: ExitStack) -> None:
+    """With less, the outcome of a write that it forwards to a slow leader would be unknown."""
+    nodes = nodes_of(stack, writes, writes)
+
+    shot(stack, [GONE, *nodes]).write(op="set", key=b"k", value=b"v")
+
+    assert nodes[0].requests[-1]["timeout_ms"] == 600_000
+
+
+@pytest.mark.parametrize(
+    ("code", "applied", "expected", "message"),
+    [
+        ("timeout", "unknown", OutcomeUnknown, "as scripted (it may or may not have happened)"),
+        ("internal", "unknown", OutcomeUnknown, "as scripted (it may or may not have happened)"),
+        ("conflict", "no", CheckFailed, "nothing was done: there is no such key"),
+        ("wrong_type", "no", CheckFailed, "as scripted"),
+        ("out_of_range", "no", CheckFailed, "as scripted"),
+        ("bad_request", "no", UsageError, "as scripted"),
+        ("unsupported", "no", UsageError, "as scripted"),
+        ("too_large", "no", UsageError, "as scripted"),
+        ("forbidden", "no", UsageError, "as scripted"),
+        ("over_quota", "no", TryAgain, "n1: as scripted"),
+        ("no_space", "no", TryAgain, "n1: as scripted"),
+    ],
+)
+def test_a_failed_write_is_sent_once_and_reported_with_the_message_of_the_node(
+    stack: ExitStack, code: str, applied: str, expected: type[Exception], message: str
+) -> None:
+    nodes = nodes_of(stack, lambda *_: refusal(code, applied), writes)
+
+    with pytest.raises(expected) as raised:
+        shot(stack, nodes).write(op="set", key=b"k", value=b"v")
+
+    assert str(raised.value) == message
+    assert asked(nodes) == [1, 0]
+
+
 def test_a_local_read_needs_no_quorum(stack: ExitStack) -> None:
     [node] = nodes_of(stack, has_a_value)
     one = shot(stack, [GONE, GONE, node])
@@ -195,7 +263,7 @@ def test_keys_are_deleted_although_the_leader_changes_meanwhile(stack: ExitStack
         if request["op"] != "delete_range":
             return {"session": 7, "ttl_ms": 60_000}
         deletions.append(request)
-        return {"deleted": 3} if len(deletions) > 1 else refusal("unknown", applied="unknown")
+        return {"deleted": 3} if len(deletions) > 1 else refusal("timeout", applied="unknown")
 
     one = shot(stack, nodes_of(stack, loses_the_first_answer))
 
@@ -249,8 +317,7 @@ def test_pages_go_on_at_a_later_revision_if_the_first_one_is_no_longer_kept(
 
 def test_the_leader_is_asked_first_and_learners_make_no_quorum(stack: ExitStack) -> None:
     nodes = nodes_of(stack, has_a_value, has_a_value, has_a_value)
-    one = shot(stack, nodes)
-    one._state.leader = LastLeader("n2", 5)
+    one = shot(stack, nodes, leader="n2")
 
     one.read(op="get", key=b"k")
 

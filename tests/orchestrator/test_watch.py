@@ -44,14 +44,18 @@ def tells_one(leader: Any = LEADER) -> Script:
 
 
 def watching(
-    stack: ExitStack, nodes: list[FakeNode | str], *, from_rev: int | None = 1
+    stack: ExitStack,
+    nodes: list[FakeNode | str],
+    *,
+    from_rev: int | None = 1,
+    seconds: float = FOREVER_SECONDS,
 ) -> tuple[WatchStream, list[str]]:
     """Return what watches n1, n2, … and the notes that it makes."""
     state: ClusterState = new_state(Spec(), len(nodes), 7400)
     for record, node in zip(state.nodes, nodes, strict=True):
         record.client = node if isinstance(node, str) else node.endpoint
     state.cluster_id = CLUSTER_ID
-    shot = OneShotClient(state, seconds=FOREVER_SECONDS)
+    shot = OneShotClient(state, seconds=seconds)
     stack.callback(shot.close)
     notes: list[str] = []
     made = WatchStream(
@@ -178,7 +182,7 @@ def test_it_does_not_begin_where_nobody_knows_a_leader(stack: ExitStack) -> None
     (node,) = nodes_of(stack, lambda _node, _request: refusal("no_leader"))
 
     with pytest.raises(TryAgain):
-        watching(stack, [node], from_rev=None)[0].begin(seconds=0.3)
+        watching(stack, [node], from_rev=None, seconds=0.3)[0].begin()
 
 
 def test_each_change_is_a_line_of_columns(capsys: pytest.CaptureFixture[str]) -> None:

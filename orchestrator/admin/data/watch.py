@@ -5,21 +5,23 @@ revision, so the watch can continue at any other node without missing or repeati
 changes are no longer available, an error is raised.
 """
 
+import math
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
 from raftcache.client.requests.codec import events_of
+from raftcache.client.requests.routing import Kind
+from raftcache.errors import Compacted, RequestError
 
-from ...errors import CheckFailed, NoCluster, OrchestratorError, TryAgain, UsageError
-from ..cluster import ClusterInfo as ClusterState
+from ...errors import CheckFailed, OrchestratorError, UsageError
+from ..cluster import ClusterInfo
 from ..observe.probe import Reply
-from .client import INVALID_REQUEST, RETRY_SECONDS, TIMEOUT_SECONDS, OneShotClient
+from ..sender import INVALID_REQUEST, RETRY_SECONDS, reason_of
+from .client import TIMEOUT_SECONDS, OneShotClient
 
-WAIT_SECONDS = 2.0
-"""Duration of a long poll; a node that does not answer then is considered silent."""
-ANSWER_SECONDS = 1.0
-"""Additional time for the reply."""
+WAIT_MS = 2_000
+"""Duration of a long poll."""
 
 
 class WatchStream:
@@ -37,7 +39,7 @@ class WatchStream:
     def __init__(
         self,
         shot: OneShotClient,
-        load: Callable[[], ClusterState],
+        load: Callable[[], ClusterInfo],
         fields: dict[str, Any],
         *,
         from_rev: int | None,
@@ -46,37 +48,25 @@ class WatchStream:
     ) -> None:
         self._shot = shot
         self._load = load
-        self._fields = {"op": "watch", **fields}
-        self._next_rev = from_rev
+        self._fields: dict[str, Any] = {"op": "watch", **fields, "wait_ms": WAIT_MS}
+        """The next poll."""
+        if from_rev is not None:
+            self._fields["from_rev"] = from_rev
         self._note = note
         self._explain = explain
         self._node = ""
+        self._report_silence_at: float | None = None
+        """None: the last poll has succeeded. Infinite: the silence has been reported."""
 
-    def begin(self, *, seconds: float = TIMEOUT_SECONDS) -> int:
+    def begin(self) -> int:
         """Determine and return the first revision.
 
         Raises:
-            NoCluster: no node is running.
-            TryAgain: no node answered in time.
+            OrchestratorError: as for :meth:`OneShotClient.read`.
         """
-        deadline = time.monotonic() + seconds
-        while self._next_rev is None:
-            if time.monotonic() >= deadline:
-                raise TryAgain(f"no node answered within {seconds:g} s", hint="bin/cluster status")
-            names = self._listening()
-            if not names:
-                raise NoCluster("no node is running", hint="bin/cluster up")
-            for name in names:
-                reply = self._shot.poll(
-                    name,
-                    {**self._fields, "wait_ms": 0},
-                    seconds=max(0.1, deadline - time.monotonic()),
-                )
-                if self._take(name, reply):
-                    break
-            else:
-                time.sleep(RETRY_SECONDS)
-        return self._next_rev
+        if "from_rev" not in self._fields:
+            self._on_reply(self._shot.read(**self._fields | {"wait_ms": 0}))
+        return int(self._fields["from_rev"])
 
     def events(self) -> Iterator[dict[str, Any]]:
         """Yield every change from the first revision on, without an end.
@@ -86,55 +76,41 @@ class WatchStream:
             UsageError: the request is invalid.
         """
         self.begin()
-        silent_since: float | None = None
         while True:
-            for name in self._listening():
-                reply = self._ask(name)
-                while self._take(name, reply):
-                    assert reply is not None, "what was taken is there"
-                    if silent_since == float("inf"):
-                        self._note(f"{name} answers again: the watch continues")
-                    silent_since = None
-                    yield from events_of(reply)
-                    if reply["leader"] is None and not reply["events"]:
-                        break  # it may be cut off from other nodes that have newer changes
-                    reply = self._ask(name)
-            if silent_since is None:
-                silent_since = time.monotonic()
-            elif time.monotonic() > silent_since + TIMEOUT_SECONDS:
-                self._note(f"{self._explain()}\nthe watch continues as soon as a node answers")
-                silent_since = float("inf")
-            time.sleep(RETRY_SECONDS)
+            try:
+                reply = self._shot.sender.send(self._fields, Kind.READ, math.inf, self._on_failure)
+            except Compacted as error:
+                raise _compacted(error.extra["oldest"], self._fields["from_rev"]) from error
+            except INVALID_REQUEST as error:
+                raise UsageError(reason_of(error)) from error
+            except RequestError as error:
+                self._on_failure(error)
+                time.sleep(RETRY_SECONDS)
+            else:
+                self._on_reply(reply)
+                yield from events_of(reply)
 
-    def _ask(self, name: str) -> Reply | None:
-        fields = {**self._fields, "from_rev": self._next_rev, "wait_ms": int(WAIT_SECONDS * 1000)}
-        return self._shot.poll(name, fields, seconds=WAIT_SECONDS + ANSWER_SECONDS)
+    def _on_reply(self, reply: Reply) -> None:
+        node = self._shot.sender.node
+        if self._node not in {"", node}:
+            self._note(f"{self._node} does not answer any more: continues at {node}")
+        if self._report_silence_at == math.inf:
+            self._note(f"{node} answers again: the watch continues")
+        self._node, self._report_silence_at = node, None
+        self._fields["from_rev"] = reply["next_rev"]
 
-    def _take(self, name: str, reply: Reply | None) -> bool:
-        """Store the next revision; return False if another node must be asked."""
-        if reply is None:
-            return False
-        if "next_rev" in reply:
-            self._next_rev = int(reply["next_rev"])
-        if reply["ok"]:
-            if self._node not in {"", name}:
-                self._note(f"{self._node} does not answer any more: continues at {name}")
-            self._node = name
-            return True
-        code, message = reply["error"], f"{reply['message']}"
-        if code == "compacted":
-            raise _compacted(int(reply["oldest"]), self._next_rev)
-        if code in INVALID_REQUEST:
-            raise UsageError(message)
-        return False
-
-    def _listening(self) -> list[str]:
-        """Return the nodes that accept connections, the present one of the watch first."""
-        up = self._shot.listening(self._load())
-        return sorted(up, key=lambda name: (name != self._node, name))
+    def _on_failure(self, error: RequestError | None) -> None:
+        if error is not None and "next_rev" in error.extra:  # from a node that stops
+            self._fields["from_rev"] = error.extra["next_rev"]
+        self._shot.set_state(self._load())
+        if self._report_silence_at is None:
+            self._report_silence_at = time.monotonic() + TIMEOUT_SECONDS
+        elif time.monotonic() > self._report_silence_at:
+            self._note(f"{self._explain()}\nthe watch continues as soon as a node answers")
+            self._report_silence_at = math.inf
 
 
-def _compacted(oldest: int, wanted: int | None) -> OrchestratorError:
+def _compacted(oldest: int, wanted: int) -> OrchestratorError:
     return CheckFailed(
         f"compacted: the changes from revision {wanted} to {oldest - 1} are no longer stored, so "
         "some may have been missed",

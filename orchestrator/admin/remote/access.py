@@ -11,6 +11,7 @@ from raftcache.narration.event_times import EventTimes
 from ...errors import BadConfiguration, NoQuorum
 from ..addresses import shown
 from ..cluster import ClusterInfo, endpoints
+from ..data.client import OneShotClient
 from ..membership.admin_client import Members
 from ..observe.events import listen_in_order
 from ..observe.probe import Prober
@@ -22,7 +23,7 @@ from ..observe.view import (
     ProcessView,
     view_of,
 )
-from .client import RemoteClient
+from ..sender import Sender
 from .discovery import ANSWER_SECONDS, Found, discover, reasons, unreachable
 
 
@@ -112,6 +113,10 @@ class RemoteAccess:
         state = self.load() if self._found is None else self._found.state
         return self._prober({node: state.node(node).client})
 
+    def admin_sender(self, state: ClusterInfo) -> Sender:
+        """Return a sender for the same sockets."""
+        return Sender(endpoints(state), state.leader, self.key)
+
     def observe(
         self, state: ClusterInfo, prober: Prober, seconds: float = ASK_SECONDS
     ) -> ClusterView:
@@ -134,9 +139,15 @@ class RemoteAccess:
         }
         return view_of(state, own, processes)
 
-    def client(self, seconds: float) -> RemoteClient:
+    def client(self, seconds: float) -> OneShotClient:
         """Return a client for single requests."""
-        return RemoteClient(self.load, self._require_quorum, seconds, self.key)
+        return OneShotClient(
+            self.load(),
+            seconds=seconds,
+            key=self.key,
+            load=self.load,
+            require_quorum=self._require_quorum,
+        )
 
     def explain_silence(self) -> str:
         """Return the reason for each node, after another attempt to connect."""

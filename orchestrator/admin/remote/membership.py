@@ -11,7 +11,7 @@ from ...errors import CheckFailed, NoQuorum, NoSuchNode, OrchestratorError, TryA
 from ..addresses import parse_address, shown
 from ..cluster import ClusterInfo
 from ..membership import transfer as transfers
-from ..membership.admin_client import AdminClient, Members
+from ..membership.admin_client import Members, change_members
 from ..membership.outcome import MembershipResult, Outcome, parity_warning
 from ..membership.transfer import Transfer
 from ..observe.probe import Prober
@@ -44,7 +44,7 @@ def add(cluster: RemoteAccess, name: str, client: str, notify: Notify) -> Member
     _warn(len(before.members) + 1, notify)
     peer = parse_address(client).peer
     fields = {"op": "member_add", "id": name, "peer": peer, "client": client}
-    members = _change(cluster, state, fields)
+    members = change_members(cluster, state, fields)
     return _result(cluster, [_outcome(f"add {name}", before, members, began, added=[name])], before)
 
 
@@ -68,7 +68,7 @@ def remove(cluster: RemoteAccess, texts: Sequence[str], notify: Notify) -> Membe
     _warn(len(left), notify)
     with suppress(OrchestratorError):  # a leader that is removed steps down anyway
         _transfer_from(cluster, state, names)
-    members = _change(cluster, state, {"op": "member_change", "add": [], "remove": names})
+    members = change_members(cluster, state, {"op": "member_change", "add": [], "remove": names})
     words = f"remove {','.join(names)}"
     return _result(cluster, [_outcome(words, before, members, began, removed=names)], before)
 
@@ -100,15 +100,6 @@ def transfer(cluster: RemoteAccess, texts: Sequence[str]) -> Transfer:
         # The times in the status are those of another host's clock.
         after_ms = round((time.monotonic() - began) * 1_000, 1) if moved.after_ms else 0.0
         return msgspec.structs.replace(moved, after_ms=after_ms)
-
-
-def _change(cluster: RemoteAccess, state: ClusterInfo, fields: dict[str, Any]) -> Members:
-    """Request a change through any node; return once it is committed."""
-
-    def answering() -> list[str]:
-        return [node.name for node in _observe(cluster).nodes if node.status is not None]
-
-    return AdminClient(cluster, state, answering).change(fields)
 
 
 def _transfer(

@@ -6,7 +6,7 @@ from contextlib import closing
 from typing import Any
 
 from ...admin.cluster import UP, endpoints
-from ...admin.membership.admin_client import AdminClient, Members
+from ...admin.membership.admin_client import Members, change_members, read_members
 from ...admin.membership.transfer import transfer_leadership
 from ...admin.observe.probe import Prober
 from ...admin.observe.view import ClusterView
@@ -31,7 +31,7 @@ class MembershipEffects:
         self._paths = paths
         self._state = state
         self._supervisor = Supervisor(paths)
-        self._admin = AdminClient(LocalAccess(paths), state, self._running)
+        self._admin = LocalAccess(paths)
         self._failed: dict[str, str] = {}
 
     def save(self) -> None:
@@ -40,11 +40,11 @@ class MembershipEffects:
 
     def members(self) -> Members:
         """Return the members from the leader."""
-        return self._admin.members()
+        return read_members(self._admin, self._state)
 
     def commit(self, fields: dict[str, Any]) -> Members:
         """Request a change; return once it is committed."""
-        return self._admin.change(fields)
+        return change_members(self._admin, self._state, fields)
 
     def transfer_leadership_from(self, leaving: list[str]) -> None:
         """Try to transfer the leadership to a node that stays.
@@ -146,11 +146,6 @@ class MembershipEffects:
         with closing(Prober(endpoints(self._state))) as prober:
             statuses = prober.statuses(names, 0.2)
         return all(statuses.get(name, {}).get("caught_up") for name in names)
-
-    def _running(self) -> list[str]:
-        children = self._supervisor.children()
-        known = {node.name for node in self._state.nodes}
-        return [name for name, child in children.items() if child.has_process and name in known]
 
 
 def await_quiet(paths: Paths, state: ClusterState, seconds: float) -> None:

@@ -22,6 +22,8 @@ from .zmq_context import ZmqContext
 
 CHECK_MS = 200
 """How often a waiting call checks whether it was cancelled. Smaller: more wakeups."""
+_STATUS_MS = 1_000
+"""How long a node may take to report its cluster id."""
 
 
 class Interrupted(Exception):  # noqa: N818 - an event, and nobody's error
@@ -39,6 +41,10 @@ class BlockingTransport:
         self, routing_: routing.Routing, is_wanted: Callable[[], bool], cancel_fd: int | None = None
     ) -> None:
         self.routing = routing_
+        self.foreign: set[str] = set()
+        """The endpoints whose nodes have reported another id than ``routing.cluster_id``."""
+        self._unchecked: set[str] = set()
+        """The endpoints with a new connection, over which no cluster id has been reported yet."""
         self._is_wanted = is_wanted
         self._cancel_fd = cancel_fd
         self._last_id = 0
@@ -102,7 +108,7 @@ class BlockingTransport:
     ) -> Fields | None:
         """Send one request. Return the reply if it completes the call."""
         self._last_id += 1
-        request_id = self._last_id
+        request_id = fields.get("id", self._last_id)  # in `member_add`, the name of the member
         request = codec.encode_request(
             op, fields, request_id=request_id, timeout_ms=step.timeout_ms
         )
@@ -112,6 +118,12 @@ class BlockingTransport:
         except zmq.ZMQError as error:
             call.settle(now_ms(), routing.NotSent(str(error)), endpoint)
             return None
+        answer_by_ms = step.answer_by_ms
+        if self.routing.cluster_id is not None and endpoint in self._unchecked:
+            wait_ms = _left_ms(answer_by_ms)
+            if not self._check_cluster_id(call, connection, step):
+                return None
+            answer_by_ms = now_ms() + wait_ms
         if not self._try_send(call, connection, request):
             reply = self._await_connection(call, connection, step.connect_by_ms)
             if reply is not None:
@@ -120,7 +132,29 @@ class BlockingTransport:
                 self._settle_not_sent(call, connection)
                 return None
         self._unanswered[request_id] = self._connections.pop(endpoint)
-        return self._listen(call, connection, request_id, step.answer_by_ms)
+        return self._listen(call, connection, request_id, answer_by_ms)
+
+    def _check_cluster_id(
+        self, call: routing.Call, connection: Connection, step: routing.Send
+    ) -> bool:
+        """Return whether a node reports the expected id; if not, settle the step as not sent."""
+        endpoint, wait_ms = connection.endpoint, min(step.timeout_ms, _STATUS_MS)
+        request = codec.encode_request("status", {}, request_id=0, timeout_ms=wait_ms)
+        if not connection.send(request, _left_ms(step.connect_by_ms)):
+            self._settle_not_sent(call, connection)
+            return False
+        by_ms, outcome = now_ms() + wait_ms, None
+        while outcome is None and (left_ms := _left_ms(by_ms)) > 0:
+            connection.wait(left_ms)
+            outcome, reply, _ = _take_reply(connection, 0, self.routing.nodes)
+        if isinstance(outcome, routing.OkReply):
+            if reply.get("cluster_id") == self.routing.cluster_id:
+                self._unchecked.remove(endpoint)
+                return True
+            self.foreign.add(endpoint)
+        self._connections.pop(endpoint).close()
+        call.settle(now_ms(), routing.NotSent("it did not report the id of the cluster"), endpoint)
+        return False
 
     def _try_send(self, call: routing.Call, connection: Connection, request: bytes) -> bool:
         call.ask_for_members(connection.try_send, now_ms())
@@ -215,6 +249,7 @@ class BlockingTransport:
                 self._context = ZmqContext()
             connection = Connection(self._context, endpoint, self._cancel_fd, self.routing.key)
             self._connections[endpoint] = connection
+            self._unchecked.add(endpoint)
         return connection
 
     def _wait(self, left_ms: float, connecting: Connection | None = None) -> bool:

@@ -1,0 +1,158 @@
+"""Sends requests to the nodes of a cluster, by their names, with the transport of the client.
+
+:mod:`raftcache.client.requests.routing` chooses the node, and repeats a request where that is safe.
+The threads and the session of ``Client`` are not needed: a command sends one request at a time, and
+uses the fields of the reply as they are.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+
+from raftcache.client.client_key import ClientKey
+from raftcache.client.connections.blocking_transport import BlockingTransport
+from raftcache.client.requests.clock import now_ms
+from raftcache.client.requests.codec import Fields
+from raftcache.client.requests.response_times import Options
+from raftcache.client.requests.routing import (
+    TIMEOUT_MS_MAX,
+    Call,
+    ErrorReply,
+    Kind,
+    Outcome,
+    Routing,
+    Send,
+    Step,
+)
+from raftcache.errors import BadRequest, Forbidden, RequestError, TooLarge, Unsupported
+
+from .cluster import LastLeader
+
+INVALID_REQUEST = (BadRequest, Unsupported, TooLarge, Forbidden)
+"""Errors of requests that would be refused again."""
+RETRY_SECONDS = 0.05
+
+_READ_MS = 1_000
+"""The timeout of a read at one node. A command ends too soon to learn the response times."""
+_OPTIONS = Options(
+    connect_ms=400, silence_ms=_READ_MS, silence_ms_min=_READ_MS, silence_ms_max=_READ_MS
+)
+_REPLY_MS = 250
+"""How long the reply may take that a node sends at the timeout of a request."""
+
+OnFailure = Callable[[RequestError | None], None]
+"""Is called before a request is repeated, with the node's error, or None if it did not reply."""
+
+
+class Sender:
+    """Sends requests until :meth:`close`, first to ``leader``, then in the order of the names.
+
+    With ``cluster_id``, a node gets requests only after it has reported this id.
+    """
+
+    def __init__(
+        self,
+        endpoints: Mapping[str, str],
+        leader: LastLeader | None,
+        key: ClientKey | None = None,
+        cluster_id: str | None = None,
+    ) -> None:
+        self.node = ""
+        """The node that has last replied to a request, or failed to."""
+        self._endpoints: Mapping[str, str] = {}
+        self._routing = Routing([*endpoints.values()], _OPTIONS, key=key)
+        self._routing.leader = None if leader is None else endpoints.get(leader.node)
+        self._transport = BlockingTransport(self._routing, lambda: True)
+        self.set_nodes(endpoints, cluster_id)
+
+    def close(self) -> None:
+        """Close the connections, and drop unsent requests."""
+        self._transport.close()
+
+    def set_nodes(self, endpoints: Mapping[str, str], cluster_id: str | None) -> None:
+        """Use these nodes from now on, also for the request in progress."""
+        self._routing.cluster_id = cluster_id
+        if endpoints != self._endpoints:
+            self._endpoints = endpoints
+            self._routing.replace_endpoints([endpoints[name] for name in sorted(endpoints)])
+
+    @property
+    def foreign(self) -> set[str]:
+        """The endpoints at which nodes of another cluster have answered."""
+        return self._transport.foreign
+
+    def send(
+        self, fields: Fields, kind: Kind, seconds: float, on_failure: OnFailure = lambda _: None
+    ) -> Fields:
+        """Send a request until a node completes it, and return the reply.
+
+        Raises:
+            RequestError: it failed. The attribute ``node`` is None if no node has said why.
+        """
+        call = _Call(
+            self._routing,
+            kind,
+            now_ms() + seconds * 1_000,
+            any_node=fields["op"] == "watch",
+            hold_ms=fields.get("wait_ms", 0),
+            on_failure=on_failure,
+        )
+        try:
+            reply = self._transport.perform(call, fields["op"], fields)
+        except RequestError as error:
+            if error.node is None and not call.in_doubt and call.refusal is not None:
+                raise call.refusal from None
+            raise
+        finally:
+            names = {endpoint: name for name, endpoint in self._endpoints.items()}
+            self.node = names.get(call.endpoint, call.endpoint)
+        self._routing.leader = self._endpoints.get(leader_name(reply) or "")
+        return reply
+
+
+@dataclass
+class _Call(Call):
+    """A call that asks only the given endpoints, and gives a node the whole time of an attempt.
+
+    The addresses that nodes advertise may be unreachable, or belong to another kind of socket.
+    """
+
+    on_failure: OnFailure = lambda _: None
+    endpoint: str = ""
+    """The endpoint of the last outcome."""
+    refusal: RequestError | None = None
+    """The last error that a node has replied with."""
+
+    def ask_for_members(self, send: Callable[[bytes], bool], now_ms: float) -> None:
+        """Do nothing, because the caller knows the members."""
+
+    def next_step(self, now_ms: float) -> Step:
+        if self.routing.leader not in self.routing.endpoints:
+            self.routing.leader = None
+        step = super().next_step(now_ms)
+        if not isinstance(step, Send):
+            return step
+        timeout_ms = max(1, int(min(step.answer_by_ms - now_ms, TIMEOUT_MS_MAX)))
+        return Send(step.endpoint, step.connect_by_ms, step.answer_by_ms + _REPLY_MS, timeout_ms)
+
+    def settle(self, now_ms: float, outcome: Outcome, endpoint: str) -> bool:
+        self.endpoint = endpoint
+        if super().settle(now_ms, outcome, endpoint):
+            return True
+        error = outcome.error if isinstance(outcome, ErrorReply) else None
+        if error is not None:
+            self.refusal = error
+            self.routing.on_trouble(endpoint, now_ms)  # so that another node is asked next
+        if now_ms < self.deadline_ms:
+            self.on_failure(error)
+        return False
+
+
+def leader_name(reply: Fields) -> str | None:
+    """Return the name of the leader according to a reply."""
+    leader = reply.get("leader")
+    return str(leader.get("id")) if isinstance(leader, dict) else None
+
+
+def reason_of(error: RequestError) -> str:
+    """Return the message of a node's error, without its code."""
+    return error.message.removeprefix(f"{error.code}: ")
