@@ -1,46 +1,79 @@
 # A cluster for trying things out: `bin/cluster up` starts it, `bin/cluster check` checks this file.
-# All keys are optional. These are the defaults, except for `gateway` and `chaos`.
-# docs/configuration.md lists all keys with their allowed values. `bin/cluster --help` ends with the
-# place of the documentation.
+# All settings are optional. These are the defaults, except for `gateway` and `chaos`.
+# docs/configuration.md lists all settings with their allowed values. `bin/cluster --help` ends with
+# the place of the documentation.
 
-cluster: demo        # name of the cluster
+# Name of the cluster: letters, digits, - and _.
+cluster: demo
 
-nodes: 3             # 3 nodes tolerate the failure of 1, 5 nodes of 2
+# Number of nodes of a new cluster; they are called n1, n2, n3. With 3 nodes one may fail, with 5
+# nodes two. An even number tolerates no more failures than one node less.
+nodes: 3
 
-base_port: 7400      # node k listens on 7400 + k for clients, on 7500 + k for the other nodes, and
-                     # on 7600 + k for subscribers of its events; auto: free ports
+# Node k listens on base_port + k for clients, on base_port + 100 + k for the other nodes, and on
+# base_port + 200 + k for subscribers of its events. `auto` chooses free ports at the first `up`,
+# and the same ones after `up --wipe` if they are still free.
+base_port: 7400
 
-gateway:
-  http: 127.0.0.1:7480   # HTTP gateway (docs/http.md); without this key there is none
-  node_routes: token     # adding and removing nodes over HTTP: token needs the token that `up`
-                         # prints, open needs none, off disables it
+# `on-crash`: a node that crashes is started again. `never`: it stays down. Nodes that were stopped
+# with `kill` or `stop` stay down until `start`.
+restart: on-crash
 
+# Timings of Raft.
 raft:
+  # Interval between the heartbeats of the leader.
   heartbeat: 50ms
-  election_timeout: 150ms-300ms   # each node chooses a random time from this range; at least
-                                  # three heartbeats
+  # A node starts an election if it has not heard its leader for this long; each chooses a random
+  # time from the range. At least three heartbeats.
+  election_timeout: 150ms-300ms
 
+# Data on disk.
 storage:
-  durability: fsync    # what acknowledged writes survive. fsync: a power failure; os: killed
-                       # processes, but not a power failure; memory: the loss of a minority of the
-                       # nodes, nothing is written to disk
-  segment: 16MiB       # size of one file of the write-ahead log
-  snapshot_wal: 64MiB  # write a snapshot after about this much log, and delete the log before it
-  snapshots_kept: 2    # number of snapshots to keep, with the log since the oldest one
+  # `fsync`: an acknowledged write survives a power failure. `os`: it survives killed processes, but
+  # not a power failure. `memory`: nothing is written to disk; the data survives the loss of a
+  # minority of the nodes, and is gone after `down`.
+  durability: fsync
+  # Size of one file of the write-ahead log.
+  segment: 16MiB
+  # A node writes a snapshot after about this much log, or after half the size of its last snapshot
+  # if that is more, and then deletes the log before it. A smaller value takes less disk space and
+  # makes restarts faster, but writes more.
+  snapshot_wal: 64MiB
+  # Number of snapshots to keep, with the log since the oldest one. A damaged snapshot is replaced
+  # by the one before it. Fewer are kept while space is low.
+  snapshots_kept: 2
 
-cache:
-  max_bytes: 512MiB       # memory for keys and values on each node
-  eviction: volatile-lru  # when it is used up: volatile-lru evicts keys with a time to live that
-                          # have not been used recently, allkeys-lru any such keys, none refuses
-                          # writes
-
+# Limits for clients.
 limits:
-  value: 1MiB          # largest value
-  request: 4MiB        # largest request, batches included
-  clients: 10000       # client connections per node; each takes a file descriptor
-  history: 8MiB        # past changes that watches and reads of old revisions can see
+  # Largest value.
+  value: 1MiB
+  # Largest request, batches included.
+  request: 4MiB
+  # Client connections per node. Each takes a file descriptor.
+  clients: 10000
+  # Past changes that watches and `at_rev` can read, counted by their keys and previous values; at
+  # least three times `limits.value`. Each 8MiB hold up to 10,000 changes, 100,000 at most. The
+  # setting of the leader applies to all nodes.
+  history: 8MiB
 
+# Memory for data.
+cache:
+  # Memory for keys and values on each node.
+  max_bytes: 512MiB
+  # What happens to a write when `max_bytes` is reached. `volatile-lru` evicts keys with a time to
+  # live that have not been used recently, `allkeys-lru` any such keys. `none` refuses the write.
+  eviction: volatile-lru
+
+# Fault injection.
 chaos:
-  enabled: true        # allow the commands that disturb the links between nodes (default: false)
+  # Allow the commands that disturb the links between nodes.
+  enabled: true
 
-restart: on-crash      # start a node again when it crashes; or never
+# HTTP gateway. There is none unless `http` is set.
+gateway:
+  # Address of the HTTP gateway. `auto` is base_port + 80, or a free port with `base_port: auto`. An
+  # address that other hosts can reach needs `gateway.tls`.
+  http: 127.0.0.1:7480
+  # Adding and removing nodes over HTTP. `token`: needs the token that `up` prints. `open`: needs no
+  # token. `off`: disabled.
+  node_routes: token

@@ -1,4 +1,4 @@
-"""The generated parts of docs/configuration.md and docs/cli.md, from the code that enforces them.
+"""Generates the project's cluster.yaml, and parts of docs/configuration.md and docs/cli.md.
 
     .venv/bin/python -m orchestrator.cli.reference
 
@@ -13,6 +13,8 @@ from pathlib import Path
 from typing import Any
 
 from ..admin.selectors import HELP
+from ..hosting.config import FILE_NAME
+from ..hosting.config.example import example
 from ..hosting.config.schema import schema
 from .console import PROGRAM
 from .dispatch import build_parser, describe, find_command
@@ -134,7 +136,8 @@ PAGES = {"configuration.md": configuration, "cli.md": commands}
 
 
 def main() -> int:
-    """Write the generated parts of all pages."""
+    """Write the generated parts of all pages, and cluster.yaml."""
+    (DOCS.parent / FILE_NAME).write_text(example(), encoding="utf-8")
     for name, generate in PAGES.items():
         path = DOCS / name
         path.write_text(fill(path.read_text(encoding="utf-8"), generate()), encoding="utf-8")

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from orchestrator.cli import main
-from orchestrator.cli.commands import init
 from orchestrator.hosting.config import FILE_NAME
+from orchestrator.hosting.config.example import example
 from raftcache.client import Client, Set
 
 from .shell import Shell
@@ -24,9 +24,7 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
 
 
 def test_the_file_that_is_written_is_that_of_the_project() -> None:
-    written = Path(init.__file__).with_name(FILE_NAME).read_text()
-
-    assert written == (ROOT / FILE_NAME).read_text(), f"cp {FILE_NAME} orchestrator/cli/commands/"
+    assert example() == (ROOT / FILE_NAME).read_text(), "python -m orchestrator.cli.reference"
 
 
 def test_init_writes_a_file_once(

@@ -1,10 +1,10 @@
 """`init`: writes a cluster.yaml with comments."""
 
-from importlib.resources import files
 from pathlib import Path
 
 from ...errors import EXIT_OK, BadConfiguration
 from ...hosting.config import FILE_NAME
+from ...hosting.config.example import example
 from ..command import Call, argument, command
 from ..console import localised
 
@@ -29,7 +29,7 @@ def write_cluster_file(folder: Path, *, force: bool = False) -> Path:
         BadConfiguration: there is one, or the folder is not writable.
     """
     path = folder / FILE_NAME
-    text = localised(files(__package__).joinpath(FILE_NAME).read_text(encoding="utf-8"))
+    text = localised(example())
     try:
         with path.open("w" if force else "x", encoding="utf-8") as file:
             file.write(text)

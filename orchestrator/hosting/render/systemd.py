@@ -93,7 +93,7 @@ def render_systemd(spec: Spec) -> dict[str, str]:
     if not spec.hosts:
         raise BadConfiguration(
             "the names of the hosts are missing",
-            hint="--hosts n1.example,n2.example,n3.example   or the key `hosts` in cluster.yaml",
+            hint="--hosts n1.example,n2.example,n3.example   or set `hosts` in cluster.yaml",
         )
     arguments = node_arguments(
         spec,

@@ -1,0 +1,39 @@
+"""Makes the cluster.yaml that `init` writes, with the description of each setting as a comment."""
+
+import textwrap
+
+from .spec import GATEWAY_OFFSET, SECTIONS, Spec
+from .table import SETTINGS
+
+_HEAD = """\
+# A cluster for trying things out: `bin/cluster up` starts it, `bin/cluster check` checks this file.
+# All settings are optional. These are the defaults, except for `gateway` and `chaos`.
+# docs/configuration.md lists all settings with their allowed values. `bin/cluster --help` ends with
+# the place of the documentation.
+"""
+_SELDOM_NEEDED = ("host", "raft.detect_disconnects")
+_COLUMNS = 100
+
+
+def example() -> str:
+    """Return the text of the file."""
+    default = Spec()
+    assert default.base_port is not None
+    port = default.base_port + GATEWAY_OFFSET
+    spec = Spec(gateway_host=default.host, gateway_port=port, chaos_enabled=True)
+    text, section = _HEAD, ""
+    for name, row in SETTINGS.items():
+        if row.value(spec) is None or name in _SELDOM_NEEDED:
+            continue
+        if row.setting.section != section:
+            section = row.setting.section
+            text += f"\n{_comment(SECTIONS[section], '')}{section}:\n"
+        indent, gap = ("  ", "") if section else ("", "\n")
+        text += gap + _comment(row.setting.description, indent)
+        text += f"{indent}{name.rpartition('.')[2]}: {row.text(spec)}\n"
+    return text
+
+
+def _comment(text: str, indent: str) -> str:
+    prefix = f"{indent}# "
+    return textwrap.fill(text, _COLUMNS, initial_indent=prefix, subsequent_indent=prefix) + "\n"
