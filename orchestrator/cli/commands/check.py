@@ -127,8 +127,8 @@ def _check_history(call: Call, path: Path) -> int:
 def run_schema(call: Call) -> int:
     """Print the JSON Schema of cluster.yaml.
 
-    Editors use it to complete keys, show their meaning and underline mistakes. Rules about several
-    keys together are only known to `check` and `up`.
+    Editors use it to complete settings, show their meaning and underline mistakes. Rules about
+    several settings together are only known to `check` and `up`.
 
     Examples:
         bin/cluster schema > cluster.schema.json
