@@ -1,36 +1,25 @@
 """The asyncio client. It sends concurrent calls in batches and numbers writes in a session."""
 
 import asyncio
-import contextlib
+from functools import partial
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
-from ..errors import (
-    BadRequest,
-    Conflict,
-    IndefiniteError,
-    RequestError,
-    SessionExpired,
-    StaleSeq,
-    TooLarge,
-    Unreachable,
-    Unsupported,
-)
+from ..errors import TooLarge
 from .async_commands import AsyncCommands
-from .async_keepalive import AsyncSessionKeepalive
 from .async_watch import AsyncWatch
 from .client_base import ClientBase, Endpoints, Folder
+from .connections.async_session import AsyncSessionManager
 from .connections.async_transport import AsyncTransport
 from .connections.batching import BatchQueue
+from .connections.session_manager import Cleanup
 from .discovery import local_arguments
 from .fixture_client import local_client
-from .requests import codec, routing, specs
-from .requests.clock import now_ms
-from .requests.codec import Fields
+from .requests import codec
 from .requests.routing import Kind
-from .requests.sessions import TTL_S, OpenBackoff, Session, State
-from .requests.specs import RequestSpec, Results
+from .requests.sessions import TTL_S, Session
+from .requests.specs import RequestSpec
 from .requests.steps import Changed, Steps
 from .requests.values import AnyCodec, Codec, CodecName, StrCodec, Text, V
 from .watch import Cursor
@@ -44,9 +33,6 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _CLOSED = "this AsyncClient is closed; an `async with` block opens it again"
-_CLOSE_SESSION_MS = 500
-_RECHECK_S = 0.005
-_CLEAR_AGAIN_S = 0.05
 
 
 class AsyncClient(AsyncCommands[V], ClientBase[V]):
@@ -62,7 +48,7 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
     client that was closed opens again in ``async with``.
     """
 
-    _session: Session | None = None
+    _sessions: AsyncSessionManager
 
     @overload
     def __init__(
@@ -103,15 +89,11 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
 
     def _connect(self) -> None:
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._session = None
         self._transport = AsyncTransport(self._routing)
         self._queues: dict[Kind, BatchQueue] = {}
-        self._backoff = OpenBackoff()
-        self._opening: asyncio.Task[None] | None = None
-        self._keepalive = AsyncSessionKeepalive(self._transport, self._listeners)
-        self._clearing: dict[asyncio.Task[None], tuple[Session, RequestSpec[Results]]] = {}
-        self._unfinished: list[tuple[Session, RequestSpec[Results]]] = []
-        """What the tasks of a closed event loop had still to clear."""
+        self._sessions = AsyncSessionManager(
+            self._transport, self._listeners, self._ttl_ms, exactly_once=self._exactly_once
+        )
 
     @overload
     @classmethod
@@ -180,14 +162,10 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
             Unsupported: The client was created with ``exactly_once=False``, or the cluster does not
                 support sessions yet.
         """
-        if not self._exactly_once:
-            raise Unsupported("this client was made with exactly_once=False: it has no session")
-        self._notice_fork()
-        self._backoff.retry_at_ms = 0
-        session = await self._live_session(self._deadline_ms(timeout))
-        if session is None:
-            raise Unsupported("the cluster knows no sessions: all of its nodes must be upgraded")
-        return session
+        if self._is_closing:
+            raise ValueError(_CLOSED)
+        self._own_loop()
+        return await self._sessions.require(self._transport, self._deadline_ms(timeout))
 
     async def close(self) -> None:
         """End the session and close all connections. Closing a client twice has no effect.
@@ -204,15 +182,9 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
         for watch in [*self._watches]:
             watch.close()
         tasks = [task for queue in self._queues.values() for task in queue.close()]
-        tasks += self._keepalive.stop()
-        tasks += self._clearing
-        for task in self._clearing:
-            task.cancel()  # the cluster deletes the keys when the session ends
-        session, self._session = self._session, None
+        tasks += self._sessions.stop()
         try:
-            if session is not None and not session.ended:
-                session.ended = True
-                await self._close_session(session)
+            await self._sessions.close(self._transport)
         finally:
             self._transport.close()
             await asyncio.gather(*tasks, return_exceptions=True)
@@ -243,19 +215,19 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
         if spec.joins and self._coalesce:
             queue = self._queues.get(spec.kind)
             if queue is None:
-                queue = self._queues[spec.kind] = BatchQueue(loop, spec.kind, self._send)
+                send = partial(self._sessions.send, self._transport)
+                queue = self._queues[spec.kind] = BatchQueue(loop, spec.kind, send)
             try:
                 reply = await queue.submit(spec, deadline_ms)
             except TooLarge:
                 if spec.kind is Kind.MUTATION:
                     raise
                 # The results of a batch together may have exceeded the size of a reply.
-                reply = await self._send(spec, deadline_ms)
-        else:
-            reply = await self._send(spec, deadline_ms)
-        if spec.kind is Kind.MUTATION:
-            codec.check_result_kept(reply)
-        return spec.read(reply)
+            else:
+                if spec.kind is Kind.MUTATION:
+                    codec.check_result_kept(reply)
+                return spec.read(reply)
+        return spec.read(await self._sessions.send(self._transport, spec, deadline_ms))
 
     async def _run(self, steps: Steps[T], timeout: float | None = None) -> T:
         """Perform the steps of a call and return its result."""
@@ -280,148 +252,28 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
         async with self.watch(step.key, prefix=step.prefix, from_rev=step.from_rev) as watch:
             return await watch.next(step.seconds)
 
-    async def _send(self, spec: RequestSpec[Any], deadline_ms: float) -> Fields:
-        """Send one request. Writes are numbered in the session."""
-        while spec.kind is Kind.MUTATION and self._exactly_once:
-            session = await self._live_session(deadline_ms)
-            if session is None:
-                break
-            await self._wait_for_numbers(session, len(spec.fields.get("ops", "1")), deadline_ms)
-            call = routing.Call(self._routing, Kind.ONCE, deadline_ms)
-            fields, numbers = codec.with_sequence_numbers(spec.fields, session)
-            try:
-                reply = await self._transport.perform(call, spec.op, fields)
-                codec.check_session_alive(fields, reply)
-            except (SessionExpired, StaleSeq):
-                self._on_expired(session)
-                # Rejected on the first attempt: the write had no effect, so repeat it in a new
-                # session. A number is stale if the cluster was replaced, and the new one has given
-                # the id of this session to another client.
-                if call.in_doubt:
-                    raise
-            else:
-                return reply
-            finally:
-                numbers.settle()
-        call = routing.Call(self._routing, spec.kind, deadline_ms, spec.pinned, spec.any_node)
-        return await self._transport.perform(call, spec.op, spec.fields)
-
-    async def _live_session(self, deadline_ms: float) -> Session | None:
-        """Return the session, opened if necessary; None if the cluster does not support them yet.
-
-        One task at a time opens a session, and it ends independently of the calls that wait for it.
-        An ``asyncio.Lock`` could stay locked if a signal handler raises an exception.
-        """
-        loop, started_ms = self._own_loop(), now_ms()
-        while self.state in (None, State.LOST):
-            if self._is_closing:
-                raise ValueError(_CLOSED)
-            now = now_ms()
-            if started_ms < self._backoff.retry_at_ms:
-                return None
-            if self._opening is None or self._opening.done():
-                self._opening = loop.create_task(self._open_session(deadline_ms))
-                await self._opening
-            elif now < deadline_ms:
-                await asyncio.wait([self._opening], timeout=(deadline_ms - now) / 1_000)
-            else:
-                raise Unreachable(
-                    "nothing was written, because no session could be opened before the deadline"
-                )
-        return self._session
-
-    async def _open_session(self, deadline_ms: float) -> None:
-        """Open a session, or record that the cluster does not support sessions yet.
-
-        If the reply is lost, a second session is opened. The unused one expires.
-        """
-        now = now_ms()
-        call = routing.Call(self._routing, Kind.READ, deadline_ms)
-        try:
-            reply = await self._transport.perform(call, "session_open", {"ttl_ms": self._ttl_ms})
-        except (Unsupported, BadRequest):
-            await asyncio.sleep(self._backoff.on_refusal(now_ms(), deadline_ms) / 1_000)
-            return
-        except IndefiniteError as error:
-            raise specs.no_session(error) from error
-        # If the reply took longer than the TTL, this session may have ended already.
-        session = Session(reply["session"], self._ttl_ms, now)
-        if self.state in (None, State.LOST) and not self._is_closing:
-            self._keepalive.keep(session)
-            self._session = session
-
-    def _clear(self, session: Session, spec: RequestSpec[Results]) -> None:
-        task = self._own_loop().create_task(self._clear_until_done(session, spec))
-        self._clearing[task] = session, spec
-
-        def on_end(ended: asyncio.Task[None]) -> None:
-            if ended.cancelled() and not self._is_closing:
-                return  # the loop ends, and the next one continues
-            self._clearing.pop(ended, None)
-            # Only an exception from a signal handler ends it early; then the keys still exist.
-            if not (self._is_closing or ended.exception() is None):
-                self._clear(session, spec)
-
-        task.add_done_callback(on_end)
-
-    async def _clear_until_done(self, session: Session, spec: RequestSpec[Results]) -> None:
-        """Try to delete keys until it succeeds or their session has ended."""
-        last = session.numbers.last
-        while session.state(now_ms()) is not State.LOST:
-            # The write that created the keys may still be in transit. The cluster rejects it once
-            # `ack` has passed its number.
-            is_settled = session.numbers.ack >= last
-            with contextlib.suppress(RequestError):
-                *_, deleted = await self._perform(spec, None)
-                if is_settled and isinstance(deleted, bool | Conflict):
-                    return
-            await asyncio.sleep(_CLEAR_AGAIN_S)
-
-    def _on_expired(self, session: Session) -> None:
-        """Record that a session has ended early."""
-        session.ended = True
-        if session is self._session:
-            self._keepalive.notify(session)
-
-    async def _wait_for_numbers(self, session: Session, count: int, deadline_ms: float) -> None:
-        """Wait until ``count`` writes can be numbered, if too many older ones are unanswered."""
-        while session.numbers.free < count:
-            if now_ms() >= deadline_ms:
-                raise specs.no_number()
-            await asyncio.sleep(_RECHECK_S)
-
-    async def _close_session(self, session: Session) -> None:
-        """Close the session at the cluster, which releases its locks at once."""
-        call = routing.Call(self._routing, Kind.READ, now_ms() + _CLOSE_SESSION_MS)
-        with contextlib.suppress(RequestError):  # then the session expires
-            await self._transport.perform(call, "session_close", {"session": session.id})
+    def _start_cleanup(self, cleanup: Cleanup) -> None:
+        self._own_loop()
+        self._sessions.start_cleanup(cleanup)
 
     def _own_loop(self) -> asyncio.AbstractEventLoop:
-        """Return the running event loop, which the client belongs to from now on."""
+        """Return the running event loop, which the client belongs to from now on.
+
+        If its previous loop was closed, the client connects anew and keeps its session.
+        """
         self._notice_fork()
         loop = asyncio.get_running_loop()
         if self._loop is loop:
             return loop
-        self._leave_closed_loop()
         if self._loop is not None:
-            raise RuntimeError("an AsyncClient belongs to one event loop: make one in each")
+            if not self._loop.is_closed():
+                raise RuntimeError("an AsyncClient belongs to one event loop: make one in each")
+            self._transport.abandon()
+            self._transport, self._queues = AsyncTransport(self._routing), {}
+            self._sessions.resume(self._transport)
         self._loop = loop
-        if self._session is not None:
-            self._keepalive.keep(self._session)
-        while self._unfinished:
-            self._clear(*self._unfinished.pop())
         return loop
 
     def _transport_of_loop(self) -> AsyncTransport:
         self._own_loop()
         return self._transport
-
-    def _leave_closed_loop(self) -> None:
-        """If the event loop of the client was closed, connect anew. The session stays."""
-        if self._loop is not None and self._loop.is_closed():
-            session, keepalive = self._session, self._keepalive
-            unfinished = [*self._unfinished, *self._clearing.values()]
-            self._transport.abandon()
-            self._connect()
-            keepalive.move_to(self._transport)
-            self._session, self._keepalive, self._unfinished = session, keepalive, unfinished

@@ -2,22 +2,21 @@
 
 import time
 import weakref
-from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
-from ..errors import Unsupported
 from .client_base import ClientBase, Endpoints, Folder
 from .commands import Commands
+from .connections.blocking_session import BlockingSessionManager, SessionKeepalive
 from .connections.blocking_transport import Interrupted
-from .connections.driver import Driver
 from .connections.driver_pool import DriverPool
+from .connections.session_manager import Cleanup
+from .connections.transport import Work
 from .connections.zmq_context import warn_of_dropped
 from .discovery import local_arguments
 from .fixture_client import local_client
-from .keepalive import SessionKeepalive
 from .requests.sessions import TTL_S, Session
-from .requests.specs import RequestSpec, Results
+from .requests.specs import RequestSpec
 from .requests.steps import Changed, Steps
 from .requests.values import AnyCodec, Codec, CodecName, StrCodec, Text, V
 from .resources import Closeable
@@ -98,9 +97,10 @@ class Client(Commands[V], ClientBase[V], Closeable):
         self._keepalive = SessionKeepalive(
             self._routing.endpoints, self._listeners, self._routing.key
         )
-        self._drivers = DriverPool(
-            self._routing, self._keepalive, exactly_once=self._exactly_once, ttl_ms=self._ttl_ms
+        self._sessions = BlockingSessionManager(
+            self._keepalive, self._ttl_ms, exactly_once=self._exactly_once
         )
+        self._drivers = DriverPool(self._routing, self._sessions)
         self._dropped = weakref.finalize(self, _drop, self._drivers, self._keepalive)
         self._dropped.atexit = False
 
@@ -169,10 +169,6 @@ class Client(Commands[V], ClientBase[V], Closeable):
             watch.close()
         return watch
 
-    @property
-    def _session(self) -> Session | None:
-        return self._drivers.session
-
     def session(self, *, timeout: float | None = None) -> Session:
         """Return the current session; open one if there is none.
 
@@ -180,13 +176,10 @@ class Client(Commands[V], ClientBase[V], Closeable):
             Unsupported: The client was created with ``exactly_once=False``, or the cluster does not
                 support sessions yet.
         """
-        if not self._exactly_once:
-            raise Unsupported("this client was made with exactly_once=False: it has no session")
         deadline_ms = self._deadline_ms(timeout)
-        session = self._do(lambda driver: driver.open_session(deadline_ms), deadline_ms)
-        if session is None:
-            raise Unsupported("the cluster knows no sessions: all of its nodes must be upgraded")
-        return session
+        return self._do(
+            lambda transport: self._sessions.require(transport, deadline_ms), deadline_ms
+        )
 
     def close(self) -> None:
         """End the session and close all connections. Closing a client twice has no effect.
@@ -208,12 +201,14 @@ class Client(Commands[V], ClientBase[V], Closeable):
     def _perform(self, spec: RequestSpec[T], timeout: float | None) -> T:
         """Send one request and return the result of its method."""
         deadline_ms = self._deadline_ms(timeout)
-        reply = self._do(lambda driver: driver.perform(spec, deadline_ms), deadline_ms)
+        reply = self._do(
+            lambda transport: self._sessions.send(transport, spec, deadline_ms), deadline_ms
+        )
         return spec.read(reply)
 
-    def _clear(self, session: Session, spec: RequestSpec[Results]) -> None:
+    def _start_cleanup(self, cleanup: Cleanup) -> None:
         self._notice_fork()
-        self._drivers.clear(session, spec)
+        self._drivers.start_cleanup(cleanup)
 
     def _run(self, steps: Steps[T], timeout: float | None = None) -> T:
         """Perform the steps of a call and return its result."""
@@ -238,8 +233,8 @@ class Client(Commands[V], ClientBase[V], Closeable):
         with self.watch(step.key, prefix=step.prefix, from_rev=step.from_rev) as watch:
             return watch.next(step.seconds)
 
-    def _do(self, work: Callable[[Driver], T], deadline_ms: float) -> T:
-        """Run a function with a driver. Signal handlers can interrupt the wait."""
+    def _do(self, work: Work[T], deadline_ms: float) -> T:
+        """Run a coroutine function in a driver. Signal handlers can interrupt the wait."""
         self._check_usable()
         try:
             return self._drivers.do(work, deadline_ms)

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any, Generic, Literal, TypeAlias, TypedDict, TypeVar
 
 from .client_key import find_key
+from .connections.session_manager import Cleanup, SessionManager
 from .forks import RenewedAfterFork
 from .requests import specs
 from .requests.clock import left, now_ms
@@ -57,6 +58,8 @@ class AsyncCodecOptions(CodecOptions[C], Generic[C], total=False):
 
 class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
     """A client without its connections."""
+
+    _sessions: SessionManager
 
     def __init__(
         self,
@@ -128,7 +131,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
 
     @property
     def _session(self) -> Session | None:
-        raise NotImplementedError
+        return self._sessions.current
 
     @property
     def state(self) -> State | None:
@@ -139,6 +142,9 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
 
     def _clear(self, session: Session, spec: specs.RequestSpec[specs.Results]) -> None:
         """Delete keys of the session in the background, for recipes that could not delete them."""
+        self._start_cleanup(Cleanup(session, spec, session.numbers.last))
+
+    def _start_cleanup(self, cleanup: Cleanup) -> None:
         raise NotImplementedError
 
     def _deadline_ms(self, timeout: float | None) -> float:

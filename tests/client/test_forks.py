@@ -239,7 +239,7 @@ def test_locks_that_another_thread_holds_during_the_fork_do_not_block_the_child(
         client.incr("n")
 
         def hold():
-            with forks.process_lock(), client._drivers._session._numbering:
+            with forks.process_lock(), client._sessions._numbering:
                 is_locked.set()
                 is_over.wait()
 

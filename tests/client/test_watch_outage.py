@@ -3,7 +3,7 @@
 import pytest
 
 from raftcache.client import State
-from raftcache.client.keepalive import Notifications
+from raftcache.client.listeners import Notifications
 from raftcache.client.recipes import AsyncLock, Lock
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.sessions import Session, SessionListener

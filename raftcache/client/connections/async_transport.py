@@ -83,6 +83,10 @@ class AsyncTransport:
             for request_id, connection in sent.items():
                 connection.forget(request_id)
 
+    async def sleep(self, seconds: float) -> None:
+        """Wait for this many seconds."""
+        await asyncio.sleep(seconds)
+
     def _check_open(self, call: routing.Call) -> None:
         if self.closed:
             if call.in_doubt:

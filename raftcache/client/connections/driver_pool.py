@@ -6,34 +6,55 @@ time, and a driver that was taken from a pool would be lost.
 
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Final, TypeVar
 
-from ..keepalive import SessionKeepalive
+from ..requests.clock import now_ms
 from ..requests.routing import Routing
-from ..requests.sessions import Session
-from ..requests.specs import RequestSpec, Results
-from .driver import Driver
-from .shared_session import SharedSession
+from .blocking_transport import BlockingTransport, Interrupted
+from .session_manager import Cleanup, SessionManager
 from .threads import get_ident, is_main_thread
+from .transport import BlockingAdapter, Work, run_blocking
+from .worker import Worker
 
 T = TypeVar("T")
 
 DRIVERS_MAX: Final = 64
 """How many threads can call at the same time before one waits for another. Larger: during an outage
 a busy program opens more connections, each with threads of libzmq."""
+_CLEANUP_MS: Final = 250
+"""The timeout of an attempt to delete keys in the background, because other calls wait for it."""
+_CLEANUP_AGAIN_S: Final = 0.25
+
+
+class Driver:
+    """A worker and its connections, for the calls of one thread at a time.
+
+    Only the worker uses the connections, so that no exception in another thread can leave them in
+    an inconsistent state.
+    """
+
+    def __init__(
+        self, routing: Routing, on_idle: Callable[[], float | None] = lambda: None
+    ) -> None:
+        self.worker = worker = Worker("raftcache-calls", on_idle)
+        self.connections = BlockingTransport(routing, lambda: worker.is_wanted)
+        self.transport = BlockingAdapter(self.connections)
+
+    def stop(self, *, wait: bool = True) -> None:
+        """End the current call and the thread, and close the connections."""
+        self.worker.stop(self.connections.close, wait=wait)
 
 
 class DriverPool:
     """Runs calls, each in a driver that is idle."""
 
-    def __init__(
-        self, routing: Routing, keepalive: SessionKeepalive, *, exactly_once: bool, ttl_ms: int
-    ) -> None:
+    def __init__(self, routing: Routing, sessions: SessionManager) -> None:
         self._routing = routing
-        self._session = SharedSession(keepalive, ttl_ms)
-        self._exactly_once = exactly_once
-        self._main = Driver(routing, self._session, exactly_once=exactly_once)
+        self._sessions = sessions
+        self._cleanups: deque[Cleanup] = deque()
+        self._main = Driver(routing, self._clean_up)
         """For the main thread, for work in the background, and for calls beyond the maximum."""
         self._others: list[Driver] = []
         self._idle: deque[Driver] = deque()
@@ -41,13 +62,8 @@ class DriverPool:
         """The threads that run a call at present."""
         self._is_closing = False
 
-    @property
-    def session(self) -> Session | None:
-        """The current session of the client."""
-        return self._session.current
-
-    def do(self, work: Callable[[Driver], T], deadline_ms: float) -> T:
-        """Run a function with a driver and return its result.
+    def do(self, work: Work[T], deadline_ms: float) -> T:
+        """Run a coroutine function with the transport of a driver and return its result.
 
         ``work`` must keep the deadline itself.
 
@@ -65,28 +81,50 @@ class DriverPool:
             if driver is not self._main:
                 self._idle.append(driver)
 
-    def clear(self, session: Session, spec: RequestSpec[Results]) -> None:
-        """Delete keys of a session in the background, as :meth:`Driver.clear` does."""
-        self._main.clear(session, spec)
+    def start_cleanup(self, cleanup: Cleanup) -> None:
+        """Delete keys in the background, until it succeeds or their session has ended."""
+        self._cleanups.append(cleanup)
+        self._main.worker.submit(lambda: None)  # the keys are deleted when the worker is idle
 
     def close(self) -> None:
         """End all calls, then the session, and close all connections."""
         self._stop_others()
         for driver in [*self._others]:
-            driver.worker.stop(driver.drop)
-        if self._session.current is not None:
+            driver.stop()
+        if self._sessions.current is not None:
             self._main.worker.submit(lambda: None)  # so that its thread ends the session
-        self._main.worker.stop(self._main.close)
+        self._main.worker.stop(self._close_main)
 
     def drop(self) -> None:
         """Close all connections without ending the session, which expires, and do not wait."""
         self._stop_others()
-        self._main.worker.stop(self._main.drop, wait=False)
+        self._main.stop(wait=False)
 
     def _stop_others(self) -> None:
         self._is_closing = True
         for driver in [*self._others]:
-            driver.worker.stop(driver.drop, wait=False)
+            driver.stop(wait=False)
+
+    def _close_main(self) -> None:
+        try:
+            if self._sessions.current is not None:
+                with suppress(Interrupted):  # then the session expires
+                    run_blocking(self._sessions.close(self._main.transport))
+        finally:
+            self._main.connections.close()
+
+    def _clean_up(self) -> float | None:
+        """Delete pending keys; return the seconds until the next attempt."""
+        transport, cleanups = self._main.transport, self._cleanups
+        while cleanups:
+            attempt = self._sessions.clean_up(transport, cleanups[0], now_ms() + _CLEANUP_MS)
+            try:
+                if not run_blocking(attempt):
+                    return _CLEANUP_AGAIN_S
+            except Interrupted:
+                return None  # the client is being closed
+            cleanups.popleft()
+        return None
 
     def _take(self) -> Driver:
         """Return an idle driver, or a new one."""
@@ -96,17 +134,16 @@ class DriverPool:
             if len(self._others) >= DRIVERS_MAX:
                 return self._main
         known = self._routing
-        routing = Routing(known.endpoints, leader=known.leader, key=known.key)
-        driver = Driver(routing, self._session, exactly_once=self._exactly_once)
+        driver = Driver(Routing(known.endpoints, leader=known.leader, key=known.key))
         self._others.append(driver)
         if self._is_closing:  # another thread closed the client and may have missed this driver
-            driver.worker.stop(driver.drop)
+            driver.stop()
         return driver
 
-    def _perform(self, work: Callable[[Driver], T], driver: Driver) -> T:
+    def _perform(self, work: Work[T], driver: Driver) -> T:
         ident = get_ident()
         self._callees.add(ident)
         try:
-            return work(driver)
+            return run_blocking(work(driver.transport))
         finally:
             self._callees.discard(ident)

@@ -1,0 +1,139 @@
+"""The session of a blocking client: the locks around it, and the thread that renews it.
+
+Renewals have their own thread and connections, so that neither calls nor listeners delay them. The
+thread starts with the first session and holds no reference to the client.
+"""
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Final
+
+from ...errors import RequestError
+from ..client_key import ClientKey
+from ..listeners import Notifications, logger
+from ..requests.sessions import Listener, Session, State
+from .background import BackgroundTransport
+from .blocking_transport import Interrupted
+from .session_manager import SessionManager, renew
+from .threads import allocate_lock, sleep
+from .transport import BlockingAdapter, Transport, run_blocking
+from .worker import Worker
+
+_CHECK_S: Final = 0.1
+"""How often a thread that waits for another one checks whether its call was cancelled."""
+_LISTENER_RETRY_S: Final = 0.25
+
+
+class BlockingSessionManager(SessionManager):
+    """A session that the threads of a client share.
+
+    It is used only in threads in which no signal handler runs (:mod:`.worker`), because an
+    exception there could leave a lock locked.
+    """
+
+    def __init__(self, keepalive: "SessionKeepalive", ttl_ms: int, *, exactly_once: bool) -> None:
+        super().__init__(ttl_ms, exactly_once=exactly_once)
+        self._keepalive = keepalive
+        self._opening = allocate_lock()
+        self._numbering = allocate_lock()
+
+    async def _open_or_wait(self, transport: Transport, deadline_ms: float) -> None:
+        if not self._opening.acquire(True, _CHECK_S):
+            await transport.sleep(0)  # raises if the call was cancelled
+            return
+        try:
+            await self._open(transport, deadline_ms)
+        finally:
+            self._opening.release()
+
+    def _use(self, session: Session) -> None:
+        self.current = session
+        self._keepalive.keep(session)
+
+    def _notify(self) -> None:
+        self._keepalive.check()
+
+
+class SessionKeepalive(BackgroundTransport):
+    """Renews the current session and calls ``listeners`` at each change of its state."""
+
+    def __init__(
+        self, endpoints: Sequence[str], listeners: list[Listener], key: ClientKey | None = None
+    ) -> None:
+        super().__init__("raftcache-session", endpoints, key)
+        self._listeners = listeners
+        self._session: Session | None = None
+        outage = self.routing.nodes.watch_outage
+        outage.on_change = self._notify  # in the thread of the watch: this one may be renewing
+        self._notifications = Notifications(listeners, outage)
+        self._notifying = allocate_lock()
+        self._listener_workers: dict[int, Worker] = {}
+        """One thread per listener, by the listener's id, so that a slow listener delays no
+        other."""
+
+    def keep(self, session: Session) -> None:
+        """Keep this session alive instead of the previous one."""
+        self._session = session
+        self.check()
+
+    def check(self) -> None:
+        """Check the session at once, because another thread has learned that it has changed."""
+        self.worker.submit(lambda: None)
+
+    def close(self, *, wait: bool = True) -> None:
+        """Stop the threads and close the connections; again this has no effect.
+
+        This does not wait for a running listener, because the listener itself may have called it.
+        """
+        for worker in [*self._listener_workers.values()]:
+            worker.stop(lambda: None, wait=False)
+        super().close(wait=wait)
+
+    def _on_idle(self) -> float | None:
+        """Notify the listeners and renew the session; return the seconds until the next step."""
+        session = self._session
+        if session is None:
+            return None
+        self._notify()
+        if session.ended:
+            return None
+        try:
+            return run_blocking(renew(BlockingAdapter(self), session))
+        except Interrupted:
+            return None  # it is being closed
+
+    def _notify(self) -> None:
+        with self._notifying:
+            calls = [] if self.is_closed else self._notifications.due(self._session)
+            if calls:
+                self._stop_removed_listeners()
+            for listener, state in calls:
+                workers = self._listener_workers
+                worker = workers.setdefault(id(listener), Worker("raftcache-listener"))
+                worker.submit(partial(_notify_until_done, worker, listener, state))
+
+    def _stop_removed_listeners(self) -> None:
+        for known in self._listener_workers.keys() - map(id, [*self._listeners]):
+            self._listener_workers.pop(known).stop(lambda: None, wait=False)
+
+
+def _notify_until_done(worker: Worker, listener: Listener, state: State) -> None:
+    """Call a listener, and repeat the call while the cluster cannot serve its requests.
+
+    A session is usually lost because the cluster is unreachable. A listener that writes its keys
+    again would then fail at first.
+    """
+    is_first = True
+    while worker.is_wanted:
+        try:
+            listener(state)
+        except RequestError as error:
+            if is_first:
+                logger().warning("a listener failed on %s and is called again: %s", state, error)
+            is_first = False
+            sleep(_LISTENER_RETRY_S)
+        except Exception:  # noqa: BLE001 - nobody else could log it
+            logger().exception("a listener failed on %s", state)
+            return
+        else:
+            return

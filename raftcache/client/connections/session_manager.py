@@ -1,0 +1,207 @@
+"""Opens, renews and closes the session of a client, and numbers its writes in it.
+
+Both clients run these coroutines (:mod:`.transport`). :mod:`.blocking_session` adds threads and
+locks, and :mod:`.async_session` adds tasks.
+"""
+
+from contextlib import AbstractContextManager, nullcontext, suppress
+from typing import Any, Final
+
+import msgspec
+
+from ...errors import (
+    BadRequest,
+    Conflict,
+    IndefiniteError,
+    RequestError,
+    SessionExpired,
+    StaleSeq,
+    Unreachable,
+    Unsupported,
+)
+from ..requests import codec
+from ..requests.clock import now_ms
+from ..requests.codec import Fields
+from ..requests.routing import Call, Kind
+from ..requests.sessions import AllocatedNumbers, OpenBackoff, Session, State
+from ..requests.specs import RequestSpec, Results
+from .transport import Transport
+
+_CLOSE_MS: Final = 500
+"""How long a client that is closed waits for the cluster to end its session."""
+_RENEW_AGAIN_S: Final = 0.05
+_NUMBER_AGAIN_S: Final = 0.005
+
+
+class Cleanup(msgspec.Struct, frozen=True):
+    """A batch that deletes keys of a session in the background, because a recipe could not."""
+
+    session: Session
+    spec: RequestSpec[Results]
+    last_number: int
+    """The last sequence number that a write of these keys can have."""
+
+
+class SessionManager:
+    """The current session of a client, and the calls that use it."""
+
+    _numbering: AbstractContextManager[object] = nullcontext()
+    """Guards the sequence numbers, if several threads use them."""
+
+    def __init__(self, ttl_ms: int, *, exactly_once: bool) -> None:
+        self.current: Session | None = None
+        self._ttl_ms = ttl_ms
+        self._exactly_once = exactly_once
+        self._backoff = OpenBackoff()
+
+    async def send(
+        self, transport: Transport, spec: RequestSpec[Any], deadline_ms: float
+    ) -> Fields:
+        """Send one call and return its successful reply.
+
+        Writes are numbered in the session and repeated until their outcome is known.
+        """
+        while spec.kind is Kind.MUTATION and self._exactly_once:
+            session = self._alive() or await self._await_session(transport, deadline_ms)
+            if session is None:
+                break
+            call = Call(transport.routing, Kind.ONCE, deadline_ms)
+            fields, numbers = await self._number(transport, session, spec.fields, deadline_ms)
+            try:
+                reply = await transport.perform(call, spec.op, fields)
+                codec.check_result_kept(reply)
+                codec.check_session_alive(fields, reply)
+            except (SessionExpired, StaleSeq):
+                session.ended = True
+                self._notify()
+                # Rejected on the first attempt: the write had no effect, so repeat it in a new
+                # session. A number is stale if the cluster was replaced, and the new one has given
+                # the id of this session to another client.
+                if call.in_doubt:
+                    raise
+            else:
+                return reply
+            finally:
+                with self._numbering:
+                    numbers.settle()
+        call = Call(transport.routing, spec.kind, deadline_ms, spec.pinned, spec.any_node)
+        return await transport.perform(call, spec.op, spec.fields)
+
+    async def require(self, transport: Transport, deadline_ms: float) -> Session:
+        """Return the session, opened if necessary, or raise Unsupported."""
+        if not self._exactly_once:
+            raise Unsupported("this client was made with exactly_once=False: it has no session")
+        self._backoff.retry_at_ms = 0
+        session = await self._await_session(transport, deadline_ms)
+        if session is None:
+            raise Unsupported(
+                "the cluster does not support sessions yet: all of its nodes must be started or"
+                " upgraded"
+            )
+        return session
+
+    async def clean_up(self, transport: Transport, cleanup: Cleanup, deadline_ms: float) -> bool:
+        """Try once to delete keys; return whether they are gone for good, or their session is."""
+        if cleanup.session.state(now_ms()) is State.LOST:
+            return True
+        # The write that created the keys may still be in transit. The cluster rejects it once `ack`
+        # has passed its number.
+        is_settled = cleanup.session.numbers.ack >= cleanup.last_number
+        try:
+            *_, deleted = (await self.send(transport, cleanup.spec, deadline_ms))["results"]
+        except RequestError:
+            return False
+        return is_settled and (deleted["ok"] or deleted["error"] == Conflict.code)
+
+    async def close(self, transport: Transport) -> None:
+        """End the session at the cluster, which releases its locks at once."""
+        session, self.current = self.current, None
+        if session is not None and not session.ended:
+            session.ended = True
+            call = Call(transport.routing, Kind.READ, now_ms() + _CLOSE_MS)
+            with suppress(RequestError):  # then the session expires
+                await transport.perform(call, "session_close", {"session": session.id})
+
+    def _alive(self) -> Session | None:
+        session = self.current
+        return None if session is None or session.state(now_ms()) is State.LOST else session
+
+    async def _await_session(self, transport: Transport, deadline_ms: float) -> Session | None:
+        """Return the session, opened if necessary; None if the cluster does not support them."""
+        started_ms = now_ms()
+        while (session := self._alive()) is None and started_ms >= self._backoff.retry_at_ms:
+            if now_ms() >= deadline_ms:
+                raise Unreachable(
+                    "nothing was written, because no session could be opened before the deadline"
+                )
+            await self._open_or_wait(transport, deadline_ms)
+        return session
+
+    async def _open(self, transport: Transport, deadline_ms: float) -> None:
+        """Try once to open a session, unless another call has just done so.
+
+        If the reply is lost, a second session is opened. The unused one expires.
+        """
+        sent_ms = now_ms()
+        if self._alive() or sent_ms < self._backoff.retry_at_ms:
+            return
+        call = Call(transport.routing, Kind.READ, deadline_ms)
+        try:
+            reply = await transport.perform(call, "session_open", {"ttl_ms": self._ttl_ms})
+        except (Unsupported, BadRequest):
+            await transport.sleep(self._backoff.on_refusal(now_ms(), deadline_ms) / 1_000)
+            return
+        except IndefiniteError as error:
+            raise Unreachable(
+                f"nothing was written, because no session could be opened: {error}"
+            ) from error
+        session = Session(reply["session"], self._ttl_ms, sent_ms)
+        # If the reply took longer than the TTL, this session may have ended already.
+        if session.state(now_ms()) is not State.LOST and not self._alive():
+            self._use(session)
+
+    async def _number(
+        self, transport: Transport, session: Session, fields: Fields, deadline_ms: float
+    ) -> tuple[Fields, AllocatedNumbers]:
+        """Number a write. If too many older ones are unanswered, wait for them."""
+        count = len(fields.get("ops", "1"))
+        while True:
+            with self._numbering:
+                if session.numbers.free >= count:
+                    return codec.with_sequence_numbers(fields, session)
+            if now_ms() >= deadline_ms:
+                raise Unreachable(
+                    "the write was not sent before the deadline, because too many older writes are"
+                    " unanswered"
+                )
+            await transport.sleep(_NUMBER_AGAIN_S)
+
+    async def _open_or_wait(self, transport: Transport, deadline_ms: float) -> None:
+        """Run :meth:`_open`. If another call is running it, wait for that one instead."""
+        raise NotImplementedError
+
+    def _use(self, session: Session) -> None:
+        """Make a new session the current one, and keep it alive with :func:`renew`."""
+        raise NotImplementedError
+
+    def _notify(self) -> None:
+        """Tell the listeners the state of the current session, unless they know it already."""
+        raise NotImplementedError
+
+
+async def renew(transport: Transport, session: Session) -> float:
+    """Renew a session if it is due; return the seconds until its state must be checked again."""
+    # The lease counts from here, not from the reply: the cluster may have renewed it already.
+    now = now_ms()
+    if now < session.renew_at_ms():
+        return (session.renew_at_ms() - now) / 1_000 + 0.001
+    call = Call(transport.routing, Kind.READ, session.next_change_ms(now))
+    try:
+        await transport.perform(call, "session_keepalive", {"session": session.id})
+    except SessionExpired:
+        session.ended = True
+    except RequestError:
+        return _RENEW_AGAIN_S
+    else:
+        session.renewed(now)
+    return 0

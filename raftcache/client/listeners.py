@@ -1,0 +1,78 @@
+"""Decides which states the listeners of a client receive, and calls them."""
+
+from typing import TYPE_CHECKING
+
+from .requests.clock import now_ms
+from .requests.sessions import Listener, Session, SessionListener, State
+from .requests.watch_outage import WatchOutage
+
+if TYPE_CHECKING:
+    import logging
+
+
+class StateChanges:
+    """Decides what listeners receive: every change of state, and the loss of every session."""
+
+    def __init__(self) -> None:
+        self._session: Session | None = None
+        self._last_state: State | None = None
+
+    def of(self, session: Session, state: State) -> list[State]:
+        """Return the states that listeners have not received yet."""
+        changes = []
+        if session is not self._session:
+            if self._last_state not in (None, State.LOST):
+                changes.append(State.LOST)  # the previous session
+            self._session, self._last_state = session, None
+        if state is not self._last_state:
+            changes.append(state)
+            self._last_state = state
+        return changes
+
+
+class Notifications:
+    """Combines the changes of the session with the outages of watches."""
+
+    def __init__(self, listeners: list[Listener], outage: WatchOutage) -> None:
+        self._listeners = listeners
+        self._outage = outage
+        self._changes = StateChanges()
+        self._had_outage = outage.is_active
+        self._last_state: State | None = None
+
+    def due(self, session: Session | None) -> list[tuple[Listener, State]]:
+        """Return the calls of listeners that are due, in order."""
+        has_outage = self._outage.is_active
+        state = None if session is None else session.state(now_ms())
+        of_session = [] if session is None or state is None else self._changes.of(session, state)
+        states = [one for one in of_session if not (has_outage and one is State.CONNECTED)]
+        if has_outage and not self._had_outage:
+            states.insert(0, State.SUSPENDED)
+        elif self._had_outage and not has_outage and state is not State.SUSPENDED:
+            states.append(State.CONNECTED)
+        self._had_outage = has_outage
+        combined = []
+        for one in states:
+            if one is State.LOST or one is not self._last_state:
+                combined.append(one)
+                self._last_state = one
+        return [
+            (listener, one)
+            for listener in [*self._listeners]
+            for one in (of_session if isinstance(listener, SessionListener) else combined)
+        ]
+
+
+def notify(listener: Listener, state: State) -> None:
+    """Call a listener and log any exception, because no caller could catch it."""
+    try:
+        listener(state)
+    except Exception:  # noqa: BLE001 - nobody else could log it
+        logger().exception("a listener failed on %s", state)
+
+
+def logger() -> "logging.Logger":
+    """Return the logger of the client."""
+    import logging  # noqa: PLC0415 - hardly ever needed, and slow to import
+
+    return logging.getLogger("raftcache.client")
