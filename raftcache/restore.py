@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from .errors import StorageError
-from .protocol.schema import SESSION_NUMBER_MAX
+from .operations import SESSION_NUMBER_MAX
 from .storage.snapshot_file import SnapshotReader
 from .storage.snapshot_format import SnapshotTime
 from .store.keyspace import Keyspace

@@ -184,7 +184,7 @@ class Commands(Generic[V]):
             WrongType: The value is not an integer.
             OutOfRange: The sum does not fit in a signed 64-bit integer.
         """
-        return self._write(Incr(key, by, ttl, fence), codec.sum_of, timeout)
+        return self._write(Incr(key, by, ttl, fence), codec.result_reader("incr"), timeout)
 
     def expire(
         self,
@@ -198,7 +198,7 @@ class Commands(Generic[V]):
 
         None removes the TTL. The value and the revision do not change.
         """
-        return self._write(Expire(key, ttl, fence), codec.found_of, timeout)
+        return self._write(Expire(key, ttl, fence), codec.result_reader("expire"), timeout)
 
     def batch(
         self, operations: Iterable[Operation], *, timeout: float | None = None

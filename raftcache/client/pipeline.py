@@ -14,7 +14,6 @@ from types import TracebackType
 from typing import Any, Final, Generic, Self, TypeVar
 
 from ..errors import DefiniteError, RequestError, TooLarge
-from .requests import codec as wire
 from .requests.records import Delete, Expire, Fence, Get, Incr, Operation, Outcome, Record, Set
 from .requests.specs import OPERATIONS_MAX, operations_of
 from .requests.values import Codec, Text, V
@@ -126,7 +125,7 @@ class _Collected(Generic[V]):
 
     def _add(self, operation: Operation, read: Callable[[Any], Any] | None = None) -> Deferred[Any]:
         [checked] = operations_of([operation])
-        fields = wire.operation_fields(checked, self._codec)  # raises if it cannot be encoded
+        fields = checked.fields(self._codec)  # raises if it cannot be encoded
         size = _OVERHEAD_BYTES + sum(len(one) for one in fields.values() if isinstance(one, bytes))
         deferred: Deferred[Any] = Deferred(read)
         self._commands.append((operation, deferred, size))

@@ -8,9 +8,9 @@ from datetime import timedelta
 from typing import Any, Final, Protocol
 
 from ..client import Client, Compare, Conflict, Incr
-from ..client.requests.codec import TTL_S_MAX
+from ..client.requests.records import TTL_S_MAX
 from ..errors import OutOfRange, WrongType
-from ..protocol.limits import KEY_BYTES_MAX
+from ..operations import KEY_BYTES_MAX
 from . import bulk
 from .connection import Connection, log, shared_connection
 

@@ -10,12 +10,12 @@ from typing import Annotated, Any, Final, cast
 import msgspec
 from msgspec import UNSET, Meta, UnsetType
 
+from ..operations import BATCH_OPS_MAX, AnyWire, BatchWire, Key, Sequence
 from ..store.commands import Batch, Get, IdempotentBatch, IdempotentCommand, Operation
 from ..store.commands import Set as SetCommand
 from ..store.records import pack_digests
 from .idempotency import digest_of
-from .limits import BATCH_OPS_MAX
-from .schema import UNDECODABLE, AnyWire, BatchWire, Key, Sequence
+from .schema import UNDECODABLE
 
 
 class PlainSet(msgspec.Struct, gc=False, tag_field="op", tag="set", forbid_unknown_fields=True):

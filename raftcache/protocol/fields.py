@@ -11,8 +11,9 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec import UNSET
 
-from .limits import BATCH_OPS_MAX, ID_BYTES_MAX, KEY_BYTES_MAX, FieldError, shown
-from .schema import UNDECODABLE, Base64, Scalar, decode_as
+from ..operations import BATCH_OPS_MAX, KEY_BYTES_MAX, Base64, Scalar
+from .limits import ID_BYTES_MAX, FieldError, shown
+from .schema import UNDECODABLE, decode_as
 
 _REVISION_DIGITS_MAX: Final = 19
 

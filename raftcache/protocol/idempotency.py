@@ -14,22 +14,20 @@ from zlib import crc32
 import msgspec
 from msgspec import UNSET
 
+from ..operations import AnyWire
 from ..store.commands import (
+    READS,
     Batch,
     Fenced,
-    Get,
     IdempotentBatch,
     IdempotentCommand,
     Mutation,
     Operation,
-    Range,
     Txn,
     Unnumbered,
 )
 from .limits import FieldError
-from .schema import AnyWire
 
-_READS = frozenset({Get, Range})
 _WHOLES = frozenset({Batch, IdempotentBatch, Txn})
 _encode = msgspec.msgpack.Encoder().encode
 
@@ -58,7 +56,7 @@ def with_sequence_in_batch(wire: AnyWire, batch: AnyWire, operation: Operation) 
     Raises:
         FieldError: The fields contradict each other.
     """
-    if type(operation) in _READS:
+    if type(operation) in READS:
         return operation
     if wire.seq is UNSET:
         _check_unnumbered(wire)

@@ -16,13 +16,12 @@ from ..errors import RaftCacheError
 from . import reads, session_commands, transactions, writes
 from .commands import (
     COMMAND_VERSION,
+    READS,
     Batch,
     CheckDigest,
     Compact,
-    Get,
     Query,
     RaiseVersion,
-    Range,
     RejectedOperation,
     ResizeHistory,
     UnknownCommands,
@@ -40,7 +39,6 @@ from .watch_events import EventFeed
 EXPIRED_MAX: Final = 1_000
 """How many keys one entry expires, which bounds its duration; part of command version 2."""
 
-_QUERIES: Final = frozenset({Get, Range})
 _DONE: Final = ExpireResult(found=True)
 """The result of the servers' own commands, which nobody reads."""
 
@@ -224,7 +222,7 @@ class StateMachine:
         if type(query) is Batch:
             assert not query.changes(), "a batch that changes something goes through the log"
         else:
-            assert type(query) in _QUERIES, "a command that changes something goes through the log"
+            assert type(query) in READS, "a command that changes something goes through the log"
         context.reply_budget, context.largest_bytes = context.limits.reply_bytes, 0
         context.is_query = True
         result: Result = context.handlers[type(query)](context, query)

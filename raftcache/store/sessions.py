@@ -38,9 +38,6 @@ from .session_replies import (
 WINDOW: Final = 1024
 """How far ``seq`` may lie above ``ack``."""
 
-SESSION_TTL_MS_MAX: Final = 24 * 60 * 60 * 1000
-"""The longest time to live of a session: a day."""
-
 SESSION_BYTES: Final = 512
 """The size of a session besides its saved replies."""
 ANSWER_OVERHEAD_BYTES: Final = 256

@@ -16,9 +16,9 @@ PLANS = RequestBuilder(BYTES)
         (PLANS.write(Set("k", "v", ttl=1.5), codec.mod_rev_of), "set", 1_500),
         (PLANS.write(Set("k", "v", ttl=0.0011), codec.mod_rev_of), "set", 1),
         (PLANS.write(Set("k", "v", ttl=3_153_600_000), codec.mod_rev_of), "set", 3_153_600_000_000),
-        (PLANS.write(Incr("k", 1, 30), codec.sum_of), "incr", 30_000),
-        (PLANS.write(Expire("k", 0.25), codec.found_of), "expire", 250),
-        (PLANS.write(Expire("k", None), codec.found_of), "expire", None),
+        (PLANS.write(Incr("k", 1, 30), codec.result_reader("incr")), "incr", 30_000),
+        (PLANS.write(Expire("k", 0.25), codec.result_reader("expire")), "expire", 250),
+        (PLANS.write(Expire("k", None), codec.result_reader("expire")), "expire", None),
     ],
 )
 def test_seconds_become_milliseconds(
@@ -32,14 +32,14 @@ def test_what_is_not_given_is_not_sent() -> None:
     write = PLANS.write(Set("k", "v"), codec.mod_rev_of)
 
     assert "ttl_ms" not in write.fields
-    assert "ttl_ms" not in PLANS.write(Incr("k", 1), codec.sum_of).fields
+    assert "ttl_ms" not in PLANS.write(Incr("k", 1), codec.result_reader("incr")).fields
 
 
 @pytest.mark.parametrize("ttl", [0, -1, 0.0001])
 def test_a_time_to_live_that_is_none_is_refused(ttl: float) -> None:
     for operation in (Set("k", "v", ttl=ttl), Incr("k", ttl=ttl), Expire("k", ttl)):
         with pytest.raises(ValueError, match="at least a millisecond"):
-            codec.operation_fields(operation, BYTES)
+            operation.fields(BYTES)
 
 
 @pytest.mark.parametrize(("ttl_ms", "ttl"), [(None, None), (0, 0.0), (1_500, 1.5)])
@@ -51,5 +51,5 @@ def test_what_is_left_is_told_in_seconds(ttl_ms: int | None, ttl: float | None) 
 
 
 def test_expire_tells_whether_there_is_such_a_key() -> None:
-    assert PLANS.write(Expire("k", 1), codec.found_of).read({"found": True}) is True
+    assert PLANS.write(Expire("k", 1), codec.result_reader("expire")).read({"found": True}) is True
     assert codec.outcomes_of([Expire("k", 1)], [{"ok": True, "found": False}], BYTES) == [False]

@@ -2,12 +2,7 @@
 
 import pytest
 
-from raftcache.gateway.http.urls import (
-    KEY_BYTES_MAX,
-    TTL_MS_MAX,
-)
-from raftcache.protocol import limits
-from raftcache.store import commands
+from raftcache.operations import TTL_MS_MAX
 from tests.client.fake_node import FakeNode
 
 from .harness import Running, Store
@@ -190,10 +185,6 @@ def test_an_empty_value_in_the_path_is_refused_with_the_way_to_write_one(gateway
         answer = gateway.ask("POST", target)
         assert answer.status == 400
         assert "PUT" in answer.error[0]
-
-
-def test_the_limits_of_a_key_are_those_of_the_protocol() -> None:
-    assert (KEY_BYTES_MAX, TTL_MS_MAX) == (limits.KEY_BYTES_MAX, commands.TTL_MS_MAX)
 
 
 def test_the_shortest_and_the_longest_key(gateway: Running) -> None:

@@ -48,6 +48,21 @@ def test_the_page_may_only_load_from_its_gateway_and_cannot_be_framed(gateway: R
     assert b"http" not in page.body, "it names no other server"
 
 
+def test_the_page_gets_the_kinds_of_operations_from_the_table(gateway: Running) -> None:
+    script = gateway.ask("GET", "/static/constants.js")
+    writes, background, _ = script.body.decode().splitlines()
+
+    assert script.headers["content-type"].startswith("text/javascript")
+    assert [op for op in ("get", "set", "session_open", "members") if f'"{op}"' in writes] == [
+        "set",
+        "session_open",
+    ]
+    assert [op for op in ("get", "watch", "members") if f'"{op}"' in background] == [
+        "watch",
+        "members",
+    ]
+
+
 def test_an_unchanged_file_is_not_sent_again(gateway: Running) -> None:
     tag = gateway.ask("GET", "/static/page.css").headers["etag"]
 

@@ -10,7 +10,7 @@ from decimal import Decimal
 import pytest
 
 from raftcache.client import Client, OverQuota, TooLarge
-from raftcache.client.requests.codec import TTL_S_MAX
+from raftcache.client.requests.records import TTL_S_MAX
 from raftcache.integrations.objects import seconds_of
 
 pytest_plugins = ["orchestrator.testing"]

@@ -8,7 +8,7 @@ from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import CALM
 from orchestrator.verification.simulation.world.calls import routing_id
 from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET
-from raftcache.protocol.requests import ADMIN_OPS
+from raftcache.operations import ADMIN_OPS
 from raftcache.protocol.schema import REQUEST_WIRES
 
 from .page import PAGE, Example, SessionIds, differences, examples, text

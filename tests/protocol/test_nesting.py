@@ -5,17 +5,13 @@ import sys
 import msgspec
 import pytest
 
-from raftcache.protocol import schema
+from raftcache.operations import OPERATIONS
 from raftcache.protocol.limits import Limits, Refused
 from raftcache.protocol.replies import ReplyHeader, encode_refused
 from raftcache.protocol.requests import decode_request
 
 MARK = "nested here"
-WIRES = [
-    wire
-    for wire in vars(schema).values()
-    if isinstance(wire, type) and issubclass(wire, schema.Wire) and wire.__struct_config__.tag
-]
+WIRES = [row.request for row in OPERATIONS.values()]
 NESTINGS = {
     msgspec.json: [(b"[", b"0", b"]"), (b'{"a":', b"0", b"}")],
     msgspec.msgpack: [(b"\x91", b"\x00", b""), (b"\x81\xa1a", b"\x00", b"")],

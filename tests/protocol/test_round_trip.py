@@ -5,6 +5,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from raftcache.operations import ADMIN_OPS
 from raftcache.protocol.limits import Limits, Refused
 from raftcache.protocol.replies import (
     Leader,
@@ -15,7 +16,7 @@ from raftcache.protocol.replies import (
     hash_fields,
     ping_fields,
 )
-from raftcache.protocol.requests import ADMIN_OPS, decode_request, request_frame, split_envelope
+from raftcache.protocol.requests import decode_request, request_frame, split_envelope
 from raftcache.store.commands import Get, Range, encode_commands
 from raftcache.store.machine import StateMachine
 

@@ -7,7 +7,7 @@ import pytest
 
 from raftcache import restore
 from raftcache.errors import StorageError
-from raftcache.protocol.schema import SESSION_NUMBER_MAX
+from raftcache.operations import SESSION_NUMBER_MAX
 from raftcache.restore import BASE_REVISION_MAX, REVISION_GAP, RestoredSnapshot, base_revision
 from raftcache.storage.files import OS_FILES
 from raftcache.storage.snapshot_export import read_export, write_snapshot

@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftcache.operations import SESSION_TTL_MS_MAX
 from raftcache.store.commands import (
     Batch,
     CloseSession,
@@ -39,7 +40,6 @@ from raftcache.store.results import (
     SessionResult,
     SetResult,
 )
-from raftcache.store.sessions import SESSION_TTL_MS_MAX
 
 from .snapshots import assert_same, rest_of, restored, slices_of
 

@@ -6,12 +6,11 @@ from typing import Any
 import msgspec
 
 from raftcache.histogram import BOUNDS_SECONDS
+from raftcache.operations import BACKGROUND_OPS
 
 from ...admin.observe.view import ClusterView
 
 _FORWARDED = "forwarded"
-_INTERNAL = frozenset({"status", "ping", "members", "hash"})
-"""Requests of tools such as this one."""
 
 
 class NodeRates(msgspec.Struct, frozen=True):
@@ -54,7 +53,7 @@ def _requests(metrics: Mapping[str, Any]) -> int:
     return sum(
         count
         for operation, result, count in metrics["requests"]
-        if operation not in _INTERNAL and result != _FORWARDED
+        if operation not in BACKGROUND_OPS and result != _FORWARDED
     )
 
 

@@ -1,13 +1,12 @@
 """Encodes requests and decodes replies, in MessagePack (docs/protocol.md).
 
 Decoding is lenient: unknown fields are ignored, unknown error codes are classified by ``applied``,
-and bytes that are not a reply give None instead of an exception. Only this module handles untyped
-fields (``Any``).
+and bytes that are not a reply give None instead of an exception.
 """
 
 from collections.abc import Callable, Iterable
 from operator import itemgetter
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias, TypeVar
 
 import msgspec
 
@@ -22,27 +21,25 @@ from ...errors import (
     TooLarge,
     Undecodable,
 )
+from ...operations import OPERATIONS, WRITE_OPS
 from .records import (
     NO_VALUE,
     Compare,
-    Delete,
     Event,
-    Expire,
-    Fence,
     Get,
-    Incr,
     Item,
     Member,
     Operation,
     Outcome,
     Page,
     Record,
-    Set,
     TxnResult,
     Written,
 )
 from .sessions import AllocatedNumbers, Session
-from .values import Codec, V, as_bytes, encoded, require_int
+from .values import Codec, V, as_bytes, encoded
+
+T = TypeVar("T")
 
 Fields: TypeAlias = dict[str, Any]
 """The fields of an operation or a reply, by name."""
@@ -53,8 +50,6 @@ FRAME_BYTES_MAX: Final = 64 * 1024 * 1024
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder()
 
-TTL_S_MAX: Final = 3_153_600_000
-"""The maximum time to live (docs/protocol.md)."""
 _HEADER = frozenset({"ok", "id", "node", "term", "leader", "store_rev", "error", "message"})
 
 
@@ -108,76 +103,12 @@ def error_of(reply: Fields) -> RequestError:
     return known(message, applied=applied, node=node if isinstance(node, str) else None, **extra)
 
 
-def operation_fields(operation: Operation, codec: Codec[Any]) -> Fields:
-    """Return the fields of an operation in the protocol; ``op`` is its name."""
-    key = as_bytes(operation.key)
-    fields: Fields
-    match operation:
-        case Set():
-            fields = {"op": "set", "key": key, "value": encoded(codec, operation.value)}
-            _add_options(fields, operation)
-            _add_conditions(fields, operation, codec)
-        case Get():
-            return {"op": "get", "key": key}
-        case Delete():
-            fields = {"op": "delete", "key": key}
-            _add_conditions(fields, operation, codec)
-        case Incr():
-            fields = {"op": "incr", "key": key, "by": require_int("by", operation.by)}
-            if operation.ttl is not None:
-                fields["ttl_ms"] = milliseconds(operation.ttl)
-        case Expire():
-            ttl_ms = None if operation.ttl is None else milliseconds(operation.ttl)
-            fields = {"op": "expire", "key": key, "ttl_ms": ttl_ms}
-    if operation.fence is not None:
-        add_fence(fields, operation.fence)
-    return fields
-
-
-def milliseconds(seconds: float) -> int:
-    """Convert a TTL to milliseconds."""
-    if not isinstance(seconds, int | float):
-        raise TypeError(f"ttl is {seconds!r}: it must be a number of seconds")
-    if not seconds <= TTL_S_MAX:  # also true for NaN
-        raise ValueError(f"ttl is {seconds} s: it must be at most {TTL_S_MAX:,} (100 years)")
-    found = round(seconds * 1_000)
-    if found < 1:
-        raise ValueError(f"ttl is {seconds} s: it must be at least a millisecond")
-    return found
-
-
 def compare_fields(compare: Compare, codec: Codec[Any]) -> Fields:
     """Return the fields of a transaction's condition."""
     if not isinstance(compare, Compare):
         raise TypeError(f"the conditions of a txn must be Compare objects, not {compare!r}")
     to = encoded(codec, compare.to) if compare.field == "value" else compare.to
     return {"key": as_bytes(compare.key), "field": compare.field, "cmp": compare.cmp, "to": to}
-
-
-def add_fence(fields: Fields, fence: Fence | None) -> None:
-    """Make a request conditional on a fence."""
-    if fence is None:
-        return
-    if not isinstance(fence, Fence):
-        raise TypeError(f"fence is {fence!r}: it must be a Fence, such as a lock's held.fence")
-    create_rev = require_int("create_rev", fence.create_rev)
-    fields["fence"] = {"key": as_bytes(fence.key), "create_rev": create_rev}
-
-
-def _add_options(fields: Fields, operation: Set) -> None:
-    if operation.ttl is not None:
-        fields["ttl_ms"] = milliseconds(operation.ttl)
-    if operation.sliding:
-        fields["sliding"] = True
-    if operation.bind:
-        fields["bind"] = True
-
-
-def _add_conditions(fields: Fields, operation: Set | Delete, codec: Codec[Any]) -> None:
-    if operation.if_mod_rev is not None:
-        fields["if_mod_rev"] = require_int("if_mod_rev", operation.if_mod_rev)
-    if operation.if_value is not None:
-        fields["if_value"] = encoded(codec, operation.if_value)
 
 
 def decoded(codec: Codec[V], key: bytes, stored: bytes) -> V:
@@ -202,27 +133,27 @@ def result_of(
     operation: Operation, reply: Fields, codec: Codec[V]
 ) -> Record[V] | int | bool | None:
     """Return the result of an operation, from its reply or from its part of a batch reply."""
-    match operation:
-        case Get():
-            return record_of(as_bytes(operation.key), reply, codec)
-        case Set():
-            return mod_rev_of(reply)
-        case Delete():
-            return deleted_of(reply)
-        case Incr():
-            return sum_of(reply)
-        case Expire():
-            return found_of(reply)
-
-
-mod_rev_of: Final[Callable[[Fields], int]] = itemgetter("mod_rev")
-sum_of: Final[Callable[[Fields], int]] = itemgetter("value")
-found_of: Final[Callable[[Fields], bool]] = itemgetter("found")
+    if isinstance(operation, Get):
+        return record_of(as_bytes(operation.key), reply, codec)
+    result: int | bool = _READERS[operation.op](reply)
+    return result
 
 
 def deleted_of(reply: Fields) -> bool:
     """Return whether a ``delete`` has found the key."""
     return bool(reply["deleted"])
+
+
+_READERS: Final[dict[str, Callable[[Fields], Any]]] = {
+    **{name: itemgetter(row.result) for name, row in OPERATIONS.items() if row.result},
+    "delete": deleted_of,
+}
+mod_rev_of: Final[Callable[[Fields], int]] = _READERS["set"]
+
+
+def result_reader(op: str) -> Callable[[Fields], T]:
+    """Return the function that takes the result of an operation from its reply."""
+    return _READERS[op]
 
 
 def outcomes_of(
@@ -358,10 +289,10 @@ def with_sequence_numbers(fields: Fields, session: Session) -> tuple[Fields, All
     if ops is None:
         allocated = session.numbers.allocate(1)
         return {**fields, "session": session.id, "seq": allocated.numbers[0], "ack": ack}, allocated
-    allocated = session.numbers.allocate(sum([operation["op"] != "get" for operation in ops]))
+    allocated = session.numbers.allocate(sum([operation["op"] in WRITE_OPS for operation in ops]))
     numbers = iter(allocated.numbers)
     sent = [
-        operation if operation["op"] == "get" else {**operation, "seq": next(numbers)}
+        {**operation, "seq": next(numbers)} if operation["op"] in WRITE_OPS else operation
         for operation in ops
     ]
     return {**fields, "ops": sent, "session": session.id, "ack": ack}, allocated

@@ -4,12 +4,15 @@ All are immutable. Keys are returned as bytes. Values are returned in the type t
 codec decodes to; the default is bytes.
 """
 
-from typing import Any, Final, Generic, Literal, TypeAlias
+from typing import Any, ClassVar, Final, Generic, Literal, TypeAlias
 
 import msgspec
 
 from ...errors import RequestError
-from .values import Text, V
+from ...operations import TTL_MS_MAX
+from .values import Codec, Text, V, as_bytes, encoded, require_int
+
+TTL_S_MAX: Final = TTL_MS_MAX // 1_000
 
 
 class Record(msgspec.Struct, Generic[V], frozen=True):
@@ -99,12 +102,18 @@ class Fence(msgspec.Struct, frozen=True):
 class Get(msgspec.Struct, frozen=True):
     """Read a key. The result is a :class:`Record`, or None if the key does not exist."""
 
+    op: ClassVar = "get"
     key: Text
+
+    def fields(self, _codec: Codec[Any]) -> dict[str, Any]:
+        """Return the fields of the request."""
+        return {"op": self.op, "key": as_bytes(self.key)}
 
 
 class Set(msgspec.Struct, frozen=True):
     """Write a key. The result is its new revision. The fields are those of :meth:`Client.set`."""
 
+    op: ClassVar = "set"
     key: Text
     value: Any
     if_mod_rev: int | None = None
@@ -116,35 +125,67 @@ class Set(msgspec.Struct, frozen=True):
     """The key is deleted when the session of the client ends."""
     fence: Fence | None = None
 
+    def fields(self, codec: Codec[Any]) -> dict[str, Any]:
+        """Return the fields of the request."""
+        key = as_bytes(self.key)
+        fields: dict[str, Any] = {"op": self.op, "key": key, "value": encoded(codec, self.value)}
+        if self.ttl is not None:
+            fields["ttl_ms"] = milliseconds(self.ttl)
+        if self.sliding:
+            fields["sliding"] = True
+        if self.bind:
+            fields["bind"] = True
+        return with_fence(_with_conditions(fields, self, codec), self.fence)
+
 
 class Delete(msgspec.Struct, frozen=True):
     """Delete a key. The result says whether it existed."""
 
+    op: ClassVar = "delete"
     key: Text
     if_mod_rev: int | None = None
     if_value: Any = None
     fence: Fence | None = None
 
+    def fields(self, codec: Codec[Any]) -> dict[str, Any]:
+        """Return the fields of the request."""
+        fields = {"op": self.op, "key": as_bytes(self.key)}
+        return with_fence(_with_conditions(fields, self, codec), self.fence)
+
 
 class Incr(msgspec.Struct, frozen=True):
     """Add ``by`` to an integer. The result is the sum. ``ttl`` applies only to a new key."""
 
+    op: ClassVar = "incr"
     key: Text
     by: int = 1
     ttl: float | None = None
     fence: Fence | None = None
 
+    def fields(self, _codec: Codec[Any]) -> dict[str, Any]:
+        """Return the fields of the request."""
+        fields = {"op": self.op, "key": as_bytes(self.key), "by": require_int("by", self.by)}
+        if self.ttl is not None:
+            fields["ttl_ms"] = milliseconds(self.ttl)
+        return with_fence(fields, self.fence)
+
 
 class Expire(msgspec.Struct, frozen=True):
     """Set the TTL of a key; None removes it. The result says whether the key exists."""
 
+    op: ClassVar = "expire"
     key: Text
     ttl: float | None
     fence: Fence | None = None
 
+    def fields(self, _codec: Codec[Any]) -> dict[str, Any]:
+        """Return the fields of the request."""
+        key, ttl_ms = as_bytes(self.key), None if self.ttl is None else milliseconds(self.ttl)
+        return with_fence({"op": self.op, "key": key, "ttl_ms": ttl_ms}, self.fence)
+
 
 Operation: TypeAlias = Get | Set | Delete | Incr | Expire
-"""An operation in a batch, a pipeline or a transaction."""
+"""An operation in a batch, a pipeline or a transaction. ``op`` is its name in the protocol."""
 
 Outcome: TypeAlias = Record[Any] | int | bool | RequestError | None
 """The outcome of one operation in :meth:`Client.batch`: its result, or the error object."""
@@ -174,3 +215,36 @@ class TxnResult(msgspec.Struct, frozen=True):
 
 NO_VALUE: Final = b""
 """The value of an item if only keys were requested."""
+
+
+def milliseconds(seconds: float) -> int:
+    """Convert a TTL to milliseconds."""
+    if not isinstance(seconds, int | float):
+        raise TypeError(f"ttl is {seconds!r}: it must be a number of seconds")
+    if not seconds <= TTL_S_MAX:  # also true for NaN
+        raise ValueError(f"ttl is {seconds} s: it must be at most {TTL_S_MAX:,} (100 years)")
+    found = round(seconds * 1_000)
+    if found < 1:
+        raise ValueError(f"ttl is {seconds} s: it must be at least a millisecond")
+    return found
+
+
+def with_fence(fields: dict[str, Any], fence: Fence | None) -> dict[str, Any]:
+    """Add a fence to the fields of a request, and return them."""
+    if fence is None:
+        return fields
+    if not isinstance(fence, Fence):
+        raise TypeError(f"fence is {fence!r}: it must be a Fence, such as a lock's held.fence")
+    create_rev = require_int("create_rev", fence.create_rev)
+    fields["fence"] = {"key": as_bytes(fence.key), "create_rev": create_rev}
+    return fields
+
+
+def _with_conditions(
+    fields: dict[str, Any], operation: Set | Delete, codec: Codec[Any]
+) -> dict[str, Any]:
+    if operation.if_mod_rev is not None:
+        fields["if_mod_rev"] = require_int("if_mod_rev", operation.if_mod_rev)
+    if operation.if_value is not None:
+        fields["if_value"] = encoded(codec, operation.if_value)
+    return fields

@@ -7,14 +7,15 @@ import math
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from operator import itemgetter
-from typing import Any, Final, Generic, TypeAlias, TypeVar
+from typing import Any, Final, Generic, TypeAlias, TypeVar, get_args
 
 import msgspec
 
 from ...errors import IndefiniteError, TooLarge, Unreachable
+from ...operations import BATCH_OPS_MAX, RANGE_LIMIT_DEFAULT, SESSION_TTL_MS_MAX, WRITE_OPS
 from . import codec as wire
 from .codec import Fields
-from .records import Compare, Fence, Get, Operation, Outcome, Page, TxnResult
+from .records import Compare, Fence, Operation, Outcome, Page, TxnResult, with_fence
 from .routing import ErrorReply, Kind, OkReply
 from .routing import Outcome as Settled
 from .values import Codec, Text, V, as_bytes
@@ -23,15 +24,13 @@ T = TypeVar("T")
 
 Results: TypeAlias = list[Outcome]
 
-PAGE_LIMIT: Final = 1_000
-OPERATIONS_MAX: Final = 1_000
-"""The maximum number of operations in a batch (docs/protocol.md)."""
-SESSION_TTL_MS_MAX: Final = 86_400_000
-"""The maximum TTL of a session (docs/protocol.md)."""
+PAGE_LIMIT: Final = RANGE_LIMIT_DEFAULT
+OPERATIONS_MAX: Final = BATCH_OPS_MAX
 TIMEOUT_S_MAX: Final = 2_000_000.0
 """The longest timeout, about three weeks. Its milliseconds fit in a 32-bit integer."""
 _TCP_ENDPOINT: Final = re.compile(r"tcp://[^\s:/]+:(\d{1,5})|tcp://\[[^\s/]+\]:(\d{1,5})")
 _PORT_MAX: Final = 65_535
+_NAMES: Final = [kind.__name__ for kind in get_args(Operation)]
 
 
 class RequestSpec(msgspec.Struct, Generic[T], frozen=True, gc=False):
@@ -78,8 +77,8 @@ class RequestBuilder(Generic[V]):
 
     def write(self, operation: Operation, read: Callable[[Fields], T]) -> RequestSpec[T]:
         """Build the request of an operation that changes a key."""
-        fields = wire.operation_fields(operation, self.codec)
-        return RequestSpec(fields["op"], fields, Kind.MUTATION, read, None, True)
+        fields = operation.fields(self.codec)
+        return RequestSpec(operation.op, fields, Kind.MUTATION, read, None, True)
 
     def batch(self, operations: Sequence[Operation]) -> RequestSpec[Results]:
         """Build a ``batch``. It counts as a read if it has only reads.
@@ -92,13 +91,12 @@ class RequestBuilder(Generic[V]):
                 f"a batch can have at most {OPERATIONS_MAX} operations, not {len(operations)}: use"
                 " a pipeline, which has no limit"
             )
-        only_reads = all(isinstance(operation, Get) for operation in operations)
 
         def outcomes(reply: Fields) -> Results:
             return wire.outcomes_of(operations, reply["results"], self.codec)
 
         fields: Fields = {"ops": self._all_fields(operations)}
-        return RequestSpec("batch", fields, Kind.READ if only_reads else Kind.MUTATION, outcomes)
+        return RequestSpec("batch", fields, _kind_of(operations), outcomes)
 
     def txn(
         self,
@@ -115,21 +113,21 @@ class RequestBuilder(Generic[V]):
             "then": self._all_fields(then),
             "else": self._all_fields(otherwise),
         }
-        wire.add_fence(fields, fence)
-        only_reads = all(isinstance(operation, Get) for operation in (*then, *otherwise))
+        with_fence(fields, fence)
 
         def read(reply: Fields) -> TxnResult:
             return wire.txn_of(then, otherwise, reply, self.codec)
 
-        return RequestSpec("txn", fields, Kind.READ if only_reads else Kind.MUTATION, read)
+        return RequestSpec("txn", fields, _kind_of([*then, *otherwise]), read)
 
     def delete_range(
         self, prefix: Text | None, *, start: Text | None, end: Text | None, fence: Fence | None
     ) -> RequestSpec[int]:
         """Build a ``delete_range``."""
-        fields = _range_fields(prefix, start, end)
-        wire.add_fence(fields, fence)
-        return RequestSpec("delete_range", fields, Kind.MUTATION, itemgetter("deleted"))
+        fields = with_fence(_range_fields(prefix, start, end), fence)
+        return RequestSpec(
+            "delete_range", fields, Kind.MUTATION, wire.result_reader("delete_range")
+        )
 
     def page(
         self,
@@ -164,7 +162,11 @@ class RequestBuilder(Generic[V]):
         return self.page(prefix, keys_only=keys_only, after=last, at_rev=at_rev)
 
     def _all_fields(self, operations: Sequence[Operation]) -> list[Fields]:
-        return [wire.operation_fields(operation, self.codec) for operation in operations]
+        return [operation.fields(self.codec) for operation in operations]
+
+
+def _kind_of(operations: Sequence[Operation]) -> Kind:
+    return Kind.MUTATION if any(one.op in WRITE_OPS for one in operations) else Kind.READ
 
 
 def operations_of(operations: Iterable[Operation]) -> list[Operation]:
@@ -179,7 +181,7 @@ def operations_of(operations: Iterable[Operation]) -> list[Operation]:
     for operation in found:
         if not isinstance(operation, Operation):
             raise TypeError(
-                f"{operation!r} is not an operation: use Get, Set, Delete, Incr or Expire"
+                f"{operation!r} is not an operation: use {', '.join(_NAMES[:-1])} or {_NAMES[-1]}"
             )
     return found
 

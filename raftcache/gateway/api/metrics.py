@@ -17,6 +17,7 @@ from prometheus_client.core import (
 from prometheus_client.registry import Collector
 
 from ...histogram import BOUNDS_SECONDS
+from ...operations import WRITE_OPS
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 Status = Mapping[str, Any]
@@ -111,11 +112,6 @@ _HISTOGRAMS: Final = (
     ),
 )
 
-_WRITES: Final = frozenset(
-    {"set", "delete", "delete_range", "incr", "expire", "batch", "txn", "session_open"}
-)
-"""Operations that propose log entries."""
-
 
 class NodesCollector(Collector):
     """Converts the status of each node, None for those that did not answer."""
@@ -195,7 +191,7 @@ class NodesCollector(Collector):
             failures = 0
             for operation, result, count in counts:
                 requests.add_metric([node, operation, result], count)
-                if operation in _WRITES and result not in {"ok", "forwarded", "conflict"}:
+                if operation in WRITE_OPS and result not in {"ok", "forwarded", "conflict"}:
                     failures += count
             failed.add_metric([node], failures)
         return requests, failed

@@ -18,16 +18,14 @@ from ...client import (
     RequestError,
 )
 from ...client import Set as ClientSet
+from ...operations import OPERATIONS, TTL_MS_MAX
 from ..http.json_text import (
     Key,
     Text,
     bytes_of,
     text_of,
 )
-from ..http.urls import (
-    REVISION_MAX,
-    TTL_MS_MAX,
-)
+from ..http.urls import REVISION_MAX
 
 Number: TypeAlias = Annotated[int, Meta(ge=-REVISION_MAX - 1, le=REVISION_MAX)]
 Revision: TypeAlias = Annotated[int, Meta(ge=0, le=REVISION_MAX)]
@@ -182,17 +180,9 @@ def _result(operation: AnyOperation, outcome: Any) -> Result:
     if isinstance(outcome, RequestError):
         mod_rev = outcome.extra.get("mod_rev", UNSET)
         return Result(ok=False, error=outcome.code, message=outcome.message, mod_rev=mod_rev)
-    match operation:
-        case GetKey():
-            return _read(outcome)
-        case SetKey():
-            return Result(ok=True, mod_rev=outcome)
-        case DeleteKey():
-            return Result(ok=True, deleted=outcome)
-        case IncrKey():
-            return Result(ok=True, value=outcome)
-        case ExpireKey():
-            return Result(ok=True, found=outcome)
+    if isinstance(operation, GetKey):
+        return _read(outcome)
+    return Result(ok=True, **{OPERATIONS[str(operation.__struct_config__.tag)].result: outcome})
 
 
 def _read(record: Record[bytes] | None) -> Result:

@@ -9,13 +9,8 @@ from http import HTTPStatus
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
+from ...operations import KEY_BYTES_MAX, TTL_MS_MAX
 from .responses import HttpError
-
-KEY_BYTES_MAX: Final = 1024
-"""The limit of the protocol."""
-
-TTL_MS_MAX: Final = 100 * 365 * 24 * 60 * 60 * 1_000
-"""The limit of the protocol: 100 years."""
 
 REVISION_MAX: Final = 2**63 - 1
 """The limit of the protocol."""

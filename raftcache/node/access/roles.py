@@ -1,7 +1,8 @@
 """What the roles of clients allow."""
 
 from ...key_files import ClientRole
-from ...protocol.requests import ADMIN_OPS, READ_OPS, Request
+from ...operations import OPERATIONS
+from ...protocol.requests import Request
 
 
 def refusal_of(request: Request, role: ClientRole | None) -> tuple[str, str] | None:
@@ -13,11 +14,12 @@ def refusal_of(request: Request, role: ClientRole | None) -> tuple[str, str] | N
         return None
     if role is None:
         return "unauthorized", "the credential of this client was revoked"
-    if request.op in ADMIN_OPS:
+    needed = OPERATIONS[request.op].role
+    if needed == "admin":
         return "forbidden", (
             f"`{request.op}` is for administration: use the node's admin socket, or a key with the"
             " role admin"
         )
-    if role != "write" and (request.is_mutation or request.op not in READ_OPS):
+    if role != "write" and (request.is_mutation or needed == "write"):
         return "forbidden", f"this client may only read: `{request.op}` needs the role write"
     return None

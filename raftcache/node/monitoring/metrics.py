@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 from ...histogram import Histogram
-from ...protocol.requests import DATA_OPS
+from ...operations import BACKGROUND_OPS, OPERATIONS
 from ...raft.messages import (
     AppendEntries,
     AppendEntriesResponse,
@@ -25,7 +25,7 @@ FORWARDED = "forwarded"
 
 Reply: TypeAlias = tuple[str, str, int]
 """Operation, result, and when the request arrived, in milliseconds."""
-_MEASURED_OPS: Final = DATA_OPS - {"watch"}
+_MEASURED_OPS: Final = OPERATIONS.keys() - BACKGROUND_OPS
 
 
 class NodeMetrics:

@@ -11,9 +11,10 @@
 
 import msgspec
 
+from ...operations import SESSION_TTL_MS_MAX
 from ..records import DIGEST_BYTES
 from ..session_replies import SavedReply, SavedReplyRange, Session, decode_answer, decode_run
-from ..sessions import SESSION_TTL_MS_MAX, WINDOW, Sessions
+from ..sessions import WINDOW, Sessions
 from .format import SessionRow, SessionRows
 
 ROW_BYTES = 56

@@ -1,10 +1,6 @@
 /* Calculates what the charts show from the `status` events of the nodes. */
 
-/* The upper bounds of the latency histogram, in seconds, as in raftcache/histogram.py. */
-export const BOUNDS = [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5];
-
-const WRITES = new Set(["set", "delete", "delete_range", "incr", "expire", "batch", "txn"]);
-const BACKGROUND = new Set(["status", "watch"]);
+import { BACKGROUND, BOUNDS, WRITES } from "./constants.js";
 
 /* Returns a point for each second: operations, latencies, lag, keys and memory. */
 export function measure(recording) {
