@@ -34,7 +34,7 @@ LOOP = "thread (0x1): MainThread;run (raftcache/node/loop.py:142);_turn (raftcac
         ("StateMachine.apply (raftcache/store/machine.py:150)", "apply"),
         ("encode_commands (raftcache/store/commands.py:230)", "encode"),
         ("Storage.append (raftcache/storage/wal.py:80)", "wal"),
-        ("Server.turn (raftcache/node/server.py:204)", "other"),
+        ("Server.apply_and_reply (raftcache/node/server.py:204)", "other"),
     ],
 )
 def test_the_innermost_frame_that_tells_decides(frames: str, kind: str) -> None:
@@ -45,7 +45,7 @@ def test_shares_are_those_of_the_loop_and_come_to_one() -> None:
     stacks = [
         f"{LOOP};Poller.poll (zmq/sugar/poll.py:106) 6",
         f"{LOOP};decode_request (raftcache/protocol/requests.py:95) 3",
-        f"{LOOP};Server.turn (raftcache/node/server.py:204) 1",
+        f"{LOOP};Server.apply_and_reply (raftcache/node/server.py:204) 1",
         "thread (0x2): wal;fdatasync (raftcache/storage/files.py:20) 90",
     ]
     told = shares(stacks)

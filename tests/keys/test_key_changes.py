@@ -14,7 +14,7 @@ from orchestrator.files import format_json
 from orchestrator.hosting.credentials.folder import KeyFolder, new_pair
 from raftcache.errors import KeyFileError
 from raftcache.key_files import TRUSTED_FILE, TrustedClient, read_node_keys, read_trusted
-from raftcache.node.access import key_watch
+from raftcache.node.access import access
 from raftcache.node.access.access import Access
 from raftcache.transport.curve import CLIENTS, PEERS
 from tests.file_changes import chmod, run_as, write
@@ -29,7 +29,7 @@ class Node:
         self.folder = KeyFolder.create(path, ["n1", "n2"])
         self.folder.add_client("web", "write")
         self._is_asleep, self._wake = queue.Queue(), threading.Semaphore(0)
-        monkeypatch.setattr(key_watch, "time", SimpleNamespace(sleep=self._sleep))
+        monkeypatch.setattr(access, "time", SimpleNamespace(sleep=self._sleep))
         self.access = Access(context, str(path), "n1", 0)
         self.peers, self.clients = Mock(key_problems=Mock(return_value=set())), Mock()
         self.access.set_sockets(self.peers, self.clients, None)

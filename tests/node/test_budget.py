@@ -8,15 +8,19 @@ from orchestrator.verification.simulation.profile import Profile
 from raftcache.node import server as server_module
 from raftcache.node.interfaces import Effects
 from raftcache.node.raft_driver import LONG_BYTES
-from raftcache.node.requests.work_limits import (
-    APPLY_STEPS,
-    ENTRY_WORK_MAX,
-    RANGE_WORK,
-    Budget,
-    work_of,
-)
+from raftcache.node.requests.log_entries import ENTRY_WORK_MAX
+from raftcache.node.requests.work_limits import APPLY_STEPS, Budget
 from raftcache.node.server import Server
-from raftcache.store.commands import Batch, Delete, DeleteRange, Get, Set, Txn, decode_commands
+from raftcache.store.commands import (
+    RANGE_WORK,
+    Batch,
+    Delete,
+    DeleteRange,
+    Get,
+    Set,
+    Txn,
+    decode_commands,
+)
 
 from .builders import counter, elected
 
@@ -27,7 +31,7 @@ TOGETHER = Profile(turn_us=(5_000, 5_000), delay_us=(100, 100))
 def turns_of(server: Server) -> list[tuple[int, int]]:
     """Return a list that gets, of each turn to come, the entries applied and the replies."""
     found: list[tuple[int, int]] = []
-    take_turn = server.turn
+    take_turn = server.apply_and_reply
 
     def turn() -> Effects:
         before = server.store.last_applied
@@ -35,7 +39,7 @@ def turns_of(server: Server) -> list[tuple[int, int]]:
         found.append((server.store.last_applied - before, len(effects.replies)))
         return effects
 
-    server.turn = turn  # type: ignore[method-assign]
+    server.apply_and_reply = turn  # type: ignore[method-assign]
     return found
 
 
@@ -136,7 +140,7 @@ def test_an_entry_holds_only_so_much_work() -> None:
 
     assert {call.outcome for call in calls} == {"ok"}
     entries = [decode_commands(entry.data) for entry in log.entries if entry.index > before]
-    works = [sum(map(work_of, commands)) for commands in entries]
+    works = [sum(command.work() for command in commands) for commands in entries]
     assert max(works) == ENTRY_WORK_MAX // 300 * 300
 
 
@@ -153,7 +157,7 @@ SET = Set(b"a", b"1")
     ],
 )
 def test_work_is_counted_in_operations_on_single_keys(command: Any, work: int) -> None:
-    assert work_of(command) == work
+    assert command.work() == work
 
 
 def test_a_budget_goes_by_the_clock_that_it_is_given() -> None:

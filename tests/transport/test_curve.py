@@ -22,7 +22,7 @@ from raftcache.key_files import (
 from raftcache.protocol.join import JoinRequest, encode_join_frame
 from raftcache.protocol.peer import PeerFrame, encode_peer_frame
 from raftcache.protocol.senders import sender_of
-from raftcache.transport import authenticated_connections, connection_rate
+from raftcache.transport import authenticated_connections
 from raftcache.transport.client_socket import ClientSocket
 from raftcache.transport.curve import Authenticator
 from raftcache.transport.event_socket import Publisher
@@ -251,7 +251,7 @@ def test_strangers_can_not_keep_clients_out(node, monkeypatch):
 
 def test_most_strangers_never_reach_libzmq(node, monkeypatch):
     """Clients do: those that are connected, and new ones."""
-    monkeypatch.setattr(connection_rate, "REJECTED_MAX", 1)
+    monkeypatch.setattr(authenticated_connections, "REJECTED_MAX", 1)
     address = node.clients.router.getsockopt_string(zmq.LAST_ENDPOINT)[6:].split(":")
     client, _ = node.connect(node.clients.router, node.client())
 

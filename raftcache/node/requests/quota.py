@@ -14,17 +14,19 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from ...raft.types import Index, Term
-from ...store.commands import Evict, KeepAlive, OpenSession
+from ...store.commands import Evict, Fenced, KeepAlive, OpenSession, Set, SetFully, keys_of
+from ...store.machine import StateMachine
 from ..context import NodeContext
 from ..messages.pending import Pending
 from .eviction import Evictor
-from .growth import grows_by_locks_only, growth_of, keys_of
 
 EVICTING_VERSION: Final = 3
 """The first version of commands that can evict keys."""
 GROWTH_MAX: Final = 20
 """A request adds less than this multiple of its own length, even with the shortest keys."""
 RESERVE_BYTES_MAX: Final = 8 * 1024 * 1024
+LOCK_VALUE_BYTES_MAX: Final = 1024
+"""A bound key with a longer value is data, and no lock."""
 SMALL_KEY_BYTES: Final = 512
 """A cache without room for this has an alarm, even before it refuses a write."""
 ALARM_MS: Final = 300_000
@@ -101,7 +103,7 @@ class Quota:
                 admitted.append(pending)
             elif self._waiting or position >= sharing:
                 self._waiting.append(pending)
-            elif self._find_memory(pending, kept):
+            elif self._find_memory(pending, command, kept):
                 admitted.append(pending)
         evictions = self._entry.evictions
         if kept:
@@ -134,10 +136,9 @@ class Quota:
         self._entry.added = most
         return True
 
-    def _find_memory(self, pending: Pending, kept: set[bytes]) -> bool:
+    def _find_memory(self, pending: Pending, command: Any, kept: set[bytes]) -> bool:
         """Find memory for a write; False: it waits, or was refused."""
-        command = pending.request.command
-        growth = growth_of(command, self._node.store)
+        growth = command.growth(self._node.store)
         if growth > max(0, self._left):
             # A cache that is too full accepts a write that evicts as much as it adds.
             missing = growth - max(0, self._left)
@@ -173,7 +174,7 @@ class Quota:
         if room < 0:  # The limit was lowered, and other keys take the reserve.
             room = self._left + store.unbound_bytes(timed=False)
             room += reserve - self._node.limits.cache_bytes
-        return growth <= room and grows_by_locks_only(command, store)
+        return growth <= room and _grows_by_locks_only(command, store)
 
     @property
     def _pending_evictable(self) -> int:
@@ -213,3 +214,18 @@ class Quota:
             message = self._why_full
             self._refused = (growth, node.now_ms + ALARM_MS)
         node.replies.refuse(pending, "over_quota", message)
+
+
+def _grows_by_locks_only(command: Any, store: StateMachine) -> bool:
+    """Return whether a command needs memory for nothing but the keys of locks.
+
+    These are small bound keys, and the key in which a lock with a delay names its holder.
+    """
+    kind = type(command)
+    if kind is SetFully and command.session is not None:
+        return len(command.value) <= LOCK_VALUE_BYTES_MAX
+    if kind is Fenced and type(command.op) is Set and command.op.value == command.key:
+        return True
+    if parts := command.parts():
+        return all(_grows_by_locks_only(part, store) for part in parts)
+    return bool(command.growth(store) <= 0)

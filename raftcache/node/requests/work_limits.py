@@ -1,24 +1,6 @@
-"""Limits the work of an entry and of a turn, so that messages of peers are processed in time.
-
-An entry is applied as a whole, so it must not contain more work than a node can do between two
-messages to its peers. The size of an entry is no measure of that: a batch of a thousand deletes is
-short. So the work of a command is estimated, in operations on single keys.
-"""
+"""Limits the time of a turn, so that messages of peers are processed in time."""
 
 from collections.abc import Callable
-from typing import Any, Final
-
-from ...store.commands import RANGE_WORK as RANGE_WORK  # noqa: PLC0414
-
-ENTRY_WORK_MAX: Final = 1_000
-"""The work of one entry. A command with more work gets an entry of its own."""
-
-
-def work_of(command: Any) -> int:
-    """Return how many operations on single keys a command stands for."""
-    work: int = command.work()
-    return work
-
 
 APPLY_MS = 10.0
 """How long a turn applies entries, and how long it answers reads. A step that has begun is

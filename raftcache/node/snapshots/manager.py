@@ -12,10 +12,9 @@ from .disk_space import DiskSpace
 from .download import SnapshotDownloads
 from .flow_control import SLOWING_REST_MS, FlowControl
 from .install import SnapshotInstaller
-from .progress import SnapshotProgress
 from .send import SnapshotSender
-from .setup import SnapshotSetup
-from .take import Snapshots
+from .setup import SnapshotProgress, SnapshotSetup
+from .take import LogRetention, Snapshots
 
 TRANSFER_WAIT_MS = 10_000
 """For how long writes may wait for the space of a snapshot that is being sent or downloaded."""
@@ -28,10 +27,16 @@ class SnapshotManager:
         self._node = node
         self.sizing = sizing = _sizing_of(node, setup)
         self._disk = disk = DiskSpace(node, setup, sizing)
-        self.snapshots = Snapshots(node, setup, disk, random, held_bytes_max=sizing.log_bytes // 2)
+        self.snapshots = Snapshots(
+            node,
+            setup,
+            disk,
+            random,
+            held_bytes_max=sizing.log_bytes // 2,
+            retention=self._retention,
+        )
         self._flow_control = FlowControl(node, sizing, self.snapshots, disk)
         self._sender = SnapshotSender(node, setup, self.snapshots)
-        self.snapshots.retention = self._sender.retention
         self._installer = SnapshotInstaller(node, setup, self.snapshots, disk)
         self.downloads = SnapshotDownloads(setup)
         self._awaited: tuple[Index, int] = (0, 0)
@@ -91,6 +96,9 @@ class SnapshotManager:
         if is_full and in_use and (oldest := min(in_use)) < self.snapshots.newest_index:
             self._close_if_slow(oldest)
         return self._sender.take()
+
+    def _retention(self) -> LogRetention:
+        return self._sender.retention()
 
     def _close_if_slow(self, index: Index) -> None:
         """Close an old snapshot whose space is needed, unless its transfer ends soon.

@@ -41,7 +41,7 @@ LOAD_BUGS = (
         _RULE,
         Edit(
             "raftcache.node.requests.log_entries:_split",
-            "works = [work_of(pending.request.command) for pending in writes]",
+            "works = [command.work() for command in commands]",
             "works = [1] * len(writes)",
         ),
     ),
