@@ -6,10 +6,10 @@ import pytest
 
 from orchestrator.verification.simulation.profile import Profile
 from raftcache.node import server as server_module
+from raftcache.node.budget import APPLY_STEPS, Budget
 from raftcache.node.interfaces import Effects
 from raftcache.node.raft_driver import LONG_BYTES
 from raftcache.node.requests.log_entries import ENTRY_WORK_MAX
-from raftcache.node.requests.work_limits import APPLY_STEPS, Budget
 from raftcache.node.server import Server
 from raftcache.store.commands import (
     RANGE_WORK,
