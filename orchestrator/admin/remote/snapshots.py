@@ -9,14 +9,12 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 
-from raftcache.errors import RaftCacheError
 from raftcache.storage.snapshot_file import SnapshotFailed
 
-from ...errors import CheckFailed, NoQuorum, TryAgain, UsageError
+from ...errors import CheckFailed, TryAgain
 from ...progress import ProgressNotes
 from ..observe.probe import Prober, Reply
-from ..observe.view import ClusterView
-from ..snapshots import Saved, agreed_revision, export_to, refuse_target, take_snapshot
+from ..snapshots import Saved, choose_node, export_to, refuse_target, saving, snapshot_of
 from .access import RemoteAccess
 
 PART_SECONDS = 5.0
@@ -94,25 +92,24 @@ def save_snapshot(
     state = cluster.load()
     with closing(cluster.prober(state)) as prober:
         view = cluster.observe(state, prober)
-    if node is None:
-        node = _choose(view)
-        revision = agreed_revision(cluster, state, node, seconds)
-    elif node not in {one.name for one in view.nodes if one.status is not None}:
-        raise UsageError(f"'{node}' is not a node that can be reached", hint="bin/cluster status")
-    else:
-        revision = 0
-    status = view.node(node).status or {}
+    name = choose_node(view, node)
     if view.leader is None:
-        _check_uncertain(node, status["commit"], status["last_index"], notify)
+        status = view.node(name).status or {}
+        _check_uncertain(name, status["commit"], status["last_index"], notify)
     notes = ProgressNotes(notify)
-    with closing(cluster.admin_prober(node)) as prober:
-        open_taken = partial(RemoteSnapshot, node, prober)
-        try:
-            snapshot = take_snapshot(cluster, node, revision, seconds, open_taken, notes)
-            contents = export_to(snapshot, target, notes, force=force)
-        except (RaftCacheError, OSError) as error:
-            raise CheckFailed(f"nothing was saved: {error}") from error
-    return Saved(node, contents, time.monotonic() - began)
+    with saving(), closing(cluster.admin_prober(name)) as prober:
+        open_taken = partial(RemoteSnapshot, name, prober)
+        snapshot = snapshot_of(
+            cluster,
+            state,
+            name,
+            open_taken,
+            linearizable=node is None,
+            seconds=seconds,
+            notes=notes,
+        )
+        contents = export_to(snapshot, target, notes, force=force)
+    return Saved(name, contents, time.monotonic() - began)
 
 
 def _check_uncertain(
@@ -133,16 +130,3 @@ def _check_uncertain(
             f"{last_index - commit:,} log entries of {node} are not saved, because it does not "
             f"know whether they are committed: {advice}"
         )
-
-
-def _choose(view: ClusterView) -> str:
-    """Return the leader, or another node that has caught up if the leader can't be reached."""
-    ready = [node.name for node in view.nodes if node.state == "ready"]
-    if view.leader is None or not ready:
-        running = next((node.name for node in view.nodes if node.status is not None), "n1")
-        raise NoQuorum(
-            "there is no leader, so no node can confirm which writes are committed",
-            hint=f"bin/cluster snapshot save FILE --from {running}   saves the data of that node, "
-            "if the others are lost",
-        )
-    return view.leader if view.leader in ready else ready[0]

@@ -1,5 +1,6 @@
 """`snapshot save` and `snapshot restore`: save all data to a file, or restore it."""
 
+from functools import partial
 from pathlib import Path
 
 from ...display import counted
@@ -57,32 +58,24 @@ def run_snapshot(call: Call) -> int:
 
 
 def _save(call: Call) -> int:
-    from ...admin.remote import snapshots
-    from ...hosting.lifecycle.snapshots import save_snapshot
+    from ...admin.remote import snapshots as remote
+    from ...hosting.lifecycle import snapshots as local
 
     options = call.options
     target = Path(options.path)
-    if call.remote is not None:
-        if options.offline:
-            raise UsageError("--offline reads the disk of this host; it is not for --endpoints")
-        saved = snapshots.save_snapshot(
-            call.remote,
-            target,
-            node=options.node,
-            force=options.force,
-            seconds=options.timeout,
-            notify=call.console.note,
-        )
+    if call.remote is None:
+        save = partial(local.save_snapshot, call.paths, offline=options.offline)
+    elif options.offline:
+        raise UsageError("--offline reads the disk of this host; it is not for --endpoints")
     else:
-        saved = save_snapshot(
-            call.paths,
-            target,
-            node=options.node,
-            force=options.force,
-            offline=options.offline,
-            seconds=options.timeout,
-            notify=call.console.note,
-        )
+        save = partial(remote.save_snapshot, call.remote)
+    saved = save(
+        target,
+        node=options.node,
+        force=options.force,
+        seconds=options.timeout,
+        notify=call.console.note,
+    )
     held = saved.contents
     call.console.say(
         f"saved {counted(held.keys, 'key')} as of revision {held.revision:,} to {target}: "
