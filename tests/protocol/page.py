@@ -17,8 +17,10 @@ PAGE = DOCS / "protocol.md"
 PAGES = (PAGE, DOCS / "internals" / "administration.md")
 """The second one continues the first."""
 BLOCK = re.compile(
-    r"^```json (request|reply)(?P<more>(?: \w+)*)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL
+    r"^```text exchange(?P<more>(?: \w+)*)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL
 )
+HEADER = ("node", "term", "leader")
+"""Every reply has these fields and the id of its request. Only the first example shows them."""
 ANYTHING = "…"
 """Stands on the page for whatever there may be."""
 VOLATILE = frozenset({"node", "term", "leader", "message", "digest", "at", "build", "cluster"})
@@ -49,19 +51,16 @@ def text() -> str:
 
 def examples() -> list[Example]:
     """Return all of both pages."""
-    found = []
-    blocks = list(BLOCK.finditer(text()))
-    for asked, answered in zip(blocks[::2], blocks[1::2], strict=True):
-        kinds = (asked[1], answered[1])
-        assert kinds == ("request", "reply"), f"each request has a reply: {asked['text']}"
-        found.append(
-            Example(
-                json.loads(asked["text"]),
-                json.loads(answered["text"]),
-                admin="admin" in asked["more"],
-                like="like" in answered["more"],
-            )
-        )
+    found: list[Example] = []
+    for block in BLOCK.finditer(text()):
+        before, *parts = re.split(r"^([<>]) ", block["text"], flags=re.MULTILINE)
+        signs, messages = "".join(parts[::2]), [json.loads(part) for part in parts[1::2]]
+        assert re.fullmatch("(><)+", before + signs), f"each request has a reply: {block['text']}"
+        admin, like = "admin" in block["more"], "like" in block["more"]
+        for request, reply in zip(messages[::2], messages[1::2], strict=True):
+            first = found[0].reply if found else reply
+            header = {"id": request.get("id"), **{name: first[name] for name in HEADER}}
+            found.append(Example(request, header | reply, admin=admin, like=like))
     return found
 
 
