@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from raftcache.client import State, Unreachable
-from raftcache.client.listeners import StateChanges
+from raftcache.client.requests.listeners import StateChanges
 from raftcache.client.requests.sessions import Session
 
 from .both import BOTH_CLIENTS, connected, playing

@@ -3,9 +3,9 @@
 import pytest
 
 from raftcache.client import State
-from raftcache.client.listeners import Notifications
 from raftcache.client.recipes import AsyncLock, Lock
 from raftcache.client.requests.clock import now_ms
+from raftcache.client.requests.listeners import Notifications
 from raftcache.client.requests.sessions import Session, SessionListener
 from raftcache.client.requests.watch_outage import WatchOutage
 

@@ -6,8 +6,8 @@ An exception from a signal handler can end any of them early. Then it is started
 import asyncio
 from typing import Final
 
-from ..listeners import Notifications, notify
 from ..requests.clock import now_ms
+from ..requests.listeners import Notifications, notify
 from ..requests.sessions import Listener, Session
 from .async_transport import AsyncTransport
 from .session_manager import Cleanup, SessionManager, renew

@@ -10,7 +10,7 @@ from typing import Final
 
 from ...errors import RequestError
 from ..client_key import ClientKey
-from ..listeners import Notifications, logger
+from ..requests.listeners import Notifications, logger
 from ..requests.sessions import Listener, Session, State
 from .background import BackgroundTransport
 from .blocking_transport import Interrupted

@@ -2,9 +2,9 @@
 
 from typing import TYPE_CHECKING
 
-from .requests.clock import now_ms
-from .requests.sessions import Listener, Session, SessionListener, State
-from .requests.watch_outage import WatchOutage
+from .clock import now_ms
+from .sessions import Listener, Session, SessionListener, State
+from .watch_outage import WatchOutage
 
 if TYPE_CHECKING:
     import logging
