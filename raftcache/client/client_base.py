@@ -140,7 +140,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         session = self._session
         return None if session is None else session.state(now_ms())
 
-    def _clear(self, session: Session, spec: specs.RequestSpec[specs.Results]) -> None:
+    def _delete_later(self, session: Session, spec: specs.RequestSpec[specs.Results]) -> None:
         """Delete keys of the session in the background, for recipes that could not delete them."""
         self._start_cleanup(Cleanup(session, spec, session.numbers.last))
 
@@ -164,3 +164,14 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
                 return self._sleep(step.seconds)
             case Changed():
                 return self._await_change(step)
+
+
+def check_client(client: object, name: str, other: str, *, is_async: bool) -> None:
+    """Check that a client is of the kind that the recipe ``name`` needs.
+
+    Raises:
+        TypeError: It is of the other kind, which the recipe ``other`` is for.
+    """
+    if hasattr(client, "__aenter__") is not is_async:
+        needed = "an AsyncClient" if is_async else "a Client"
+        raise TypeError(f"{name} needs {needed}, not {client!r}: use {other} for this one")

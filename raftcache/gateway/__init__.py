@@ -4,7 +4,7 @@
 
 It stores nothing: every read and write of a key goes to the cluster's leader.
 
-``http_server`` limits connections, and ``malformed_requests`` explains requests that cannot be
-parsed. ``request_handler`` checks a request and passes it to the handler that ``route_table`` names
-for its method and path. ``app`` creates and connects all parts.
+``http.server`` limits connections and explains requests that cannot be parsed. ``request_handler``
+checks a request and passes it to the handler that ``api.route_table`` names for its method and
+path. ``app`` creates and connects all parts.
 """

@@ -29,7 +29,7 @@ class NoCluster:
     def __init__(self) -> None:
         self.cleared: list[bytes] = []
 
-    def _clear(self, _session: Session, spec: RequestSpec[Any]) -> None:
+    def _delete_later(self, _session: Session, spec: RequestSpec[Any]) -> None:
         *_, delete = spec.fields["ops"]
         self.cleared.append(delete["if_value"])
 

@@ -5,9 +5,8 @@ import pytest
 from raftcache.client import State
 from raftcache.client.recipes import AsyncLock, Lock
 from raftcache.client.requests.clock import now_ms
-from raftcache.client.requests.listeners import Notifications
+from raftcache.client.requests.listeners import Notifications, WatchOutage
 from raftcache.client.requests.sessions import Session, SessionListener
-from raftcache.client.requests.watch_outage import WatchOutage
 
 from .both import BOTH_CLIENTS, connected
 from .fake_node import FakeNode, leader_at, refusal

@@ -12,7 +12,7 @@ import pytest
 
 from raftcache.gateway.http import (
     event_streams,
-    malformed_requests,
+    server,
 )
 from raftcache.gateway.http.responses import _STATUS
 from raftcache.gateway.settings import Settings
@@ -102,7 +102,7 @@ def shape(value: Any) -> Any:
 def test_every_status_that_can_be_answered_is_explained() -> None:
     table = PAGE[PAGE.index("| status | meaning") :].split("\n\n")[0]
     named = {int(number) for number in re.findall(r"\b[45]\d\d\b", table)}
-    sources = (Path(malformed_requests.__file__).parent).glob("*.py")
+    sources = (Path(server.__file__).parent).glob("*.py")
     phrases = re.findall(r"HTTPStatus\.([A-Z_]+)", "".join(path.read_text() for path in sources))
     statuses = {HTTPStatus[phrase].value for phrase in phrases}
 
@@ -121,11 +121,8 @@ def test_the_limits_of_the_page_are_those_of_the_code() -> None:
 
     for what, milliseconds in seconds.items():
         assert re.search(rf"^\| {what}.*\| {milliseconds // 1000} s", PAGE, re.MULTILINE), what
-    assert f"| the path | {malformed_requests.TARGET_BYTES_MAX // 1024} KiB |" in PAGE
-    assert (
-        f"{malformed_requests.HEADER_BYTES_MAX // 1024} KiB each; "
-        f"{malformed_requests.HEADERS_MAX} headers" in PAGE
-    )
+    assert f"| the path | {server.TARGET_BYTES_MAX // 1024} KiB |" in PAGE
+    assert f"{server.HEADER_BYTES_MAX // 1024} KiB each; {server.HEADERS_MAX} headers" in PAGE
     assert f"| connections | {defaults.connections:,}," in PAGE
     assert f"| event streams | {defaults.streams};" in PAGE
     assert f"comment every {event_streams.HEARTBEAT_SECONDS:.0f} s" in PAGE

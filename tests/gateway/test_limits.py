@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from raftcache.gateway.http import server
-from raftcache.gateway.http.malformed_requests import (
+from raftcache.gateway.http.server import (
     HEADER_BYTES_MAX,
     HEADERS_MAX,
     TARGET_BYTES_MAX,

@@ -5,9 +5,8 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, ParamSpec, TypeAlias, TypeVar
 
 from ..async_client import AsyncClient
-from .cached_function import CachedFunction, with_invalidation
-from .caching import PATIENCE_S, WAIT_S, Caching
-from .client_kinds import check_client
+from ..client_base import check_client
+from .caching import PATIENCE_S, WAIT_S, CachedFunction, Caching, with_invalidation
 
 P = ParamSpec("P")
 R = TypeVar("R")

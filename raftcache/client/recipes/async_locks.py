@@ -33,7 +33,7 @@ class _LeaseHolder(LeaseHolderBase[AsyncClient[Any]]):
         try:
             return await self._run(self._acquire(begun, timeout, asyncio.current_task()))
         except BaseException:
-            self._clear(begun)
+            self._abandon(begun)
             raise
 
     async def release(self, held: Held | None = None) -> None:
@@ -67,10 +67,10 @@ class _LeaseHolder(LeaseHolderBase[AsyncClient[Any]]):
         block = entered()
         begun: list[Held] = []
         try:
-            clear = partial(self._clear_block_soon, asyncio.get_running_loop())
+            clear = partial(self._abandon_block_soon, asyncio.get_running_loop())
             return await self._run(self._enter(begun, asyncio.current_task(), block, clear))
         except BaseException:
-            self._clear(begun)
+            self._abandon(begun)
             raise
 
     @noticed_end
@@ -93,10 +93,10 @@ class _LeaseHolder(LeaseHolderBase[AsyncClient[Any]]):
     def _has_ended(self, owner: object) -> bool:
         return isinstance(owner, asyncio.Task) and owner.done()  # as that of `asyncio.wait_for`
 
-    def _clear_block_soon(self, loop: asyncio.AbstractEventLoop, held: Held) -> None:
+    def _abandon_block_soon(self, loop: asyncio.AbstractEventLoop, held: Held) -> None:
         """Release a place unless ``__aexit__``, which starts right after this, does so."""
         if not loop.is_closed():
-            loop.call_soon_threadsafe(self._clear_block, held)
+            loop.call_soon_threadsafe(self._abandon_block, held)
 
     async def _run(self, steps: Steps[T]) -> T:
         return await self._client._run(steps)  # noqa: SLF001 - for recipes

@@ -9,14 +9,13 @@ from functools import partial
 from typing import Any, Generic, TypeAlias, TypeVar
 
 from ...errors import RequestError, Timeout
-from ..client_base import ClientBase
+from ..client_base import ClientBase, check_client
 from ..requests.sessions import SessionListener, State
 from ..requests.specs import parse_timeout
 from ..requests.steps import Steps
 from ..requests.values import Text
 from ..resources import NotCopyable
 from .block_end import Block, at_end
-from .client_kinds import check_client
 from .lease_queue import LAST_REPLY_S, Held, Limits, Queue
 
 C = TypeVar("C", bound=ClientBase[Any])
@@ -66,7 +65,7 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
         try:
             yield from self._queue.leave(begun[-1], seconds=LAST_REPLY_S)
         except RequestError:
-            self._clear(begun)
+            self._abandon(begun)
         return None
 
     def _enter(
@@ -150,7 +149,7 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
         if was_lost and not is_noticed:
             held.check()
 
-    def _clear(self, begun: list[Held]) -> None:
+    def _abandon(self, begun: list[Held]) -> None:
         """Release places in the background, until it succeeds or their session has ended."""
         for held in begun:
             if held in self._entered:
@@ -162,16 +161,17 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
         held.given_back = True
         self._forget(held)
         if not held.is_over:
-            self._client._clear(held.session, self._queue.leaving(held))  # noqa: SLF001 - as above
+            spec = self._queue.leaving(held)
+            self._client._delete_later(held.session, spec)  # noqa: SLF001 - as above
 
     def _forget(self, held: Held) -> None:
         with suppress(ValueError):  # it was released before, or through another object
             self._acquired.remove(held)
 
-    def _clear_block(self, held: Held) -> None:
+    def _abandon_block(self, held: Held) -> None:
         """Release the place of a block that has ended, if ``__exit__`` did not."""
         if not held.given_back:
-            self._clear([held])  # has no effect if the place was lost
+            self._abandon([held])  # has no effect if the place was lost
             self._stop_listening(held)
 
     def _listen(self, held: Held) -> None:

@@ -32,7 +32,7 @@ class _LeaseHolder(LeaseHolderBase[Client[Any]]):
         try:
             return self._run(self._acquire(begun, timeout, threading.get_ident()))
         except BaseException:
-            self._clear(begun)
+            self._abandon(begun)
             raise
 
     def release(self, held: Held | None = None) -> None:
@@ -66,10 +66,10 @@ class _LeaseHolder(LeaseHolderBase[Client[Any]]):
         block = entered()
         begun: list[Held] = []
         try:
-            clear = self._clear_block
+            clear = self._abandon_block
             return self._run(self._enter(begun, threading.get_ident(), block, clear))
         except BaseException:
-            self._clear(begun)
+            self._abandon(begun)
             raise
 
     @noticed_end

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
-from .watch_outage import WatchOutage
+from .listeners import WatchOutage
 
 REFRESH_MS: Final = 3_000
 """How often a client asks for the members while it sends requests."""

@@ -11,7 +11,7 @@ from typing import Any, Final, Generic, TypeAlias, TypeVar, get_args
 
 import msgspec
 
-from ...errors import IndefiniteError, TooLarge, Unreachable
+from ...errors import TooLarge
 from ...operations import BATCH_OPS_MAX, RANGE_LIMIT_DEFAULT, SESSION_TTL_MS_MAX, WRITE_OPS
 from . import codec as wire
 from .codec import Fields
@@ -275,18 +275,6 @@ def parse_session_ttl(seconds: float) -> int:
             f" {SESSION_TTL_MS_MAX // 1_000} (a day)"
         )
     return round(seconds * 1_000)
-
-
-def no_session(error: IndefiniteError) -> Unreachable:
-    """Return the error for a write whose session could not be opened."""
-    return Unreachable(f"nothing was written, because no session could be opened: {error}")
-
-
-def no_number() -> Unreachable:
-    """Return the error for a write that could not be numbered before its deadline."""
-    return Unreachable(
-        "the write was not sent before the deadline, because too many older writes are unanswered"
-    )
 
 
 def _range_fields(prefix: Text | None, start: Text | None, end: Text | None) -> Fields:
