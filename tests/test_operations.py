@@ -103,11 +103,10 @@ LAYERS = [
         RANGES,
     ),
     Layer("raftcache/client/__init__.py", in_batch, is_in_client_batches, RANGES),
-    Layer("raftcache/client/commands.py", of_clients, lambda row: hasattr(client.Client, row.name)),
     Layer(
-        "raftcache/client/async_commands.py",
+        "raftcache/client/commands.py",
         of_clients,
-        lambda row: hasattr(client.AsyncClient, row.name),
+        lambda row: hasattr(client.Client, row.name) and hasattr(client.AsyncClient, row.name),
     ),
     Layer(
         "raftcache/client/pipeline.py",

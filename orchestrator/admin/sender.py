@@ -14,7 +14,6 @@ from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.codec import Fields
 from raftcache.client.requests.response_times import Options
 from raftcache.client.requests.routing import (
-    TIMEOUT_MS_MAX,
     Call,
     ErrorReply,
     Kind,
@@ -24,6 +23,7 @@ from raftcache.client.requests.routing import (
     Step,
 )
 from raftcache.errors import BadRequest, Forbidden, RequestError, TooLarge, Unsupported
+from raftcache.operations import TIMEOUT_MS_MAX
 
 from .cluster import LastLeader
 

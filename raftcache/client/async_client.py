@@ -7,9 +7,9 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 from ..errors import TooLarge
-from .async_commands import AsyncCommands
 from .async_watch import AsyncWatch
 from .client_base import ClientBase, Endpoints, Folder
+from .commands import AsyncCommands
 from .connections.async_session import AsyncSessionManager
 from .connections.async_transport import AsyncTransport
 from .connections.batching import BatchQueue

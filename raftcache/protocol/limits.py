@@ -2,25 +2,18 @@
 
 from typing import Any, Final, TypeAlias
 
+from ..operations import TIMEOUT_MS_DEFAULT as TIMEOUT_MS_DEFAULT  # noqa: PLC0414
 from ..settings import LimitSettings
 
-KEY_BYTES_MAX: Final = 1024
-BATCH_OPS_MAX: Final = 1000
-RANGE_LIMIT_DEFAULT: Final = 1000
-RANGE_LIMIT_MAX: Final = 10_000
-TIMEOUT_MS_DEFAULT: Final = 5_000
-TIMEOUT_MS_MAX: Final = 600_000
 FRAME_BYTES_MAX: Final = 64 * 1024 * 1024
 """A longer frame closes its connection. This is twice the maximum that ``cluster.yaml`` can allow
 for a request, so clients need not send larger requests to find out that they are refused."""
-WAIT_MS_DEFAULT: Final = 5_000
-WAIT_MS_MAX: Final = 60_000
 ID_BYTES_MAX: Final = 1024
 NAME_SHOWN_MAX: Final = 40
 """How many characters of a client's text an error message repeats."""
 
 Limits: TypeAlias = LimitSettings
-"""The limits from ``cluster.yaml``. The constants above are fixed by the protocol."""
+"""The limits from ``cluster.yaml``. Those that the protocol fixes are in ``operations``."""
 
 
 class Refused(Exception):  # noqa: N818 - the protocol's word, and no error of ours

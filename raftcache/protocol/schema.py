@@ -11,7 +11,6 @@ import msgspec
 from msgspec import Raw
 
 from ..operations import OPERATIONS, AnyWire, Base64, Scalar
-from ..operations import SESSION_NUMBER_MAX as SESSION_NUMBER_MAX  # noqa: PLC0414
 
 REQUEST_WIRES: Final = {name: row.request for name, row in OPERATIONS.items()}
 """All requests, by name."""

@@ -8,7 +8,7 @@ from collections.abc import Hashable, Iterable, Iterator
 from typing import Any, Final
 
 from ...raft.types import Index, Term
-from ...store.commands import Batch, Get, IdempotentBatch, IdempotentCommand, Range
+from ...store.commands import READS, Batch, IdempotentBatch, IdempotentCommand
 from ...store.results import Failure, ReplyNotKept
 from ..messages.pending import Pending, RequestGroup
 
@@ -16,7 +16,6 @@ REMEMBERED_WRITES_MAX = 100_000
 """How many writes the remembered batches may have. If the last batches of all clients don't fit,
 each one is forgotten just before it is repeated."""
 
-_READS: Final = frozenset({Get, Range})
 _TEMPORARY: Final = frozenset({Failure, ReplyNotKept})
 """Results that can differ when the batch is repeated."""
 
@@ -37,7 +36,7 @@ def idempotency_key_of(command: Any) -> Hashable | None:
         return None
     keys: list[Hashable] = []
     for op in command.ops:
-        key = op if type(op) in _READS else idempotency_key_of(op)
+        key = op if type(op) in READS else idempotency_key_of(op)
         if key is None:
             return None
         keys.append(key)
