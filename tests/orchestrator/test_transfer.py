@@ -39,7 +39,7 @@ def hand_over():
         state = new_state(Spec(), 3, 7400)
         state.slowness = 0.0  # nobody is waited for
         answers = Answers(*statuses)
-        admin = SimpleNamespace(admin_prober=lambda _name: Agrees())
+        admin = SimpleNamespace(is_remote=False, admin_prober=lambda _name: Agrees())
         try:
             return transfer.transfer_leadership(admin, state, answers, BEFORE, None), state
         finally:

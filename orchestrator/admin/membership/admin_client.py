@@ -14,7 +14,7 @@ from raftcache.client.requests.routing import Kind
 from raftcache.errors import RequestError
 
 from ...errors import NoQuorum, TryAgain, UsageError
-from ..access import AdminAccess
+from ..access import ClusterAccess
 from ..cluster import ClusterInfo
 from ..sender import INVALID_REQUEST, RETRY_SECONDS, leader_name, reason_of
 
@@ -66,14 +66,14 @@ class Members(msgspec.Struct, frozen=True, kw_only=True):
         return not self.changing and not any(one.joins or one.leaves for one in self.members)
 
 
-def read_members(admin: AdminAccess, state: ClusterInfo) -> Members:
+def read_members(cluster: ClusterAccess, state: ClusterInfo) -> Members:
     """Return the members from the leader.
 
     Raises:
         NoQuorum: there is no leader.
     """
     deadline = time.monotonic() + ASK_SECONDS
-    with closing(admin.admin_sender(state)) as sender:
+    with closing(cluster.admin_sender(state)) as sender:
         while (left := deadline - time.monotonic()) > 0:
             with suppress(RequestError):
                 reply = sender.send({"op": "members"}, Kind.READ, left)
@@ -87,7 +87,7 @@ def read_members(admin: AdminAccess, state: ClusterInfo) -> Members:
     )
 
 
-def change_members(admin: AdminAccess, state: ClusterInfo, fields: dict[str, Any]) -> Members:
+def change_members(cluster: ClusterAccess, state: ClusterInfo, fields: dict[str, Any]) -> Members:
     """Request a change; return once it is committed. It is repeated while another is under way.
 
     Raises:
@@ -96,7 +96,7 @@ def change_members(admin: AdminAccess, state: ClusterInfo, fields: dict[str, Any
     """
     deadline = time.monotonic() + ASK_SECONDS
     why = "no node took the request"
-    with closing(admin.admin_sender(state)) as sender:
+    with closing(cluster.admin_sender(state)) as sender:
         while (left := deadline - time.monotonic()) > 0:
             try:
                 reply = sender.send(fields, Kind.MUTATION, left)

@@ -1,19 +1,23 @@
 """Transfers the leadership to another node, and measures how long that takes (thesis 3.10)."""
 
 import time
-from contextlib import closing
+from collections.abc import Sequence
+from contextlib import closing, suppress
 from typing import Any
 
 import msgspec
 
-from ...errors import NoQuorum, TryAgain, UsageError
-from ..access import AdminAccess
+from ...errors import NoQuorum, OrchestratorError, TryAgain, UsageError
+from ..access import ClusterAccess
 from ..cluster import ClusterInfo
 from ..observe.failover import await_leader, elected_after_ms
 from ..observe.probe import Prober, Reply
-from ..observe.view import ClusterView
+from ..observe.view import ANSWER_SECONDS, ClusterView
 
 SECONDS_MAX = 5.0
+LEAVING_SECONDS = 3.0
+"""Time limit for each attempt of a leader that is about to be removed."""
+_LOCAL_ANSWER_SECONDS = 0.1
 
 
 class Transfer(msgspec.Struct, frozen=True, kw_only=True):
@@ -30,6 +34,44 @@ class Transfer(msgspec.Struct, frozen=True, kw_only=True):
     def changed(self) -> bool:
         """Whether the leader has changed."""
         return self.leader != self.old_leader
+
+
+def transfer(
+    cluster: ClusterAccess, state: ClusterInfo, view: ClusterView, texts: Sequence[str]
+) -> Transfer:
+    """Transfer the leadership to one of the selected nodes; without selectors, to any.
+
+    Raises:
+        NoQuorum: there is no leader.
+        UsageError: none of the nodes can lead.
+        TryAgain: the leader has not changed; no data is lost.
+    """
+    leader, _ = _leader_and_term(view)
+    if view.node(leader).status is None:
+        raise TryAgain(f"{leader} leads, but can't be reached from this host; nothing was done")
+    if view.size == 1:
+        raise UsageError("there is no other node that could lead", hint="bin/cluster add")
+    target = choose_target(view, view.select(state, texts) if texts else [])
+    with closing(cluster.prober(state)) as prober:
+        return transfer_leadership(cluster, state, prober, view, target)
+
+
+def transfer_from(cluster: ClusterAccess, state: ClusterInfo, leaving: Sequence[str]) -> None:
+    """Try to transfer the leadership to a node that stays.
+
+    A leader that is removed steps down anyway; this only shortens the failover.
+    """
+    with closing(cluster.prober(state)) as prober:
+        view = cluster.observe(state, prober)
+        if view.leader not in {
+            one.name for one in view.nodes if one.name in leaving and one.status
+        }:
+            return
+        for node in view.nodes:
+            if node.state == "ready" and node.voter and node.name not in leaving:
+                with suppress(OrchestratorError):
+                    transfer_leadership(cluster, state, prober, view, node.name, LEAVING_SECONDS)
+                    return
 
 
 def choose_target(view: ClusterView, names: list[str]) -> str | None:
@@ -54,26 +96,21 @@ def choose_target(view: ClusterView, names: list[str]) -> str | None:
 
 
 def transfer_leadership(
-    admin: AdminAccess,
+    cluster: ClusterAccess,
     state: ClusterInfo,
     prober: Prober,
     view: ClusterView,
     target: str | None,
     seconds: float = SECONDS_MAX,
-    ask_seconds: float = 0.1,
 ) -> Transfer:
     """Transfer the leadership to ``target``, or to a node that the leader chooses.
-
-    ``ask_seconds`` is how long a node may take to answer.
 
     Raises:
         NoQuorum: there is no leader.
         UsageError: the leader refused the target.
         TryAgain: the leader has not changed; no data is lost.
     """
-    leader, term = view.leader, view.term
-    if leader is None or term is None:
-        raise NoQuorum("there is no leader to transfer from", hint="bin/cluster status")
+    leader, term = _leader_and_term(view)
     if target == leader:
         return Transfer(old_leader=leader, old_term=term, leader=leader, term=term, after_ms=0.0)
     began_ms = time.monotonic() * 1000
@@ -82,7 +119,7 @@ def transfer_leadership(
     fields: dict[str, Any] = {"op": "leader_transfer", "timeout_ms": timeout_ms, "forward": False}
     if target is not None:
         fields["to"] = target
-    with closing(admin.admin_prober(leader)) as leading:
+    with closing(cluster.admin_prober(leader)) as leading:
         reply = leading.ask([leader], fields, seconds + 0.25)[leader].reply
     if reply is not None and reply.get("error") in {"bad_request", "forbidden"}:
         raise UsageError(f"{leader} refused: {reply.get('message')}")
@@ -93,6 +130,7 @@ def transfer_leadership(
         )
     others = [node.name for node in view.nodes if node.has_process and node.state != "paused"]
     wait_seconds = (1.0 if reply is not None else 0.25) * state.slowness
+    ask_seconds = ANSWER_SECONDS if cluster.is_remote else _LOCAL_ANSWER_SECONDS
     found = await_leader(prober, others, term, wait_seconds, ask_seconds)
     if found is None:
         raise TryAgain(
@@ -100,13 +138,23 @@ def transfer_leadership(
             hint="bin/cluster status   shows which node has not caught up",
         )
     state.saw_leader(found["node"], found["term"])
+    if cluster.is_remote:  # the times in the status are those of another host's clock
+        after_ms = round(time.monotonic() * 1000 - began_ms, 1)
+    else:
+        after_ms = elected_after_ms(found, began_ms)
     return Transfer(
         old_leader=leader,
         old_term=term,
         leader=found["node"],
         term=found["term"],
-        after_ms=elected_after_ms(found, began_ms),
+        after_ms=after_ms,
     )
+
+
+def _leader_and_term(view: ClusterView) -> tuple[str, int]:
+    if view.leader is None or view.term is None:
+        raise NoQuorum("there is no leader to transfer from", hint="bin/cluster status")
+    return view.leader, view.term
 
 
 def _reason(reply: Reply | None) -> str:

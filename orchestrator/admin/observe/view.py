@@ -4,19 +4,22 @@ If a node on this host does not answer, its process shows why: it is paused, sta
 was stopped on purpose. Of a node elsewhere, it is only known that it is unreachable.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from ...errors import UsageError
 from ..cluster import ClusterInfo, NodeRecord
-from ..selectors import Candidates
+from ..selectors import Candidates, resolve
 from .probe import Reply
 
 if TYPE_CHECKING:
     from ..links.state import LinkState
 
 ASK_SECONDS = 0.5
+ANSWER_SECONDS = 2.0
+"""How long to wait for a node on another host. With encryption, a reply takes five round trips."""
 UNREACHABLE = "unreachable"
 OTHER_CLUSTER = "other cluster"
 """The state of a node that answers, but belongs to another cluster."""
@@ -147,6 +150,17 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
         from ..links.state import links_from_rules, parse_rules  # noqa: PLC0415 - rarely needed
 
         return links_from_rules({name: parse_rules(rules) for name, rules in self.faults.items()})
+
+    def select(self, state: ClusterInfo, texts: Sequence[str]) -> list[str]:
+        """Return the nodes that selectors match.
+
+        Raises:
+            UsageError: there is none.
+        """
+        names = resolve(texts, self.candidates(state))
+        if not names:
+            raise UsageError(f"no node matches {', '.join(texts)}", hint="bin/cluster status")
+        return names
 
     def candidates(self, state: ClusterInfo) -> Candidates:
         """Return the nodes from which selectors choose."""

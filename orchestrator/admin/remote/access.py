@@ -16,6 +16,7 @@ from ..membership.admin_client import Members
 from ..observe.events import listen_in_order
 from ..observe.probe import Prober
 from ..observe.view import (
+    ANSWER_SECONDS,
     ASK_SECONDS,
     OTHER_CLUSTER,
     UNREACHABLE,
@@ -24,7 +25,7 @@ from ..observe.view import (
     view_of,
 )
 from ..sender import Sender
-from .discovery import ANSWER_SECONDS, Found, discover, reasons, unreachable
+from .discovery import Found, discover, reasons, unreachable
 
 
 class RemoteAccess:

@@ -17,9 +17,8 @@ from ..addresses import parse_address, shown
 from ..cluster import ClusterInfo, NodeRecord
 from ..membership.admin_client import Members
 from ..observe.probe import Prober, Reply
+from ..observe.view import ANSWER_SECONDS
 
-ANSWER_SECONDS = 2.0
-"""How long to wait for the first reply. With encryption, it takes five round trips."""
 OTHERS_SECONDS = 0.1
 """How long to wait for other replies afterwards."""
 _CONNECT_SECONDS = 1.0

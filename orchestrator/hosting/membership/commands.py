@@ -5,16 +5,14 @@ Each operation holds the lock of the cluster, and first finishes or undoes an in
 
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 
-from ...admin.cluster import NodeRecord, endpoints
+from ...admin.cluster import NodeRecord
 from ...admin.membership import transfer as transfers
 from ...admin.membership.outcome import MembershipResult, Outcome, parity_warning
 from ...admin.membership.transfer import Transfer
-from ...admin.observe.probe import Prober
 from ...admin.observe.view import ClusterView
-from ...admin.selectors import resolve
-from ...errors import CheckFailed, NoQuorum, NoSuchNode, OrchestratorError, TryAgain, UsageError
+from ...errors import CheckFailed, NoQuorum, NoSuchNode, OrchestratorError, TryAgain
 from ..access import LocalAccess, observe_once, require_running
 from ..folder.paths import Paths
 from ..folder.state import (
@@ -68,12 +66,6 @@ class _Operation:
         return ChangeExecutor(
             self.state, MembershipEffects(self.paths, self.state), notify=self.notify
         )
-
-    def choose(self, texts: Sequence[str]) -> list[str]:
-        names = resolve(texts, self.view.candidates(self.state))
-        if not names:
-            raise UsageError(f"no node matches {', '.join(texts)}", hint="bin/cluster status")
-        return names
 
     def carry_out(
         self,
@@ -159,7 +151,7 @@ def remove(
             return operation.result()
         if by_name and (strangers := _named(texts) - {*operation.before}):
             raise NoSuchNode(f"no node is called {', '.join(sorted(strangers))}")
-        names = operation.choose(texts)
+        names = operation.view.select(operation.state, texts)
         operation.carry_out(
             plan_removal(operation.state, operation.view, names, f"remove {','.join(names)}")
         )
@@ -180,7 +172,7 @@ def replace(
         TryAgain: a node has not caught up in time, but continues.
     """
     with _begin(paths, "replace", notify, given_up=_named(texts)) as operation:
-        for name in operation.choose(texts):
+        for name in operation.view.select(operation.state, texts):
             change = plan_replacement(operation.state, operation.view, name, f"replace {name}")
             operation.carry_out(change, seconds=seconds)
         return operation.result()
@@ -228,14 +220,7 @@ def transfer(
     """
     with _begin(paths, "transfer", notify) as operation:
         require_quorum(operation.view)
-        if operation.view.size == 1:
-            raise UsageError("there is no other node that could lead", hint="bin/cluster add")
-        names = operation.choose(texts) if texts else []
-        target = transfers.choose_target(operation.view, names)
-        with closing(Prober(endpoints(operation.state))) as prober:
-            return transfers.transfer_leadership(
-                LocalAccess(paths), operation.state, prober, operation.view, target
-            )
+        return transfers.transfer(LocalAccess(paths), operation.state, operation.view, texts)
 
 
 def undo_unrequested_change(paths: Paths, notify: Notify) -> None:

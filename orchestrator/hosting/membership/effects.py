@@ -7,11 +7,11 @@ from typing import Any
 
 from ...admin.cluster import UP, endpoints
 from ...admin.membership.admin_client import Members, change_members, read_members
-from ...admin.membership.transfer import transfer_leadership
+from ...admin.membership.transfer import transfer_from
 from ...admin.observe.probe import Prober
 from ...admin.observe.view import ClusterView
-from ...errors import OrchestratorError, TryAgain
-from ..access import LocalAccess, observe, observe_once
+from ...errors import TryAgain
+from ..access import LocalAccess, observe_once
 from ..folder.logs import last_lines
 from ..folder.node_settings import extend_settings
 from ..folder.paths import Paths
@@ -20,7 +20,6 @@ from ..readiness import find_unrecoverable
 from ..supervision import gateway
 from ..supervision.supervisor import Supervisor
 
-TRANSFER_SECONDS = 3.0
 QUIET_POLL_SECONDS = 0.05
 
 
@@ -47,32 +46,8 @@ class MembershipEffects:
         return change_members(self._admin, self._state, fields)
 
     def transfer_leadership_from(self, leaving: list[str]) -> None:
-        """Try to transfer the leadership to a node that stays.
-
-        A leader that is removed steps down anyway; this only shortens the failover.
-        """
-        with closing(Prober(endpoints(self._state))) as prober:
-            view = observe(self._paths, self._state, prober)
-            if view.leader not in leaving:
-                return
-            staying = [
-                node.name
-                for node in view.nodes
-                if node.state == "ready" and node.voter and node.name not in leaving
-            ]
-            for target in staying:
-                try:
-                    transfer_leadership(
-                        LocalAccess(self._paths),
-                        self._state,
-                        prober,
-                        view,
-                        target,
-                        TRANSFER_SECONDS,
-                    )
-                except OrchestratorError:
-                    continue
-                return
+        """Try to transfer the leadership to a node that stays."""
+        transfer_from(LocalAccess(self._paths), self._state, leaving)
 
     def start(self, names: list[str]) -> None:
         """Update the settings of all nodes, and start the given ones."""
@@ -159,10 +134,11 @@ def await_quiet(paths: Paths, state: ClusterState, seconds: float) -> None:
     """
     effects = MembershipEffects(paths, state)
     deadline = time.monotonic() + seconds
-    while not effects.members().quiet:
+    while not (members := effects.members()).quiet:
         if time.monotonic() > deadline:
+            joining = ", ".join(one.id for one in members.members if one.joins)
             raise TryAgain(
-                f"after {seconds:g} s a restarted node is not a voter again yet",
+                f"{joining or 'the restarted node'} has not become a voter within {seconds:g} s",
                 hint="bin/cluster status   shows the state of all nodes",
             )
         time.sleep(QUIET_POLL_SECONDS)
