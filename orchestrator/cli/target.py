@@ -92,11 +92,11 @@ def hint_for(remote: "RemoteAccess", hint: str) -> str:
         if found is None:
             lines.append(line)
         elif found[1] in WITH_ENDPOINTS:
-            lines.append(line.replace(found[0], f"{found[0]}{_option(remote)}", 1))
+            lines.append(line.replace(found[0], f"{found[0]}{_endpoints_option(remote)}", 1))
     return "\n".join(lines)
 
 
-def _option(remote: "RemoteAccess") -> str:
+def _endpoints_option(remote: "RemoteAccess") -> str:
     if remote.source != FLAG:
         return ""
     places = ",".join(endpoint.removeprefix("tcp://") for endpoint in remote.seeds)

@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 from orchestrator.hosting.config.cluster_file import parse_spec
-from orchestrator.hosting.render.targets import TARGETS
+from orchestrator.hosting.render.files import TARGETS
 from raftcache.client import Client
 
 from ..end_to_end.nodes import ROOT

@@ -1,1 +1,1 @@
-"""Reads and writes keys, and saves and restores snapshots."""
+"""Reads, writes and watches keys."""

@@ -1,1 +1,1 @@
-"""Adds, removes and replaces nodes, and transfers the leadership."""
+"""Reads and changes the membership, and transfers the leadership."""

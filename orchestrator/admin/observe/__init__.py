@@ -1,1 +1,1 @@
-"""What the nodes report: status, events, elections and logs."""
+"""What the nodes report: status, events and elections."""

@@ -75,7 +75,9 @@ def unreachable(endpoints: Iterable[str], source: str, key: ClientKey | None) ->
 def reasons(endpoints: Iterable[str], key: ClientKey | None) -> list[str]:
     """Return for each endpoint why its node does not answer, after another attempt to connect."""
     with ThreadPoolExecutor() as pool:
-        found = pool.map(lambda endpoint: f"{shown(endpoint)}: {_reason(endpoint, key)}", endpoints)
+        found = pool.map(
+            lambda endpoint: f"{shown(endpoint)}: {_why_unreachable(endpoint, key)}", endpoints
+        )
         return list(found)
 
 
@@ -128,7 +130,7 @@ def _record(name: str, incarnation: int, client: str, peer: str) -> NodeRecord:
     return NodeRecord(name, incarnation, client, peer, parse_address(client).events)
 
 
-def _reason(endpoint: str, key: ClientKey | None) -> str:
+def _why_unreachable(endpoint: str, key: ClientKey | None) -> str:
     """Return why a node does not answer."""
     host, port = parse_address(endpoint)
     try:

@@ -10,8 +10,7 @@ from ...hosting.config.spec import Spec
 from ...hosting.config.syntax import parse_hosts
 from ...hosting.folder.paths import NoClusterFile
 from ...hosting.lifecycle.new_cluster import require_file
-from ...hosting.render.files import write_files
-from ...hosting.render.targets import TARGETS
+from ...hosting.render.files import TARGETS, write_files
 from ...hosting.render.timing import with_round_trip
 from ...units import parse_duration_ms
 from ..command import Call, argument, command

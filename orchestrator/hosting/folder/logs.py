@@ -55,11 +55,11 @@ class _Tail:
         self.name = name
         self._path = path
         self._rest = b""
-        found = self._look()
+        found = self._inode_and_size()
         self._inode, self._position = found or (0, 0)
 
     def new_lines(self) -> list[str]:
-        found = self._look()
+        found = self._inode_and_size()
         if found is None:
             return []
         inode, size = found
@@ -74,7 +74,7 @@ class _Tail:
         *lines, self._rest = data.split(b"\n")
         return [line.decode("utf-8", "replace") for line in lines]
 
-    def _look(self) -> tuple[int, int] | None:
+    def _inode_and_size(self) -> tuple[int, int] | None:
         try:
             found = self._path.stat()
         except OSError:

@@ -36,6 +36,6 @@ class Watchdog:
         self.pid = self._process.pid
 
     def dismiss(self) -> None:
-        """End the shell without running the program."""
+        """Stop the watchdog, so that the program does not run when this process ends."""
         self._process.kill()
         self._process.communicate()

@@ -1,8 +1,20 @@
-"""Writes generated files."""
+"""Lists the targets for which files can be generated, and writes the files."""
 
+from collections.abc import Callable
 from pathlib import Path
 
 from ...errors import BadConfiguration
+from ..config.spec import Spec
+from .compose import render_compose
+from .kubernetes import render_kubernetes
+from .systemd import render_systemd
+
+TARGETS: dict[str, Callable[[Spec], dict[str, str]]] = {
+    "systemd": render_systemd,
+    "kubernetes": render_kubernetes,
+    "compose": render_compose,
+}
+"""The function for each target. It returns the content of each file by its name."""
 
 
 def write_files(folder: Path, files: dict[str, str], *, force: bool) -> list[Path]:

@@ -5,8 +5,7 @@ from typing import Any
 from raftcache import __version__
 
 from ..config.spec import Spec
-from .node_command import client_port, node_arguments, probes_port
-from .node_names import kubernetes_name
+from .node_command import client_port, kubernetes_name, node_arguments, probes_port
 from .sizes import disk_gib, memory_mib, start_seconds
 from .yaml_files import write_documents
 

@@ -1,14 +1,17 @@
-"""The arguments of ``raftcache node``, which are the same in all generated files."""
+"""The names of the nodes and the arguments of ``raftcache node`` in all generated files."""
 
 from collections.abc import Sequence
 
+from ...errors import BadConfiguration
 from ..config.spec import Spec
 from ..config.table import NODE_SETTINGS
+from ..credentials.folder import ADMIN, CLUSTER
 
 PORT = 7400
 """Where clients connect, with ``base_port: auto``."""
+NAME_LENGTH_MAX = 32
 PROBES_OFFSET = 90
-"""Port of ``/livez`` and ``/readyz`` relative to the client port: beside that of the gateway."""
+"""The port of ``/livez`` and ``/readyz`` is the client port plus this."""
 _ALWAYS_WRITTEN = ("raft.heartbeat", "raft.election_timeout", "cache.max_bytes")
 """Settings that depend on the hosts, so that they are worth showing with their defaults too."""
 
@@ -55,3 +58,34 @@ def _settings(spec: Spec) -> list[str]:
         for row in NODE_SETTINGS
         if row.value(spec) != row.value(Spec()) or row.setting.name in _ALWAYS_WRITTEN
     ]
+
+
+def names_of(hosts: Sequence[str]) -> list[str]:
+    """Return the first label of each host name, or n1, n2, n3 if those can't be names."""
+    labels = [label_of(host) for host in hosts]
+    are_good = all(len(label) <= NAME_LENGTH_MAX and not label.isdecimal() for label in labels)
+    # Keys of these names exist in every cluster.
+    if are_good and len({*labels, ADMIN, CLUSTER}) == len(hosts) + 2:
+        return labels
+    return [f"n{place}" for place in range(1, len(hosts) + 1)]
+
+
+def label_of(host: str) -> str:
+    """Return the name that a node at this host has by default."""
+    return host.partition(".")[0]
+
+
+def kubernetes_name(cluster: str) -> str:
+    """Return the name of a cluster's objects in Kubernetes, which is also the prefix of its pods.
+
+    Raises:
+        BadConfiguration: it is too long.
+    """
+    name = cluster.lower().replace("_", "-").strip("-")
+    if not name[0].isalpha():  # a Service needs a letter there
+        name = f"raftcache-{name}"
+    if len(name) > NAME_LENGTH_MAX - len("-24"):
+        raise BadConfiguration(
+            f"cluster: {cluster} is too long for the names of pods; use at most 29 characters"
+        )
+    return name

@@ -3,8 +3,7 @@
 from ...errors import EXIT_USAGE, BadConfiguration
 from ..config.spec import Spec
 from ..supervision.supervisor import NEVER_RESTARTED
-from .node_command import client_port, node_arguments, probes_port
-from .node_names import label_of, names_of
+from .node_command import client_port, label_of, names_of, node_arguments, probes_port
 from .sizes import start_seconds
 
 UNIT = "raftcache.service"
