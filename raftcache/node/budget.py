@@ -10,17 +10,13 @@ APPLY_STEPS = 8
 
 
 class Budget:
-    """The remaining time of a turn. Without a clock, steps are counted."""
+    """The remaining time of a turn. ``clock`` returns seconds; without one, steps are counted."""
 
-    def __init__(self) -> None:
-        self._elapsed: Callable[[], float] = self._count
-        self._most: float = APPLY_STEPS
+    def __init__(self, clock: Callable[[], float] | None) -> None:
+        self._elapsed = clock or self._count
+        self._most = APPLY_MS / 1_000 if clock else APPLY_STEPS
         self._steps = 0
         self._end = 0.0
-
-    def use_clock(self, elapsed_ms: Callable[[], float]) -> None:
-        """Use the milliseconds of a clock from now on."""
-        self._elapsed, self._most = elapsed_ms, APPLY_MS
 
     def begin(self) -> None:
         """Start to apply entries or to answer reads."""

@@ -17,6 +17,7 @@ from ..raft.types import Index, Role, ServerId
 from ..store.commands import Command
 from ..store.machine import StateMachine
 from ..transport.fault_injection import LinkFaults
+from .budget import Budget
 from .interfaces import NodeInfo, Storage
 from .messages.outbox import Outbox
 from .messages.replies import ReplySender
@@ -41,6 +42,8 @@ class NodeContext:
     outbox: Outbox
     replies: ReplySender
     events: EventBridge
+    budget: Budget
+    """Limits the time in which a turn applies entries and answers reads."""
     now_ms: int = 0
     """The time of a monotonic clock when the present turn began."""
     started_ms: int = 0

@@ -5,7 +5,7 @@ subscribers, a tick costs one check, and nothing is sampled.
 """
 
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from ..raft.messages import (
     AppendEntries,
@@ -90,30 +90,24 @@ def _details(message: Message) -> tuple[int | bool, ...]:
             return ()
 
 
-class LiveEvents:
-    """Publishes ``state``, ``status`` and ``messages``.
+class LiveTopic(NamedTuple):
+    """Where live events go."""
 
-    Args:
-        node: the node.
-        publish: takes events for the subscribers of the live topic.
-        is_wanted: tells whether there are any.
-        now_us: a monotonic clock in microseconds.
-        status: returns the fields of the reply to ``status``.
-    """
+    publish: EventSink
+    is_wanted: Callable[[], bool]
+    """Returns whether there are subscribers."""
+    now_us: Callable[[], int]
+    """A monotonic clock in microseconds."""
+
+
+class LiveEvents:
+    """Publishes ``state``, ``messages``, and the fields that ``status`` returns."""
 
     def __init__(
-        self,
-        node: NodeContext,
-        publish: EventSink,
-        *,
-        is_wanted: Callable[[], bool],
-        now_us: Callable[[], int],
-        status: Callable[[], dict[str, Any]],
+        self, node: NodeContext, topic: LiveTopic, status: Callable[[], dict[str, Any]]
     ) -> None:
         self._node = node
-        self._publish = publish
-        self._is_wanted = is_wanted
-        self._now_us = now_us
+        self._publish, self._is_wanted, self._now_us = topic
         self._status = status
         self._state_ms = self._status_ms = 0
 

@@ -116,7 +116,7 @@ class RaftDriver:
             self._router.on_reads_refused(ready.reads_refused)
 
     def _apply_entries(self, entries: Sequence[Entry]) -> None:
-        budget = self._router.budget
+        budget = self._node.budget
         store, snapshots = self._node.store, self._snapshots
         budget.begin()
         for entry in entries:

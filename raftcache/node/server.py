@@ -6,10 +6,12 @@ The ``on_`` methods take input. :meth:`Server.propose_and_replicate` and then
 """
 
 from collections import deque
+from collections.abc import Callable
 from random import Random
-from typing import Any
+from typing import Any, NamedTuple
 
 from ..errors import MalformedFrames
+from ..histogram import Histogram
 from ..key_files import ClientRole
 from ..protocol.join import is_join_frame
 from ..protocol.limits import Limits, Refused
@@ -22,8 +24,10 @@ from ..raft.configuration import server_id_of
 from ..raft.core import Raft
 from ..raft.messages import AppendEntriesResponse, Message
 from ..raft.types import Options, ServerId
+from ..transport.fault_injection import LinkFaults
 from .access.roles import refusal_of
 from .admin import NodeOperations
+from .budget import Budget
 from .context import NodeContext
 from .deduplication.decoder import RequestDecoder
 from .deduplication.forwarded import PROCESS_BITS, DuplicateFilter
@@ -32,15 +36,16 @@ from .leadership.disk_health import DiskWatch
 from .leadership.leader_changes import LeadershipObserver
 from .leadership.readiness import ReadinessTracker
 from .leadership.transfer import Transfers
-from .live_events import LiveEvents
+from .live_events import LiveEvents, LiveTopic
 from .maintenance.maintenance import Maintenance
 from .membership.changes import MEMBER_OPS, Membership
-from .membership.peers import PeerRegistry
+from .membership.peers import Announcement, PeerRegistry
 from .messages.message_checks import is_plausible
 from .messages.outbox import Outbox, Outgoing
 from .messages.pending import TRANSFER_OP, ClientOrigin, Origin, PeerOrigin, Pending
 from .messages.replies import ReplySender
 from .monitoring.events import EventBridge, EventSink
+from .monitoring.metrics import NodeMetrics
 from .raft_driver import RaftDriver
 from .requests.eviction import Evictor
 from .requests.log_entries import EntryBuilder
@@ -59,6 +64,23 @@ SLOW_TURN_MS = 20.0
 a heartbeat."""
 
 
+class ServerSetup(NamedTuple):
+    """What a process adds to its server. The defaults are those of a simulation."""
+
+    clock: Callable[[], float] | None = None
+    """Returns monotonic seconds, for metrics and the budget of a turn."""
+    sync_times: Histogram | None = None
+    """How long the syncs of the log take."""
+    client_role: ClientRole | None = "write"
+    """The role of all clients on the client socket. None: each has that of its credential."""
+    decoder: RequestDecoder | None = None
+    """The decoder that the client socket uses to recognise repeated requests."""
+    faults: LinkFaults | None = None
+    announcement: Announcement | None = None
+    """Where a node that nobody manages listens. Such a node also admits new members."""
+    live: LiveTopic | None = None
+
+
 class Server(NodeContext):
     """One node without its sockets, threads and clock.
 
@@ -71,11 +93,12 @@ class Server(NodeContext):
         storage: takes batches; :meth:`on_persisted` says when one is durable.
         random: draws election timeouts.
         publish: takes events.
+        setup: what only a process has.
     """
 
     is_finished = False
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - all are named
         self,
         *,
         info: NodeInfo,
@@ -86,6 +109,7 @@ class Server(NodeContext):
         storage: Storage,
         random: Random,
         publish: EventSink,
+        setup: ServerSetup = ServerSetup(),  # noqa: B008 - a frozen value
     ) -> None:
         server_id = server_id_of(info.node_id, info.incarnation)
         events = EventBridge(publish)
@@ -101,6 +125,8 @@ class Server(NodeContext):
         )
         outbox = Outbox(info.cluster_id, server_id)
         header = ReplyHeader(info.node_id, raft.current_term, None, 0, info.cluster_id)
+        self._decoder = setup.decoder or RequestDecoder(limits)
+        metrics = NodeMetrics(setup.clock, setup.sync_times)
         super().__init__(
             info=info,
             server_id=server_id,
@@ -110,9 +136,23 @@ class Server(NodeContext):
             store=recovered.store,
             storage=storage,
             outbox=outbox,
-            replies=ReplySender(header, outbox),
+            replies=ReplySender(header, outbox, metrics, self._decoder.forget),
             events=events,
+            budget=Budget(setup.clock),
+            faults=setup.faults,
         )
+        self.client_role = setup.client_role
+        self._random = random
+        self._duplicates = DuplicateFilter()
+        self._forwarded: deque[tuple[ServerId, ForwardedRequest]] = deque()
+        self._first_term = raft.current_term
+        self.due_ms: int | None = None
+        """When :meth:`on_time` has work; None: never."""
+        self._create_parts(recovered, setup)
+
+    def _create_parts(self, recovered: RecoveredState, setup: ServerSetup) -> None:
+        """Create each part after those that it needs."""
+        random = self._random
         self.maintenance = maintenance = Maintenance(self)
         self._quota = Quota(self, Evictor(self, maintenance.recency))
         entries = EntryBuilder(self, maintenance.time, maintenance.versions, self._quota, random)
@@ -123,8 +163,9 @@ class Server(NodeContext):
         )
         received = (recovered.configuration_index, recovered.configuration)
         self.peers = PeerRegistry(self, received, self.router.watches)
+        if setup.announcement is not None:
+            self.peers.announce(setup.announcement)
         self.membership = Membership(self, self.peers, self.router.wait_for_leader)
-        self.peers.on_join = self.membership.on_join
         self.snapshots = SnapshotManager(self, recovered.snapshots, random)
         self._driver = RaftDriver(self, self.router, self.snapshots)
         self.transfers = Transfers(self)
@@ -132,19 +173,7 @@ class Server(NodeContext):
         self.readiness = ReadinessTracker(self)
         self._leadership = LeadershipObserver(self, self.readiness, self.router, self.membership)
         self.operations = NodeOperations(self, self.snapshots, self.status)
-        self._decoder = RequestDecoder(limits)
-        self.is_numbered = self._decoder.is_numbered
-        self.replies.on_refused = self._decoder.forget
-        self._duplicates = DuplicateFilter()
-        self._forwarded: deque[tuple[ServerId, ForwardedRequest]] = deque()
-        self._first_term = raft.current_term
-        self.live: LiveEvents | None = None
-        """Publishes more while somebody watches this node; None: in simulations."""
-        self.client_role: ClientRole | None = "write"
-        """The role of all clients on the client socket. None: each has that of its key."""
-        self._random = random
-        self.due_ms: int | None = None
-        """When :meth:`on_time` has work; None: never."""
+        self.live = None if setup.live is None else LiveEvents(self, setup.live, self.status)
 
     def status(self) -> dict[str, Any]:
         """Return the fields of the reply to ``status``."""
@@ -194,7 +223,7 @@ class Server(NodeContext):
         """
         if is_join_frame(data):
             self.has_background_work = True
-            self.peers.on_frame(data)
+            self.membership.on_frame(data)
             return
         try:
             frame = decode_peer_frame(data)

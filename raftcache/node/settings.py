@@ -1,13 +1,16 @@
 """The settings of a node process: a JSON file that the orchestrator writes."""
 
+import os
 from pathlib import Path
 from typing import Any, Literal
 
 import msgspec
 
+from .. import __version__
 from ..errors import RaftCacheError
 from ..raft.types import Options
 from ..settings import SETTINGS_FORMAT, SharedSettings, from_sections
+from .interfaces import NodeInfo
 
 
 class SettingsError(RaftCacheError):
@@ -110,4 +113,17 @@ def options_of(settings: SharedSettings) -> Options:
         heartbeat_ticks=max(1, settings.heartbeat_ms // tick_ms),
         election_ticks_min=settings.election_timeout_min_ms // tick_ms,
         election_ticks_max=settings.election_timeout_max_ms // tick_ms,
+    )
+
+
+def node_info(settings: Settings, incarnation: int) -> NodeInfo:
+    """Return what never changes about this process."""
+    return NodeInfo(
+        cluster=settings.cluster,
+        cluster_id=settings.cluster_id,
+        node_id=settings.node_id,
+        incarnation=incarnation,
+        durability=settings.durability,
+        build=__version__,
+        pid=os.getpid(),
     )

@@ -6,18 +6,23 @@ The exit codes are those of :mod:`raftcache.node.main`.
 import logging
 import os
 import sys
+import time
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
+from typing import Any, Final, TextIO
 
 import msgspec
 
 from ..errors import RaftCacheError
 from ..node.main import EXIT_REFUSED, run_node
 from ..node.settings import settings_of
+from ..parent_watch import ParentWatch
 from ..transport.resolver import Resolver
-from .journal import JournalFormatter, is_journal
-from .liveness import Liveness
+
+HUNG_SECONDS: Final = 30.0
+"""Longer than the longest step without a check: reading the log at the start."""
+_PRIORITIES: Final = ((logging.ERROR, 3), (logging.WARNING, 4), (logging.INFO, 6))
+"""The priority of syslog for each level and those above it."""
 
 _log = logging.getLogger("raftcache.node")
 
@@ -28,6 +33,40 @@ class StandaloneSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True
     node: dict[str, Any]
     http: str = ""
     """Where to serve ``/livez``, ``/readyz`` and ``/metrics``; empty: nowhere."""
+
+
+class Liveness(ParentWatch):
+    """Tells whether the event loop makes progress.
+
+    It takes the place of the watch on the parent process, which this node may outlive.
+    """
+
+    def __init__(self) -> None:
+        self._checked = time.monotonic()
+
+    def check(self) -> None:
+        """Record that the loop works. It calls this at each tick."""
+        self._checked = time.monotonic()
+
+    def is_alive(self) -> bool:
+        """Return whether the loop has worked recently."""
+        return time.monotonic() < self._checked + HUNG_SECONDS
+
+
+class JournalFormatter(logging.Formatter):
+    """Begins each line with its priority for systemd, as in ``<4>the disk is full``."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        """Return the lines of a record."""
+        priority = next((code for level, code in _PRIORITIES if record.levelno >= level), 7)
+        lines = super().format(record).splitlines()
+        return "\n".join(f"<{priority}>{line}" for line in lines)
+
+
+def is_journal(stream: TextIO) -> bool:
+    """Return whether systemd takes what is written to a stream."""
+    status = os.fstat(stream.fileno())
+    return os.environ.get("JOURNAL_STREAM") == f"{status.st_dev}:{status.st_ino}"
 
 
 def main(arguments: list[str]) -> int:

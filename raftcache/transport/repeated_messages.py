@@ -18,11 +18,13 @@ REMEMBERED_BYTES_MAX: Final = 16 * 1024 * 1024
 
 
 class RepeatedMessages:
-    """Remembers the last message of each client while a node is overloaded."""
+    """Remembers the last message of each client while a node is overloaded.
 
-    def __init__(self) -> None:
-        self.may_drop: Callable[[bytes], bool] = _never
-        """Returns whether this request takes effect only once, however often it arrives."""
+    ``may_drop`` returns whether a request takes effect only once, however often it arrives.
+    """
+
+    def __init__(self, may_drop: Callable[[bytes], bool]) -> None:
+        self._may_drop = may_drop
         self._last: dict[bytes, tuple[list[bytes], float]] = {}
         """By routing id, with the time until which copies are dropped."""
         self._size_bytes = 0
@@ -45,7 +47,7 @@ class RepeatedMessages:
         now = time.monotonic()
         last, until = self._last.get(frames[0], _NOTHING)
         # Ask about the earlier message, because Python knows its hash already.
-        if frames == last and now < until and self.may_drop(last[-1]):
+        if frames == last and now < until and self._may_drop(last[-1]):
             return True
         self._size_bytes += len(frames[-1]) - len(last[-1])
         if self._size_bytes > REMEMBERED_BYTES_MAX:
@@ -60,7 +62,3 @@ class RepeatedMessages:
 
 
 _NOTHING: Final = ([b""], 0.0)
-
-
-def _never(_request: bytes) -> bool:
-    return False

@@ -162,8 +162,7 @@ def test_work_is_counted_in_operations_on_single_keys(command: Any, work: int) -
 
 def test_a_budget_goes_by_the_clock_that_it_is_given() -> None:
     now_ms = 0.0
-    budget = Budget()
-    budget.use_clock(lambda: now_ms)
+    budget = Budget(lambda: now_ms / 1_000)
 
     budget.begin()
     now_ms = 9.0

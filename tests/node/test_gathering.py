@@ -78,10 +78,10 @@ class _Driven:
     def on_tick(self) -> None:
         self.ticks += 1
 
-    def send(self) -> None:
+    def propose_and_replicate(self) -> None:
         return None
 
-    def turn(self) -> Effects:
+    def apply_and_reply(self) -> Effects:
         if self.is_over():
             self.stop()
         return Effects([], [], [], is_crowded=self.is_crowded)

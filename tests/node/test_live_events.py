@@ -3,7 +3,7 @@
 from typing import Any
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from raftcache.node.live_events import LiveEvents
+from raftcache.node.live_events import LiveEvents, LiveTopic
 
 from .builders import elected, fill
 
@@ -16,15 +16,14 @@ class Audience:
         self.events: list[dict[str, Any]] = []
         for name in cluster.names:
             server = cluster.process(name).server
-            server.live = LiveEvents(
-                server,
+            topic = LiveTopic(
                 lambda kind, fields, name=name: self.events.append(
                     {"kind": kind, "node": name, **fields}
                 ),
                 is_wanted=lambda: self.is_there,
                 now_us=lambda server=server: server.now_ms * 1_000,
-                status=server.status,
             )
+            server.live = LiveEvents(server, topic, server.status)
 
     def of(self, kind: str) -> list[dict[str, Any]]:
         return [event for event in self.events if event["kind"] == kind]

@@ -31,8 +31,6 @@ def standalone():
     cluster, leader, others = joinable()
     for name in cluster.names:
         server, own = cluster.process(name).server, cluster.hosts[name].member
-        server.membership.admits_new_nodes = True
-        server.peers.on_moved = server.membership.on_moved
         server.peers.announce(Announcement(own.peer_endpoint, own.client_endpoint))
     return cluster, leader, others
 

@@ -203,8 +203,8 @@ def test_copies_of_a_refused_request_may_not_be_dropped() -> None:
     refused = cluster.ask(others[0], **request, forward=False)
 
     assert refused["error"] == "not_leader"
-    assert cluster.process(leader).server.is_numbered(seen[leader][0])
-    assert not cluster.process(others[0]).server.is_numbered(seen[others[0]][0])
+    assert cluster.process(leader).server._decoder.is_numbered(seen[leader][0])
+    assert not cluster.process(others[0]).server._decoder.is_numbered(seen[others[0]][0])
 
 
 def test_the_requests_of_hundreds_of_clients_are_decoded_once(

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftcache.standalone import liveness, service_manager
-from raftcache.standalone.journal import JournalFormatter, is_journal
+from raftcache.standalone import main, service_manager
+from raftcache.standalone.main import JournalFormatter, Liveness, is_journal
 from raftcache.standalone.service_manager import ServiceManager
 
 READY = {"role": "follower", "leader": "n2", "caught_up": True}
@@ -16,9 +16,9 @@ READY = {"role": "follower", "leader": "n2", "caught_up": True}
 
 def test_a_node_is_alive_until_its_loop_has_not_run_for_30_seconds(monkeypatch):
     clock = SimpleNamespace(monotonic=lambda: now)
-    monkeypatch.setattr(liveness, "time", clock)
+    monkeypatch.setattr(main, "time", clock)
     now = 100.0
-    node = liveness.Liveness()
+    node = Liveness()
 
     now = 129.9
     assert node.is_alive()

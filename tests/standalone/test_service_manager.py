@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from raftcache.node import main
-from raftcache.standalone import liveness
+from raftcache.standalone import main as standalone
 from raftcache.standalone.service_manager import ServiceManager
 
 
@@ -30,12 +30,12 @@ def test_the_start_timeout_is_extended_only_while_the_node_works(is_alive, expec
 
 def test_a_node_is_alive_while_it_reads_a_large_snapshot(monkeypatch):
     now = 0.0
-    for module in (main, liveness):
+    for module in (main, standalone):
         monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: now))
-    node = liveness.Liveness()
+    node = standalone.Liveness()
     on_restored = main._ProgressLog(node)
 
-    now += liveness.HUNG_SECONDS
+    now += standalone.HUNG_SECONDS
     assert not node.is_alive()
     on_restored(0.5)
     assert node.is_alive()

@@ -15,8 +15,13 @@ COPIES = 20
 def listener(context, monkeypatch):
     monkeypatch.setattr(repeated_messages, "REPEATED_S", 1_000)
     monkeypatch.setattr(client_socket, "REPEATED_BYTES_MIN", len("plain"))
-    made = ClientSocket(context, "tcp://127.0.0.1:*", frame_bytes_max=1000, connections_max=9)
-    made.repeated.may_drop = lambda request: request.startswith(b"numb")
+    made = ClientSocket(
+        context,
+        "tcp://127.0.0.1:*",
+        frame_bytes_max=1000,
+        connections_max=9,
+        may_drop=lambda request: request.startswith(b"numb"),
+    )
     yield made
     made.close()
 
@@ -58,8 +63,7 @@ def test_a_copy_is_taken_after_a_while(monkeypatch):
     """Its client may have discarded the reply."""
     now = 100.0
     monkeypatch.setattr(repeated_messages.time, "monotonic", lambda: now)
-    repeated = RepeatedMessages()
-    repeated.may_drop = lambda _: True
+    repeated = RepeatedMessages(lambda _: True)
     request = [b"client", b"", b"request"]
 
     assert not repeated.update(is_overloaded=False)
@@ -73,8 +77,7 @@ def test_a_copy_is_taken_after_a_while(monkeypatch):
 
 def test_the_memory_for_copies_is_limited(monkeypatch):
     monkeypatch.setattr(repeated_messages, "REMEMBERED_BYTES_MAX", 100)
-    repeated = RepeatedMessages()
-    repeated.may_drop = lambda _: True
+    repeated = RepeatedMessages(lambda _: True)
     requests = [[b"%d" % client, b"", bytes(40)] for client in range(3)]
 
     assert [repeated.has(request) for request in (*requests[:2], *requests[:2])] == [False] * 2 + [

@@ -1,18 +1,14 @@
 """Lets a node process without state join its cluster, before its server starts."""
 
 import logging
-import os
-import signal
 import time
 from collections.abc import Callable
 from contextlib import closing
 from random import SystemRandom
-from types import FrameType
 from typing import Final, NamedTuple
 
 import msgspec
 
-from ... import __version__
 from ...parent_watch import ParentWatch
 from ...protocol.join import JoinAnswer
 from ...raft.configuration import server_id_of
@@ -20,16 +16,10 @@ from ...restore import RestoredSnapshot
 from ...storage.claim import take_claim
 from ...storage.directory import bootstrap
 from ...storage.identity import Identity
-from ...storage.memory import MemoryLog
 from ...storage.snapshot_export import read_export
 from ...storage.snapshot_file import SnapshotReader
-from ...storage.wal_writer import WalWriter
-from ..file_worker import Worker
-from ..interfaces import NodeInfo
-from ..loop import EventPublisher, Loop, Sockets, Waker
-from ..runtime import control_garbage_collection
-from ..server import Server
-from ..settings import Settings, tick_ms_of
+from ..monitoring.events import EventSink
+from ..settings import Settings, node_info, tick_ms_of
 from ..startup import DataDirectory, OpenedState, open_data_directory, start_incarnation
 from .discovery import Discovery, DiscoveryTarget
 from .joiner import Joiner, JoinTarget, draw_claim
@@ -40,53 +30,17 @@ PROGRESS_SECONDS: Final = 2.0
 _log = logging.getLogger("raftcache.node")
 
 
-class Resources(NamedTuple):
-    """What a process keeps when it has joined: its sockets and threads."""
+class Surroundings(NamedTuple):
+    """What a node that joins needs from its process."""
 
-    sockets: Sockets
-    waker: Waker
-    worker: Worker
+    run: Callable[[NodeWithoutState], bool]
+    """Runs the loop until the node is finished; returns whether a signal has stopped it."""
+    publish: EventSink
     parent: ParentWatch
-
-    def run(
-        self,
-        driven: Server | NodeWithoutState,
-        writer: WalWriter | MemoryLog,
-        *,
-        detect_disconnects: bool,
-    ) -> bool:
-        """Run the loop until it ends; return whether a signal has stopped it."""
-        loop = Loop(
-            driven,
-            writer,
-            self.worker,
-            parent=self.parent,
-            waker=self.waker,
-            sockets=self.sockets,
-            detect_disconnects=detect_disconnects,
-        )
-
-        def request_stop(_signal: int, _frame: FrameType | None) -> None:
-            loop.stop_requested = True
-            self.waker.wake()
-
-        _handle_stop(request_stop)
-        control_garbage_collection()
-        loop.run()
-        # A stop is not interrupted. Otherwise, nothing is under way until the next loop begins.
-        _handle_stop(signal.SIG_IGN if loop.stop_requested else lambda *_: os._exit(0))
-        return loop.stop_requested
-
-
-def _handle_stop(handler: Callable[[int, FrameType | None], None] | signal.Handlers) -> None:
-    signal.signal(signal.SIGTERM, handler)
-    signal.signal(signal.SIGINT, handler)
-    if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # as with `nohup`
-        signal.signal(signal.SIGHUP, handler)
 
 
 def join_cluster(
-    settings: Settings, home: DataDirectory, why: str, resources: Resources
+    settings: Settings, home: DataDirectory, why: str, process: Surroundings
 ) -> tuple[Settings, OpenedState] | None:
     """Wait until a node without state is a member; return its settings and its new state.
 
@@ -97,7 +51,7 @@ def join_cluster(
     """
     while True:
         try:
-            return _join_one(settings, home, why, resources)
+            return _join_one(settings, home, why, process)
         except _MembersGone:
             _log.warning("no member of the cluster answers any more: looking for a cluster again")
 
@@ -107,7 +61,7 @@ class _MembersGone(Exception):  # noqa: N818 - named for the fact
 
 
 def _join_one(
-    settings: Settings, home: DataDirectory, why: str, resources: Resources
+    settings: Settings, home: DataDirectory, why: str, process: Surroundings
 ) -> tuple[Settings, OpenedState] | None:
     target = JoinTarget(why, *_whom_to_ask(settings))
     if not settings.cluster_id:
@@ -120,7 +74,7 @@ def _join_one(
         )
         try:
             seed = _open_seed(settings)
-            found = _discover(settings, target, claim, resources)
+            found = _discover(settings, target, claim, process)
         finally:
             home.files.close(lock)
         if found is None:
@@ -129,7 +83,7 @@ def _join_one(
         home = home._replace(cluster_id=found.cluster_id)
         is_own = found.source == server_id_of(settings.node_id, 0)
         if seed is not None and is_own:
-            return settings, _restore(home, found, _prepare(settings, seed, resources.parent))
+            return settings, _restore(home, found, _prepare(settings, seed, process.parent))
         if seed is not None:
             _log.warning("there is a cluster, so the snapshot is not restored")
         if found.verdict == "granted":
@@ -143,10 +97,9 @@ def _join_one(
         tick_ms=tick_ms_of(settings),
         limits=settings,
         random=SystemRandom(),
-        publish=EventPublisher(resources.sockets.publisher, settings.node_id),
+        publish=process.publish,
     )
-    is_stopped = resources.run(joiner, MemoryLog(lambda: None), detect_disconnects=False)
-    if is_stopped:
+    if process.run(joiner):
         return None
     if joiner.granted is None:
         raise _MembersGone
@@ -161,7 +114,7 @@ def _whom_to_ask(settings: Settings) -> tuple[list[str], str, str]:
 
 
 def _discover(
-    settings: Settings, target: JoinTarget, claim: str, resources: Resources
+    settings: Settings, target: JoinTarget, claim: str, process: Surroundings
 ) -> JoinAnswer | None:
     """Find the cluster of this node, or create it. None: the node was asked to stop."""
     assert settings.discovery is not None, "other nodes know their cluster"
@@ -179,10 +132,9 @@ def _discover(
         ),
         tick_ms=tick_ms_of(settings),
         limits=settings,
-        publish=EventPublisher(resources.sockets.publisher, settings.node_id),
+        publish=process.publish,
     )
-    is_stopped = resources.run(discovery, MemoryLog(lambda: None), detect_disconnects=False)
-    return None if is_stopped else discovery.found
+    return None if process.run(discovery) else discovery.found
 
 
 def _open_seed(settings: Settings) -> SnapshotReader | None:
@@ -237,16 +189,3 @@ def _restore(home: DataDirectory, created: JoinAnswer, seed: RestoredSnapshot) -
     finally:
         seed.free()
     return open_data_directory(home._replace(incarnation=created.incarnation))
-
-
-def node_info(settings: Settings, incarnation: int) -> NodeInfo:
-    """Return what never changes about this process."""
-    return NodeInfo(
-        cluster=settings.cluster,
-        cluster_id=settings.cluster_id,
-        node_id=settings.node_id,
-        incarnation=incarnation,
-        durability=settings.durability,
-        build=__version__,
-        pid=os.getpid(),
-    )

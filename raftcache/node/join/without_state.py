@@ -16,6 +16,7 @@ from ..messages.outbox import Outbox, Outgoing
 from ..messages.pending import ClientOrigin, Pending
 from ..messages.replies import ReplySender
 from ..monitoring.events import EventBridge, EventSink
+from ..monitoring.metrics import NodeMetrics
 
 
 class NodeWithoutState:
@@ -54,7 +55,7 @@ class NodeWithoutState:
         self._endpoints: dict[ServerId, str] = {}
         self._events = EventBridge(publish)
         header = ReplyHeader(info.node_id, 0, None, 0)
-        self._replies = ReplySender(header, Outbox(info.cluster_id, self._server_id))
+        self._replies = ReplySender(header, Outbox(info.cluster_id, self._server_id), NodeMetrics())
 
     @property
     def is_finished(self) -> bool:

@@ -1,1 +1,1 @@
-"""Membership changes, and how a new node joins."""
+"""The members of the cluster: their endpoints, and changes of the configuration."""

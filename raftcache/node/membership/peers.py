@@ -16,7 +16,6 @@ It gets no answers but that, and ends.
 """
 
 from collections import Counter
-from collections.abc import Callable
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -72,10 +71,6 @@ class PeerRegistry:
     ) -> None:
         self._node = node
         self._watches = watches
-        self.on_join: Callable[[JoinRequest], None]
-        """Handles the requests of nodes that want to join."""
-        self.on_moved: Callable[[JoinRequest], None] = _ignore
-        """Handles the message of a member that has another address than the log says."""
         self._received = received
         self._unknown_peers: dict[ServerId, tuple[str, int]] = {}
         self._outgoing: list[Outgoing] = []
@@ -99,6 +94,11 @@ class PeerRegistry:
         """Say where this node is, which may differ from what the log says."""
         self._announced = announcement
         self._node.outbox.reply_to = announcement.peer_endpoint
+
+    @property
+    def is_standalone(self) -> bool:
+        """Whether no orchestrator manages the cluster, so that nodes announce where they are."""
+        return self._announced is not None
 
     @property
     def is_removed(self) -> bool:
@@ -165,19 +165,24 @@ class PeerRegistry:
             return True
         return not self._movements.has_moved(source, endpoint, now_ms)
 
-    def on_frame(self, data: bytes) -> None:
-        """Process a request to join, a question about membership, or the reply to one."""
+    def on_frame(self, data: bytes) -> JoinRequest | None:
+        """Process a request to join, a question about membership, or the reply to one.
+
+        Return the request if it may need a change of the configuration: it comes from a node
+        without state (incarnation 0), or from a member that may have moved.
+        """
         node = self._node
         frame = read_join_frame(data, node.info.cluster_id, node.dropped)
         if isinstance(frame, JoinAnswer):
             self._on_answer(frame)
         elif isinstance(frame, DiscoveryRequest):
-            self._on_discovery(frame)
+            return self._on_discovery(frame)
         elif isinstance(frame, JoinRequest) and frame.incarnation:
-            self._on_question(frame)
+            return frame if self._on_question(frame) else None
         elif isinstance(frame, JoinRequest):
             self._without_state[frame.node_id] = node.now_ms
-            self.on_join(frame)
+            return frame
+        return None
 
     def on_heard(self, source: ServerId, endpoint: str) -> None:
         """Remember the endpoint of a peer that is in no known configuration.
@@ -333,21 +338,18 @@ class PeerRegistry:
         self._unknown_peers[caller] = (endpoint, node.now_ms + CALLER_MS)
         return True
 
-    def _on_discovery(self, request: DiscoveryRequest) -> None:
-        """Tell a node that looks for its cluster that it has found one."""
+    def _on_discovery(self, request: DiscoveryRequest) -> JoinRequest | None:
+        """Return a request to join for a node of this cluster; tell others whom they have found."""
         info = self._node.info
         if request.cluster == info.cluster:
-            self.on_join(
-                JoinRequest(
-                    info.cluster_id,
-                    request.node_id,
-                    0,
-                    request.claim,
-                    request.peer_endpoint,
-                    request.client_endpoint,
-                )
+            return JoinRequest(
+                info.cluster_id,
+                request.node_id,
+                0,
+                request.claim,
+                request.peer_endpoint,
+                request.client_endpoint,
             )
-            return
         own = self.member(self._node.server_id)
         caller = server_id_of(request.node_id, 0)
         if own is not None and self._remember(caller, request.peer_endpoint):
@@ -361,9 +363,10 @@ class PeerRegistry:
                 own.client_endpoint,
             )
             self._outgoing.append(Outgoing(caller, encode_join_frame(answer)))
+        return None
 
-    def _on_question(self, request: JoinRequest) -> None:
-        """Reply to a node without a leader whether it is a member.
+    def _on_question(self, request: JoinRequest) -> bool:
+        """Tell a node without a leader whether it is a member; return whether it may have moved.
 
         Committed configurations assign incarnations in rising order and never twice. An incarnation
         that is not above the highest one and belongs to no member was therefore removed for good.
@@ -372,16 +375,17 @@ class PeerRegistry:
         source = server_id_of(request.node_id, request.incarnation)
         if _has_lost(configuration, source):
             self.answer(request, "removed", f"according to {self._node.info.node_id}")
-            return
+            return False
         if self.is_second_process(source, request.peer_endpoint):
             if self._movements.are_two(source):
                 self.answer(request, "copy", f"{source} at {self._peers[source]}")
-            return
+            return False
         self.answer(request, "member", "")
-        if self._announced is not None and source in self._peers:
-            if self._peers[source] != request.peer_endpoint:
-                self._on_other_endpoint(source, request.peer_endpoint)
-            self.on_moved(request)
+        if self._announced is None or source not in self._peers:
+            return False
+        if self._peers[source] != request.peer_endpoint:
+            self._on_other_endpoint(source, request.peer_endpoint)
+        return True
 
     def _on_answer(self, answer: JoinAnswer) -> None:
         info = self._node.info
@@ -457,10 +461,6 @@ def _has_lost(configuration: Configuration, server_id: ServerId) -> bool:
         return False
     incarnation = int(server_id.rpartition("#")[2])
     return incarnation <= configuration.highest_incarnation()
-
-
-def _ignore(_request: JoinRequest) -> None:
-    """Do nothing: the default of ``on_moved``."""
 
 
 def _endpoints(configuration: Configuration) -> dict[ServerId, str]:

@@ -11,12 +11,7 @@ from ...protocol.limits import Refused
 from ...protocol.peer import Answer
 from ...protocol.replies import ReplyHeader, encode_error, encode_refused, encode_reply
 from ...store.results import Failure, Result, WatchResult
-from ..monitoring.metrics import (
-    FORWARDED,
-    OK,
-    NodeMetrics,
-    Reply,
-)
+from ..monitoring.metrics import FORWARDED, OK, NodeMetrics, Reply
 from .outbox import Outbox
 from .pending import ClientOrigin, Origin, Pending
 
@@ -26,13 +21,21 @@ UNKNOWN = "unknown"
 
 
 class ReplySender:
-    """Collects the replies of one turn. They all begin with the same ``header``."""
+    """Collects the replies of one turn. They all begin with the same ``header``.
 
-    def __init__(self, header: ReplyHeader, outbox: Outbox) -> None:
+    ``on_refused`` is called with the frame of each request that is refused.
+    """
+
+    def __init__(
+        self,
+        header: ReplyHeader,
+        outbox: Outbox,
+        metrics: NodeMetrics,
+        on_refused: Callable[[bytes], None] = lambda _: None,
+    ) -> None:
         self.header = header
-        self.metrics = NodeMetrics()
-        self.on_refused: Callable[[bytes], None] = lambda _: None
-        """Called with the frame of each request that is refused."""
+        self.metrics = metrics
+        self._on_refused = on_refused
         self.turn_bytes = 0
         """The size of the replies of this turn."""
         self._outbox = outbox
@@ -61,7 +64,7 @@ class ReplySender:
     ) -> None:
         """Reply with an error: what failed, where, and what to do next."""
         self._count(pending, code)
-        self.on_refused(pending.frame)
+        self._on_refused(pending.frame)
         reply = encode_error(pending.request, self.header, code, message, applied, **extra)
         self.raw(pending.origin, reply)
 

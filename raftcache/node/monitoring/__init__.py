@@ -1,1 +1,1 @@
-"""What a node tells about itself: status, events and metrics."""
+"""What a node records about itself: events and metrics."""

@@ -29,31 +29,30 @@ _MEASURED_OPS: Final = OPERATIONS.keys() - BACKGROUND_OPS
 
 
 class NodeMetrics:
-    """The counters and histograms of one node. Durations are measured after :meth:`use_clock`."""
+    """The counters and histograms of one node.
 
-    def __init__(self) -> None:
-        self._clock: Callable[[], float] | None = None
+    Args:
+        clock: returns seconds, on the clock of the requests' deadlines; None: measure no durations.
+        sync: how long it took to make batches durable. The thread that writes the log counts it.
+    """
+
+    def __init__(
+        self, clock: Callable[[], float] | None = None, sync: Histogram | None = None
+    ) -> None:
+        self._clock = clock
         self.requests: Counter[tuple[str, str]] = Counter()
         """Answered requests by operation and result: ``ok`` or the error code."""
         self.latency = Histogram()
         """From the arrival of a request for data to its reply; without watches."""
         self.append = Histogram()
         """From an AppendEntries message to the reply, including the follower's write to disk."""
-        self.sync = Histogram()
-        """How long it took to make batches durable. The thread that writes the log counts it."""
+        self.sync = Histogram() if sync is None else sync
         self._appends: dict[ServerId, tuple[int, float]] = {}
         """For each follower, the ``prev_log_index`` and time of the message that is measured."""
 
-    def use_clock(self, clock: Callable[[], float]) -> None:
-        """Measure durations with a clock that returns seconds.
-
-        Deadlines of requests must refer to the same clock. Simulations have none.
-        """
-        self._clock = clock
-
     @property
     def clock_us(self) -> int:
-        """The present time of that clock in microseconds; 0 if there is none."""
+        """The present time of the clock in microseconds; 0 if there is none."""
         return 0 if self._clock is None else int(self._clock() * 1_000_000)
 
     def on_replies(self, replies: Iterable[Reply]) -> None:
