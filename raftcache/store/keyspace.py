@@ -36,7 +36,6 @@ from .records import (
     memory_costs,
     record_digest,
     state_digest,
-    summed_digests,
     version_digest,
     with_lifetime,
 )
@@ -212,18 +211,16 @@ class Keyspace:
         """
         first_rev = self.store_rev + 1
         keys = [command.key for command in commands]
-        key_checks = [*map(crc32, keys)]
         befores, records = self._place_all(commands)
         created = [before is None for before in befores]
         had = [before for before in befores if before is not None]
         self.store_rev += len(keys)
-        digest_sum = summed_digests(key_checks, records)
         if any(created):
             new_keys = [*compress(keys, created)]
             self._ordered.add_new(new_keys)
             self._payload_bytes += sum(map(len, new_keys))
-            key_checks = [*compress(key_checks, befores)]
-        digest_sum -= summed_digests(key_checks, had)
+        digest_sum = sum(map(record_digest, keys, records))
+        digest_sum -= sum(map(record_digest, compress(keys, befores), had))
         self._digest_sum = (self._digest_sum + digest_sum) & MASK
         self._payload_bytes += sum([len(record.value) for record in records])
         self._payload_bytes -= sum([len(before.value) for before in had])
@@ -453,9 +450,8 @@ class Keyspace:
         of them may have a deadline or be bound.
         """
         self._ordered.append_sorted(keys)
-        key_checks = [*map(crc32, keys)]
         self._records.put_all(keys, records)
-        self._digest_sum = (self._digest_sum + summed_digests(key_checks, records)) & MASK
+        self._digest_sum = (self._digest_sum + sum(map(record_digest, keys, records))) & MASK
         self._payload_bytes += sum(map(len, keys)) + sum([len(r.value) for r in records])
         if timed:
             pairs = list(zip(keys, records, strict=True))

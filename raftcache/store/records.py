@@ -3,12 +3,8 @@
 - Digests use ``zlib.crc32`` and integers, because ``hash`` differs between processes.
 - Fields that a later version of commands has added count only if they are set, so that states of an
   earlier version keep their digests.
-- ``summed_digests`` returns the sum of ``checked_digest`` for many records, bit for bit; tests
-  compare them. It places the bits of all records side by side in one large integer, so that one
-  operation works on all of them.
 """
 
-from array import array
 from collections.abc import Sequence
 from struct import Struct as Packer
 from struct import pack, unpack
@@ -160,13 +156,8 @@ def record_digest(key: bytes, record: Record) -> int:
     Digests of records are added. Without the multiplication and the shift, differences could cancel
     out, for example if two records had swapped their revisions.
     """
-    return checked_digest(crc32(key), record)
-
-
-def checked_digest(key_check: int, record: Record) -> int:
-    """Return :func:`record_digest`; ``key_check`` is the ``crc32`` of the key."""
     revisions = pack_revisions(record.mod_rev, record.create_rev, record.key_version)
-    high = crc32(revisions, key_check)
+    high = crc32(revisions, crc32(key))
     mixed = (high << 32 | crc32(record.value, high)) * MIX & MASK
     digest = mixed ^ mixed >> 29
     return digest if type(record) is Record else _lifetime_digest(digest, record)
@@ -196,46 +187,3 @@ def pack_digests(digests: Sequence[int]) -> bytes:
 def unpack_digests(packed: bytes) -> tuple[int, ...]:
     """Return the digests in these bytes."""
     return unpack(f"<{len(packed) // DIGEST_BYTES}Q", packed)
-
-
-MANY: Final = 24
-"""From this number on it is faster than adding them one by one."""
-
-_BIG_ENDIAN: Final = array("H", [1]).tobytes() == b"\0\1"
-_LANES: Final = 256
-"""How many records are side by side at most."""
-_LANE_BYTES: Final = 16
-"""Twice the 64 bits of a digest: room for its product with another 64 bits."""
-_LANE_BITS: Final = 8 * _LANE_BYTES
-_LOW_HALVES: Final = sum(MASK << lane * _LANE_BITS for lane in range(_LANES))
-_FOLDS: Final = [
-    (lanes * _LANE_BITS, (1 << lanes * _LANE_BITS) - 1) for lanes in (128, 64, 32, 16, 8, 4, 2, 1)
-]
-"""The number of bits in half of the lanes, and a mask of them."""
-
-
-def summed_digests(key_checks: Sequence[int], records: Sequence[Record]) -> int:
-    """Return the sum of the records' digests; ``key_checks`` are the ``crc32`` of their keys."""
-    if len(records) < MANY or ExpiringRecord in {*map(type, records)}:
-        return sum(map(checked_digest, key_checks, records)) & MASK
-    revisions = [pack_revisions(r.mod_rev, r.create_rev, r.key_version) for r in records]
-    highs = array("I", map(crc32, revisions, key_checks))
-    lows = array("I", map(crc32, [record.value for record in records], highs))
-    starts = range(0, len(records), _LANES)
-    parts = [slice(start, start + _LANES) for start in starts]
-    return sum([_mixed_sum(highs[part], lows[part]) for part in parts]) & MASK
-
-
-def _mixed_sum(highs: "array[int]", lows: "array[int]") -> int:
-    """Return the sum of ``checked_digest`` for each pair of 32 bits."""
-    words = array("I", bytes(_LANE_BYTES * len(lows)))
-    words[0::4], words[1::4] = lows, highs
-    if _BIG_ENDIAN:
-        words.byteswap()
-    mixed = int.from_bytes(words.tobytes(), "little") * MIX & _LOW_HALVES
-    summed = (mixed ^ mixed >> 29) & _LOW_HALVES
-    # Add one half to the other until one lane is left. Its upper half has the carries.
-    for bits, lower_half in _FOLDS:
-        if summed > lower_half:
-            summed = (summed >> bits) + (summed & lower_half)
-    return summed & MASK

@@ -19,14 +19,13 @@ from raftcache.store.commands import (
 )
 from raftcache.store.keyspace import SEVERAL, are_plain
 from raftcache.store.machine import StateMachine
-from raftcache.store.records import MANY
 
 from .snapshots import SMALL, apply, rest_of, restored, slices_of
 
 KEY = st.sampled_from([b"a", b"b", b"c", b"dd"])
 SETS = st.one_of(
     st.lists(st.builds(Set, KEY, st.binary(max_size=900)), min_size=1, max_size=8),
-    st.lists(st.builds(Set, KEY, st.binary(max_size=9)), min_size=MANY, max_size=2 * MANY),
+    st.lists(st.builds(Set, KEY, st.binary(max_size=9)), min_size=24, max_size=48),
 )
 ENTRY = st.one_of(
     SETS,
