@@ -6,14 +6,14 @@ import pytest
 
 from orchestrator.verification.simulation.profile import Profile
 from orchestrator.verification.simulation.verdict.history import history_errors, revision_errors
-from orchestrator.verification.simulation.workload.clients import FAILED, OK, UNKNOWN, Operation
+from orchestrator.verification.simulation.workload.clients import FAILED, OK, UNKNOWN, Exchange
 
 
-def operation(op: str, at: tuple[int, int], fields: dict[str, Any], **more: Any) -> Operation:
+def operation(op: str, at: tuple[int, int], fields: dict[str, Any], **more: Any) -> Exchange:
     """Return an operation between two times, in milliseconds; on a register by default."""
     asked = {"key": "register-0", **more.pop("asked", {})}
     outcome = more.get("outcome", OK)
-    return Operation(
+    return Exchange(
         **{
             "client": at[0],
             "node": "n1",
@@ -28,22 +28,22 @@ def operation(op: str, at: tuple[int, int], fields: dict[str, Any], **more: Any)
     )
 
 
-def wrote(value: str, at: tuple[int, int], mod_rev: int, **asked: Any) -> Operation:
+def wrote(value: str, at: tuple[int, int], mod_rev: int, **asked: Any) -> Exchange:
     fields = {"mod_rev": mod_rev, "created": mod_rev == 1}
     return operation("set", at, fields, asked={"value": value, **asked})
 
 
-def read(value: str | None, at: tuple[int, int], mod_rev: int, **asked: Any) -> Operation:
+def read(value: str | None, at: tuple[int, int], mod_rev: int, **asked: Any) -> Exchange:
     found = value is not None
     fields = {"found": found, "value": value, "mod_rev": mod_rev, "create_rev": min(1, mod_rev)}
     return operation("get", at, fields, asked=asked)
 
 
-def counted(value: int, at: tuple[int, int]) -> Operation:
+def counted(value: int, at: tuple[int, int]) -> Exchange:
     return operation("incr", at, {"value": value, "mod_rev": value}, asked={"key": "counter-0"})
 
 
-def unsettled(op: str, outcome: str, **asked: Any) -> Operation:
+def unsettled(op: str, outcome: str, **asked: Any) -> Exchange:
     return operation(op, (0, 10), {}, outcome=outcome, asked=asked)
 
 
@@ -104,7 +104,7 @@ def unsettled(op: str, outcome: str, **asked: Any) -> Operation:
         ),
     ],
 )
-def test_an_error_is_found(history: list[Operation]) -> None:
+def test_an_error_is_found(history: list[Exchange]) -> None:
     assert history_errors(history)
 
 
@@ -121,7 +121,7 @@ def test_an_error_is_found(history: list[Operation]) -> None:
         [wrote("a", (0, 10), 1, ttl_ms=100), read(None, (90, 101), 0)],
     ],
 )
-def test_a_correct_history_is_accepted(history: list[Operation]) -> None:
+def test_a_correct_history_is_accepted(history: list[Exchange]) -> None:
     """An unknown write may take effect or not; a local read may be stale."""
     assert history_errors(history) == []
 
@@ -133,7 +133,7 @@ def test_keys_may_expire_by_the_fastest_clock() -> None:
     assert history_errors(history, Profile(faults=("clock_jump",))) == []
 
 
-def batch(*results: tuple[str, int]) -> Operation:
+def batch(*results: tuple[str, int]) -> Exchange:
     """Return a batch on one key: each operation and the revision in its result."""
     told = [{"ok": True, "found": True, "deleted": True, "mod_rev": rev} for _, rev in results]
     asked = {"ops": [{"op": op, "key": "mixed-0"} for op, _ in results]}
@@ -155,7 +155,7 @@ def test_a_batch_reads_its_own_writes(results: list[tuple[str, int]], *, is_wron
     assert bool(revision_errors([batch(*results)])) is is_wrong
 
 
-def page(at_rev: int, **shown: int) -> Operation:
+def page(at_rev: int, **shown: int) -> Exchange:
     """Return a page of an earlier revision."""
     items = [{"key": f"register-{key}", "mod_rev": rev, "value": "a"} for key, rev in shown.items()]
     asked = {"prefix": "register-", "at_rev": at_rev}

@@ -19,7 +19,7 @@ from ...verification.simulation.profile import CALM, Profile
 from ...verification.simulation.profiles import PROFILES
 from ...verification.simulation.run import Options, Outcome, run_seed
 from ...verification.simulation.shrink import Shrunk, shrink
-from ...verification.simulation.workload.clients import OPERATIONS
+from ...verification.simulation.workload.requests import PLAIN_KEYS
 from ..command import Call, argument, command, number
 from ..console import PROGRAM, Console
 
@@ -134,7 +134,7 @@ def _check_names(world: Profile) -> None:
     for what, given, known in (
         ("fault", world.faults, KINDS),
         ("point", world.points, POINTS),
-        ("operation", world.mix, OPERATIONS),
+        ("operation", world.mix, PLAIN_KEYS),
     ):
         for name in given:
             if name not in known:

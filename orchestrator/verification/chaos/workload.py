@@ -12,7 +12,7 @@ from contextlib import suppress
 
 from raftcache.client import Client, RequestError
 
-from .operations import RandomOperations, SessionOperations
+from .operations import RandomOperations
 from .recording import HistoryRecorder, RecordingClient
 from .scenario import Load
 
@@ -67,7 +67,7 @@ class Workload:
 
     def _run(self, number: int) -> None:
         chance = random.Random(f"{self._seed}: client {number}")
-        load, name = self._load, f"c{number}"
+        load = self._load
         # Without a session a write is sent once, so that a fault shows as an unknown outcome and
         # the verdict is about the cluster and not about retries. Some operations need a session.
         client = Client(
@@ -78,8 +78,7 @@ class Workload:
         )
         try:
             with client:
-                kind = SessionOperations if load.mixed else RandomOperations
-                operations = kind(name, client, self._recorder, chance, load)
+                operations = RandomOperations(number, client, self._recorder, chance, load)
                 while not self._stop.is_set():
                     began = time.monotonic()
                     operations.perform()

@@ -7,7 +7,7 @@ from typing import Any
 from ..report.report import Fault, Run, write_report
 from .cluster import SimulatedCluster
 from .verdict.history import translated
-from .workload.clients import Operation
+from .workload.clients import Exchange
 
 _DOWN = "gone"
 _MOMENT_MS = 1.0
@@ -15,7 +15,7 @@ _MOMENT_MS = 1.0
 
 
 def write_simulation_report(
-    path: Path, cluster: SimulatedCluster, history: Sequence[Operation], failure: str | None
+    path: Path, cluster: SimulatedCluster, history: Sequence[Exchange], failure: str | None
 ) -> None:
     """Write the report of a run whose events were kept."""
     events = cluster.events or []

@@ -13,7 +13,7 @@ import msgspec
 from .nemesis.all_faults import COMPANIONS, GROUPS, KINDS
 from .nemesis.crash_points import NEEDS, POINTS
 from .profile import Profile
-from .workload.session_operations import KEYS_OF
+from .workload.requests import SESSION_KEYS
 
 _STATE_LOSSES = ("lose_state",) * 4
 _POWER_CUTS = frozenset(
@@ -34,7 +34,7 @@ _MIXES = (
     ("set", "get", "get", "get", "range", "past"),
     ("batch", "batch", "range", "delete", "set", "past"),
 )
-_ALL_DEEDS = (*(kind for kind in KEYS_OF if kind != "loose"), *("lock", "fenced", "txn") * 2)
+_ALL_DEEDS = (*(kind for kind in SESSION_KEYS if kind != "loose"), *("lock", "fenced", "txn") * 2)
 """All operations of clients with sessions. Locks need `fenced` operations to be of use."""
 _LOOSE_DEEDS = (*_ALL_DEEDS, *("loose",) * 16)
 _MOVES = ("member_add", "member_remove", "member_replace", "lose_state", "transfer", "transfer")

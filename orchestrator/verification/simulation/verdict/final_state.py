@@ -12,7 +12,7 @@ from raftcache.store.machine import StateDiverged
 
 from ..cluster import SimulatedCluster
 from ..profile import Profile
-from ..workload.clients import Operation
+from ..workload.clients import Exchange
 from ..world.calls import Call
 from ..world.io_threads import SLOW_FACTOR
 from .history import history_errors
@@ -27,7 +27,7 @@ BACK = (0, 1, 5, 30)
 """How far back the nodes' histories are compared: in revisions and log indexes."""
 
 
-def check_final_state(cluster: SimulatedCluster, history: Iterable[Operation]) -> None:
+def check_final_state(cluster: SimulatedCluster, history: Iterable[Exchange]) -> None:
     """Check a run after all nodes are up and agree.
 
     Raises:

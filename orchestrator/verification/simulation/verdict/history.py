@@ -14,13 +14,13 @@ from typing import Any
 
 from ...checker import history as verify
 from ...checker.linearizability import Verdict, check
+from ...generator import arguments_of
 from ..profile import CALM, Profile
-from ..workload.clients import COUNTERS, FAILED, KEYS, OK, REGISTERS, UNKNOWN, Operation
+from ..workload.clients import FAILED, OK, UNKNOWN, Exchange
+from ..workload.requests import COUNTERS, KEYS, REGISTERS
 
 RATE_MAX = 2_000
 """The fastest rate of a clock, in thousandths."""
-_ARGUMENTS = ("value", "by", "if_mod_rev", "sliding", "prefix")
-"""The arguments that have the same name in both formats, and need no conversion."""
 _RESULTS = {
     "get": ("found", "value", "mod_rev", "create_rev"),
     "expire": ("found",),
@@ -32,13 +32,13 @@ _RESULTS = {
 _NEVER_DELETED = frozenset({*REGISTERS, *COUNTERS})
 
 
-def history_errors(history: Iterable[Operation], profile: Profile = CALM) -> list[str]:
+def history_errors(history: Iterable[Exchange], profile: Profile = CALM) -> list[str]:
     """Return the errors in a history, in sentences."""
     operations = list(history)
     return [*revision_errors(operations), *_contradictions(operations, profile)]
 
 
-def _contradictions(history: Iterable[Operation], profile: Profile) -> list[str]:
+def _contradictions(history: Iterable[Exchange], profile: Profile) -> list[str]:
     """Return the keys whose operations are not linearizable, in sentences."""
     rates = (*profile.clock_rates, RATE_MAX if "clock_rate" in profile.faults else 0)
     rate = None if "clock_jump" in profile.faults else max(rates)
@@ -51,7 +51,7 @@ def _contradictions(history: Iterable[Operation], profile: Profile) -> list[str]
     ]
 
 
-def translated(history: Iterable[Operation], rate: int | None = None) -> list[verify.Operation]:
+def translated(history: Iterable[Exchange], rate: int | None = None) -> list[verify.Operation]:
     """Return a history in the format of the checker.
 
     ``rate`` is the fastest rate of a clock, in thousandths; None: it may jump.
@@ -59,7 +59,7 @@ def translated(history: Iterable[Operation], rate: int | None = None) -> list[ve
     return [one for operation in history for one in _translated(operation, rate)]
 
 
-def _translated(operation: Operation, rate: int | None) -> Iterator[verify.Operation]:
+def _translated(operation: Exchange, rate: int | None) -> Iterator[verify.Operation]:
     request, reply, outcome = operation.request, operation.reply, operation.outcome
     if request.get("read") == "local" or "at_rev" in request:
         return
@@ -80,7 +80,7 @@ def _translated(operation: Operation, rate: int | None) -> Iterator[verify.Opera
 
 
 def _one(
-    operation: Operation,
+    operation: Exchange,
     op: str,
     request: dict[str, Any],
     reply: dict[str, Any],
@@ -92,35 +92,13 @@ def _one(
         client=f"c{operation.client}",
         op=op,  # type: ignore[arg-type]  # both formats have the same names
         key=request.get("key", ""),
-        args=_arguments(request, rate),
+        args=arguments_of(request, clock_rate=rate),
         outcome=outcome,  # type: ignore[arg-type]  # likewise
         call_ns=operation.invoked_us * 1_000,
         return_ns=None if returned_us is None else returned_us * 1_000,
         result=_result(op, request, reply, outcome),
         error=None if outcome == OK else reply.get("error"),
         node=operation.node,
-    )
-
-
-def _arguments(request: dict[str, Any], rate: int | None) -> verify.Arguments:
-    def parts(branch: str) -> tuple[verify.Part, ...]:
-        return tuple(
-            verify.Part(op=one["op"], key=one["key"], args=_arguments(one, rate))
-            for one in request.get(branch, ())
-        )
-
-    ttl_ms, fence = request.get("ttl_ms"), request.get("fence")
-    if ttl_ms is not None:
-        ttl_ms = 0 if rate is None else ttl_ms * 1_000 // rate
-    return verify.Arguments(
-        if_value=text_of(request.get("if_value")),
-        ttl_ms=ttl_ms,
-        session=0 if request.get("bind") else None,
-        fence=None if fence is None else verify.Fence(**fence),
-        compare=tuple(verify.Compare(**one) for one in request.get("compare", ())),
-        then=parts("then"),
-        otherwise=parts("else"),
-        **{name: request[name] for name in _ARGUMENTS if name in request},
     )
 
 
@@ -149,7 +127,7 @@ def _result(op: str, request: dict[str, Any], reply: dict[str, Any], outcome: st
     return verify.Result(**fields)
 
 
-def revision_errors(history: Iterable[Operation]) -> list[str]:
+def revision_errors(history: Iterable[Exchange]) -> list[str]:
     """Return the contradictions between revisions, in sentences."""
     answered = [one for one in history if one.outcome == OK]
     return [
@@ -159,7 +137,7 @@ def revision_errors(history: Iterable[Operation]) -> list[str]:
     ]
 
 
-def _check_values(answered: Sequence[Operation]) -> Iterator[str]:
+def _check_values(answered: Sequence[Exchange]) -> Iterator[str]:
     """Each revision of a key has one value, and nobody sees it before it is sent."""
     seen = [(*shown, operation) for operation in answered for shown in _shown(operation)]
     written = {(key, rev): one for key, rev, _, one in seen if one.op in {"set", "incr"}}
@@ -172,7 +150,7 @@ def _check_values(answered: Sequence[Operation]) -> Iterator[str]:
             yield f"{key}: {value} was seen before it was sent: {operation}"
 
 
-def _shown(operation: Operation) -> Iterator[tuple[str, int, str | None]]:
+def _shown(operation: Exchange) -> Iterator[tuple[str, int, str | None]]:
     """Yield the revisions of keys that an answer has shown, with their values."""
     reply = operation.reply
     if operation.op == "range":
@@ -183,7 +161,7 @@ def _shown(operation: Operation) -> Iterator[tuple[str, int, str | None]]:
         yield operation.key, reply["mod_rev"], str(text_of(shown["value"]))
 
 
-def _check_batches(batches: Sequence[Operation]) -> Iterator[str]:
+def _check_batches(batches: Sequence[Exchange]) -> Iterator[str]:
     """A read within a batch sees what the batch has written before, or something newer."""
     for batch in batches:
         written: dict[str, int] = {}
@@ -197,7 +175,7 @@ def _check_batches(batches: Sequence[Operation]) -> Iterator[str]:
                 yield f"{key}: a batch reads revision {result['mod_rev']}: {batch}"
 
 
-def _check_pages(pages: Sequence[Operation], answered: Sequence[Operation]) -> Iterator[str]:
+def _check_pages(pages: Sequence[Exchange], answered: Sequence[Exchange]) -> Iterator[str]:
     """A page shows all keys as they were at its revision."""
     revisions = defaultdict(list)
     for one in answered:

@@ -19,8 +19,8 @@ from ..nemesis.process_faults import CLOCK_RATES
 from ..verdict.history import to_json_value
 from ..world.calls import Call
 from ..world.scheduler import NORMAL_RATE
-from .clients import FAILED, OK, UNKNOWN, Client, Operation, Workload
-from .session_operations import COUNTED_WITH_TTL, LOCK, UNTRACKED, WITH_TTL, SessionOperations
+from .clients import FAILED, OK, UNKNOWN, Client, Exchange, Workload
+from .requests import COUNTED_WITH_TTL, LOCK, SESSION_READS, UNTRACKED, WITH_TTL, SimulatedRequests
 
 EXPIRED_MS = 3_000
 """Without faults, all keys with a TTL must be gone after this time."""
@@ -31,6 +31,8 @@ UNANSWERED_MAX = 5
 """How many unanswered numbers a client may have before it sends nothing new."""
 BATCHES = 0.4
 """The probability of a batch."""
+READS = 0.15
+"""The probability of a read, if the client uses locks."""
 TTLS_MS = (400, 2_000, 20_000)
 DEFINITE = frozenset({"conflict", "fenced", "wrong_type", "too_large"})
 """Errors that are results of the operation: a repeated request gets them again."""
@@ -48,7 +50,7 @@ IMPOSSIBLE = frozenset({"stale_seq", "window_full", "bad_request"})
 class _Numbered(msgspec.Struct):
     """A mutation with its sequence number."""
 
-    operation: Operation
+    operation: Exchange
     fields: dict[str, Any]
     answer: dict[str, Any] | None = None
     """The first answer; all others must be equal."""
@@ -117,7 +119,9 @@ class _SessionClient(Client):
     ) -> None:
         super().__init__(workload, cluster, random)
         self._number = number
-        self._operations = SessionOperations(random, number, cluster.profile.deeds)
+        self._requests = SimulatedRequests(random)
+        self._kinds = cluster.profile.deeds
+        self._writes = 0
         self._session = 0
         self._ttl_ms = 0
         self._renewed_us = 0
@@ -161,7 +165,7 @@ class _SessionClient(Client):
             self._close()
         elif self._seq and self._draws_invalid():
             self._send_invalid()
-        elif self._operations.draws_read():
+        elif "fenced" in self._kinds and random.random() < READS:
             self._read()
         elif len(unanswered) >= UNANSWERED_MAX or (unanswered and number < 0.6):
             again = [random.choice(unanswered)]
@@ -200,8 +204,12 @@ class _SessionClient(Client):
         self._seq = self._ack = 0
         self._send("session_close", {"session": session}, lambda _reply: None)
 
+    def _new_value(self) -> str:
+        return f"{self._number}.{self._writes}.{self.random.randrange(1000)}"
+
     def _new(self) -> _Numbered:
-        op, request = self._operations.next()
+        self._writes += 1
+        op, request = self._requests.in_session(self.random.choice(self._kinds), self._new_value)
         self._seq += 1
         is_tracked = not _is_untracked(request)
         operation = self.workload.invoke(self._number, "", op, request, is_tracked=is_tracked)
@@ -211,12 +219,12 @@ class _SessionClient(Client):
 
     def _read(self) -> None:
         """Read a key that only clients with sessions write."""
-        request = self._operations.read()
+        request = {"key": self.random.choice(SESSION_READS)}
         operation = self.workload.invoke(self._number, "", "get", request)
 
         def answered(reply: dict[str, Any]) -> None:
             self.workload.settle(operation, reply)
-            self._operations.learn(operation.key, "get", reply)
+            self._requests.learn("get", request, reply)
 
         operation.node = self._send("get", request, answered)
 
@@ -227,9 +235,9 @@ class _SessionClient(Client):
     def _send_invalid(self) -> None:
         """Send an invalid number: it must be refused, without effect."""
         random, session = self.random, self._session
-        if self._operations.lock_rev and random.random() < 0.5:
+        if self._requests.lock_rev and random.random() < 0.5:
             # Without a number, the outcome may stay unknown.
-            fence = {"key": LOCK, "create_rev": self._operations.lock_rev}
+            fence = {"key": LOCK, "create_rev": self._requests.lock_rev}
             guarded: dict[str, Any] = {"key": GUARDED, "value": "rude", "fence": fence}
             self._send("set", guarded, lambda _reply: None)
             return
@@ -323,7 +331,7 @@ class _SessionClient(Client):
                 operation.reply = reply
                 operation.outcome = OK if reply["ok"] else FAILED
                 operation.returned_us = self.cluster.scheduler.now_us
-            self._operations.learn(operation.key, operation.op, reply)
+            self._requests.learn(operation.op, operation.request, reply)
         if numbered.fields["session"] == self._session:
             # Advance `ack` over all answered numbers.
             self._ack = min(self._unanswered(), default=self._seq + 1) - 1
