@@ -4,7 +4,7 @@ from pathlib import Path
 
 from orchestrator.verification.simulation.run import Options, run_seed
 
-CALM = Options(profile="calm", changes={"events": 1_500, "faults": ["kill"]})
+CALM = Options(profile="no_faults", changes={"events": 1_500, "faults": ["kill"]})
 
 
 def test_a_report_has_the_run_and_does_not_change_it(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from orchestrator.verification.simulation.run import Options, Outcome, run_seed
 
 pytestmark = pytest.mark.processes
 
-SHORT = Options(profile="calm", changes={"events": 50})
+SHORT = Options(profile="no_faults", changes={"events": 50})
 
 
 def reports(first: int, end: int) -> list[Outcome | Lost]:

@@ -8,7 +8,7 @@ import pytest
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.invariants.durable_log import DurableLog
 from orchestrator.verification.simulation.nemesis.all_faults import KINDS
-from orchestrator.verification.simulation.nemesis.disk_faults import rot_snapshot
+from orchestrator.verification.simulation.nemesis.disk_faults import corrupt_snapshot
 from orchestrator.verification.simulation.nemesis.injector import FaultInjector
 from orchestrator.verification.simulation.profile import Profile
 from raftcache.raft.types import Entry, EntryKind, HardState, Index, Term
@@ -95,7 +95,7 @@ def test_a_log_restarts_where_the_kernel_alone_knows_of_it() -> None:
     assert older < newest == restarted
     faults = FaultInjector(cluster, 1, KINDS)
 
-    struck = rot_snapshot(faults, _This(name))
+    struck = corrupt_snapshot(faults, _This(name))
 
     assert not struck, "there is nothing that stands in for it"
     assert faults.start(name)
@@ -110,7 +110,7 @@ def test_a_restart_that_was_never_written_excuses_nobody() -> None:
     older, _ = cluster.hosts[name].snapshots()
     faults = FaultInjector(cluster, 1, KINDS)
 
-    assert rot_snapshot(faults, _This(name))
+    assert corrupt_snapshot(faults, _This(name))
 
     assert faults.start(name)
     assert cluster.process(name).recovered.base[0] == older
@@ -143,7 +143,7 @@ def test_an_older_snapshot_and_the_log_behind_it_must_do(
         write_until(cluster, lambda: log_begins_behind(cluster, name) > 0)
     older = host.snapshots()[-2]
 
-    assert rot_snapshot(faults, _This(name)), "it has all it needs"
+    assert corrupt_snapshot(faults, _This(name)), "it has all it needs"
 
     if frees_too_much:
         with pytest.raises(AssertionError, match="can't continue from its older snapshot"):

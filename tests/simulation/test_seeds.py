@@ -88,7 +88,7 @@ def test_promises_are_kept_under_one_kind_of_fault_alone(kind: str) -> None:
         "reorder": 20,
     }
 
-    outcome = run_seed(1, Options(profile="calm", changes=changes))
+    outcome = run_seed(1, Options(profile="no_faults", changes=changes))
 
     assert told(outcome) == ""
     assert outcome.faults[kind] >= 1
@@ -110,10 +110,21 @@ def test_nothing_takes_all_that_a_world_promises() -> None:
     for seed in range(2_000):
         profile = draw_profile(seed)
         if profile.durability == "memory":
-            assert not set(profile.faults) & {"kill", "away", "stop", "blink", "fill_disk"}, seed
+            assert not set(profile.faults) & {
+                "kill",
+                "long_outage",
+                "stop",
+                "restart_at_once",
+                "fill_disk",
+            }, seed
             assert profile.point_effects == ("pause", "isolate"), seed
         elif profile.durability == "os":
-            assert not set(profile.faults) & {"power", "kill_all", "blink", "rot_log"}, seed
+            assert not set(profile.faults) & {
+                "power",
+                "kill_all",
+                "restart_at_once",
+                "corrupt_log",
+            }, seed
             assert "power" not in profile.point_effects, seed
 
 
@@ -123,9 +134,9 @@ def test_who_is_stopped_while_answers_leave_sends_those_of_that_moment() -> None
         **BEFORE_SESSIONS,
         "events": 1377,
         "points": [
-            "a commit is known and not applied",
-            "before a leader writes its own entries",
-            "between a leader's decision and its replies",
+            "commit_index.after_receive",
+            "leader_entries.before_write",
+            "leader_reply.before_send",
         ],
         "strikes": [0],
         "clock_rates": [1000],
@@ -133,7 +144,7 @@ def test_who_is_stopped_while_answers_leave_sends_those_of_that_moment() -> None
         "turn_us": [20, 200],
         "disk_us": [100, 2000],
         "job_us": [50, 1000],
-        "mix": ["set", "range", "past"],
+        "mix": ["set", "range", "range_at_rev"],
     }
 
     assert told(run_seed(2000025, Options(changes=changes, salt=2))) == ""

@@ -16,7 +16,7 @@ def imagined(seed: int, options: Options) -> Outcome:
     world = options.world(seed)
     all_of_them = [(number, "kill" if number % 2 == 0 else "pause") for number in range(9)]
     strikes = [one for one in all_of_them if world.strikes is None or one[0] in world.strikes]
-    needs = NEEDED in strikes and "between two replies" in world.points and world.clients >= 2
+    needs = NEEDED in strikes and "reply.after_send" in world.points and world.clients >= 2
     return Outcome(
         seed=seed,
         profile=world,
@@ -35,19 +35,21 @@ def imagined(seed: int, options: Options) -> Outcome:
 
 
 def test_what_a_failure_does_not_need_is_left_out() -> None:
-    points = ["between two replies", "after a leader's tick", "while a node stops"]
-    options = Options(profile="wild", changes={"points": points, "clients": 8, "nodes": 5})
+    points = ["reply.after_send", "leader_tick.after_receive", "shutdown.in_progress"]
+    options = Options(
+        profile="frequent_faults", changes={"points": points, "clients": 8, "nodes": 5}
+    )
 
     found = shrink(imagined(7, options), options, run=imagined)
 
     assert found.outcome.strikes == (NEEDED,)
-    assert found.outcome.profile.points == ("between two replies",)
+    assert found.outcome.profile.points == ("reply.after_send",)
     assert (found.outcome.profile.clients, found.outcome.profile.nodes) == (2, 1)
     assert (found.outcome.profile.loss, len(set(found.outcome.profile.mix))) == (0, 1)
 
 
 def test_a_search_ends_when_it_is_told_to() -> None:
-    options = Options(changes={"points": ["between two replies"]})
+    options = Options(changes={"points": ["reply.after_send"]})
 
     unchanged = shrink(imagined(7, options), options, go_on=lambda: False, run=imagined)
     bounded = shrink(imagined(7, options), options, runs_max=5, run=imagined)

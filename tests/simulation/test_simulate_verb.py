@@ -11,6 +11,7 @@ import pytest
 from orchestrator.cli import main
 from orchestrator.cli.commands import simulate
 from orchestrator.verification.simulation import run
+from orchestrator.verification.simulation.aliases import alias_of
 from orchestrator.verification.simulation.parallel import Lost
 from orchestrator.verification.simulation.profiles import PROFILES
 from orchestrator.verification.simulation.run import Options, Outcome, run_seed
@@ -30,11 +31,11 @@ def _folder_for_pictures(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 def test_one_seed_tells_its_world_first_and_its_trace(capsys: Captured) -> None:
-    assert main(["simulate", "--seed", "5", "--profile", "calm", "--nodes", "1"]) == 0
+    assert main(["simulate", "--seed", "5", "--profile", "no_faults", "--nodes", "1"]) == 0
 
     lines = capsys.readouterr().out.splitlines()
-    assert lines[0] == "seed 5, profile calm: nodes=1"
-    outcome = run_seed(5, Options(profile="calm", changes={"nodes": 1}))
+    assert lines[0] == "seed 5, profile no_faults: nodes=1"
+    outcome = run_seed(5, Options(profile="no_faults", changes={"nodes": 1}))
     assert lines[1].endswith(f"trace {outcome.trace_hash}")
     assert lines[-1] == "all promises were kept"
     assert lines[-2] == "picture: runs/seed-5.html"
@@ -47,7 +48,7 @@ def test_the_help_names_every_kind_of_world(capsys: Captured) -> None:
         main(["simulate", "--help"])
 
     listed = " ".join(capsys.readouterr().out.split()).partition("Profiles: ")[2]
-    named = set(re.findall(r"[a-z]+", listed.partition("Exit codes")[0]))
+    named = set(re.findall(r"[a-z_]+", listed.partition("Exit codes")[0]))
     assert sorted(set(PROFILES) - named) == []
 
 
@@ -57,12 +58,13 @@ def test_one_seed_as_a_document(capsys: Captured) -> None:
     told = json.loads(capsys.readouterr().out)
     outcome = run_seed(5)
     assert (told["ok"], told["seed"], told["failure"]) == (True, 5, None)
-    assert (told["trace_hash"], told["faults"]) == (outcome.trace_hash, outcome.faults)
+    faults = {alias_of("faults", name): count for name, count in outcome.faults.items()}
+    assert (told["trace_hash"], told["faults"]) == (outcome.trace_hash, faults)
     assert told["repeat"] == "bin/cluster simulate --seed 5"
 
 
 def test_the_whole_trace_of_a_seed_has_every_message(capsys: Captured) -> None:
-    assert main(["simulate", "--seed", "5", "--profile", "calm", "--trace"]) == 0
+    assert main(["simulate", "--seed", "5", "--profile", "no_faults", "--trace"]) == 0
 
     assert "  AppendEntries(source=" in capsys.readouterr().out
 
@@ -105,7 +107,7 @@ def test_a_seed_that_fails_says_how_to_repeat_it(
 
     monkeypatch.setattr(raft_driver.RaftDriver, "_hold_back", hold_nothing_back)
 
-    assert main(["simulate", "--seed", "3", "--profile", "wild"]) == 1
+    assert main(["simulate", "--seed", "3", "--profile", "frequent_faults"]) == 1
 
     told = capsys.readouterr().out
     assert "seed 3 breaks this: " in told
@@ -128,6 +130,7 @@ def test_a_seed_that_fails_says_how_to_repeat_it(
         (["--with", '{"faults": ["flood"]}'], "no fault 'flood'"),
         (["--with", '{"points": ["nowhere"]}'], "no point 'nowhere'"),
         (["--with", '{"mix": ["dance"]}'], "no operation 'dance'"),
+        (["--with", '{"deeds": ["dance"]}'], "no operation 'dance'"),
         (["--seeds", "3", "--trace"], "--trace is for one seed"),
     ],
 )
@@ -154,7 +157,7 @@ def test_ctrl_c_ends_it_with_the_tally(capsys: Captured, monkeypatch: pytest.Mon
 
     monkeypatch.setattr(simulate, "run_seeds", interrupted)
 
-    assert main(["simulate", "--seeds", "9", "--profile", "calm"]) == 130
+    assert main(["simulate", "--seeds", "9", "--profile", "no_faults"]) == 130
 
     told = capsys.readouterr().out
     assert "interrupted: 1 seeds in " in told

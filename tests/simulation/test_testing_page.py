@@ -14,11 +14,16 @@ PAGE = (Path(__file__).resolve().parents[2] / "docs/internals/testing.md").read_
 
 
 def test_every_point_and_kind_of_fault_is_on_the_page() -> None:
-    rows = [line for line in PAGE.splitlines() if line.startswith("| ")]
-    named = {cell.strip() for row in rows for cell in re.split(r"\||<br>", row)}
+    rows = [line.split("|")[1:3] for line in PAGE.splitlines() if line.startswith("| `")]
+    named = {
+        f"{subject}.{moment}"
+        for subjects, moments in rows
+        for subject in re.findall(r"`(\w+)`", subjects)
+        for moment in re.findall(r"`(\w+)`", moments)
+    }
 
     assert len(POINTS) >= 40
-    assert set(POINTS) - named == set()
+    assert named == set(POINTS)
     assert {kind for kind in KINDS if f"`{kind}`" not in PAGE} == set()
 
 

@@ -17,7 +17,7 @@ BAD_LINKS = {"loss": 150, "reorder": 300, "think_us": [0, 2_000], "mix": ["set",
 NUMBERED = {"sessions": 4, "watchers": 3, "think_us": [0, 2_000]}
 FULL = {
     "sessions": 6,
-    "deeds": ["loose"],
+    "deeds": ["untracked"],
     "clients": 0,
     "cache_bytes": 1_600,
     "eviction": "none",
@@ -34,11 +34,15 @@ CASES: list[tuple[str, dict[str, Any], str]] = [
     ("takes proposals while it hands over", {"faults": ["transfer"]}, "nothing is proposed during"),
     ("never steps down without a quorum", LONG_CUTS, "without contact to a majority"),
     ("follows nobody else once it has heard a leader", LONG_CUTS, "because of a silent leader"),
-    ("claims in its answer all that it holds", {"faults": ["overthrow"]}, "disk"),
+    ("claims in its answer all that it holds", {"faults": ["depose_leader"]}, "disk"),
     ("reads at an index that is too old", BAD_LINKS, "a stale read"),
-    ("talks to a node of another cluster", {"faults": ["stranger"]}, "heard another cluster"),
-    ("opens the directory of another node", {"faults": ["misplace"]}, "what is not its own"),
-    ("shows a page of several moments", {"mix": ["set", "past"]}, "shows later ones"),
+    ("talks to a node of another cluster", {"faults": ["other_cluster"]}, "heard another cluster"),
+    (
+        "opens the directory of another node",
+        {"faults": ["swap_directories"]},
+        "what is not its own",
+    ),
+    ("shows a page of several moments", {"mix": ["set", "range_at_rev"]}, "shows later ones"),
     ("trusts the kernel's cache after a failed sync", {"faults": ["lose_sync"]}, ""),
     ("does not remember refusals", NUMBERED, "the log has made"),
     ("lets `ack` fall", NUMBERED, "the log has made"),
@@ -60,7 +64,7 @@ CASES: list[tuple[str, dict[str, Any], str]] = [
 def test_a_planted_mistake_is_noticed(bug: str, changes: dict[str, Any], promise: str) -> None:
     """In a world that has little else in it, within a few seeds, and by the check that is meant."""
     options = Options(
-        profile="calm",
+        profile="no_faults",
         changes={"fault_pause_us": [20_000, 200_000], "events": 2_000, "clients": 6, **changes},
     )
     sound = run_seed(1, options)

@@ -11,7 +11,7 @@ from raftcache.store.sessions import SessionLimits
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize("kind", ["narrow", "full", "moves"])
+@pytest.mark.parametrize("kind", ["small_limits", "full_cache", "reconfiguration"])
 def test_promises_are_kept_there(kind: str) -> None:
     """Where bounds are narrow, where there is no room, where members change all the time."""
     for seed in (1, 2):
@@ -23,8 +23,8 @@ def test_bounds_are_what_they_were_after_a_narrow_world() -> None:
     """Whoever comes next in the same process must not notice."""
     waiting_max = watches.WATCHES_MAX
 
-    run_seed(1, Options(profile="narrow", changes={"events": 300}))
+    run_seed(1, Options(profile="small_limits", changes={"events": 300}))
 
     assert waiting_max == watches.WATCHES_MAX
     assert sessions.SessionLimits is SessionLimits
-    assert {"narrow", "full", "moves"} <= set(PROFILES)
+    assert {"small_limits", "full_cache", "reconfiguration"} <= set(PROFILES)

@@ -12,6 +12,7 @@ from ...display import from_here
 from ...documentation import find_page
 from ...errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, EXIT_OK, UsageError
 from ...verification.chaos.results import create_runs, runs_beside
+from ...verification.simulation.aliases import alias_of, name_of, renamed
 from ...verification.simulation.nemesis.all_faults import KINDS
 from ...verification.simulation.nemesis.crash_points import POINTS
 from ...verification.simulation.parallel import Lost, Tally, cores, run_seeds
@@ -19,7 +20,7 @@ from ...verification.simulation.profile import CALM, Profile
 from ...verification.simulation.profiles import PROFILES
 from ...verification.simulation.run import Options, Outcome, run_seed
 from ...verification.simulation.shrink import Shrunk, shrink
-from ...verification.simulation.workload.requests import PLAIN_KEYS
+from ...verification.simulation.workload.requests import PLAIN_KEYS, SESSION_KEYS
 from ..command import Call, argument, command, number
 from ..console import PROGRAM, Console
 
@@ -81,17 +82,17 @@ def run_simulate(call: Call) -> int:
     configuration and its faults. Checked are the invariants of Raft at every step, that
     acknowledged writes are on disk, that a healed majority makes progress, that all nodes reach the
     same state, and that the history is linearizable. A seed that fails is reduced to fewer faults,
-    and printed with the command that repeats it. Profiles: swarm (any faults), wild, busy (many
-    snapshots), sessions, watch (with such clients), narrow (small limits), full (small caches),
-    moves (membership and leadership changes), points (only crashes at chosen steps); process, link,
-    office, disk, directory, member, cluster (one group of faults each); overload (too many
-    clients); bounded (heavy writes, a finite disk); calm (no faults). Exit codes: 0 all guarantees
-    held; 1 one was violated; 64 usage; 130 interrupted.
+    and printed with the command that repeats it. Profiles: swarm (any faults), frequent_faults,
+    snapshots (fewer faults, many snapshots), sessions, watch (with such clients), small_limits,
+    full_cache, reconfiguration (membership and leadership changes), points (only crashes at chosen
+    steps); process, link, leader, disk, directory, member, operator (one group of faults each);
+    overload (too many clients); bounded (heavy writes, a finite disk); no_faults. Exit codes: 0 all
+    guarantees held; 1 one was violated; 64 usage; 130 interrupted.
 
     Examples:
         bin/cluster simulate                     # one minute on all cores
         bin/cluster simulate --seeds 2000
-        bin/cluster simulate --minutes 60 --profile busy --nodes 5
+        bin/cluster simulate --minutes 60 --profile snapshots --nodes 5
         bin/cluster simulate --seed 83           # one seed
         bin/cluster simulate --seed 83 --trace   # with every message
         bin/cluster simulate --seeds 100 --with '{"faults": ["kill"], "loss": 100}'
@@ -107,7 +108,7 @@ def run_simulate(call: Call) -> int:
 
 def _options(call: Call) -> Options:
     given = call.options
-    if given.profile not in PROFILES:
+    if name_of("profile", given.profile) not in PROFILES:
         raise UsageError(f"no profile '{given.profile[:40]}'", hint=f"one of {', '.join(PROFILES)}")
     changes: dict[str, Any] = {}
     try:
@@ -135,6 +136,7 @@ def _check_names(world: Profile) -> None:
         ("fault", world.faults, KINDS),
         ("point", world.points, POINTS),
         ("operation", world.mix, PLAIN_KEYS),
+        ("operation", world.deeds, SESSION_KEYS),
     ):
         for name in given:
             if name not in known:
@@ -352,8 +354,8 @@ def _document(
         seconds=round(tally.seconds, 3),
         events=tally.events,
         operations=tally.operations,
-        faults=dict(sorted(tally.faults.items())),
-        points=dict(sorted(tally.points.items())),
+        faults=_by_alias("faults", tally.faults),
+        points=_by_alias("points", tally.points),
         counts=dict(sorted(tally.counts.items())),
         failed=[as_json(outcome, options) for outcome in tally.failed],
         lost=[{"seed": lost.seed, "what": lost.what} for lost in tally.lost],
@@ -362,6 +364,16 @@ def _document(
 
 
 def as_json(outcome: Outcome, options: Options) -> dict[str, Any]:
-    """Return an outcome for JSON."""
-    fields: dict[str, Any] = msgspec.to_builtins(outcome)
-    return {**fields, "repeat": how_to_repeat(outcome, options)}
+    """Return an outcome for JSON, with the names of the releases."""
+    return {
+        **msgspec.to_builtins(outcome),
+        "profile": msgspec.to_builtins(renamed(outcome.profile, alias_of)),
+        "strikes": [(number, alias_of("faults", kind)) for number, kind in outcome.strikes],
+        "faults": _by_alias("faults", outcome.faults),
+        "points": _by_alias("points", outcome.points),
+        "repeat": how_to_repeat(outcome, options),
+    }
+
+
+def _by_alias(field: str, counts: dict[str, int]) -> dict[str, int]:
+    return dict(sorted((alias_of(field, name), count) for name, count in counts.items()))

@@ -5,22 +5,32 @@ frequency: some runs lose messages and never crash, others crash often on a perf
 """
 
 from collections.abc import Callable
+from functools import partial
 from random import Random
 from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from .aliases import alias_of, name_of
 from .nemesis.all_faults import COMPANIONS, GROUPS, KINDS
 from .nemesis.crash_points import NEEDS, POINTS
 from .profile import Profile
-from .workload.requests import SESSION_KEYS
+from .workload.requests import PLAIN_KEYS, SESSION_KEYS
 
 _STATE_LOSSES = ("lose_state",) * 4
 _POWER_CUTS = frozenset(
-    ("power", "doom", "kill_all", "kill_majority", "blink", "lose_sync", "rot_log")
+    (
+        "power",
+        "crash_at_point",
+        "kill_all",
+        "kill_majority",
+        "restart_at_once",
+        "lose_sync",
+        "corrupt_log",
+    )
 )
 """Faults that may cut a host's power."""
-_EXITS = _POWER_CUTS | {"kill", "away", "stop", "overthrow", "misplace", "revive"}
+_EXITS = _POWER_CUTS | {"kill", "long_outage", "stop", "depose_leader", *GROUPS["directory"]}
 """Faults that may end a process."""
 NEVER_BYTES = 64 * 1024 * 1024
 """More log than any run writes."""
@@ -28,17 +38,20 @@ _NO_LOSS: Final = {"loss": 0, "duplicate": 0, "reorder": 0}
 
 _MIXES = (
     ("set", "set", "get", "get", "incr", "incr", "cas"),
-    ("set", "get", "incr", "cas", "cas_value", "delete", "batch", "range", "local", "past", "huge"),
+    tuple(kind for kind in PLAIN_KEYS if kind != "ttl"),
     ("incr", "incr", "incr", "get"),
-    ("fleeting", "fleeting", "set", "get", "incr"),
-    ("set", "get", "get", "get", "range", "past"),
-    ("batch", "batch", "range", "delete", "set", "past"),
+    ("ttl", "ttl", "set", "get", "incr"),
+    ("set", "get", "get", "get", "range", "range_at_rev"),
+    ("batch", "batch", "range", "delete", "set", "range_at_rev"),
 )
-_ALL_DEEDS = (*(kind for kind in SESSION_KEYS if kind != "loose"), *("lock", "fenced", "txn") * 2)
+_TRACKED_WRITES = (
+    *(kind for kind in SESSION_KEYS if kind != "untracked"),
+    *("lock", "fenced", "txn") * 2,
+)
 """All operations of clients with sessions. Locks need `fenced` operations to be of use."""
-_LOOSE_DEEDS = (*_ALL_DEEDS, *("loose",) * 16)
-_MOVES = ("member_add", "member_remove", "member_replace", "lose_state", "transfer", "transfer")
-_STOPS = ("stop", "away", "isolate")
+_ALL_WRITES = (*_TRACKED_WRITES, *("untracked",) * 16)
+_RECONFIGURATIONS = (*GROUPS["member"], "transfer", "transfer")
+_STOPS = ("stop", "long_outage", "isolate")
 
 Draw: TypeAlias = Callable[[Random], Profile]
 
@@ -63,21 +76,23 @@ def _variant(base: Draw, **fields: Any) -> Draw:
 
 def draw_profile(seed: int | str, name: str = "swarm") -> Profile:
     """Return the profile of a seed, from the group ``name``."""
-    return PROFILES[name](Random(f"{seed}/profile"))
+    return PROFILES[name_of("profile", name)](Random(f"{seed}/profile"))
 
 
 def draw_swarm(random: Random) -> Profile:
-    """Draw from all groups: mostly ``wild``, sometimes calm enough for snapshots."""
+    """Draw from all groups: mostly frequent faults, sometimes calm enough for snapshots."""
     number = random.random()
-    draw = draw_office if number < 0.12 else draw_busy if number < 0.42 else draw_wild
+    if number < 0.12:
+        return _with_more_clients(draw_leader_changes(random), random)
+    draw = draw_snapshots if number < 0.42 else draw_frequent_faults
     return _with_more_clients(draw(random), random)
 
 
-def draw_wild(random: Random) -> Profile:
+def draw_frequent_faults(random: Random) -> Profile:
     """Draw a profile in which some faults are frequent, some rare, and others absent."""
     spread = random.choice((1, 5, 15))
     quiet = _NO_LOSS if random.random() < 0.4 else {}
-    drawn = _replaced(Profile(election_ticks_max=15 + spread), random, {**_WILD, **quiet})
+    drawn = _replaced(Profile(election_ticks_max=15 + spread), random, {**_CHOICES, **quiet})
     drawn = msgspec.structs.replace(
         drawn,
         applied_bytes=drawn.held_bytes // 3,
@@ -86,7 +101,7 @@ def draw_wild(random: Random) -> Profile:
     return _completed(drawn, random)
 
 
-_WILD: Final[dict[str, Any]] = {
+_CHOICES: Final[dict[str, Any]] = {
     "nodes": one_of(3, 3, 3, 3, 5, 5, 2, 4, 1),
     "clock_rates": one_of((1000,), (1000,), (1000, 900, 1100), (700, 1000, 1400)),
     "segment_bytes": one_of(4096, 8192, 65536),
@@ -124,16 +139,16 @@ _WILD: Final[dict[str, Any]] = {
 }
 
 
-def draw_busy(random: Random) -> Profile:
+def draw_snapshots(random: Random) -> Profile:
     """Draw a profile that is calm enough for many snapshots.
 
     With permanent faults, no leader stays, and logs are too short to be compacted.
     """
-    return _completed(_draw_often_calm(random), random)
+    return _completed(_draw_fewer_faults(random), random)
 
 
-_draw_often_calm = _variant(
-    draw_wild,
+_draw_fewer_faults = _variant(
+    draw_frequent_faults,
     disk_us=one_of((50, 500), (500, 5_000)),
     delay_us=one_of((50, 500), (200, 3_000)),
     loss=one_of(0, 0, 20),
@@ -143,21 +158,21 @@ _draw_often_calm = _variant(
     think_us=one_of((0, 2_000), (0, 20_000)),
     snapshot_log_bytes=one_of(300, 1_000, 3_000),
 )
-draw_office = _variant(
-    draw_busy,
+draw_leader_changes = _variant(
+    draw_snapshots,
     nodes=one_of(3, 3, 5),
     durability="fsync",
-    faults=lambda random, _: ("overthrow", *_draw_kinds(random)[:2], "overthrow"),
+    faults=lambda random, _: ("depose_leader", *_draw_kinds(random)[:2], "depose_leader"),
     points=(),
     think_us=(0, 2_000),
     away_us=(10_000, 300_000),
 )
 """Leaders fail one after the other, with time to commit in between."""
 draw_sessions = _variant(
-    draw_busy,
+    draw_snapshots,
     clients=2,
     sessions=one_of(2, 4, 6),
-    deeds=one_of(_ALL_DEEDS, _LOOSE_DEEDS),
+    deeds=one_of(_TRACKED_WRITES, _ALL_WRITES),
     invalid_seqs=one_of(0, 50),
     mix=_MIXES[0],
 )
@@ -169,7 +184,7 @@ def _of_group(group: str) -> Draw:
     calm = {} if group == "link" else {**_NO_LOSS, "bulk_loss": 0}
     kinds = tuple(GROUPS[group])
     return _variant(
-        draw_wild,
+        draw_frequent_faults,
         faults=lambda random, _: _draw_kinds(random, kinds),
         points=(),
         durability="fsync",
@@ -177,11 +192,11 @@ def _of_group(group: str) -> Draw:
     )
 
 
-def draw_pointed(random: Random) -> Profile:
+def draw_crash_points(random: Random) -> Profile:
     """Draw a profile without faults except those forced at crash points."""
     fields = {**_NO_LOSS, "bulk_loss": 0, "durability": "fsync", "faults": ()}
     points = {"points": lambda random, _: _draw_points(random, at_least=6)}
-    return _with_needs(_replaced(draw_busy(random), random, {**fields, **points}))
+    return _with_needs(_replaced(draw_snapshots(random), random, {**fields, **points}))
 
 
 def draw_overload(random: Random) -> Profile:
@@ -220,7 +235,16 @@ draw_bounded = _variant(
     clients=1,
     faults=lambda random, _: tuple(
         random.sample(
-            ("kill", "away", "pause", "isolate", "hang_disk", "fill_disk", "snapshot", "transfer"),
+            (
+                "kill",
+                "long_outage",
+                "pause",
+                "isolate",
+                "hang_disk",
+                "fill_disk",
+                "snapshot",
+                "transfer",
+            ),
             4,
         )
     ),
@@ -233,37 +257,37 @@ draw_bounded = _variant(
 
 PROFILES: Final[dict[str, Draw]] = {
     "swarm": draw_swarm,
-    "wild": draw_wild,
-    "busy": draw_busy,
-    "points": draw_pointed,
+    "frequent_faults": draw_frequent_faults,
+    "snapshots": draw_snapshots,
+    "points": draw_crash_points,
     "sessions": draw_sessions,
-    "watch": _variant(draw_busy, watchers=3),
-    "narrow": _variant(
+    "watch": _variant(draw_snapshots, watchers=3),
+    "small_limits": _variant(
         draw_sessions,
         narrow=True,
         diverge_state=lambda random, _: random.random() < 0.5,
         sessions=one_of(3, 5),
         watchers=6,
     ),
-    "full": _variant(
+    "full_cache": _variant(
         draw_sessions,
         clients=0,
         sessions=one_of(4, 8),
         watchers=2,
-        deeds=("loose",),
+        deeds=("untracked",),
         cache_bytes=one_of(1_600, 2_200),
         eviction=one_of("none", "volatile-lru", "allkeys-lru"),
     ),
     # Many changes of leader and membership, with late messages. Changes are requested in pairs; the
     # second one must wait.
-    "moves": _variant(
-        draw_busy,
+    "reconfiguration": _variant(
+        draw_snapshots,
         nodes=one_of(1, 3, 3, 4, 5),
         durability="fsync",
         faults=lambda random, profile: (
             *profile.faults,
-            *_MOVES,
-            *random.choice((_STOPS, _STOPS + _MOVES, ("transfer",) * 4)),
+            *_RECONFIGURATIONS,
+            *random.choice((_STOPS, _STOPS + _RECONFIGURATIONS, ("transfer",) * 4)),
         ),
         points=(),
         add_two_nodes=True,
@@ -274,7 +298,7 @@ PROFILES: Final[dict[str, Draw]] = {
     "overload": draw_overload,
     "bounded": draw_bounded,
     **{group: _of_group(group) for group in GROUPS},
-    "calm": lambda _: Profile(),
+    "no_faults": lambda _: Profile(),
 }
 """The groups of profiles, by name."""
 
@@ -289,7 +313,7 @@ def _completed(profile: Profile, random: Random) -> Profile:
             durability="memory" if number < 0.05 else "os",
             faults=(*profile.faults, *_STATE_LOSSES),
         )
-    return _with_values(_within_its_promise(profile), random)
+    return _with_values(_within_durability(profile), random)
 
 
 def _draw_kinds(random: Random, kinds: tuple[str, ...] = tuple(KINDS)) -> tuple[str, ...]:
@@ -302,7 +326,7 @@ def _draw_kinds(random: Random, kinds: tuple[str, ...] = tuple(KINDS)) -> tuple[
     return (*drawn, *(more for kind in chosen for more in COMPANIONS.get(kind, ())))
 
 
-def _within_its_promise(profile: Profile) -> Profile:
+def _within_durability(profile: Profile) -> Profile:
     """Remove faults that would lose data with this durability (seed 3000031)."""
     if profile.durability == "fsync":
         return profile
@@ -327,14 +351,14 @@ def _with_more_clients(profile: Profile, random: Random) -> Profile:
         profile,
         sessions=random.choice((0, 0, 0, 1, 2, 4)),
         watchers=random.choice((0, 0, 1, 3)),
-        deeds=random.choice((profile.deeds, _ALL_DEEDS)),
+        deeds=random.choice((profile.deeds, _TRACKED_WRITES)),
     )
     if drawn.sessions == 0:
         return drawn
-    loose = drawn.deeds is _ALL_DEEDS and random.random() < 0.5
+    untracked = drawn.deeds is _TRACKED_WRITES and random.random() < 0.5
     return msgspec.structs.replace(
         drawn,
-        deeds=_LOOSE_DEEDS if loose else drawn.deeds,
+        deeds=_ALL_WRITES if untracked else drawn.deeds,
         invalid_seqs=random.choice((0, 0, 50)),
     )
 
@@ -362,4 +386,4 @@ def _with_needs(profile: Profile) -> Profile:
 
 def _draw_points(random: Random, *, at_least: int = 0) -> tuple[str, ...]:
     count = max(at_least, random.choice((0, 2, 5, 15)))
-    return tuple(sorted(random.sample(tuple(POINTS), count)))
+    return tuple(sorted(random.sample(tuple(POINTS), count), key=partial(alias_of, "points")))

@@ -12,12 +12,12 @@ from .process_faults import OPERATOR_REQUESTS, PROCESS_FAULTS
 GROUPS: Final[dict[str, dict[str, Kind]]] = {
     "process": PROCESS_FAULTS,
     "link": LINK_FAULTS,
-    "office": {"overthrow": depose_leader},
+    "leader": {"depose_leader": depose_leader},
     "disk": DISK_FAULTS,
     "directory": DIRECTORY_FAULTS,
     "member": MEMBER_FAULTS,
-    "cluster": OPERATOR_REQUESTS,
+    "operator": OPERATOR_REQUESTS,
 }
 KINDS: Final = {name: kind for group in GROUPS.values() for name, kind in group.items()}
-COMPANIONS: Final = {"revive": ("lose_state", "lose_state")}
+COMPANIONS: Final = {"restore_old_directory": ("lose_state", "lose_state")}
 """Other faults that some kinds need to have an effect."""

@@ -2,7 +2,7 @@
 
 Random crashes rarely hit them. So each run selects some, and forces a crash, a power cut, a pause
 or an isolation there. Each is a point that processes report, with a condition on the process and on
-the data involved.
+the data involved. Its name is ``subject.moment``: what is being handled, and how far that has got.
 """
 
 from collections.abc import Callable, Iterable
@@ -28,6 +28,7 @@ from raftcache.storage.snapshot_receiver import INCOMING_PREFIX
 from raftcache.storage.wal import Batch
 from raftcache.storage.wal_format import NEXT_NAME
 
+from ..aliases import alias_of
 from ..world.calls import peer_frame
 from ..world.network import isolated
 from ..world.process import Killed, Process
@@ -161,103 +162,94 @@ def _restores(process: Process, _effects: object) -> bool:
 
 _TABLE: Final[dict[str, tuple[tuple[str, str, When], ...]]] = {
     "votes": (
-        ("before a vote for another is written", "write", _vote_for_another),
-        ("between a vote's write and its sync", "sync", _vote_for_another),
-        ("between a vote's sync and its answer", "synced", _vote_for_another),
-        ("before the answer with a vote leaves", "send", _vote_granted),
-        ("after the answer with a vote has left", "sent", _vote_granted),
-        ("before a candidate's own vote is synced", "sync", _own_vote),
-        ("between a candidate's own vote and its requests", "synced", _own_vote),
-        ("between two of a candidate's requests", "sent", _sends(RequestVote)),
-        ("before a new term without a vote is synced", "sync", _term_alone),
-        ("after a pre-vote was granted", "sent", _pre_vote_granted),
-        ("a vote has arrived and is not yet counted", "frame", _vote_granted),
+        ("vote.before_write", "write", _vote_for_another),
+        ("vote.before_sync", "sync", _vote_for_another),
+        ("vote.after_sync", "synced", _vote_for_another),
+        ("vote.before_send", "send", _vote_granted),
+        ("vote.after_send", "sent", _vote_granted),
+        ("own_vote.before_sync", "sync", _own_vote),
+        ("own_vote.after_sync", "synced", _own_vote),
+        ("request_vote.after_send", "sent", _sends(RequestVote)),
+        ("term.before_sync", "sync", _term_alone),
+        ("pre_vote.after_send", "sent", _pre_vote_granted),
+        ("vote.after_receive", "frame", _vote_granted),
     ),
-    "offices": (
-        ("an election is won and nobody knows", "turned", _elected),
-        ("before a leader's first entry is written", "write", _first_entry),
-        ("between a leader's first entry and its commit", "synced", _first_entry),
+    "new leaders": (
+        ("election.after_win", "turned", _elected),
+        ("noop.before_write", "write", _first_entry),
+        ("noop.after_sync", "synced", _first_entry),
     ),
     "entries": (
-        ("before a follower writes entries", "write", _follower_entries),
-        ("between a follower's write and its sync", "sync", _follower_entries),
-        ("between a follower's sync and its acknowledgement", "synced", _follower_entries),
-        ("before an acknowledgement leaves", "send", _ack),
-        ("after an acknowledgement has left", "sent", _ack),
-        ("before a leader writes its own entries", "write", _leader_entries),
-        ("between a leader's write and its sync", "sync", _leader_entries),
-        ("after a leader's sync", "synced", _leader_entries),
-        ("between a leader's entries to one follower and the next", "sent", _appends),
-        ("before a group of batches is synced", "sync", lambda _, batches: len(batches) > 1),
-        ("a commit is known and not applied", "frame", _commit_news),
+        ("follower_entries.before_write", "write", _follower_entries),
+        ("follower_entries.before_sync", "sync", _follower_entries),
+        ("follower_entries.after_sync", "synced", _follower_entries),
+        ("append_ack.before_send", "send", _ack),
+        ("append_ack.after_send", "sent", _ack),
+        ("leader_entries.before_write", "write", _leader_entries),
+        ("leader_entries.before_sync", "sync", _leader_entries),
+        ("leader_entries.after_sync", "synced", _leader_entries),
+        ("leader_entries.after_send", "sent", _appends),
+        ("group_commit.before_sync", "sync", lambda _, batches: len(batches) > 1),
+        ("commit_index.after_receive", "frame", _commit_news),
     ),
-    "overwriting": (
-        ("before an entry is overwritten", "write", _overwrites),
-        ("between overwriting an entry and the sync", "sync", _overwrites),
-        ("after an entry was overwritten", "synced", _overwrites),
-        ("after a rejection has left", "sent", _rejection),
+    "replacing entries": (
+        ("overwrite.before_write", "write", _overwrites),
+        ("overwrite.before_sync", "sync", _overwrites),
+        ("overwrite.after_sync", "synced", _overwrites),
+        ("append_rejection.after_send", "sent", _rejection),
     ),
-    "answers": (
-        ("between a leader's decision and its replies", "turned", _leader_replies),
-        ("between a follower's decision and its replies", "turned", _follower_replies),
-        ("between two replies", "replied", lambda *_: True),
-        ("a leader has asked a majority about a read", "sent", _read_round),
-        ("a request is handed on", "sent", _has("forwarded")),
-        ("before a handed-on request's answer leaves", "send", _has("answers")),
-        ("a handed-on request's answer has arrived", "frame", _has("answers")),
+    "replies": (
+        ("leader_reply.before_send", "turned", _leader_replies),
+        ("follower_reply.before_send", "turned", _follower_replies),
+        ("reply.after_send", "replied", lambda *_: True),
+        ("read_heartbeat.after_send", "sent", _read_round),
+        ("forwarded_request.after_send", "sent", _has("forwarded")),
+        ("forwarded_reply.before_send", "send", _has("answers")),
+        ("forwarded_reply.after_receive", "frame", _has("answers")),
     ),
-    "handing over": (
-        ("before the order to campaign leaves", "send", _sends(TimeoutNow)),
-        ("after the order to campaign has left", "sent", _sends(TimeoutNow)),
-        ("the order to campaign has arrived", "frame", _sends(TimeoutNow)),
+    "leadership transfer": (
+        ("timeout_now.before_send", "send", _sends(TimeoutNow)),
+        ("timeout_now.after_send", "sent", _sends(TimeoutNow)),
+        ("timeout_now.after_receive", "frame", _sends(TimeoutNow)),
     ),
-    "stopping": (("while a node stops", "turned", _if(lambda process: process.stopping)),),
-    "files": (
-        ("before the next segment is made", "disk create", _file(NEXT_NAME)),
-        ("before a segment is renamed", "disk rename", _file(NEXT_NAME)),
-        ("between a segment's rename and its directory's sync", *_after("rename", NEXT_NAME)),
-        (
-            "between a segment's publication and the old one's seal",
-            *_after("sync_directory", "", "write"),
-        ),
-        ("before a segment is freed", "disk remove", _running_segment),
-        ("between a segment's removal and its directory's sync", *_after("remove", ".seg")),
-        ("while the log is read back", "disk write", _starting),
-        ("between reading the log back and its sync", "disk sync", _starting),
-        ("while the directory is put right at a start", "disk sync_directory", _starting),
+    "stopping": (("shutdown.in_progress", "turned", _if(lambda process: process.stopping)),),
+    "log files": (
+        ("segment.before_create", "disk create", _file(NEXT_NAME)),
+        ("segment.before_rename", "disk rename", _file(NEXT_NAME)),
+        ("segment.after_rename", *_after("rename", NEXT_NAME)),
+        ("segment.before_seal", *_after("sync_directory", "", "write")),
+        ("segment.before_remove", "disk remove", _running_segment),
+        ("segment.after_remove", *_after("remove", ".seg")),
+        ("recovery.before_write", "disk write", _starting),
+        ("recovery.before_sync", "disk sync", _starting),
+        ("recovery.before_directory_sync", "disk sync_directory", _starting),
     ),
     "snapshots": (
-        ("before a snapshot's file is made", "disk create", _file(NEXT_SNAPSHOT_NAME)),
-        ("in the middle of a snapshot's file", "disk write", _file(NEXT_SNAPSHOT_NAME)),
-        ("before a snapshot is synced", "disk sync", _file(NEXT_SNAPSHOT_NAME)),
-        ("before a snapshot is renamed", "disk rename", _file(NEXT_SNAPSHOT_NAME)),
-        (
-            "between a snapshot's rename and its directory's sync",
-            *_after("rename", NEXT_SNAPSHOT_NAME),
-        ),
-        ("between a snapshot and the news of it", "job done", _after("sync_directory", "")[1]),
-        ("before an old snapshot is removed", "disk remove", _file("snapshot-0")),
+        ("snapshot.before_create", "disk create", _file(NEXT_SNAPSHOT_NAME)),
+        ("snapshot.before_write", "disk write", _file(NEXT_SNAPSHOT_NAME)),
+        ("snapshot.before_sync", "disk sync", _file(NEXT_SNAPSHOT_NAME)),
+        ("snapshot.before_rename", "disk rename", _file(NEXT_SNAPSHOT_NAME)),
+        ("snapshot.after_rename", *_after("rename", NEXT_SNAPSHOT_NAME)),
+        ("snapshot.after_directory_sync", "job done", _after("sync_directory", "")[1]),
+        ("snapshot.before_remove", "disk remove", _file("snapshot-0")),
     ),
-    "installing": (
-        ("a chunk of a snapshot has left", "send bulk", _has("chunks")),
-        ("a chunk of a snapshot has arrived", "frame", _has("chunks")),
-        ("a chunk's acknowledgement has left", "sent", _has("acks")),
-        ("before a received snapshot is synced", "disk sync", _file(INCOMING_PREFIX)),
-        ("before a received snapshot is renamed", "disk rename", _file(INCOMING_PREFIX)),
-        (
-            "between a received snapshot's rename and its directory's sync",
-            *_after("rename", INCOMING_PREFIX),
-        ),
-        ("while a snapshot is put in force", "turned", _restores),
-        ("before the log restarts behind a snapshot", "write", _base),
-        ("between the log's restart and its sync", "sync", _base),
-        ("between the log's restart and the acknowledgement", "synced", _base),
-        ("before a snapshot is acknowledged", "send", _sends(InstallSnapshotResponse)),
+    "receiving snapshots": (
+        ("chunk.before_send", "send bulk", _has("chunks")),
+        ("chunk.after_receive", "frame", _has("chunks")),
+        ("chunk_ack.after_send", "sent", _has("acks")),
+        ("received_snapshot.before_sync", "disk sync", _file(INCOMING_PREFIX)),
+        ("received_snapshot.before_rename", "disk rename", _file(INCOMING_PREFIX)),
+        ("received_snapshot.after_rename", *_after("rename", INCOMING_PREFIX)),
+        ("restore.in_progress", "turned", _restores),
+        ("log_reset.before_write", "write", _base),
+        ("log_reset.before_sync", "sync", _base),
+        ("log_reset.after_sync", "synced", _base),
+        ("install_ack.before_send", "send", _sends(InstallSnapshotResponse)),
     ),
-    "time": (
-        ("after a leader's tick", "tick", _leading),
-        ("the disk was heard and nothing done about it", "disk heard", lambda *_: True),
-        ("a request was taken in", "request", lambda *_: True),
+    "event loop": (
+        ("leader_tick.after_receive", "tick", _leading),
+        ("disk_completion.after_receive", "disk heard", lambda *_: True),
+        ("request.after_receive", "request", lambda *_: True),
     ),
 }
 
@@ -269,12 +261,12 @@ POINTS: Final = {
 """Every crash point, by name."""
 
 NEEDS: Final[dict[str, tuple[tuple[str, ...], dict[str, Any]]]] = {
-    "overwriting": (("isolate", "scatter", "isolate"), {"nodes": 3}),
-    "handing over": (("transfer", "transfer", "stop"), {"nodes": 3}),
+    "replacing entries": (("isolate", "isolate_all", "isolate"), {"nodes": 3}),
+    "leadership transfer": (("transfer", "transfer", "stop"), {"nodes": 3}),
     "stopping": (("stop",), {}),
     "snapshots": (("snapshot",), {"snapshot_log_bytes": 700}),
-    "installing": (
-        ("away", "away"),
+    "receiving snapshots": (
+        ("long_outage", "long_outage"),
         {"nodes": 3, "snapshot_log_bytes": 300, "tail_bytes": 0, "held_bytes": 0},
     ),
 }
@@ -285,7 +277,8 @@ def watch_points(faults: FaultInjector, names: Iterable[str], seed: int | str) -
     """Force something at these points, each after it was passed a few times."""
     for name in names:
         point = POINTS[name]
-        callback = _forcing(faults, point, Random(f"{seed}/point/{name}"))
+        # The alias never changes, so a seed means the same run when a point is renamed.
+        callback = _forcing(faults, point, Random(f"{seed}/point/{alias_of('points', name)}"))
         faults.cluster.watched.setdefault(point.reported, []).append(callback)
 
 

@@ -36,7 +36,7 @@ def fail_call(faults: FaultInjector, random: Random, name: str) -> None:
     if call == "read" and code == errno.EIO:
         # An unreadable sector is like a damaged one: at most one node has them, and only while no
         # other node has lost data (seed 50000286).
-        others_lose = {"lose_state", "rot_snapshots"} & {*faults.cluster.profile.faults}
+        others_lose = {"lose_state", "corrupt_all_snapshots"} & {*faults.cluster.profile.faults}
         if others_lose or (faults.unreadable or name) != name:
             code = errno.ENOSPC
         else:
@@ -64,7 +64,7 @@ def hang_disk(faults: FaultInjector, random: Random, name: str) -> None:
 
 
 @on_node
-def rot_snapshot(faults: FaultInjector, random: Random, name: str) -> bool:
+def corrupt_snapshot(faults: FaultInjector, random: Random, name: str) -> bool:
     """Kill a process, and damage its newest snapshot if an older one can replace it.
 
     The log must continue from the older one. It doesn't if it has restarted after the newest one,
@@ -83,13 +83,13 @@ def rot_snapshot(faults: FaultInjector, random: Random, name: str) -> bool:
     restarted = faults.cluster.checks.durable[name].restarted
     if max(restarted, process.writer.restart_under_way) > positions[-2]:
         return False
-    faults.cluster.note(f"{name}: snapshot {positions[-1]} rots")
+    faults.cluster.note(f"{name}: snapshot {positions[-1]} is corrupted")
     host.damage_snapshot(random)
     faults.with_older_snapshot.add(name)
     return True
 
 
-def rot_snapshots(faults: FaultInjector, random: Random) -> bool:
+def corrupt_all_snapshots(faults: FaultInjector, random: Random) -> bool:
     """Kill a process, and damage all its snapshots: another node must send it one.
 
     Other nodes must have the lost data, so at most one node is affected at a time.
@@ -107,7 +107,7 @@ def rot_snapshots(faults: FaultInjector, random: Random) -> bool:
     cluster.kill(name)
     for number in range(len(cluster.hosts[name].snapshots())):
         cluster.hosts[name].damage_snapshot(random, number)
-    cluster.note(f"{name}: all its snapshots rot")
+    cluster.note(f"{name}: all its snapshots are corrupted")
     cluster.members_changed = True  # Nodes that have the lost data must take part.
     faults.with_older_snapshot.discard(name)
     faults.without_snapshots.add(name)
@@ -141,7 +141,7 @@ def lose_sync(faults: FaultInjector, random: Random, name: str) -> None:
 
 
 @on_node
-def rot_log(faults: FaultInjector, random: Random, name: str) -> bool:
+def corrupt_log(faults: FaultInjector, random: Random, name: str) -> bool:
     """Kill a process, and damage a sector of its log: a flipped bit, zeros or a copy."""
     faults.cluster.kill(name, power=random.random() < 0.5)
     host = faults.cluster.hosts[name]
@@ -208,7 +208,7 @@ def restore_old_directory(faults: FaultInjector, random: Random) -> bool:
     _, former = faults.former_files[name]
     files = {IDENTITY_NAME: faults.cluster.hosts[name].contents()[IDENTITY_NAME]}
     files |= {one: data for one, data in former.items() if segment_number(one)}
-    _exchange(faults, name, files, "the log of its former life")
+    _exchange(faults, name, files, "the log of its former incarnation")
     return True
 
 
@@ -233,11 +233,11 @@ DISK_FAULTS: dict[str, Kind] = {
     "fill_disk": fill_disk,
     "hang_disk": hang_disk,
     "lose_sync": lose_sync,
-    "rot_snapshot": rot_snapshot,
-    "rot_snapshots": rot_snapshots,
-    "rot_log": rot_log,
+    "corrupt_snapshot": corrupt_snapshot,
+    "corrupt_all_snapshots": corrupt_all_snapshots,
+    "corrupt_log": corrupt_log,
 }
 DIRECTORY_FAULTS: dict[str, Kind] = {
-    "misplace": swap_directories,
-    "revive": restore_old_directory,
+    "swap_directories": swap_directories,
+    "restore_old_directory": restore_old_directory,
 }

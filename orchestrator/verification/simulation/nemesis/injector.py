@@ -171,7 +171,7 @@ class FaultInjector:
         if profile.strikes is None or number in profile.strikes:
             random = Random(f"{self._seed}/strike/{number}")
             kind = random.choice(profile.faults)
-            self.cluster.note(f"strike {number}: {kind}")
+            self.cluster.note(f"fault {number}: {kind}")
             self.cluster.record.event(b"strike")
             if self._kinds[kind](self, random) is not False:
                 self.injected.append((number, kind))

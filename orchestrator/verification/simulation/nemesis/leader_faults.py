@@ -107,18 +107,18 @@ class _DeposedLeader:
         cluster.record.counts["overthrown"] += 1
         if former.alive and former.paused:
             cluster.resume(former.name)
-        ending = random.choice(("gone", "gone", "hushed", "asked", "mended"))
+        ending = random.choice(("kill successor",) * 2 + ("isolate successor", "read", "heal"))
         cluster.note(f"{former.name} is back: {ending}")
         leader = cluster.leader()
-        if ending == "asked":
+        if ending == "read":
             for _ in range(READS):
                 self._faults.after(random.randint(0, 5_000), self._read)
             self._faults.after(random.randint(5_000, 60_000), self._end)
             return
         if leader is not None and leader != former.name:
-            if ending == "gone":
+            if ending == "kill successor":
                 cluster.kill(leader)
-            elif ending == "hushed":
+            elif ending == "isolate successor":
                 others = [name for name in cluster.names if name != leader]
                 self._faults.cut(random, isolated([leader, *others]) - self._cuts)
         self._end()

@@ -56,13 +56,13 @@ def ring(names: list[str]) -> Links:
 
 PARTITIONS: dict[str, Callable[[list[str]], Links]] = {
     "isolate": isolated,
-    "mute": drop_outgoing,
-    "deafen": lambda names: links_between(names[1:], names[:1]),
+    "drop_outgoing": drop_outgoing,
+    "drop_incoming": lambda names: links_between(names[1:], names[:1]),
     "cut_one_way": lambda names: {(names[0], names[1])},
     "split": halves,
     "bridge": bridge,
     "ring": ring,
-    "scatter": lambda names: set(permutations(names, 2)),
+    "isolate_all": lambda names: set(permutations(names, 2)),
 }
 """The links to cut, given the names of the nodes in random order."""
 
@@ -82,14 +82,14 @@ def partition(shape: str, faults: FaultInjector, random: Random) -> bool:
     return bool(links)
 
 
-def any_cuts(faults: FaultInjector, random: Random) -> bool:
+def cut_random_links(faults: FaultInjector, random: Random) -> bool:
     """Cut any set of directed links."""
     links = {pair for pair in permutations(faults.cluster.names, 2) if random.random() < 0.4}
     faults.cut(random, links)
     return bool(links)
 
 
-def storm(faults: FaultInjector, random: Random) -> None:
+def unreliable_network(faults: FaultInjector, random: Random) -> None:
     """Lose, duplicate and reorder many messages for a while."""
     network = faults.cluster.network
     network.profile = msgspec.structs.replace(
@@ -102,7 +102,7 @@ def storm(faults: FaultInjector, random: Random) -> None:
     faults.at_end(random, partial(setattr, network, "profile", faults.cluster.profile))
 
 
-def lose_type(faults: FaultInjector, random: Random) -> bool:
+def drop_message_type(faults: FaultInjector, random: Random) -> bool:
     """Lose every frame with a certain type of message, from one node or from all."""
     network, names = faults.cluster.network, faults.cluster.names
     if network.blocks is not None:
@@ -118,7 +118,7 @@ def lose_type(faults: FaultInjector, random: Random) -> bool:
     return True
 
 
-def delay_type(faults: FaultInjector, random: Random) -> bool:
+def delay_message_type(faults: FaultInjector, random: Random) -> bool:
     """Delay frames with certain types of messages, so that later messages overtake them."""
     network = faults.cluster.network
     if network.delays is not None:
@@ -162,9 +162,9 @@ def other_cluster(faults: FaultInjector, random: Random) -> bool:
 
 LINK_FAULTS: dict[str, Kind] = {
     **{name: partial(partition, name) for name in PARTITIONS},
-    "any_cuts": any_cuts,
-    "storm": storm,
-    "lose_type": lose_type,
-    "delay_type": delay_type,
-    "stranger": other_cluster,
+    "cut_random_links": cut_random_links,
+    "unreliable_network": unreliable_network,
+    "drop_message_type": drop_message_type,
+    "delay_message_type": delay_message_type,
+    "other_cluster": other_cluster,
 }

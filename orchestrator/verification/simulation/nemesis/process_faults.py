@@ -93,7 +93,7 @@ def clock_jump(faults: FaultInjector, random: Random, name: str) -> None:
 
 
 @on_node
-def false_alarm(faults: FaultInjector, _random: Random, name: str) -> bool:
+def false_disconnect(faults: FaultInjector, _random: Random, name: str) -> bool:
     """Report to a node that its leader has ended, though it runs: one election may follow."""
     leader = faults.cluster.leader()
     if leader is None or name == leader:
@@ -132,15 +132,15 @@ def snapshot(faults: FaultInjector, _random: Random, name: str) -> None:
 PROCESS_FAULTS: dict[str, Kind] = {
     "kill": kill,
     "power": power,
-    "doom": crash_at_point,
+    "crash_at_point": crash_at_point,
     "kill_all": kill_all,
     "kill_majority": kill_majority,
-    "blink": restart_at_once,
-    "away": long_outage,
+    "restart_at_once": restart_at_once,
+    "long_outage": long_outage,
     "stop": stop,
     "pause": on_node(FaultInjector.pause),
     "clock_rate": clock_rate,
     "clock_jump": clock_jump,
-    "false_alarm": false_alarm,
+    "false_disconnect": false_disconnect,
 }
 OPERATOR_REQUESTS: dict[str, Kind] = {"transfer": transfer, "snapshot": snapshot}

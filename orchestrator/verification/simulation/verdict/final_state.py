@@ -158,7 +158,7 @@ def check_service(cluster: SimulatedCluster) -> None:
         _check_room(cluster)
     if profile.sessions:
         _check_session(cluster)
-        if _is_quick(profile) and not profile.is_full and "passing" in profile.deeds:
+        if _is_quick(profile) and not profile.is_full and "ttl" in profile.deeds:
             _check_sliding(cluster)
     if profile.sessions or profile.watchers:
         cluster.elect()

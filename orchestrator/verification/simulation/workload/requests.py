@@ -41,11 +41,11 @@ PLAIN_KEYS: Final = {
     "cas_value": MIXED,
     "delete": MIXED,
     "batch": (),
-    "fleeting": EXPIRING,
+    "ttl": EXPIRING,
     "range": PREFIXES,
-    "past": PREFIXES,
-    "huge": (),
-    "local": KEYS,
+    "local_get": KEYS,
+    "range_at_rev": PREFIXES,
+    "incr_overflow": (),
 }
 """The kinds of requests of clients without a session, with the keys that are drawn for them."""
 SESSION_KEYS: Final = {
@@ -57,11 +57,11 @@ SESSION_KEYS: Final = {
     "bind": BOUND,
     "lock": (LOCK,),
     "fenced": FENCED,
-    "passing": WITH_TTL,
-    "ebb": (COUNTED_WITH_TTL,),
+    "ttl": WITH_TTL,
+    "incr_ttl": (COUNTED_WITH_TTL,),
     "txn": MIXED,
     "delete_range": MIXED,
-    "loose": UNTRACKED,
+    "untracked": UNTRACKED,
 }
 """The same for clients with a session."""
 SESSION_READS = (*BOUND, LOCK, LOCK, LOCK, *FENCED, *WITH_TTL, COUNTED_WITH_TTL)
@@ -97,18 +97,18 @@ class SimulatedRequests(RequestGenerator):
                 return kind, {"key": key, "if_mod_rev": self.revisions.get(key, 0)}
             case "batch":
                 return kind, {"ops": self._batch(new_value)}
-            case "fleeting":
+            case "ttl":
                 return self._with_ttl(key, new_value)
             case "range":
                 local = {} if random.random() < 0.8 else {"read": "local"}
                 return kind, {"prefix": key, **local}
-            case "past":
+            case "range_at_rev":
                 at_rev = max(1, self._newest_rev - random.randint(0, 8))
                 return "range", {"prefix": key, "at_rev": at_rev}
-            case "huge":
+            case "incr_overflow":
                 by = random.choice((2**62, -(2**62), 2**63 - 1, -(2**63), 5))
                 return "incr", {"key": HUGE, "by": by}
-            case "local":
+            case "local_get":
                 return "get", {"key": key, "read": "local"}
             case _:
                 return self.draw(kind, key, new_value)
@@ -116,17 +116,15 @@ class SimulatedRequests(RequestGenerator):
     def in_session(self, kind: str, new_value: Callable[[], str]) -> Request:
         """Return a write of a kind in ``SESSION_KEYS``."""
         random = self.random
-        if kind == "loose":
+        if kind == "untracked":
             return self._untracked()
         if kind == "fenced" and not self.lock_rev:
             kind = "lock"
         key, value = random.choice(SESSION_KEYS[kind]), new_value()
         if kind == "delete_range":
             key = random.choice((key, "mixed-"))
-        op, request = self.draw(
-            {"passing": "ttl", "ebb": "incr_ttl"}.get(kind, kind), key, lambda: value
-        )
-        if kind == "passing":
+        op, request = self.draw(kind, key, lambda: value)
+        if kind == "ttl":
             request["sliding"] = random.random() < 0.5
         return op, request
 

@@ -85,7 +85,7 @@ class SessionClients:
 
         Assumes that there are no faults and no writes.
         """
-        if not self._clients or not {"passing", "ebb"} & {*self._cluster.profile.deeds}:
+        if not self._clients or not {"ttl", "incr_ttl"} & {*self._cluster.profile.deeds}:
             return
         cluster, end_ms = self._cluster, self._cluster.scheduler.now_ms + EXPIRED_MS
         left = [*WITH_TTL, COUNTED_WITH_TTL]
