@@ -7,8 +7,7 @@ from typing import Any
 import pytest
 
 from orchestrator.verification.checker.history import Arguments, Operation, Result
-from orchestrator.verification.report.linearization import effect_times
-from orchestrator.verification.report.report import Fault, Run, page_data, render
+from orchestrator.verification.report.report import Fault, Run, effect_times, page_data, render
 
 MS = 1_000_000
 

@@ -15,8 +15,7 @@ import msgspec
 from raftcache.narration.elections import Election, Elections, explain
 
 from ..checker.explain import show
-from ..checker.history import UNCHANGING, Operation
-from .linearization import effect_times
+from ..checker.history import UNCHANGING, Operation, Text
 
 _OUTCOMES: Final = {"ok": 0, "failed": 1, "unknown": 2}
 _STARTED: Final = frozenset({"ready", "leader", "joining"})
@@ -242,3 +241,26 @@ def _messages(run: Run, election: Election) -> Iterable[dict[str, Any]]:
             is_granted = kind == "vote_granted"
             text = vote if is_granted else f"no {vote}"
             yield {**message, "to": event["candidate"], "text": text, "granted": is_granted}
+
+
+def effect_times(operations: Sequence[Operation]) -> dict[int, int]:
+    """Return the earliest time at which each operation can have taken effect, by position.
+
+    Revisions show the order of the operations on a key. In that order, each takes effect between
+    its call and its return, and not before the previous one. An operation has no time if that is
+    impossible, or if its revision is unknown.
+    """
+    by_key: dict[Text, list[tuple[int, bool, int, int]]] = {}
+    for position, operation in enumerate(operations):
+        revision = operation.result.mod_rev
+        if operation.outcome == "ok" and revision and operation.key:
+            order = (revision, operation.op in UNCHANGING, operation.call_ns, position)
+            by_key.setdefault(operation.key, []).append(order)
+    found: dict[int, int] = {}
+    for ordered in by_key.values():
+        last_ns = 0
+        for _, _, call_ns, position in sorted(ordered):
+            effect_ns = max(last_ns, call_ns)
+            if effect_ns <= (operations[position].return_ns or effect_ns):
+                found[position] = last_ns = effect_ns
+    return found
