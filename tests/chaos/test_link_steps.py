@@ -76,17 +76,17 @@ def test_a_link_step_has_its_harm() -> None:
     [
         ("partition: n1", "partition: a partition has at least two groups"),
         ('partition: "n1|n9"', "partition: no node is called 'n9'"),
-        ('partition: "n1,n2|n1,n2"', "partition: these groups share their nodes"),
-        ("link: n1, drop: 1", "link: a link has two ends"),
-        ("link: n1 n1, drop: 1", "link: a link has two different ends"),
-        ("link: n1 n2", "link: which fault? Add one of drop, delay"),
+        ('partition: "n1,n2|n1,n2"', "partition: these groups have the same nodes"),
+        ("link: n1, drop: 1", "link: expected two ends"),
+        ("link: n1 n1, drop: 1", "link: the two ends must be different nodes"),
+        ("link: n1 n2", "link: no fault given; add one of drop, delay"),
         ("link: n1 n2, drop: 2", "drop: '2' is not allowed; use 0 to 1, or 10%"),
         ("link: n1 n2, drop: 1, type: Vote", "type: no message is called `Vote`"),
-        ("isolate: n1, drop: 1", "drop: goes with `link`, and not with isolate"),
-        ("kill: n1, one_way: true", "one_way: goes with `link`, and not with kill"),
-        ("kill: n1, direction: in", "direction: goes with `isolate`, not with kill"),
+        ("isolate: n1, drop: 1", "drop: is only allowed with `link`, not with isolate"),
+        ("kill: n1, one_way: true", "one_way: is only allowed with `link`, not with kill"),
+        ("kill: n1, direction: in", "direction: is only allowed with `isolate`, not with kill"),
         ("isolate: n1, direction: up", "direction: 'up' is not allowed; use in or out"),
-        ("heal: n1, for: 2s", "for: heal leaves nothing to undo"),
+        ("heal: n1, for: 2s", "for: heal can't be undone"),
     ],
 )
 def test_what_makes_no_sense_is_refused_with_what_is_right(text: str, complaint: str) -> None:
@@ -101,7 +101,7 @@ def test_all_mistakes_of_a_step_are_named_at_once_and_only_those() -> None:
         step_of("link: n1, drop: 3")
 
     lines = refused.value.message.splitlines()
-    assert ["link: a link" in lines[0], "drop: '3'" in lines[1]] == [True, True]
+    assert ["link: expected two ends" in lines[0], "drop: '3'" in lines[1]] == [True, True]
     assert len(lines) == 2
 
 

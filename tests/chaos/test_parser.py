@@ -153,7 +153,7 @@ REFUSALS = [
     ),
     # The load.
     ("load: {clients: 0}\nsteps: []", "1:17: load.clients: 0 is not allowed; expected a whole"),
-    ("load: {rate: 200}\nsteps: []", "1:14: load.rate: 200 per what? Write 200/s"),
+    ("load: {rate: 200}\nsteps: []", "1:14: load.rate: 200 has no unit; write 200/s"),
     (
         "load: {rate: fast}\nsteps: []",
         "1:14: load.rate: 'fast' is not allowed; use a rate as 200/s, or max",
@@ -168,11 +168,11 @@ REFUSALS = [
     ),
     (
         "load: {mix: {get: 5, set: 0}}\nsteps: []",
-        "1:19: load.mix: nothing writes, so nothing could be lost; add `set: 1`",
+        "1:19: load.mix: must include a write, such as `set: 1`",
     ),
     (
         "load: {value: 4KiB-16B}\nsteps: []",
-        "1:15: load.value: 4KiB-16B is empty; the second must be the larger, as in 16B-4KiB",
+        "1:15: load.value: 4KiB-16B must begin with the smaller size, as in 16B-4KiB",
     ),
     (
         "load: {value: 2MiB}\nsteps: []",
@@ -192,14 +192,14 @@ REFUSALS = [
         "steps:\n  - kill leader",
         "2:5: a step has settings, such as `- {at: 2s, kill: leader}`",
     ),
-    ("steps:\n  - {kill: leader}", "2:5: when? Add `at: 2s`, or `every: 5s`"),
+    ("steps:\n  - {kill: leader}", "2:5: this step has no time; add `at: 2s` or `every: 5s`"),
     (
         "steps:\n  - {at: 1s}",
-        "2:5: this step does nothing; say one of kill, stop, pause, restart, partition",
+        "2:5: this step has no action; add one of kill, stop, pause, restart, partition",
     ),
     (
         "steps:\n  - {at: 1s, kill: n1, pause: n2}",
-        "2:24: kill and pause in one step; make a step of each",
+        "2:24: kill and pause in one step; use one step for each action",
     ),
     (
         "steps:\n  - {at: 1s, kil: n1}",
@@ -217,25 +217,31 @@ REFUSALS = [
         "steps:\n  - {at: 1s, kill: random(5)}",
         "2:20: kill: random(5) selects 5 nodes, but only 3 match",
     ),
-    ("steps:\n  - {at: 1s, kill: }", "2:19: kill: which nodes? A name, or leader, followers, one"),
+    (
+        "steps:\n  - {at: 1s, kill: }",
+        "2:19: kill: no nodes given; use a name, or leader, followers, one",
+    ),
     ("steps:\n  - {at: 1s, kill: [n1, n2]}", "2:20: kill: expected a single value"),
     (
         "steps:\n  - {at: 1s, start: down, for: 2s}",
-        "2:32: for: start leaves nothing to undo; it goes with kill, stop, pause",
+        "2:32: for: start can't be undone; `for` is allowed with kill, stop, pause",
     ),
-    ("steps:\n  - {at: 1s, kill: n1, repeat: 3}", "2:32: repeat: how often? Add `every: 5s`"),
+    (
+        "steps:\n  - {at: 1s, kill: n1, repeat: 3}",
+        "2:32: repeat: needs an interval, such as `every: 5s`",
+    ),
     (
         "steps:\n  - {at: 40s, kill: n1}",
-        "2:10: at: never comes, for the run ends after 30 s; shorten it, or raise `duration`",
+        "2:10: at: is never reached: the run ends after 30 s; shorten it, or raise `duration`",
     ),
     ("steps:\n  - {every: 10ms, kill: n1}", "2:13: every: 10ms is not allowed; use 100ms to 1h"),
     (
         "steps:\n  - {every: 2s +- 3s, kill: n1}",
-        "2:13: every: 2s +- 3s could be negative; the part after +- is the smaller",
+        "2:13: every: 2s +- 3s must have less jitter (after +-) than its interval",
     ),
     (
         "duration: 1h\nsteps:\n  - {every: 1s, kill: n1}",
-        "3:1: steps: they would fire 3,599 times, this one 3,599 times; at most 1,000 in all",
+        "3:1: steps: they would run 3,599 times, this one 3,599 times; at most 1,000 in all",
     ),
 ]
 

@@ -130,11 +130,13 @@ class _Reading:
         given = {word: values[f"mix_{word}"] for word in OPERATIONS if f"mix_{word}" in values}
         if given and not any(count for word, count in given.items() if word != "get"):
             mark = marks[f"mix_{next(iter(given))}"]
-            self._problem(mark, "load.mix: nothing writes, so nothing could be lost; add `set: 1`")
+            self._problem(mark, "load.mix: must include a write, such as `set: 1`")
         largest = values.get("value_bytes_max", 0)
         if largest > self.spec.value_bytes:
             limit = format_size(self.spec.value_bytes)
-            self._problem(marks["value_bytes_max"], f"load.value: a node takes at most {limit}")
+            self._problem(
+                marks["value_bytes_max"], f"load.value: must not exceed the nodes' limit of {limit}"
+            )
 
     def _read_steps(self, top: Mark, part: tuple[Mark, Node] | None) -> list[Step]:
         if part is None:
@@ -157,7 +159,7 @@ class _Reading:
             count = _firings(worst, self.duration_ms)
             self._problem(
                 Mark(worst.line, 1),
-                f"steps: they would fire {firings:,} times, this one {count:,} times; "
+                f"steps: they would run {firings:,} times, this one {count:,} times; "
                 f"at most {FIRINGS_MAX:,} in all",
             )
         return steps
@@ -204,9 +206,11 @@ def _link_problems(
     for field in sorted(of_links.intersection(values), key=lambda field: marks[field]):
         if action != "link":
             key = "type" if field == "types" else field
-            found.append((marks[field], f"{key}: goes with `link`, and not with {action}"))
+            found.append((marks[field], f"{key}: is only allowed with `link`, not with {action}"))
     if "direction" in values and action != "isolate":
-        found.append((marks["direction"], f"direction: goes with `isolate`, not with {action}"))
+        found.append(
+            (marks["direction"], f"direction: is only allowed with `isolate`, not with {action}")
+        )
     return found
 
 
@@ -227,7 +231,7 @@ def ends_of(selector: str) -> tuple[str, str]:
     """
     ends = selector.split()
     if len(ends) != 2:
-        raise UsageError("a link has two ends, as in `link: leader followers`")
+        raise UsageError("expected two ends, as in `link: leader followers`")
     return ends[0], ends[1]
 
 
@@ -237,11 +241,11 @@ def _selector_problem(action: str, selector: str, names: list[str]) -> str:
     try:
         if action == "partition":
             if not cuts_between(parse_groups([selector], all_nodes)):
-                return "these groups share their nodes, so nothing would be cut"
+                return "these groups have the same nodes, so nothing would be cut"
         elif action == "link":
             first, second = (resolve([end], all_nodes) for end in ends_of(selector))
             if not any(a != b for a in first for b in second):
-                return "a link has two different ends"
+                return "the two ends must be different nodes"
         else:
             resolve([selector], all_nodes)
             if action == "isolate" and len(names) == 1:
@@ -257,26 +261,26 @@ def _step_problems(walk: SpecReader, item: Mapping, duration_ms: int) -> list[tu
     values, marks = walk.values, walk.marks
     actions = [word for word in ACTIONS if word in item.items]
     if not actions and not walk.problems:
-        found.append((item.mark, f"this step does nothing; say one of {', '.join(ACTIONS)}"))
+        found.append((item.mark, f"this step has no action; add one of {', '.join(ACTIONS)}"))
     if len(actions) > 1:
         mark = item.items[actions[1]][0]
-        found.append((mark, f"{' and '.join(actions)} in one step; make a step of each"))
+        found.append((mark, f"{' and '.join(actions)} in one step; use one step for each action"))
     if "at" not in item.items and "every" not in item.items and not walk.problems:
-        found.append((item.mark, "when? Add `at: 2s`, or `every: 5s`"))
+        found.append((item.mark, "this step has no time; add `at: 2s` or `every: 5s`"))
     if actions and actions[0] in values:
         found += _link_problems(actions[0], values, marks)
         is_harmless = not any(values.get(field) for field in EFFECTS)
         if actions[0] == "link" and is_harmless and not walk.problems:
-            what = f"link: which fault? Add one of {', '.join(EFFECTS)}"
+            what = f"link: no fault given; add one of {', '.join(EFFECTS)}"
             found.append((marks["link"], what))
     if actions and actions[0] not in LASTING and "for_ms" in values:
-        what = f"for: {actions[0]} leaves nothing to undo; it goes with {', '.join(LASTING)}"
+        what = f"for: {actions[0]} can't be undone; `for` is allowed with {', '.join(LASTING)}"
         found.append((marks["for_ms"], what))
     if "repeat" in values and "every" not in item.items:
-        found.append((marks["repeat"], "repeat: how often? Add `every: 5s`"))
+        found.append((marks["repeat"], "repeat: needs an interval, such as `every: 5s`"))
     for key in ("at_ms", "every_ms"):
         if values.get(key, 0) >= duration_ms and not (key == "every_ms" and "at_ms" in values):
-            what = f"{key[:-3]}: never comes, for the run ends after {duration_ms / 1000:g} s"
+            what = f"{key[:-3]}: is never reached: the run ends after {duration_ms / 1000:g} s"
             found.append((marks[key], f"{what}; shorten it, or raise `duration`"))
     return found
 
@@ -311,9 +315,7 @@ def _every(value: Scalar) -> tuple[int, int]:
         return every_ms, 0
     jitter_ms = parse_duration_ms(jitter)
     if jitter_ms >= every_ms:
-        raise ValueError(
-            f"{value.text.strip()} could be negative; the part after +- is the smaller"
-        )
+        raise ValueError(f"{value.text.strip()} must have less jitter (after +-) than its interval")
     return every_ms, jitter_ms
 
 
@@ -324,7 +326,7 @@ def _rate(value: Scalar) -> float | None:
     if found is None:
         number = re.fullmatch(r"[0-9.]+", value.text, re.ASCII)
         if number:
-            raise ValueError(f"{value.text} per what? Write {value.text}/s")
+            raise ValueError(f"{value.text} has no unit; write {value.text}/s")
         raise ValueError(f"'{shorten(value.text)}' is not allowed; use a rate as 200/s, or max")
     if not 0.1 <= float(found[1]) <= 100_000:
         raise ValueError(f"{value.text} is not allowed; use 0.1/s to 100000/s, or max")
@@ -336,7 +338,7 @@ def _sizes(value: Scalar) -> tuple[int, int]:
     low = parse_size_bytes(low_text)
     high = parse_size_bytes(high_text) if dash else low
     if low > high:
-        raise ValueError(f"{value.text} is empty; the second must be the larger, as in 16B-4KiB")
+        raise ValueError(f"{value.text} must begin with the smaller size, as in 16B-4KiB")
     if not 1 <= low <= high <= MIB:
         raise ValueError(f"{value.text} is not allowed; use 1B to 1MiB, or a range as 16B-4KiB")
     return low, high
@@ -345,7 +347,7 @@ def _sizes(value: Scalar) -> tuple[int, int]:
 def _about(value: Scalar) -> str:
     text = " ".join(value.text.split())
     if len(text) > 500:
-        raise ValueError(f"{len(text)} characters; at most 500")
+        raise ValueError(f"{len(text)} characters; at most 500 are allowed")
     return text
 
 
@@ -355,7 +357,9 @@ def _selector(action: str) -> Any:
         if not text and action in MENDING:
             return MENDING[action]
         if not text:
-            raise ValueError("which nodes? A name, or leader, followers, one, minority, all ...")
+            raise ValueError(
+                "no nodes given; use a name, or leader, followers, one, minority, all ..."
+            )
         return text
 
     return check
@@ -383,7 +387,7 @@ _LINK_KEYS: dict[str, Entry] = {
     "duplicate": (_chance, ("duplicate",)),
     "reorder": (_chance, ("reorder",)),
     "bandwidth": (
-        quantity(parse_size_bytes, 1, BANDWIDTH_MAX, "use 1B to 900GiB, a second"),
+        quantity(parse_size_bytes, 1, BANDWIDTH_MAX, "use 1B to 900GiB (per second)"),
         ("bandwidth",),
     ),
     "type": (_kinds, ("types",)),

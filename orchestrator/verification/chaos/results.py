@@ -125,7 +125,7 @@ def make_folder(runs: Path, name: str) -> Path:
             return folder
     except OSError as error:
         raise BadConfiguration(f"{error.filename}: {error.strerror}") from error
-    raise BadConfiguration(f"{runs}: this second already has a thousand runs; try again")
+    raise BadConfiguration(f"{runs}: too many runs were started in the same second; try again")
 
 
 def runs_beside(paths: Paths | None) -> Path:

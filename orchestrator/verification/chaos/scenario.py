@@ -112,7 +112,7 @@ def find(text: str) -> Path:
         guess = f"; did you mean {near[0]}?" if near else ""
         raise UsageError(
             f"no scenario is called '{text[:40]}'{guess}",
-            hint="bin/cluster chaos list   names them; a file is named with its .yaml",
+            hint="bin/cluster chaos list   lists them; for a file of your own, include .yaml",
         )
     return SHIPPED / f"{text}.yaml"
 

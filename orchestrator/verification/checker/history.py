@@ -42,7 +42,7 @@ class Binary(msgspec.Struct, frozen=True):
             self.b64.decode()
         except UnicodeDecodeError:
             return
-        raise ValueError("what is UTF-8 is written as a string, never as `b64`")
+        raise ValueError("valid UTF-8 is written as a string, never as `b64`")
 
 
 Text: TypeAlias = str | Binary
@@ -287,8 +287,8 @@ def read_operations(lines: Iterable[bytes], first_line: int = 2) -> Iterator[Ope
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             if not line.endswith(b"\n"):
                 raise HistoryError(
-                    f"line {number}: cut off: the recorder was stopped before it had written down "
-                    "what was still under way, so this history cannot be judged"
+                    f"line {number}: cut off: the recorder stopped before it had written all "
+                    "operations, so this history cannot be checked"
                 ) from None
             raise HistoryError(f"line {number}: {error}") from None
         fault = _fault(operation)
@@ -341,7 +341,7 @@ def _fault_of_txn(operation: Operation) -> str | None:
         return "a `txn` that is ok needs `result.succeeded`"
     parts = args.then if result.succeeded else args.otherwise
     if len(parts) != len(result.results):
-        return f"a `txn` that did {len(parts)} operations tells {len(result.results)} results"
+        return f"a `txn` that did {len(parts)} operations has {len(result.results)} results"
     for part, told in zip(parts, result.results, strict=True):
         fault = _fault_of_ok(Operation(client="", op=part.op, outcome="ok", call_ns=0, result=told))
         if fault is not None:

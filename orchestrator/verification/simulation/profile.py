@@ -111,7 +111,7 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     sessions: int = 0
     """How many clients have sessions and repeat their writes."""
     deeds: tuple[str, ...] = ("incr", "set", "cas", "create", "delete", "bind")
-    """The operations of these clients, repeated by frequency; see ``session_operations``."""
+    """The operations of these clients, repeated by frequency; see ``requests.SESSION_KEYS``."""
     invalid_seqs: int = 0
     """The probability that such a client uses an invalid sequence number."""
     watchers: int = 0
@@ -123,7 +123,7 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     value_bytes: int = 0
     """How many bytes are added to each value, so that log frames span several sectors."""
     mix: tuple[str, ...] = ("set", "set", "get", "get", "incr", "cas")
-    """The operations of the other clients, repeated by frequency; see ``clients.OPERATIONS``."""
+    """The operations of the other clients, repeated by frequency; see ``requests.PLAIN_KEYS``."""
 
     def options(self) -> Options:
         """Return Raft's options."""
