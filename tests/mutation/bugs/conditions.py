@@ -130,25 +130,25 @@ CONDITION_BUGS = (
         "a key that is bound goes with its session alone",
         Edit(f"{_WRITES}:evict", "record.session", "False"),
         Edit(f"{_ROOM}._evictable", "record.session", "False"),
-        world="full",
+        world="full_cache",
     ),
     bug(
         "lets a key go that was written since",
         "what goes is what was not used, as it was",
         Edit(f"{_WRITES}:evict", "record.mod_rev != command.mod_rev", "False"),
-        world="full",
+        world="full_cache",
     ),
     bug(
         "lets a key go that the same entry writes",
         "a condition does not fail for want of room",
         Edit(f"{_ROOM}._sample", "key not in kept", "True"),
-        world="full",
+        world="full_cache",
     ),
     bug(
         "lets keys go though nothing may",
         "without eviction, a write without room is refused",
         Edit(f"{_ROOM}.evictable_bytes", 'self._node.limits.eviction == "none"', "False"),
-        world="full",
+        world="full_cache",
     ),
     bug(
         "forgets what entries on their way will add",
@@ -158,6 +158,6 @@ CONDITION_BUGS = (
             "self._left -= sum([plan.added - plan.freed for _, plan in self._unapplied])",
             "pass",
         ),
-        world="full",
+        world="full_cache",
     ),
 )

@@ -61,7 +61,7 @@ IDENTITY_BUGS = (
         Edit(
             f"{_MEMBERSHIP}:Membership._change", "if not has_quorum(target, answers):", "if False:"
         ),
-        world="moves",
+        world="reconfiguration",
     ),
     bug(
         "listens to members that were removed",
@@ -71,13 +71,13 @@ IDENTITY_BUGS = (
             "return is_newer or not configuration.voters",
             "return True or is_newer",
         ),
-        world="moves",
+        world="reconfiguration",
     ),
     bug(
         "stands for election after it has learned that it was removed",
         "thesis §4.2.3",
         Edit(f"{_ADMISSION}:PeerRegistry._on_removed", "node.raft.retire()", "pass"),
-        world="moves",
+        world="reconfiguration",
     ),
     bug(
         "takes what is meant for its former life",

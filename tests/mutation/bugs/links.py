@@ -28,7 +28,7 @@ LINK_BUGS = (
             'assert message.term == state.current_term, "terms are settled first"',
             "pass",
         ),
-        world="moves",
+        world="reconfiguration",
     ),
     bug(
         "orders a target into the election that has lost its vote",
@@ -39,7 +39,7 @@ LINK_BUGS = (
             'assert state.configuration.is_voter(target), "only a voter can lead"',
             "pass",
         ),
-        world="moves",
+        world="reconfiguration",
     ),
     bug(
         "calls a transfer done whoever leads then",
@@ -49,7 +49,7 @@ LINK_BUGS = (
             "if state.leader_id == target:",
             "if state.leader_id:",
         ),
-        world="moves",
+        world="reconfiguration",
     ),
     bug(
         "cuts both directions of a link where one was asked for",

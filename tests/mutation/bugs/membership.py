@@ -24,14 +24,14 @@ MEMBERSHIP_BUGS = (
         ),
         # A node lets such changes wait, and the rule is looked at once more below.
         Edit(f"{_NODE}.start", "if state.commit_index < state.term_start_index:", "if False:"),
-        world="moves",
+        world="reconfiguration",
     ),
     bug(
         "begins a change while another is under way",
         "thesis §4.1: one change at a time",
         Edit(f"{_MEMBERSHIP}:_refusal", "if is_in_progress(state):", "if False:"),
         Edit(f"{_NODE}.start", "if state.configuration.is_joint:", "if False:"),
-        world="moves",
+        world="reconfiguration",
     ),
     bug(
         "leaves a joint configuration that is not committed",
@@ -138,6 +138,6 @@ MEMBERSHIP_BUGS = (
             "if index <= self.commit_index:",
             "if True:",
         ),
-        world="moves",
+        world="reconfiguration",
     ),
 )

@@ -106,7 +106,7 @@ MEMORY_BUGS = (
             "self._make_due(number, waiting, fresh[0].rev)",
             "self._make_due(number, waiting, fresh[-1].rev + 1)",
         ),
-        world="narrow",
+        world="small_limits",
     ),
     bug(
         "restores a past that no longer tells what its changes were",

@@ -103,7 +103,7 @@ SESSION_BUGS = (
             "self.add_answer(session, seq, digest, answer)",
             "if answer:\n        self.add_answer(session, seq, digest, answer)",
         ),
-        world="narrow",
+        world="small_limits",
     ),
     bug(
         "takes any operation for the one that had its number",
@@ -139,7 +139,7 @@ SESSION_BUGS = (
         "drops the oldest session when the table is full",
         "who was promised a session keeps it for its time",
         Edit(f"{_TABLE}:Sessions.begin", "return None", "self.end(min(self._table))"),
-        world="narrow",
+        world="small_limits",
     ),
     bug(
         "counts a session's time on while nobody leads",
@@ -187,7 +187,7 @@ SESSION_BUGS = (
             "_remove_bound(keyspace, keys, EXPIRE)",
             "_remove_bound(keyspace, keys[:removals_max], EXPIRE)",
         ),
-        world="narrow",
+        world="small_limits",
     ),
     bug(
         "lets a key die with a session that it is no longer bound to",

@@ -110,6 +110,6 @@ TIME_BUGS = (
             "if own is not None and own != command.digest:",
             "if own is None and command.digest:",
         ),
-        world="narrow",
+        world="small_limits",
     ),
 )

@@ -15,7 +15,7 @@ WATCH_BUGS = (
             "return WatchResult(events, rev, prev, used)",
             "return WatchResult(events, rev + 1, prev, used)",
         ),
-        world="narrow",
+        world="small_limits",
     ),
     bug(
         "tells the last revision of an answer again in the next",
@@ -25,7 +25,7 @@ WATCH_BUGS = (
             "return WatchResult(events, rev, prev, used)",
             "return WatchResult(events, events[-1].rev, prev, used)",
         ),
-        world="narrow",
+        world="small_limits",
     ),
     bug(
         "ends an answer in the middle of a revision",
@@ -35,7 +35,7 @@ WATCH_BUGS = (
             "for rev, applied in groupby(found, key=_revision):",
             "for (rev, _), applied in groupby(found, key=lambda one: (one[0].rev, one[0].key)):",
         ),
-        world="narrow",
+        world="small_limits",
     ),
     bug(
         "keeps half of a revision in mind",
@@ -55,7 +55,7 @@ WATCH_BUGS = (
             "return fresh",
             "return [change for change in fresh if change.rev >= self.oldest]",
         ),
-        world="narrow",
+        world="small_limits",
     ),
     bug(
         "shows of every change the value of today",
@@ -80,7 +80,7 @@ WATCH_BUGS = (
             "keyspace.remove(key, before, kind)",
             "keyspace.remove(key, before)",
         ),
-        world="narrow",
+        world="small_limits",
     ),
     bug(
         "tells that a key was deleted that went to make room",
@@ -90,7 +90,7 @@ WATCH_BUGS = (
             "context.view.remove(command.key, record, EVICT)",
             "context.view.remove(command.key, record)",
         ),
-        world="full",
+        world="full_cache",
     ),
     bug(
         "tells changes whose kind nobody knows",
@@ -134,12 +134,12 @@ WATCH_BUGS = (
         "lets any number of watches wait",
         "every queue has a bound",
         Edit(f"{_WATCHES}.add", "len(self._waiting) >= WATCHES_MAX", "False"),
-        world="narrow",
+        world="small_limits",
     ),
     bug(
         "tells all watches in one turn, however many",
         "what one turn does is bounded",
         Edit(f"{_WATCHES}._check_due", "if left <= 0:", "if False:"),
-        world="narrow",
+        world="small_limits",
     ),
 )
