@@ -61,7 +61,7 @@ def bytes_of(raw: Any, *, json: bool, name: str) -> bytes:
     try:
         return b64decode(raw.b64, validate=True)
     except ValueError as error:
-        raise FieldError("bad_request", f"`{name}`: `b64` is no base64: {error}") from None
+        raise FieldError("bad_request", f"`{name}`: `b64` is not valid base64: {error}") from None
 
 
 def decode_field(raw: msgspec.Raw, *kinds: Any, json: bool) -> Any:
@@ -133,14 +133,14 @@ def id_of(raw: Any, *, json: bool) -> Scalar | bytes:
         kinds: tuple[Any, ...] = (Scalar,) if json else (Scalar, bytes)
         identity = decode_field(raw, *kinds, json=json)
         if identity is None and bytes(raw) not in _NULLS:
-            raise FieldError("bad_request", "`id` must be null, true, false, a number or a text")
+            raise FieldError("bad_request", "`id` must be null, true, false, a number or a string")
     else:
         identity = raw
     if type(identity) is int and not -(2**63) <= identity < 2**64:
         raise FieldError("bad_request", "`id` must fit in 64 bits")
     if isinstance(identity, str | bytes) and len(identity) > ID_BYTES_MAX:
         raise FieldError(
-            "bad_request", f"`id` is {len(identity)} long: it may be {ID_BYTES_MAX} at most"
+            "bad_request", f"`id` has length {len(identity)}: the limit is {ID_BYTES_MAX}"
         )
     checked: Scalar | bytes = identity
     return checked

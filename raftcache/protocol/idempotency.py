@@ -81,12 +81,12 @@ def digest_of(mutation: Unnumbered) -> int:
 
 def _idempotent(session: Any, seq: int, given_ack: Any, mutation: Unnumbered) -> IdempotentCommand:
     if session is UNSET:
-        raise FieldError("bad_request", "`seq` needs `session`: the one that it is a number of")
+        raise FieldError("bad_request", "`seq` needs `session`: each session has its own numbers")
     ack = 0 if given_ack is UNSET else given_ack
     if seq <= ack:
         raise FieldError(
             "bad_request",
-            f"`seq` {seq} is not above `ack` {ack}: what is settled is not sent again",
+            f"`seq` {seq} is not above `ack` {ack}: it was acknowledged already",
         )
     return IdempotentCommand(session, seq, ack, digest_of(mutation), mutation)
 

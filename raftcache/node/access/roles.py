@@ -17,8 +17,8 @@ def refusal_of(request: Request, role: ClientRole | None) -> tuple[str, str] | N
     needed = OPERATIONS[request.op].role
     if needed == "admin":
         return "forbidden", (
-            f"`{request.op}` is for administration: use the node's admin socket, or a key with the"
-            " role admin"
+            f"`{request.op}` is for administration: use the node's admin socket, or a credential"
+            " with the role admin"
         )
     if role != "write" and (request.is_mutation or needed == "write"):
         return "forbidden", f"this client may only read: `{request.op}` needs the role write"
