@@ -13,11 +13,12 @@ from typing import Any, NamedTuple
 from ..errors import MalformedFrames
 from ..histogram import Histogram
 from ..key_files import ClientRole
+from ..operations import ADMIN_OPS
 from ..protocol.join import is_join_frame
 from ..protocol.limits import Limits, Refused
 from ..protocol.peer import ForwardedRequest, PeerFrame, decode_peer_frame
 from ..protocol.replies import ReplyHeader
-from ..protocol.requests import ADMIN_OPS, request_frame, split_envelope
+from ..protocol.requests import request_frame, split_envelope
 from ..protocol.senders import AuthenticatedClient
 from ..raft import membership, transfer
 from ..raft.configuration import server_id_of

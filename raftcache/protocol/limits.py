@@ -2,7 +2,6 @@
 
 from typing import Any, Final, TypeAlias
 
-from ..operations import TIMEOUT_MS_DEFAULT as TIMEOUT_MS_DEFAULT  # noqa: PLC0414
 from ..settings import LimitSettings
 
 FRAME_BYTES_MAX: Final = 64 * 1024 * 1024
