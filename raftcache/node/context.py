@@ -10,6 +10,7 @@ from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
+from ..counters import Counters
 from ..protocol.limits import Limits
 from ..protocol.replies import Leader, ReplyHeader
 from ..raft.core import Raft
@@ -48,10 +49,7 @@ class NodeContext:
     """The time of a monotonic clock when the present turn began."""
     started_ms: int = 0
     client_count: int = 0
-    rejected_connections: int = 0
-    """Connections closed because there were too many, or because they did not authenticate."""
-    rejected_keys: int = 0
-    """Connections closed because their key was not trusted."""
+    counters: Counters = field(default_factory=Counters)
     trusted_keys: str | None = None
     """The digest of the trusted keys; None without keys."""
     longest_turn_ms: float = 0.0

@@ -16,6 +16,7 @@ from prometheus_client.core import (
 )
 from prometheus_client.registry import Collector
 
+from ...counters import counter_descriptions
 from ...histogram import BOUNDS_SECONDS
 from ...operations import WRITE_OPS
 
@@ -77,15 +78,9 @@ _COUNTERS: Final = (
     ("raftcache_misses", "Reads that did not find their key.", ("counts", "misses")),
     ("raftcache_expired_keys", "Keys removed after their time to live.", ("counts", "expiries")),
     ("raftcache_evicted_keys", "Keys removed to free memory.", ("counts", "evictions")),
-    (
-        "raftcache_rejected_connections",
-        "Connections closed because there were too many, or because they did not authenticate.",
-        ("metrics", "rejected_connections"),
-    ),
-    (
-        "raftcache_rejected_keys",
-        "Connections closed because their key was unknown or revoked.",
-        ("metrics", "rejected_keys"),
+    *(
+        (f"raftcache_{name}", text, ("metrics", name))
+        for name, text in counter_descriptions().items()
     ),
     (
         "raftcache_process_cpu_seconds",

@@ -6,6 +6,7 @@ The loop drives such a node like a server. It answers data requests with ``no_le
 
 from collections import Counter
 
+from ...counters import Counters
 from ...protocol.limits import Limits, Refused
 from ...protocol.replies import ReplyHeader, ping_fields
 from ...protocol.requests import decode_request, request_frame, split_envelope
@@ -41,7 +42,7 @@ class NodeWithoutState:
         self.tick_ms = tick_ms
         self.now_ms = self.started_ms = 0
         self.client_count = 0
-        self.rejected_connections = self.rejected_keys = 0
+        self.counters = Counters()
         self.trusted_keys: str | None = None
         self.longest_turn_ms = 0.0
         self.key_count = 0
