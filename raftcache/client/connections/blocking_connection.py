@@ -28,8 +28,8 @@ _ENDED = (
 )
 """Events after which a socket without reconnection is of no use."""
 
-_EVENT: Final = struct.Struct("=HI")
-"""The kind and the value of an event."""
+MONITOR_EVENT: Final = struct.Struct("=HI")
+"""The kind and the value of an event. pyzmq's own parser imports asyncio, which is slow."""
 _HANDSHAKE_FAILED: Final = {
     int(zmq.Event.HANDSHAKE_FAILED_NO_DETAIL),
     int(zmq.Event.HANDSHAKE_FAILED_PROTOCOL),
@@ -171,7 +171,7 @@ class Connection:
         assert self._monitor is not None, "a connection that was open has a monitor"
         if self._connector.is_not_found:
             return "the host name was not found"
-        kind, value = _EVENT.unpack(self._monitor.recv_multipart(zmq.NOBLOCK)[0])
+        kind, value = MONITOR_EVENT.unpack(self._monitor.recv_multipart(zmq.NOBLOCK)[0])
         if kind not in _HANDSHAKE_FAILED:
             return "refused" if now_ms() < self._connect_by_ms else "no connection in time"
         if self._key is None:

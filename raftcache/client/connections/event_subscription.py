@@ -7,12 +7,12 @@ from typing import Any, Final
 
 import msgspec
 import zmq
-from zmq.utils.monitor import parse_monitor_message
 
 from ...errors import KeyFileError
 from ...key_files import ClientKeys, encrypt, read_client_keys
 from ...lost_hosts import limit_silence
 from ..forks import RenewedAfterFork
+from .blocking_connection import MONITOR_EVENT
 from .connector import Connector
 from .zmq_context import ZmqContext
 
@@ -167,7 +167,7 @@ class _Subscriber:
         """Return the last change of the connection; 0 if there was none."""
         with suppress(zmq.Again):
             while True:
-                change = parse_monitor_message(self._monitor.recv_multipart(zmq.NOBLOCK))["event"]
+                change, _ = MONITOR_EVENT.unpack(self._monitor.recv_multipart(zmq.NOBLOCK)[0])
                 # A refused connection ends, too.
                 if (self._state, change) != (zmq.Event.HANDSHAKE_FAILED_AUTH, _DISCONNECTED):
                     self._state = change
