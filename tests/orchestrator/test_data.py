@@ -1,5 +1,7 @@
 """One-shot reads and writes: what they say when a node dies, and that they write once at most."""
 
+import subprocess
+import sys
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 
@@ -345,3 +347,35 @@ def test_the_answer_to_a_request_that_was_given_up_is_not_that_of_the_next(
     one.seconds = FOREVER_SECONDS
 
     assert one.read(op="get", key=b"second")["value"] == b"second"
+
+
+def test_many_keys_are_deleted_page_by_page(
+    stack: ExitStack, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("orchestrator.admin.data.client.DELETED_AT_ONCE", 9)
+    shelf = Shelf()
+
+    def answer(node: FakeNode, request: Request) -> Fields:
+        if "limit" in request:
+            return shelf(node, request)
+        return {"session": 7, "count": 10, "deleted": 1}
+
+    [node] = nodes_of(stack, answer)
+
+    assert len([*shot(stack, [node]).delete_prefix(b"a")]) == 4
+    assert [(one["seq"], one["start"], one["end"]) for one in node.requests if "seq" in one] == [
+        (1, b"a0", b"a2\0"),
+        (2, b"a3", b"a5\0"),
+        (3, b"a6", b"a8\0"),
+        (4, b"a9", b"a9\0"),
+    ]
+
+
+def test_the_commands_for_data_do_not_import_asyncio() -> None:
+    """That import would take a large part of their time."""
+    modules = (
+        "orchestrator.cli.dispatch, orchestrator.cli.commands.data, orchestrator.hosting.access"
+    )
+    program = f"import sys, {modules}; sys.exit('asyncio' in sys.modules)"
+
+    assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0

@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from raftcache.errors import RaftCacheError
 from raftcache.raft.configuration import Configuration
@@ -29,7 +29,7 @@ from raftcache.store.snapshots.new_cluster import skip_revisions
 from raftcache.store.snapshots.reader import Restorer
 from raftcache.store.snapshots.writer import SnapshotRun
 
-from ...admin.data.client import PAGE, OneShotClient
+from ...admin.data.client import OneShotClient
 from ...errors import CheckFailed
 from ...progress import ProgressNotes
 from ...units import format_size
@@ -107,17 +107,12 @@ def data_in_memory(state: ClusterState, notes: ProgressNotes) -> ClusterData:
     keyspace = empty_keyspace(limits)
     keyspace.raise_version(COMMAND_VERSION)
     with closing(OneShotClient(state)) as client:
-        after: dict[str, Any] = {}
-        while True:
-            reply = client.read(op="range", prefix=b"", keys_only=True, limit=PAGE, **after)
-            keys = [item["key"] for item in reply["items"]]
+        for keys in client.key_pages(b""):
             if records := dict(_records(client, keys)):
                 keyspace.load([*records], [*records.values()], timed=True)
             notes.say(f"reading the keys: {len(keyspace):,} so far")
-            if not reply["more"] or not keys:
-                break
-            after = {"after": keys[-1]}
-        skip_revisions(keyspace, int(client.read(op="get", key=b"\0")["store_rev"]))
+        reply = client.read(op="get", key=b"\0")
+        skip_revisions(keyspace, int(reply["store_rev"]))
     machine = StateMachine.resume(limits, keyspace, 1, [keyspace.digest()])
     return ClusterData(reply["node"], machine, Configuration(voters=()), 1)
 
@@ -208,8 +203,6 @@ def _replay(found: Recovered, notes: ProgressNotes) -> StateMachine:
 
 def _records(client: OneShotClient, keys: list[bytes]) -> Iterator[tuple[bytes, Record]]:
     """Yield the keys that still exist with their records, for a cluster whose time is 0."""
-    if not keys:
-        return
     reply = client.read(op="batch", ops=[{"op": "get", "key": key} for key in keys])
     for key, result in zip(keys, reply["results"], strict=True):
         # An operation fails in the batch if its value does not fit in the reply.
