@@ -229,3 +229,28 @@ def test_older_snapshot_is_not_removed_for_space_if_the_newest_is_damaged() -> N
     cluster.run_ms(2_000)
 
     assert older in host.snapshots()
+
+
+def test_session_survives_while_the_log_has_no_room_for_its_renewal() -> None:
+    writer, cluster, leader, _ = started(msgspec.structs.replace(SMALL, nodes=1))
+    session = cluster.ask(leader, "session_open", ttl_ms=3_000)["session"]
+    cluster.process(leader).worker.paused = True
+    while writer.write(1, timeout_ms=200) == {"ok"}:
+        pass
+
+    cluster.run_ms(6_000)
+    cluster.process(leader).worker.resume()
+
+    assert cluster.ask(leader, "session_keepalive", session=session)["ok"]
+
+
+def test_completed_download_does_not_hold_up_writes_that_need_its_space() -> None:
+    profile = msgspec.structs.replace(SMALL, nodes=1, snapshots_kept=1, cache_bytes=184 * KIB)
+    writer, cluster, leader, _ = started(profile)
+    writer.write(30)
+    assert cluster.ask(leader, "snapshot", admin=True)["ok"]
+    part = cluster.ask(leader, "snapshot_read", admin=True)
+
+    assert writer.write(60, timeout_ms=1_000) == {"ok"}
+
+    assert not cluster.ask(leader, "snapshot_read", admin=True, index=part["index"])["ok"]

@@ -129,9 +129,9 @@ class Model:
             return
         of_client = sum(map(len, self.kept[client]))
         of_all = sum(len(one) for kept in self.kept.values() for one in kept)
-        if (
-            of_client >= client_socket.BACKLOG_BYTES_MAX
-            or of_all >= client_socket.BACKLOGS_BYTES_MAX
+        if of_client >= client_socket.BACKLOG_BYTES_MAX or (
+            of_all >= client_socket.BACKLOGS_BYTES_MAX
+            and of_client >= client_socket.BACKLOG_BYTES_MIN
         ):
             self.dropped += 1
         else:
@@ -160,6 +160,7 @@ def test_the_bounds_are_on_what_is_kept_now_whatever_was_kept_before(
     """Clients fall behind, catch up and go, again and again."""
     monkeypatch.setattr(client_socket, "BACKLOG_BYTES_MAX", 100)
     monkeypatch.setattr(client_socket, "BACKLOGS_BYTES_MAX", 150)
+    monkeypatch.setattr(client_socket, "BACKLOG_BYTES_MIN", 20)
     for seed in range(scaled(20)):
         random, model, queues = Random(seed), Model(), Queues()
         server = ClientSocket(

@@ -106,14 +106,15 @@ class SnapshotManager:
         Writes wait meanwhile. Otherwise, no transfer might ever end under heavy writes.
         """
         now_ms = self._node.now_ms
-        if self._awaited[0] != index and now_ms >= self._rests_until_ms:
-            self._awaited = (index, now_ms + TRANSFER_WAIT_MS)
-        is_late = now_ms >= self._awaited[1]
-        if is_late and self._awaited[0] == index:
+        is_wanted = self._sender.is_sending(index) or self.downloads.is_reading(index)
+        if is_wanted and now_ms >= self._rests_until_ms:
+            if self._awaited[0] != index:
+                self._awaited = (index, now_ms + TRANSFER_WAIT_MS)
+            if now_ms < self._awaited[1]:
+                return
             self._rests_until_ms = now_ms + SLOWING_REST_MS
-        if is_late or self._sender.is_lost(index):
-            self._sender.close(index)
-            self.downloads.close(index)
+        self._sender.close(index)
+        self.downloads.close(index)
 
 
 def _sizing_of(node: NodeContext, setup: SnapshotSetup) -> Sizing:

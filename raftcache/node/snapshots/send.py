@@ -174,9 +174,9 @@ class SnapshotSender:
         """Return the sizes of the snapshots that are being sent, by their last entries."""
         return {sending.index: sending.stored.size_bytes for sending in self._by_peer.values()}
 
-    def is_lost(self, index: Index) -> bool:
-        """Return whether this snapshot is being sent, but only to followers that are gone."""
-        return {one.is_lost for one in self._by_peer.values() if one.index == index} == {True}
+    def is_sending(self, index: Index) -> bool:
+        """Return whether this snapshot is being sent to a follower that is not gone."""
+        return any(one.index == index and not one.is_lost for one in self._by_peer.values())
 
     def close(self, index: Index) -> None:
         """Stop sending this snapshot. Its followers get a newer one."""
