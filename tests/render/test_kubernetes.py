@@ -77,9 +77,9 @@ def test_the_keys_are_a_secret_that_only_the_node_can_read():
 @pytest.mark.parametrize(
     ("text", "memory", "disk"),
     [
-        ("", "1457Mi", "3Gi"),
-        ("cache: {max_bytes: 4GiB}", "6833Mi", "17Gi"),
-        ("limits: {clients: 1600}", "932Mi", "3Gi"),
+        ("", "2257Mi", "3Gi"),
+        ("cache: {max_bytes: 4GiB}", "11217Mi", "17Gi"),
+        ("limits: {clients: 1600}", "1732Mi", "3Gi"),
     ],
 )
 def test_the_resources_fit_the_cache(text, memory, disk):
