@@ -23,7 +23,7 @@ from ...operations import WRITE_OPS
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 Status = Mapping[str, Any]
 
-_GAUGES: Final = (
+_GAUGES: Final[Sequence[tuple[str, str, tuple[str, ...]]]] = (
     ("raftcache_term", "Raft term.", ("term",)),
     ("raftcache_log_last_index", "Index of the last log entry.", ("last_index",)),
     ("raftcache_commit_index", "Index of the last entry known to be committed.", ("commit",)),
