@@ -42,7 +42,7 @@ def won(at_s: float) -> Election:
     )  # fmt: skip
 
 
-def test_a_window_is_laid_to_the_nearest_fault_with_its_election() -> None:
+def test_outage_window_is_attributed_to_the_nearest_fault() -> None:
     times = [10 + k / 50 for k in range(50)] + [11.5 + k / 50 for k in range(50)]
     faults = [kill(1, 10.2), kill(2, 11.0, undone_s=11.4)]
 
@@ -55,7 +55,7 @@ def test_a_window_is_laid_to_the_nearest_fault_with_its_election() -> None:
     assert window.cause == "kill n2 (the leader of term 4)"
 
 
-def test_a_window_without_a_fault_is_laid_to_none() -> None:
+def test_outage_window_without_a_fault_has_no_cause() -> None:
     times = [10.0, 10.2, 10.7, 10.71, 10.72]
 
     windows = find_windows(map(at, times), [], [], began_ms=9_990, ended_ms=10_730)
@@ -63,7 +63,7 @@ def test_a_window_without_a_fault_is_laid_to_none() -> None:
     assert [(window.ms, window.cause, window.fault) for window in windows] == [(500.0, "", None)]
 
 
-def test_a_window_far_from_any_fault_is_laid_to_what_was_in_force_on_the_links() -> None:
+def test_outage_window_far_from_any_fault_is_attributed_to_active_link_faults() -> None:
     lossy = Fault(
         number=1, line=1, action="link", selector="all all", planned_ms=0, at_ms=2_000,
         targets=["n1", "n2"], leader="n1", term=4, words="n1 <-> n2: 10 % lost",
@@ -90,7 +90,7 @@ def test_a_slow_load_is_not_taken_for_unavailability() -> None:
     assert find_windows(map(at, times), [], [], began_ms=10_000, ended_ms=29_900) == []
 
 
-def test_a_fault_is_described_with_who_it_hit() -> None:
+def test_fault_description_names_its_target() -> None:
     assert describe(kill(1, 0)) == "kill n2 (the leader of term 4)"
 
 

@@ -6,7 +6,7 @@ import json
 from orchestrator.verification.chaos.event_log import EventLog
 
 
-def test_what_comes_later_than_it_is_held_for_is_put_in_its_place_at_the_end() -> None:
+def test_late_events_are_sorted_into_place_on_stop() -> None:
     """A busy host delivers a node's events when those of others are written already."""
     file = io.BytesIO()
     log = EventLog([], file)

@@ -82,7 +82,7 @@ def step(action: str, selector: str, for_ms: int | None = None) -> Planned:
     return Planned(0, Step(line=1, action=action, selector=selector, at_ms=0, for_ms=for_ms))
 
 
-def test_a_fault_records_whom_its_selector_meant_when_it_fell(world: World) -> None:
+def test_fault_records_the_nodes_selected_at_injection(world: World) -> None:
     fault = faults_of(world).fire(step("kill", "leader"))
 
     assert fault == Fault(
@@ -91,7 +91,7 @@ def test_a_fault_records_whom_its_selector_meant_when_it_fell(world: World) -> N
     )  # fmt: skip
 
 
-def test_what_lasts_for_a_while_is_undone_when_it_is_due(world: World) -> None:
+def test_timed_fault_is_undone_when_due(world: World) -> None:
     faults = faults_of(world)
     faults.fire(step("pause", "n2", for_ms=3_600_000))
     faults.fire(step("kill", "n3", for_ms=0))
@@ -148,7 +148,7 @@ def test_the_end_of_a_fault_is_no_later_than_its_effects(
 
 
 @pytest.mark.parametrize("word", ["kill", "stop", "pause", "restart"])
-def test_an_undo_is_registered_before_its_deed(world: World, word: str) -> None:
+def test_undo_is_registered_before_the_fault_is_injected(world: World, word: str) -> None:
     """A Ctrl-C within the deed must find it, whether anything had happened yet or not."""
     faults = faults_of(world)
     world.fail = {"kill": KeyboardInterrupt(), "stop": TryAgain("x"), "pause": TryAgain("x")}
@@ -161,7 +161,7 @@ def test_an_undo_is_registered_before_its_deed(world: World, word: str) -> None:
     assert world.state["n2"] == "ready"
 
 
-def test_the_last_is_undone_first_and_a_failure_keeps_none_from_being_tried(world: World) -> None:
+def test_faults_are_undone_in_reverse_order_despite_a_failing_undo(world: World) -> None:
     faults = faults_of(world)
     faults.fire(step("kill", "n1"))
     faults.fire(step("pause", "n2"))
@@ -173,7 +173,7 @@ def test_the_last_is_undone_first_and_a_failure_keeps_none_from_being_tried(worl
     assert world.log == ["kill n1", "pause n2", "resume n2"]
 
 
-def test_a_node_that_two_faults_hold_is_let_go_by_the_later_one(world: World) -> None:
+def test_node_under_two_faults_is_restored_by_the_later_one(world: World) -> None:
     faults = faults_of(world)
     faults.fire(step("pause", "n2", for_ms=0))
     faults.fire(step("kill", "n2"))

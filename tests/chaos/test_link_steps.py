@@ -59,7 +59,7 @@ def world(monkeypatch: pytest.MonkeyPatch) -> World:
     return World(monkeypatch)
 
 
-def test_a_link_step_has_its_harm() -> None:
+def test_link_step_is_parsed_into_a_fault_rule() -> None:
     step = step_of(
         'link: n1 n2, drop: 10%, delay: 20ms, jitter: 5ms, bandwidth: 1MiB, type: "answer,PreVote"'
     )
@@ -89,7 +89,7 @@ def test_a_link_step_has_its_harm() -> None:
         ("heal: n1, for: 2s", "for: heal can't be undone"),
     ],
 )
-def test_what_makes_no_sense_is_refused_with_what_is_right(text: str, complaint: str) -> None:
+def test_invalid_link_step_is_refused_with_a_hint(text: str, complaint: str) -> None:
     with pytest.raises(BadConfiguration) as refused:
         step_of(text)
 
@@ -110,7 +110,7 @@ def test_a_cluster_of_one_has_no_links() -> None:
         parse_scenario(b"cluster: {nodes: 1}\nsteps: [{at: 1s, isolate: n1}]")
 
 
-def test_heal_means_all_where_none_are_named() -> None:
+def test_heal_defaults_to_all_nodes() -> None:
     assert step_of("heal: ").selector == "all"
 
 
@@ -151,7 +151,7 @@ def test_heal_means_all_where_none_are_named() -> None:
         ),
     ],
 )
-def test_a_step_is_settled_when_it_fires_and_told_in_words(
+def test_link_step_resolves_to_cuts_nodes_and_a_description(
     text: str, cuts: frozenset[tuple[str, str]], about: list[str], words: str
 ) -> None:
     step, change, nodes = planned(text)
@@ -159,7 +159,7 @@ def test_a_step_is_settled_when_it_fires_and_told_in_words(
     assert (change.cuts, nodes, words_of(step, change)) == (cuts, about, words)
 
 
-def test_the_story_tells_who_led_and_what_became_whole() -> None:
+def test_fault_description_names_the_leader_and_the_healed_links() -> None:
     fault = Fault(
         number=1, line=1, action="isolate", selector="leader", planned_ms=0, at_ms=0,
         targets=["n1"], leader="n1", term=4, words="n1, which receives nothing",
@@ -169,7 +169,7 @@ def test_the_story_tells_who_led_and_what_became_whole() -> None:
     assert describe_end(fault) == "healed: the links of n1"
 
 
-def test_the_end_of_one_fault_leaves_what_another_cuts_as_well(world: World) -> None:
+def test_ending_one_fault_keeps_the_cuts_of_another(world: World) -> None:
     lonely = LinkPlan(cuts=cuts_around(["n1"], NAMES), isolated=("n1",))
     lossy = LinkPlan(faults=(LinkFault("n1", FaultRule(peer="n2", direction="out", drop=0.1)),))
     world.links.apply(1, lonely)
@@ -183,7 +183,7 @@ def test_the_end_of_one_fault_leaves_what_another_cuts_as_well(world: World) -> 
     assert len(world.told) == 4
 
 
-def test_a_partition_ends_the_cuts_before_it_and_what_it_ended_needs_no_undo(world: World) -> None:
+def test_partition_replaces_earlier_cuts_and_ends_their_faults(world: World) -> None:
     split = LinkPlan(cuts=cuts_between([["n1", "n2"], ["n3"]]), replaces_cuts=True)
     world.links.apply(1, LinkPlan(cuts=cuts_around(["n1"], NAMES)))
 
@@ -205,7 +205,7 @@ def test_a_heal_of_some_nodes_leaves_the_rest_of_a_fault(world: World) -> None:
     assert (world.links.take_ended(), world.told[-1]) == ([1], LinkState())
 
 
-def test_nobody_is_told_again_where_nothing_was_ever_done(world: World) -> None:
+def test_resend_does_nothing_before_the_first_link_fault(world: World) -> None:
     world.links.resend()
     assert world.told == []
     world.links.apply(1, LinkPlan(cuts=cuts_around(["n1"], NAMES)))

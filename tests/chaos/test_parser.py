@@ -51,7 +51,7 @@ def refusal(text: str) -> str:
     return caught.value.message
 
 
-def test_every_key_is_read() -> None:
+def test_every_setting_is_parsed() -> None:
     assert parse_scenario(WHOLE) == Scenario(
         name="mine",
         about="What it shows, in a sentence.",
@@ -78,7 +78,7 @@ def test_every_key_is_read() -> None:
     )
 
 
-def test_what_is_left_out_has_its_default_and_the_file_its_name() -> None:
+def test_omitted_settings_have_defaults_and_the_name_comes_from_the_file() -> None:
     found = parse_scenario(b"steps: []", "some where.yaml")
 
     assert found == Scenario(name="some-where")
@@ -247,11 +247,11 @@ REFUSALS = [
 
 
 @pytest.mark.parametrize(("text", "expected"), REFUSALS)
-def test_a_bad_file_is_refused_with_its_line_and_what_is_right(text: str, expected: str) -> None:
+def test_invalid_file_is_refused_with_its_line_and_a_hint(text: str, expected: str) -> None:
     assert refusal(text).startswith(f"x.yaml:{expected}")
 
 
-def test_all_mistakes_are_told_at_once_in_their_order() -> None:
+def test_all_mistakes_are_reported_at_once_in_file_order() -> None:
     text = "seed: x\nload: {rate: 5}\nsteps:\n  - {at: 1s}\n  - {kill: nobody}\n"
 
     lines = refusal(text).splitlines()

@@ -75,7 +75,7 @@ def plant(monkeypatch: pytest.MonkeyPatch, bug: str) -> None:
     monkeypatch.setattr(supervisor, "_environment", environment)
 
 
-def test_a_run_keeps_its_promises_and_all_its_evidence(
+def test_run_passes_its_checks_and_saves_all_artifacts(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(faults, "LEADER_SECONDS_MAX", BOUND_S)
@@ -131,7 +131,7 @@ def test_a_run_keeps_its_promises_and_all_its_evidence(
     assert len(list((results.folder / "logs").glob("n?.log"))) == 3
 
 
-def test_all_operations_fit_one_order_over_a_killed_leader(
+def test_all_operations_are_linearizable_across_a_leader_kill(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With sessions, time, ranges, transactions and fences, as far as they were answered."""
@@ -313,7 +313,7 @@ def test_a_command_that_is_not_there_starts_nothing(
     assert sorted(shell.folder.iterdir()) == before
 
 
-def test_what_lasts_for_a_while_is_undone_early_by_a_signal(shell: Shell) -> None:
+def test_signal_undoes_a_timed_fault_early(shell: Shell) -> None:
     shell("up")
     try:
         environment = shell.document("env")["environment"]["RAFTCACHE_ENDPOINTS"]

@@ -19,7 +19,7 @@ def test_steps_fire_in_the_order_of_their_times() -> None:
     ]
 
 
-def test_at_and_every_together_say_first_and_then() -> None:
+def test_at_sets_the_first_time_and_every_the_period() -> None:
     assert times("{at: 500ms, every: 4s, kill: n1}") == [
         (500, "kill"),
         (4500, "kill"),
@@ -31,7 +31,7 @@ def test_repeat_bounds_how_often() -> None:
     assert times("{every: 1s, kill: n1, repeat: 2}") == [(1000, "kill"), (2000, "kill")]
 
 
-def test_a_drawn_time_stays_near_its_period_and_is_the_seed_s() -> None:
+def test_jittered_times_stay_near_the_period_and_depend_on_the_seed() -> None:
     steps = "{every: 2s +- 500ms, kill: n1}"
 
     drawn = [at_ms for at_ms, _ in times(steps, seed=1)]

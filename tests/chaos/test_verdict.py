@@ -55,14 +55,14 @@ def verdict(
     return judge(verified, states, heal_failure=heal_failure)
 
 
-def test_a_history_that_fits_one_order_is_fine() -> None:
+def test_linearizable_history_is_ok() -> None:
     found = verdict([*GOOD, read("b", 2, begin=5, end=6)])
 
     assert (found.verdict, found.linearizable) == ("ok", "valid")
     assert "all 3 operations are linearizable" in found.sentence
 
 
-def test_a_stale_read_is_a_violation_with_its_story() -> None:
+def test_stale_read_is_a_violation_with_an_explanation() -> None:
     found = verdict([*GOOD, read("a", 1, begin=5, end=6)])
 
     assert (found.verdict, found.linearizable) == ("violated", "invalid")
@@ -83,7 +83,7 @@ def test_states_that_differ_and_a_failed_heal_are_violations() -> None:
     assert verdict(GOOD, heal_failure="n1 is not ready").verdict == "violated"
 
 
-def test_what_could_not_be_found_out_is_not_fine() -> None:
+def test_inconclusive_check_gives_an_unknown_verdict() -> None:
     assert verdict(GOOD, states=States(None, "n2 does not answer")).verdict == "unknown"
     assert verdict(GOOD, Writes(acknowledged=2, unread=1)).verdict == "unknown"
     assert verdict([], Writes(refused=1)).sentence.startswith("UNKNOWN: no write was acknowledged")
