@@ -27,7 +27,7 @@ from .test_async_client import ask, client_of, until
 # Errors
 
 
-def test_a_refusal_is_raised_with_all_it_carries() -> None:
+def test_error_carries_the_fields_of_the_reply() -> None:
     with (
         FakeNode(always(refusal("conflict", mod_rev=4, value=b"v"))) as node,
         pytest.raises(Conflict, match="as scripted") as caught,
@@ -52,7 +52,7 @@ def test_no_leader_till_the_deadline_is_definite() -> None:
         )
 
 
-def test_a_call_waits_no_longer_than_its_own_time_for_a_session_that_another_one_opens() -> None:
+def test_call_keeps_its_own_timeout_while_another_opens_the_session() -> None:
     async def main(node: FakeNode) -> None:
         async with AsyncClient(node.endpoint) as client:
             patient = asyncio.create_task(client.set("k", "v", timeout=1_000))
@@ -68,12 +68,14 @@ def test_a_call_waits_no_longer_than_its_own_time_for_a_session_that_another_one
         asyncio.run(main(node))
 
 
-def test_a_dead_node_is_passed_over(dead_endpoint: str) -> None:
+def test_dead_node_is_skipped(dead_endpoint: str) -> None:
     with FakeNode(always({"mod_rev": 1})) as node:
         assert ask(dead_endpoint, node, what=lambda client: client.set("k", "v")) == 1
 
 
-def test_nobody_there_is_unreachable_by_the_deadline(dead_endpoint: str) -> None:
+def test_call_without_a_reachable_node_raises_unreachable_at_the_deadline(
+    dead_endpoint: str,
+) -> None:
     ends_with(
         Unreachable,
         lambda s: ask(dead_endpoint, what=lambda client: client.set("k", "v", timeout=s)),
@@ -91,7 +93,7 @@ def test_a_node_that_appears_within_the_deadline_is_found(dead_endpoint: str) ->
     ask(dead_endpoint, what=main)
 
 
-def test_a_node_that_accepts_and_shakes_no_hand_is_passed_over() -> None:
+def test_node_without_a_handshake_is_skipped() -> None:
     """The kernel accepts connections for a stopped process: that is no node yet."""
     with socket.create_server(("127.0.0.1", 0)) as stopped:
         endpoint = f"tcp://127.0.0.1:{stopped.getsockname()[1]}"
@@ -99,7 +101,7 @@ def test_a_node_that_accepts_and_shakes_no_hand_is_passed_over() -> None:
             assert ask(endpoint, node, what=lambda client: client.set("k", "v")) == 1
 
 
-def test_a_connection_that_dies_ends_all_mutations_and_sends_all_reads_elsewhere() -> None:
+def test_lost_connection_makes_writes_unknown_and_retries_reads_elsewhere() -> None:
     """Each may have been applied; a second sending could apply it twice."""
 
     def dies_of_the_tenth(node: FakeNode, _request: Request) -> None:
@@ -148,7 +150,7 @@ def test_a_read_leaves_a_silent_node_for_another() -> None:
         assert ask(paused, node, what=lambda client: client.get("k")) == b"v"
 
 
-def test_after_a_silence_who_waits_still_gets_an_answer_and_the_rest_goes_another_way() -> None:
+def test_after_a_timeout_pending_calls_finish_and_new_ones_use_a_new_connection() -> None:
     """What was left unanswered stays in the old connection, and goes with it."""
     connections: dict[bytes, bytes] = {}
 
@@ -183,7 +185,7 @@ async def wait_in_vain(client: AsyncClient, key: str) -> None:
             return
 
 
-def test_connections_kept_for_late_answers_are_few() -> None:
+def test_connections_kept_for_late_replies_are_limited() -> None:
     """Silences one after another must not pile up connections."""
 
     async def main(client: AsyncClient) -> int:
@@ -208,7 +210,7 @@ def test_connections_kept_for_late_answers_are_few() -> None:
     "body",
     [b"", b"\xc1", b"\x80", b"hello", b"\x81\xa2ok\x01", b"\x82\xa2ok\xc3\xa2id\x90"],
 )
-def test_what_is_no_reply_is_dropped_and_counted(body: bytes) -> None:
+def test_malformed_reply_is_dropped_and_counted(body: bytes) -> None:
     """Garbage from a wrong port must neither crash a client nor settle a call."""
 
     def script(node: FakeNode, _request: Request) -> None:
@@ -225,7 +227,7 @@ def test_what_is_no_reply_is_dropped_and_counted(body: bytes) -> None:
 # Cancelling and closing
 
 
-def test_a_call_that_is_cancelled_before_it_is_sent_never_is() -> None:
+def test_call_cancelled_before_sending_is_never_sent() -> None:
     async def main(client: AsyncClient) -> None:
         task = asyncio.create_task(client.set("never", "v"))
         await asyncio.sleep(0)
@@ -238,7 +240,7 @@ def test_a_call_that_is_cancelled_before_it_is_sent_never_is() -> None:
     assert [request["op"] for request in node.requests] == ["get"]
 
 
-def test_the_answer_to_a_cancelled_call_is_taken_for_no_other() -> None:
+def test_reply_to_a_cancelled_call_is_not_matched_to_another_call() -> None:
     def script(node: FakeNode, request: Request) -> Fields | None:
         if request["key"] == b"first":
             return None
@@ -255,7 +257,7 @@ def test_the_answer_to_a_cancelled_call_is_taken_for_no_other() -> None:
         ask(node, what=main)
 
 
-def test_closing_ends_what_is_in_flight_and_says_what_is_known_of_it() -> None:
+def test_close_fails_in_flight_writes_as_unknown_and_reads_as_closed() -> None:
     async def main(client: AsyncClient) -> None:
         calls: list[Awaitable[Any]] = [
             asyncio.create_task(client.set("k", "v")),
@@ -286,7 +288,7 @@ def test_close_leaves_no_thread_and_no_socket(dead_endpoint: str) -> None:
         asyncio.run(main())
 
 
-def test_another_event_loop_is_told_to_make_its_own() -> None:
+def test_use_from_another_running_event_loop_is_refused() -> None:
     with FakeNode(always(found(b"v"))) as node:
         client = AsyncClient(node.endpoint)
 

@@ -60,7 +60,7 @@ def store() -> FakeStore:
         (lambda c: c.get("k", timeout="3"), "timeout is '3': it must be a number of seconds"),
     ],
 )
-def test_what_is_wrong_with_a_call_is_said_before_anything_is_sent(
+def test_invalid_call_arguments_raise_before_anything_is_sent(
     kind: str, call: Callable[[Any], Any], words: str, store: FakeStore
 ) -> None:
     with playing(store) as nodes, connected(kind, *nodes) as client:
@@ -80,14 +80,12 @@ def test_what_is_wrong_with_a_call_is_said_before_anything_is_sent(
     ],
 )
 @pytest.mark.parametrize("client", [Client, AsyncClient])
-def test_what_is_wrong_with_a_client_is_said(
-    make: Callable[[Any], Any], words: str, client: Any
-) -> None:
+def test_invalid_client_options_raise(make: Callable[[Any], Any], words: str, client: Any) -> None:
     with pytest.raises((TypeError, ValueError), match=words):
         make(client)
 
 
-def test_calls_that_travel_together_do_not_fail_together(store: FakeStore) -> None:
+def test_invalid_call_does_not_fail_others_in_its_batch(store: FakeStore) -> None:
     """One task's mistake is not the others': they were asked in the same moment only."""
 
     async def main(endpoint: str) -> list[Any]:
@@ -123,7 +121,7 @@ def test_a_batch_takes_any_iterable(kind: str, store: FakeStore) -> None:
         assert client.batch(iter(())) == []
 
 
-def test_a_codec_that_gives_no_bytes_is_told_so() -> None:
+def test_codec_that_returns_no_bytes_raises_type_error() -> None:
     with (
         Client(_NOWHERE, codec=Codec(str, bytes.decode)) as client,  # type: ignore[arg-type]
         pytest.raises(TypeError, match="encode returned str: it must return bytes"),
@@ -138,7 +136,7 @@ def test_an_endpoint_is_a_host_and_a_port() -> None:
         Client("localhost")
 
 
-def test_a_list_of_no_endpoints_is_shown(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_empty_endpoint_list_is_quoted_in_the_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("RAFTCACHE_ENDPOINTS", " , ")
     with pytest.raises(NoLocalCluster, match="RAFTCACHE_ENDPOINTS is ' , ', which names no node"):
         local_endpoints()
@@ -149,7 +147,7 @@ def test_a_key_file_that_is_missing_is_refused_at_once(tmp_path: Path) -> None:
         Client("tcp://127.0.0.1:1", key=tmp_path / "client-web.json")
 
 
-def test_the_variable_for_the_key_can_be_overruled(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_key_argument_overrides_the_environment_variable(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("RAFTCACHE_KEY", "missing.json")
 
     with pytest.raises(KeyFileError, match=r"missing\.json does not exist"):
@@ -167,7 +165,7 @@ def strange(kind: str, store: FakeStore, client: Face) -> None:
 
 
 @BOTH_CLIENTS
-def test_a_value_that_can_t_be_read_is_shown_with_its_key(kind: str, store: FakeStore) -> None:
+def test_decode_error_names_the_key(kind: str, store: FakeStore) -> None:
     with playing(store) as nodes, connected(kind, *nodes, codec="json") as client:
         strange(kind, store, client)
         for call in (client.get, client.get_record):
@@ -181,7 +179,7 @@ def test_a_value_that_can_t_be_read_is_shown_with_its_key(kind: str, store: Fake
 
 
 @BOTH_CLIENTS
-def test_a_value_that_can_t_be_read_costs_no_other_outcome(kind: str, store: FakeStore) -> None:
+def test_undecodable_value_does_not_affect_other_outcomes(kind: str, store: FakeStore) -> None:
     """The writes of the batch were done, whatever it read."""
     with playing(store) as nodes, connected(kind, *nodes, codec="json") as client:
         strange(kind, store, client)
@@ -192,7 +190,7 @@ def test_a_value_that_can_t_be_read_costs_no_other_outcome(kind: str, store: Fak
 
 
 @BOTH_CLIENTS
-def test_a_watch_goes_on_behind_a_value_that_can_t_be_read(kind: str, store: FakeStore) -> None:
+def test_watch_continues_after_an_undecodable_value(kind: str, store: FakeStore) -> None:
     with playing(store) as nodes, connected(kind, *nodes, codec="json") as client:
         strange(kind, store, client)
         watch = client.watch(prefix="", from_rev=1)
@@ -208,7 +206,9 @@ def test_a_watch_goes_on_behind_a_value_that_can_t_be_read(kind: str, store: Fak
 
 
 @BOTH_CLIENTS
-def test_a_transaction_that_was_done_says_so_whatever_it_read(kind: str, store: FakeStore) -> None:
+def test_transaction_with_an_undecodable_read_reports_that_it_was_applied(
+    kind: str, store: FakeStore
+) -> None:
     answer = [
         {"found": True, "value": b"{", "mod_rev": 2, "create_rev": 2, "key_version": 1},
         {"mod_rev": 4},

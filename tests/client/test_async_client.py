@@ -114,7 +114,7 @@ def test_every_method_reads_its_reply() -> None:
         asyncio.run(main())
 
 
-def test_all_pages_are_of_one_moment() -> None:
+def test_all_pages_are_read_at_one_revision() -> None:
     async def walk(client: AsyncClient) -> list[bytes]:
         keys = client.keys()
         return [key async for key in keys] + [item.key async for item in client.items()]
@@ -130,7 +130,7 @@ def test_all_pages_are_of_one_moment() -> None:
 # Many calls at a time
 
 
-def test_answers_in_another_order_find_their_calls_on_one_connection() -> None:
+def test_out_of_order_replies_are_matched_to_their_calls() -> None:
     """Ids, not turns, match answers to requests."""
     connections = set()
 
@@ -153,7 +153,7 @@ def test_answers_in_another_order_find_their_calls_on_one_connection() -> None:
     assert len(connections) == 1
 
 
-def test_no_word_of_the_socket_is_missed() -> None:
+def test_concurrent_calls_miss_no_socket_notification() -> None:
     """Its descriptor tells of changes only: a missed one would be a call that hangs."""
     calls = scaled(40)
 
@@ -168,7 +168,7 @@ def test_no_word_of_the_socket_is_missed() -> None:
         assert ask(node, what=many, timeout=60) == 100 * calls
 
 
-def test_one_slow_call_holds_up_no_other() -> None:
+def test_slow_call_does_not_block_other_calls() -> None:
     def script(_node: FakeNode, request: Request) -> Fields | None:
         return None if request["key"] == b"slow" else found(b"v")
 

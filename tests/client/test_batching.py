@@ -64,7 +64,7 @@ def test_the_calls_of_one_turn_are_one_request(store: FakeStore) -> None:
     assert store.ops() == ["batch"]
 
 
-def test_reads_and_writes_travel_apart(store: FakeStore) -> None:
+def test_reads_and_writes_go_in_separate_batches(store: FakeStore) -> None:
     """A batch that only reads needs no log."""
 
     async def main(client: AsyncClient) -> None:
@@ -76,7 +76,7 @@ def test_reads_and_writes_travel_apart(store: FakeStore) -> None:
     assert sorted(map(sorted, kinds)) == [["get"], ["set"]]
 
 
-def test_what_comes_while_a_batch_is_under_way_is_collected(store: FakeStore) -> None:
+def test_calls_made_while_a_batch_is_in_flight_are_batched(store: FakeStore) -> None:
     async def main(client: AsyncClient) -> None:
         async def writer(number: int) -> None:
             for turn in range(20):
@@ -90,7 +90,7 @@ def test_what_comes_while_a_batch_is_under_way_is_collected(store: FakeStore) ->
     assert len(sizes(store)) < 200
 
 
-def test_one_that_fails_fails_alone(store: FakeStore) -> None:
+def test_failed_operation_does_not_fail_the_rest_of_its_batch(store: FakeStore) -> None:
     async def main(client: AsyncClient) -> list[Any]:
         calls = [client.set("a", "1"), client.set("b", "1", if_mod_rev=77), client.set("c", "1")]
         return await asyncio.gather(*calls, return_exceptions=True)
@@ -101,7 +101,7 @@ def test_one_that_fails_fails_alone(store: FakeStore) -> None:
     assert isinstance(second, Conflict)
 
 
-def test_a_batch_has_its_bounds(store: FakeStore) -> None:
+def test_batch_is_limited_in_operations_and_bytes(store: FakeStore) -> None:
     async def main(client: AsyncClient) -> None:
         await asyncio.gather(*(client.set(f"k{n}", "v") for n in range(2_500)))
         await asyncio.gather(*(client.set(f"k{n}", b"v" * 100_000) for n in range(6)))
@@ -151,7 +151,7 @@ def test_a_batch_whose_answer_was_lost_is_sent_again_and_done_once(store: FakeSt
     assert sorted(asyncio.run(main())) == list(range(1, 51))
 
 
-def test_without_a_session_a_lost_answer_leaves_all_writes_in_doubt_and_no_read() -> None:
+def test_lost_batch_reply_without_a_session_makes_only_writes_unknown() -> None:
     def dies(node: FakeNode, request: Request) -> Fields | None:
         both_here = len(node.requests) == 2
         if both_here:
@@ -231,7 +231,7 @@ def test_a_batch_that_is_stuck_holds_up_others_only_for_a_moment() -> None:
         asyncio.run(alone())
 
 
-def test_a_read_that_found_no_room_in_a_batchs_reply_is_asked_for_alone() -> None:
+def test_read_that_does_not_fit_a_batch_reply_is_retried_alone() -> None:
     def script(_node: FakeNode, request: Request) -> Fields:
         if request["op"] == "get":
             return found(b"large")
@@ -265,7 +265,7 @@ def test_a_batch_is_divided_if_the_nodes_take_smaller_requests_only(store: FakeS
     assert sum(count > 30 for count in sizes(store)) == 3  # 100 and twice 50, but not again
 
 
-def test_closing_ends_what_waits(store: FakeStore) -> None:
+def test_close_fails_pending_calls(store: FakeStore) -> None:
     store.trouble = lambda _node, request: request["op"] in {"set", "batch"}
 
     async def main(client: AsyncClient) -> None:
@@ -284,7 +284,7 @@ def test_closing_ends_what_waits(store: FakeStore) -> None:
     together(store, main)
 
 
-def test_nobody_there_is_definite_for_each(dead_endpoint: str) -> None:
+def test_unreachable_cluster_gives_each_batched_call_a_definite_error(dead_endpoint: str) -> None:
     async def main() -> list[Any]:
         async with AsyncClient(dead_endpoint, exactly_once=False) as client:
             calls = (client.set(f"k{n}", "v", timeout=0.2) for n in range(5))
@@ -295,7 +295,7 @@ def test_nobody_there_is_definite_for_each(dead_endpoint: str) -> None:
     assert all(isinstance(outcome, DefiniteError) for outcome in outcomes)
 
 
-def test_one_call_is_still_one_request_where_that_is_wanted(store: FakeStore) -> None:
+def test_each_call_is_one_request_if_batching_is_off(store: FakeStore) -> None:
     with playing(store) as nodes:
 
         async def main(client: AsyncClient) -> None:

@@ -93,7 +93,7 @@ def test_a_batch_gives_an_outcome_for_each_operation() -> None:
     assert [op["op"] for op in node.requests[0]["ops"]] == ["get", "set", "delete", "incr"]
 
 
-def test_an_empty_batch_asks_nobody() -> None:
+def test_empty_batch_sends_no_request() -> None:
     with client_of("tcp://127.0.0.1:1") as client:
         assert client.batch([]) == []
 
@@ -114,7 +114,7 @@ def test_a_batch_is_repeated_only_if_it_only_reads(operation: Get | Set, *, repe
     assert len(second.requests) == repeated
 
 
-def test_all_pages_are_of_one_moment() -> None:
+def test_all_pages_are_read_at_one_revision() -> None:
     with FakeNode(paged) as node, client_of(node) as client:
         assert list(client.keys()) == [b"a", b"b", b"c", b"d", b"e"]
         assert next(client.items("p")) == Item(b"a", b"aa", 1, 1, 1)
@@ -148,7 +148,7 @@ def test_members_and_hash_and_status_are_asked_of_the_node_that_is_named() -> No
     assert second.requests[0]["at"] == 3
 
 
-def test_what_is_no_text_is_refused_before_it_is_sent() -> None:
+def test_key_of_a_wrong_type_is_refused_before_sending() -> None:
     with client_of("tcp://127.0.0.1:1") as client, pytest.raises(TypeError, match="int"):
         client.get(5)  # type: ignore[arg-type]
 
@@ -167,7 +167,7 @@ def test_what_is_no_text_is_refused_before_it_is_sent() -> None:
         "tcp://h:65536",
     ],
 )
-def test_what_is_no_endpoint_is_refused(endpoints: str) -> None:
+def test_invalid_endpoint_is_refused(endpoints: str) -> None:
     with pytest.raises(ValueError, match=r"tcp://127\.0\.0\.1:7401"):
         Client(endpoints)
 
@@ -176,14 +176,14 @@ def test_what_is_no_endpoint_is_refused(endpoints: str) -> None:
     "options",
     [{"session_ttl": 0}, {"session_ttl": -1.0}, {"session_ttl": 1e6}, {"timeout": float("nan")}],
 )
-def test_times_that_no_cluster_takes_are_refused_at_once(options: dict[str, float]) -> None:
+def test_invalid_durations_are_refused_at_once(options: dict[str, float]) -> None:
     """Else the cluster refuses the session, and the client would do without it, unseen."""
     for make in (Client, AsyncClient):
         with pytest.raises(ValueError, match="number"):
             make("tcp://127.0.0.1:1", **options)  # type: ignore[call-overload]
 
 
-def test_a_call_without_an_end_and_one_without_time() -> None:
+def test_infinite_client_timeout_is_accepted_and_negative_call_timeout_fails() -> None:
     with (
         FakeNode(always({"found": False})) as node,
         client_of(node, timeout=float("inf")) as client,
@@ -194,7 +194,7 @@ def test_a_call_without_an_end_and_one_without_time() -> None:
             client.status("n1")
 
 
-def test_a_node_is_named_as_when_a_client_is_created() -> None:
+def test_status_accepts_an_endpoint_without_a_scheme() -> None:
     with FakeNode(always({"role": "leader"})) as node, client_of(node) as client:
         assert client.status(node.endpoint.removeprefix("tcp://"))["role"] == "leader"
 

@@ -21,7 +21,7 @@ def store() -> FakeStore:
     return FakeStore()
 
 
-def test_threads_that_share_a_semaphore_leave_each_others_places_alone(store: FakeStore) -> None:
+def test_threads_sharing_a_semaphore_release_only_their_own_permits(store: FakeStore) -> None:
     """The first to leave is not the last that entered."""
     first_is_in, second_is_in, first_is_out = (threading.Event() for _ in range(3))
     seen: list[bool] = []
@@ -51,7 +51,7 @@ def test_threads_that_share_a_semaphore_leave_each_others_places_alone(store: Fa
     assert seen == [False, True]
 
 
-def test_tasks_that_share_a_semaphore_leave_each_others_places_alone(store: FakeStore) -> None:
+def test_tasks_sharing_a_semaphore_release_only_their_own_permits(store: FakeStore) -> None:
     """As threads do: the usual `gather` over one semaphore."""
 
     async def main(node: FakeNode) -> list[bool]:
@@ -77,7 +77,7 @@ def test_tasks_that_share_a_semaphore_leave_each_others_places_alone(store: Fake
 
 @BOTH_CLIENTS
 @pytest.mark.parametrize("name", ["Lock", "Election"])
-def test_who_holds_a_lock_is_told_that_he_would_wait_for_himself(
+def test_reacquiring_a_held_lock_raises_instead_of_deadlocking(
     kind: str, name: str, store: FakeStore
 ) -> None:
     """Also through another object of the same name; who waits with a timeout just gets no place."""
@@ -149,7 +149,7 @@ def test_a_block_may_be_left_by_another_task(store: FakeStore) -> None:
 
 @BOTH_CLIENTS
 @pytest.mark.parametrize("error", [None, ZeroDivisionError()])
-def test_what_can_t_be_given_back_at_once_is_given_back_later(
+def test_failed_release_is_retried_in_the_background(
     kind: str, error: Any, store: FakeStore
 ) -> None:
     """In the background, and the session stays: other locks hang on it."""
@@ -184,7 +184,7 @@ def test_a_lock_is_lost_when_its_client_is_closed(kind: str, store: FakeStore) -
 
 
 @BOTH_CLIENTS
-def test_a_place_shows_what_it_is(kind: str, store: FakeStore) -> None:
+def test_repr_shows_the_lock_name_and_state(kind: str, store: FakeStore) -> None:
     with playing(store) as nodes, connected(kind, *nodes) as client:
         lock = recipe(kind, "Lock")(client.inner, "l")
         assert repr(lock) == ("<Lock 'l'>" if kind == "sync" else "<AsyncLock 'l'>")

@@ -57,7 +57,7 @@ def caching(function: Any = slow, **options: Any) -> Caching:
     return cache
 
 
-def test_one_claims_and_the_others_wait_for_what_he_keeps(store: FakeStore) -> None:
+def test_one_caller_computes_while_the_others_wait_for_its_result(store: FakeStore) -> None:
     cache = caching()
     key = cache.key_of((1,), {})
     first = Actor(store, lambda: cache.look_up(key))
@@ -208,9 +208,7 @@ def test_a_call_whose_own_read_was_answered_still_notices_an_outage(store):
 
 
 @pytest.mark.parametrize("kept", [b"\xa3old", b"\xc1"])
-def test_what_another_release_kept_as_another_type_is_computed_anew(
-    kept: bytes, store: FakeStore
-) -> None:
+def test_cached_value_of_another_type_is_recomputed(kept: bytes, store: FakeStore) -> None:
     cache = caching()
     store._apply({"op": "set", "key": b"k", "value": kept})
     actor = Actor(store, lambda: cache.look_up(b"k"))
@@ -246,7 +244,7 @@ def test_a_result_that_is_being_computed_is_not_stored_after_an_invalidation(
     assert next_one.run().claim is not None
 
 
-def test_a_claim_that_was_lost_keeps_nothing(store: FakeStore) -> None:
+def test_result_is_not_stored_after_the_claim_is_lost(store: FakeStore) -> None:
     """Whoever stood still for too long must not put an old result over a newer one."""
     cache = caching()
     slow = Actor(store, lambda: cache.look_up(b"k"))
@@ -258,7 +256,7 @@ def test_a_claim_that_was_lost_keeps_nothing(store: FakeStore) -> None:
     assert b"k" not in store.values
 
 
-def test_a_cluster_that_can_not_be_asked_is_no_reason_to_do_without(store: FakeStore) -> None:
+def test_failed_lookup_is_a_miss_without_a_claim(store: FakeStore) -> None:
     cache, other = caching(), caching()
     actor = Actor(store, lambda: cache.look_up(b"k"))
     actor.fails = lambda _request: OutcomeUnknown("no answer")
@@ -291,7 +289,7 @@ def test_an_old_result_is_used_while_one_worker_computes_the_next(store: FakeSto
     assert cache._client.cleared == []
 
 
-def test_after_an_outage_was_noticed_nobody_asks(store: FakeStore) -> None:
+def test_no_requests_are_sent_during_a_known_outage(store: FakeStore) -> None:
     cache = caching()
     worker, found = claimed(store, cache)
     cache._outage.begin()
@@ -304,7 +302,7 @@ def test_after_an_outage_was_noticed_nobody_asks(store: FakeStore) -> None:
     assert cache._client.cleared == [found.claim.token]
 
 
-def test_who_waits_for_another_worker_hears_of_an_outage(store: FakeStore) -> None:
+def test_waiter_stops_waiting_when_an_outage_begins(store: FakeStore) -> None:
     cache = caching()
     claimed(store, cache)
     waiting = Actor(store, lambda: cache.look_up(b"k"))
@@ -335,7 +333,7 @@ def claimed(store: FakeStore, cache: Caching) -> tuple[Actor, Found]:
     return actor, found
 
 
-def test_a_result_that_is_too_large_keeps_nobody_waiting(store: FakeStore) -> None:
+def test_oversized_result_releases_the_claim(store: FakeStore) -> None:
     cache = caching()
     worker, found = claimed(store, cache)
     worker.fails = lambda request: TooLarge("as told") if request["op"] == "batch" else None
@@ -350,7 +348,7 @@ def test_a_result_that_is_too_large_keeps_nobody_waiting(store: FakeStore) -> No
 @pytest.mark.parametrize(
     "error", [Unreachable("as told"), OutcomeUnknown("as told"), ValueError("closed")]
 )
-def test_a_claim_that_could_not_be_given_back_is_taken_back_later(
+def test_claim_is_cleared_later_if_its_release_fails(
     recipe: str, error: Any, store: FakeStore
 ) -> None:
     """Its worker lives on, and so would the claim: all others would wait in vain each time."""
@@ -363,7 +361,7 @@ def test_a_claim_that_could_not_be_given_back_is_taken_back_later(
     assert cache._client.cleared == [found.claim.token]
 
 
-def test_a_claim_that_may_have_been_written_is_taken_back(store: FakeStore) -> None:
+def test_claim_with_an_unknown_outcome_is_cleared(store: FakeStore) -> None:
     """Its request was given up, and so nobody holds it."""
     cache = caching()
     actor = Actor(store, lambda: cache.look_up(b"k"))
@@ -373,7 +371,7 @@ def test_a_claim_that_may_have_been_written_is_taken_back(store: FakeStore) -> N
     assert len(cache._client.cleared) == 1
 
 
-def test_a_claim_that_somebody_holds_is_left_alone(store: FakeStore) -> None:
+def test_claim_held_by_another_caller_is_not_cleared(store: FakeStore) -> None:
     """Be it another call of this process or another process."""
     cache, other = caching(wait=0), caching(wait=0)
     claimed(store, cache)
@@ -383,7 +381,7 @@ def test_a_claim_that_somebody_holds_is_left_alone(store: FakeStore) -> None:
         assert one._client.cleared == []
 
 
-def test_the_claim_of_another_is_never_given_back(store: FakeStore) -> None:
+def test_claim_of_another_worker_is_never_released(store: FakeStore) -> None:
     """A worker that stood still must not let a third one compute beside the second."""
     cache = caching()
     worker, found = claimed(store, cache)
@@ -397,7 +395,7 @@ def test_the_claim_of_another_is_never_given_back(store: FakeStore) -> None:
     assert store.values == {b"k!": newer.claim.token}
 
 
-def test_what_can_not_be_kept_is_said() -> None:
+def test_invalid_cache_key_result_or_ttl_raises_type_error() -> None:
     with pytest.raises(TypeError, match="it must return a str"):
         caching(key=lambda x: x).key_of((7,), {})
     with pytest.raises(TypeError, match=r"the result of .*slow cannot be stored"):
@@ -408,7 +406,7 @@ def test_what_can_not_be_kept_is_said() -> None:
         caching(ttl="60")
 
 
-def test_conflict_is_what_a_second_claim_meets(store: FakeStore) -> None:
+def test_second_claim_in_the_fake_store_raises_conflict(store: FakeStore) -> None:
     """The fake store must refuse as the real one does, or these tests would show nothing."""
     claim = {"op": "set", "key": b"k!", "value": b"", "if_mod_rev": 0}
 

@@ -46,7 +46,7 @@ def on_signal(handler: Callable[[], None]) -> Iterator[Callable[[], None]]:
     ],
 )
 @pytest.mark.parametrize("session", ["a session", None])
-def test_a_call_under_way_ends_when_another_thread_closes(
+def test_in_flight_call_ends_when_another_thread_closes_the_client(
     call: Callable[[Client], Any], error: type[Exception], session: str | None, store: FakeStore
 ) -> None:
     """It would last until its deadline, and the program with it; the session still ends well."""

@@ -156,7 +156,7 @@ def test_others_may_write_the_same_value_meanwhile(kind: str, times: int, store:
 
 
 @BOTH_CLIENTS
-def test_nothing_is_lost_if_others_write_another_value_meanwhile(
+def test_value_comparison_fails_if_another_value_is_written_concurrently(
     kind: str, store: FakeStore
 ) -> None:
     with playing(store) as nodes, connected(kind, *nodes, codec="json") as client:
@@ -179,7 +179,7 @@ def test_attempts_are_bounded(kind: str, store: FakeStore) -> None:
 
 
 @BOTH_CLIENTS
-def test_a_value_that_the_conflict_has_no_room_for_is_read(kind: str, store: FakeStore) -> None:
+def test_value_omitted_from_a_conflict_is_read_separately(kind: str, store: FakeStore) -> None:
     def omit(_node: FakeNode, request: Request) -> bool:
         for recorded in store.sessions.values():
             for reply in recorded.values():

@@ -33,7 +33,7 @@ def nothing_left(*, warned: bool = True) -> Iterator[None]:
     assert any("dropped without close()" in str(one.message) for one in told) is warned
 
 
-def test_a_client_that_is_garbage_closes_itself(store: FakeStore) -> None:
+def test_garbage_collected_client_closes_itself(store: FakeStore) -> None:
     """In a circle, as objects of programs are: then the whole of it goes at once."""
 
     class Service:

@@ -39,7 +39,7 @@ def test_a_client_continues_in_the_next_loop(store: FakeStore) -> None:
     assert store.ops().count("session_open") == store.ops().count("session_close") == 1
 
 
-def test_calls_that_a_loop_left_behind_harm_nobody(store: FakeStore) -> None:
+def test_calls_abandoned_in_a_closed_loop_do_not_break_the_client(store: FakeStore) -> None:
     """It was stopped and closed in their midst, without the order of ``asyncio.run``."""
     store.trouble = lambda _node, request: request.get("key") == b"slow"
     with playing(store) as nodes:
@@ -58,7 +58,7 @@ def test_calls_that_a_loop_left_behind_harm_nobody(store: FakeStore) -> None:
         assert not task.done()
 
 
-def test_what_was_to_be_released_is_released_in_the_next_loop(store: FakeStore) -> None:
+def test_pending_release_is_completed_in_the_next_loop(store: FakeStore) -> None:
     def refuse(request: Request) -> Any:
         is_release = any(op["op"] == "delete" for op in request.get("ops", ()))
         return refusal("bad_request") if is_release else None

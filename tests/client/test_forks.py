@@ -193,9 +193,7 @@ def test_an_async_client_works_in_the_child(store: FakeStore, fork) -> None:
 
 @BOTH_CLIENTS
 @pytest.mark.parametrize("first_use", ["state", "session", "incr", "close"])
-def test_whatever_the_child_does_first_leaves_the_parents_session_alone(
-    store, fork, kind, first_use
-):
+def test_first_action_of_a_child_never_affects_the_parents_session(store, fork, kind, first_use):
     with playing(store) as nodes, connected(kind, *nodes, timeout=60) as client:
         client.set("k", "v", bind=True)
         parents = client.session().id

@@ -114,7 +114,7 @@ CALLS: dict[str, Callable[[Client], object]] = {
 
 
 @pytest.mark.parametrize("call", CALLS.values(), ids=list(CALLS))
-def test_an_exception_at_any_line_of_a_call_leaves_the_client_in_order(
+def test_exception_at_any_line_of_a_call_leaves_the_client_usable(
     call: Callable[[Client], object],
 ) -> None:
     store = FakeStore()
@@ -159,7 +159,7 @@ def test_closing_may_be_interrupted_at_any_line_and_called_again() -> None:
         assert_nothing_is_left(before)
 
 
-def test_signals_at_random_moments_leave_the_client_in_order() -> None:
+def test_signals_at_random_moments_leave_the_client_usable() -> None:
     """As the test above, with the real thing: also while the thread waits."""
     chance = random.Random(5)
     store = FakeStore()
@@ -271,7 +271,7 @@ ASYNC_CALLS: dict[str, Callable[[AsyncClient], Awaitable[object]]] = {
 
 
 @pytest.mark.parametrize("call", ASYNC_CALLS.values(), ids=list(ASYNC_CALLS))
-def test_a_task_that_is_cancelled_after_any_turn_leaves_the_client_in_order(
+def test_task_cancelled_at_any_point_leaves_the_client_usable(
     call: Callable[[AsyncClient], Awaitable[object]],
 ) -> None:
     store = FakeStore()
@@ -305,7 +305,7 @@ def test_a_task_that_is_cancelled_after_any_turn_leaves_the_client_in_order(
 
 
 @pytest.mark.parametrize("name", ["set", "lock"])
-def test_an_exception_at_any_line_under_asyncio_leaves_the_client_in_order(name: str) -> None:
+def test_exception_at_any_line_under_asyncio_leaves_the_client_usable(name: str) -> None:
     store = FakeStore()
 
     async def main(endpoint: str) -> None:

@@ -24,7 +24,9 @@ CALL_S = 120.0
 WRITERS = 32
 
 
-def test_what_32_writers_count_is_what_was_acknowledged(raft_cluster: RaftCluster) -> None:
+def test_counter_of_32_writers_equals_the_acknowledged_increments(
+    raft_cluster: RaftCluster,
+) -> None:
     """Each increment once, over a killed and a paused leader; none is in doubt."""
     stop = threading.Event()
 
@@ -79,7 +81,7 @@ def test_a_watch_sees_each_change_once_over_a_failover(raft_cluster: RaftCluster
 
 
 @pytest.mark.parametrize("fenced", [True, False])
-def test_two_holders_write_only_where_there_is_no_fence(
+def test_stale_lock_holder_can_write_only_without_a_fence(
     raft_cluster: RaftCluster, *, fenced: bool
 ) -> None:
     """A holder who stands still for longer than his lease does not know that he lost it."""
@@ -102,7 +104,7 @@ def test_two_holders_write_only_where_there_is_no_fence(
             assert first.lost
 
 
-def test_a_lock_that_was_given_back_is_free_at_once(raft_cluster: RaftCluster) -> None:
+def test_released_lock_is_free_at_once(raft_cluster: RaftCluster) -> None:
     with (
         Client(raft_cluster.endpoints, timeout=CALL_S, session_ttl=600) as one,
         Client(raft_cluster.endpoints, timeout=CALL_S) as other,
@@ -171,7 +173,7 @@ def test_a_result_is_computed_once_in_the_whole_cluster(raft_cluster: RaftCluste
     assert calls == [7]
 
 
-def test_the_state_is_told_while_nobody_answers(raft_cluster: RaftCluster) -> None:
+def test_listener_gets_suspended_state_while_no_node_answers(raft_cluster: RaftCluster) -> None:
     told: list[State] = []
     suspended, again = threading.Event(), threading.Event()
 

@@ -50,7 +50,7 @@ def test_a_block_waits_no_longer_than_its_timeout(kind: str, name: str, store: F
 
 @BOTH_CLIENTS
 @NAMES
-def test_acquire_has_the_timeout_of_its_object_unless_it_is_told(
+def test_acquire_defaults_to_the_timeout_of_the_lock(
     kind: str, name: str, store: FakeStore
 ) -> None:
     with playing(store) as nodes, connected(kind, *nodes) as client:
@@ -62,7 +62,7 @@ def test_acquire_has_the_timeout_of_its_object_unless_it_is_told(
 
 
 @pytest.mark.parametrize("timeout", ["1", float("nan")])
-def test_a_timeout_that_is_none_is_refused(timeout: Any) -> None:
+def test_invalid_timeout_is_refused(timeout: Any) -> None:
     with (
         Client("tcp://127.0.0.1:1") as client,
         pytest.raises((TypeError, ValueError), match="timeout"),
@@ -91,9 +91,7 @@ def test_a_name_is_a_string() -> None:
 
 
 @BOTH_CLIENTS
-def test_a_holder_with_a_timeout_is_told_that_he_would_wait_for_himself(
-    kind: str, store: FakeStore
-) -> None:
+def test_reentering_a_lock_with_a_timeout_raises(kind: str, store: FakeStore) -> None:
     with playing(store) as nodes, connected(kind, *nodes) as client:
         lock = make(kind, "Lock", client, timeout=100)
 
@@ -123,7 +121,7 @@ def test_release_needs_no_argument(kind: str, name: str, store: FakeStore) -> No
             client.run(made.release())
 
 
-def test_the_last_place_is_released_first(store: FakeStore) -> None:
+def test_last_acquired_permit_is_released_first(store: FakeStore) -> None:
     with playing(store) as nodes, Client([nodes[0].endpoint]) as client:
         places = Semaphore(client, "s", 2)
         first, second = places.acquire(), places.acquire()

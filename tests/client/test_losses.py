@@ -24,7 +24,7 @@ def store() -> FakeStore:
     return FakeStore()
 
 
-def test_each_change_is_news_once_and_so_is_the_loss_of_each_session() -> None:
+def test_each_state_change_and_session_loss_is_reported_once() -> None:
     news = StateChanges()
     first, second, third = (Session(number, 1, 0) for number in (7, 8, 9))
 
@@ -39,7 +39,7 @@ def test_each_change_is_news_once_and_so_is_the_loss_of_each_session() -> None:
 
 
 @BOTH_CLIENTS
-def test_listeners_are_told_about_every_loss(kind: str, store: FakeStore) -> None:
+def test_listeners_are_notified_of_every_session_loss(kind: str, store: FakeStore) -> None:
     told: list[State] = []
     with playing(store) as nodes, connected(kind, *nodes, timeout=PATIENCE_S) as client:
         client.add_listener(told.append)

@@ -140,7 +140,7 @@ def test_every_call_has_a_key_of_its_own() -> None:
     assert keys == [caching(anything).key_of(args, kwargs) for args, kwargs in calls]
 
 
-def test_the_same_call_is_known_again() -> None:
+def test_cache_key_ignores_set_and_keyword_order() -> None:
     words = [f"word-{number}" for number in range(50)]
 
     assert key(anything, {*words}) == key(anything, {*words[::-1]})
@@ -175,7 +175,7 @@ def test_arguments_that_do_not_identify_a_call_are_refused(value: object) -> Non
         key(anything, x=value)
 
 
-def test_a_value_that_holds_itself_is_refused() -> None:
+def test_self_referencing_argument_is_refused() -> None:
     endless: list[Any] = []
     endless.append(endless)
 
@@ -183,7 +183,7 @@ def test_a_value_that_holds_itself_is_refused() -> None:
         key(anything, endless)
 
 
-def test_the_program_may_name_a_call() -> None:
+def test_key_function_sets_the_cache_key() -> None:
     named = caching(Plain.title, key=lambda self, year: f"{type(self).__name__}/{year}")
     other = caching(anything, key=lambda name: name)
 
@@ -203,7 +203,7 @@ def adds(value: int) -> Callable[[int], int]:
     return lambda x, y=value: x + y
 
 
-def test_functions_that_share_a_name_are_told_apart() -> None:
+def test_functions_with_the_same_name_get_different_keys() -> None:
     def inner(x: int) -> int:
         return x
 
@@ -242,7 +242,7 @@ def test_functions_that_share_a_name_are_told_apart() -> None:
     assert len({key(function, 1) for function in functions}) == len(functions)
 
 
-def test_changed_defaults_and_code_make_another_function() -> None:
+def test_changed_defaults_or_code_change_the_key() -> None:
     def define(text: str) -> Any:
         names: dict[str, Any] = {"__name__": "shop", "DATABASE": Plain()}
         exec(text, names)  # noqa: S102 - two versions of one module
@@ -263,7 +263,7 @@ def test_changed_defaults_and_code_make_another_function() -> None:
     assert key(define(opaque), 1) == key(define(opaque), 1)
 
 
-def test_a_closure_that_is_made_anew_is_known_again() -> None:
+def test_recreated_closure_gets_the_same_key() -> None:
     """As by each worker of a program, with a client of its own."""
     calls: list[int] = []
     count = 0
@@ -285,7 +285,7 @@ def test_a_closure_that_is_made_anew_is_known_again() -> None:
     assert calls == [1, 1]
 
 
-def test_functions_that_use_each_other_are_known_again() -> None:
+def test_mutually_referencing_functions_get_stable_keys() -> None:
     """Also many of them, and decorated ones."""
 
     def module(number: int) -> Callable[..., Any]:
@@ -310,7 +310,7 @@ def test_functions_that_use_each_other_are_known_again() -> None:
     assert key(module(1), 1) == key(module(1), 1) != key(module(2), 1)
 
 
-def test_an_object_that_is_gone_is_not_taken_for_another_at_its_place() -> None:
+def test_reused_object_address_does_not_reuse_a_key() -> None:
     assert len({key(make(Plain()), 1) for _ in range(100)}) == 100
     assert len({key(make([number]), 1) for number in range(100)}) == 100
 
@@ -333,7 +333,7 @@ def test_threads_give_an_object_the_same_name(monkeypatch: pytest.MonkeyPatch) -
     assert found[0] == found[1]
 
 
-def test_with_a_name_for_each_call_objects_around_a_function_do_not_matter() -> None:
+def test_key_function_makes_the_key_independent_of_captured_objects() -> None:
     """So closures that use a connection, say, can share their results between processes."""
     named = [caching(make(Plain()), key=str).key_of((1,), {}) for _ in range(2)]
     assert named[0] == named[1]

@@ -106,9 +106,7 @@ def test_a_batch_is_repeated_in_a_session_of_its_own(
 
 
 @BOTH_CLIENTS
-def test_a_write_whose_answer_was_lost_is_asked_for_again_and_done_once(
-    kind: str, store: FakeStore
-) -> None:
+def test_write_with_a_lost_reply_is_retried_and_applied_once(kind: str, store: FakeStore) -> None:
     """The node died after it had counted: the other one gives the first answer."""
     store.trouble = dies_of("incr")
     with playing(store, 2) as nodes, connected(kind, *nodes) as client:
@@ -120,7 +118,7 @@ def test_a_write_whose_answer_was_lost_is_asked_for_again_and_done_once(
 
 
 @BOTH_CLIENTS
-def test_a_silent_node_is_left_for_another_and_the_write_done_once(
+def test_write_to_a_silent_node_is_retried_elsewhere_and_applied_once(
     kind: str, store: FakeStore
 ) -> None:
     """A leader that is paused: the deadline, a minute away, plays no part."""
@@ -164,7 +162,7 @@ def test_an_answer_that_comes_after_another_node_was_asked_is_taken(
 
 
 @BOTH_CLIENTS
-def test_a_session_that_ended_meanwhile_is_replaced_unseen(kind: str, store: FakeStore) -> None:
+def test_expired_session_is_replaced_transparently(kind: str, store: FakeStore) -> None:
     """The write was refused and never sent before: it certainly was not done."""
     with playing(store) as nodes, connected(kind, *nodes) as client:
         client.incr("n")
@@ -194,9 +192,7 @@ def test_a_write_in_doubt_when_its_session_ended_is_unknown(kind: str, store: Fa
 
 
 @BOTH_CLIENTS
-def test_an_answer_that_is_not_kept_any_more_says_that_it_was_done(
-    kind: str, store: FakeStore
-) -> None:
+def test_dropped_reply_raises_an_error_with_applied_yes(kind: str, store: FakeStore) -> None:
     store.refuse = lambda request: {"reply_dropped": True} if request["op"] == "set" else None
     with (
         playing(store) as nodes,
@@ -209,7 +205,7 @@ def test_an_answer_that_is_not_kept_any_more_says_that_it_was_done(
 
 
 @BOTH_CLIENTS
-def test_a_cluster_that_knows_no_sessions_gets_each_write_once(kind: str, store: FakeStore) -> None:
+def test_writes_are_not_retried_if_the_cluster_lacks_sessions(kind: str, store: FakeStore) -> None:
     """While it is upgraded. Nothing is done twice then either, but a doubt stays one."""
     store.refuse = lambda r: refusal("unsupported") if r["op"] == "session_open" else None
     with playing(store, 2) as nodes, connected(kind, *nodes) as client:
@@ -262,9 +258,7 @@ def test_wait_for_sessions_happens_once_and_leaves_half_of_the_timeout(deadline_
 
 
 @BOTH_CLIENTS
-def test_a_write_whose_session_could_not_be_opened_is_known_not_to_have_happened(
-    kind: str, store: FakeStore
-) -> None:
+def test_write_is_not_sent_if_its_session_cannot_be_opened(kind: str, store: FakeStore) -> None:
     store.trouble = lambda _node, request: request["op"] == "session_open"  # silence
     with playing(store) as nodes, connected(kind, *nodes) as client:
         client.get("k")
@@ -275,7 +269,7 @@ def test_a_write_whose_session_could_not_be_opened_is_known_not_to_have_happened
 
 
 @BOTH_CLIENTS
-def test_who_wants_no_session_has_none(kind: str, store: FakeStore) -> None:
+def test_no_session_is_opened_if_exactly_once_is_off(kind: str, store: FakeStore) -> None:
     with playing(store) as nodes, connected(kind, *nodes, exactly_once=False) as client:
         client.set("k", "v")
         with pytest.raises(Unsupported, match="exactly_once=False"):
@@ -285,7 +279,7 @@ def test_who_wants_no_session_has_none(kind: str, store: FakeStore) -> None:
 
 
 @BOTH_CLIENTS
-def test_a_batch_numbers_what_changes_something(kind: str, store: FakeStore) -> None:
+def test_only_writes_in_a_batch_get_sequence_numbers(kind: str, store: FakeStore) -> None:
     store.trouble = dies_of("batch")
     with playing(store, 2) as nodes, connected(kind, *nodes) as client:
         outcomes = client.batch([Incr("n"), Get("n"), Set("k", "v", if_mod_rev=5), Incr("n")])
@@ -331,7 +325,7 @@ def test_a_pipeline_of_any_size_goes_in_batches(kind: str, store: FakeStore) -> 
 
 
 @BOTH_CLIENTS
-def test_cas_tells_by_its_value_whether_it_wrote(kind: str, store: FakeStore) -> None:
+def test_cas_returns_the_revision_or_none_on_conflict(kind: str, store: FakeStore) -> None:
     with playing(store) as nodes, connected(kind, *nodes) as client:
         assert client.cas("k", "v", if_mod_rev=0) == 1
         assert client.cas("k", "w", if_mod_rev=0) is None
@@ -388,7 +382,7 @@ def test_a_session_is_kept_alive(kind: str, store: FakeStore) -> None:
 
 
 @BOTH_CLIENTS
-def test_silence_puts_a_lease_at_risk_and_then_it_is_lost(kind: str, store: FakeStore) -> None:
+def test_unanswered_keepalives_suspend_then_lose_the_session(kind: str, store: FakeStore) -> None:
     store.keepalives_answered = False
     with playing(store) as nodes, connected(kind, *nodes, session_ttl=0.6) as client:
         told = listening(client)
@@ -404,7 +398,9 @@ def test_silence_puts_a_lease_at_risk_and_then_it_is_lost(kind: str, store: Fake
 
 
 @BOTH_CLIENTS
-def test_a_session_that_the_cluster_ended_is_told_of(kind: str, store: FakeStore) -> None:
+def test_listener_is_notified_when_the_cluster_ends_the_session(
+    kind: str, store: FakeStore
+) -> None:
     with playing(store) as nodes, connected(kind, *nodes, session_ttl=1.5) as client:
         told = listening(client)
         client.set("k", "v")
@@ -416,7 +412,7 @@ def test_a_session_that_the_cluster_ended_is_told_of(kind: str, store: FakeStore
 
 
 @BOTH_CLIENTS
-def test_a_listener_that_fails_harms_nobody(
+def test_failing_listener_does_not_affect_other_listeners(
     kind: str, store: FakeStore, caplog: pytest.LogCaptureFixture
 ) -> None:
     def fails(_state: State) -> None:
@@ -446,7 +442,7 @@ def test_the_thread_that_keeps_a_session_ends_with_the_client(store: FakeStore) 
     assert threading.active_count() == before
 
 
-def test_a_client_that_is_dropped_takes_its_threads_along(store: FakeStore) -> None:
+def test_dropped_client_stops_its_threads(store: FakeStore) -> None:
     """Whoever forgets to close must not keep a session alive for ever."""
     with playing(store) as nodes:
         running = threading.active_count()

@@ -121,9 +121,7 @@ def test_the_function_keeps_its_result_if_the_client_is_closed_meanwhile(
 
 
 @BOTH_CLIENTS
-def test_who_waits_for_another_worker_does_not_wait_for_a_cluster_that_is_gone(
-    kind: str, store: FakeStore
-) -> None:
+def test_waiter_stops_waiting_when_the_cluster_is_unreachable(kind: str, store: FakeStore) -> None:
     def slow(x: int) -> int:
         return x
 

@@ -67,7 +67,7 @@ def test_reads_that_did_not_fit_in_a_reply_are_repeated_unless_a_write_followed(
     assert last.result() == b"value"
 
 
-def test_what_is_behind_a_batch_that_failed_is_not_sent_and_the_pipeline_goes_on() -> None:
+def test_failed_batch_discards_later_operations_and_the_pipeline_stays_usable() -> None:
     sent: list[int] = []
 
     def perform(operations: Sequence[Operation]) -> list[Outcome]:
@@ -88,7 +88,7 @@ def test_what_is_behind_a_batch_that_failed_is_not_sent_and_the_pipeline_goes_on
     assert sent == [1, 1]
 
 
-def test_what_can_not_be_encoded_is_refused_where_it_is_said() -> None:
+def test_invalid_operation_is_refused_when_it_is_added() -> None:
     pipe = Pipeline(JSON, lambda operations: [1] * len(operations))
 
     with pytest.raises(TypeError):
@@ -101,7 +101,7 @@ def test_what_can_not_be_encoded_is_refused_where_it_is_said() -> None:
 
 
 @pytest.mark.parametrize("values", [1, 3])
-def test_what_no_node_would_answer_is_not_sent(values: int) -> None:
+def test_request_over_the_frame_limit_is_not_sent(values: int) -> None:
     """A batch, say, that is given as a whole: it is known that nothing was done."""
     assert codec.FRAME_BYTES_MAX == limits.FRAME_BYTES_MAX
     value = b"x" * (codec.FRAME_BYTES_MAX // values)

@@ -57,7 +57,7 @@ def test_a_block_holds_a_lock(kind: str, store: FakeStore) -> None:
 
 
 @BOTH_CLIENTS
-def test_a_semaphore_has_so_many_places(kind: str, store: FakeStore) -> None:
+def test_semaphore_admits_only_its_number_of_holders(kind: str, store: FakeStore) -> None:
     with playing(store) as nodes, connected(kind, *nodes) as client:
         places = recipe(kind, "Semaphore")(client.inner, "s", 2)
         first, second, third = (client.run(places.acquire(timeout=0)) for _ in range(3))
@@ -68,7 +68,7 @@ def test_a_semaphore_has_so_many_places(kind: str, store: FakeStore) -> None:
 
 
 @BOTH_CLIENTS
-def test_an_election_tells_who_leads(kind: str, store: FakeStore) -> None:
+def test_election_returns_the_label_of_the_leader(kind: str, store: FakeStore) -> None:
     with playing(store) as nodes, connected(kind, *nodes) as client:
         election = recipe(kind, "Election")(client.inner, "e", "ada")
         assert client.run(election.leader()) is None
@@ -77,7 +77,7 @@ def test_an_election_tells_who_leads(kind: str, store: FakeStore) -> None:
 
 
 @BOTH_CLIENTS
-def test_a_holder_hears_of_the_risk(kind: str, store: FakeStore) -> None:
+def test_on_risk_is_called_when_keepalives_go_unanswered(kind: str, store: FakeStore) -> None:
     told: list[Held] = []
     with playing(store) as nodes, connected(kind, *nodes, session_ttl=1.0) as client:
         store.keepalives_answered = False
@@ -93,9 +93,7 @@ def test_a_holder_hears_of_the_risk(kind: str, store: FakeStore) -> None:
 
 
 @BOTH_CLIENTS
-def test_a_block_that_did_not_notice_the_loss_is_told_at_its_end(
-    kind: str, store: FakeStore
-) -> None:
+def test_unnoticed_lock_loss_raises_at_the_end_of_the_block(kind: str, store: FakeStore) -> None:
     """Its work must not be taken for done under the lock."""
     with playing(store) as nodes, connected(kind, *nodes) as client:
         block = Block(client, kind, recipe(kind, "Lock")(client.inner, "l"))
@@ -118,7 +116,7 @@ def _checks(held: Held) -> bool:
     "look",
     [lambda held: held.at_risk, lambda held: held.lost, lambda held: not held.remaining, _checks],
 )
-def test_a_block_that_noticed_the_loss_ends_in_order(
+def test_noticed_lock_loss_does_not_raise_at_the_end_of_the_block(
     kind: str, look: Callable[[Held], bool], store: FakeStore
 ) -> None:
     with playing(store) as nodes, connected(kind, *nodes) as client:
@@ -174,7 +172,7 @@ def test_a_waiter_notices_that_the_cluster_was_replaced_by_an_empty_one(
 
 
 @BOTH_CLIENTS
-def test_a_risk_that_has_passed_is_no_notice_of_a_later_loss(kind: str, store: FakeStore) -> None:
+def test_lock_loss_after_an_earlier_risk_still_raises(kind: str, store: FakeStore) -> None:
     with playing(store) as nodes, connected(kind, *nodes) as client:
         block = Block(client, kind, recipe(kind, "Lock")(client.inner, "l"))
         held = block.__enter__()
@@ -192,7 +190,7 @@ def test_a_risk_that_has_passed_is_no_notice_of_a_later_loss(kind: str, store: F
 @BOTH_CLIENTS
 @pytest.mark.parametrize("name", ["Lock", "Semaphore", "Election"])
 @pytest.mark.parametrize("timeout", [0, 0.01])
-def test_the_time_for_a_place_ends_also_where_no_node_answers(
+def test_acquire_times_out_even_if_no_node_answers(
     kind: str, name: str, timeout: float, store: FakeStore
 ) -> None:
     """Whatever the client allows for other calls; afterwards nothing is left in the queue."""
@@ -208,9 +206,7 @@ def test_the_time_for_a_place_ends_also_where_no_node_answers(
 
 
 @BOTH_CLIENTS
-def test_a_block_is_entered_within_the_time_of_a_call_or_not_at_all(
-    kind: str, store: FakeStore
-) -> None:
+def test_entering_a_block_fails_within_the_client_timeout(kind: str, store: FakeStore) -> None:
     with playing(store) as nodes, connected(kind, *nodes, timeout=0.3) as client:
         store.trouble = lambda _node, _request: True
         with (

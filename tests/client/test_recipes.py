@@ -34,7 +34,7 @@ def acquire(queue: Queue, timeout: float | None) -> Steps[Held | None]:
     return held
 
 
-def test_a_free_lock_is_taken_and_given_back(store: FakeStore) -> None:
+def test_free_lock_is_acquired_and_released(store: FakeStore) -> None:
     queue = Queue("lock", "l")
     actor = enter(store, queue)
 
@@ -64,7 +64,7 @@ def test_a_name_without_a_slash_keeps_the_keys_of_earlier_versions(store: FakeSt
     assert Queue("lock", "a%b").prefix == b"lock/a%b/"
 
 
-def test_who_gets_no_place_in_time_leaves_nothing_behind(store: FakeStore) -> None:
+def test_timed_out_acquire_leaves_no_key(store: FakeStore) -> None:
     """A contender who stays would keep others waiting for ever."""
     queue = Queue("lock", "l")
     held = enter(store, queue).run()
@@ -73,7 +73,7 @@ def test_who_gets_no_place_in_time_leaves_nothing_behind(store: FakeStore) -> No
     assert set(store.values) == {held.fence.key}
 
 
-def test_nobody_is_overtaken(store: FakeStore) -> None:
+def test_waiters_acquire_in_fifo_order(store: FakeStore) -> None:
     queue = Queue("lock", "l")
     first = enter(store, queue)
     held = first.run()
@@ -87,7 +87,7 @@ def test_nobody_is_overtaken(store: FakeStore) -> None:
     assert second.run() is not None
 
 
-def test_a_holder_who_dies_goes_with_his_session(store: FakeStore) -> None:
+def test_lock_passes_to_the_next_waiter_when_the_holders_session_expires(store: FakeStore) -> None:
     queue = Queue("lock", "l")
     first = enter(store, queue)
     held = first.run()
@@ -130,7 +130,7 @@ def test_a_waiter_whose_session_ends_waits_again_at_the_end_of_the_queue(store: 
     assert second.run() is not None
 
 
-def test_after_a_holder_who_did_not_give_it_back_the_next_one_waits(store: FakeStore) -> None:
+def test_lock_delay_applies_only_after_a_holder_did_not_release(store: FakeStore) -> None:
     queue = Queue("lock", "l", delay=15)
     dies = enter(store, queue)
     dies.run()
@@ -146,7 +146,7 @@ def test_after_a_holder_who_did_not_give_it_back_the_next_one_waits(store: FakeS
     assert third.paused == []
 
 
-def test_a_leader_is_known_by_his_label(store: FakeStore) -> None:
+def test_election_returns_the_label_of_the_first_candidate(store: FakeStore) -> None:
     queue = Queue("election", "e", label="ada")
 
     assert Actor(store, queue.first).run() is None
@@ -169,7 +169,7 @@ def test_an_impossible_number_of_places_is_refused(places: Any) -> None:
 
 @pytest.mark.parametrize("places", [1, 3])
 @pytest.mark.parametrize("seed", range(60))
-def test_in_any_order_no_more_hold_than_there_are_places_and_all_get_one(
+def test_semaphore_is_safe_and_live_under_any_interleaving(
     places: int, seed: int, store: FakeStore
 ) -> None:
     """Some die while they wait or hold; nobody waits for them longer than their sessions."""
@@ -207,15 +207,13 @@ def test_in_any_order_no_more_hold_than_there_are_places_and_all_get_one(
 
 
 @pytest.mark.parametrize("delay", [-1.0, float("nan"), float("inf")])
-def test_a_delay_that_is_none_is_refused(delay: float) -> None:
+def test_invalid_delay_is_refused(delay: float) -> None:
     with pytest.raises(ValueError, match="delay"):
         Queue("lock", "l", delay=delay)
 
 
 @pytest.mark.parametrize(("timeout", "most"), [(None, 5), (3, 3), (0, 1), (100, 5)])
-def test_all_answers_together_may_take_no_longer_than_the_place(
-    timeout: float | None, most: float
-) -> None:
+def test_requests_of_an_acquire_share_one_deadline(timeout: float | None, most: float) -> None:
     limits = Limits(timeout, patience=5)
     steps = Queue("lock", "l").enter([], limits)
     first = next(steps)
@@ -246,7 +244,7 @@ def test_a_semaphore_needs_at_most_twice_the_requests_of_a_lock(places):
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_no_place_stays_free_whichever_holders_and_waiters_leave(store, seed):
+def test_free_permits_are_reassigned_whichever_holders_and_waiters_leave(store, seed):
     chance, queue = random.Random(seed), Queue("semaphore", "s", places=3)
     actors = [enter(store, queue) for _ in range(15)]
     for actor in actors:
@@ -273,7 +271,7 @@ def two_free_places(store):
     return actors[2:]
 
 
-def test_a_stopped_waiter_does_not_keep_the_next_one_from_a_free_place(store):
+def test_stalled_waiter_does_not_block_the_next_from_a_free_permit(store):
     _stopped, second = two_free_places(store)
     assert second._next.seconds == STALLED_S
 
@@ -282,14 +280,14 @@ def test_a_stopped_waiter_does_not_keep_the_next_one_from_a_free_place(store):
     assert isinstance(second.run(), Held)
 
 
-def test_a_waiter_gets_its_place_although_it_cannot_wake_the_next_one(store):
+def test_waiter_gets_its_permit_although_it_cannot_wake_the_next_one(store):
     first, _ = two_free_places(store)
     first.fails = lambda request: OverQuota("as told") if request["op"] == "set" else None
 
     assert isinstance(first.run(), Held)
 
 
-def test_a_waiter_whose_key_is_deleted_as_it_gets_a_place_joins_the_queue_again(store):
+def test_waiter_whose_key_is_deleted_during_acquire_queues_again(store):
     first, _ = two_free_places(store)
     first.step()
     first.step()  # it has read the queue

@@ -41,14 +41,14 @@ def test_the_leader_is_asked_when_it_is_known(kind: Kind) -> None:
 
 
 @BOTH
-def test_an_answer_teaches_who_leads(kind: Kind) -> None:
+def test_reply_updates_the_known_leader(kind: Kind) -> None:
     world = World().at(A, ok(C)).at(C, ok(C))
 
     assert [world.run(kind), world.run(kind)] == [A, C]
 
 
 @BOTH
-def test_a_node_that_is_down_costs_no_deadline(kind: Kind) -> None:
+def test_dead_node_does_not_use_up_the_deadline(kind: Kind) -> None:
     """What was never sent may go elsewhere, mutations too."""
     world = World().at(A, DOWN).at(B, DOWN).at(C, ok(C))
 
@@ -78,7 +78,7 @@ def test_two_nodes_that_point_at_each_other_are_asked_ever_more_slowly(kind: Kin
 
 
 @BOTH
-def test_no_leader_is_asked_again_until_there_is_one(kind: Kind) -> None:
+def test_no_leader_error_is_retried_until_a_leader_exists(kind: Kind) -> None:
     refused = no("no_leader")
     world = World().at(A, refused, refused, ok(A)).at(B, refused, refused).at(C, refused)
 
@@ -96,7 +96,7 @@ def test_no_leader_till_the_deadline_is_a_definite_error(kind: Kind) -> None:
     assert DEADLINE_MS - world.routing.options.last_try_ms <= world.now_ms <= DEADLINE_MS
 
 
-def test_silence_till_the_deadline_tells_what_each_node_did() -> None:
+def test_timeout_error_lists_the_outcome_at_each_node() -> None:
     """Whoever reads it wants to know where to look first."""
     world = World().at(A, PAUSED).at(B, no("no_leader")).at(C, DOWN)
 
@@ -106,7 +106,7 @@ def test_silence_till_the_deadline_tells_what_each_node_did() -> None:
         world.run(Kind.READ)
 
 
-def test_a_definite_no_is_not_risked_for_a_last_try() -> None:
+def test_write_is_not_retried_just_before_the_deadline() -> None:
     """A mutation sent at the last moment could end as unknown, though nothing was done so far."""
     world = World(leader=A).at(A, no("no_leader", A))
     world.routing.options = Options(backoff_ms=230, backoff_ms_max=250)
@@ -125,7 +125,7 @@ def test_a_first_try_is_made_however_little_time_there_is() -> None:
 
 
 @BOTH
-def test_overloaded_waits_as_long_as_it_is_told(kind: Kind) -> None:
+def test_overloaded_is_retried_after_retry_after_ms(kind: Kind) -> None:
     world = World(leader=A).at(A, no("overloaded", A, retry_after_ms=400), ok(A))
 
     world.run(kind)
@@ -134,7 +134,7 @@ def test_overloaded_waits_as_long_as_it_is_told(kind: Kind) -> None:
 
 
 @BOTH
-def test_overloaded_till_the_deadline_says_so(kind: Kind) -> None:
+def test_overloaded_until_the_deadline_raises_overloaded(kind: Kind) -> None:
     world = World(leader=A).at(A, no("overloaded", A, retry_after_ms=900))
 
     with pytest.raises(Overloaded):
@@ -165,7 +165,7 @@ def test_internal_is_raised_at_once(kind: Kind) -> None:
 
 
 @BOTH
-def test_nobody_there_is_unreachable_and_names_each_node(kind: Kind) -> None:
+def test_unreachable_error_names_each_node(kind: Kind) -> None:
     world = World().at(A, DOWN).at(B, DOWN).at(C, DOWN)
 
     with pytest.raises(Unreachable, match=f"{A}: refused; {B}: refused; {C}: refused"):
@@ -207,7 +207,7 @@ def test_a_lost_connection_ends_a_mutation_at_once_and_not_at_the_deadline() -> 
 
 
 @pytest.mark.parametrize("outcome", [DIES, DOWN, PAUSED, no("timeout"), no("no_leader")])
-def test_a_read_goes_elsewhere(outcome: tuple[float, Outcome]) -> None:
+def test_failed_read_is_retried_at_another_node(outcome: tuple[float, Outcome]) -> None:
     world = World(leader=A).at(A, outcome).at(B, ok(B)).at(C, ok(B))
 
     assert world.run(Kind.READ) in {B, C}
@@ -247,7 +247,7 @@ def test_silence_till_the_deadline_is_a_timeout() -> None:
 
 
 @BOTH
-def test_the_node_is_told_less_time_than_this_side_waits(kind: Kind) -> None:
+def test_request_timeout_is_shorter_than_the_client_deadline(kind: Kind) -> None:
     """Its own word, perhaps a definite one, is to arrive before this side gives up."""
     world = World(leader=A).at(A, ok(A))
 
@@ -294,7 +294,7 @@ def test_a_leader_hint_that_leads_nowhere_is_ignored_for_a_while() -> None:
     assert endpoints(world).count(stranger) == 1
 
 
-def test_strangers_are_not_remembered_for_ever() -> None:
+def test_health_records_of_unknown_endpoints_expire() -> None:
     world = World()
 
     for number in range(100):
@@ -310,7 +310,7 @@ def test_a_node_that_comes_back_is_healthy_at_its_first_answer() -> None:
     assert A not in world.routing._health
 
 
-def test_what_many_calls_report_of_one_moment_counts_once() -> None:
+def test_simultaneous_failures_of_one_node_count_once() -> None:
     """A hundred calls on one lost connection are one failure, not a hundred."""
     once, often = World(), World()
 
@@ -322,14 +322,14 @@ def test_what_many_calls_report_of_one_moment_counts_once() -> None:
     assert often.routing._health[A].retry_at_ms <= once.routing.options.backoff_ms
 
 
-def test_a_question_about_one_node_goes_to_no_other() -> None:
+def test_node_specific_request_goes_to_no_other_node() -> None:
     world = World(leader=A).at(B, DOWN, DIES, no("no_leader", A), ok(A))
 
     assert world.run(Kind.READ, pinned=B) == B
     assert set(endpoints(world)) == {B}
 
 
-def test_a_question_about_a_node_that_is_gone_ends_at_the_deadline() -> None:
+def test_node_specific_request_to_a_dead_node_ends_at_the_deadline() -> None:
     world = World(leader=A).at(B, DOWN)
 
     with pytest.raises(Unreachable, match=B):
@@ -345,7 +345,7 @@ def test_clients_begin_at_different_nodes() -> None:
     assert first == {A, B, C}
 
 
-def test_a_conflict_keeps_what_it_carries() -> None:
+def test_conflict_error_carries_the_fields_of_the_reply() -> None:
     world = World(leader=A).at(A, no("conflict", A, mod_rev=4, value=b"v"))
 
     with pytest.raises(Conflict) as caught:
@@ -355,7 +355,7 @@ def test_a_conflict_keeps_what_it_carries() -> None:
 
 
 @pytest.mark.parametrize("seed", range(scaled(50)))
-def test_any_weather_ends_by_the_deadline_and_sends_no_mutation_twice(seed: int) -> None:
+def test_random_failures_end_by_the_deadline_and_send_no_mutation_twice(seed: int) -> None:
     """Random outcomes for ever: the call ends in time, and after what is indefinite it is over."""
     chance = random.Random(seed)
     weather = [DOWN, DIES, PAUSED, no("no_leader"), no("not_leader", B), no("timeout"), ok()]

@@ -43,7 +43,7 @@ ELECTION_TIMEOUT_MS = 300
     "outcome",
     [DIES, DOWN, PAUSED, no("timeout"), no("no_leader"), no("overloaded", applied="unknown")],
 )
-def test_what_is_not_answered_is_sent_again_elsewhere(outcome: tuple[float, Outcome]) -> None:
+def test_unanswered_write_is_retried_at_another_node(outcome: tuple[float, Outcome]) -> None:
     """The session tells the second sending from a second write."""
     world = World(leader=A).at(A, outcome).at(B, ok(B)).at(C, ok(B))
 
@@ -60,7 +60,7 @@ def test_a_paused_leader_is_left_in_under_one_election_timeout(kind: Kind) -> No
     assert Options().silence_ms < ELECTION_TIMEOUT_MS / 2
 
 
-def test_who_hears_of_a_new_leader_goes_there_at_once() -> None:
+def test_new_leader_hint_is_followed_at_once() -> None:
     """A follower that had handed it on to the old leader gives it back when that was replaced."""
     given_back = (150.0, no("timeout", C)[1])
     world = World(leader=A).at(A, PAUSED).at(B, given_back).at(C, ok(C))
@@ -84,7 +84,7 @@ def test_a_late_hint_matters_if_it_names_a_new_leader() -> None:
     assert redirects == [False, False, False, True]
 
 
-def test_an_answer_to_an_earlier_sending_settles_the_call() -> None:
+def test_reply_to_an_earlier_attempt_settles_the_call() -> None:
     world = World(leader=A)
     call = Call(world.routing, Kind.ONCE, DEADLINE_MS)
     call.next_step(0)
@@ -94,7 +94,7 @@ def test_an_answer_to_an_earlier_sending_settles_the_call() -> None:
     assert call.settle(120, ok(A)[1], A)
 
 
-def test_after_a_doubt_no_refusal_at_a_door_is_taken_for_the_outcome() -> None:
+def test_admission_error_after_an_unknown_attempt_is_retried() -> None:
     """The first sending may have been done, though the second finds the disk full."""
     world = (
         World(leader=A).at(A, DIES).at(B, no("no_space", B), no("no_space", B), ok(B)).at(C, DOWN)
@@ -103,14 +103,14 @@ def test_after_a_doubt_no_refusal_at_a_door_is_taken_for_the_outcome() -> None:
     assert world.run(Kind.ONCE) == B
 
 
-def test_without_a_doubt_a_refusal_is_the_outcome() -> None:
+def test_refusal_is_raised_if_no_attempt_is_unknown() -> None:
     world = World(leader=A).at(A, no("no_space", A))
 
     with pytest.raises(NoSpace):
         world.run(Kind.ONCE)
 
 
-def test_the_store_s_own_word_is_the_outcome_of_all_sendings() -> None:
+def test_store_error_is_final_even_after_an_unknown_attempt() -> None:
     """A conflict is recorded: the second sending gets the first one's."""
     world = World(leader=A).at(A, DIES).at(B, no("conflict", B)).at(C, DOWN)
 
@@ -122,9 +122,7 @@ def test_the_store_s_own_word_is_the_outcome_of_all_sendings() -> None:
     ("code", "error"),
     [("session_expired", SessionExpired), ("stale_seq", StaleSeq), ("internal", InternalError)],
 )
-def test_what_no_repetition_could_clear_up_is_raised_at_once(
-    code: str, error: type[RequestError]
-) -> None:
+def test_non_retryable_error_is_raised_at_once(code: str, error: type[RequestError]) -> None:
     world = World(leader=A).at(A, no(code, A))
 
     with pytest.raises(error):
@@ -133,7 +131,7 @@ def test_what_no_repetition_could_clear_up_is_raised_at_once(
     assert world.log == [(0, A)]
 
 
-def test_a_doubt_that_lasts_is_unknown_however_definite_the_last_refusal() -> None:
+def test_unknown_attempt_keeps_the_outcome_unknown_despite_later_refusals() -> None:
     world = World(leader=A).at(A, DIES, no("no_leader")).at(B, no("no_leader")).at(C, DOWN)
 
     with pytest.raises(Timeout, match="may have been done"):
@@ -143,7 +141,7 @@ def test_a_doubt_that_lasts_is_unknown_however_definite_the_last_refusal() -> No
 
 
 @pytest.mark.parametrize(("outcome", "error"), [(no("no_leader"), NoLeader), (DOWN, Unreachable)])
-def test_what_was_never_in_doubt_is_definite(
+def test_error_is_definite_if_no_attempt_is_unknown(
     outcome: tuple[float, Outcome], error: type[RequestError]
 ) -> None:
     world = World().at(A, outcome).at(B, outcome).at(C, outcome)
@@ -153,7 +151,7 @@ def test_what_was_never_in_doubt_is_definite(
 
 
 @pytest.mark.parametrize("seed", range(scaled(50)))
-def test_any_weather_ends_by_the_deadline_and_tells_doubt_from_certainty(seed: int) -> None:
+def test_random_failures_end_by_the_deadline_with_the_right_definiteness(seed: int) -> None:
     chance = random.Random(seed)
     weather = [DOWN, DIES, PAUSED, no("no_leader"), no("not_leader", B), no("timeout")]
     world = World(leader=chance.choice([None, A, B]), seed=seed)
@@ -178,7 +176,7 @@ def test_any_weather_ends_by_the_deadline_and_tells_doubt_from_certainty(seed: i
     assert len(world.log) < 300
 
 
-def test_who_needs_no_leader_is_not_sent_to_it() -> None:
+def test_any_node_read_is_not_routed_to_the_leader() -> None:
     world = World(leader=C)
     call = Call(world.routing, Kind.READ, DEADLINE_MS, any_node=True)
 
@@ -191,7 +189,7 @@ def test_who_needs_no_leader_is_not_sent_to_it() -> None:
 # Patience
 
 
-def test_patience_follows_the_times_of_answers_within_its_bounds() -> None:
+def test_attempt_timeout_follows_response_times_within_bounds() -> None:
     patience = ResponseTimes(100, 75, 2_000)
 
     assert patience.silence_ms == 100
@@ -214,7 +212,7 @@ def test_a_busy_cluster_is_given_time_after_its_first_slow_answer() -> None:
     assert patience.silence_ms == 600
 
 
-def test_what_was_asked_twice_teaches_nothing_of_times() -> None:
+def test_retried_request_does_not_update_the_response_time_estimate() -> None:
     """The answer may be that to either sending (Karn)."""
     world = World(leader=A).at(A, PAUSED).at(B, ok(B, after_ms=50))
 
@@ -231,7 +229,7 @@ def test_endpoints_are_all_tried_in_turn() -> None:
     assert endpoints(world) == [A, B, C]
 
 
-def test_a_definite_no_to_each_sending_ends_the_doubt() -> None:
+def test_refusal_of_every_attempt_makes_the_error_definite() -> None:
     """A batch that is too large may take long to refuse: each node is silent, and then says no."""
     world = World(leader=A)
     call = Call(world.routing, Kind.ONCE, DEADLINE_MS)
@@ -249,7 +247,7 @@ def test_a_definite_no_to_each_sending_ends_the_doubt() -> None:
         call.settle(world.now_ms, refused, B)
 
 
-def test_a_no_to_one_sending_does_not_speak_of_a_lost_one() -> None:
+def test_refusal_of_one_attempt_does_not_resolve_a_lost_attempt() -> None:
     world = World(leader=A).at(A, DIES).at(B, no("no_space", A)).at(C, no("no_space", A))
 
     with pytest.raises(Timeout) as caught:
@@ -277,7 +275,7 @@ def wait_of(call: Call, now_ms: float = 0) -> float:
     return step.answer_by_ms - now_ms
 
 
-def test_a_request_is_given_time_by_its_operations_its_bytes_and_what_is_under_way() -> None:
+def test_attempt_timeout_grows_with_request_size_and_requests_in_flight() -> None:
     """And a small one no more than ever: it notices a leader that is gone."""
     usual = Options().silence_ms
 
@@ -291,7 +289,7 @@ def test_a_request_is_given_time_by_its_operations_its_bytes_and_what_is_under_w
     assert wait_of(call_of(world)) == pytest.approx(usual, abs=0.01)
 
 
-def test_large_requests_teach_no_patience_with_small_ones() -> None:
+def test_large_requests_do_not_raise_the_timeout_of_small_ones() -> None:
     world = World(leader=A)
     for _ in range(50):
         call = call_of(world, batch_of(1_000))
@@ -343,7 +341,7 @@ def test_a_leader_that_answers_others_meanwhile_is_only_slow() -> None:
     assert endpoint_of(slow.next_step(101)) != A
 
 
-def test_a_leader_that_nobody_hears_of_is_left_alone() -> None:
+def test_silent_leader_is_avoided() -> None:
     """It may be gone: then another node is the first to know who leads."""
     world = World(leader=A)
     silent(world, 0)
@@ -352,7 +350,7 @@ def test_a_leader_that_nobody_hears_of_is_left_alone() -> None:
     assert next_endpoint(world, 100 + Options().rest_ms) != A, "nobody is known to lead"
 
 
-def test_a_leader_that_only_others_reach_is_left_alone_after_some_silences() -> None:
+def test_leader_that_only_others_reach_is_avoided_after_several_timeouts() -> None:
     """Else each call would wait in vain for it."""
     world = World(leader=A)
     for turn in range(3):
@@ -363,7 +361,7 @@ def test_a_leader_that_only_others_reach_is_left_alone_after_some_silences() -> 
     assert next_endpoint(world, 2_100 + Options().rest_ms) == A
 
 
-def test_a_leader_that_only_others_reach_is_left_alone_by_simultaneous_calls() -> None:
+def test_leader_that_only_others_reach_is_avoided_by_concurrent_calls() -> None:
     """The answers that one of them has from a follower say nothing of the link to the leader."""
     world = World(leader=A)
     calls = [call_of(world) for _ in range(3)]
@@ -377,7 +375,7 @@ def test_a_leader_that_only_others_reach_is_left_alone_by_simultaneous_calls() -
     assert next_endpoint(world, 102) != A
 
 
-def test_a_late_answer_teaches_patience() -> None:
+def test_late_reply_raises_the_attempt_timeout() -> None:
     """Else a cluster that has much to do would be asked twice for ever."""
     world = World(leader=A)
 
@@ -386,7 +384,7 @@ def test_a_late_answer_teaches_patience() -> None:
     assert wait_of(call_of(world), 300) > 300
 
 
-def test_the_wait_for_a_new_leader_teaches_no_patience() -> None:
+def test_failover_wait_does_not_raise_the_attempt_timeout() -> None:
     """The next leader that is lost would be noticed later."""
     world = World(leader=A)
     call = call_of(world)
@@ -400,7 +398,7 @@ def test_the_wait_for_a_new_leader_teaches_no_patience() -> None:
     assert wait_of(call_of(world), 300) == pytest.approx(Options().silence_ms, abs=0.01)
 
 
-def test_several_sendings_to_the_only_node_end_in_any_order() -> None:
+def test_several_attempts_at_the_only_node_end_in_any_order() -> None:
     world = World(leader=A)
     world.routing.endpoints = (A,)
     call = call_of(world)

@@ -15,7 +15,7 @@ from raftcache.client.requests.sessions import (
 from ..effort import scaled
 
 
-def test_ack_passes_what_is_settled_and_nothing_else() -> None:
+def test_ack_advances_only_over_settled_numbers() -> None:
     numbers = SequenceNumbers()
     first, second, third = numbers.allocate(1), numbers.allocate(2), numbers.allocate(1)
 
@@ -29,7 +29,7 @@ def test_ack_passes_what_is_settled_and_nothing_else() -> None:
     assert numbers.ack == 4
 
 
-def test_no_more_numbers_are_out_than_the_window_holds() -> None:
+def test_outstanding_numbers_are_limited_to_the_window() -> None:
     numbers = SequenceNumbers()
     taken = [numbers.allocate(1) for _ in range(WINDOW)]
 
@@ -41,7 +41,7 @@ def test_no_more_numbers_are_out_than_the_window_holds() -> None:
     assert numbers.free == 2
 
 
-def test_numbers_that_nobody_can_settle_any_more_are_settled() -> None:
+def test_abandoned_sequence_numbers_are_settled() -> None:
     """An exception of a signal handler may end a call right behind the taking."""
     numbers = SequenceNumbers()
 
@@ -51,7 +51,7 @@ def test_numbers_that_nobody_can_settle_any_more_are_settled() -> None:
 
 
 @pytest.mark.parametrize("seed", range(scaled(20)))
-def test_whatever_the_order_every_number_above_ack_that_was_settled_is_remembered(
+def test_ack_tracks_settled_numbers_in_any_order(
     seed: int,
 ) -> None:
     chance, numbers = random.Random(seed), SequenceNumbers()
@@ -82,7 +82,7 @@ def test_a_lease_is_counted_from_when_its_renewal_was_sent() -> None:
     assert session.renew_at_ms() == 600
 
 
-def test_a_renewal_that_is_answered_late_takes_nothing_back() -> None:
+def test_late_renewal_reply_does_not_shorten_the_lease() -> None:
     session = Session(7, ttl_ms=900, renewed_ms=0)
 
     session.renewed(300)
@@ -105,7 +105,7 @@ def test_a_lease_is_at_risk_before_it_is_lost() -> None:
     ]
 
 
-def test_what_is_lost_stays_lost() -> None:
+def test_lost_session_is_not_revived_by_a_late_renewal() -> None:
     """Locks were given up by then: a late answer must not bring them back."""
     session = Session(7, ttl_ms=900, renewed_ms=0)
 
@@ -115,7 +115,7 @@ def test_what_is_lost_stays_lost() -> None:
     assert session.state(900) is State.LOST
 
 
-def test_the_changes_to_come_are_told() -> None:
+def test_next_change_ms_returns_the_time_of_the_next_state_change() -> None:
     session = Session(7, ttl_ms=900, renewed_ms=0)
 
     assert session.next_change_ms(0) == 600

@@ -25,7 +25,7 @@ from .test_blocking_client import client_of, ops
 # Errors
 
 
-def test_a_refusal_is_raised_with_all_it_carries() -> None:
+def test_error_carries_the_fields_of_the_reply() -> None:
     reply = refusal("conflict", mod_rev=4, value=b"v")
     with (
         FakeNode(always(reply)) as node,
@@ -59,12 +59,14 @@ def test_a_hint_is_followed_and_remembered() -> None:
         assert (len(follower.requests), len(leader.requests)) == (1, 2)
 
 
-def test_a_dead_node_is_passed_over(dead_endpoint: str) -> None:
+def test_dead_node_is_skipped(dead_endpoint: str) -> None:
     with FakeNode(always({"mod_rev": 1})) as node, client_of(dead_endpoint, node) as client:
         assert client.set("k", "v") == 1
 
 
-def test_nobody_there_is_unreachable_by_the_deadline(dead_endpoint: str) -> None:
+def test_call_without_a_reachable_node_raises_unreachable_at_the_deadline(
+    dead_endpoint: str,
+) -> None:
     with client_of(dead_endpoint) as client:
         ends_with(Unreachable, lambda s: client.set("k", "v", timeout=s), match="no node could")
 
@@ -101,7 +103,7 @@ def test_a_read_leaves_a_silent_node_for_another() -> None:
         assert client.get("k") == b"v"
 
 
-def test_a_node_that_accepts_and_shakes_no_hand_is_passed_over() -> None:
+def test_node_without_a_handshake_is_skipped() -> None:
     """The kernel accepts connections for a stopped process: that is no node yet."""
     with socket.create_server(("127.0.0.1", 0)) as stopped:
         endpoint = f"tcp://127.0.0.1:{stopped.getsockname()[1]}"
@@ -179,7 +181,7 @@ def test_an_answer_to_another_id_on_the_same_connection_is_dropped() -> None:
 @pytest.mark.parametrize(
     "body", [b"", b"\xc1", b"\x80", b"\x90" * 5_000, b"hello", b"\x81\xa2ok\x01", b"\xdf\xff\xff"]
 )
-def test_what_is_no_reply_is_dropped_and_counted(body: bytes) -> None:
+def test_malformed_reply_is_dropped_and_counted(body: bytes) -> None:
     """Garbage from a wrong port must neither crash a client nor settle a call."""
 
     def script(node: FakeNode, _request: Request) -> None:
@@ -240,7 +242,7 @@ def test_close_leaves_no_thread_and_no_socket(dead_endpoint: str) -> None:
         assert_nothing_is_left(before)
 
 
-def test_a_closed_client_says_so_and_closes_again() -> None:
+def test_closed_client_refuses_calls_and_close_is_idempotent() -> None:
     client = Client("tcp://127.0.0.1:1")
     client.close()
     client.close()
@@ -252,7 +254,7 @@ def test_a_closed_client_says_so_and_closes_again() -> None:
 # The package
 
 
-def test_all_holds_every_error() -> None:
+def test_package_exports_every_error() -> None:
     """Every error that a call may raise can be imported from here."""
     raised = {
         error.__name__

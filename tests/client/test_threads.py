@@ -50,7 +50,7 @@ def stuck(call: Callable[[], object]) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("main", [True, False])
-def test_nobody_waits_for_a_call_of_another_thread(store: FakeStore, *, main: bool) -> None:
+def test_stalled_call_does_not_block_other_threads(store: FakeStore, *, main: bool) -> None:
     """It may wait for five seconds, and every request to the web service with it."""
     stall = Stall(store)
     with playing(store) as nodes:

@@ -27,7 +27,7 @@ def test_seconds_become_milliseconds(
     assert (plan.op, plan.fields["ttl_ms"]) == (op, ttl_ms)
 
 
-def test_what_is_not_given_is_not_sent() -> None:
+def test_omitted_ttl_is_not_sent() -> None:
     """A server of an older release would refuse it."""
     write = PLANS.write(Set("k", "v"), codec.mod_rev_of)
 
@@ -36,14 +36,14 @@ def test_what_is_not_given_is_not_sent() -> None:
 
 
 @pytest.mark.parametrize("ttl", [0, -1, 0.0001])
-def test_a_time_to_live_that_is_none_is_refused(ttl: float) -> None:
+def test_invalid_ttl_is_refused(ttl: float) -> None:
     for operation in (Set("k", "v", ttl=ttl), Incr("k", ttl=ttl), Expire("k", ttl)):
         with pytest.raises(ValueError, match="at least a millisecond"):
             operation.fields(BYTES)
 
 
 @pytest.mark.parametrize(("ttl_ms", "ttl"), [(None, None), (0, 0.0), (1_500, 1.5)])
-def test_what_is_left_is_told_in_seconds(ttl_ms: int | None, ttl: float | None) -> None:
+def test_remaining_ttl_is_returned_in_seconds(ttl_ms: int | None, ttl: float | None) -> None:
     reply = {"found": True, "value": b"v", "mod_rev": 7, "create_rev": 3, "key_version": 2}
 
     assert codec.record_of(b"k", {**reply, "ttl_ms": ttl_ms}, BYTES) == Record(b"v", 7, 3, 2, ttl)

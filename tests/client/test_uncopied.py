@@ -17,9 +17,7 @@ HOW = pytest.mark.parametrize("how", [pickle.dumps, copy.copy, copy.deepcopy])
 
 @HOW
 @BOTH_CLIENTS
-def test_what_belongs_to_a_process_is_not_copied(
-    kind: str, how: Callable[[object], object]
-) -> None:
+def test_process_bound_objects_cannot_be_copied(kind: str, how: Callable[[object], object]) -> None:
     store = FakeStore()
     with playing(store) as nodes, connected(kind, *nodes) as client:
         made = {name: recipe(kind, name)(client.inner, "l") for name in ("Lock", "Election")}

@@ -74,7 +74,9 @@ def test_values_go_through_the_codec_and_back(
     ],
 )
 @BOTH_CLIENTS
-def test_json_refuses_what_it_would_lose(kind: str, value: object, message: str) -> None:
+def test_json_codec_refuses_values_it_cannot_round_trip(
+    kind: str, value: object, message: str
+) -> None:
     store = FakeStore()
     with playing(store) as nodes, connected(kind, *nodes, codec="json") as client:
         with pytest.raises(ValueError, match=message):
@@ -98,7 +100,7 @@ def test_a_record_tells_the_time_and_the_session_of_its_key(kind: str) -> None:
         assert (free.ttl, free.session) == (None, 0)
 
 
-def test_a_codec_that_there_is_not_is_refused() -> None:
+def test_unknown_codec_is_refused() -> None:
     with pytest.raises(ValueError, match="one of bytes, str, json, msgpack"):
         Client("tcp://127.0.0.1:1", codec="yaml")  # type: ignore[call-overload]
 
@@ -169,7 +171,7 @@ def test_the_client_of_a_folder_takes_all_options(kind: Any, unset: None, tmp_pa
     assert repr(client).endswith(": closed>")
 
 
-def test_what_is_missing_is_said(unset: None, tmp_path: Path) -> None:
+def test_local_cluster_lookup_errors_name_the_cause(unset: None, tmp_path: Path) -> None:
     with pytest.raises(NoLocalCluster, match=r"RAFTCACHE_ENDPOINTS is not set.*`raftcache up`"):
         local_endpoints(tmp_path)
 
@@ -226,7 +228,7 @@ assert_type(AsyncClient.local("folder", codec=Codec(lambda n: b"%d" % n, int)), 
 
 
 @pytest.mark.slow
-def test_a_users_program_is_typed(tmp_path: Path) -> None:
+def test_user_program_passes_strict_mypy(tmp_path: Path) -> None:
     program = tmp_path / "program.py"
     program.write_text(PROGRAM)
 
@@ -241,7 +243,7 @@ def test_a_users_program_is_typed(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stdout
 
 
-def test_what_is_imported_later_is_listed_all_the_same() -> None:
+def test_dir_lists_lazily_imported_names() -> None:
     """For the tab key of an interactive session."""
     assert set(raftcache.client.__all__) <= set(dir(raftcache.client))
 

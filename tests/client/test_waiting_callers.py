@@ -102,7 +102,7 @@ def test_one_waiting_task_takes_over_from_a_cancelled_one(raft_cluster):
 
 
 @BOTH_CLIENTS
-def test_all_waiters_of_a_semaphore_get_a_place_with_any_codec(kind, raft_cluster):
+def test_all_semaphore_waiters_acquire_with_any_codec(kind, raft_cluster):
     def with_threads():
         with Client(raft_cluster.endpoints, **OPTIONS) as client:
             semaphore, waiting = Semaphore(client, "s", 2), note_watches(client)

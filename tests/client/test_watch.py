@@ -29,7 +29,7 @@ def take(client: Face, watch: Any, count: int) -> list[Event[Any]]:
 
 
 @BOTH_CLIENTS
-def test_a_watch_tells_every_change_in_order(kind: str, store: FakeStore) -> None:
+def test_watch_yields_every_change_in_order(kind: str, store: FakeStore) -> None:
     with playing(store) as nodes, connected(kind, *nodes) as client:
         client.set("a/1", "v")
         watch = client.watch(prefix="a/", from_rev=1)
@@ -49,7 +49,7 @@ def test_a_watch_tells_every_change_in_order(kind: str, store: FakeStore) -> Non
 
 
 @BOTH_CLIENTS
-def test_a_watch_from_now_on_tells_nothing_older(kind: str, store: FakeStore) -> None:
+def test_watch_from_now_yields_no_older_events(kind: str, store: FakeStore) -> None:
     with playing(store) as nodes, connected(kind, *nodes) as client:
         client.set("a", "old")
         watch = client.watch("a")
@@ -64,7 +64,7 @@ def test_a_watch_from_now_on_tells_nothing_older(kind: str, store: FakeStore) ->
 
 
 @BOTH_CLIENTS
-def test_a_node_that_dies_in_the_middle_costs_no_event_and_repeats_none(
+def test_node_failure_during_a_watch_loses_and_repeats_no_event(
     kind: str, store: FakeStore
 ) -> None:
     """The next node goes on from the revision that was read last."""
@@ -91,7 +91,7 @@ def test_a_node_that_dies_in_the_middle_costs_no_event_and_repeats_none(
 
 
 @BOTH_CLIENTS
-def test_what_is_no_longer_kept_is_said_and_not_skipped(kind: str, store: FakeStore) -> None:
+def test_watch_from_a_compacted_revision_raises(kind: str, store: FakeStore) -> None:
     store.oldest = 5
     with playing(store) as nodes, connected(kind, *nodes) as client:
         watch = client.watch("a", from_rev=4)
@@ -121,7 +121,7 @@ def test_a_new_cluster_at_the_same_address_ends_the_watch(kind: str, store: Fake
 
 
 @BOTH_CLIENTS
-def test_a_watch_waits_no_longer_than_it_is_told(kind: str, store: FakeStore) -> None:
+def test_next_returns_none_after_its_timeout(kind: str, store: FakeStore) -> None:
     with playing(store) as nodes, connected(kind, *nodes) as client:
         watch = client.watch("a", from_rev=1)
 
@@ -143,7 +143,7 @@ def test_a_watch_keeps_its_time_limit_while_nobody_answers(kind: str, store: Fak
 
 
 @BOTH_CLIENTS
-def test_a_time_limit_of_0_takes_what_is_there(kind: str, store: FakeStore) -> None:
+def test_zero_timeout_returns_an_available_event(kind: str, store: FakeStore) -> None:
     with playing(store) as nodes, connected(kind, *nodes) as client:
         client.set("a", "v")
         watch = client.watch("a", from_rev=1)
@@ -213,9 +213,7 @@ def test_a_consumer_that_stops_anywhere_resumes_without_a_gap(kind: str, store: 
 
 
 @BOTH_CLIENTS
-def test_a_watch_from_a_revision_yet_to_come_tells_nothing_older(
-    kind: str, store: FakeStore
-) -> None:
+def test_watch_from_a_future_revision_yields_no_older_events(kind: str, store: FakeStore) -> None:
     """Also if a node is behind, and would go on from its own revision."""
     with playing(store) as nodes, connected(kind, *nodes) as client:
         watch = client.watch(prefix="", from_rev=4)
@@ -228,7 +226,7 @@ def test_a_watch_from_a_revision_yet_to_come_tells_nothing_older(
 
 
 @BOTH_CLIENTS
-def test_a_value_that_can_not_be_read_still_tells_its_revision(kind: str, store: FakeStore) -> None:
+def test_undecodable_event_still_reports_its_revision(kind: str, store: FakeStore) -> None:
     """Else a consumer could not go on behind it."""
     store.events = [set_event(b"a", 1, b"{"), set_event(b"b", 1), set_event(b"c", 2, b"{")]
     store.rev = 2
@@ -345,7 +343,7 @@ def test_a_closed_client_makes_no_watch(kind: str, store: FakeStore) -> None:
             client.watch("k", from_rev=1)
 
 
-def test_a_watch_is_of_no_use_to_a_forked_child(store: FakeStore) -> None:
+def test_watch_raises_in_a_forked_child(store: FakeStore) -> None:
     """Both would read from one connection, and each would miss what the other got."""
 
     def use_in_child(watch: Any) -> None:
