@@ -28,7 +28,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
 
 
 @pytest.mark.parametrize("port", ["client", "peer", "events"])
-def test_a_crowd_of_connections_ends_no_node(nodes: Nodes, port: str) -> None:
+def test_connection_flood_does_not_crash_a_node(nodes: Nodes, port: str) -> None:
     """It took all file descriptors, and the log could not open its next segment (exit 74)."""
     leader = nodes.wait_ready()
     endpoint = str(nodes[leader].values[f"{port}_endpoint"])

@@ -39,7 +39,7 @@ class Disks:
             trigger.with_suffix(".full").unlink(missing_ok=True)
 
 
-def test_all_disks_are_full_for_a_time(nodes: Nodes) -> None:
+def test_full_disks_refuse_writes_serve_reads_and_recover(nodes: Nodes) -> None:
     disks = Disks(nodes)
     for node in nodes:
         disks.start(node)

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.processes
 
 
 @pytest.mark.parametrize("durability", ["fsync", "memory"])
-def test_a_node_is_added_another_loses_all_it_had_and_one_is_removed(
+def test_cluster_survives_member_add_disk_loss_and_removal(
     tmp_path: Path, durability: Durability
 ) -> None:
     """Connections follow the configuration, without a restart of anybody."""

@@ -79,7 +79,7 @@ def test_a_write_that_a_resumed_leader_takes_is_done_once_or_not_at_all(nodes: N
     assert 1 + len(counted) <= int(final["value"]) <= 1 + len(counted) + len(unknown)
 
 
-def test_what_a_leader_had_proposed_before_it_was_replaced_is_answered_when_it_hears_so(
+def test_proposals_of_a_deposed_leader_fail_when_it_resumes(
     nodes: Nodes,
 ) -> None:
     """Other entries stand where the proposals stood, and are applied in their place.
@@ -128,7 +128,7 @@ def test_pauses_of_the_leader_under_load_lose_nothing(nodes: Nodes) -> None:
     nodes.assert_no_defects()
 
 
-def test_a_paused_follower_is_not_missed(nodes: Nodes) -> None:
+def test_paused_follower_causes_no_election(nodes: Nodes) -> None:
     """A majority goes on in the same term, and so it does when the node is back."""
     wait_until(lambda: _goes_on_without_a_follower(nodes), "a pause that costs no election")
 

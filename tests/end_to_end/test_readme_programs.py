@@ -18,7 +18,7 @@ SHOWN_ENDPOINTS = ("tcp://127.0.0.1:7401", "tcp://127.0.0.1:7402", "tcp://127.0.
 
 
 @pytest.mark.parametrize("target", ["leader", "follower"], indirect=True)
-def test_the_three_lines_of_req_and_json_write_and_read_at_any_node(target: Bystander) -> None:
+def test_readme_req_example_writes_and_reads(target: Bystander) -> None:
     """The shortest client there is; any language with ZeroMQ and JSON can do the same."""
     program = _shown("zmq.REQ")
     assert program.count("\n") == 3, "three lines"

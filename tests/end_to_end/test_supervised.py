@@ -58,7 +58,7 @@ def test_a_killed_supervisord_takes_its_nodes_along_and_up_brings_all_back(
         assert client.get("greeting") == b"hello"
 
 
-def test_a_node_that_is_killed_behind_its_keeper_s_back_is_started_again(cluster: Cluster) -> None:
+def test_externally_killed_node_is_restarted(cluster: Cluster) -> None:
     """`restart: on-crash` means that nobody has to look after it."""
     view = cluster.status()
     assert view.leader is not None

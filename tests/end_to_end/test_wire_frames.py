@@ -39,7 +39,7 @@ def test_behind_the_delimiter_is_exactly_one_frame(target: Bystander, count: int
 
 
 @pytest.mark.parametrize("count", [1, 2, 16, 17, 1000])
-def test_a_dealer_without_delimiter_is_told_what_is_missing(target: Bystander, count: int) -> None:
+def test_dealer_without_delimiter_gets_a_bad_request_error(target: Bystander, count: int) -> None:
     reply = unpack(target.send(*[PING] * count))
 
     assert (reply["ok"], reply["error"]) == (False, "bad_request")
@@ -85,7 +85,7 @@ def test_a_req_socket_that_correlates_gets_its_own_answer_after_a_timeout(
 @BOTH
 @pytest.mark.parametrize("json_", [False, True], ids=["messagepack", "json"])
 @pytest.mark.parametrize("size", [REQUEST_BYTES + 1, 2 * REQUEST_BYTES, 16 * REQUEST_BYTES])
-def test_a_request_over_the_limit_is_told_so(target: Bystander, size: int, *, json_: bool) -> None:
+def test_request_over_the_limit_is_too_large(target: Bystander, size: int, *, json_: bool) -> None:
     encode = msgspec.json.encode if json_ else pack
     fields = {"op": "set", "id": 7, "key": KEY, "value": ""}
     while (missing := size - len(encode(fields))) > 0:
@@ -128,7 +128,7 @@ def test_a_peer_s_frame_on_the_clients_port_is_a_bad_request(
 
 
 @BOTH
-def test_whatever_comes_to_the_peers_port_is_dropped_and_counted(target: Bystander) -> None:
+def test_invalid_frames_on_the_peer_port_are_dropped_and_counted(target: Bystander) -> None:
     """Strangers there get no answer, and change nothing."""
     # On a busy host there may be an election without any cause, but not each time.
     wait_until(lambda: _leaves_role_and_term(target), "frames that change nothing")
@@ -169,7 +169,7 @@ def _leaves_role_and_term(target: Bystander) -> bool:
     return bool((after["term"], after["role"]) == (before["term"], before["role"]))
 
 
-def test_silent_connections_are_closed_and_keep_nobody_out(target: Bystander) -> None:
+def test_idle_connections_are_closed_and_block_no_client(target: Bystander) -> None:
     """Each holds a file descriptor until the handshake's time is up."""
     with ExitStack() as stack:
         silent = [
@@ -185,7 +185,7 @@ def test_silent_connections_are_closed_and_keep_nobody_out(target: Bystander) ->
 
 
 @BOTH
-def test_a_client_that_never_reads_harms_nobody(target: Bystander) -> None:
+def test_client_that_never_reads_does_not_block_others(target: Bystander) -> None:
     """Its replies are dropped beyond a bound; the loop never waits for it.
 
     So many requests at once may keep a busy host from its heartbeats, and cost an election.
@@ -225,7 +225,7 @@ def test_bytes_that_are_no_zeromq_end_their_connection(
         _read_to_end(connection)
 
 
-def test_a_browser_at_the_wrong_port_waits_and_harms_nobody(target: Bystander) -> None:
+def test_http_request_on_the_client_port_does_not_block_others(target: Bystander) -> None:
     """To libzmq this looks like a peer of ZMTP 1.0, which has no handshake that could time out."""
     with socket.create_connection(target.address(), timeout=BOUND_S) as connection:
         connection.sendall(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n" * 100)
@@ -254,7 +254,7 @@ def test_a_client_that_greets_well_and_then_breaks_the_protocol_is_cut(
         _read_to_end(connection)
 
 
-def test_a_message_that_never_ends_is_never_answered_and_forgotten(target: Bystander) -> None:
+def test_unfinished_multipart_message_does_not_block_others(target: Bystander) -> None:
     """Zero frames arrive of a message whose last frame is missing when the client goes."""
     with socket.create_connection(target.address(), timeout=BOUND_S) as connection:
         _greet(connection)

@@ -84,14 +84,14 @@ NO_JSON = [
 
 
 @pytest.mark.parametrize("frame", NO_MESSAGEPACK)
-def test_what_is_no_messagepack_request_is_a_bad_request(target: Bystander, frame: bytes) -> None:
+def test_invalid_messagepack_request_is_refused(target: Bystander, frame: bytes) -> None:
     reply = msgspec.msgpack.decode(target.send(b"", frame))
 
     _assert_refused(reply, {"bad_request", "unsupported"})
 
 
 @pytest.mark.parametrize("frame", NO_JSON)
-def test_what_is_no_json_request_is_a_bad_request_in_json(target: Bystander, frame: bytes) -> None:
+def test_invalid_json_request_is_refused_in_json(target: Bystander, frame: bytes) -> None:
     """``json`` is the standard library's: what we answer is JSON to others as well."""
     reply = json.loads(target.send(b"", frame), parse_constant=_no_json)
 
@@ -233,7 +233,7 @@ def test_administration_on_the_clients_socket_is_forbidden(
 
 @pytest.mark.parametrize("target", ["follower"], indirect=True)
 @pytest.mark.parametrize("value", [float("nan"), float("inf"), 1e300, -0.0])
-def test_a_float_that_json_can_not_write_is_no_number_of_ours(
+def test_non_json_float_is_refused_as_a_field_but_echoed_as_id(
     target: Bystander, value: float
 ) -> None:
     """Only MessagePack can carry it; as an id it is a scalar like any other, and comes back."""
