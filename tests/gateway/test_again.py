@@ -38,7 +38,7 @@ def taken(gateway: Running) -> None:
 # One connection
 
 
-def test_nothing_of_a_request_is_left_for_the_next(gateway: Running) -> None:
+def test_headers_of_one_request_do_not_affect_the_next(gateway: Running) -> None:
     """Each pair differs in one header, and the second must be answered as if it came first."""
     gateway.ask("PUT", f"{KEY}left", b"v")
     tag = gateway.ask("GET", f"{KEY}left").headers["etag"]
@@ -103,7 +103,7 @@ def test_a_pipeline_ends_where_a_request_is_the_last(gateway: Running) -> None:
     assert gateway.ask("GET", f"{KEY}last").status == 200
 
 
-def test_nonsense_behind_a_request_is_answered_after_it(gateway: Running) -> None:
+def test_malformed_pipelined_request_gets_400_after_the_earlier_response(gateway: Running) -> None:
     with gateway.connect() as wire:
         wire.send(wire.head("PUT", f"{KEY}before", b"v") + b"v")
         taken(gateway)
@@ -113,7 +113,7 @@ def test_nonsense_behind_a_request_is_answered_after_it(gateway: Running) -> Non
         assert wire.is_closed()
 
 
-def test_a_second_head_that_does_not_arrive_in_time_is_given_up_like_the_first() -> None:
+def test_second_request_head_times_out_like_the_first() -> None:
     @patiently
     def check(timeout_ms: int) -> None:
         with (
@@ -132,7 +132,7 @@ def test_a_second_head_that_does_not_arrive_in_time_is_given_up_like_the_first()
             assert wire.is_closed()
 
 
-def test_a_head_in_time_is_not_given_up_later() -> None:
+def test_timely_request_head_does_not_time_out_later() -> None:
     """Its time must not go on while the connection rests."""
 
     @patiently
@@ -283,7 +283,7 @@ def test_all_attempts_of_a_conditional_write_share_its_time(
 # Nodes
 
 
-def test_a_request_under_way_ends_as_it_began_when_the_nodes_change() -> None:
+def test_in_flight_request_completes_when_the_nodes_change() -> None:
     may_answer = threading.Event()
 
     def hold(_: Request) -> Fields | None:
@@ -329,7 +329,7 @@ def test_the_nodes_may_change_back_to_the_first_ones(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("terms", [(4, 5), (5, 4), (0, 1)])
-def test_of_two_that_say_they_lead_the_one_of_the_later_term_does(terms: tuple[int, int]) -> None:
+def test_leader_of_the_later_term_wins_over_a_stale_leader(terms: tuple[int, int]) -> None:
     """A leader that was cut off does not know yet of the next one."""
     first, second = ({"role": "leader", "term": term, "commit": 0} for term in terms)
 
@@ -346,7 +346,7 @@ def test_of_two_that_say_they_lead_the_one_of_the_later_term_does(terms: tuple[i
         assert [node["commit"] for node in view["nodes"]] == [0, 0]
 
 
-def test_a_change_of_the_nodes_goes_on_after_its_request_gave_up(
+def test_membership_change_continues_after_its_request_times_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Ending the command half-way would leave a change of the membership unfinished."""

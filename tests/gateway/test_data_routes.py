@@ -55,7 +55,7 @@ def test_additions_return_the_sum(running: Running) -> None:
 
 
 @pytest.mark.parametrize(("value", "by"), [(b"text", 1), (b"%d" % (2**63 - 1), 1)])
-def test_what_cannot_be_added_is_a_conflict(running: Running, value: bytes, by: int) -> None:
+def test_failed_increment_is_409(running: Running, value: bytes, by: int) -> None:
     running.ask("PUT", f"{KEY}k", value)
 
     answer = running.ask("POST", f"{INCR}k?by={by}")

@@ -67,7 +67,7 @@ def curl(running: Running, command: str) -> tuple[Answer, bool]:
     return running.ask(method, target, body, **headers), whole
 
 
-def test_every_transcript_is_what_happens(page_gateway: Running) -> None:
+def test_documented_transcripts_match_real_responses(page_gateway: Running) -> None:
     compared = 0
     for command, printed in steps():
         answer, whole = curl(page_gateway, command)
@@ -84,7 +84,7 @@ def test_every_transcript_is_what_happens(page_gateway: Running) -> None:
     assert compared >= 15
 
 
-def test_the_page_shows_the_cluster_as_it_is_answered(page_gateway: Running) -> None:
+def test_documented_cluster_view_matches_the_real_response(page_gateway: Running) -> None:
     [shown] = re.findall(r"^```json cluster\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 
     answered = json.loads(page_gateway.ask("GET", "/api/v1/cluster").body)

@@ -43,7 +43,7 @@ def running(node):
 
 
 @pytest.mark.parametrize("route", [*WRITES, *READS, *STATUS], ids=str)
-def test_a_route_uses_the_nodes_that_the_gateway_was_told_last(store, node, running, route):
+def test_route_uses_the_most_recently_configured_nodes(store, node, running, route):
     with FakeNode(store) as other:
         running.use_nodes([other.endpoint])
 

@@ -44,7 +44,7 @@ def private_names() -> set[str]:
     return {name for name in names if name.startswith("_") and not name.startswith("__")} - own
 
 
-def test_each_has_the_expected_meaning() -> None:
+def test_private_framework_attributes_have_the_expected_meaning() -> None:
     """``_waiter`` waits while no request is there; ``_messages`` are those that were received."""
     seen = []
 

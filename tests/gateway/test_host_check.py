@@ -72,7 +72,7 @@ def test_a_target_that_names_the_host_is_judged_by_it(gateway: Running) -> None:
 
 
 @pytest.mark.parametrize("target", ["*", "evil.example:80", "healthz"])
-def test_other_forms_of_a_target_lead_nowhere(gateway: Running, target: str) -> None:
+def test_other_request_target_forms_are_400_or_404(gateway: Running, target: str) -> None:
     assert gateway.ask("OPTIONS", target).status in {400, 404}
 
 

@@ -111,7 +111,7 @@ def test_a_vote_is_shown_after_its_request():
 
 
 @pytest.mark.parametrize("order", [1, -1])
-def test_an_election_is_told_in_order_by_the_events_alone(order):
+def test_election_events_are_ordered_without_other_clock_samples(order):
     """Those of n1 arrive late, and no other times are known."""
     times, here = EventTimes(), now_us()
     ahead = {"n1": 5e9, "n2": 9e9}

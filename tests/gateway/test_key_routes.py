@@ -69,7 +69,7 @@ def test_a_body_in_chunks_is_one_value(gateway: Running) -> None:
         assert wire.ask("GET", f"{KEY}chunks").body == b"abcde"
 
 
-def test_a_client_that_asks_first_is_told_to_go_on(gateway: Running) -> None:
+def test_expect_100_continue_gets_an_interim_response(gateway: Running) -> None:
     """Curl asks before it sends more than a megabyte."""
     with gateway.connect() as wire:
         wire.send(wire.head("PUT", f"{KEY}asked", b"abc", Expect="100-continue"))
@@ -126,7 +126,7 @@ def test_a_key_can_be_written_for_a_time(query: str, ttl_ms: int | None) -> None
     assert [request.get("ttl_ms") for request in writes] == [ttl_ms] * 3
 
 
-def test_bytes_that_no_text_has_are_not_mixed_up_with_their_spelling(gateway: Running) -> None:
+def test_non_utf8_key_differs_from_its_percent_encoded_spelling(gateway: Running) -> None:
     gateway.ask("PUT", f"{KEY}%FF", b"the byte")
     gateway.ask("PUT", f"{KEY}%25FF", b"the spelling")
 
@@ -167,7 +167,7 @@ def test_bytes_that_no_text_has_are_not_mixed_up_with_their_spelling(gateway: Ru
         ("/api/v1/cluster/", 404),
     ],
 )
-def test_what_is_no_key_is_refused(gateway: Running, target: str | bytes, status: int) -> None:
+def test_invalid_key_path_is_refused(gateway: Running, target: str | bytes, status: int) -> None:
     """Nothing of a path is guessed at: what is not understood is not carried out."""
     answer = gateway.ask("PUT", target, b"v")
 

@@ -31,7 +31,7 @@ def test_a_body_that_is_announced_too_long_is_refused_before_it_is_sent(gateway:
         assert wire.is_closed()
 
 
-def test_a_client_that_asks_first_is_refused_instead(gateway: Running) -> None:
+def test_oversized_request_with_expect_100_is_413(gateway: Running) -> None:
     with gateway.connect() as wire:
         wire.send(wire.head("PUT", KEY, Content_Length=str(2**40), Expect="100-continue"))
         assert wire.read().status == 413
@@ -54,7 +54,7 @@ def test_a_client_that_resets_its_connection_after_a_malformed_request_is_no_def
     assert not caplog.records
 
 
-def test_whoever_sends_on_regardless_still_gets_the_answer(gateway: Running) -> None:
+def test_client_that_keeps_sending_an_oversized_body_gets_413(gateway: Running) -> None:
     """Many clients send all they have before they look."""
     with gateway.connect() as wire:
         wire.send(wire.head("PUT", KEY, Content_Length=str(4 * VALUE_BYTES)))
@@ -128,7 +128,7 @@ GET = b"GET /healthz HTTP/1.1\r\nHost: %b\r\n"
     ],
     ids=range(15),
 )
-def test_what_is_no_http_is_400_and_the_gateway_goes_on(gateway: Running, head: bytes) -> None:
+def test_malformed_http_is_400_and_the_gateway_keeps_serving(gateway: Running, head: bytes) -> None:
     """Smuggling, nonsense and other protocols end their own connection and nothing else."""
     host = f"127.0.0.1:{gateway.port}".encode()
     with gateway.connect() as wire:
@@ -168,7 +168,7 @@ def test_a_client_can_read_the_refusal_of_a_head_that_it_still_sends(
 
 
 @pytest.mark.parametrize("rest", [b"zz\r\n", b"-1\r\n", b"fffffffffffffffff\r\n"])
-def test_a_chunk_that_is_none_ends_its_request(
+def test_malformed_chunk_is_400_and_closes_the_connection(
     gateway: Running, rest: bytes, caplog: pytest.LogCaptureFixture
 ) -> None:
     """It comes when the request is already under way, and nothing would come after it."""
@@ -211,7 +211,7 @@ def test_a_connection_stays_open_between_requests_unless_it_is_to_close(gateway:
 
 
 @pytest.mark.parametrize("begun", [b"G", b"GET /healthz HTTP/1.1\r\nHost: a\r\n"])
-def test_a_head_that_does_not_arrive_in_time_is_given_up(begun: bytes) -> None:
+def test_slow_request_head_times_out(begun: bytes) -> None:
     """Connections that trickle are how few clients keep out all others."""
 
     @patiently
@@ -226,7 +226,7 @@ def test_a_head_that_does_not_arrive_in_time_is_given_up(begun: bytes) -> None:
             assert wire.is_closed()
 
 
-def test_a_connection_that_says_nothing_is_closed() -> None:
+def test_idle_connection_is_closed() -> None:
     @patiently
     def check(keepalive_ms: int) -> None:
         with (
@@ -240,7 +240,7 @@ def test_a_connection_that_says_nothing_is_closed() -> None:
             assert silent.is_closed()
 
 
-def test_a_body_that_does_not_arrive_in_time_is_given_up() -> None:
+def test_slow_request_body_times_out() -> None:
     with (
         FakeNode(Store()) as node,
         Running([node.endpoint], body_timeout_ms=50) as running,
@@ -250,7 +250,7 @@ def test_a_body_that_does_not_arrive_in_time_is_given_up() -> None:
         assert wire.read().status == 408
 
 
-def test_one_connection_too_many_is_told_to_come_again() -> None:
+def test_connection_over_the_limit_is_503_with_retry_after() -> None:
     with (
         FakeNode(Store()) as node,
         Running([node.endpoint], connections=2) as running,

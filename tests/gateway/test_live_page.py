@@ -101,7 +101,7 @@ def test_a_command_gets_the_names_of_present_nodes(running: Running, tmp_path: P
         ("down", b"{}", 404),
     ],
 )
-def test_nothing_else_reaches_the_command(
+def test_invalid_request_never_reaches_the_command(
     running: Running, tmp_path: Path, verb: str, body: bytes, status: int
 ) -> None:
     assert running.ask("POST", f"{COMMAND}/{verb}", body, **BEARER).status == status

@@ -104,9 +104,7 @@ def test_without_the_token_nothing_is_done(
     assert asked(tmp_path) == []
 
 
-def test_a_token_that_was_replaced_locks_out_whoever_had_the_old_one(
-    running: Running, tmp_path: Path
-) -> None:
+def test_replaced_token_is_rejected(running: Running, tmp_path: Path) -> None:
     (tmp_path / "http-token").write_text("another\n")
     assert running.ask("DELETE", "/api/v1/node/n2", None, **BEARER).status == 401
 
@@ -118,7 +116,7 @@ def test_a_token_that_was_replaced_locks_out_whoever_had_the_old_one(
 
 
 @pytest.mark.parametrize(("access", "status"), [("open", 200), ("off", 403)])
-def test_open_asks_for_no_token_and_off_takes_none(
+def test_open_access_needs_no_token_and_off_access_refuses_all(
     tmp_path: Path, access: str, status: int
 ) -> None:
     """The Go original's clients know no token; a web page is kept out all the same."""
@@ -147,7 +145,9 @@ def test_open_asks_for_no_token_and_off_takes_none(
         ("nonsense", 500),
     ],
 )
-def test_what_the_command_refuses_keeps_its_words(running: Running, name: str, status: int) -> None:
+def test_command_error_message_is_passed_to_the_client(
+    running: Running, name: str, status: int
+) -> None:
     answer = running.ask("DELETE", f"/api/v1/node/{name}", None, **BEARER)
 
     assert answer.status == status
@@ -176,7 +176,7 @@ def test_what_the_command_refuses_keeps_its_words(running: Running, name: str, s
         b"\xff\xfe",
     ],
 )
-def test_what_is_no_name_and_no_address_never_reaches_the_command(
+def test_invalid_name_or_address_never_reaches_the_command(
     running: Running, tmp_path: Path, body: bytes
 ) -> None:
     assert running.ask("POST", "/api/v1/node", body, **BEARER).status == 400
@@ -184,21 +184,21 @@ def test_what_is_no_name_and_no_address_never_reaches_the_command(
 
 
 @pytest.mark.parametrize("target", ["%2e%2e", "a%00b", "n2%20n3", "%ff", "-n2", "n1,n2"])
-def test_a_path_that_is_no_name_never_reaches_the_command(
+def test_invalid_name_in_the_path_never_reaches_the_command(
     running: Running, tmp_path: Path, target: str
 ) -> None:
     assert running.ask("DELETE", f"/api/v1/node/{target}", None, **BEARER).status == 400
     assert asked(tmp_path) == []
 
 
-def test_a_body_that_goes_on_and_on_is_not_read(running: Running, tmp_path: Path) -> None:
+def test_oversized_body_is_413(running: Running, tmp_path: Path) -> None:
     body = b'{"node_id": "n2"' + b" " * 5_000 + b"}"
 
     assert running.ask("POST", "/api/v1/node", body, **BEARER).status == 413
     assert asked(tmp_path) == []
 
 
-def test_a_gateway_goes_on_with_other_nodes_than_it_began_with() -> None:
+def test_gateway_follows_a_complete_replacement_of_its_nodes() -> None:
     """After a cluster has grown and shrunk, none of the first nodes may be left."""
     store = Store()
     with FakeNode(store) as first, Running([first.endpoint]) as running:

@@ -86,7 +86,7 @@ def address() -> Iterator[str]:
     ],
     ids=["requests", "sequences"],
 )
-def test_schemathesis_finds_nothing(
+def test_schemathesis_finds_no_failures(
     phases: str, examples: int, left_out: str, address: str, tmp_path: Path
 ) -> None:
     run = subprocess.run(

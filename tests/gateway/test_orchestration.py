@@ -33,7 +33,7 @@ def written(paths: Paths) -> Settings:
     return read_settings(str(paths.settings(GATEWAY)))
 
 
-def test_the_settings_are_news_only_where_they_differ(paths: Paths) -> None:
+def test_write_settings_reports_a_change_only_if_they_differ(paths: Paths) -> None:
     """A gateway is started anew when they are: each time, and not once too often."""
     other = Spec(gateway_host="127.0.0.1", gateway_port=7480, value_bytes=1)
     state = state_of(SPEC)
@@ -43,7 +43,7 @@ def test_the_settings_are_news_only_where_they_differ(paths: Paths) -> None:
     assert news == [True, False, True, False, True]
 
 
-def test_the_gateway_can_read_what_is_written(paths: Paths) -> None:
+def test_written_settings_are_readable_by_the_gateway(paths: Paths) -> None:
     state = state_of(SPEC)
     gateway.write_settings(paths, state, SPEC)
 
@@ -102,7 +102,7 @@ def test_requests_wait_longer_where_elections_take_longer(paths: Paths) -> None:
     assert written(paths).timeout_ms == 15_000
 
 
-def test_the_nodes_are_replaced_each_time_and_nothing_else_is(paths: Paths) -> None:
+def test_write_nodes_replaces_only_the_node_list(paths: Paths) -> None:
     gateway.write_nodes(paths, state_of(SPEC))
     assert not paths.settings(GATEWAY).exists(), "without a gateway there is nothing to tell"
     spec = Spec(gateway_host="127.0.0.1", value_bytes=17)

@@ -28,7 +28,7 @@ def put(gateway: Running, key: str, value: bytes = b"v") -> str:
     return gateway.ask("PUT", key, value).headers["etag"]
 
 
-def test_a_read_that_knows_the_value_is_304(gateway: Running, key: str) -> None:
+def test_get_with_matching_if_none_match_is_304(gateway: Running, key: str) -> None:
     tag = put(gateway, key)
     for known in (tag, f'"7", {tag}', f"W/{tag}", "*"):
         answer = gateway.ask("GET", key, If_None_Match=known)
@@ -36,14 +36,14 @@ def test_a_read_that_knows_the_value_is_304(gateway: Running, key: str) -> None:
     assert gateway.ask("HEAD", key, If_None_Match=tag).status == 304
 
 
-def test_a_read_that_knows_another_value_gets_this_one(gateway: Running, key: str) -> None:
+def test_get_with_stale_if_none_match_returns_the_value(gateway: Running, key: str) -> None:
     old = put(gateway, key)
     put(gateway, key, b"w")
 
     assert gateway.ask("GET", key, If_None_Match=old).body == b"w"
 
 
-def test_a_read_on_condition_of_another_value_is_412(gateway: Running, key: str) -> None:
+def test_get_with_stale_if_match_is_412(gateway: Running, key: str) -> None:
     old = put(gateway, key)
     new = put(gateway, key, b"w")
 
@@ -51,9 +51,7 @@ def test_a_read_on_condition_of_another_value_is_412(gateway: Running, key: str)
     assert gateway.ask("GET", key, If_Match=new).status == 200
 
 
-def test_a_write_on_condition_of_the_value_that_is_there_is_done(
-    gateway: Running, key: str
-) -> None:
+def test_put_with_matching_if_match_succeeds(gateway: Running, key: str) -> None:
     tag = put(gateway, key)
 
     answer = gateway.ask("PUT", key, b"w", If_Match=tag)
@@ -62,9 +60,7 @@ def test_a_write_on_condition_of_the_value_that_is_there_is_done(
     assert gateway.ask("GET", key).body == b"w"
 
 
-def test_a_write_on_condition_of_an_older_value_is_412_and_tells_the_newer(
-    gateway: Running, key: str
-) -> None:
+def test_put_with_stale_if_match_is_412_with_the_current_etag(gateway: Running, key: str) -> None:
     old = put(gateway, key)
     new = put(gateway, key, b"w")
 
@@ -117,7 +113,7 @@ def test_the_forms_of_the_go_original_take_conditions_too(gateway: Running, key:
     assert gateway.ask("POST", f"{key}/value/b", If_Match=tag).status == 200
 
 
-def test_a_delete_on_condition(gateway: Running, key: str) -> None:
+def test_delete_honours_preconditions(gateway: Running, key: str) -> None:
     old = put(gateway, key)
     new = put(gateway, key)
 
@@ -154,7 +150,7 @@ def test_a_condition_in_two_headers_is_one_list(gateway: Running, key: str) -> N
     ("method", "header", "status"),
     [("PUT", "If_Match", 204), ("DELETE", "If_Match", 200), ("PUT", "If_None_Match", 204)],
 )
-def test_a_change_in_between_is_noticed_by_the_store_and_met(
+def test_conditional_write_is_retried_after_a_concurrent_change(
     method: str, header: str, status: int
 ) -> None:
     """What was looked at may be old when the write arrives: it is conditional itself."""
@@ -176,7 +172,7 @@ def test_a_change_in_between_is_noticed_by_the_store_and_met(
     assert relied_on == [1, 2, 3, 4]
 
 
-def test_a_key_that_never_comes_to_rest_is_given_up() -> None:
+def test_conditional_write_under_constant_contention_is_503() -> None:
     def disturb(request: Request) -> Fields | None:
         if request.get("if_mod_rev"):
             store._reply({"op": "set", "id": 0, "key": b"k", "value": b"other"})
@@ -205,7 +201,7 @@ def test_a_key_that_never_comes_to_rest_is_given_up() -> None:
         ),
     ],
 )
-def test_conditions_are_read(
+def test_precondition_headers_are_parsed(
     if_match: list[str], if_none_match: list[str], expected: Conditions
 ) -> None:
     assert parse_conditions(if_match, if_none_match) == expected

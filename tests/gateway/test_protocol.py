@@ -269,7 +269,7 @@ def test_a_value_in_the_path_has_the_same_limit() -> None:
         assert running.ask("GET", f"{KEY}a").body == b"x" * 100
 
 
-def test_a_client_that_asks_before_it_sends_a_body(gateway: Running) -> None:
+def test_expect_100_continue_is_honoured_or_refused_with_close(gateway: Running) -> None:
     """It may then keep the body to itself, so after a refusal the connection ends."""
     with gateway.connect() as wire:
         for value in (b"first", b"second", b""):
@@ -283,7 +283,7 @@ def test_a_client_that_asks_before_it_sends_a_body(gateway: Running) -> None:
         assert (refused.status, refused.headers["connection"]) == (405, "close")
 
 
-def test_http_1_0_is_never_told_to_continue(gateway: Running) -> None:
+def test_http_1_0_never_gets_100_continue(gateway: Running) -> None:
     text = f"PUT {KEY}asked-1.0 HTTP/1.0\nContent-Length: 1\nExpect: 100-continue"
 
     assert send(gateway, text, b"v").status == 201
@@ -328,13 +328,13 @@ def test_the_scheme_of_a_token_may_be_in_any_case(guarded: Running, scheme: str)
     assert answer.status == 200
 
 
-def test_two_tokens_are_none(guarded: Running) -> None:
+def test_two_authorization_headers_are_refused(guarded: Running) -> None:
     """A proxy may have checked only one of them."""
     lines = f"Authorization: Bearer {TOKEN}\nAuthorization: Bearer {TOKEN}"
     answer = send(guarded, f"DELETE /api/v1/node/n2 HTTP/1.1\nHost: HERE\n{lines}")
     assert answer.status in {400, 401}
 
 
-def test_the_token_itself_may_not(guarded: Running) -> None:
+def test_token_is_case_sensitive(guarded: Running) -> None:
     answer = guarded.ask("DELETE", "/api/v1/node/n2", Authorization=f"Bearer {TOKEN.upper()}")
     assert answer.status == 401

@@ -118,7 +118,7 @@ def test_a_removed_token_ends_its_streams(secured: Running, tmp_path: Path) -> N
     assert ask(secured, "admin", "GET", KEY).status == 200
 
 
-def test_tokens_that_cannot_be_read_admit_nobody(secured: Running, tmp_path: Path) -> None:
+def test_unreadable_token_file_is_503(secured: Running, tmp_path: Path) -> None:
     for change in (
         lambda: (tmp_path / "tokens").chmod(0o644),
         lambda: write_tokens(tmp_path, {"owner": "0" * 16}),
@@ -149,7 +149,7 @@ def test_a_replaced_certificate_is_used_for_new_connections(
         assert before.ask("GET", "/").status == 200
 
 
-def test_connections_without_a_handshake_keep_nobody_out(secured: Running) -> None:
+def test_connections_without_a_handshake_do_not_block_clients(secured: Running) -> None:
     silent = [Wire(secured.port) for _ in range(300)]
     try:
         for wire in silent[::2]:

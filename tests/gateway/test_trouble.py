@@ -31,7 +31,7 @@ KEY = "/api/v1/key/k"
         ("from_the_future", 502),
     ],
 )
-def test_a_definite_no_is_never_504(method: str, code: str, status: int) -> None:
+def test_definite_error_is_never_504(method: str, code: str, status: int) -> None:
     script = always(refusal(code) | leader_at(None))
 
     @patiently
@@ -89,7 +89,7 @@ def test_a_read_without_an_answer_may_just_be_asked_again(script: Script) -> Non
 
 
 @pytest.mark.parametrize("method", ["GET", "PUT"])
-def test_nobody_there_is_503(method: str) -> None:
+def test_unreachable_cluster_is_503(method: str) -> None:
     with Running([f"tcp://{NOWHERE}"], timeout_ms=100) as running:
         answer = running.ask(method, KEY, b"v" if method == "PUT" else None)
 
@@ -123,7 +123,7 @@ def test_a_read_is_linearizable_whichever_node_is_asked() -> None:
 # Health
 
 
-def test_health_asks_nobody_and_readiness_asks_the_cluster() -> None:
+def test_healthz_is_local_and_readyz_asks_the_cluster() -> None:
     script = always(refusal("no_leader") | leader_at(None))
     with FakeNode(script) as node, Running([node.endpoint], ready_timeout_ms=50) as running:
         assert running.ask("GET", "/healthz").body == b"ok\n"
@@ -160,7 +160,7 @@ def test_a_cluster_that_serves_is_ready(gateway: Running) -> None:
     assert (answer.status, answer.body) == (200, b"ready\n")
 
 
-def test_the_view_of_the_cluster_shows_who_does_not_answer() -> None:
+def test_cluster_view_marks_nodes_that_do_not_answer() -> None:
     follows, leads = ({"role": role, "term": 4, "commit": 9} for role in ("follower", "leader"))
 
     @patiently
@@ -198,7 +198,7 @@ def slow() -> Iterator[tuple[FakeNode, threading.Event]]:
         may_answer.set()
 
 
-def test_a_stop_lets_requests_under_way_end(slow: tuple[FakeNode, threading.Event]) -> None:
+def test_shutdown_lets_in_flight_requests_finish(slow: tuple[FakeNode, threading.Event]) -> None:
     node, may_answer = slow
     with (
         Running([node.endpoint], stop_ms=30_000) as running,

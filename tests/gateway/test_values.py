@@ -152,7 +152,7 @@ def test_two_different_bodies_never_share_an_entity_tag(gateway: Running) -> Non
     assert gateway.ask("GET", f"{KEY}tags", Accept=OCTETS).headers["etag"] == exact
 
 
-def test_a_read_is_304_only_if_the_body_that_the_client_has_will_do(gateway: Running) -> None:
+def test_get_is_304_only_if_the_cached_representation_is_usable(gateway: Running) -> None:
     exact = gateway.ask("PUT", f"{KEY}known", b"v").headers["etag"]
     line = gateway.ask("GET", f"{KEY}known", Accept="text/plain").headers["etag"]
 
@@ -178,7 +178,7 @@ def test_a_write_may_rely_on_either_tag(gateway: Running, accept: str) -> None:
         assert gateway.ask("PUT", f"{KEY}either", b"y", If_Match=tag).status == 412
 
 
-def test_no_store_on_the_way_can_answer_with_an_old_state(gateway: Running) -> None:
+def test_cache_control_prevents_stale_responses(gateway: Running) -> None:
     """Without a word about it, 404, 405 and 414 may be stored and used for hours."""
     gateway.ask("PUT", f"{KEY}fresh", b"v")
     tag = gateway.ask("GET", f"{KEY}fresh").headers["etag"]

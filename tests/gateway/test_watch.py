@@ -128,7 +128,7 @@ def test_the_position_moves_on_without_changes_under_the_prefix(
         assert "id: 1" in wire.lines()
 
 
-def test_changes_that_are_no_longer_kept_are_reported_with_the_place_to_go_on(
+def test_compacted_changes_are_reported_with_the_resume_position(
     running: Running, store: Store
 ) -> None:
     for number in range(3):
@@ -185,7 +185,7 @@ def compacted_before(oldest: int) -> Callable[[Request], Fields | None]:
         ("", {"Last-Event-ID": str(2**63)}, 400),
     ],
 )
-def test_what_is_no_position_is_refused(
+def test_invalid_watch_position_is_refused(
     running: Running, query: str, headers: dict[str, str], status: int
 ) -> None:
     answer = running.ask("GET", WATCH + query, **headers)
@@ -227,7 +227,7 @@ def test_streams_continue_when_the_nodes_change(
         assert rows(events, 1) == [(2, "set", "b", "v")]
 
 
-def test_there_are_only_so_many_streams_and_each_makes_room_when_it_ends(store: Store) -> None:
+def test_streams_are_limited_and_a_closed_one_frees_its_slot(store: Store) -> None:
     with FakeNode(store) as node, Running([node.endpoint], streams=1) as running:
         with running.connect() as wire:
             watch(wire)
