@@ -51,7 +51,7 @@ def test_a_leader_hands_over_each_time_that_its_disk_hangs() -> None:
     assert cluster.published[target, "slow_disk"] == 0
 
 
-def test_a_node_that_loses_its_disk_again_comes_back_again() -> None:
+def test_node_rejoins_with_a_new_incarnation_after_each_disk_loss() -> None:
     """Each time as a new incarnation, and the one before it leaves."""
     cluster, leader, (lost, other) = joinable()
     fill(cluster, leader, 5)
@@ -72,7 +72,7 @@ def test_a_node_that_loses_its_disk_again_comes_back_again() -> None:
 
 
 @pytest.mark.parametrize("checks", [0, 12])
-def test_a_state_that_goes_astray_is_found_however_many_checks_were_passed(
+def test_state_divergence_is_detected_after_any_number_of_passed_checks(
     checks: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """States are compared for as long as a cluster lives."""
@@ -108,7 +108,7 @@ def write_until(
     pytest.fail("nobody noticed")
 
 
-def test_how_far_the_log_is_committed_is_told_when_that_changes() -> None:
+def test_commit_event_is_published_only_when_the_commit_index_changes() -> None:
     """Never while nothing is written."""
     cluster, leader, _ = elected()
     cluster.run_until(lambda: cluster.process(leader).server.store.command_version > 1)
@@ -136,7 +136,7 @@ def test_steady_writes_publish_few_commits() -> None:
     assert most / 2 <= cluster.published[leader, "commit"] - before <= most
 
 
-def test_the_status_tells_the_numbers_of_now() -> None:
+def test_status_reports_current_values() -> None:
     """Of this life of the node: its parts are compared with what they are made of."""
     cluster, leader, (away, other) = elected()
     for _ in range(2):

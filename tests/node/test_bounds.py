@@ -90,7 +90,7 @@ def test_requests_that_wait_for_a_leader_are_bounded() -> None:
     assert outcomes(calls).count("no_leader/no") == BOUND
 
 
-def test_requests_that_were_handed_on_are_bounded() -> None:
+def test_forwarded_requests_are_bounded() -> None:
     cluster, leader, (follower, _) = elected()
     cluster.network.cut({(leader, follower)})
 

@@ -96,7 +96,7 @@ def test_many_long_reads_are_answered_in_steps() -> None:
     assert max(replies for _, replies in turns) == APPLY_STEPS
 
 
-def test_requests_that_were_handed_on_are_taken_in_portions(
+def test_forwarded_requests_are_processed_in_limited_bytes_per_turn(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A heartbeat behind thousands of them must not come too late."""
@@ -114,7 +114,7 @@ def test_requests_that_were_handed_on_are_taken_in_portions(
     assert max(sizes) == 2
 
 
-def test_a_node_that_stops_answers_what_others_have_handed_on(
+def test_stopping_leader_answers_forwarded_requests(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(server_module, "FORWARDED_BYTES_PER_TURN", 1)
@@ -128,7 +128,7 @@ def test_a_node_that_stops_answers_what_others_have_handed_on(
     assert "silence" not in {call.outcome for call in calls}
 
 
-def test_an_entry_holds_only_so_much_work() -> None:
+def test_operations_per_entry_are_limited() -> None:
     """A hundred deletes are short and take as long as a hundred sets."""
     cluster, leader, _ = elected(profile=TOGETHER)
     log = cluster.process(leader).server.raft.state.log
@@ -160,7 +160,7 @@ def test_work_is_counted_in_operations_on_single_keys(command: Any, work: int) -
     assert command.work() == work
 
 
-def test_a_budget_goes_by_the_clock_that_it_is_given() -> None:
+def test_budget_uses_the_injected_clock() -> None:
     now_ms = 0.0
     budget = Budget(lambda: now_ms / 1_000)
 

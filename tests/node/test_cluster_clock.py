@@ -41,7 +41,7 @@ def time_of(cluster: SimulatedCluster, name: str) -> int:
     return cluster.process(name).server.maintenance.time.now_ms
 
 
-def test_a_key_goes_by_itself_when_nobody_writes() -> None:
+def test_key_expires_without_client_writes() -> None:
     cluster, leader, others = ready()
     put(cluster, leader, b"a", 500)
     begun_ms = cluster.scheduler.now_ms
@@ -56,7 +56,7 @@ def test_a_key_goes_by_itself_when_nobody_writes() -> None:
     assert set(cluster.digests().values()) == {cluster.process(leader).server.store.digest()}
 
 
-def test_what_is_left_is_told_by_every_node_alike() -> None:
+def test_every_node_reports_the_same_remaining_ttl() -> None:
     """Though only the leader has a clock to look at."""
     cluster, leader, others = ready()
     put(cluster, leader, b"a", 10_000)
@@ -68,7 +68,7 @@ def test_what_is_left_is_told_by_every_node_alike() -> None:
         assert 6_800 <= left_ms <= 7_100
 
 
-def test_a_crowd_of_keys_goes_in_few_entries() -> None:
+def test_many_keys_expire_in_few_entries() -> None:
     """Batched, and never more at once than a turn can bear."""
     cluster, leader, _ = ready()
     for part in range(3):
@@ -87,7 +87,7 @@ def test_a_crowd_of_keys_goes_in_few_entries() -> None:
     assert 2_700 // EXPIRED_MAX < entries <= 8
 
 
-def test_time_stands_still_while_nobody_leads() -> None:
+def test_cluster_time_stops_without_a_leader() -> None:
     """Whoever could not renew in that time loses nothing."""
     cluster, leader, others = ready()
     put(cluster, leader, b"a", 1_000)
@@ -102,7 +102,7 @@ def test_time_stands_still_while_nobody_leads() -> None:
     cluster.run_until(lambda: cluster.process(leader).server.store.key_count == 0)
 
 
-def test_time_stands_still_for_a_leader_that_nobody_answers() -> None:
+def test_cluster_time_stops_on_an_isolated_leader() -> None:
     """Well before it steps down."""
     cluster, leader, _ = ready()
     cluster.run_ms(100)
@@ -114,7 +114,7 @@ def test_time_stands_still_for_a_leader_that_nobody_answers() -> None:
     assert time_of(cluster, leader) - cut_ms <= 10 * CALM.election_ticks_min + 20
 
 
-def test_a_leader_that_was_paused_does_not_jump() -> None:
+def test_cluster_time_does_not_jump_after_a_leader_pause() -> None:
     """Its clock went on, and perhaps nobody could have renewed."""
     cluster, leader, _ = ready(profile=msgspec.structs.replace(CALM, nodes=1))
     put(cluster, leader, b"a", 2_000)
@@ -129,7 +129,7 @@ def test_a_leader_that_was_paused_does_not_jump() -> None:
     cluster.run_until(lambda: cluster.process(leader).server.store.key_count == 0)
 
 
-def test_a_deposed_leader_lets_nothing_go_when_it_wakes_up() -> None:
+def test_deposed_leader_expires_no_keys_when_it_resumes() -> None:
     """The key was given more time meanwhile, elsewhere."""
     cluster, leader, others = ready()
     put(cluster, leader, b"a", 1_000)
@@ -144,7 +144,7 @@ def test_a_deposed_leader_lets_nothing_go_when_it_wakes_up() -> None:
     assert is_there(cluster, leader, b"a")
 
 
-def test_a_new_leader_goes_on_where_the_log_ends() -> None:
+def test_new_leader_continues_cluster_time_from_its_log() -> None:
     """However slow or fast its own clock is, and wherever that stands."""
     profile = msgspec.structs.replace(CALM, clock_rates=(500, 1_000, 2_000))
     cluster, leader, _ = ready(profile=profile)
@@ -163,7 +163,7 @@ def test_a_new_leader_goes_on_where_the_log_ends() -> None:
 
 
 @pytest.mark.parametrize("seed", range(1, 4))
-def test_replicas_agree_on_what_has_gone_whatever_their_clocks_say(seed: int) -> None:
+def test_replicas_agree_on_expired_keys_despite_clock_drift(seed: int) -> None:
     """Rates from a half to twice; leaders come and go."""
     profile = msgspec.structs.replace(CALM, clock_rates=(500, 1_000, 2_000))
     cluster, _, _ = ready(seed, profile)
@@ -205,7 +205,7 @@ def test_a_stalled_turn_moves_time_by_one_election_timeout_at_most() -> None:
     assert time.now_ms == begun_ms + 100 + 10 * CALM.election_ticks_min
 
 
-def test_a_restart_of_all_loses_no_time_to_live_and_gains_none() -> None:
+def test_full_cluster_restart_preserves_remaining_ttl() -> None:
     cluster, leader, _ = ready()
     put(cluster, leader, b"a", 5_000)
     cluster.run_ms(200)

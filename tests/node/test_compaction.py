@@ -10,7 +10,7 @@ from .watching import follow, let_wait, raised, told
 
 @pytest.mark.parametrize("who", ["leader", "follower"])
 @pytest.mark.parametrize("json", [True, False])
-def test_every_node_forgets_up_to_the_same_revision(who: str, *, json: bool) -> None:
+def test_every_node_compacts_to_the_same_revision(who: str, *, json: bool) -> None:
     """Pages and watches that come too late are told so, wherever they ask."""
     cluster, leader, followers = raised()
     node = leader if who == "leader" else followers[0]
@@ -29,7 +29,7 @@ def test_every_node_forgets_up_to_the_same_revision(who: str, *, json: bool) -> 
         assert [event[1] for event in follow(cluster, name, 4)[0]] == [4, 5]
 
 
-def test_without_a_revision_all_that_has_been_is_forgotten() -> None:
+def test_compact_without_a_revision_discards_the_whole_history() -> None:
     """It may be asked for again, or for less: what is forgotten stays so."""
     cluster, leader, _ = raised()
     fill(cluster, leader, 3, size=1)
@@ -42,7 +42,7 @@ def test_without_a_revision_all_that_has_been_is_forgotten() -> None:
     assert "`to`" in ahead["message"]
 
 
-def test_who_waits_is_told_of_what_comes() -> None:
+def test_waiting_watches_receive_new_events_after_compaction() -> None:
     """Nothing that was not told yet is forgotten for those who wait."""
     cluster, leader, followers = raised()
     calls = [let_wait(cluster, node, prefix=b"") for node in cluster.names]
@@ -57,7 +57,7 @@ def test_who_waits_is_told_of_what_comes() -> None:
     assert [told(call.reply) for call in calls] == [[("set", 1, b"a", b"1")]] * 3
 
 
-def test_what_was_forgotten_does_not_come_back_with_a_snapshot() -> None:
+def test_compaction_survives_snapshot_and_restart() -> None:
     """Nor with the log, after all nodes have started anew."""
     cluster, leader, _ = elected(profile=SNAPPY)
     cluster.run_ms(3_000)
@@ -75,7 +75,7 @@ def test_what_was_forgotten_does_not_come_back_with_a_snapshot() -> None:
     assert cluster.ask(leader, "watch", prefix="", from_rev=3)["oldest"] == 4
 
 
-def test_it_is_taken_on_the_administration_socket_only() -> None:
+def test_compact_is_accepted_only_on_the_admin_socket() -> None:
     cluster, _, followers = raised()
 
     def is_handed_on(_source: str, _target: str, frame: PeerFrame) -> bool:

@@ -49,7 +49,7 @@ def waiting(cluster: SimulatedCluster, node: str) -> int:
 
 
 @pytest.mark.parametrize("asked", ["the leader", "a follower", "all, and nobody leads"])
-def test_a_deadline_answers_and_frees_what_waited(asked: str) -> None:
+def test_deadline_answers_and_frees_waiting_requests(asked: str) -> None:
     """Whoever is cut off holds nothing for longer than its clients wait."""
     cluster, leader, (follower, other) = elected()
     cluster.run_ms(3_000)

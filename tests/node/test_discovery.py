@@ -120,7 +120,7 @@ def test_three_empty_nodes_create_one_cluster_of_three_voters():
     assert {node.found.verdict for node in nodes} == {"granted"}
 
 
-def test_nothing_is_created_while_an_expected_node_is_away():
+def test_no_cluster_is_created_while_an_expected_node_is_unreachable():
     """It may have data: this node may be the one that has lost its disk."""
     network = Network()
     first = network.start("a", ["a", "b", "c"])
@@ -174,7 +174,7 @@ def test_nodes_with_different_lists_create_no_second_cluster():
     assert first.found.cluster_id == "cluster of b"
 
 
-def test_a_node_of_another_cluster_is_named():
+def test_discovery_reports_a_node_of_another_cluster():
     network = Network()
     first = network.start("a", ["a", "b"])
     network.start("b", ["a", "b"], cluster="other")
@@ -184,7 +184,7 @@ def test_a_node_of_another_cluster_is_named():
     assert "b:7500 is for the cluster `other`" in first._status()["joining"]["message"]
 
 
-def test_two_nodes_with_one_name_are_named():
+def test_discovery_reports_duplicate_node_names():
     network = Network()
     first = network.start("a", ["a", "b", "c"])
     second = network.start("b", ["a", "b", "c"])

@@ -64,7 +64,7 @@ def test_a_disk_that_is_busy_and_quick_is_not_slow() -> None:
     assert alarms(cluster, leader) == []
 
 
-def test_a_node_that_was_stopped_accuses_no_disk() -> None:
+def test_process_pause_raises_no_slow_disk_alarm() -> None:
     """The time that it slept through is one tick."""
     cluster, leader, (follower, _) = elected()
     cluster.request(leader, "incr", key=b"hits")
@@ -116,7 +116,7 @@ def test_the_alarm_ends_some_time_after_the_last_slow_write() -> None:
     assert cluster.ask(successor, "leader_transfer", admin=True, to=leader)["ok"]
 
 
-def test_where_all_disks_hang_the_leader_stays() -> None:
+def test_leader_stays_if_all_disks_hang() -> None:
     """Nobody would do better; what was promised is kept."""
     cluster, leader, _ = elected()
     for name in cluster.names:
@@ -133,7 +133,7 @@ def test_where_all_disks_hang_the_leader_stays() -> None:
     cluster.run_until(lambda: cluster.leader() is not None)
 
 
-def test_a_disk_that_all_share_moves_no_leader() -> None:
+def test_stall_of_a_shared_disk_causes_no_leader_change() -> None:
     """All stall at about one time, under load, and go on at one time: that is nobody's fault.
 
     What each has heard of the others' disks is older than the stall.
@@ -171,7 +171,7 @@ def fill_segment(cluster: SimulatedCluster, leader: str, full: str) -> None:
         cluster.run_ms(5)
 
 
-def test_a_leader_without_room_hands_over_to_a_node_with_room() -> None:
+def test_leader_with_a_full_disk_transfers_leadership_to_a_node_with_space() -> None:
     """Writes go on there, and reads everywhere."""
     cluster, leader, followers = elected(capacity_bytes=10**6)
     cluster.hosts[leader].disk.capacity_bytes = 1
@@ -185,7 +185,7 @@ def test_a_leader_without_room_hands_over_to_a_node_with_room() -> None:
     assert cluster.ask(leader, "get", key=b"hits")["value"] == b"1"
 
 
-def test_a_follower_without_room_takes_no_commands_and_lives() -> None:
+def test_follower_with_a_full_disk_rejects_commands_but_keeps_voting() -> None:
     """It votes and follows; the others have the majority. With room again it has all."""
     cluster, leader, (full, other) = elected(capacity_bytes=10**7)
     cluster.hosts[full].disk.capacity_bytes = 1

@@ -16,7 +16,7 @@ def number(life: int, count: int) -> int:
     return life << COUNT_BITS | count
 
 
-def test_each_number_is_new_once_in_whatever_order_they_come() -> None:
+def test_duplicate_filter_accepts_each_number_once_in_any_order() -> None:
     """From several nodes and several lives of each, all at the same time."""
     for seed in range(scaled(20)):
         random, repeats = Random(seed), DuplicateFilter()
@@ -33,7 +33,7 @@ def test_each_number_is_new_once_in_whatever_order_they_come() -> None:
             seen.add(sent)
 
 
-def test_so_many_may_be_overtaken_and_what_comes_even_later_is_in_doubt() -> None:
+def test_duplicate_filter_rejects_numbers_older_than_its_window() -> None:
     """In doubt it is not executed: it may have been before."""
     repeats = DuplicateFilter()
     last = 3 * OVERTAKEN_MAX
@@ -47,7 +47,7 @@ def test_so_many_may_be_overtaken_and_what_comes_even_later_is_in_doubt() -> Non
     assert repeats.is_new("n2#1", last + 1)
 
 
-def test_a_life_that_goes_on_is_remembered_while_others_come_and_go() -> None:
+def test_duplicate_filter_keeps_active_senders_and_evicts_old_ones() -> None:
     """However many there were since it began; and those that are over take no memory."""
     repeats = DuplicateFilter()
     for life in range(5 * PROCESSES_MAX):

@@ -29,7 +29,7 @@ def test_elections_without_a_quorum_do_not_fill_the_log(lines):
     assert len(published) == 2 * REPEAT_MS // 200, "subscribers still receive each of them"
 
 
-def test_a_new_term_or_a_leader_makes_a_transition_new(lines):
+def test_repeated_transition_is_logged_again_after_a_new_term_or_leader(lines):
     events = EventBridge(lambda *_: None)
     events.on_trace(_election())
     events.on_trace(_election(term=4))

@@ -58,7 +58,7 @@ def weight(cluster: SimulatedCluster, node: str) -> int:
 
 
 @pytest.mark.parametrize("eviction", ["volatile-lru", "allkeys-lru"])
-def test_what_is_new_fits_and_what_is_old_goes(eviction: Eviction) -> None:
+def test_eviction_removes_old_keys_to_fit_new_writes(eviction: Eviction) -> None:
     """No write is refused, no node holds more than it may, and all hold the same."""
     cluster, leader, other = full(eviction)
 
@@ -91,7 +91,7 @@ def test_status_has_the_memory_that_eviction_can_free(eviction: Eviction, count:
 
 
 @pytest.mark.parametrize("over", [0, 1])
-def test_nothing_goes_while_all_fits_to_the_last_byte(over: int) -> None:
+def test_eviction_starts_only_above_the_exact_memory_limit(over: int) -> None:
     """Time after time: what was let go or deleted before is room again."""
     cluster, leader, _ = ready()
     for number in range(20):
@@ -106,7 +106,7 @@ def test_nothing_goes_while_all_fits_to_the_last_byte(over: int) -> None:
     assert cluster.ask(leader, "status")["counts"]["evictions"] == over
 
 
-def test_a_key_goes_in_the_entry_of_the_write_that_needs_its_room() -> None:
+def test_eviction_shares_the_entry_of_the_write_that_needs_the_space() -> None:
     """Ahead of it: at no index is there more than may be, and none too few."""
     cluster, leader, _ = full("allkeys-lru")
     log = cluster.process(leader).server.raft.state.log.entries
@@ -131,7 +131,7 @@ def test_only_keys_with_a_deadline_are_volatile() -> None:
 
 
 @pytest.mark.parametrize("eviction", ["volatile-lru", "none"])
-def test_a_write_for_which_nothing_may_go_is_refused(eviction: Eviction) -> None:
+def test_write_is_refused_if_no_key_is_evictable(eviction: Eviction) -> None:
     """It says why, and what needs no room goes on."""
     cluster, leader, other = full(eviction, ttl_ms=None)
 
@@ -150,7 +150,7 @@ def test_a_write_for_which_nothing_may_go_is_refused(eviction: Eviction) -> None
 
 
 @pytest.mark.parametrize("who", ["leader", "follower"])
-def test_what_is_read_stays(who: str) -> None:
+def test_recently_read_keys_are_not_evicted(who: str) -> None:
     """Wherever it is read: a node that does not lead tells the leader some of it."""
     cluster, leader, others = ready()
     limit(cluster, "allkeys-lru")
@@ -169,7 +169,7 @@ def test_what_is_read_stays(who: str) -> None:
     assert len(left) > 200
 
 
-def test_without_reads_hot_keys_would_have_gone() -> None:
+def test_hot_keys_are_evicted_without_reads() -> None:
     """So the test above can fail."""
     cluster, leader, _ = ready()
     limit(cluster, "allkeys-lru")
@@ -181,7 +181,7 @@ def test_without_reads_hot_keys_would_have_gone() -> None:
     assert sum(key.startswith(b"hot") for key in keys(cluster, leader)) <= 4
 
 
-def test_bound_keys_never_go() -> None:
+def test_session_bound_keys_are_never_evicted() -> None:
     """A lock that went for want of room would be a lock no more."""
     cluster, leader, _ = ready()
     limit(cluster, "allkeys-lru")
@@ -203,7 +203,7 @@ def test_bound_keys_never_go() -> None:
     assert weight(cluster, leader) <= CACHE_BYTES + CACHE_BYTES // 8
 
 
-def test_a_write_never_lets_go_what_it_has_a_condition_on() -> None:
+def test_conditional_write_never_evicts_the_key_of_its_condition() -> None:
     """Else a compare-and-set would fail for no reason that a client could see."""
     cluster, leader, _ = ready()
     limit(cluster, "allkeys-lru", 2_000)
@@ -219,7 +219,7 @@ def test_a_write_never_lets_go_what_it_has_a_condition_on() -> None:
     assert len(keys(cluster, leader)) < 4
 
 
-def test_a_key_does_not_go_to_make_room_for_its_own_write() -> None:
+def test_key_is_not_evicted_for_its_own_write() -> None:
     """Not even where there is nothing else: its write is refused, and not told of a conflict."""
     cluster, leader, _ = ready()
     put(cluster, leader, b"only")
@@ -231,7 +231,7 @@ def test_a_key_does_not_go_to_make_room_for_its_own_write() -> None:
     assert keys(cluster, leader) == [b"only"]
 
 
-def test_a_limit_that_was_lowered_is_reached_by_and_by() -> None:
+def test_lowered_memory_limit_is_reached_without_refusing_writes() -> None:
     """Not in one entry that would stall everybody, and without refusing what comes."""
     cluster, leader, other = full("allkeys-lru")
     limit(cluster, "allkeys-lru", CACHE_BYTES // 4)
@@ -242,7 +242,7 @@ def test_a_limit_that_was_lowered_is_reached_by_and_by() -> None:
     assert weight(cluster, other) <= CACHE_BYTES // 4
 
 
-def test_a_new_leader_knows_from_the_records_what_was_written_late() -> None:
+def test_new_leader_evicts_by_write_recency_from_replicated_state() -> None:
     """Recency of writes is part of the state; only that of reads is lost."""
     cluster, leader, other = full("allkeys-lru")
     cluster.kill(leader)
@@ -258,7 +258,7 @@ def test_a_new_leader_knows_from_the_records_what_was_written_late() -> None:
     assert sum(key in before[: len(before) // 2] for key in gone) > len(gone) * 0.8
 
 
-def test_many_writes_of_one_turn_find_room_together() -> None:
+def test_eviction_frees_space_for_many_writes_of_one_turn() -> None:
     cluster, leader, _ = full("allkeys-lru")
     ops = [{"op": "set", "key": b"b%03d" % number, "value": VALUE} for number in range(150)]
 
@@ -270,7 +270,7 @@ def test_many_writes_of_one_turn_find_room_together() -> None:
     assert sum(key.startswith(b"b") for key in left) >= 140
 
 
-def test_writes_of_one_turn_share_the_room_that_is_left() -> None:
+def test_writes_of_one_turn_share_the_remaining_quota() -> None:
     """So many are taken as fit, and the others are refused, though each alone would fit."""
     cluster, leader, _ = ready()
     assert put(cluster, leader, b"0000")["ok"]
@@ -287,7 +287,7 @@ def test_writes_of_one_turn_share_the_room_that_is_left() -> None:
     assert weight(cluster, leader) == 6 * one
 
 
-def test_what_is_on_its_way_takes_room_too() -> None:
+def test_uncommitted_writes_count_against_the_quota() -> None:
     """Two writes that follow each other closely do not both get the room of one."""
     cluster, leader, _ = ready()
     for number in range(10):
@@ -306,7 +306,7 @@ def test_what_is_on_its_way_takes_room_too() -> None:
     assert second.reply["error"] == "over_quota"
 
 
-def test_a_cluster_that_can_not_evict_yet_has_no_limit() -> None:
+def test_memory_limit_is_not_enforced_until_the_cluster_supports_eviction() -> None:
     """While a member has an older release, nothing is refused that it would have taken."""
     cluster = SimulatedCluster(1).up()
     cluster.process("n1").server.maintenance.versions.own = 2

@@ -22,7 +22,7 @@ def test_a_killed_leader_is_replaced_long_before_a_timeout(seed: int) -> None:
     assert cluster.ask(followers[0], "set", key=b"a", value=b"1")["ok"]
 
 
-def test_where_nobody_notices_the_timeout_decides() -> None:
+def test_failover_waits_for_the_election_timeout_without_failure_detection() -> None:
     """The shortest election timeout is 150 ms, from the last heartbeat."""
     cluster, leader, followers = elected()
     cluster.kill(leader)
@@ -30,7 +30,7 @@ def test_where_nobody_notices_the_timeout_decides() -> None:
     assert cluster.run_until(lambda: cluster.leader() in followers) >= 100
 
 
-def test_one_witness_is_enough() -> None:
+def test_one_follower_detecting_the_dead_leader_is_enough_for_failover() -> None:
     """It asks the other, which still hears the dead, tick by tick until that one gives up."""
     cluster, leader, (witness, other) = elected(1, ALERT)
     cluster.network.cut({(other, leader)})
@@ -42,7 +42,7 @@ def test_one_witness_is_enough() -> None:
     assert cluster.process(witness).server.raft.current_term == 2
 
 
-def test_a_paused_leader_is_not_gone() -> None:
+def test_paused_leader_is_replaced_only_after_the_election_timeout() -> None:
     """Its port still takes connections, so only the timeout speaks."""
     cluster, leader, followers = elected(1, ALERT)
     before = elections(cluster)
@@ -54,7 +54,7 @@ def test_a_paused_leader_is_not_gone() -> None:
     cluster.run_until(lambda: cluster.leader() in followers)
 
 
-def test_a_follower_that_dies_disturbs_nobody() -> None:
+def test_follower_crash_causes_no_election() -> None:
     cluster, leader, (follower, _) = elected(1, ALERT)
     before = elections(cluster)
 
@@ -65,7 +65,7 @@ def test_a_follower_that_dies_disturbs_nobody() -> None:
     assert elections(cluster) == before
 
 
-def test_what_the_dead_leader_had_sent_does_not_bring_it_back() -> None:
+def test_late_messages_of_a_dead_leader_do_not_delay_failover() -> None:
     """Late messages restore the trust in it, and the next refusal ends that again."""
     cluster, leader, followers = elected(
         1, msgspec.structs.replace(ALERT, delay_us=(8_000, 12_000), detect_us=(1_000, 2_000))

@@ -38,7 +38,7 @@ def test_faults_are_forbidden_where_chaos_is_not_enabled_and_the_setting_is_name
     assert cluster.ask("n1", "status")["faults"] == []
 
 
-def test_faults_are_taken_on_the_administration_socket_only() -> None:
+def test_fault_commands_are_accepted_only_on_the_admin_socket() -> None:
     cluster = allowed()
 
     reply = cluster.ask("n1", "fault_set", rules=[CUT])
@@ -46,7 +46,7 @@ def test_faults_are_taken_on_the_administration_socket_only() -> None:
     assert (reply["error"], cluster.process("n1").server.faults.rules) == ("forbidden", ())  # type: ignore[union-attr]
 
 
-def test_a_set_of_rules_replaces_the_one_before_and_is_told() -> None:
+def test_fault_set_replaces_the_rules_and_publishes_an_event() -> None:
     cluster = allowed()
 
     first = asked(cluster, "fault_set", rules=[CUT, {**CUT, "peer": "n3"}])
@@ -59,7 +59,7 @@ def test_a_set_of_rules_replaces_the_one_before_and_is_told() -> None:
     assert cluster.published["n1", "fault_set"] == 2
 
 
-def test_a_clear_removes_all_rules_and_is_told() -> None:
+def test_fault_clear_removes_all_rules_and_publishes_an_event() -> None:
     cluster = allowed()
     asked(cluster, "fault_set", rules=[CUT])
 
@@ -69,7 +69,7 @@ def test_a_clear_removes_all_rules_and_is_told() -> None:
     assert cluster.ask("n1", "status")["faults"] == []
 
 
-def test_a_rule_without_any_fault_is_no_rule() -> None:
+def test_rule_without_a_fault_is_dropped() -> None:
     cluster = allowed()
 
     reply = asked(cluster, "fault_set", rules=[{"peer": "n2", "direction": "out"}])
@@ -78,13 +78,13 @@ def test_a_rule_without_any_fault_is_no_rule() -> None:
     assert cluster.published["n1", "fault_cleared"] == 1
 
 
-def test_a_rule_may_name_a_node_that_is_yet_to_come() -> None:
+def test_rule_may_name_a_future_node() -> None:
     cluster = allowed()
 
     assert asked(cluster, "fault_set", rules=[{**CUT, "peer": "n9"}])["ok"]
 
 
-def test_one_wrong_rule_spoils_them_all() -> None:
+def test_one_invalid_rule_rejects_the_whole_set() -> None:
     """They are put in force in one step, so none of them is."""
     cluster = allowed()
     for wrong, complaint in (

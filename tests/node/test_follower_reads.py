@@ -17,7 +17,7 @@ def answers(_source: str, _target: str, frame: PeerFrame) -> bool:
     return any(isinstance(message, ReadIndexResponse) for message in frame.messages)
 
 
-def test_a_follower_answers_what_it_is_asked() -> None:
+def test_follower_serves_linearizable_reads() -> None:
     """It names itself; the leader's state is never looked at."""
     cluster, leader, followers = elected()
     cluster.ask(leader, "set", key=b"a", value=b"1")
@@ -30,7 +30,7 @@ def test_a_follower_answers_what_it_is_asked() -> None:
     assert {reply["leader"]["id"] for reply in replies} == {leader}
 
 
-def test_a_follower_waits_until_it_has_applied_what_a_read_must_see() -> None:
+def test_follower_read_waits_until_the_read_index_is_applied() -> None:
     """An acknowledged write is on the way to it still."""
     cluster, leader, (follower, _) = elected()
     lose(
@@ -51,7 +51,7 @@ def test_a_follower_waits_until_it_has_applied_what_a_read_must_see() -> None:
     assert (call.reply["node"], call.reply["value"]) == (follower, b"1")
 
 
-def test_one_question_is_about_all_that_came_in_together() -> None:
+def test_concurrent_follower_reads_share_read_index_requests() -> None:
     cluster, _, (follower, _) = elected()
     copies = keep_copies(cluster, asks)
 
@@ -62,7 +62,7 @@ def test_one_question_is_about_all_that_came_in_together() -> None:
     assert len(copies) <= 20
 
 
-def test_an_answer_that_comes_after_the_leader_was_deposed_is_not_used() -> None:
+def test_read_index_response_of_a_deposed_leader_is_ignored() -> None:
     """It is of an earlier term: a newer leader may have committed since."""
     cluster, leader, (follower, other) = elected()
     cluster.ask(leader, "set", key=b"a", value=b"old")
@@ -91,7 +91,7 @@ def test_an_answer_that_comes_after_the_leader_was_deposed_is_not_used() -> None
     assert call.reply["value"] == b"new"
 
 
-def test_an_answer_to_a_former_life_is_not_used() -> None:
+def test_read_index_response_from_before_a_restart_is_ignored() -> None:
     """The term, the names and the leader are the same after a restart."""
     cluster, leader, (follower, _) = elected()
     cluster.ask(leader, "set", key=b"a", value=b"old")
@@ -117,7 +117,7 @@ def test_an_answer_to_a_former_life_is_not_used() -> None:
 
 
 @pytest.mark.parametrize("test", [asks, answers])
-def test_what_is_lost_on_the_way_is_asked_again(test: object) -> None:
+def test_lost_read_index_message_is_retried(test: object) -> None:
     """Within a heartbeat's time, not at the deadline."""
     cluster, leader, (follower, _) = elected()
     cluster.ask(leader, "set", key=b"a", value=b"1")
@@ -137,7 +137,7 @@ def test_what_is_lost_on_the_way_is_asked_again(test: object) -> None:
     assert len(lost) == 2
 
 
-def test_a_read_outlives_the_leader_that_was_asked() -> None:
+def test_follower_read_is_retried_at_the_new_leader() -> None:
     """It had no effect, so it is asked of the next one, within its time."""
     cluster, leader, (follower, _) = elected()
     cluster.ask(leader, "set", key=b"a", value=b"1")
@@ -154,7 +154,7 @@ def test_a_read_outlives_the_leader_that_was_asked() -> None:
     assert waited_ms < 2_000
 
 
-def test_without_a_leader_a_read_ends_with_its_time_and_was_nothing() -> None:
+def test_read_without_a_leader_fails_with_no_leader_at_its_deadline() -> None:
     cluster, leader, (follower, other) = elected()
     cluster.kill(leader)
     cluster.kill(other)
@@ -166,7 +166,7 @@ def test_without_a_leader_a_read_ends_with_its_time_and_was_nothing() -> None:
     assert call.outcome == "no_leader/no"
 
 
-def test_a_read_that_is_not_to_go_elsewhere_is_refused_by_a_follower() -> None:
+def test_follower_refuses_a_read_with_forward_false() -> None:
     """``forward: false`` means: answer only if you lead."""
     cluster, leader, (follower, _) = elected()
 
@@ -176,7 +176,7 @@ def test_a_read_that_is_not_to_go_elsewhere_is_refused_by_a_follower() -> None:
     assert cluster.ask(leader, "get", key=b"a", forward=False)["ok"]
 
 
-def test_a_follower_that_is_far_behind_hands_reads_on(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_lagging_follower_forwards_reads_to_the_leader(monkeypatch: pytest.MonkeyPatch) -> None:
     """It would make the client wait for what the leader knows already."""
     monkeypatch.setattr(router, "LAG_ENTRIES_MAX", 3)
     cluster, leader, (follower, _) = elected()

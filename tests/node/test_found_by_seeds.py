@@ -63,7 +63,7 @@ def test_two_terms_in_one_frame_that_begins_a_segment_can_be_read_back() -> None
     assert [entry.index for entry in recovered.entries] == [1, 2]
 
 
-def test_a_full_disk_that_refuses_to_remove_as_well_has_failed() -> None:
+def test_failed_segment_removal_on_a_full_disk_raises_disk_failed() -> None:
     """The next segment has no room, nor can its beginnings go: a bare OSError ended the node.
 
     Its message said nothing of what to do, and its exit code was that of a defect (seed 913).

@@ -31,7 +31,7 @@ TURNS_MAX = 2_000
 
 
 @pytest.mark.parametrize("op", ["set", "get"])
-def test_many_that_wait_for_a_majority_are_a_crowd(op: str) -> None:
+def test_leader_is_crowded_while_many_requests_wait_for_a_majority(op: str) -> None:
     """Until they have their answers; a few are none, nor are many operations in one request."""
     cluster, leader, followers = elected()
     cluster.network.blocks = lambda _source, target, _data: target in followers
@@ -163,7 +163,7 @@ def bench(monkeypatch: pytest.MonkeyPatch) -> Iterator[_Bench]:
     context.destroy(linger=0)
 
 
-def test_requests_stay_in_their_socket_while_there_is_a_crowd(bench: _Bench) -> None:
+def test_client_requests_stay_in_the_socket_while_the_node_is_crowded(bench: _Bench) -> None:
     """Those of administrators do not, and those of clients come when the crowd has gone."""
     driven, asking = bench.driven, bench.asking
     driven.is_crowded = True
@@ -180,7 +180,9 @@ def test_requests_stay_in_their_socket_while_there_is_a_crowd(bench: _Bench) -> 
     assert driven.taken[1:] == [(CLIENT_SOCKET, b"one"), (CLIENT_SOCKET, b"two")]
 
 
-def test_they_gather_for_a_moment_only(bench: _Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_crowded_node_delays_client_requests_only_briefly(
+    bench: _Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """However long the crowd stays: its disk, or its majority, may be away."""
     driven = bench.driven
     driven.is_crowded = True
@@ -192,7 +194,7 @@ def test_they_gather_for_a_moment_only(bench: _Bench, monkeypatch: pytest.Monkey
     assert [body for _, body in driven.taken] == [b"%d" % number for number in range(20)]
 
 
-def test_the_log_begins_behind_the_entries_for_the_peers_and_before_the_replies(
+def test_log_write_starts_after_peer_sends_and_before_client_replies(
     bench: _Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The peers' disks are what a majority waits for; nobody's reply waits for a send (§10.2.1)."""

@@ -14,7 +14,7 @@ def answers(_source: str, _target: str, frame: PeerFrame) -> bool:
     return bool(frame.answers)
 
 
-def test_every_node_takes_every_request() -> None:
+def test_every_node_accepts_writes_and_forwards_them_to_the_leader() -> None:
     """Applied once each, whoever was asked."""
     cluster, leader, _ = elected()
 
@@ -24,7 +24,7 @@ def test_every_node_takes_every_request() -> None:
     assert {reply["node"] for reply in replies} == {leader}
 
 
-def test_a_handed_on_request_goes_no_further() -> None:
+def test_forwarded_request_is_not_forwarded_again() -> None:
     """Two nodes that take each other for the leader would pass it to and fro."""
     cluster, leader, (follower, other) = elected()
     copies = keep_copies(cluster, hands_on, lost=True)
@@ -42,7 +42,7 @@ def test_a_handed_on_request_goes_no_further() -> None:
     assert copies == [], "nobody handed it on again"
 
 
-def test_a_request_handed_on_to_a_leader_that_died_is_unknown_as_soon_as_another_leads() -> None:
+def test_request_forwarded_to_a_dead_leader_is_unknown_once_another_leads() -> None:
     """Only the dead leader knew; there is no sense in waiting for the deadline."""
     cluster, leader, (follower, _) = elected()
     lose(cluster, answers)
@@ -58,7 +58,7 @@ def test_a_request_handed_on_to_a_leader_that_died_is_unknown_as_soon_as_another
     assert cluster.leader() not in (None, leader)
 
 
-def test_a_leader_that_restarts_and_leads_again_is_another_leader() -> None:
+def test_forwarded_request_is_unknown_when_the_restarted_leader_is_reelected() -> None:
     """Its new term tells: what was handed on to its former self is unknown at once."""
     cluster, leader, (follower, other) = elected()
     lose(cluster, answers)
@@ -99,7 +99,7 @@ def test_a_request_that_reaches_the_leader_twice_is_executed_once() -> None:
     assert counter(cluster, follower) == b"1"
 
 
-def test_a_copy_that_comes_after_the_leader_has_restarted_is_not_executed() -> None:
+def test_duplicate_request_after_a_leader_restart_is_not_executed() -> None:
     """The restarted leader can't know what its former self has done, so it does nothing."""
     cluster, leader, (follower, _) = elected()
     copies = keep_copies(cluster, hands_on)
@@ -115,7 +115,7 @@ def test_a_copy_that_comes_after_the_leader_has_restarted_is_not_executed() -> N
     assert counter(cluster, leader) == b"1"
 
 
-def test_a_copy_that_comes_late_is_not_refused_as_if_it_had_never_been_executed() -> None:
+def test_late_duplicate_request_is_not_reported_as_unapplied() -> None:
     """``applied: no`` from a node that led when the first copy came would be a lie."""
     cluster, leader, (follower, other) = elected()
     copies = keep_copies(cluster, hands_on)
@@ -135,7 +135,7 @@ def test_a_copy_that_comes_late_is_not_refused_as_if_it_had_never_been_executed(
     assert counter(cluster, other) == b"1"
 
 
-def test_an_answer_to_a_former_life_is_not_given_to_another_request() -> None:
+def test_reply_from_before_a_restart_is_not_matched_to_a_new_request() -> None:
     """A restarted node's requests must not take the numbers that its former self used."""
     cluster, _, (follower, _) = elected()
     copies = keep_copies(cluster, answers)
@@ -154,7 +154,7 @@ def test_an_answer_to_a_former_life_is_not_given_to_another_request() -> None:
     assert call.outcome == "timeout/unknown", "nobody has answered this one"
 
 
-def test_what_waited_for_a_leader_is_handed_on_with_the_time_that_is_left() -> None:
+def test_queued_request_is_forwarded_with_its_remaining_timeout() -> None:
     """The leader must not go on for long after the client was told that nobody knows."""
     cluster, leader, (follower, other) = elected()
     cluster.isolate(follower)
@@ -174,7 +174,7 @@ def test_what_waited_for_a_leader_is_handed_on_with_the_time_that_is_left() -> N
     assert {leader, other} == set(cluster.names) - {follower}
 
 
-def test_a_request_is_not_handed_on_where_that_is_not_wanted() -> None:
+def test_request_with_forward_false_is_refused_with_a_leader_hint() -> None:
     """``forward: false`` is a definite no, and names the leader."""
     cluster, leader, (follower, _) = elected()
 
@@ -184,7 +184,7 @@ def test_a_request_is_not_handed_on_where_that_is_not_wanted() -> None:
     assert reply["leader"]["id"] == leader
 
 
-def test_requests_that_waited_go_to_the_new_leader() -> None:
+def test_queued_requests_are_forwarded_to_the_new_leader() -> None:
     """None is forgotten in a queue after a failover."""
     cluster, leader, followers = elected()
     cluster.kill(leader)
@@ -201,7 +201,7 @@ def test_requests_that_waited_go_to_the_new_leader() -> None:
     assert sorted(call.reply["value"] for call in calls) == list(range(1, 21))
 
 
-def test_without_a_leader_the_deadline_brings_a_definite_no() -> None:
+def test_write_without_a_leader_fails_as_not_applied_at_its_deadline() -> None:
     cluster, leader, (follower, other) = elected()
     cluster.kill(leader)
     cluster.kill(other)

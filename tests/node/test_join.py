@@ -21,7 +21,7 @@ pytestmark = pytest.mark.slow
 MEMORY = Profile(durability="memory")
 
 
-def test_a_node_that_nobody_added_waits_and_says_so() -> None:
+def test_node_that_was_not_added_waits_and_reports_why() -> None:
     """It never begins a cluster of its own."""
     cluster, leader, _ = joinable()
     member = new_host(cluster)
@@ -85,7 +85,7 @@ def test_a_leader_that_lost_its_disk_comes_back_too() -> None:
     assert cluster.process(leader).server.server_id == f"{leader}#2"
 
 
-def test_without_anybody_to_ask_a_node_without_state_does_not_start() -> None:
+def test_node_without_state_or_join_addresses_does_not_start() -> None:
     cluster, _, (lost, _) = elected()
     cluster.kill(lost)
     wipe(cluster, lost)
@@ -94,7 +94,7 @@ def test_without_anybody_to_ask_a_node_without_state_does_not_start() -> None:
         cluster.start(lost)
 
 
-def test_after_another_boot_a_node_that_left_its_writes_to_the_kernel_joins_anew() -> None:
+def test_node_with_os_durability_rejoins_as_new_incarnation_after_reboot() -> None:
     """Under ``os`` the last vote may be lost with the host's cache."""
     cluster, leader, (lost, _) = joinable(profile=Profile(durability="os"))
     fill(cluster, leader, 20)
@@ -109,7 +109,7 @@ def test_after_another_boot_a_node_that_left_its_writes_to_the_kernel_joins_anew
     assert cluster.process(lost).server.server_id == f"{lost}#2"
 
 
-def test_under_os_a_killed_process_goes_on_as_it_was() -> None:
+def test_node_with_os_durability_keeps_its_incarnation_after_a_kill() -> None:
     cluster, leader, (killed, _) = joinable(profile=Profile(durability="os"))
     fill(cluster, leader, 20)
     cluster.kill(killed)
@@ -120,7 +120,7 @@ def test_under_os_a_killed_process_goes_on_as_it_was() -> None:
     cluster.elect()
 
 
-def test_where_a_majority_lost_its_state_nobody_joins_and_all_say_why() -> None:
+def test_state_loss_on_a_majority_blocks_joins_and_raises_alarms() -> None:
     """What was committed is not known any more; nothing is made up."""
     cluster, leader, (first, second) = joinable()
     fill(cluster, leader, 5)
@@ -139,7 +139,7 @@ def test_where_a_majority_lost_its_state_nobody_joins_and_all_say_why() -> None:
     assert [process.name for process in cluster.running] == [leader]
 
 
-def test_where_all_lost_their_state_they_say_so() -> None:
+def test_state_loss_on_all_nodes_raises_alarms() -> None:
     cluster, _, _ = joinable()
     for name in cluster.names:
         cluster.kill(name)
@@ -170,7 +170,7 @@ def test_two_processes_never_share_an_incarnation() -> None:
     cluster.elect()
 
 
-def test_a_name_that_is_alive_is_not_given_away() -> None:
+def test_name_of_a_running_member_is_not_given_to_another_process() -> None:
     """A second process under its name, without its state, is no heir."""
     cluster, leader, (alive, _) = joinable()
     member, about = cluster.hosts[alive].member, cluster.process(alive).server.info
@@ -210,7 +210,7 @@ def test_a_learner_gets_a_snapshot_when_the_log_is_gone(profile: Profile) -> Non
     assert len(set(cluster.digests().values())) == 1
 
 
-def test_nodes_that_live_in_memory_come_back_one_after_the_other() -> None:
+def test_in_memory_nodes_rejoin_during_a_rolling_restart() -> None:
     """Each joins anew, under a new incarnation."""
     cluster, leader, _ = joinable(profile=MEMORY)
     fill(cluster, leader, 20)
@@ -228,7 +228,7 @@ def test_nodes_that_live_in_memory_come_back_one_after_the_other() -> None:
     assert commit_index(cluster, "n1") > 20
 
 
-def test_what_lived_in_memory_is_gone_when_all_have_stopped() -> None:
+def test_in_memory_cluster_reports_data_loss_after_all_nodes_stop() -> None:
     cluster, leader, _ = joinable(profile=MEMORY)
     fill(cluster, leader, 5)
     for name in cluster.names:
@@ -242,7 +242,7 @@ def test_what_lived_in_memory_is_gone_when_all_have_stopped() -> None:
 
 
 @pytest.mark.parametrize("power", [False, True])
-def test_a_node_that_dies_at_any_step_of_joining_goes_on(*, power: bool) -> None:
+def test_join_resumes_after_a_crash_at_any_step(*, power: bool) -> None:
     """Each change to its disk may be the last one; it is never a voter twice."""
     steps = 0
     while join_and_die(steps, power=power):

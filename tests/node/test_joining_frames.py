@@ -21,7 +21,7 @@ ANSWER = JoinAnswer("c" * 32, "n1#1", "n4", "claim", 2, "granted")
 
 
 @pytest.mark.parametrize("frame", [REQUEST, ANSWER])
-def test_a_frame_comes_back_as_it_was(frame: JoinRequest | JoinAnswer) -> None:
+def test_join_frame_round_trips(frame: JoinRequest | JoinAnswer) -> None:
     assert decode_join_frame(encode_join_frame(frame)) == frame
 
 
@@ -38,7 +38,7 @@ def test_a_frame_comes_back_as_it_was(frame: JoinRequest | JoinAnswer) -> None:
         encode_join_frame(msgspec.structs.replace(REQUEST, claim="x" * 10_000)),
     ],
 )
-def test_what_names_no_node_is_malformed(data: bytes) -> None:
+def test_invalid_join_frame_is_dropped_as_malformed(data: bytes) -> None:
     """An endpoint from the wire is connected to; so it must be one."""
     with pytest.raises(MalformedFrames):
         decode_join_frame(data)
@@ -49,7 +49,7 @@ def test_what_names_no_node_is_malformed(data: bytes) -> None:
     assert server.dropped["malformed"] == 1
 
 
-def test_a_node_of_another_cluster_gets_no_place_and_no_answer() -> None:
+def test_join_request_from_another_cluster_is_dropped() -> None:
     """Addresses are used again; ids of clusters are not."""
     cluster, leader, _ = joinable()
     server = cluster.process(leader).server
@@ -63,7 +63,7 @@ def test_a_node_of_another_cluster_gets_no_place_and_no_answer() -> None:
     assert len(configuration(cluster, leader).members) == 3
 
 
-def test_those_who_ask_are_bounded() -> None:
+def test_connections_to_joining_nodes_are_bounded() -> None:
     """Each is connected to for a while: so many, and no more."""
     cluster, leader, _ = joinable()
     server = cluster.process(leader).server
@@ -80,7 +80,7 @@ def test_those_who_ask_are_bounded() -> None:
     assert server.dropped["stranger"] == 5
 
 
-def test_an_answer_for_a_former_life_is_no_answer() -> None:
+def test_join_answer_for_another_claim_is_ignored() -> None:
     """A claim is one process's; what comes late for another one is dropped."""
     cluster, leader, _ = joinable()
     member = new_host(cluster)
@@ -102,7 +102,7 @@ def test_an_answer_for_a_former_life_is_no_answer() -> None:
     assert not process.is_open
 
 
-def test_a_learner_stays_one_when_its_place_is_taken() -> None:
+def test_permanent_learner_stays_a_learner_after_it_joins() -> None:
     """Neither the claim nor another's change may lose what it is."""
     cluster, leader, _ = joinable()
     first = add(cluster, leader, learner=True)

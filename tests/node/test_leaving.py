@@ -35,7 +35,7 @@ def test_a_transfer_leaves_no_request_without_its_answer() -> None:
     assert acknowledged <= int(counter(cluster, leader) or 0) <= acknowledged + unknown
 
 
-def test_a_transfer_to_a_node_that_does_not_answer_ends_and_proposals_go_on() -> None:
+def test_transfer_to_a_silent_node_times_out_and_proposals_resume() -> None:
     """After an election timeout the leader takes proposals again (thesis §3.10)."""
     cluster, leader, (dead, _) = elected()
     cluster.kill(dead)
@@ -54,7 +54,7 @@ def test_a_transfer_to_a_node_that_does_not_answer_ends_and_proposals_go_on() ->
     assert "is still the leader" in transfer.reply["message"]
 
 
-def test_a_deadline_during_a_transfer_is_a_definite_no() -> None:
+def test_write_that_times_out_during_a_transfer_is_not_applied() -> None:
     """What waits for a transfer to end is in no log."""
     cluster, leader, (dead, _) = elected()
     cluster.kill(dead)
@@ -75,7 +75,7 @@ def test_a_deadline_during_a_transfer_is_a_definite_no() -> None:
     ("to", "error"),
     [("n9", "bad_request"), ("itself", "bad_request"), ("not handed on", "not_leader")],
 )
-def test_a_transfer_that_makes_no_sense_is_refused(to: str, error: str) -> None:
+def test_invalid_leadership_transfer_is_refused(to: str, error: str) -> None:
     cluster, leader, followers = elected()
     target = {"itself": leader, "not handed on": followers[1]}.get(to, to)
     forward = to != "not handed on"
@@ -88,7 +88,7 @@ def test_a_transfer_that_makes_no_sense_is_refused(to: str, error: str) -> None:
     assert cluster.leader() == leader
 
 
-def test_a_leader_that_is_told_to_stop_hands_over_first() -> None:
+def test_stopping_leader_transfers_leadership_first() -> None:
     """Nobody has to notice a silence: the successor leads within milliseconds (thesis §3.10)."""
     cluster, leader, followers = elected()
 
@@ -101,7 +101,7 @@ def test_a_leader_that_is_told_to_stop_hands_over_first() -> None:
 
 
 @pytest.mark.parametrize("stopped", ["leader", "follower"])
-def test_a_node_that_stops_answers_everyone(stopped: str) -> None:
+def test_stopping_node_answers_all_pending_requests(stopped: str) -> None:
     """Writes, reads, hand-ons, and those who wait for an index or a leader."""
     cluster, leader, followers = elected()
     node = leader if stopped == "leader" else followers[0]
@@ -120,7 +120,7 @@ def test_a_node_that_stops_answers_everyone(stopped: str) -> None:
     assert set(outcomes) <= {"ok", "timeout/unknown", "no_leader/no"}
 
 
-def test_a_node_that_stops_alone_answers_everyone_in_time() -> None:
+def test_stopping_leader_without_a_quorum_answers_pending_writes_in_time() -> None:
     """No majority, no successor: it waits for a second and then says what it knows."""
     cluster, leader, followers = elected()
     for name in followers:
@@ -136,7 +136,7 @@ def test_a_node_that_stops_alone_answers_everyone_in_time() -> None:
     assert [call.outcome for call in calls] == ["timeout/unknown"] * 5
 
 
-def test_a_clean_stop_and_start_of_all_keeps_all() -> None:
+def test_clean_restart_of_all_nodes_keeps_all_data() -> None:
     cluster, leader, _ = elected()
     for number in range(20):
         cluster.ask(leader, "set", key=b"k%d" % number, value=b"v")
@@ -180,7 +180,7 @@ def test_a_defect_in_apply_ends_the_node_before_any_reply(monkeypatch: pytest.Mo
 
 
 @pytest.mark.parametrize("failing", ["write", "sync"])
-def test_a_disk_that_fails_ends_the_node_and_nothing_is_promised(failing: str) -> None:
+def test_disk_failure_stops_the_node_without_acknowledging_the_write(failing: str) -> None:
     """EIO is never tried again: exit 74, and the others go on."""
     cluster, leader, followers = elected()
     cluster.hosts[leader].disk.fail(failing, errno.EIO)
@@ -213,7 +213,7 @@ def full_disk() -> tuple[SimulatedCluster, str, list[str]]:
     return cluster, leader, [name for name in cluster.names if name != leader]
 
 
-def test_a_full_disk_refuses_writes_and_goes_on_reading_and_voting() -> None:
+def test_leader_with_a_full_disk_refuses_writes_and_serves_reads() -> None:
     """``no_space`` is definite; reads, heartbeats and elections need no room."""
     cluster, leader, followers = full_disk()
 
@@ -230,7 +230,7 @@ def test_a_full_disk_refuses_writes_and_goes_on_reading_and_voting() -> None:
     assert cluster.leader() == leader
 
 
-def test_writes_are_taken_again_once_the_disk_has_room() -> None:
+def test_writes_resume_once_the_disk_has_space() -> None:
     """Each node looks by itself every second; a majority needs room."""
     cluster, leader, _ = full_disk()
 
@@ -242,7 +242,7 @@ def test_writes_are_taken_again_once_the_disk_has_room() -> None:
     assert cluster.ask(leader, "status")["alarms"] == []
 
 
-def test_a_node_without_room_still_votes() -> None:
+def test_node_with_a_full_disk_still_votes() -> None:
     """A majority may depend on it."""
     cluster, leader, (voter, other) = full_disk()
     cluster.kill(other)

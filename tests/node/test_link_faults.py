@@ -111,7 +111,7 @@ def test_a_leader_whose_acknowledgements_alone_are_lost_steps_down() -> None:
     assert cluster.ask(others[0], "incr", key=b"hits")["ok"]
 
 
-def test_a_follower_cut_off_in_one_direction_deposes_nobody() -> None:
+def test_one_way_cut_of_a_follower_does_not_depose_the_leader() -> None:
     """Neither one that hears nobody nor one that nobody hears."""
     for direction in ("in", "out"):
         cluster, leader, (cut_off, other) = linked()

@@ -19,7 +19,7 @@ SHORT = msgspec.structs.replace(CALM, applied_bytes=1_000)
 """Some six entries of these tests stay in memory, and no snapshot is due."""
 
 
-def test_what_all_have_goes_from_memory_without_a_snapshot() -> None:
+def test_replicated_entries_are_trimmed_from_memory_without_a_snapshot() -> None:
     """Not all of it: who leads next may find that a follower lacks a little."""
     cluster, leader, _ = elected(profile=SHORT)
     fill(cluster, leader, 40)
@@ -35,7 +35,7 @@ def test_what_all_have_goes_from_memory_without_a_snapshot() -> None:
         )
 
 
-def test_a_snapshot_that_stands_for_the_log_is_told_of() -> None:
+def test_log_compaction_after_a_snapshot_publishes_an_event() -> None:
     cluster, leader, _ = elected(profile=SNAPPY)
     fill(cluster, leader, 60)
 
@@ -44,7 +44,7 @@ def test_a_snapshot_that_stands_for_the_log_is_told_of() -> None:
     assert cluster.published[leader, "snapshot_taken"] >= 1
 
 
-def test_a_snapshot_is_taken_for_each_so_many_bytes_of_log() -> None:
+def test_snapshot_frequency_follows_snapshot_log_bytes() -> None:
     """Each time anew, also by a node that a snapshot was sent to, and by one that started again."""
     profile = msgspec.structs.replace(SNAPPY, snapshot_log_bytes=10_000)
     cluster, leader, (_, away) = elected(profile=profile)
@@ -69,7 +69,7 @@ def test_a_snapshot_is_taken_for_each_so_many_bytes_of_log() -> None:
 
 
 @pytest.mark.parametrize("profile", [SNAPPY, SHORT])
-def test_the_log_in_memory_is_counted_as_it_is(profile: Profile) -> None:
+def test_size_of_the_in_memory_log_is_tracked_exactly(profile: Profile) -> None:
     """Else it would grow without bound at last, or all of it would go."""
     cluster, leader, (other, away) = elected(profile=profile)
     for name in (away, other, away):
@@ -89,7 +89,7 @@ def test_the_log_in_memory_is_counted_as_it_is(profile: Profile) -> None:
             assert server.snapshots.snapshots.log._size_bytes == size_bytes
 
 
-def test_a_leader_keeps_what_a_follower_lacks() -> None:
+def test_leader_keeps_the_entries_that_a_follower_lacks() -> None:
     """Who was away for as long as it likes is sent entries, not a snapshot."""
     cluster, leader, (other, away) = elected(profile=SHORT)
     fill(cluster, leader, 3)
@@ -108,7 +108,7 @@ def test_a_leader_keeps_what_a_follower_lacks() -> None:
     assert len(set(cluster.digests().values())) == 1
 
 
-def test_who_lacks_more_than_a_new_leader_kept_is_sent_a_snapshot() -> None:
+def test_follower_behind_the_log_of_a_new_leader_gets_a_snapshot() -> None:
     """Which is taken for it: none was due, and the entries are on disk only."""
     cluster, leader, (other, away) = elected(profile=SHORT)
     fill(cluster, leader, 3)
@@ -128,7 +128,7 @@ def test_who_lacks_more_than_a_new_leader_kept_is_sent_a_snapshot() -> None:
     assert len(set(cluster.digests().values())) == 1
 
 
-def test_a_majority_does_not_wait_for_a_snapshot_that_helps_nobody_nor_for_a_slow_one() -> None:
+def test_snapshot_needed_for_a_majority_replaces_a_stale_one_and_is_not_throttled() -> None:
     """What its leader was at ends before what the follower lacks (seed 1200729).
 
     It is given up, the next one is not paced, and whoever asked for the first gets the second.
@@ -163,7 +163,7 @@ def test_a_majority_does_not_wait_for_a_snapshot_that_helps_nobody_nor_for_a_slo
     assert asked.reply["index"] > useless
 
 
-def test_what_is_behind_a_snapshot_on_its_way_stays() -> None:
+def test_entries_after_a_snapshot_in_transfer_are_retained() -> None:
     """The receiver goes on there; all others have it already."""
     profile = msgspec.structs.replace(SNAPPY, applied_bytes=0, job_us=(20_000, 40_000))
     cluster, leader, (_, away) = elected(profile=profile)
@@ -182,7 +182,7 @@ def test_what_is_behind_a_snapshot_on_its_way_stays() -> None:
     assert cluster.published[away, "snapshot_installed"] == 1
 
 
-def test_a_tick_lets_go_of_little_and_memory_is_given_back_in_portions() -> None:
+def test_log_is_trimmed_and_memory_released_in_small_steps() -> None:
     """To free a great many entries at once would make a turn long."""
     cluster, leader, _ = elected()
     fill(cluster, leader, 60)

@@ -69,7 +69,7 @@ def test_a_node_with_nothing_but_damaged_snapshots_gets_one_from_its_leader(seed
     caught_up(cluster)
 
 
-def test_meanwhile_it_says_so_and_answers_nothing_by_itself() -> None:
+def test_node_without_its_snapshot_raises_an_alarm_and_refuses_local_reads() -> None:
     """Nothing is read from an empty state; linearizable requests pass through."""
     cluster, leader, (lost, _), _ = with_lost_snapshots()
     lose(cluster, lambda _, target, frame: target == lost and bool(frame.chunks))
@@ -93,7 +93,7 @@ def test_meanwhile_it_says_so_and_answers_nothing_by_itself() -> None:
     assert cluster.ask(lost, "status")["alarms"] == []
 
 
-def test_a_leader_that_needs_its_vote_and_its_disk_takes_the_snapshot_it_lacks() -> None:
+def test_node_without_its_snapshot_counts_for_the_quorum_and_recovers() -> None:
     """The third node is away: what is lost here counts as stored, and writes go on."""
     cluster, leader, (lost, other), _ = with_lost_snapshots()
     cluster.kill(other)
@@ -111,7 +111,7 @@ def test_a_leader_that_needs_its_vote_and_its_disk_takes_the_snapshot_it_lacks()
     caught_up(cluster)
 
 
-def test_it_may_die_and_come_back_before_it_has_one() -> None:
+def test_node_still_requests_its_lost_snapshot_after_a_restart() -> None:
     """The damaged files are out of the way by then; it still knows what it lacks."""
     cluster, leader, (lost, _), _ = with_lost_snapshots()
     lose(cluster, lambda _, target, frame: target == lost and bool(frame.chunks))
@@ -127,7 +127,7 @@ def test_it_may_die_and_come_back_before_it_has_one() -> None:
     caught_up(cluster)
 
 
-def test_a_leader_with_older_snapshots_takes_a_newer_one_for_it() -> None:
+def test_leader_takes_a_new_snapshot_for_a_follower_that_lost_its_own() -> None:
     """The follower's log may begin behind the newest snapshot of its leader."""
     cluster, leader, (lost, _) = elected(profile=SMALL_SEGMENTS)
     cluster.hosts[leader].disk.fail("create", errno.ENOSPC, path="snapshot-next", times=1)
@@ -144,7 +144,7 @@ def test_a_leader_with_older_snapshots_takes_a_newer_one_for_it() -> None:
     assert cluster.hosts[leader].snapshots() != []
 
 
-def test_when_all_have_lost_theirs_nobody_leads_and_each_says_so() -> None:
+def test_snapshot_loss_on_all_nodes_prevents_elections_and_raises_alarms() -> None:
     """An empty state would be worse than none."""
     cluster, leader, others, _ = with_lost_snapshots()
     for name in (leader, others[1]):
@@ -158,7 +158,7 @@ def test_when_all_have_lost_theirs_nobody_leads_and_each_says_so() -> None:
         assert "snapshot_lost" in cluster.ask(name, "status")["alarms"][0]
 
 
-def test_the_only_node_of_a_cluster_is_refused_and_changes_nothing() -> None:
+def test_single_node_with_damaged_snapshots_refuses_to_start_and_keeps_files() -> None:
     """Nobody could ever send it another: it names the file and the ways out."""
     cluster, _, _ = elected(profile=msgspec.structs.replace(SMALL_SEGMENTS, nodes=1))
     fill(cluster, "n1", 150)

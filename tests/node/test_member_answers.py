@@ -165,7 +165,7 @@ def test_an_empty_claim_does_not_make_a_node_a_first_member():
     assert answer.verdict == "wait"
 
 
-def test_a_node_that_looks_for_another_cluster_is_told_the_name_of_this_one():
+def test_join_request_for_another_cluster_gets_the_name_of_this_cluster():
     cluster, leader, _ = standalone()
     name = cluster.process(leader).server.info.cluster
     asking = DiscoveryRequest("other", "n9", "claim", PEER, CLIENT, "tcp://alias:7500")
@@ -222,7 +222,7 @@ def test_the_leader_writes_the_new_endpoint_of_a_member_to_the_log(field):
     assert cluster.published[leader, "member_change"] == 1
 
 
-def test_a_second_process_of_a_running_member_is_told_that_it_is_a_copy():
+def test_second_process_of_a_running_member_is_rejected_as_a_copy():
     cluster, leader, (follower, _) = standalone()
     before = configuration(cluster, leader)
 

@@ -31,7 +31,7 @@ def test_a_node_that_was_added_joins_catches_up_and_votes() -> None:
     assert cluster.process(name).server.server_id == "n4#2"
 
 
-def test_a_follower_hands_an_operation_to_the_leader() -> None:
+def test_follower_forwards_a_membership_change_to_the_leader() -> None:
     cluster, _, (follower, _) = joinable()
 
     add(cluster, follower)
@@ -39,7 +39,7 @@ def test_a_follower_hands_an_operation_to_the_leader() -> None:
     assert len(settle(cluster)) == 4
 
 
-def test_a_learner_that_is_to_stay_one_is_not_promoted() -> None:
+def test_permanent_learner_is_not_promoted() -> None:
     cluster, leader, _ = joinable()
 
     name = add(cluster, leader, learner=True)
@@ -96,7 +96,7 @@ def test_a_leader_is_removed_and_another_takes_over() -> None:
     assert cluster.ask(others[0], "set", key=b"k", value=b"v")["ok"]
 
 
-def test_what_is_asked_twice_is_done_once() -> None:
+def test_repeated_membership_change_is_applied_once() -> None:
     """A tool that was killed repeats what it had begun."""
     cluster, leader, (gone, _) = joinable()
     member = new_host(cluster)
@@ -113,7 +113,7 @@ def test_what_is_asked_twice_is_done_once() -> None:
     assert counter(cluster, leader) is None
 
 
-def test_to_remove_who_is_no_member_changes_nothing() -> None:
+def test_removing_a_non_member_changes_nothing() -> None:
     """Not even the log, the first time."""
     cluster, leader, others = elected()
     for node in (others[0], leader):
@@ -243,7 +243,7 @@ def test_a_change_that_is_lost_with_its_leader_is_answered_unknown() -> None:
     assert all(len(configuration(cluster, name).members) == 3 for name in cluster.names)
 
 
-def test_nobody_is_removed_if_too_few_of_the_others_answer() -> None:
+def test_removal_is_refused_if_too_few_remaining_voters_answer() -> None:
     """The change could be committed and nothing after it."""
     cluster, leader, (dead, alive) = joinable()
     cluster.kill(dead)
@@ -270,7 +270,7 @@ def test_a_new_leader_does_not_count_a_voter_that_has_not_answered_it() -> None:
     assert reply["message"].endswith(f"there is no answer from {dead}#1")
 
 
-def test_the_last_voter_stays() -> None:
+def test_last_voter_cannot_be_removed() -> None:
     cluster, leader, _ = joinable(profile=Profile(nodes=1))
 
     reply = administer(cluster, leader, "member_remove", id=leader)
@@ -307,7 +307,7 @@ def test_a_planned_change_goes_on_under_the_next_leader() -> None:
     assert cluster.process(name).server.raft.state.configuration.is_voter("n4#2")
 
 
-def test_a_removed_node_that_was_away_is_told_and_disturbs_nobody() -> None:
+def test_node_removed_while_down_learns_of_it_and_disrupts_no_term() -> None:
     """It has the old configuration and asks; nobody hears its candidacies."""
     cluster, leader, (gone, _) = joinable()
     cluster.kill(gone)
@@ -368,7 +368,7 @@ def test_a_change_that_is_asked_for_again_changes_nothing_more(op: str, same_nam
     assert configuration(cluster, leader) == planned
 
 
-def test_a_planned_replacement_is_given_up_with_its_newcomer() -> None:
+def test_removing_the_new_node_cancels_a_planned_replacement() -> None:
     cluster, leader, (former, _) = joinable()
     successor = new_host(cluster)
     fields = {"to": successor.node_id, **endpoints(successor)}
@@ -379,7 +379,7 @@ def test_a_planned_replacement_is_given_up_with_its_newcomer() -> None:
     assert settle(cluster) == ["n1#1", "n2#1", "n3#1"]
 
 
-def test_a_snapshot_tells_a_newcomer_who_takes_part_today() -> None:
+def test_new_member_gets_the_current_configuration_from_a_snapshot() -> None:
     """Not who did when the cluster began: its settings and its log may know none of them."""
     cluster, leader, _ = joinable(profile=SNAPPY)
     first = add(cluster, leader)
@@ -397,7 +397,7 @@ def test_a_snapshot_tells_a_newcomer_who_takes_part_today() -> None:
 
 
 @pytest.mark.parametrize("delay_us", [100, 700, 1_500, 3_000, 6_000, 12_000, 60_000, 200_000])
-def test_whoever_repeats_a_change_that_was_cut_short_completes_it(delay_us: int) -> None:
+def test_retry_completes_an_interrupted_membership_change(delay_us: int) -> None:
     """The leader dies at some step, and with it the answer; asking again is always right."""
     cluster, leader, others = joinable()
     fill(cluster, leader, 5)
@@ -419,7 +419,7 @@ def test_whoever_repeats_a_change_that_was_cut_short_completes_it(delay_us: int)
     cluster.run_until(lambda: cluster.ask(gone, "status")["role"] == "removed")
 
 
-def test_what_a_removed_node_had_handed_on_is_answered_all_the_same() -> None:
+def test_request_forwarded_by_a_removed_node_is_still_answered() -> None:
     """Its client would never learn whether the write was done, and it was done by nobody."""
     cluster, leader, (gone, _) = joinable()
     late = keep_copies(

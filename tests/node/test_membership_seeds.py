@@ -26,7 +26,7 @@ MEMBERS_MAX = 6
 
 
 @pytest.mark.parametrize("seed", range(1, 1 + scaled(3)))
-def test_whatever_happens_to_the_members_no_promise_is_broken(seed: int) -> None:
+def test_invariants_hold_under_random_membership_changes_and_faults(seed: int) -> None:
     """Random membership changes meet crashes, partitions and lost disks."""
     run(seed)
 

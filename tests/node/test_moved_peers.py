@@ -14,7 +14,7 @@ from .membership import joinable
 ELSEWHERE = "tcp://127.0.0.1:7777"
 
 
-def test_silence_at_the_old_address_is_required() -> None:
+def test_peer_counts_as_moved_only_after_silence_at_its_old_address() -> None:
     peers = MovedPeers(900)
     peers.hear("n2#1", 1_000)
 
@@ -25,7 +25,7 @@ def test_silence_at_the_old_address_is_required() -> None:
     assert peers.has_moved("n2#1", ELSEWHERE, 2_100)
 
 
-def test_a_process_that_was_heard_once_long_ago_has_to_wait_again() -> None:
+def test_move_detection_restarts_after_a_gap_at_the_new_address() -> None:
     peers = MovedPeers(900)
     peers.has_moved("n2#1", ELSEWHERE, 1_000)
 
@@ -33,7 +33,7 @@ def test_a_process_that_was_heard_once_long_ago_has_to_wait_again() -> None:
     assert not peers.has_moved("n2#1", "tcp://127.0.0.1:8888", 5_800)
 
 
-def test_two_that_are_heard_for_long_are_two() -> None:
+def test_peer_heard_at_two_addresses_for_long_is_a_duplicate() -> None:
     peers = MovedPeers(900)
     for now_ms in range(1_000, 1_900, 100):
         peers.hear("n2#1", now_ms)
@@ -59,7 +59,7 @@ def from_elsewhere(cluster: SimulatedCluster, node: str, peer: str, *, for_ms: i
 
 
 @pytest.mark.parametrize("dead", [False, True])
-def test_the_leader_decides(*, dead: bool) -> None:
+def test_only_the_leader_accepts_the_new_address_of_a_peer(*, dead: bool) -> None:
     cluster, leader, (follower, other) = joinable()
     if dead:
         cluster.kill(follower)

@@ -27,7 +27,7 @@ def _pending(deadline_ms: int = 5_000, request: Any = REQUEST) -> Pending:
     return Pending(ClientOrigin(0, [b"client", b""]), request, FRAME, deadline_ms)
 
 
-def test_an_applied_entry_frees_those_who_proposed_it() -> None:
+def test_applied_entry_releases_its_pending_proposals() -> None:
     table = ProposedTable()
     pending = _pending()
     table.add(5, ProposedGroup([pending], term=2), 100)
@@ -39,7 +39,7 @@ def test_an_applied_entry_frees_those_who_proposed_it() -> None:
     assert (len(table), table.bytes, list(table.take_all())) == (0, 0, [])
 
 
-def test_an_entry_of_another_term_leaves_who_proposed_at_its_index_to_be_answered() -> None:
+def test_entry_of_another_term_at_the_same_index_leaves_the_proposal_pending() -> None:
     """A leader that was replaced can apply its successor's entry at that index.
 
     That may come in the very turn in which it learns of the successor, before it answers all that
@@ -81,7 +81,7 @@ class Requests:
 
 
 @pytest.mark.parametrize("seed", range(scaled(20)))
-def test_requests_that_were_handed_on_expire_in_the_very_millisecond(seed: int) -> None:
+def test_forwarded_requests_expire_exactly_at_their_deadline(seed: int) -> None:
     """Whichever came first, and whichever had left before."""
     requests, table = Requests(seed), ForwardedRequests(100)
     random = requests.random

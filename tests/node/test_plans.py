@@ -37,7 +37,7 @@ def changed(
     return target
 
 
-def test_a_newcomer_learns_under_the_next_incarnation() -> None:
+def test_new_node_is_a_learner_with_the_next_incarnation() -> None:
     target = changed(THREE, newcomer(4))
 
     assert target.voters == THREE.voters
@@ -46,7 +46,7 @@ def test_a_newcomer_learns_under_the_next_incarnation() -> None:
     assert plans.promotion(target, 2).voters == ("n1#1", "n2#1", "n3#1", "n4#2")
 
 
-def test_a_learner_that_stays_one_has_no_plan() -> None:
+def test_permanent_learner_has_no_promotion_plan() -> None:
     target = changed(THREE, newcomer(4), promote=False)
 
     assert plans.next_promotion(target) == 0
@@ -54,21 +54,21 @@ def test_a_learner_that_stays_one_has_no_plan() -> None:
     assert plans.promotion(later, plans.next_promotion(later)).learners == ()
 
 
-def test_with_nobody_to_wait_for_a_voter_goes_at_once() -> None:
+def test_voter_without_a_replacement_is_removed_at_once() -> None:
     target = changed(THREE, remove=("n2#1",))
 
     assert target.voters == ("n1#1", "n3#1")
     assert [one.node_id for one in target.members] == ["n1", "n3"]
 
 
-def test_a_voter_waits_for_its_successor() -> None:
+def test_replaced_voter_stays_until_its_successor_is_promoted() -> None:
     target = changed(THREE, newcomer(4), remove=("n2#1",))
 
     assert target.voters == THREE.voters
     assert plans.promotion(target, plans.next_promotion(target)).voters == ("n1#1", "n3#1", "n4#2")
 
 
-def test_who_comes_together_is_promoted_together() -> None:
+def test_learners_added_together_are_promoted_together() -> None:
     target = changed(THREE, newcomer(4), newcomer(5), remove=("n1#1", "n2#1", "n3#1"))
     number = plans.next_promotion(target)
 
@@ -90,7 +90,7 @@ def test_plans_are_carried_out_one_after_the_other() -> None:
     assert [one.node_id for one in plans.learners_of(after, plans.next_promotion(after))] == ["n5"]
 
 
-def test_a_plan_that_waits_for_nobody_is_dropped() -> None:
+def test_plan_is_dropped_when_its_learner_is_removed() -> None:
     """Else the voter would leave without the successor it was to have."""
     planned = changed(THREE, newcomer(4), remove=("n2#1",))
 
@@ -101,13 +101,13 @@ def test_a_plan_that_waits_for_nobody_is_dropped() -> None:
     assert target.incarnation_mark == 2
 
 
-def test_incarnations_are_never_given_twice() -> None:
+def test_incarnations_are_never_reused() -> None:
     gone = changed(changed(THREE, newcomer(4)), remove=("n4#2",))
 
     assert changed(gone, newcomer(4)).learners == ("n4#3",)
 
 
-def test_a_place_belongs_to_the_process_that_took_it() -> None:
+def test_incarnation_belongs_to_the_claim_that_it_was_granted_to() -> None:
     """Another life of the same node has lost what this one promised."""
     planned = changed(THREE, newcomer(4))
 
@@ -123,7 +123,7 @@ def test_a_place_belongs_to_the_process_that_took_it() -> None:
     assert (newest.claim, newest.change) == ("b", 2)
 
 
-def test_a_voter_without_its_state_is_succeeded_by_itself() -> None:
+def test_voter_without_state_is_replaced_by_its_next_incarnation() -> None:
     granted = plans.grant(THREE, request(2, "a"))
 
     assert granted is not None
@@ -148,7 +148,9 @@ def test_a_voter_without_its_state_is_succeeded_by_itself() -> None:
         ),
     ],
 )
-def test_what_makes_no_sense_is_refused(add: list[NewNode], remove: list[str], says: str) -> None:
+def test_invalid_membership_change_is_refused(
+    add: list[NewNode], remove: list[str], says: str
+) -> None:
     with pytest.raises(PlanRefused, match=says):
         plans.change(THREE, add, remove)
 

@@ -172,7 +172,7 @@ def test_locks_have_a_bounded_reserve(policy: Eviction, divisor: int) -> None:
     assert weight(cluster, leader) <= size + size // divisor // 8 + 300
 
 
-def test_every_node_has_the_alarm_until_there_is_room() -> None:
+def test_quota_alarm_is_on_every_node_until_there_is_space() -> None:
     cluster, leader, follower = filled("volatile-lru", sets(b"stays", 100))
     cluster.run_until(cluster.is_settled)
     assert has_alarm(cluster, leader)

@@ -23,7 +23,7 @@ def slow_members(cluster: SimulatedCluster, leader: str) -> list[str]:
     return [member["id"] for member in members if not member["caught_up"]]
 
 
-def test_under_load_a_node_is_ready_whenever_one_looks() -> None:
+def test_nodes_stay_ready_under_load() -> None:
     """What is on its way at that moment does not count; there always is something."""
     cluster, leader, followers = elected()
     for name in cluster.names:

@@ -7,7 +7,7 @@ from orchestrator.verification.simulation.cluster import SimulatedCluster
 from .builders import elected
 
 
-def test_a_deposed_leader_never_answers_with_what_it_has() -> None:
+def test_deposed_leader_serves_no_stale_read() -> None:
     """Its clients still reach it, and the others have gone on."""
     cluster, leader, followers = elected()
     cluster.ask(leader, "set", key=b"a", value=b"old")
@@ -49,7 +49,7 @@ def test_a_read_waits_until_the_new_leader_has_committed_its_no_op() -> None:
     assert call.reply["value"] == b"1"
 
 
-def test_reads_alone_get_their_answers_after_an_election() -> None:
+def test_reads_complete_after_an_election_without_any_write() -> None:
     """The no-op commits without any write of a client."""
     cluster, leader, followers = elected()
     cluster.ask(leader, "set", key=b"a", value=b"1")
@@ -76,7 +76,7 @@ def test_a_read_right_after_all_nodes_restarted_sees_what_was_acknowledged() -> 
 
 
 @pytest.mark.parametrize("pause_ms", [100, 1_000, 5_000, 30_000])
-def test_a_leader_that_slept_wakes_up_to_find_out_and_not_to_answer(pause_ms: int) -> None:
+def test_paused_leader_serves_no_stale_read_when_it_resumes(pause_ms: int) -> None:
     """What it was asked before and during its sleep gets no stale answer."""
     cluster, leader, followers = elected()
     cluster.ask(leader, "set", key=b"a", value=b"old")
@@ -129,7 +129,7 @@ def test_acknowledgements_of_an_older_round_do_not_release_a_newer_read() -> Non
     assert call.reply["value"] == b"new"
 
 
-def test_a_local_read_needs_nobody_and_tells_its_age() -> None:
+def test_local_read_needs_no_leader_and_reports_its_age() -> None:
     """``read: local`` is answered at once, without any leader."""
     cluster, leader, (follower, other) = elected()
     cluster.ask(leader, "set", key=b"a", value=b"1")

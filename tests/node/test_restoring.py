@@ -30,7 +30,7 @@ def is_restoring(cluster: SimulatedCluster, name: str) -> bool:
     return keeper is not None and keeper.is_restoring
 
 
-def test_the_former_state_goes_before_the_new_one_is_there(
+def test_old_state_is_freed_before_a_snapshot_is_restored(
     restoring: tuple[SimulatedCluster, str, str],
 ) -> None:
     """Both at once would be twice the memory: 900 MB at a million keys, where 600 are the bound."""
@@ -43,7 +43,7 @@ def test_the_former_state_goes_before_the_new_one_is_there(
     assert server.store.key_count == 10
 
 
-def test_a_local_read_is_refused_and_not_answered_from_nothing(
+def test_local_read_is_refused_during_a_snapshot_restore(
     restoring: tuple[SimulatedCluster, str, str],
 ) -> None:
     """`found: false` for a key that was always there would be a lie, however old a read may be."""
@@ -60,7 +60,7 @@ def test_a_local_read_is_refused_and_not_answered_from_nothing(
     assert cluster.ask(leader, "get", key=b"key-1")["found"] is True
 
 
-def test_the_revision_in_replies_does_not_fall_meanwhile(
+def test_reported_revision_does_not_decrease_during_a_snapshot_restore(
     restoring: tuple[SimulatedCluster, str, str],
 ) -> None:
     cluster, _, behind = restoring
@@ -72,7 +72,7 @@ def test_the_revision_in_replies_does_not_fall_meanwhile(
 
 
 @pytest.mark.parametrize("fields", [{}, {"at": 0}])
-def test_no_digest_of_the_empty_state_is_told_meanwhile(
+def test_hash_is_refused_during_a_snapshot_restore(
     restoring: tuple[SimulatedCluster, str, str], fields: dict[str, int]
 ) -> None:
     """Somebody who compares digests would take this node for one that went astray."""

@@ -26,7 +26,7 @@ def test_ticks_come_one_by_one() -> None:
     assert due == [1_010, 1_020, 1_030, 1_040, 1_050]
 
 
-def test_time_that_was_slept_through_is_one_tick() -> None:
+def test_process_pause_counts_as_one_tick() -> None:
     """An hour in a suspended host must not become an election."""
     clock = TickClock(10, 1_000)
     assert clock.is_late(3_601_000)
@@ -46,7 +46,7 @@ def test_a_tick_that_is_a_little_late_does_not_shift_the_others() -> None:
     assert due == [1_013, 1_020, 1_030]
 
 
-def test_a_node_that_was_held_up_hears_its_leader_before_it_counts_time() -> None:
+def test_resumed_follower_reads_heartbeats_before_it_ticks() -> None:
     """Heartbeats lie in its socket: it must not stand for election (PreVote or not)."""
     for pause_ms in (200, 1_000, 10_000):
         cluster, leader, (follower, _) = elected()
@@ -88,7 +88,7 @@ class Heap:
         return self.collector.on_tick(now_ms, idle=idle, keys=keys)
 
 
-def test_an_idle_turn_collects_what_has_come_together() -> None:
+def test_idle_turn_collects_young_garbage() -> None:
     heap = Heap()
 
     assert not heap.turn(10, idle=True, young=YOUNG_OBJECTS - 1)
@@ -98,7 +98,7 @@ def test_an_idle_turn_collects_what_has_come_together() -> None:
     assert heap.collected == [(30, 1)]
 
 
-def test_under_load_it_happens_at_last() -> None:
+def test_garbage_collection_under_load_is_forced_by_object_count_or_time() -> None:
     """By the number of objects, and by time; else garbage would fill the memory."""
     heap = Heap()
 
@@ -109,7 +109,7 @@ def test_under_load_it_happens_at_last() -> None:
     assert late == [False, False, True]
 
 
-def test_many_new_keys_are_examined_once() -> None:
+def test_many_new_keys_are_collected_once_then_exempted_from_gc() -> None:
     """Collections would else take longer the more keys there are."""
     heap = Heap()
 
@@ -120,7 +120,7 @@ def test_many_new_keys_are_examined_once() -> None:
     assert heap.collected == [(now_ms, 1) for now_ms in heap.exempted]
 
 
-def test_what_has_stayed_is_looked_at_seldom() -> None:
+def test_old_generation_is_collected_rarely() -> None:
     """It is the larger part, and takes the longest."""
     idle, busy = Heap(), Heap()
 
@@ -132,7 +132,7 @@ def test_what_has_stayed_is_looked_at_seldom() -> None:
     assert busy.collected == [(OLD_MS_MAX, 2), (2 * OLD_MS_MAX, 2)]
 
 
-def test_taking_over_stops_the_interpreters_own_collections() -> None:
+def test_control_garbage_collection_disables_automatic_gc() -> None:
     program = (
         "import gc\n"
         "from raftcache.node.runtime import control_garbage_collection\n"

@@ -44,7 +44,9 @@ def send(cluster: SimulatedCluster, node: str, request: dict[str, Any]) -> Call:
 
 
 @pytest.mark.parametrize("request_", [BATCH, MIXED, SINGLE])
-def test_a_repeated_request_is_one_entry_and_gets_the_same_answer(request_: dict[str, Any]) -> None:
+def test_repeated_request_shares_one_entry_and_gets_the_same_reply(
+    request_: dict[str, Any],
+) -> None:
     """Also through a follower, and after the first sending's time is up."""
     cluster, leader, others = ready()
     request_ = {**request_, "session": open_session(cluster, leader)}
@@ -222,7 +224,7 @@ def test_the_requests_of_hundreds_of_clients_are_decoded_once(
     assert len(decoded) == 500
 
 
-def test_a_refusal_that_may_end_is_not_remembered() -> None:
+def test_temporary_refusal_is_not_cached() -> None:
     """The window of sequence numbers was full, and has room when the request comes again."""
     cluster, leader, _ = ready()
     session = open_session(cluster, leader)

@@ -82,7 +82,7 @@ def test_a_write_whose_answer_was_lost_is_done_once() -> None:
     assert counter(cluster, others[0]) == b"1"
 
 
-def test_a_retry_that_overtakes_is_done_once() -> None:
+def test_retry_that_overtakes_the_original_is_applied_once() -> None:
     """Two sends through two nodes, both under way at once."""
     cluster, leader, others = ready()
     session = open_session(cluster, leader)
@@ -157,7 +157,7 @@ def test_a_window_of_requests_is_answered_after_a_failover() -> None:
             assert first.reply["mod_rev"] == second.reply["mod_rev"]
 
 
-def test_a_session_ends_by_itself_when_nobody_writes() -> None:
+def test_session_expires_without_client_writes() -> None:
     """At the same entry everywhere, and not before its time."""
     cluster, leader, others = ready()
     begun_ms = cluster.scheduler.now_ms
@@ -192,7 +192,7 @@ def test_a_session_that_is_kept_alive_outlives_a_paused_leader() -> None:
     assert is_alive(cluster, leader, session)
 
 
-def test_a_session_has_its_whole_time_from_a_new_leader() -> None:
+def test_new_leader_resets_sessions_to_their_full_ttl() -> None:
     """Nobody led for longer than it lives, and little was left of it before."""
     cluster, leader, others = ready()
     session = open_session(cluster, leader, 2_000)
@@ -210,7 +210,7 @@ def test_a_session_has_its_whole_time_from_a_new_leader() -> None:
 
 
 @pytest.mark.parametrize("seed", range(1, 4))
-def test_replicas_agree_on_who_is_gone_whatever_their_clocks_say(seed: int) -> None:
+def test_replicas_agree_on_expired_sessions_despite_clock_drift(seed: int) -> None:
     """Rates from a half to twice; leaders come and go."""
     profile = msgspec.structs.replace(SNAPPY, clock_rates=(500, 1_000, 2_000))
     cluster, _, _ = ready(seed, profile)
@@ -240,7 +240,7 @@ def test_replicas_agree_on_who_is_gone_whatever_their_clocks_say(seed: int) -> N
     cluster.run_until(lambda: store.session_count == 0)
 
 
-def test_keepalives_that_come_together_share_an_entry() -> None:
+def test_concurrent_keepalives_share_an_entry() -> None:
     """A thousand idle clients must not cost a thousand entries of the log."""
     cluster, leader, _ = ready()
     sessions = [open_session(cluster, leader) for _ in range(5)]
@@ -257,7 +257,7 @@ def test_keepalives_that_come_together_share_an_entry() -> None:
     assert cluster.process(leader).server.raft.state.log.last_index - before <= 20
 
 
-def test_sessions_wait_for_the_last_node_that_does_not_know_them() -> None:
+def test_sessions_are_unsupported_until_every_node_is_upgraded() -> None:
     """Refused by name until then, and nothing of them in the log."""
     cluster = SimulatedCluster(1).up()
     cluster.process("n1").server.maintenance.versions.own = VERSION - 1
@@ -282,7 +282,7 @@ def test_sessions_wait_for_the_last_node_that_does_not_know_them() -> None:
     assert open_session(cluster, "n1") == 1
 
 
-def test_status_tells_how_many_sessions_there_are() -> None:
+def test_status_reports_the_session_count() -> None:
     """On every node: the table is replicated."""
     cluster, leader, others = ready()
     open_session(cluster, leader)
@@ -297,7 +297,7 @@ def test_status_tells_how_many_sessions_there_are() -> None:
 
 
 @pytest.mark.parametrize("seed", range(1, 7))
-def test_a_bound_key_goes_with_its_session_whoever_dies_then(seed: int) -> None:
+def test_bound_key_is_deleted_with_its_session_despite_node_crashes(seed: int) -> None:
     """The leader dies around the end of a session, at another moment each time."""
     cluster, leader, others = ready(seed)
     session = open_session(cluster, others[0], 300)

@@ -39,7 +39,7 @@ def touches(cluster: SimulatedCluster, node: str) -> list[list[Touch]]:
 
 @pytest.mark.parametrize("who", ["leader", "follower"])
 @pytest.mark.parametrize("how", ["get", "local", "batch", "txn"])
-def test_a_key_that_is_read_lives_on_and_one_that_is_not_goes(who: str, how: str) -> None:
+def test_sliding_key_is_extended_by_reads_and_expires_when_idle(who: str, how: str) -> None:
     """Wherever it is read, and in whichever way."""
     cluster, leader, others = ready()
     node = leader if who == "leader" else others[0]
@@ -64,7 +64,7 @@ def test_a_key_that_is_read_lives_on_and_one_that_is_not_goes(who: str, how: str
     assert cluster.ask(node, "get", key=b"read")["found"] is False
 
 
-def test_it_goes_at_most_a_tenth_early_counted_from_the_last_read() -> None:
+def test_sliding_key_expires_at_most_a_tenth_of_its_ttl_early() -> None:
     """However reads and touches fall: with each read, nine tenths of its time are its own."""
     cluster, leader, _ = ready()
     put(cluster, leader, b"a")
@@ -79,7 +79,7 @@ def test_it_goes_at_most_a_tenth_early_counted_from_the_last_read() -> None:
 
 
 @pytest.mark.parametrize("who", ["leader", "follower"])
-def test_a_key_that_is_read_all_the_time_costs_ten_entries_in_its_time(who: str) -> None:
+def test_constantly_read_sliding_key_costs_ten_entries_per_ttl(who: str) -> None:
     """Reads must stay reads, not become writes."""
     cluster, leader, others = ready()
     node = leader if who == "leader" else others[0]
@@ -92,7 +92,7 @@ def test_a_key_that_is_read_all_the_time_costs_ten_entries_in_its_time(who: str)
     assert 10 <= len(touches(cluster, leader)) <= 21
 
 
-def test_many_keys_that_are_read_together_share_their_entries() -> None:
+def test_touches_of_many_sliding_keys_share_entries() -> None:
     cluster, leader, _ = ready()
     keys = [b"%04d" % number for number in range(900)]
     put(cluster, leader, *keys)
@@ -110,7 +110,7 @@ def test_many_keys_that_are_read_together_share_their_entries() -> None:
 
 
 @pytest.mark.parametrize("who", ["leader", "follower"])
-def test_more_keys_than_one_entry_tells_of_live_on_while_they_are_read(
+def test_sliding_keys_beyond_the_touch_limit_of_one_entry_are_extended(
     who: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Some wait for the next entry, and of some it is forgotten when they were told."""
@@ -130,7 +130,7 @@ def test_more_keys_than_one_entry_tells_of_live_on_while_they_are_read(
     assert {len(entry) for entry in touches(cluster, leader)} <= {1, 2}
 
 
-def test_a_new_leader_goes_on_with_what_followers_tell() -> None:
+def test_new_leader_extends_sliding_keys_from_follower_read_reports() -> None:
     """No node has to remember anything for that."""
     cluster, leader, others = ready()
     put(cluster, leader, b"a")
@@ -142,7 +142,7 @@ def test_a_new_leader_goes_on_with_what_followers_tell() -> None:
         assert cluster.ask(others[1], "get", key=b"a")["found"]
 
 
-def test_what_is_told_and_lost_is_told_again() -> None:
+def test_lost_read_report_of_a_follower_is_sent_again() -> None:
     """A frame may get lost; the next tenth of the time has the next one."""
     cluster, leader, others = ready()
     put(cluster, leader, b"a")

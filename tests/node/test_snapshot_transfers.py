@@ -28,7 +28,7 @@ def caught_up(cluster: SimulatedCluster) -> None:
     assert len(set(cluster.digests().values())) == 1
 
 
-def test_a_transfer_goes_on_where_it_was_after_a_loss() -> None:
+def test_snapshot_transfer_resumes_after_a_lost_chunk() -> None:
     """Each loss costs a window at most, never a new beginning."""
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     size = snapshot_size(cluster, leader)
@@ -48,7 +48,7 @@ def test_a_transfer_goes_on_where_it_was_after_a_loss() -> None:
     assert size < cluster.bulk_bytes[leader, behind] <= size + 4 * WINDOW_BYTES
 
 
-def test_a_link_that_is_cut_in_the_middle_costs_no_new_beginning() -> None:
+def test_snapshot_transfer_resumes_after_a_partition() -> None:
     """The receiver keeps what it has, and so does the sender, through many election timeouts."""
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     size = snapshot_size(cluster, leader)
@@ -64,7 +64,7 @@ def test_a_link_that_is_cut_in_the_middle_costs_no_new_beginning() -> None:
     assert cluster.bulk_bytes[leader, behind] <= size + 2 * WINDOW_BYTES
 
 
-def test_a_new_leader_goes_on_with_a_snapshot_of_its_own() -> None:
+def test_new_leader_restarts_the_transfer_with_its_own_snapshot() -> None:
     """Two nodes' files are not mixed, whatever their positions."""
     cluster, leader, other, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     size = snapshot_size(cluster, leader)
@@ -81,7 +81,7 @@ def test_a_new_leader_goes_on_with_a_snapshot_of_its_own() -> None:
 
 
 @pytest.mark.parametrize("point", ["disk sync", "disk rename", "job done"])
-def test_a_receiver_that_dies_with_all_of_it_gets_it_again(point: str) -> None:
+def test_snapshot_is_resent_if_the_receiver_crashes_before_installing_it(point: str) -> None:
     """It has acknowledged the last byte, and has nothing: the sender must not wait for ever."""
     cluster, leader, _, behind = left_behind()
     process = cluster.start(behind)
@@ -102,7 +102,7 @@ def test_a_receiver_that_dies_with_all_of_it_gets_it_again(point: str) -> None:
 
 
 @pytest.mark.parametrize("call", ["create", "write", "sync", "rename"])
-def test_a_receiver_whose_disk_refuses_gets_it_again(call: str) -> None:
+def test_snapshot_is_resent_after_a_disk_error_on_the_receiver(call: str) -> None:
     """Many chunks wait behind the one that fails, and none of them ends the node."""
     cluster, _, _, behind = left_behind(profile=SMALL_CHUNKS)
     process = cluster.start(behind)
@@ -116,7 +116,7 @@ def test_a_receiver_whose_disk_refuses_gets_it_again(call: str) -> None:
 
 
 @pytest.mark.parametrize("call", ["create", "write", "sync", "rename"])
-def test_a_snapshot_that_the_disk_refuses_costs_nothing_but_itself(call: str) -> None:
+def test_failed_snapshot_write_does_not_affect_the_next_snapshot(call: str) -> None:
     """Slices wait behind the one that fails; the log stays, and the next attempt works."""
     profile = msgspec.structs.replace(SNAPPY, slice_bytes=70_000, snapshot_log_bytes=500_000)
     cluster, leader, _ = elected(profile=profile)
@@ -138,7 +138,7 @@ def test_a_snapshot_that_the_disk_refuses_costs_nothing_but_itself(call: str) ->
     caught_up(cluster)
 
 
-def test_a_full_disk_is_left_alone_for_a_while() -> None:
+def test_snapshot_retries_back_off_on_a_full_disk() -> None:
     """Failing over and over would keep it busy; for a follower in need, once in a second."""
     cluster, leader, _, behind = left_behind()
     cluster.hosts[leader].disk.fail("create", errno.ENOSPC, path="snapshot-next", times=1_000)
@@ -174,7 +174,7 @@ def test_a_leader_whose_newest_snapshot_is_damaged_takes_another(seed: int) -> N
     assert not any("snapshot" in path for path in disk.open_handles)
 
 
-def test_a_snapshot_that_was_cut_short_is_found_out_while_it_is_read() -> None:
+def test_truncated_snapshot_is_detected_while_it_is_sent() -> None:
     """Not sent for ever in pieces of nothing."""
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     host = cluster.hosts[leader]
@@ -192,7 +192,7 @@ def test_a_snapshot_that_was_cut_short_is_found_out_while_it_is_read() -> None:
     assert cluster.bulk_bytes[leader, behind] < 4 * size
 
 
-def test_a_snapshot_that_is_replaced_while_it_is_sent_is_no_damage() -> None:
+def test_snapshot_replaced_during_a_transfer_is_not_reported_as_damaged() -> None:
     """A slow receiver keeps the file that it began with."""
     profile = msgspec.structs.replace(SMALL_CHUNKS, snapshots_kept=1)
     cluster, leader, _, behind = left_behind(profile=profile, writes=80)
@@ -239,7 +239,7 @@ def test_installs_leave_no_file_open() -> None:
         fill(cluster, leader, 40)
 
 
-def test_what_is_not_needed_any_more_is_not_kept_half_received() -> None:
+def test_no_partial_snapshot_file_remains_after_catch_up() -> None:
     """Appends have brought it here meanwhile: the space is freed."""
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     size = snapshot_size(cluster, leader)
@@ -278,7 +278,7 @@ def test_a_lost_chunk_is_sent_again_without_waiting_for_silence() -> None:
     assert max(pauses) < QUIET_TICKS_MAX * cluster.profile.tick_ms
 
 
-def test_a_transfer_that_outlasts_what_is_held_of_the_log_is_the_last_one() -> None:
+def test_slow_transfer_under_writes_needs_only_one_snapshot() -> None:
     """As long as no more is written meanwhile than it holds; else it would never end."""
     profile = msgspec.structs.replace(
         SMALL_CHUNKS, chunk_bytes=512, job_us=(5_000, 15_000), held_bytes=2_000

@@ -270,7 +270,7 @@ def test_a_follower_that_is_down_costs_its_leader_bounded_memory_and_disk() -> N
     assert cluster.published[followers[0], "snapshot_installed"] >= 1
 
 
-def test_a_receiver_that_stands_still_does_not_keep_its_leader_from_snapshots() -> None:
+def test_stalled_receiver_does_not_block_snapshots_on_the_leader() -> None:
     """Nor from freeing its log, once what is held for the receiver is too much."""
     profile = msgspec.structs.replace(SNAPPY, held_bytes=2_000)
     cluster, leader, _, behind = left_behind(profile=profile)
@@ -287,7 +287,7 @@ def test_a_receiver_that_stands_still_does_not_keep_its_leader_from_snapshots() 
     caught_up(cluster)
 
 
-def test_whoever_waits_for_what_is_compacted_away_is_answered() -> None:
+def test_hash_request_for_a_compacted_index_is_answered() -> None:
     """Digests of the past, and one that comes with the snapshot that is installed."""
     cluster, leader, _, behind = left_behind(profile=SLOW_FILES)
     base = base_index(cluster, leader)
@@ -349,7 +349,7 @@ def asks_for_votes(frame: PeerFrame) -> bool:
     return any(type(message).__name__ in ("PreVote", "RequestVote") for message in frame.messages)
 
 
-def test_a_snapshot_under_way_gives_way_to_one_that_a_leader_sends() -> None:
+def test_local_snapshot_in_progress_yields_to_one_from_the_leader() -> None:
     """It reads a state that is about to be replaced; whoever waits for it is told."""
     cluster, leader, (_, behind) = elected(profile=SNAPPY)
     fill(cluster, leader, 5)

@@ -66,7 +66,9 @@ def incr_frame() -> bytes:
         ),
     ],
 )
-def test_a_stranger_is_counted_and_not_heard(frame: PeerFrame, counted: str) -> None:
+def test_frame_from_an_unknown_sender_is_counted_and_dropped(
+    frame: PeerFrame, counted: str
+) -> None:
     """Its term is not adopted, it gets no vote, and nothing is executed for it."""
     cluster, _, _ = elected()
     term = cluster.process("n1").server.raft.current_term
@@ -96,7 +98,7 @@ def test_a_stranger_is_counted_and_not_heard(frame: PeerFrame, counted: str) -> 
     ],
     ids=lambda data: data[:12].hex() or "empty",
 )
-def test_bytes_that_are_no_frame_change_nothing(data: bytes) -> None:
+def test_malformed_peer_frame_changes_nothing(data: bytes) -> None:
     """A client's request on the peers' port, half a frame, an absurd length."""
     cluster, leader, _ = elected()
 
@@ -126,7 +128,7 @@ def entry(index: int, term: int = 1) -> Entry:
     ],
     ids=["a gap before", "a gap", "terms fall", "a term to come", "before the log", "-5", "2**64"],
 )
-def test_a_message_that_no_leader_can_mean_does_not_end_a_node(message: Message) -> None:
+def test_invalid_raft_message_does_not_crash_the_node(message: Message) -> None:
     """Bytes from the wire are judged, never asserted on."""
     cluster = SimulatedCluster(1).up()
     process = cluster.process("n1")
@@ -171,7 +173,7 @@ def test_messages_of_older_terms_change_nothing() -> None:
     assert len(set(cluster.digests().values())) == 1
 
 
-def test_every_frame_twice_changes_nothing() -> None:
+def test_duplicated_frames_change_nothing() -> None:
     """Answers, votes, entries and requests alike."""
     cluster, _, _ = elected()
     cluster.network.profile = msgspec.structs.replace(
@@ -182,7 +184,7 @@ def test_every_frame_twice_changes_nothing() -> None:
         assert cluster.ask(cluster.names[number % 3], "incr", key=b"hits")["value"] == number + 1
 
 
-def test_an_answer_that_nobody_waits_for_is_dropped() -> None:
+def test_unexpected_forwarded_reply_is_dropped() -> None:
     cluster, _, (follower, other) = elected()
     frame = PeerFrame(CLUSTER_ID, f"{other}#1", f"{follower}#1", [], [], [Answer(7, b"\x80")])
 
@@ -193,7 +195,7 @@ def test_an_answer_that_nobody_waits_for_is_dropped() -> None:
 
 
 @pytest.mark.parametrize("op", ["status", "ping", "snapshot", "hash"])
-def test_only_what_needs_the_leader_is_taken_from_another_node(op: str) -> None:
+def test_peer_may_forward_only_operations_that_need_the_leader(op: str) -> None:
     """Administration least of all: its own socket is its authentication."""
     cluster, leader, (follower, _) = elected()
     request = msgspec.msgpack.encode({"op": op})

@@ -49,7 +49,7 @@ def test_the_larger_a_snapshot_the_more_log_comes_before_the_next() -> None:
     assert 1 <= cluster.published[leader, "snapshot_started"] - before <= 3
 
 
-def test_what_a_tick_did_not_use_is_lost() -> None:
+def test_unused_throttle_budget_does_not_carry_over() -> None:
     """Else idle ticks would bring a burst."""
     pace = SnapshotThrottle(100)
     for _ in range(5):

@@ -45,7 +45,7 @@ def ask_in_json(cluster: SimulatedCluster, node: str, request: dict[str, Any]) -
 
 
 @pytest.mark.parametrize("who", ["leader", "follower"])
-def test_any_node_takes_them_in_either_encoding(who: str) -> None:
+def test_every_node_accepts_transactions_in_both_encodings(who: str) -> None:
     """One that does not lead hands them on, once."""
     cluster, leader, others = ready()
     node = leader if who == "leader" else others[0]
@@ -72,7 +72,7 @@ def test_any_node_takes_them_in_either_encoding(who: str) -> None:
     assert [item["key"] for item in left["items"]] == [b"n", b"z"]
 
 
-def test_a_fence_is_looked_at_where_the_write_is_done() -> None:
+def test_fence_is_checked_at_apply_time() -> None:
     """And not where it is proposed: what comes just before it in the log may take the lock away."""
     cluster, leader, _ = ready()
     cluster.ask(leader, "set", key=b"lock", value=b"me")
@@ -90,7 +90,7 @@ def test_a_fence_is_looked_at_where_the_write_is_done() -> None:
 
 
 @pytest.mark.parametrize("newer", NEWER, ids=[str(number) for number in range(len(NEWER))])
-def test_a_member_that_does_not_know_them_holds_them_back(newer: dict[str, Any]) -> None:
+def test_transactions_are_unsupported_until_every_member_is_upgraded(newer: dict[str, Any]) -> None:
     """They are refused by name, and what is older goes on."""
     cluster = SimulatedCluster(1).up()
     cluster.process("n1").server.maintenance.versions.own = 2

@@ -12,7 +12,7 @@ from .builders import elected, left_behind, lose
 
 
 @pytest.mark.parametrize("chosen", [True, False])
-def test_the_answer_comes_when_the_successor_leads(*, chosen: bool) -> None:
+def test_transfer_is_answered_when_the_successor_leads(*, chosen: bool) -> None:
     """Who leads, and in which term, is in it (thesis §3.10)."""
     cluster, leader, followers = elected()
     term = cluster.process(leader).server.raft.current_term
@@ -26,7 +26,7 @@ def test_the_answer_comes_when_the_successor_leads(*, chosen: bool) -> None:
     assert reply["term"] == term + 1
 
 
-def test_the_leadership_goes_round_again_and_again() -> None:
+def test_leadership_can_be_transferred_repeatedly() -> None:
     """Also back to who had it before, and after a transfer that failed."""
     cluster, leader, followers = elected()
     for target in (*followers, leader, *followers, leader):
@@ -89,7 +89,7 @@ def test_a_target_that_needs_a_snapshot_is_refused() -> None:
     assert "lacks the last" in reply["message"]
 
 
-def test_without_anybody_to_take_over_it_is_refused() -> None:
+def test_transfer_is_refused_if_no_other_voter_is_connected() -> None:
     cluster, leader, followers = elected()
     for name in followers:
         cluster.kill(name)
@@ -114,7 +114,7 @@ def test_a_second_transfer_is_refused_while_one_is_under_way() -> None:
     assert cluster.ask(leader, "leader_transfer", admin=True, to=other)["ok"]
 
 
-def test_whether_a_target_that_was_told_to_campaign_does_is_unknown() -> None:
+def test_transfer_outcome_is_unknown_if_timeout_now_is_lost() -> None:
     """The word may be lost, or only late; who asked must not take it for a no."""
     cluster, leader, (target, _) = elected()
     call = cluster.request(leader, "leader_transfer", admin=True, to=target)
@@ -131,7 +131,7 @@ def says_timeout_now(frame: PeerFrame) -> bool:
     return any(isinstance(one, TimeoutNow) for one in frame.messages)
 
 
-def test_a_leader_that_loses_its_office_during_a_transfer_says_what_it_knows() -> None:
+def test_leader_cut_off_during_a_transfer_reports_timeout_or_conflict() -> None:
     """Cut off, it can't tell who leads; its time is up, and the outcome unknown."""
     cluster, leader, (target, _) = elected()
     call = cluster.request(leader, "leader_transfer", admin=True, to=target, timeout_ms=700)
@@ -143,7 +143,7 @@ def test_a_leader_that_loses_its_office_during_a_transfer_says_what_it_knows() -
     assert call.outcome in ("timeout/unknown", "conflict/no")
 
 
-def test_another_successor_than_the_chosen_one_is_told_as_such() -> None:
+def test_transfer_won_by_another_node_reports_a_conflict() -> None:
     """The office has changed hands, and not as was asked: `applied` says yes."""
     cluster, leader, (target, other) = elected()
     cluster.process(target).writer.paused = True
@@ -167,7 +167,7 @@ def test_another_successor_than_the_chosen_one_is_told_as_such() -> None:
 
 @pytest.mark.parametrize("asked", ["the successor", "a bystander"])
 @pytest.mark.parametrize("json", [True, False])
-def test_any_node_hands_it_on_and_tells_how_it_has_ended(asked: str, *, json: bool) -> None:
+def test_follower_forwards_a_transfer_and_returns_its_result(asked: str, *, json: bool) -> None:
     """The one who led says so, though it leads no more."""
     cluster, leader, (successor, bystander) = elected()
     node = successor if asked == "the successor" else bystander
@@ -182,7 +182,7 @@ def test_any_node_hands_it_on_and_tells_how_it_has_ended(asked: str, *, json: bo
     assert cluster.process(node).server.router.is_idle
 
 
-def test_if_the_leader_dies_meanwhile_nobody_knows_whether_it_was_its_doing() -> None:
+def test_transfer_outcome_is_unknown_if_the_leader_dies() -> None:
     """Whoever handed it on has the leader's answer to give, or none."""
     cluster, leader, (target, other) = elected()
     lose(cluster, lambda source, _to, frame: source == leader and says_timeout_now(frame))

@@ -16,7 +16,7 @@ def test_the_longest_turn_is_in_the_status() -> None:
     assert cluster.ask(leader, "status")["longest_turn_ms"] == 12.3
 
 
-def test_a_slow_turn_is_told_when_it_is_over() -> None:
+def test_slow_turn_publishes_an_event() -> None:
     cluster, leader, _ = elected()
     server = cluster.process(leader).server
     told: list[tuple[str, dict[str, object]]] = []

@@ -83,12 +83,12 @@ KNOWN = {"n2#1": "tcp://127.0.0.1:7502", "n3#1": "tcp://127.0.0.1:7503"}
 ELSEWHERE = "tcp://127.0.0.1:7777"
 
 
-def test_who_is_newer_than_all_that_is_known_is_answered_where_it_says() -> None:
+def test_node_connects_to_the_reply_address_of_a_newer_incarnation() -> None:
     assert heard(frame_of("n4#2", ELSEWHERE))[1] == {**KNOWN, "n4#2": ELSEWHERE}
 
 
 @pytest.mark.parametrize("source", ["n1#1", "n2#1", "n2#0", "n9#1", "n9", ""])
-def test_nobody_else_makes_a_node_connect_to_where_it_says(source: str) -> None:
+def test_reply_address_of_any_other_sender_is_ignored(source: str) -> None:
     """A member listens where the configuration says; a stranger, or itself, nowhere."""
     assert heard(frame_of(source, ELSEWHERE))[1] == KNOWN
 
@@ -104,7 +104,7 @@ def test_nobody_else_makes_a_node_connect_to_where_it_says(source: str) -> None:
         "\0",
     ],
 )
-def test_what_is_no_endpoint_is_counted_and_not_connected_to(reply_to: str) -> None:
+def test_invalid_reply_address_is_counted_as_malformed(reply_to: str) -> None:
     """It comes from the wire."""
     server, endpoints = heard(frame_of("n4#2", reply_to))
 
@@ -112,7 +112,7 @@ def test_what_is_no_endpoint_is_counted_and_not_connected_to(reply_to: str) -> N
     assert server.dropped == {"malformed": 1}
 
 
-def test_those_who_are_answered_where_they_say_are_bounded() -> None:
+def test_connections_to_unknown_senders_are_bounded() -> None:
     """Each is a connection."""
     frames = [frame_of(f"n4#{number + 2}", ELSEWHERE) for number in range(CALLERS_MAX + 5)]
 
@@ -122,7 +122,7 @@ def test_those_who_are_answered_where_they_say_are_bounded() -> None:
     assert server.dropped == {"stranger": 5}
 
 
-def test_who_went_silent_is_forgotten() -> None:
+def test_silent_unknown_sender_is_forgotten() -> None:
     """And found again where it is by then."""
     cluster, _, _ = joinable()
     process = cluster.process("n1")

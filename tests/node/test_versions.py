@@ -37,14 +37,14 @@ def stamps(cluster: SimulatedCluster, name: str) -> list[int | None]:
     return [stamp_of(entry.data) for entry in entries if entry.kind is EntryKind.COMMANDS]
 
 
-def test_a_cluster_goes_on_to_what_all_members_know() -> None:
+def test_cluster_upgrades_to_the_version_that_all_members_support() -> None:
     cluster, _, _ = elected()
 
     cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
 
 
 @pytest.mark.parametrize("old", ["n1", "n2"])
-def test_a_member_with_an_old_release_holds_the_cluster_back(old: str) -> None:
+def test_member_with_an_old_release_blocks_the_version_upgrade(old: str) -> None:
     """In a mixed cluster nothing is proposed that it could not read."""
     cluster = SimulatedCluster(1).up()
     cluster.process(old).server.maintenance.versions.own = 1
@@ -68,7 +68,7 @@ def test_a_member_with_an_old_release_holds_the_cluster_back(old: str) -> None:
     assert cluster.ask(old, **TTL)["ok"]
 
 
-def test_a_member_that_never_spoke_holds_the_cluster_back() -> None:
+def test_member_that_never_answered_blocks_the_version_upgrade() -> None:
     cluster = SimulatedCluster(1)
     cluster.start("n1")
     cluster.start("n2")
@@ -82,7 +82,7 @@ def test_a_member_that_never_spoke_holds_the_cluster_back() -> None:
     assert cluster.ask("n3", **TTL)["ok"]
 
 
-def test_a_version_that_was_raised_stays_so() -> None:
+def test_cluster_version_never_decreases() -> None:
     """Over leaders and restarts, whoever of the members is away."""
     cluster, leader, _ = elected()
     cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
@@ -118,7 +118,7 @@ def write_past(cluster: SimulatedCluster, node: str, entries: int) -> None:
 
 
 @pytest.mark.parametrize("who", ["leader", "follower"])
-def test_a_node_whose_state_went_astray_stops(who: str) -> None:
+def test_node_with_diverged_state_stops(who: str) -> None:
     """By what most nodes have, so that it may be the leader itself."""
     cluster, leader, others = elected()
     astray = leader if who == "leader" else others[0]
@@ -155,7 +155,7 @@ def test_states_that_are_equal_raise_no_alarm_and_cost_few_entries() -> None:
     assert cluster.ask(leader, "status")["alarms"] == []
 
 
-def test_states_of_which_no_two_are_equal_are_told_of() -> None:
+def test_divergence_without_a_majority_raises_an_alarm() -> None:
     """Nobody can say who is right then, so nobody stops; people must know."""
     cluster, leader, others = elected()
     cluster.checks.enabled = False
@@ -180,7 +180,7 @@ def test_states_of_which_no_two_are_equal_are_told_of() -> None:
         (UnknownContents("run the release that wrote it"), main.EXIT_REFUSED, "that wrote it"),
     ],
 )
-def test_a_process_that_must_not_go_on_says_what_to_do(
+def test_fatal_error_logs_advice_and_exits_with_a_no_restart_code(
     error: Exception,
     code: int,
     advice: str,

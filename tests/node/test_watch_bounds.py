@@ -17,7 +17,7 @@ pack = msgspec.msgpack.encode
 POLL = pack({"op": "watch", "key": b"a", "from_rev": 1, "wait_ms": 60_000})
 
 
-def test_what_the_history_no_longer_has_is_compacted_and_never_silence() -> None:
+def test_watch_from_before_the_history_fails_with_compacted() -> None:
     """At any node, also one that has it from a snapshot."""
     cluster, leader, _ = raised()
     ops = [{"op": "set", "key": b"k%d" % (number % 7), "value": b""} for number in range(1_000)]
@@ -34,7 +34,7 @@ def test_what_the_history_no_longer_has_is_compacted_and_never_silence() -> None
 
 
 @pytest.mark.slow
-def test_a_watch_that_waits_is_told_of_more_than_the_history_keeps() -> None:
+def test_waiting_watch_receives_more_events_than_the_history_keeps() -> None:
     """One entry may replace more bytes than that; only what happened *before* is forgotten."""
     cluster, leader, _ = raised()
     large = [{"op": "set", "key": b"k%d" % number, "value": b"x" * 999_000} for number in range(3)]
@@ -71,7 +71,7 @@ def test_a_watch_ends_exactly_at_its_deadline() -> None:
     assert not call.done, "the cluster's own clock is far from it"
 
 
-def test_one_client_can_not_take_the_room_of_all(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_watches_per_connection_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watches, "WATCHES_OF_CLIENT_MAX", 2)
     cluster, leader, _ = raised()
     server = cluster.process(leader).server
@@ -88,7 +88,7 @@ def test_one_client_can_not_take_the_room_of_all(monkeypatch: pytest.MonkeyPatch
     assert len(at(cluster, leader)) == 3
 
 
-def test_the_watches_of_a_client_that_is_gone_are_let_go() -> None:
+def test_watches_of_a_disconnected_client_are_released() -> None:
     """Of it alone; and what was about it leaves no trace."""
     cluster, leader, _ = raised()
     server = cluster.process(leader).server
@@ -124,7 +124,9 @@ def test_more_watches_than_a_node_holds_are_overloaded(monkeypatch: pytest.Monke
     let_wait(cluster, leader, key=b"a")
 
 
-def test_those_who_get_no_turn_are_told_in_the_next_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_watches_over_the_turn_budget_are_answered_in_later_turns(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """However many watch one key, a turn stays short; and nobody is forgotten."""
     monkeypatch.setattr(watches, "TURN_COST_MAX", 30)
     cluster, leader, _ = raised()
@@ -143,7 +145,7 @@ def test_those_who_get_no_turn_are_told_in_the_next_ones(monkeypatch: pytest.Mon
     assert is_empty(at(cluster, leader))
 
 
-def test_a_turn_tells_only_a_few(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_watches_answered_per_turn_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     """However many wait: else heartbeats would wait for them."""
     monkeypatch.setattr(watches, "TURN_COST_MAX", 30)
     cluster, leader, _ = raised()

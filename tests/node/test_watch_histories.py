@@ -107,7 +107,7 @@ def test_a_previous_value_larger_than_the_history_reaches_its_watcher():
     assert len(event["prev"]) == 10 * HISTORY_BYTES
 
 
-def test_busy_keys_give_up_memory_before_quiet_ones():
+def test_histories_of_busy_keys_are_trimmed_before_quiet_ones():
     cluster, leader, node = small_history()
     poll(cluster, node, key=b"own")
     write(cluster, leader, b"own", b"1", b"2")

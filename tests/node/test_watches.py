@@ -14,7 +14,7 @@ from .builders import SNAPPY, elected, fill, left_behind
 from .watching import Told, at, follow, is_empty, let_wait, raised, told, versions
 
 
-def test_a_watch_is_told_of_a_change_by_the_node_that_it_reached() -> None:
+def test_every_node_serves_watch_events_itself() -> None:
     cluster, leader, followers = raised()
     calls = [let_wait(cluster, node, key=b"a") for node in cluster.names]
 
@@ -28,7 +28,7 @@ def test_a_watch_is_told_of_a_change_by_the_node_that_it_reached() -> None:
     assert all(call.reply["store_rev"] >= 2 for call in calls)
 
 
-def test_all_kinds_of_change_are_told_with_what_was_there_before() -> None:
+def test_events_of_all_kinds_include_the_previous_value() -> None:
     cluster, leader, _ = raised()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     cluster.ask(leader, "set", key=b"a", value=b"2", ttl_ms=50)
@@ -81,7 +81,7 @@ def marked(reply: dict[str, Any]) -> list[tuple[int, bytes, bool]]:
     return [(event["rev"], event["key"], event["is_last"]) for event in reply["events"]]
 
 
-def test_what_comes_in_one_turn_is_one_answer() -> None:
+def test_events_of_one_turn_share_one_reply() -> None:
     cluster, leader, _ = raised()
     call = let_wait(cluster, leader, prefix=b"a")
 
@@ -95,7 +95,7 @@ def test_what_comes_in_one_turn_is_one_answer() -> None:
     assert told(call.reply) == wanted
 
 
-def test_prefixes_of_any_length_are_told_apart() -> None:
+def test_watches_match_prefixes_of_any_length() -> None:
     cluster, leader, _ = raised()
     prefixes = [b"", b"a", b"ab", b"abc", b"b", b"\xff", b"\xff\xff"]
     calls = {prefix: let_wait(cluster, leader, prefix=prefix) for prefix in prefixes}
@@ -113,7 +113,7 @@ def test_prefixes_of_any_length_are_told_apart() -> None:
     }
 
 
-def test_a_watch_on_a_revision_yet_to_come_is_told_nothing_older() -> None:
+def test_watch_from_a_future_revision_gets_no_older_events() -> None:
     """It has skipped these on purpose."""
     cluster, leader, _ = raised()
     cluster.ask(leader, "set", key=b"a", value=b"1")
@@ -152,7 +152,7 @@ def test_a_watch_that_moves_to_a_node_that_is_behind_waits_there() -> None:
 
 
 @pytest.mark.parametrize("seed", range(1, 5))
-def test_who_goes_from_node_to_node_over_failovers_has_no_gap_and_nothing_twice(seed: int) -> None:
+def test_watch_across_nodes_and_failovers_has_no_gaps_or_duplicates(seed: int) -> None:
     """Its next node may lead, follow, be cut off or just be back."""
     cluster, _, _ = elected(seed)
     cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
@@ -191,7 +191,7 @@ def _another(cluster: SimulatedCluster, than: str) -> str:
     return next(name for name in cluster.names if name != than)
 
 
-def test_now_is_not_what_a_deposed_leader_takes_for_it() -> None:
+def test_watch_from_now_on_a_deposed_leader_skips_acknowledged_writes() -> None:
     """A watch from now on begins behind every write that was acknowledged before."""
     cluster, deposed, _ = raised()
     cluster.isolate(deposed)
@@ -210,7 +210,7 @@ def test_now_is_not_what_a_deposed_leader_takes_for_it() -> None:
     assert [event[3] for event in told(call.reply)] == [b"after"]
 
 
-def test_without_a_leader_a_watch_from_a_revision_on_is_served_and_one_from_now_waits() -> None:
+def test_without_a_leader_only_watches_from_a_revision_or_local_are_served() -> None:
     cluster, leader, (cut_off, _) = raised()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     cluster.run_ms(500)
@@ -224,7 +224,7 @@ def test_without_a_leader_a_watch_from_a_revision_on_is_served_and_one_from_now_
     assert (refused["error"], refused["applied"]) == ("no_leader", "no")
 
 
-def test_a_watch_ends_when_its_time_is_up_and_says_where_to_go_on() -> None:
+def test_timed_out_watch_returns_the_next_revision() -> None:
     """Nothing is left of it, so a client that is gone costs no more than that."""
     cluster, leader, _ = raised()
     cluster.ask(leader, "set", key=b"a", value=b"1")
@@ -246,7 +246,7 @@ def wait_for(cluster: SimulatedCluster, *calls: Call) -> None:
     cluster.run_until(lambda: all(call.done for call in calls))
 
 
-def test_what_an_answer_without_events_says_of_progress_is_true() -> None:
+def test_next_revision_of_an_empty_reply_skips_no_events() -> None:
     """Of what lies before the revision that it names, nothing comes later."""
     cluster, leader, (follower, _) = raised()
     wanted: list[int] = []
@@ -268,7 +268,7 @@ def test_what_an_answer_without_events_says_of_progress_is_true() -> None:
     assert empty > 10, "time and again nothing of it had happened, and something else had"
 
 
-def test_a_node_that_stops_sends_its_watches_on_with_the_revision_to_go_on_from() -> None:
+def test_stopping_node_ends_its_watches_with_the_next_revision() -> None:
     cluster, leader, (stopping, _) = raised()
     cluster.ask(leader, "set", key=b"b", value=b"1")
     cluster.run_ms(500)
@@ -284,7 +284,7 @@ def test_a_node_that_stops_sends_its_watches_on_with_the_revision_to_go_on_from(
     assert [call.reply["next_rev"] for call in (waits, ahead)] == [2, 9]
 
 
-def test_a_node_that_takes_over_a_snapshot_tells_what_happened_meanwhile() -> None:
+def test_node_that_installs_a_snapshot_serves_the_events_in_its_history() -> None:
     """The history is part of it."""
     cluster, leader, _, behind = left_behind()
     cluster.start(behind)
@@ -298,7 +298,7 @@ def test_a_node_that_takes_over_a_snapshot_tells_what_happened_meanwhile() -> No
     assert len(told(call.reply)) >= 4
 
 
-def test_who_waits_while_a_snapshot_is_put_in_force_misses_nothing() -> None:
+def test_waiting_watch_misses_no_event_during_a_snapshot_install() -> None:
     """It waits by its key; the changes come in the snapshot, not one by one."""
     cluster, leader, (behind, _) = elected(1, SNAPPY)
     fill(cluster, leader, 3)
@@ -320,7 +320,7 @@ def at_rev(cluster: SimulatedCluster, name: str) -> int:
     return cluster.process(name).server.store.store_rev
 
 
-def test_who_does_not_wait_is_told_what_there_is() -> None:
+def test_watch_without_wait_returns_existing_events() -> None:
     """Also if a tick comes before its turn: none is told that there was nothing, unlooked."""
     cluster, leader, _ = raised()
     cluster.ask(leader, "set", key=b"a", value=b"1")

@@ -48,7 +48,7 @@ def test_the_reply_to_a_set_leaves_only_after_a_majority_has_it_on_disk() -> Non
     assert call.reply["mod_rev"] == 1
 
 
-def test_a_disk_wakes_its_loop_only_for_what_waits_for_it() -> None:
+def test_disk_wakes_the_loop_only_for_awaited_writes() -> None:
     """An acknowledgement does, and a commit that lacks nothing else."""
     cluster, leader, followers = elected()
     server = cluster.process(leader).server
@@ -101,7 +101,7 @@ def test_a_lone_node_answers_only_once_its_disk_has_it() -> None:
     assert cluster.ask(leader, "get", key=b"a")["value"] == b"2"
 
 
-def test_what_came_in_together_is_one_entry() -> None:
+def test_concurrent_writes_share_an_entry() -> None:
     """Requests of one turn share an entry, a write and a message (docs: the hot path)."""
     cluster, leader, _ = elected(profile=Profile(turn_us=(5_000, 5_000)))
     before = index_of_next(cluster, leader) - 1
@@ -113,7 +113,7 @@ def test_what_came_in_together_is_one_entry() -> None:
     assert index_of_next(cluster, leader) - 1 - before <= 2
 
 
-def test_a_turn_with_more_than_one_entry_holds_makes_several_in_order(
+def test_writes_over_the_entry_limits_are_split_into_ordered_entries(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Each as full as the limits allow; a request that is larger has an entry of its own."""
@@ -142,7 +142,7 @@ def test_a_turn_with_more_than_one_entry_holds_makes_several_in_order(
         assert {call.outcome for call in calls} <= {"ok"}
 
 
-def test_leadership_lost_answers_all_writes_that_wait_at_once() -> None:
+def test_leadership_loss_answers_all_pending_writes_as_unknown() -> None:
     """What is in a deposed leader's log may be applied yet, and may not: unknown."""
     cluster, leader, _ = elected()
     cluster.isolate(leader)
@@ -157,7 +157,7 @@ def test_leadership_lost_answers_all_writes_that_wait_at_once() -> None:
     assert not cluster.process(leader).server.raft.is_leader
 
 
-def test_a_write_that_was_unknown_and_gave_way_is_gone_everywhere() -> None:
+def test_overwritten_uncommitted_write_is_applied_on_no_node() -> None:
     """The isolated leader's entry is replaced when it returns (§5.3, Figure 7)."""
     cluster, leader, followers = elected()
     cluster.isolate(leader)
@@ -192,7 +192,7 @@ def test_an_increment_that_was_acknowledged_counts_once_over_a_failover() -> Non
 
 
 @pytest.mark.parametrize("power", [False, True], ids=["kill -9", "power cut"])
-def test_all_nodes_die_together_and_nothing_acknowledged_is_lost(power: bool) -> None:  # noqa: FBT001 - a parameter of the table
+def test_crash_of_all_nodes_loses_no_acknowledged_write(power: bool) -> None:  # noqa: FBT001 - a parameter of the table
     """Five times over, each time with writes under way."""
     cluster, _, _ = elected(seed=7)
     acknowledged = unknown = 0
@@ -246,7 +246,7 @@ def test_a_batch_is_one_command_whose_reads_see_its_writes() -> None:
     assert index_of_next(cluster, leader) == before + 1, "one entry"
 
 
-def test_a_batch_that_only_reads_leaves_the_log_alone() -> None:
+def test_read_only_batch_appends_no_entry() -> None:
     cluster, leader, _ = elected()
     before = index_of_next(cluster, leader)
 
