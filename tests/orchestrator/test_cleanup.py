@@ -8,7 +8,7 @@ import pytest
 from orchestrator.hosting.lifecycle.cleanup import CleanupStack
 
 
-def test_undos_run_the_last_first() -> None:
+def test_cleanups_run_in_reverse_order() -> None:
     done: list[str] = []
 
     with CleanupStack() as undoing:
@@ -19,7 +19,7 @@ def test_undos_run_the_last_first() -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
-def test_a_signal_leaves_the_block_in_order(number: signal.Signals) -> None:
+def test_signal_runs_the_cleanups_and_restores_the_handler(number: signal.Signals) -> None:
     """A deed between its undo's registration and its own end is undone."""
     done: list[str] = []
     before = signal.getsignal(number)
@@ -37,7 +37,7 @@ def test_a_signal_leaves_the_block_in_order(number: signal.Signals) -> None:
     assert signal.getsignal(number) is before
 
 
-def test_a_second_ctrl_c_does_not_break_the_undoing_off() -> None:
+def test_ctrl_c_does_not_interrupt_the_cleanups() -> None:
     done: list[str] = []
 
     with CleanupStack() as undoing:
@@ -47,7 +47,7 @@ def test_a_second_ctrl_c_does_not_break_the_undoing_off() -> None:
     assert done == ["undone"]
 
 
-def test_an_undo_that_fails_keeps_no_other_from_being_tried() -> None:
+def test_failing_cleanup_does_not_skip_the_others() -> None:
     done: list[str] = []
 
     def fail() -> None:

@@ -21,7 +21,7 @@ def refusal(text: str | bytes) -> str:
     return caught.value.message
 
 
-def test_the_file_in_the_repository_says_what_the_defaults_are() -> None:
+def test_repository_cluster_yaml_matches_the_defaults() -> None:
     """All but chaos and HTTP, which are there because that file is for trying things out.
 
     Whoever works here may have chosen other ports.
@@ -37,11 +37,11 @@ def test_the_file_in_the_repository_says_what_the_defaults_are() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "# nothing but a comment\n", "raft:\n", "{}"])
-def test_what_is_left_out_has_its_default(text: str) -> None:
+def test_omitted_settings_have_their_defaults(text: str) -> None:
     assert parse_spec(text.encode()).spec == Spec()
 
 
-def test_every_key_is_read() -> None:
+def test_every_setting_is_parsed() -> None:
     text = b"""
 cluster: my-cache
 nodes: 5
@@ -79,7 +79,7 @@ def test_ports_may_be_left_to_the_first_up() -> None:
     assert parse_spec(b"base_port: auto").spec.base_port is None
 
 
-def test_a_byte_order_mark_and_windows_line_ends_mean_nothing() -> None:
+def test_byte_order_mark_and_windows_line_ends_are_ignored() -> None:
     """Editors leave them behind (failure matrix: BOM, CRLF)."""
     assert parse_spec(b"\xef\xbb\xbfnodes: 5\r\ncluster: x\r\n").spec == Spec(nodes=5, cluster="x")
 
@@ -98,7 +98,7 @@ def test_a_comment_may_have_any_encoding() -> None:
     assert parse_spec("# Größe\nnodes: 5  # für später\n".encode("latin-1")).spec == Spec(nodes=5)
 
 
-def test_quotes_around_a_number_or_a_truth_value_mean_nothing() -> None:
+def test_quotes_around_a_number_or_boolean_are_ignored() -> None:
     text = b"""nodes: "5"\nbase_port: '8000'\nchaos: {enabled: "true"}\ncluster: "123"\n"""
 
     assert parse_spec(text).spec == Spec(nodes=5, base_port=8000, chaos_enabled=True, cluster="123")
@@ -406,7 +406,7 @@ REFUSALS = [
 
 
 @pytest.mark.parametrize(("text", "expected"), REFUSALS, ids=[str(e)[:60] for _, e in REFUSALS])
-def test_a_refusal_names_place_and_remedy(text: str | bytes, expected: str) -> None:
+def test_error_names_position_and_remedy(text: str | bytes, expected: str) -> None:
     """Place, what is wrong, what is allowed, the nearest right word."""
     assert refusal(text) == f"cluster.yaml:{expected}"
 
@@ -418,7 +418,7 @@ def test_text_that_is_not_yaml_is_refused_where_it_breaks() -> None:
     assert refusal("a: 'open\nb: 3\nc: 4").endswith(" from line 1)")
 
 
-def test_all_problems_are_told_at_once_in_the_order_of_the_file() -> None:
+def test_all_problems_are_reported_at_once_in_file_order() -> None:
     lines = refusal("nodes: x\nrestart: x\nfoo: 1\n").split("\n")
 
     assert [line.split(": ")[0] for line in lines] == [
@@ -464,7 +464,7 @@ def test_a_log_that_could_not_be_freed_as_often_as_asked_is_warned_about(
     assert warning.endswith("and the log is freed by whole segments")
 
 
-def test_how_much_is_kept_and_what_goes() -> None:
+def test_cache_size_and_eviction_policy_are_parsed() -> None:
     reading = parse_spec(b"cache: {max_bytes: 64MiB, eviction: allkeys-lru}")
 
     assert reading.spec == Spec(cache_bytes=64 * 1024**2, eviction="allkeys-lru")
@@ -484,7 +484,7 @@ def test_how_much_is_kept_and_what_goes() -> None:
         ("gateway: {http: auto}\nbase_port: 8000\nhost: 127.0.0.3", "127.0.0.3:8080"),
     ],
 )
-def test_the_gateway_listens_where_it_is_told_or_where_nobody_else_does(
+def test_gateway_address_is_configured_or_derived_from_the_base_port(
     text: str, address: str
 ) -> None:
     """No key, no gateway; and `base_port: auto` chooses its port as well."""

@@ -33,7 +33,7 @@ def test_help_goes_to_stdout_and_names_every_verb(arguments: list[str], capsys: 
     assert max(len(line) for line in told.out.splitlines()) <= 80
 
 
-def test_no_word_at_all_gets_the_help_page_as_an_error(capsys: Captured) -> None:
+def test_no_arguments_print_usage_and_exit_64(capsys: Captured) -> None:
     assert main([]) == 64
 
     told = capsys.readouterr()
@@ -91,9 +91,7 @@ def test_every_verb_has_a_page_with_examples(verb: str, capsys: Captured) -> Non
         (["keys", "--limit", "0"], "argument --limit: '0' is not a whole number from 1"),
     ],
 )
-def test_what_cant_be_understood_is_exit_code_64(
-    arguments: list[str], message: str, capsys: Captured
-) -> None:
+def test_usage_error_exits_64(arguments: list[str], message: str, capsys: Captured) -> None:
     assert main(arguments) == 64
 
     told = capsys.readouterr()
@@ -104,7 +102,7 @@ def test_what_cant_be_understood_is_exit_code_64(
 @pytest.mark.parametrize(
     "verb", ["up --dry-run", "down", "status", "ps", "kill n1", "get a", "logs", "start"]
 )
-def test_without_a_cluster_yaml_every_verb_says_so(verb: str, capsys: Captured) -> None:
+def test_every_verb_reports_a_missing_cluster_yaml(verb: str, capsys: Captured) -> None:
     assert main(verb.split()) == 69
 
     told = capsys.readouterr()
@@ -115,7 +113,7 @@ def test_without_a_cluster_yaml_every_verb_says_so(verb: str, capsys: Captured) 
 
 
 @pytest.mark.parametrize("verb", ["down", "status", "ps", "kill n1", "get a", "logs", "start"])
-def test_before_the_first_up_every_verb_names_it(
+def test_every_verb_suggests_up_before_the_first_start(
     verb: str, empty_folder: Path, capsys: Captured
 ) -> None:
     (empty_folder / "cluster.yaml").write_text("nodes: 3\n")
@@ -129,7 +127,7 @@ def test_before_the_first_up_every_verb_names_it(
 
 
 @pytest.mark.parametrize("arguments", [["--json", "status"], ["status", "--json"]])
-def test_an_error_is_a_document_too(arguments: list[str], capsys: Captured) -> None:
+def test_error_is_printed_as_a_json_document(arguments: list[str], capsys: Captured) -> None:
     assert main(arguments) == 69
 
     told = capsys.readouterr()
@@ -166,7 +164,7 @@ def test_a_good_file_is_checked(empty_folder: Path, capsys: Captured) -> None:
         (b"\x7fELF\0\0", "is no text"),
     ],
 )
-def test_a_file_of_another_kind_is_told_apart(
+def test_check_identifies_a_file_of_another_kind(
     content: bytes, told: str, empty_folder: Path, capsys: Captured
 ) -> None:
     path = empty_folder / "file"
@@ -179,12 +177,12 @@ def test_a_file_of_another_kind_is_told_apart(
     assert "bin/cluster s" in error or "bin/cluster check" in error, "it says what to do"
 
 
-def test_files_of_a_node_begin_as_they_are_recognised() -> None:
+def test_check_uses_the_magic_bytes_of_log_and_snapshot_files() -> None:
     assert wal_format._MAGIC == check._LOG
     assert snapshot_format._MAGIC == check._SNAPSHOT
 
 
-def test_a_history_is_judged(empty_folder: Path, capsys: Captured) -> None:
+def test_check_verifies_a_history_for_linearizability(empty_folder: Path, capsys: Captured) -> None:
     path = empty_folder / "history.jsonl"
     ok = b'"key": "k", "outcome": "ok", "call_ns": '
     lines = [
@@ -226,7 +224,7 @@ def test_a_dry_run_makes_nothing(empty_folder: Path, capsys: Captured) -> None:
     assert not (empty_folder / ".cluster").exists()
 
 
-def test_a_defect_is_one_line_and_a_file(
+def test_internal_error_prints_one_line_and_saves_the_traceback(
     empty_folder: Path, capsys: Captured, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """No traceback reaches a user; whoever mends it finds it in the file."""
@@ -256,7 +254,7 @@ def test_a_ctrl_c_is_exit_code_130(capsys: Captured, monkeypatch: pytest.MonkeyP
     assert capsys.readouterr().err == "\n"
 
 
-def test_bytes_that_would_steer_a_terminal_are_shown_instead() -> None:
+def test_terminal_control_bytes_are_escaped() -> None:
     assert printable(b"a\x1b[31m\r\n\xff\xc3\xa4") == "a\\x1b[31m\\x0d\n\\xffä"
 
 

@@ -89,7 +89,7 @@ def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
         ("wrong", [""]),
     ],
 )
-def test_bash_offers_what_fits(shell: Shell, line: str, offered: list[str]) -> None:
+def test_bash_completion_offers_matching_words(shell: Shell, line: str, offered: list[str]) -> None:
     program = shell.folder / "raftcache"
 
     done = subprocess.run(

@@ -86,7 +86,7 @@ def shot(
     return made
 
 
-def test_a_write_whose_node_dies_of_it_is_unknown_at_once(stack: ExitStack) -> None:
+def test_write_is_unknown_at_once_if_its_node_dies(stack: ExitStack) -> None:
     """Not at the deadline: the connection's end is what a client waits for too."""
     nodes = nodes_of(stack, dies, writes)
 
@@ -96,7 +96,7 @@ def test_a_write_whose_node_dies_of_it_is_unknown_at_once(stack: ExitStack) -> N
     assert asked(nodes) == [1, 0], "sent once, and nowhere else"
 
 
-def test_a_read_whose_node_dies_of_it_is_answered_by_another(stack: ExitStack) -> None:
+def test_read_is_retried_at_another_node_if_its_node_dies(stack: ExitStack) -> None:
     nodes = nodes_of(stack, dies, has_a_value)
 
     reply = shot(stack, nodes).read(op="get", key=b"k")
@@ -104,7 +104,7 @@ def test_a_read_whose_node_dies_of_it_is_answered_by_another(stack: ExitStack) -
     assert reply["value"] == b"value"
 
 
-def test_a_write_goes_to_another_node_only_after_a_definite_no(stack: ExitStack) -> None:
+def test_write_is_retried_at_another_node_only_after_a_definite_error(stack: ExitStack) -> None:
     def knows_no_leader(_node: FakeNode, _request: Request) -> Fields:
         return refusal("no_leader")
 
@@ -126,7 +126,7 @@ def test_a_refused_compare_is_not_tried_again(stack: ExitStack) -> None:
     assert asked(nodes) == [1, 0]
 
 
-def test_a_reply_to_something_else_is_passed_over(stack: ExitStack) -> None:
+def test_reply_to_another_request_is_ignored(stack: ExitStack) -> None:
     def stutters(node: FakeNode, _request: Request) -> Fields:
         node.send_raw(b"\xc1")
         node.send_raw(b"\x81\xa2id\x00")
@@ -180,7 +180,7 @@ def test_the_nodes_of_another_cluster_at_these_ports_are_left_alone(stack: ExitS
     assert asked(strangers) == [0, 0]
 
 
-def test_a_node_of_another_cluster_is_passed_over(stack: ExitStack) -> None:
+def test_node_of_another_cluster_is_skipped(stack: ExitStack) -> None:
     own = nodes_of(stack, writes, writes)
     strangers = nodes_of(stack, writes, cluster_id="f" * 32)
 
@@ -289,7 +289,7 @@ class Shelf:
 
 
 @pytest.mark.parametrize("limit", [None, 0, 1, 3, 4, 6, 10, 11])
-def test_pages_are_put_together_up_to_the_limit_and_of_one_moment(
+def test_pages_are_joined_up_to_the_limit_at_one_revision(
     stack: ExitStack, limit: int | None
 ) -> None:
     shelf = Shelf()

@@ -27,7 +27,7 @@ FAILOVER = [
 ]
 
 
-def test_an_election_is_told_with_its_cause_and_every_vote() -> None:
+def test_election_is_explained_with_its_cause_and_every_vote() -> None:
     assert explain(settled(*FAILOVER), ["n1", "n2", "n3"]) == [
         "n3 leads in term 2, elected in 10 ms",
         "why: n3 heard nothing from n1, its leader, for a whole election timeout",
@@ -36,7 +36,7 @@ def test_an_election_is_told_with_its_cause_and_every_vote() -> None:
     ]
 
 
-def test_a_refusal_is_told_with_its_reason() -> None:
+def test_vote_refusal_is_explained_with_its_reason() -> None:
     refused = event(104, "n4", "vote_refused", candidate="n3", reason="log ends at 5@1, behind 6@1")
 
     told = explain(settled(*FAILOVER[:-1], refused, FAILOVER[-1]))
@@ -44,13 +44,13 @@ def test_a_refusal_is_told_with_its_reason() -> None:
     assert "n4 did not: log ends at 5@1, behind 6@1" in told
 
 
-def test_one_who_refused_before_it_voted_is_told_as_a_voter() -> None:
+def test_node_that_refused_then_voted_counts_as_a_voter() -> None:
     refused = event(101, "n2", "vote_refused", candidate="n3", reason="hears leader n1")
 
     assert settled(FAILOVER[0], refused, *FAILOVER[1:]).refusals == {}
 
 
-def test_a_rival_is_told() -> None:
+def test_rival_candidate_is_reported() -> None:
     rival = event(104, "n4", "election_started", 1, stage="pre_vote", reason=SILENT)
 
     told = explain(settled(*FAILOVER[:-1], rival, FAILOVER[-1]))
@@ -58,7 +58,7 @@ def test_a_rival_is_told() -> None:
     assert told[-1] == "n4 asked for votes as well, and got too few"
 
 
-def test_one_that_came_back_and_asked_in_vain_began_no_election() -> None:
+def test_failed_pre_vote_of_a_returning_node_is_not_the_election_start() -> None:
     """Else an election would seem to last since then."""
     in_vain = [
         event(1, "n2", "election_started", 1, stage="pre_vote", reason="timeout: no leader known"),
@@ -71,7 +71,7 @@ def test_one_that_came_back_and_asked_in_vain_began_no_election() -> None:
     assert (found.began_ms, found.rivals) == (100, [])
 
 
-def test_a_handover_says_whose_wish_it_was() -> None:
+def test_leadership_transfer_names_the_previous_leader() -> None:
     told = explain(
         settled(
             event(1, "n3", "role", role="candidate", reason="transfer from n1"),
@@ -82,14 +82,14 @@ def test_a_handover_says_whose_wish_it_was() -> None:
     assert told[1] == "why: n1 transferred the leadership"
 
 
-def test_events_that_say_nothing_of_elections_are_passed_over() -> None:
+def test_unrelated_events_are_ignored() -> None:
     elections = Elections()
 
     for strange in ({}, {"kind": "role"}, event(1, "n1", "commit", index=5), {"t_ms": "x"}):
         assert elections.add(strange) is None
 
 
-def test_the_second_election_has_nothing_of_the_first() -> None:
+def test_second_election_keeps_no_state_of_the_first() -> None:
     elections = Elections()
     rival = event(104, "n4", "election_started", 1, stage="pre_vote", reason=SILENT)
     refused = event(104, "n5", "vote_refused", candidate="n3", reason="hears leader n1")

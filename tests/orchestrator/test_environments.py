@@ -191,7 +191,7 @@ def test_a_folder_whose_name_is_not_utf_8_is_refused_in_a_sentence(
     assert not (folder / ".cluster").exists()
 
 
-def test_what_the_system_refuses_is_no_defect(
+def test_too_long_file_name_is_a_user_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(tmp_path)

@@ -31,14 +31,14 @@ def at(t_ms, node):
     return {"t_ms": t_ms, "node": node}
 
 
-def test_what_arrives_late_is_told_in_its_place(heard):
+def test_late_events_are_sorted_by_time(heard):
     assert heard((10.0, at(9.0, "b")), (11.0, at(8.0, "a")), (12.0, at(10.0, "c"))) == [*"abc"]
 
 
-def test_events_of_one_moment_keep_their_order(heard):
+def test_events_with_equal_times_keep_their_order(heard):
     assert heard(*((10.0, at(0.0, node)) for node in "cab")) == [*"cab"]
 
 
-def test_an_event_is_told_before_those_that_come_much_later(heard):
+def test_event_is_emitted_before_much_later_arrivals(heard):
     """Held back for ever, it would be told at the end only."""
     assert heard((1.0, at(1.0, "a")), (500.0, None), (501.0, at(0.5, "b"))) == [*"ab"]

@@ -75,7 +75,7 @@ def after_loss_of(
         answers.close()
 
 
-def test_a_new_leader_is_told_with_its_votes_and_the_time_since_the_blow() -> None:
+def test_failover_reports_the_new_leader_its_votes_and_the_elapsed_time() -> None:
     leads = {"node": "n2", "role": "leader", "term": 5, "election": WON}
 
     found = after_loss_of("n1", answers=Answers(leads))
@@ -85,14 +85,14 @@ def test_a_new_leader_is_told_with_its_votes_and_the_time_since_the_blow() -> No
     assert found.changed
 
 
-def test_a_leader_of_the_old_term_is_no_news() -> None:
+def test_leader_of_the_old_term_is_not_a_new_leader() -> None:
     """A follower that has not noticed yet still names the dead one."""
     leads = {"node": "n2", "role": "leader", "term": 4, "election": None}
 
     assert after_loss_of("n1", answers=Answers(leads), wait=False).leader is None
 
 
-def test_the_wait_for_a_leader_is_as_many_times_longer_as_elections_are(
+def test_wait_for_a_leader_scales_with_slow_elections(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """After `up --slow 10` two seconds are less than one election."""
@@ -106,7 +106,7 @@ def test_the_wait_for_a_leader_is_as_many_times_longer_as_elections_are(
     assert (usual.asked, slow.asked) == (3, 21)
 
 
-def test_a_follower_or_a_quorum_lost_is_nothing_to_wait_for() -> None:
+def test_no_wait_for_a_leader_after_follower_or_quorum_loss() -> None:
     follower, quorum = Answers(), Answers()
 
     kept = after_loss_of("n3", answers=follower)
@@ -117,7 +117,7 @@ def test_a_follower_or_a_quorum_lost_is_nothing_to_wait_for() -> None:
     assert (follower.asked, quorum.asked) == (0, 0)
 
 
-def test_a_majority_that_is_cut_apart_is_nothing_to_wait_for() -> None:
+def test_no_wait_for_a_leader_if_the_majority_is_partitioned() -> None:
     """Two of three live, and don't hear each other: no quorum, and not just no leader yet."""
     answers = Answers()
     apart = LinkState(cuts_between([["n1", "n2"], ["n3"]]))
@@ -134,7 +134,7 @@ def test_a_majority_that_is_cut_apart_is_nothing_to_wait_for() -> None:
     ]
 
 
-def test_a_leader_on_the_wrong_side_is_not_said_to_lead_on() -> None:
+def test_leader_in_a_minority_partition_is_not_reported_as_leader() -> None:
     """A follower dies with the leader cut off already: who leads is asked of the others."""
     leads = {"node": "n2", "role": "leader", "term": 5, "election": WON}
     four = msgspec.structs.replace(BEFORE, nodes=[*BEFORE.nodes, node("n4"), node("n5")], quorum=3)
@@ -150,7 +150,7 @@ def test_a_leader_on_the_wrong_side_is_not_said_to_lead_on() -> None:
     assert (found.leader, found.up, found.alive) == ("n2", 3, 4)
 
 
-def test_a_leader_that_lost_its_majority_is_no_health() -> None:
+def test_leader_without_a_majority_reports_no_quorum() -> None:
     """For an election timeout it still says that it leads; nothing it says then is decided."""
     tells = {"ok": True}
     alone = [node("n1", role="leader", status=tells), *(node(n, pid=None) for n in ("n2", "n3"))]
@@ -160,7 +160,7 @@ def test_a_leader_that_lost_its_majority_is_no_health() -> None:
     assert msgspec.structs.replace(BEFORE, nodes=two).health == "ok"
 
 
-def test_a_node_with_an_alarm_is_no_health() -> None:
+def test_node_alarm_makes_health_degraded() -> None:
     """The leader's disk may be full, and all is `ready`: a script that only asks must learn it."""
     tells = [{"alarms": []}, {"alarms": ["no_space: the disk is full"]}, {"alarms": []}]
     nodes = [node(f"n{number}", status=status) for number, status in enumerate(tells, 1)]
@@ -172,7 +172,7 @@ def test_a_node_with_an_alarm_is_no_health() -> None:
     assert full.alarms == [("n2", "no_space: the disk is full")]
 
 
-def test_a_node_that_was_removed_and_runs_on_is_said_so(capsys: pytest.CaptureFixture[str]) -> None:
+def test_status_reports_a_removed_node_that_still_runs(capsys: pytest.CaptureFixture[str]) -> None:
     """Over the wire a member is removed without an end to its process: `status` names the way."""
     record = new_state(Spec(), 3, 7400).nodes[2]
     alarms = ["removed: n3#1 is no member any more"]
@@ -189,7 +189,7 @@ def test_a_node_that_was_removed_and_runs_on_is_said_so(capsys: pytest.CaptureFi
     assert "bin/cluster remove n3   ends that" in capsys.readouterr().out
 
 
-def test_of_two_that_say_they_lead_the_one_of_the_later_term_does() -> None:
+def test_leader_of_the_later_term_wins_over_a_stale_leader() -> None:
     """One that was paused, or is cut off, has not heard yet that it was replaced."""
     old = {"node": "n2", "role": "leader", "term": 5, "election": WON}
     new = {"node": "n3", "role": "leader", "term": 6, "election": {**WON, "term": 6}}
@@ -198,7 +198,7 @@ def test_of_two_that_say_they_lead_the_one_of_the_later_term_does() -> None:
     assert after_loss_of("n1", answers=Answers(new, old)).leader == "n3"
 
 
-def test_an_election_before_the_blow_does_not_count_backwards() -> None:
+def test_election_before_the_fault_gives_no_negative_failover_time() -> None:
     """It was won before, and is seen only now."""
     early = {"node": "n2", "role": "leader", "term": 5, "election": {**WON, "won_ms": 999.0}}
 
@@ -238,7 +238,7 @@ def test_learners_do_not_help_to_a_quorum() -> None:
         ("up", Child("n1", "RUNNING", 5, 0), {"caught_up": False, "leader": "n1"}, "behind"),
     ],
 )
-def test_the_state_of_a_node_is_what_it_does_and_else_what_was_wanted(
+def test_node_state_comes_from_observation_then_from_the_wanted_state(
     wanted: str, child: Child, status: dict[str, Any] | None, state: str
 ) -> None:
     record = new_state(Spec(), 3, 7400).nodes[0]

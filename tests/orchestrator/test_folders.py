@@ -36,7 +36,7 @@ def shell(tmp_path):
             folder(place)("down")
 
 
-def test_a_copy_of_the_folder_of_a_running_cluster_is_another_one(shell, tmp_path):
+def test_copied_folder_is_a_separate_cluster(shell, tmp_path):
     before = shell.pids()
     shutil.copytree(
         shell.folder,

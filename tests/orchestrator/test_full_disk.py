@@ -18,7 +18,7 @@ from .shell import ROOT
 
 
 @pytest.mark.processes
-def test_a_cluster_on_a_full_disk(tmp_path: Path) -> None:
+def test_cluster_handles_a_full_file_system(tmp_path: Path) -> None:
     own_mounts = ["unshare", "--map-root-user", "--mount"]
     probe = subprocess.run([*own_mounts, "mount", "-t", "tmpfs", "none", tmp_path], check=False)
     if probe.returncode:
@@ -60,7 +60,7 @@ def log(file: LogFile, text: str) -> None:
     file.emit(loggers.LogRecord(loggers.LevelsByName.INFO, text))
 
 
-def test_a_log_goes_on_when_there_is_room_again(tmp_path: Path) -> None:
+def test_log_resumes_when_the_disk_has_space_again(tmp_path: Path) -> None:
     disk, path = Disk(), tmp_path / "log"
     file = log_file(path)
     for number in range(2):
@@ -76,7 +76,7 @@ def test_a_log_goes_on_when_there_is_room_again(tmp_path: Path) -> None:
     file.close()
 
 
-def test_a_log_goes_on_when_its_rotation_failed_half_way(
+def test_log_resumes_after_a_failed_rotation(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     disk, path = Disk(), tmp_path / "log"

@@ -91,7 +91,7 @@ def test_a_second_up_leaves_the_gateway_alone(running: Shell) -> None:
     assert running.pids() == before
 
 
-def test_the_gateway_is_shown_where_the_nodes_are(running: Shell) -> None:
+def test_status_and_logs_include_the_gateway(running: Shell) -> None:
     running.status("ok")
     code, out, _ = running("status")
 
@@ -106,7 +106,7 @@ def test_the_limits_of_cluster_yaml_are_the_gateway_s(running: Shell) -> None:
     assert http("PUT", f"{seen(running).url}/api/v1/key/b", b"x" * 1025)[0] == 413
 
 
-def test_a_gateway_that_is_frozen_makes_the_status_degraded_until_up_lets_it_go_on(
+def test_paused_gateway_degrades_the_status_until_up_resumes_it(
     running: Shell,
 ) -> None:
     """Under supervisord it still shows as RUNNING."""
@@ -133,7 +133,7 @@ def test_a_gateway_that_is_killed_is_started_again(running: Shell) -> None:
     until(lambda: seen(running).state == "ready", "it works again")
 
 
-def test_a_new_address_moves_the_gateway_and_no_key_ends_it(shell: Shell) -> None:
+def test_gateway_moves_with_its_address_setting_and_stops_without_it(shell: Shell) -> None:
     first = shell.document("up")["gateway"]
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port = probe.getsockname()[1]
@@ -228,7 +228,7 @@ def test_a_failover_is_not_noticed_over_http(tmp_path: Path) -> None:
         shell.end()
 
 
-def test_settings_that_make_no_sense_end_it_with_a_sentence(tmp_path: Path) -> None:
+def test_invalid_settings_exit_78_without_a_traceback(tmp_path: Path) -> None:
     settings = tmp_path / "gateway.json"
     for text in (b"", b"{", b'{"format": 1}', b'{"format": 2}'):
         settings.write_bytes(text)

@@ -23,7 +23,7 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
     made.end()
 
 
-def test_the_file_that_is_written_is_that_of_the_project() -> None:
+def test_init_template_equals_the_repository_cluster_yaml() -> None:
     assert example() == (ROOT / FILE_NAME).read_text(), "python -m orchestrator.cli.reference"
 
 

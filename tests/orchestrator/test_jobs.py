@@ -126,9 +126,7 @@ def assert_held(shell: Shell, *names: str) -> None:
         assert [Lock(client, name).acquire(timeout=0) for name in names] == [None] * len(names)
 
 
-def test_whatever_signal_ends_lock_all_that_the_command_started_has_ended(
-    shell: Shell, place: Path
-) -> None:
+def test_any_signal_to_lock_ends_all_child_processes(shell: Shell, place: Path) -> None:
     for number in ("SIGTERM", "SIGHUP", "SIGINT", "SIGQUIT", "SIGUSR1", "SIGALRM", "SIGRTMIN"):
         with command(shell, place, "lock", "signals", *python(FAMILY)) as lock:
             pids = family(place)
@@ -142,7 +140,7 @@ def test_whatever_signal_ends_lock_all_that_the_command_started_has_ended(
             path.unlink()
 
 
-def test_a_lock_that_is_lost_ends_all_that_the_command_started(shell: Shell, place: Path) -> None:
+def test_lost_lock_ends_all_child_processes(shell: Shell, place: Path) -> None:
     with command(shell, place, "lock", "lost", "--ttl", "5s", *python(FAMILY)) as lock:
         pids = family(place)
         assert shell("pause", "n1")[0] == 0
@@ -225,9 +223,7 @@ def test_scripts_run_as_from_a_shell(shell: Shell, place: Path) -> None:
     assert (code, "wrong: can't be executed: No such file" in err) == (126, True), err
 
 
-def test_what_a_command_leaves_running_when_it_ends_by_itself_goes_on(
-    shell: Shell, place: Path
-) -> None:
+def test_background_processes_survive_a_normal_command_exit(shell: Shell, place: Path) -> None:
     """So that a deployment under a lock can start services."""
     starts = "sleep 1000 >&- 2>&- & echo $! >pid; exit 3"
     code, _, err = shell("lock", "services", "--", "sh", "-c", f"cd '{place}'; {starts}")
@@ -307,7 +303,7 @@ def test_the_fence_of_a_lock_is_known_only_where_its_cluster_is_used(shell: Shel
     assert (code, out.split()) == (1, ["2", "0"]), err
 
 
-def test_a_lock_with_an_impossible_name_is_no_reason_to_try_again(shell: Shell) -> None:
+def test_too_long_lock_name_is_a_usage_error(shell: Shell) -> None:
     code, _, err = shell("lock", "x" * 2_000, "--", "true")
 
     assert code == 64

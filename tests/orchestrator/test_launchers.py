@@ -145,7 +145,9 @@ def test_the_first_run_sets_up_and_later_ones_only_start(machine: Machine) -> No
     assert machine.run("status") == (0, "started status\n", "")
 
 
-def test_it_starts_from_any_folder_and_through_a_link(ready: Machine, tmp_path: Path) -> None:
+def test_launcher_works_from_any_folder_and_through_a_symlink(
+    ready: Machine, tmp_path: Path
+) -> None:
     link = tmp_path / "elsewhere"
     link.symlink_to(ready.project / "bin" / "cluster")
 
@@ -161,7 +163,7 @@ def test_it_starts_from_any_folder_and_through_a_link(ready: Machine, tmp_path: 
     assert done.stdout == "started ps\n"
 
 
-def test_modules_where_you_stand_are_not_taken_for_ours(ready: Machine, tmp_path: Path) -> None:
+def test_modules_in_the_working_directory_are_not_imported(ready: Machine, tmp_path: Path) -> None:
     (tmp_path / "tiny.py").write_text("raise SystemExit('the wrong module')\n")
 
     process = subprocess.run(
@@ -176,7 +178,7 @@ def test_modules_where_you_stand_are_not_taken_for_ours(ready: Machine, tmp_path
     assert process.stdout == "started ps\n"
 
 
-def test_a_python_that_is_only_a_shim_is_passed_over(machine: Machine) -> None:
+def test_python_shim_is_skipped(machine: Machine) -> None:
     """Pyenv's shims are found on the PATH and start nothing: candidates are run."""
     machine.add_python("python3", "echo 'pyenv: version not found' >&2; exit 127")
     machine.add_python("python3.13", "exit 1")
@@ -285,7 +287,7 @@ def test_the_first_run_works_in_a_folder_that_was_deleted(machine: Machine, tmp_
     assert (done.returncode, done.stdout) == (0, "started up\n"), done.stderr
 
 
-def test_no_python_at_all_is_one_sentence_and_a_command(machine: Machine) -> None:
+def test_missing_python_is_reported_with_an_install_hint(machine: Machine) -> None:
     code, out, err = machine.run("up")
 
     assert (code, out) == (69, "")
@@ -320,7 +322,7 @@ def test_an_environment_of_somebody_else_is_left_alone(machine: Machine) -> None
     assert (foreign / "python").read_text() == "#!/bin/sh\n"
 
 
-def test_without_a_network_the_first_run_says_so(machine: Machine) -> None:
+def test_first_run_without_a_network_reports_the_cause(machine: Machine) -> None:
     machine.add_python()
 
     code, out, err = machine.run(
@@ -374,7 +376,7 @@ def test_two_first_runs_at_once_take_turns(machine: Machine) -> None:
     assert sum("setting up .venv" in err for _, err in told) == 1
 
 
-def test_a_source_that_only_looks_newer_costs_no_installation(ready: Machine) -> None:
+def test_newer_mtime_alone_causes_no_reinstall(ready: Machine) -> None:
     """A fresh checkout touches every file; what they say is what counts."""
     later = (ready.project / ".venv" / ".raftcache-run").stat().st_mtime + 10
     os.utime(ready.project / "pyproject.toml", (later, later))
@@ -382,7 +384,7 @@ def test_a_source_that_only_looks_newer_costs_no_installation(ready: Machine) ->
     assert ready.run("up") == (0, "started up\n", "")
 
 
-def test_another_pin_is_installed_into_what_is_there(ready: Machine) -> None:
+def test_changed_pin_is_installed_into_the_existing_environment(ready: Machine) -> None:
     constraints = ready.project / "bin" / "constraints.txt"
     constraints.write_text("tiny==1.0\n# another line\n")
     later = (ready.project / ".venv" / ".raftcache-run").stat().st_mtime + 10
@@ -496,7 +498,7 @@ def failing(words: str) -> object:
     return call
 
 
-def test_a_python_without_the_venv_module_is_told_apart(
+def test_missing_venv_module_is_reported(
     bootstrap: ModuleType, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(bootstrap, "call", failing("x\npython3: No module named venv\n"))
@@ -512,7 +514,7 @@ def test_a_python_without_the_venv_module_is_told_apart(
 
 
 @pytest.mark.parametrize("words", ["No module named pip", "pip 20.0.1 from somewhere"])
-def test_a_python_without_a_usable_pip_and_ensurepip_is_told_apart(
+def test_missing_pip_and_ensurepip_are_reported(
     words: str,
     bootstrap: ModuleType,
     monkeypatch: pytest.MonkeyPatch,
@@ -528,9 +530,7 @@ def test_a_python_without_a_usable_pip_and_ensurepip_is_told_apart(
 
 
 @pytest.mark.parametrize(("before", "expected"), [("", -signal.SIGINT), ("trap '' INT\n", 0)])
-def test_a_ctrl_c_before_the_program_is_there_ends_it_without_a_word(
-    ready: Machine, before: str, expected: int
-) -> None:
+def test_ctrl_c_during_startup_exits_silently(ready: Machine, before: str, expected: int) -> None:
     """And where SIGINT is ignored, as under `nohup`, it stays so."""
     ready.write_program(
         "import os, signal\nos.kill(os.getpid(), signal.SIGINT)\nprint('started')\n"

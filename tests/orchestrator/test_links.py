@@ -72,7 +72,7 @@ def test_groups_are_read_with_the_selectors_in_them(
 @pytest.mark.parametrize(
     "text", ["minority|majority", "one|one-follower|one", "random(2)|random(3)"]
 )
-def test_what_is_drawn_for_a_group_is_in_no_group_before(text: str) -> None:
+def test_randomly_drawn_groups_do_not_overlap(text: str) -> None:
     for seed in range(50):
         groups = parse_groups([text], candidates(FIVE), random.Random(seed))
         named = [name for group in groups for name in group]
@@ -89,7 +89,7 @@ def test_what_is_drawn_for_a_group_is_in_no_group_before(text: str) -> None:
         ("n1|down", "no node is left that 'down' could mean"),
     ],
 )
-def test_groups_that_make_no_sense_are_refused(text: str, complaint: str) -> None:
+def test_invalid_groups_are_refused(text: str, complaint: str) -> None:
     with pytest.raises(UsageError, match=complaint.replace("|", r"\|")):
         parse_groups([text], candidates(THREE))
 
@@ -117,7 +117,7 @@ def test_all_64_one_way_cuts_of_three_nodes_come_back_from_the_rules_as_they_wer
         assert open_ways(dict.fromkeys(THREE, LinkState(cuts)), THREE) == set(pairs) - cuts
 
 
-def test_between_two_partitions_no_way_is_open_that_both_have_cut() -> None:
+def test_switching_partitions_opens_no_link_that_both_cut() -> None:
     """The nodes learn of the second one after the other."""
     first = LinkState(cuts_between([["n1", "n2"], ["n3", "n4", "n5"]]))
     second = LinkState(cuts_between([["n1"], ["n2", "n3"], ["n4", "n5"]]))
@@ -129,7 +129,7 @@ def test_between_two_partitions_no_way_is_open_that_both_have_cut() -> None:
         assert open_ways(halfway, FIVE) <= allowed
 
 
-def test_a_node_that_cannot_be_told_is_cut_off_by_its_peers() -> None:
+def test_unreachable_node_is_cut_off_by_rules_on_its_peers() -> None:
     cut = LinkState(cuts_around(["n3"], THREE))
 
     assert open_ways(dict.fromkeys(THREE, cut), THREE, told=["n1", "n2"]) == {
@@ -138,7 +138,7 @@ def test_a_node_that_cannot_be_told_is_cut_off_by_its_peers() -> None:
     }
 
 
-def test_a_disturbance_is_held_where_it_begins_or_else_where_it_ends() -> None:
+def test_link_fault_is_applied_at_the_sender_or_else_at_the_receiver() -> None:
     """At both ends it would happen twice."""
     links = LinkState(faults=(LinkFault("n1", LOSSY),))
 
@@ -160,7 +160,7 @@ def test_cuts_come_first_and_rules_for_all_messages_last() -> None:
     ]
 
 
-def test_a_link_said_again_replaces_what_was_and_other_kinds_of_message_stay() -> None:
+def test_repeated_link_fault_replaces_the_old_one_and_keeps_other_message_types() -> None:
     slow = FaultRule(peer="n2", direction="out", delay_ms=5)
     typed = FaultRule(peer="n2", direction="out", delay_ms=9, types=("PreVote",))
     links = LinkState().with_faults([LinkFault("n1", LOSSY), LinkFault("n1", typed)])
@@ -171,7 +171,7 @@ def test_a_link_said_again_replaces_what_was_and_other_kinds_of_message_stay() -
     )
 
 
-def test_a_partition_replaces_cuts_and_leaves_what_else_is_wrong() -> None:
+def test_partition_replaces_cuts_and_keeps_other_faults() -> None:
     before = LinkState(cuts_around(["n1"], THREE), (LinkFault("n1", LOSSY),))
     change = LinkPlan(cuts=cuts_between([["n1", "n2"], ["n3"]]), replaces_cuts=True)
 
@@ -195,7 +195,7 @@ def test_a_node_that_has_left_is_left_out() -> None:
     assert not links.among(["n1", "n3"]).faults
 
 
-def test_who_can_lead_is_who_can_talk_both_ways_with_a_quorum() -> None:
+def test_reachable_peers_need_links_in_both_directions() -> None:
     deaf = LinkState(cuts_around(["n1"], THREE, outward=False))
 
     assert reachable_peers(deaf, THREE) == {"n1": ["n1"], "n2": ["n2", "n3"], "n3": ["n2", "n3"]}
@@ -218,13 +218,11 @@ def test_who_can_lead_is_who_can_talk_both_ways_with_a_quorum() -> None:
         (frozenset(), []),
     ],
 )
-def test_cuts_are_told_in_as_few_words_as_they_can_be(
-    cuts: frozenset[Pair], words: list[str]
-) -> None:
+def test_cuts_are_described_in_their_shortest_form(cuts: frozenset[Pair], words: list[str]) -> None:
     assert describe_cuts(LinkState(cuts), THREE) == words
 
 
-def test_a_ring_is_told_link_by_link() -> None:
+def test_ring_is_described_link_by_link() -> None:
     ring = {("n1", "n2"), ("n2", "n3"), ("n3", "n4"), ("n4", "n5"), ("n5", "n1")}
     cuts = frozenset(pair for pair in permutations(FIVE, 2) if not {pair, pair[::-1]} & ring)
 
@@ -233,7 +231,7 @@ def test_a_ring_is_told_link_by_link() -> None:
     ]  # fmt: skip
 
 
-def test_disturbances_are_told_once_where_both_directions_are_alike() -> None:
+def test_symmetric_link_faults_are_described_once() -> None:
     back = FaultRule(peer="n1", direction="out", drop=0.1)
     slow = FaultRule(
         peer="n3", direction="out", delay_ms=20, jitter_ms=5, bandwidth=1024, types=("PreVote",)
@@ -257,13 +255,15 @@ def test_disturbances_are_told_once_where_both_directions_are_alike() -> None:
         (frozenset(), "n1 is told: no more faults on its links"),
     ],
 )
-def test_an_order_is_told_as_it_was_given(cuts: frozenset[Pair], order: str) -> None:
+def test_node_rules_are_described_as_the_original_command(
+    cuts: frozenset[Pair], order: str
+) -> None:
     assert describe_order("n1", rules_for(LinkState(cuts), "n1", THREE)) == order
     more = [*rules_for(LinkState(cuts), "n1", THREE), LOSSY]
     assert describe_order("n1", more).endswith("on bad links with n2")
 
 
-def test_a_rule_of_a_newer_node_is_passed_over() -> None:
+def test_rule_with_unknown_fields_is_skipped() -> None:
     told = [{"peer": "n2", "direction": "out", "drop": 1}, {"peer": "n2", "gravity": 9.81}]
 
     assert parse_rules(told) == [FaultRule(peer="n2", direction="out", drop=1.0)]
@@ -271,12 +271,12 @@ def test_a_rule_of_a_newer_node_is_passed_over() -> None:
 
 
 @pytest.mark.parametrize(("text", "chance"), [("0.1", 0.1), ("10%", 0.1), ("1", 1.0), (".5", 0.5)])
-def test_a_chance_is_a_number_or_a_percentage(text: str, chance: float) -> None:
+def test_probability_is_a_number_or_a_percentage(text: str, chance: float) -> None:
     assert probability(text) == chance
 
 
 @pytest.mark.parametrize("text", ["2", "-1", "101%", "ten", "", "nan"])
-def test_what_is_no_chance_is_refused(text: str) -> None:
+def test_invalid_probability_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match="is no chance"):
         probability(text)
 
@@ -306,7 +306,7 @@ def test_a_node_is_healed_at_both_ends_of_its_links() -> None:
     assert links.without(["n1"]) == LinkState(frozenset(), (LinkFault("n2", away),))
 
 
-def test_a_change_takes_back_only_what_it_did() -> None:
+def test_undoing_a_link_change_keeps_unrelated_faults() -> None:
     before = LinkPlan(cuts=cuts_around(["n3"], THREE), faults=(LinkFault("n1", LOSSY),))
     later = LinkPlan(
         cuts=cuts_around(["n2"], THREE, outward=False), faults=(LinkFault("n2", LOSSY),)

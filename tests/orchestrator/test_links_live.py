@@ -83,7 +83,7 @@ def test_a_leader_cut_off_is_replaced_and_nothing_acknowledged_is_lost(cluster: 
     assert ask(cluster, old, op="incr", key="hits")["value"] == 3
 
 
-def test_a_leader_that_speaks_and_hears_nobody_steps_down(cluster: Cluster) -> None:
+def test_leader_that_can_send_but_not_receive_steps_down(cluster: Cluster) -> None:
     """By CheckQuorum: nobody could tell it of a later term (thesis §6.2)."""
     before = cluster.wait("ready", seconds=BOUND_S)
     assert before.leader is not None
@@ -98,7 +98,7 @@ def test_a_leader_that_speaks_and_hears_nobody_steps_down(cluster: Cluster) -> N
     heal(cluster)
 
 
-def test_the_verbs_say_what_they_did_and_an_interrupt_undoes_it(
+def test_link_commands_report_their_effect_and_an_interrupt_undoes_it(
     shell: Shell, cluster: Cluster, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def verb(*words: str) -> tuple[int, str]:

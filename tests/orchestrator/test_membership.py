@@ -308,7 +308,7 @@ def check(world: World, plan: Plan) -> bool:
 
 
 @pytest.mark.parametrize("plan", ALL)
-def test_a_change_that_nobody_interrupts_is_done(plan: Plan) -> None:
+def test_uninterrupted_change_completes(plan: Plan) -> None:
     world = World()
 
     begin(world, plan)
@@ -318,7 +318,7 @@ def test_a_change_that_nobody_interrupts_is_done(plan: Plan) -> None:
     assert len(world.aside) == (1 if plan in (removing, replacing) else 0)
 
 
-def test_a_node_that_was_removed_over_the_wire_is_ended_by_its_removal() -> None:
+def test_remove_stops_a_node_that_already_left_the_configuration() -> None:
     """The cluster does without it already; its process and directory are what is left to do."""
     world = World()
     del world.votes["n1"]
@@ -329,7 +329,7 @@ def test_a_node_that_was_removed_over_the_wire_is_ended_by_its_removal() -> None
 
 
 @pytest.mark.parametrize("plan", ALL)
-def test_a_kill_at_any_moment_is_made_good_by_the_next_command(plan: Plan) -> None:
+def test_next_command_finishes_or_undoes_a_change_killed_at_any_point(plan: Plan) -> None:
     """What the cluster never heard of is undone, all else is finished, and it says which."""
     outcomes = set()
     for events in range(NEVER):
@@ -351,7 +351,7 @@ def test_a_kill_at_any_moment_is_made_good_by_the_next_command(plan: Plan) -> No
 
 
 @pytest.mark.parametrize("plan", ALL)
-def test_the_command_that_makes_it_good_may_be_killed_as_well(plan: Plan) -> None:
+def test_recovery_of_a_change_survives_being_killed(plan: Plan) -> None:
     pairs = 0
     for first in range(NEVER):
         world = World()
@@ -372,7 +372,7 @@ def test_the_command_that_makes_it_good_may_be_killed_as_well(plan: Plan) -> Non
 
 
 @pytest.mark.parametrize("plan", [adding, growing])
-def test_a_newcomer_that_can_not_start_is_taken_back(plan: Plan) -> None:
+def test_add_is_rolled_back_if_the_new_node_cannot_start(plan: Plan) -> None:
     world = World()
     world.broken = {"n4"}
 
@@ -384,7 +384,7 @@ def test_a_newcomer_that_can_not_start_is_taken_back(plan: Plan) -> None:
     assert not check(world, plan)
 
 
-def test_an_addition_that_is_taken_back_may_be_killed_at_any_moment() -> None:
+def test_rollback_of_an_add_survives_a_kill_at_any_point() -> None:
     """By `remove`, for a node that would never come up."""
     for events in range(NEVER):
         world = World()
@@ -405,7 +405,7 @@ def test_an_addition_that_is_taken_back_may_be_killed_at_any_moment() -> None:
 @pytest.mark.parametrize(
     ("seconds", "says", "lasts"), [(None, "60 s without progress", 370), (100.0, "100 s;", 110)]
 )
-def test_a_newcomer_is_waited_for_while_it_advances_unless_a_timeout_is_given(
+def test_new_node_is_awaited_while_it_progresses_unless_a_timeout_is_given(
     monkeypatch, seconds, says, lasts
 ):
     """It applies entries for 300 s, and then no more."""
@@ -434,7 +434,7 @@ def test_a_newcomer_is_waited_for_while_it_advances_unless_a_timeout_is_given(
     assert clock.now == lasts
 
 
-def test_a_newcomer_that_takes_its_time_stays_written_down() -> None:
+def test_add_stays_pending_if_the_new_node_catches_up_slowly() -> None:
     world = World()
     original = world.members
     world.members = lambda: Members(members=[])  # type: ignore[method-assign]
@@ -540,7 +540,7 @@ def test_a_gap_in_the_names_is_filled_before_new_ones_are_used() -> None:
     assert change.added == ["n2", "n4", "n5"]
 
 
-def test_who_is_down_goes_first_and_then_the_highest_numbers() -> None:
+def test_removal_picks_down_nodes_first_then_the_highest_numbers() -> None:
     state = new_state(Spec(), 11, 7400)
 
     assert choose_removals(seen(state), 2) == ["n10", "n11"]
@@ -549,7 +549,9 @@ def test_who_is_down_goes_first_and_then_the_highest_numbers() -> None:
     assert choose_removals(seen(state), 0) == []
 
 
-def test_changes_follow_each_other(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_successive_changes_keep_state_and_incarnations_consistent(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """The same ones again too: each life of a node has a directory of its own."""
     numbers = itertools.count()
     monkeypatch.setattr(execute, "archive_name", lambda name, why: f"{name}.{why}-{next(numbers)}")
@@ -569,7 +571,7 @@ def test_changes_follow_each_other(monkeypatch: pytest.MonkeyPatch) -> None:
     assert [world.aside[path] for path in sorted(world.aside)] == [1, 1, 3, 4]
 
 
-def test_a_second_replacement_asks_for_the_life_that_is_there_now() -> None:
+def test_replacement_targets_the_older_of_two_incarnations() -> None:
     """While it is replaced, a node has two lives: the one that goes is the older."""
     world = World()
     begin(world, replacing)

@@ -143,7 +143,7 @@ def test_a_cluster_grows_and_shrinks_under_load_without_a_failed_write(shell: Sh
     assert {"n1", "n2", "n3", "supervisord"} == {*shell.pids()}
 
 
-def test_the_leader_is_removed_and_its_name_returns_with_a_new_life(shell: Shell) -> None:
+def test_removed_leader_is_added_again_with_a_new_incarnation(shell: Shell) -> None:
     with Load(shell):
         leader = shell.document("wait", "--for", "leader")["leader"]
         removed = shell.document("remove", "leader")
@@ -172,7 +172,7 @@ def test_a_node_whose_directory_is_gone_is_replaced(shell: Shell) -> None:
     assert shell("wait", "--for", "ready")[0] == 0
 
 
-def test_a_damaged_log_says_what_helps_and_it_does(shell: Shell) -> None:
+def test_damaged_log_suggests_replace_and_replace_repairs_it(shell: Shell) -> None:
     [victim] = shell.document("stop", "one-follower")["nodes"]
     directory = shell.folder / ".cluster/nodes" / victim
     segment = min(directory.glob("wal-*.seg"))
@@ -194,7 +194,7 @@ def test_a_damaged_log_says_what_helps_and_it_does(shell: Shell) -> None:
     assert shell("wait", "--for", "ready")[0] == 0
 
 
-def test_what_would_lose_the_quorum_is_refused_with_the_way_out(shell: Shell) -> None:
+def test_change_that_would_lose_the_quorum_is_refused_with_a_remedy(shell: Shell) -> None:
     [victim] = shell.document("kill", "n3")["nodes"]
     try:
         code, _, err = shell("remove", "n2")
@@ -259,7 +259,7 @@ def test_a_removal_that_dies_is_settled_by_the_next(shell: Shell, point: str) ->
     assert ("n4" in shell.pids()) == (not done)
 
 
-def test_what_takes_part_is_remembered_over_down_and_up(shell: Shell) -> None:
+def test_membership_survives_down_and_up(shell: Shell) -> None:
     assert shell("set", "kept", "over it")[0] == 0
     assert shell("add")[0] == 0
     assert shell("down")[0] == 0

@@ -38,7 +38,7 @@ def test_settings_that_did_not_change_are_left_alone(tmp_path: Path) -> None:
     assert write_settings(paths, state, Spec(snapshots_kept=1)) == ["n1", "n2", "n3"]
 
 
-def test_a_newcomer_gets_all_that_the_others_have(tmp_path: Path) -> None:
+def test_new_node_gets_the_same_settings_as_the_others(tmp_path: Path) -> None:
     """Not what cluster.yaml says by now, and not the defaults."""
     paths = Paths(tmp_path / ".cluster", None)
     paths.make()

@@ -54,7 +54,7 @@ def test_an_id_of_0_is_kept():
             assert asked["n1"].reply["told"] == number
 
 
-def test_no_time_asks_nobody():
+def test_zero_timeout_or_no_nodes_returns_no_statuses():
     with FakeNode(lambda _node, _request: {}) as node:
         prober = Prober({"n1": node.endpoint})
         assert prober.statuses(["n1"], 0) == {}

@@ -184,14 +184,14 @@ def test_a_process_of_which_one_thread_still_runs_is_not_gone() -> None:
         assert processes_of_run(RUN_ID) == []
 
 
-def test_one_that_stays_is_returned_after_the_wait(child: "subprocess.Popen[bytes]") -> None:
+def test_wait_gone_returns_processes_that_still_run(child: "subprocess.Popen[bytes]") -> None:
     process = identify(child.pid)
     assert process is not None
 
     assert wait_gone([process], 0.0) == [process]
 
 
-def test_a_pid_that_is_nobodys_is_nobody() -> None:
+def test_unused_pid_identifies_no_process() -> None:
     assert sample(2**22 + 1) is None
     assert identify(2**22 + 1) is None
     assert command_line(2**22 + 1) == ""

@@ -32,7 +32,7 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
     made.end()
 
 
-def test_a_cluster_from_its_first_up_to_its_last_down(shell: Shell) -> None:
+def test_cluster_lifecycle_from_first_up_to_wipe(shell: Shell) -> None:
     code, out, _ = shell("up")
     assert code == 0
     assert "cluster demo is up: " in out
@@ -93,7 +93,7 @@ def strike(shell: Shell, verb: str, *, undo: str) -> dict[str, Any]:
     return until(struck, f"`{verb} leader` has seen the next one")
 
 
-def test_a_lost_majority_is_said_and_nothing_is_done(shell: Shell) -> None:
+def test_lost_majority_is_reported_and_writes_are_not_applied(shell: Shell) -> None:
     shell("up")
 
     code, out, _ = shell("kill", "majority")
@@ -134,7 +134,7 @@ def test_a_stopped_leader_hands_over_and_restarts_interrupt_nothing(shell: Shell
     assert shell.status("ok")["leader"]
 
 
-def test_a_killed_supervisord_takes_its_nodes_along_and_up_mends_it(shell: Shell) -> None:
+def test_killed_supervisord_stops_its_nodes_and_up_restarts_them(shell: Shell) -> None:
     """Elsewhere its nodes live on and hold their ports."""
     assert "n1 leads 1 node in term " in shell("up", "--nodes", "1")[1]
     shell("set", "a", "b")
@@ -164,7 +164,7 @@ MOMENTS: dict[str, Callable[[Path], object]] = {
 }
 
 
-def test_an_up_that_was_killed_goes_on_as_the_same_cluster(shell: Shell) -> None:
+def test_killed_up_resumes_with_the_same_cluster_id(shell: Shell) -> None:
     """Two bootstraps would be two clusters that take each other for themselves."""
     state = shell.folder / ".cluster"
     for what, has_come in MOMENTS.items():
@@ -211,7 +211,7 @@ def test_a_cluster_whose_port_was_taken_while_it_was_down_starts_once_it_is_free
     assert shell("get", "greeting")[1] == "hello\n"
 
 
-def test_another_size_is_refused_with_both_ways_out(shell: Shell) -> None:
+def test_up_with_another_size_is_refused_with_both_remedies(shell: Shell) -> None:
     shell("up")
     shell("down")
 
@@ -232,7 +232,7 @@ def test_another_size_is_refused_with_both_ways_out(shell: Shell) -> None:
     assert len(shell.document("up")["started"]) == 5  # the size is the data's, once it is there
 
 
-def test_a_node_that_lost_its_data_comes_back_with_a_new_life(shell: Shell) -> None:
+def test_node_that_lost_its_data_returns_with_a_new_incarnation(shell: Shell) -> None:
     """It voted once: with an empty directory it must not vote again."""
     shell("up")
     shell("set", "a", "b")
@@ -283,7 +283,7 @@ def test_odd_and_deep_folders_work(tmp_path: Path, name: str) -> None:
         assert shell("down")[0] == 0
 
 
-def test_what_was_printed_and_what_happens_is_shown(shell: Shell) -> None:
+def test_logs_and_events_show_node_output(shell: Shell) -> None:
     shell("up")
     with shell.running("events", "-f", "--json") as events:
         assert events.stdout is not None
@@ -322,7 +322,7 @@ def test_events_of_a_stopped_cluster_are_not_those_of_a_program_at_its_ports(she
             assert shell("restart", "n1")[0] == 0  # it may not have listened during `up`
 
 
-def test_whoever_reads_our_output_may_have_enough(shell: Shell) -> None:
+def test_closed_output_pipe_exits_141_silently(shell: Shell) -> None:
     """As `head` does: no complaint, whatever is left unread."""
     shell("up", "--nodes", "1")
     with shell.running("logs", "-f") as logs:

@@ -70,7 +70,7 @@ def wait_until(condition: Callable[[], bool], what: str) -> None:
         time.sleep(0.02)
 
 
-def test_it_starts_over_what_a_killed_one_left_behind(paths: Paths) -> None:
+def test_supervisord_starts_despite_a_stale_socket_and_pid_file(paths: Paths) -> None:
     """Its socket and its pid file are still there."""
     first = launch(paths)
     send(first, signal.SIGKILL)
@@ -114,7 +114,7 @@ def _runs(pid: int) -> bool:
         return False
 
 
-def test_what_a_node_prints_takes_a_bounded_room(paths: Paths) -> None:
+def test_node_log_size_is_bounded(paths: Paths) -> None:
     """Ten times as much as is kept: the newest of it is."""
     launch(paths, "n2")
     log = paths.log("n2")

@@ -99,7 +99,7 @@ def defaults(rule: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def test_the_file_in_the_repository_is_as_the_schema_says() -> None:
+def test_repository_cluster_yaml_matches_the_schema() -> None:
     found = yaml.safe_load((ROOT / "cluster.yaml").read_text())
 
     assert complaints(found, schema()) == []
@@ -115,7 +115,7 @@ def test_the_defaults_in_the_schema_are_the_defaults() -> None:
     assert complaints(yaml.safe_load(text), schema()) == []
 
 
-def test_every_key_has_a_meaning_and_every_meaning_a_key() -> None:
+def test_schema_settings_and_descriptions_match() -> None:
     def paths(rule: dict[str, Any], path: str = "") -> set[str]:
         found = set()
         for key, each in rule["properties"].items():
@@ -128,7 +128,7 @@ def test_every_key_has_a_meaning_and_every_meaning_a_key() -> None:
 
 
 @pytest.mark.parametrize(("text", "expected"), REFUSALS, ids=[str(e)[:60] for _, e in REFUSALS])
-def test_what_is_refused_does_not_fit_the_schema(text: str | bytes, expected: str) -> None:
+def test_schema_rejects_files_that_the_parser_refuses(text: str | bytes, expected: str) -> None:
     """But for what a schema can't say."""
     if any(words in expected for words in BEYOND):
         return

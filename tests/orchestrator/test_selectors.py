@@ -32,7 +32,7 @@ FIVE = Candidates(
         (["random(4)"], ["n1", "n2", "n3", "n4"]),
     ],
 )
-def test_what_leaves_no_choice(texts: list[str], meant: list[str]) -> None:
+def test_deterministic_selectors_resolve_to_their_nodes(texts: list[str], meant: list[str]) -> None:
     assert resolve(texts, FIVE, random.Random(1)) == meant
 
 
@@ -46,7 +46,9 @@ def test_what_leaves_no_choice(texts: list[str], meant: list[str]) -> None:
         ("random(2)", 2, FIVE.up),
     ],
 )
-def test_what_leaves_a_choice_uses_all_of_it(text: str, count: int, among: list[str]) -> None:
+def test_random_selectors_draw_from_all_matching_nodes(
+    text: str, count: int, among: list[str]
+) -> None:
     """Over many draws every node that fits is drawn, and no other."""
     rng = random.Random(7)
     draws = [resolve([text], FIVE, rng) for _ in range(200)]
@@ -61,14 +63,14 @@ def test_the_same_seed_draws_the_same() -> None:
     assert draws.count(draws[0]) == 5
 
 
-def test_a_minority_of_one_or_two_nodes_is_nobody() -> None:
+def test_minority_of_two_nodes_is_empty() -> None:
     """One of two is half: without it nothing can be decided."""
     two = Candidates(["n1", "n2"], ["n1", "n2"], [], "n1", None)
 
     assert resolve(["minority"], two) == []
 
 
-def test_a_word_that_means_nobody_now_is_refused() -> None:
+def test_unsatisfiable_selector_is_refused() -> None:
     lonely = Candidates(["n1", "n2", "n3"], ["n1"], [], None, None)
 
     with pytest.raises(NoQuorum, match="there is no leader now"):
@@ -89,7 +91,7 @@ def test_a_word_that_means_nobody_now_is_refused() -> None:
         ("x" * 500, f"no node is called '{'x' * 40}'"),
     ],
 )
-def test_an_unknown_word_is_refused_with_the_nearest(text: str, message: str) -> None:
+def test_unknown_selector_is_refused_with_a_suggestion(text: str, message: str) -> None:
     with pytest.raises(UsageError) as caught:
         resolve([text], FIVE)
 
@@ -97,7 +99,7 @@ def test_an_unknown_word_is_refused_with_the_nearest(text: str, message: str) ->
     assert caught.value.hint.startswith("the nodes are n1, n2, n3, n4, n5; or say\nleader,")
 
 
-def test_a_draw_of_nobody_is_refused() -> None:
+def test_random_selector_of_zero_nodes_is_refused() -> None:
     with pytest.raises(UsageError, match="selects no node; use 1 or more"):
         resolve(["random(0)"], FIVE)
 

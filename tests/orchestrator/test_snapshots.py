@@ -125,9 +125,7 @@ def test_a_cluster_that_is_there_is_not_replaced_unasked(paths: Paths, saved: Pa
 
 
 @pytest.mark.parametrize("damage", ["missing", "cut", "flipped", "of another kind"])
-def test_a_file_that_is_no_good_costs_nobody_their_data(
-    paths: Paths, saved: Path, damage: str
-) -> None:
+def test_restore_of_an_invalid_file_deletes_no_data(paths: Paths, saved: Path, damage: str) -> None:
     """Even with --wipe: all of it is read before anything is deleted."""
     cluster_id = cluster_of(paths)
     data = bytearray(saved.read_bytes())
@@ -243,7 +241,7 @@ def test_a_save_replaces_no_file_unasked_and_makes_no_folder(paths: Paths, saved
 
 
 @pytest.mark.processes
-def test_what_was_saved_is_there_in_a_new_cluster_of_another_size(tmp_path: Path) -> None:
+def test_snapshot_restores_into_a_cluster_of_another_size(tmp_path: Path) -> None:
     """Keys, values and revisions; and what is written next has a revision above all of them."""
     target = tmp_path / "saved.snapshot"
     with TemporaryCluster(5, prefix="raftcache-test-") as site:
@@ -293,7 +291,7 @@ def no_quorum(paths: Paths, target: Path) -> NoQuorum:
 
 
 @pytest.mark.processes
-def test_what_one_node_has_can_be_saved_when_the_others_are_lost(tmp_path: Path) -> None:
+def test_snapshot_can_be_saved_from_the_only_surviving_node(tmp_path: Path) -> None:
     """No leader, no agreement: but what it has applied was agreed upon once."""
     target = tmp_path / "saved.snapshot"
     with TemporaryCluster(3, prefix="raftcache-test-") as site:
@@ -404,7 +402,7 @@ def node(monkeypatch):
 ADVANCING = [Writing(mebibytes * 2**20) for mebibytes in range(1, 1_000)]
 
 
-def test_a_snapshot_that_was_under_way_before_the_question_is_not_taken(node):
+def test_save_ignores_a_snapshot_begun_before_the_request(node):
     """It may lack what was acknowledged since."""
     assert node.take(6, 7, 8) == 7
     with pytest.raises(TryAgain, match="n1 took 3 snapshots, and none could be copied"):

@@ -112,7 +112,7 @@ def test_a_quorum_is_more_than_half(nodes: int, quorum: int) -> None:
     assert new_state(Spec(), nodes, 7400).quorum() == quorum
 
 
-def test_the_old_leader_is_who_led_before_somebody_else_did() -> None:
+def test_old_leader_is_the_previous_distinct_leader() -> None:
     state = new_state(Spec(), 3, 7400)
 
     news = [state.saw_leader(*seen) for seen in [("n1", 1), ("n1", 1), ("n2", 2), ("n2", 3)]]
@@ -247,9 +247,7 @@ def test_cluster_yaml_is_looked_for_upward(tmp_path: Path, monkeypatch: pytest.M
         locate("nowhere.yaml", None)
 
 
-def test_without_a_cluster_yaml_anywhere_the_way_to_one_is_told(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_missing_cluster_yaml_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
 
     with pytest.raises(NoCluster, match=r"there is no cluster\.yaml here or in any folder above"):
@@ -265,7 +263,7 @@ def test_without_a_cluster_yaml_anywhere_the_way_to_one_is_told(
         (lambda folder: (folder / "Cluster.yaml").touch(), "mv Cluster.yaml cluster.yaml"),
     ],
 )
-def test_what_is_nearly_a_cluster_yaml_is_named(
+def test_near_match_for_cluster_yaml_is_named_in_the_error(
     make: Callable[[Path], None], told: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Docker makes a folder where a volume names a file that is not there."""

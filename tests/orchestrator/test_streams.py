@@ -29,7 +29,7 @@ def run(
 
 @pytest.mark.parametrize("words", ["--help", "up --help", "check", "check --json"])
 @pytest.mark.parametrize("both", [False, True], ids=["stdout", "stdout and stderr"])
-def test_a_reader_that_left_gets_no_complaint(words: str, *, both: bool) -> None:
+def test_broken_pipe_exits_silently(words: str, *, both: bool) -> None:
     """`bin/cluster … | head -1`: the exit code that a shell gives to SIGPIPE, and silence."""
     read_end, write_end = os.pipe()
     os.close(read_end)
@@ -74,7 +74,7 @@ def test_a_ctrl_c_that_falls_into_a_callback_is_not_lost() -> None:
     assert (done.returncode, done.stdout, done.stderr) == (130, "", "\n")
 
 
-def test_an_error_nobody_reads_is_a_broken_pipe_too() -> None:
+def test_broken_pipe_on_an_error_message_exits_141() -> None:
     read_end, write_end = os.pipe()
     os.close(read_end)
 
@@ -84,7 +84,7 @@ def test_an_error_nobody_reads_is_a_broken_pipe_too() -> None:
     assert process.wait(timeout=60) == BROKEN_PIPE
 
 
-def test_output_that_cant_be_written_is_said_and_no_success() -> None:
+def test_unwritable_output_is_reported_and_exits_74() -> None:
     """A script that keeps the output in a file on a full disk must hear of it."""
     if not Path("/dev/full").exists():
         pytest.skip("no /dev/full here")
@@ -100,7 +100,7 @@ def test_output_that_cant_be_written_is_said_and_no_success() -> None:
 
 @pytest.mark.parametrize("unbuffered", ["", "1"])
 @pytest.mark.parametrize("words", ["schema", "check --json"])
-def test_output_that_fails_within_a_command_is_said_as_well(words: str, unbuffered: str) -> None:
+def test_write_failure_during_a_command_is_reported_once(words: str, unbuffered: str) -> None:
     """Where Python does not buffer it, or it is longer than the buffer."""
     if not Path("/dev/full").exists():
         pytest.skip("no /dev/full here")
@@ -131,7 +131,7 @@ sys.exit(orchestrator.cli.main([]))
 
 
 @pytest.mark.parametrize("full", ["2>/dev/full", ">/dev/full 2>&1", "2>&1 >/dev/null | true"])
-def test_work_goes_on_when_nobody_can_be_told_of_it(full: str, tmp_path: Path) -> None:
+def test_command_completes_although_its_output_is_unwritable(full: str, tmp_path: Path) -> None:
     """As when a job of cron changes the cluster, and its log is on a full disk."""
     if not Path("/dev/full").exists():
         pytest.skip("no /dev/full here")
@@ -152,13 +152,13 @@ def test_exit_codes_are_the_same_when_stderr_is_full(words: str, full: str, code
 
 
 @pytest.mark.parametrize("closed", ["<&-", ">&-", "2>&-", "<&- >&- 2>&-"])
-def test_streams_that_are_closed_disturb_nothing(closed: str) -> None:
+def test_closed_standard_streams_do_not_change_exit_codes(closed: str) -> None:
     """As daemons leave them; a socket that got their number would get our words."""
     assert run("check", closed, stdout=subprocess.DEVNULL).wait(timeout=60) == 0
     assert run("frobnicate", closed, stderr=subprocess.DEVNULL).wait(timeout=60) == 64
 
 
-def test_a_value_is_not_read_from_where_nothing_can_come() -> None:
+def test_set_from_closed_stdin_is_refused() -> None:
     """A script whose standard input is closed by mistake would store an empty value."""
     process = run("set greeting -", "<&-", stderr=subprocess.PIPE)
     _, err = process.communicate(timeout=60)
@@ -182,7 +182,7 @@ sys.exit(orchestrator.cli.main())
 
 
 @pytest.mark.parametrize("unbuffered", ["", "1"])
-def test_nothing_is_lost_where_a_full_pipe_refuses_to_wait(unbuffered: str) -> None:
+def test_output_to_a_full_nonblocking_pipe_is_not_lost(unbuffered: str) -> None:
     """As Node.js leaves the pipes that its children inherit."""
     read_end, write_end = os.pipe()
     os.set_blocking(write_end, False)
@@ -216,7 +216,7 @@ sys.exit(orchestrator.cli.main([]))
 @pytest.mark.parametrize(
     ("encoding", "told"), [("ascii", b"k\\xfcrbis\n"), ("utf-8", "k\u00fcrbis\n".encode())]
 )
-def test_a_letter_that_the_terminal_lacks_is_spelt_out(encoding: str, told: bytes) -> None:
+def test_unencodable_character_is_escaped(encoding: str, told: bytes) -> None:
     """`keys` under an old locale was a defect of ours, with exit code 70."""
     done = subprocess.run(
         [sys.executable, "-c", SAYS],

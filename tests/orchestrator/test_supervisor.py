@@ -50,7 +50,7 @@ def test_supervisord_reads_odd_paths_as_they_are(
     assert server["chmod"] == 0o700
 
 
-def test_never_means_never(tmp_path: Path) -> None:
+def test_restart_never_disables_autorestart_and_retries(tmp_path: Path) -> None:
     text = configuration(
         Paths(tmp_path / ".cluster", None), ["n1"], restart="never", sockets=tmp_path
     )
@@ -82,7 +82,7 @@ def test_more_clients_than_this_host_has_file_descriptors_for_are_refused(
     assert caught.value.hint.startswith("clients: 3840")
 
 
-def test_a_supervisord_that_is_not_there_is_no_error_to_ask(tmp_path: Path) -> None:
+def test_querying_an_absent_supervisord_does_not_raise(tmp_path: Path) -> None:
     gone = Supervisor(Paths(tmp_path / ".cluster", None))
 
     assert not gone.is_running()
@@ -146,7 +146,7 @@ def http(body: str) -> bytes:
     return b"HTTP/1.0 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(data), data)
 
 
-def test_an_answer_is_decoded_and_a_question_escaped(tmp_path: Path) -> None:
+def test_response_is_decoded_and_request_is_escaped(tmp_path: Path) -> None:
     path = tmp_path / "s"
     thread, asked = answer(path, http(ARRAY))
 
@@ -173,7 +173,7 @@ def test_a_fault_is_raised_with_its_number(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "reply", [b"", b"HTTP/1.0 500 Oops\r\n\r\n", http("<not xml"), b"nonsense"]
 )
-def test_an_answer_that_is_none_counts_as_unreachable(tmp_path: Path, reply: bytes) -> None:
+def test_malformed_response_counts_as_unreachable(tmp_path: Path, reply: bytes) -> None:
     path = tmp_path / "s"
     thread, _ = answer(path, reply)
 
@@ -182,7 +182,7 @@ def test_an_answer_that_is_none_counts_as_unreachable(tmp_path: Path, reply: byt
     thread.join()
 
 
-def test_nobody_there_counts_as_unreachable(tmp_path: Path) -> None:
+def test_stale_or_missing_socket_counts_as_unreachable(tmp_path: Path) -> None:
     stale = tmp_path / "stale"
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as left_behind:
         left_behind.bind(str(stale))

@@ -162,7 +162,7 @@ def test_a_suite_runs_its_tests_against_real_clusters(tmp_path: Path, temporary:
     assert left == [], "a cluster that was ended has no folder left"
 
 
-def test_nothing_outlives_a_suite_that_is_killed(tmp_path: Path, temporary: Path) -> None:
+def test_killed_test_suite_leaves_no_cluster_behind(tmp_path: Path, temporary: Path) -> None:
     done = run_suite(tmp_path, temporary, KILLED)
 
     assert done.returncode == -signal.SIGKILL, done.stdout + done.stderr

@@ -60,6 +60,6 @@ def test_the_next_leader_is_one_of_a_later_term(hand_over):
     assert done.after_ms >= 0
 
 
-def test_a_leader_that_stays_is_no_transfer(hand_over):
+def test_transfer_fails_if_the_leader_does_not_change(hand_over):
     with pytest.raises(TryAgain, match="n1 still leads term 4"):
         hand_over(leads("n1", 4))

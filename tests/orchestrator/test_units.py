@@ -13,7 +13,7 @@ from orchestrator.units import (
     ("text", "milliseconds"),
     [("50ms", 50), ("1s", 1000), ("1.5s", 1500), ("2m", 120_000), ("1h", 3_600_000), (" 3 ms ", 3)],
 )
-def test_durations(text: str, milliseconds: int) -> None:
+def test_durations_are_parsed(text: str, milliseconds: int) -> None:
     assert parse_duration_ms(text) == milliseconds
 
 
@@ -21,7 +21,7 @@ def test_durations(text: str, milliseconds: int) -> None:
     ("text", "size"),
     [("1B", 1), ("64KiB", 65_536), ("16MiB", 16 * 1024**2), ("1GiB", 1024**3), ("1kB", 1000)],
 )
-def test_sizes(text: str, size: int) -> None:
+def test_sizes_are_parsed(text: str, size: int) -> None:
     assert parse_size_bytes(text) == size
 
 
@@ -33,7 +33,7 @@ def test_decimal_fractions_are_not_rounded() -> None:
 @pytest.mark.parametrize(
     "text", ["", "ms", "-5ms", "1e9s", "٣ms", "9" * 400 + "ms", "5 m s", "nan"]
 )
-def test_what_is_no_duration_is_refused(text: str) -> None:
+def test_invalid_duration_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match="is not a duration such as"):
         parse_duration_ms(text)
 
@@ -61,7 +61,7 @@ def test_a_unit_of_size_in_other_words_is_guessed(text: str, guess: str) -> None
         parse_size_bytes(text)
 
 
-def test_amounts_are_shown_in_the_unit_one_would_say() -> None:
+def test_sizes_are_formatted_in_the_largest_fitting_unit() -> None:
     assert [format_size(n) for n in (5, 2048, 1_572_864, 1024**3)] == [
         "5B",
         "2KiB",

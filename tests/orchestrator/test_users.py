@@ -38,7 +38,7 @@ def as_another_user() -> Iterator[None]:
 
 
 @is_root
-def test_what_root_changes_stays_readable_for_the_owner(folder: Path) -> None:
+def test_file_replaced_by_root_stays_readable_for_the_owner(folder: Path) -> None:
     os.chown(folder, OTHER, OTHER)
     umask = os.umask(0o077)
     try:
@@ -51,7 +51,7 @@ def test_what_root_changes_stays_readable_for_the_owner(folder: Path) -> None:
 
 
 @is_root
-def test_whoever_may_not_use_a_cluster_is_told_whose_it_is(folder: Path) -> None:
+def test_permission_error_names_the_owner_of_the_cluster(folder: Path) -> None:
     paths = Paths(folder / ".cluster", None)
     paths.make()
 
@@ -63,7 +63,7 @@ def test_whoever_may_not_use_a_cluster_is_told_whose_it_is(folder: Path) -> None
 
 
 @is_root
-def test_a_project_that_only_others_may_change_is_used_with_a_state_elsewhere(folder: Path) -> None:
+def test_read_only_project_suggests_the_state_option(folder: Path) -> None:
     with as_another_user(), pytest.raises(BadConfiguration, match="Permission denied") as caught:
         Paths(folder / ".cluster", None).make()
 
@@ -71,7 +71,7 @@ def test_a_project_that_only_others_may_change_is_used_with_a_state_elsewhere(fo
 
 
 @is_root
-def test_a_user_without_a_name_is_one_word_for_the_shell(folder: Path) -> None:
+def test_user_without_a_name_is_shell_quoted_in_the_hint(folder: Path) -> None:
     paths = Paths(folder / ".cluster", None)
     paths.make()
     os.chown(paths.run, OTHER, OTHER)
@@ -82,7 +82,7 @@ def test_a_user_without_a_name_is_one_word_for_the_shell(folder: Path) -> None:
     assert f"sudo -u '#{OTHER}' " in caught.value.hint
 
 
-def test_no_umask_closes_our_own_folders_to_us(
+def test_umask_is_relaxed_to_keep_owner_permissions(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "cluster.yaml").write_text("")

@@ -60,14 +60,14 @@ def test_the_leader_is_the_one_of_the_latest_term(look):
         assert (seen.leader, seen.term, seen.health) == ("n3", 5, "ok")
 
 
-def test_the_leader_of_term_0_or_of_no_term_is_none(look):
+def test_nodes_in_term_0_report_no_leader(look):
     seen = look(tells("n1", "follower", 0), tells("n2", "follower", 0))
 
     assert (seen.leader, seen.term, seen.health) == (None, None, "no quorum")
     assert [node.term for node in seen.nodes] == [0, 0, None]
 
 
-def test_what_another_cluster_says_at_a_port_is_not_taken(look):
+def test_status_from_a_node_of_another_cluster_is_ignored(look):
     seen = look(tells("n1", "leader", 4), tells("n2", "leader", 9), foreign=["n2"])
 
     assert (seen.leader, seen.term) == ("n1", 4)

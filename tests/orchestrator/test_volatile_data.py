@@ -35,7 +35,7 @@ def remembered(tmp_path: Path, durability: str) -> tuple[Paths, ClusterState]:
     return paths, state
 
 
-def test_what_was_in_memory_is_a_new_cluster_of_the_same_nodes(tmp_path: Path) -> None:
+def test_stopped_in_memory_cluster_restarts_with_a_new_id(tmp_path: Path) -> None:
     """With the old id, a node that is left somewhere would take it for its own."""
     paths, before = remembered(tmp_path, "memory")
     said: list[str] = []
@@ -60,7 +60,7 @@ def test_what_was_in_memory_is_a_new_cluster_of_the_same_nodes(tmp_path: Path) -
 
 
 @pytest.mark.parametrize("durability", ["fsync", "os"])
-def test_what_is_on_disk_is_never_forgotten(tmp_path: Path, durability: str) -> None:
+def test_data_on_disk_is_never_reset(tmp_path: Path, durability: str) -> None:
     paths, before = remembered(tmp_path, durability)
 
     reset_if_data_lost(paths, Spec(durability="fsync"), pytest.fail)

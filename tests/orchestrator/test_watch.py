@@ -69,7 +69,7 @@ def watching(
     return made, notes
 
 
-def test_it_goes_on_at_another_node_from_the_next_revision(stack: ExitStack) -> None:
+def test_watch_resumes_at_another_node_from_the_next_revision(stack: ExitStack) -> None:
     """No matter how the node ends: nothing twice, no gap."""
 
     def tells_two_and_dies(node: FakeNode, request: Request) -> Fields | None:
@@ -89,7 +89,7 @@ def test_it_goes_on_at_another_node_from_the_next_revision(stack: ExitStack) -> 
     assert notes == ["n1 does not answer any more: continues at n2"]
 
 
-def test_it_tells_when_no_node_answers_and_when_one_does_again(
+def test_watch_reports_an_outage_and_its_end(
     stack: ExitStack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("orchestrator.admin.data.watch.TIMEOUT_SECONDS", 0)
@@ -107,7 +107,7 @@ def test_it_tells_when_no_node_answers_and_when_one_does_again(
     ]
 
 
-def test_where_it_begins_is_settled_before_anything_can_get_lost(stack: ExitStack) -> None:
+def test_start_revision_is_fixed_before_the_first_event(stack: ExitStack) -> None:
     """Were the first answer lost, nobody could say what it had told."""
     (node,) = nodes_of(stack, tells_one())
     made, _ = watching(stack, [node], from_rev=None)
@@ -129,7 +129,7 @@ def test_the_last_event_of_a_revision_is_marked_also_by_a_node_that_does_not_say
     assert [told["is_last"] for told in itertools.islice(made.events(), 2)] == [False, True]
 
 
-def test_a_node_that_knows_no_leader_is_left_when_it_has_nothing_to_tell(stack: ExitStack) -> None:
+def test_watch_leaves_a_node_without_a_leader_or_events(stack: ExitStack) -> None:
     """It may be cut off, and would have nothing to tell for ever."""
 
     def cut_off(_node: FakeNode, request: Request) -> Fields:
@@ -140,7 +140,7 @@ def test_a_node_that_knows_no_leader_is_left_when_it_has_nothing_to_tell(stack: 
     assert next(made.events())["rev"] == 1
 
 
-def test_a_node_that_stops_tells_where_to_go_on(stack: ExitStack) -> None:
+def test_watch_resumes_at_the_revision_from_a_stopping_node(stack: ExitStack) -> None:
     def stops(_node: FakeNode, _request: Request) -> Fields:
         return refusal("no_leader", next_rev=5)
 
@@ -149,7 +149,7 @@ def test_a_node_that_stops_tells_where_to_go_on(stack: ExitStack) -> None:
     assert next(made.events())["rev"] == 5
 
 
-def test_what_was_missed_is_told(stack: ExitStack) -> None:
+def test_compacted_revisions_are_reported(stack: ExitStack) -> None:
     """Never silence."""
 
     def has_forgotten(_node: FakeNode, _request: Request) -> Fields:
@@ -161,7 +161,7 @@ def test_what_was_missed_is_told(stack: ExitStack) -> None:
         next(made.events())
 
 
-def test_what_can_not_be_asked_is_not_asked_again(stack: ExitStack) -> None:
+def test_invalid_watch_request_is_not_retried(stack: ExitStack) -> None:
     def refuses(_node: FakeNode, _request: Request) -> Fields:
         return refusal("too_large")
 
@@ -173,12 +173,12 @@ def test_what_can_not_be_asked_is_not_asked_again(stack: ExitStack) -> None:
     assert sum(request["op"] == "watch" for request in node.requests) == 1
 
 
-def test_it_does_not_begin_without_a_node(stack: ExitStack) -> None:
+def test_watch_does_not_start_without_a_reachable_node(stack: ExitStack) -> None:
     with pytest.raises(NoCluster):
         watching(stack, [GONE, GONE], from_rev=None)[0].begin()
 
 
-def test_it_does_not_begin_where_nobody_knows_a_leader(stack: ExitStack) -> None:
+def test_watch_does_not_start_without_a_leader(stack: ExitStack) -> None:
     (node,) = nodes_of(stack, lambda _node, _request: refusal("no_leader"))
 
     with pytest.raises(TryAgain):
