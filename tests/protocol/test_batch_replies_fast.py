@@ -39,7 +39,7 @@ OTHERS = st.builds(DeleteResult, st.integers(0, 1)) | st.just(Failure("conflict"
     | st.lists(SETS, max_size=20)
     | st.lists(PLAIN_SETS | GETS | OTHERS, max_size=20)
 )
-def test_it_says_what_the_general_way_says(results: list[Any]) -> None:
+def test_fast_batch_reply_equals_the_general_encoding(results: list[Any]) -> None:
     result = BatchResult(results)
 
     general = _encode(ASKED, HEADER, _FIELDS[BatchResult](result), ok=True)
@@ -47,7 +47,7 @@ def test_it_says_what_the_general_way_says(results: list[Any]) -> None:
     assert encode_reply(ASKED, HEADER, result) == general
 
 
-def test_it_takes_what_clients_ask_for_most() -> None:
+def test_fast_path_covers_plain_set_and_get_results() -> None:
     """Else it would be equal, and of no use."""
     assert plain_results([SetResult(7, created=True)] * 2)
     assert plain_results([GetResult(), GetResult(True, b"v", 1, 1, 1)])

@@ -55,7 +55,7 @@ ODD_OP = st.fixed_dictionaries(
         {}, optional={"session": st.just(7), "ack": st.integers(0, 3), "seq": st.just(9)}
     ),
 )
-def test_the_short_cut_leads_to_the_same_place(
+def test_fast_batch_decoding_equals_the_general_path(
     ops: list[Any], first: int | None, whole: dict[str, Any]
 ) -> None:
     """With numbers and without, odd and ill-formed ones too."""
@@ -76,7 +76,7 @@ def sets(*seqs: int) -> list[dict[str, Any]]:
     return [{"op": "set", "key": "k", "value": "v", "seq": seq} for seq in seqs]
 
 
-def test_numbers_that_follow_each_other_make_a_run() -> None:
+def test_consecutive_sequence_numbers_form_a_run() -> None:
     """In either encoding, and of whatever operations; the digests are those of each."""
     fields = {"ops": sets(4, 5), "session": 7, "ack": 3}
     mixed = {**fields, "ops": [*sets(4), {"op": "incr", "key": "n", "seq": 5}]}
@@ -104,12 +104,12 @@ def test_numbers_that_follow_each_other_make_a_run() -> None:
         [*sets(4), {"op": "set", "key": "k", "value": "v"}],
     ],
 )
-def test_other_numbers_make_none(ops: list[dict[str, Any]]) -> None:
+def test_non_consecutive_sequence_numbers_form_no_run(ops: list[dict[str, Any]]) -> None:
     """They are done one by one."""
     assert isinstance(decoded({"ops": ops, "session": 7, "ack": 3}), Batch)
 
 
-def test_a_settled_number_fails_alone() -> None:
+def test_acknowledged_sequence_number_fails_only_its_operation() -> None:
     """It is refused, and the others are done."""
     batch = decoded({"ops": sets(3, 4), "session": 7, "ack": 3})
 
@@ -117,7 +117,7 @@ def test_a_settled_number_fails_alone() -> None:
     assert [type(op) for op in batch.ops] == [RejectedOperation, IdempotentCommand]
 
 
-def test_a_fence_stands_before_a_batch() -> None:
+def test_fenced_batch_keeps_its_sequence_numbers() -> None:
     """A run has no fence; the operations behind one have their numbers all the same."""
     fence = {"key": b"lock", "create_rev": 5}
 

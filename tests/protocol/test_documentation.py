@@ -43,7 +43,7 @@ def compare(cluster: SimulatedCluster, example: Example, ids: SessionIds) -> lis
     return [f"{example.request}: {what}" for what in differences(example, reply)]
 
 
-def test_what_is_otherwise_is_found() -> None:
+def test_example_comparison_detects_differences() -> None:
     """The comparison can fail: at each value that an example shows, and at each that it lacks."""
     shown = {"ok": True, "a": [{"value": "x"}], "term": 2, "any": "…"}
     example = Example({}, shown, admin=False, like=False)
@@ -74,7 +74,7 @@ def test_every_operation_and_every_field_is_on_the_page() -> None:
             assert f"`{name}`" in page or f"`{name}:" in page or name in {"rules", "learner"}
 
 
-def test_the_protocol_needs_nothing_that_a_client_lacks() -> None:
+def test_protocol_imports_without_server_dependencies() -> None:
     """The client is installed without what only a server needs, such as ``sortedcontainers``."""
     program = """
 import sys

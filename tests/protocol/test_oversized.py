@@ -41,7 +41,7 @@ def refused(fields: dict[str, Any], *, json: bool) -> Refused:
 
 @pytest.mark.parametrize("json", [True, False])
 @pytest.mark.parametrize("value", [*IDS, b"bin", b"x" * 300])
-def test_the_id_is_found_behind_short_fields(value: Any, *, json: bool) -> None:
+def test_id_of_an_oversized_request_is_found_after_short_fields(value: Any, *, json: bool) -> None:
     if json and isinstance(value, bytes):
         value = "text"
     fields = {"op": "set", "v": 1, "b64": False, "timeout_ms": 70_000, "id": value, "key": "k"}
@@ -62,13 +62,15 @@ def test_the_id_is_found_behind_short_fields(value: Any, *, json: bool) -> None:
         {"x": 1, "y": "id", "z": "x" * 900},
     ],
 )
-def test_without_one_that_can_be_read_the_id_is_null(fields: dict[str, Any], *, json: bool) -> None:
+def test_oversized_request_without_a_readable_id_gets_a_null_id(
+    fields: dict[str, Any], *, json: bool
+) -> None:
     found = refused(fields, json=json)
 
     assert (found.code, found.id) == ("too_large", None)
 
 
-def test_a_map_of_any_length_has_its_id() -> None:
+def test_id_is_found_in_a_map_of_any_length() -> None:
     long = {"id": 5, **{f"field {number}": number for number in range(70_000)}}
 
     assert refused(long, json=False).id == 5
@@ -76,7 +78,7 @@ def test_a_map_of_any_length_has_its_id() -> None:
 
 
 @given(st.binary(max_size=60), st.sampled_from([b"", b"{", b'{"id":', b"\x82\xa2id", b"\xdf"]))
-def test_whatever_the_bytes_they_are_refused_and_nothing_else(rest: bytes, begin: bytes) -> None:
+def test_arbitrary_oversized_bytes_raise_only_refused(rest: bytes, begin: bytes) -> None:
     frame = (begin + rest).ljust(500, b"\xc1")
 
     with pytest.raises(Refused):

@@ -14,12 +14,12 @@ BEFORE = bytes.fromhex(
 )
 
 
-def test_a_frame_of_a_release_that_does_not_say_where_it_listens_can_be_read() -> None:
+def test_frame_of_an_older_release_without_reply_to_is_decoded() -> None:
     """As it was written then, byte by byte."""
     assert decode_peer_frame(BEFORE) == FRAME
 
 
-def test_such_a_release_finds_in_a_frame_of_today_what_it_knows() -> None:
+def test_current_frame_starts_with_the_fields_of_older_releases() -> None:
     """What is new is behind all that it reads."""
     frame = msgspec.structs.replace(FRAME, reply_to=SAID)
 

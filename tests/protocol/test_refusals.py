@@ -219,7 +219,7 @@ def refusal(frame: bytes) -> Refused:
 
 @pytest.mark.parametrize("codec", [msgspec.json, msgspec.msgpack], ids=["json", "msgpack"])
 @pytest.mark.parametrize(("fields", "code", "message"), TABLE)
-def test_a_wrong_request_is_told_what_is_wrong(
+def test_invalid_request_error_names_the_problem(
     codec: Any, fields: dict[str, Any], code: str, message: str
 ) -> None:
     refused = refusal(codec.encode({**fields, "id": 17}))
@@ -300,7 +300,7 @@ def test_any_scalar_is_an_id_and_comes_back_even_from_a_refusal(
 
 
 @pytest.mark.parametrize("request_id", [[1], {"a": 1}, "x" * 1025, b"x" * 1025])
-def test_what_is_no_scalar_is_no_id(request_id: Any) -> None:
+def test_non_scalar_id_is_refused(request_id: Any) -> None:
     refused = refusal(msgspec.msgpack.encode({"op": "get", "key": "k", "id": request_id}))
 
     assert (refused.code, refused.id) == ("bad_request", None)

@@ -46,7 +46,7 @@ def json_reply(result: Result, header: ReplyHeader = HEADER, **fields: Any) -> A
     ],
 )
 @pytest.mark.parametrize("header", [HEADER, ReplyHeader("n1", 0, None, 0)])
-def test_the_fast_way_says_what_the_general_way_says(result: Result, header: ReplyHeader) -> None:
+def test_fast_reply_equals_the_general_encoding(result: Result, header: ReplyHeader) -> None:
     """To the byte: the order of the fields too."""
     asked = request(msgspec.msgpack, id="x")
 
@@ -104,7 +104,7 @@ def test_json_revisions_above_2_to_the_53_are_strings() -> None:
     assert record["mod_rev"] == record["create_rev"] == failure["oldest"] == str(HUGE)
 
 
-def test_what_incr_answers_is_always_a_number() -> None:
+def test_incr_result_is_always_a_json_number() -> None:
     assert json_reply(IncrResult(-(2**63), 1))["value"] == -(2**63)
     assert json_reply(IncrResult(2**63 - 1, 1))["value"] == 2**63 - 1
 

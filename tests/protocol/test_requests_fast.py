@@ -44,7 +44,7 @@ OPS = st.sampled_from(["set", "get", "incr", "batch", "what", 1])
 
 
 @given(st.fixed_dictionaries({"op": OPS}, optional=FIELDS), st.randoms(use_true_random=False))
-def test_the_short_cut_leads_to_the_same_place(fields: dict[str, Any], random: Any) -> None:
+def test_fast_request_decoding_equals_the_general_path(fields: dict[str, Any], random: Any) -> None:
     """Whatever the fields and their order; refusals with the same words."""
     items = [*fields.items()]
     random.shuffle(items)
@@ -59,7 +59,7 @@ def test_the_short_cut_leads_to_the_same_place(fields: dict[str, Any], random: A
 
 
 @given(st.binary(max_size=40), st.sampled_from([*PLAIN_HEADS, b""]))
-def test_no_bytes_get_through_it_that_the_general_way_refuses(tail: bytes, head: bytes) -> None:
+def test_fast_path_matches_the_general_path_on_arbitrary_bytes(tail: bytes, head: bytes) -> None:
     """What it can't decode, it leaves to the other."""
     short = decoded(head + tail)
 
@@ -78,7 +78,7 @@ def test_no_bytes_get_through_it_that_the_general_way_refuses(tail: bytes, head:
         {"op": "get", "id": "é" * ID_BYTES_MAX, "timeout_ms": 700, "read": "local", "key": b"k"},
     ],
 )
-def test_what_clients_send_most_takes_the_short_cut(fields: dict[str, Any]) -> None:
+def test_common_requests_take_the_fast_path(fields: dict[str, Any]) -> None:
     """Else it would be equal, and of no use."""
     frame = msgspec.msgpack.encode(fields)
 

@@ -68,7 +68,7 @@ def text(server: Server) -> Any:
     return (lambda value: value) if server.codec is msgspec.json else str.encode
 
 
-def test_a_value_that_was_set_is_got(server: Server, text: Any) -> None:
+def test_get_returns_the_value_that_was_set(server: Server, text: Any) -> None:
     assert server(op="set", id=1, key="a", value="x") == {
         "ok": True,
         "id": 1,
@@ -97,7 +97,7 @@ def test_a_missing_key_is_not_found_and_no_error(server: Server) -> None:
     assert (reply["mod_rev"], reply["create_rev"], reply["key_version"]) == (0, 0, 0)
 
 
-def test_a_time_to_live_is_told_until_it_is_taken_away(server: Server) -> None:
+def test_get_reports_the_ttl_until_it_is_removed(server: Server) -> None:
     server(op="set", key="a", value="1", ttl_ms=5_000)
     assert server(op="get", key="a")["ttl_ms"] == 5_000
     assert server(op="expire", id=3, key="a", ttl_ms=9_000) == {
@@ -116,7 +116,7 @@ def test_a_time_to_live_is_told_until_it_is_taken_away(server: Server) -> None:
     assert server(op="get", key="n")["ttl_ms"] == 700
 
 
-def test_a_plain_set_lets_a_key_stay(server: Server) -> None:
+def test_plain_set_clears_the_ttl(server: Server) -> None:
     server(op="set", key="a", value="1", ttl_ms=5_000, if_mod_rev=0, prev=True)
     server(op="set", key="a", value="2")
 
@@ -152,7 +152,7 @@ def test_prev_is_there_only_when_asked_for(server: Server, text: Any) -> None:
     }
 
 
-def test_a_conflict_tells_what_is_there(server: Server, text: Any) -> None:
+def test_conflict_returns_the_current_value_and_revision(server: Server, text: Any) -> None:
     server(op="set", key="a", value="x")
 
     reply = server(op="set", id=2, key="a", value="y", if_mod_rev=0)
@@ -215,7 +215,7 @@ def test_a_range_has_items_in_order(server: Server, text: Any) -> None:
     assert server(op="range", prefix="", count_only=True)["count"] == 3
 
 
-def test_pages_of_one_moment_do_not_see_what_came_later(server: Server, text: Any) -> None:
+def test_pages_at_one_revision_omit_later_writes(server: Server, text: Any) -> None:
     for key in ("a", "b", "c"):
         server(op="set", key=key, value="old")
     first = server(op="range", prefix="", limit=1)
@@ -321,7 +321,7 @@ def test_an_error_carries_its_extras(server: Server) -> None:
     }
 
 
-def test_a_local_read_tells_its_age(server: Server) -> None:
+def test_local_read_reports_its_age(server: Server) -> None:
     request = decode_request(
         server.codec.encode({"op": "get", "key": "a", "read": "local"}), Limits()
     )
@@ -348,7 +348,7 @@ def test_a_local_read_tells_its_age(server: Server) -> None:
         ({"op": "batch", "ops": []}, False),
     ],
 )
-def test_what_may_change_something_is_a_command_and_the_rest_a_query(
+def test_mutations_decode_as_commands_and_reads_as_queries(
     server: Server, fields: dict[str, Any], *, mutation: bool
 ) -> None:
     """A mutation that was taken for a read would be applied on one node alone."""

@@ -119,7 +119,7 @@ def test_a_batch_has_one_number_or_its_operations_have() -> None:
     assert isinstance(homeless.ops[0], RejectedOperation)
 
 
-def test_reads_make_nothing_of_numbers() -> None:
+def test_reads_ignore_sequence_numbers() -> None:
     """A client may put its numbers on everything; reads may be repeated anyway."""
     assert decoded(op="get", key="k", **NUMBERS).command is None
     assert decoded(op="batch", ops=[{"op": "get", "key": "k"}], **NUMBERS).command is None
@@ -157,7 +157,7 @@ class Door:
         return reply
 
 
-def test_answers_and_refusals_as_the_protocol_tells_them() -> None:
+def test_session_replies_and_errors_match_the_protocol() -> None:
     """Each code with its `applied` (the table of the protocol's section 4)."""
     ask = Door()
 
@@ -188,7 +188,7 @@ def test_answers_and_refusals_as_the_protocol_tells_them() -> None:
     assert ask(op="session_close", session=1) == expired
 
 
-def test_a_full_table_tells_when_to_come_back() -> None:
+def test_full_session_table_is_overloaded_with_retry_after() -> None:
     """`overloaded` has `retry_after_ms`."""
     ask = Door()
     limits = msgspec.structs.replace(ask.machine._keyspace.sessions.limits, sessions=0)
@@ -202,7 +202,7 @@ def test_a_full_table_tells_when_to_come_back() -> None:
     }
 
 
-def test_a_refusal_in_a_batch_is_told_like_any_other() -> None:
+def test_error_in_a_batch_has_its_own_applied_field() -> None:
     """With its own `applied`."""
     ask = Door()
 
