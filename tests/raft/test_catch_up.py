@@ -96,7 +96,7 @@ def test_a_learner_that_died_is_not_caught_up() -> None:
     assert not raft.is_caught_up("n4")
 
 
-def test_a_learner_whose_log_is_looked_for_is_not_caught_up() -> None:
+def test_learner_in_probe_state_is_not_caught_up() -> None:
     """Entries do not flow to it."""
     raft = with_learner()
     answer(raft, last_of(raft))
@@ -123,7 +123,7 @@ def test_a_learner_catches_up_by_a_snapshot_too() -> None:
     assert raft.is_caught_up("n4")
 
 
-def test_who_is_no_peer_is_not_caught_up() -> None:
+def test_unknown_peer_is_not_caught_up() -> None:
     """Nor is anybody, where nobody leads."""
     raft = seated()
 

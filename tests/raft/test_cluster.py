@@ -58,7 +58,7 @@ def test_nearly_equal_timeouts_do_not_split_the_votes_for_ever() -> None:
     assert sorted(waited)[len(waited) // 2] <= 3 * 12
 
 
-def test_a_server_that_was_cut_off_disturbs_nobody_when_it_returns() -> None:
+def test_rejoining_server_does_not_disrupt_the_leader() -> None:
     """Thesis §9.6 and §4.2.3: no term rises, no leader changes."""
     network = cluster()
     leader = network.elect()
@@ -108,7 +108,7 @@ LINKS = list(permutations(THREE, 2))
 
 
 @pytest.mark.parametrize("cuts", range(64))
-def test_whatever_links_are_cut_one_way_a_connected_quorum_keeps_a_leader(cuts: int) -> None:
+def test_connected_quorum_keeps_a_leader_under_any_one_way_cuts(cuts: int) -> None:
     """All 64 one-way cuts of three servers.
 
     Where two servers hear each other there is a leader that commits, and once there is, elections
@@ -137,7 +137,7 @@ def test_whatever_links_are_cut_one_way_a_connected_quorum_keeps_a_leader(cuts: 
     assert commit_of(network, leader) >= index
 
 
-def test_a_leader_that_hears_no_answers_makes_room() -> None:
+def test_leader_that_receives_no_responses_is_replaced() -> None:
     """Its heartbeats get through, so without CheckQuorum it would rule for ever."""
     network = cluster()
     deaf = network.elect()
@@ -187,7 +187,7 @@ def test_a_cluster_that_died_as_a_whole_has_all_it_acknowledged() -> None:
     assert [network.data_applied(name) for name in THREE] == [expected] * 3
 
 
-def test_an_entry_of_a_leader_without_a_majority_gives_way() -> None:
+def test_uncommitted_entry_of_an_isolated_leader_is_overwritten() -> None:
     """It was never acknowledged; the majority's log stands (§5.3)."""
     network = cluster()
     old = network.elect()

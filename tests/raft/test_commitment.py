@@ -20,7 +20,7 @@ def test_an_entry_is_committed_once_a_majority_stores_it() -> None:
     assert raft.state.last_applied == index
 
 
-def test_a_leader_waits_for_its_own_disk_where_nothing_else_is_missing() -> None:
+def test_leader_waits_for_its_disk_only_if_commit_depends_on_it() -> None:
     """Else the word of a follower comes anyway, and one look at the disk is enough then."""
     raft = leader(1, 1, term=1)
     index = raft.propose(b"x")
@@ -68,7 +68,7 @@ def test_followers_learn_what_is_committed_from_the_next_message() -> None:
     assert {one.leader_commit for one in of(out, AppendEntries)} == {2}
 
 
-def test_an_entry_lost_to_a_new_leader_is_never_handed_out() -> None:
+def test_entry_overwritten_by_a_new_leader_is_never_applied() -> None:
     """A proposal is done only when it comes back at its index and in its term."""
     raft = leader(1, term=1)
     index = raft.propose(b"mine")
@@ -83,7 +83,7 @@ def test_an_entry_lost_to_a_new_leader_is_never_handed_out() -> None:
     assert index == 3
 
 
-def test_what_is_committed_at_once_is_handed_out_in_turns() -> None:
+def test_committed_entries_are_delivered_in_bounded_batches() -> None:
     """A node that catches up still hears its peers between two portions."""
     raft = leader(term=1)
     sizes = [APPLY_BYTES_MAX, 10, APPLY_BYTES_MAX - 11, 2 * APPLY_BYTES_MAX, 1, *[0] * 100]

@@ -140,7 +140,7 @@ def test_a_heartbeat_is_answered_at_once_and_claims_only_what_is_on_disk() -> No
     ]
 
 
-def test_nothing_is_said_in_a_term_before_the_term_is_on_disk() -> None:
+def test_no_response_is_sent_before_the_term_is_persisted() -> None:
     """An acknowledgement in a term is a promise to refuse older leaders (Figure 2)."""
     raft = core("n1", 1, term=1)
 
@@ -152,7 +152,7 @@ def test_nothing_is_said_in_a_term_before_the_term_is_on_disk() -> None:
     assert [type(message) for message in ready.after_persist] == [AppendEntriesResponse]
 
 
-def test_a_late_word_of_the_disk_does_not_count_for_what_replaced_the_entry() -> None:
+def test_stale_persist_notice_does_not_count_for_a_replacing_entry() -> None:
     """An ABA race: the write was of another entry with the same index."""
     raft = core("n1", 1, term=2)
     raft.step(append("n2", term=2, prev=(1, 1), terms=(2, 2)))
@@ -167,7 +167,7 @@ def test_a_late_word_of_the_disk_does_not_count_for_what_replaced_the_entry() ->
     assert raft.state.persisted_index == 3
 
 
-def test_a_late_word_of_the_disk_does_not_count_for_an_entry_that_came_back() -> None:
+def test_stale_persist_notice_does_not_count_for_a_reappended_entry() -> None:
     """Index and term do not tell an entry written first from the same one put back.
 
     3@2 is written, then replaced by 2@3, then put back by a leader that never heard of 2@3. While
@@ -191,7 +191,7 @@ def test_a_late_word_of_the_disk_does_not_count_for_an_entry_that_came_back() ->
     assert persisted == [1, 1, 1, 3]
 
 
-def test_entries_kept_through_a_change_of_term_are_credited_with_it() -> None:
+def test_entries_kept_across_a_term_change_count_as_persisted() -> None:
     """The write of the new term covers what was handed over before it."""
     raft = core("n1", 1, term=1)
     raft.step(append("n2", term=1, prev=(1, 1), terms=(1, 1)))

@@ -36,7 +36,7 @@ def question(source: ServerId, target: ServerId, last: tuple[int, int] = (1, 1))
     return PreVote(source, target, 1, 2, *last)
 
 
-def test_who_knows_the_leader_gone_gives_its_vote_away() -> None:
+def test_follower_grants_votes_after_the_leader_disconnects() -> None:
     """Stickiness (thesis §4.2.3) protects a leader that works; this one does not."""
     raft = bereaved()
 
@@ -46,7 +46,7 @@ def test_who_knows_the_leader_gone_gives_its_vote_away() -> None:
     assert only(out, RequestVoteResponse).vote_granted
 
 
-def test_who_knows_the_leader_gone_stands_for_election_at_once() -> None:
+def test_follower_campaigns_at_once_when_the_leader_disconnects() -> None:
     raft = bereaved()
 
     assert asked(raft) == ["n1", "n3"]
@@ -55,7 +55,7 @@ def test_who_knows_the_leader_gone_stands_for_election_at_once() -> None:
     assert raft.current_term == 1
 
 
-def test_another_servers_end_is_no_matter() -> None:
+def test_disconnect_of_another_follower_starts_no_election() -> None:
     """Only the leader of the current term is missed."""
     raft = core("n2", 1)
     turn(raft, append("n1", "n2", term=1, prev=(1, 1)))
@@ -66,7 +66,7 @@ def test_another_servers_end_is_no_matter() -> None:
     assert raft.state.leader_id == "n1"
 
 
-def test_a_leader_cares_for_nobodys_end() -> None:
+def test_leader_ignores_peer_disconnects_for_elections() -> None:
     network = Network(3)
     leader = network.servers[network.elect()].raft
 
@@ -75,7 +75,7 @@ def test_a_leader_cares_for_nobodys_end() -> None:
     assert leader.is_leader
 
 
-def test_a_message_of_the_leader_restores_the_trust_in_it() -> None:
+def test_message_from_the_leader_restores_leader_stickiness() -> None:
     """It may have been sent before the end; then the next refusal tells so again."""
     raft = bereaved()
     turn(raft, append("n1", "n2", term=1, prev=(1, 1)))
@@ -88,7 +88,7 @@ def test_a_message_of_the_leader_restores_the_trust_in_it() -> None:
     assert asked(raft) == ["n1", "n3"]
 
 
-def test_a_message_of_the_leader_ends_the_campaign_too() -> None:
+def test_message_from_the_leader_ends_the_early_election() -> None:
     raft = bereaved()
     asked(raft)
 
@@ -98,7 +98,7 @@ def test_a_message_of_the_leader_ends_the_campaign_too() -> None:
     assert raft.state.leader_id == "n1"
 
 
-def test_who_still_hears_the_leader_is_asked_again_at_each_tick() -> None:
+def test_pre_vote_is_resent_each_tick_to_voters_that_still_hear_the_leader() -> None:
     """In the same term, and only those: the others have given their word already."""
     raft = bereaved(voters=FIVE)
     asked(raft)
@@ -112,7 +112,7 @@ def test_who_still_hears_the_leader_is_asked_again_at_each_tick() -> None:
     assert (role(raft), raft.current_term) == (Role.CANDIDATE, 2)
 
 
-def test_it_goes_on_asking_until_its_election_timeout() -> None:
+def test_early_pre_vote_is_repeated_until_the_election_timeout() -> None:
     """Then an ordinary attempt begins, which asks once."""
     raft = bereaved()
     asked(raft)
@@ -137,7 +137,7 @@ def test_a_refusal_for_another_reason_ends_the_campaign() -> None:
     assert of(tick(raft, 2), PreVote) == []
 
 
-def test_there_is_one_such_campaign_for_a_leader_in_a_term() -> None:
+def test_early_election_happens_once_per_leader_and_term() -> None:
     """Whatever the hosts say, a leader that lives is disturbed once."""
     raft = bereaved()
     asked(raft)
@@ -152,7 +152,7 @@ def test_there_is_one_such_campaign_for_a_leader_in_a_term() -> None:
     assert asked(raft) == ["n1", "n3"]
 
 
-def test_a_learner_does_not_campaign_but_sticks_to_nobody() -> None:
+def test_learner_forgets_a_disconnected_leader_without_campaigning() -> None:
     raft = core("n4", 1, voters=("n1", "n2", "n3"), learners=("n4",))
     turn(raft, append("n1", "n4", term=1, prev=(1, 1)))
 
@@ -162,7 +162,7 @@ def test_a_learner_does_not_campaign_but_sticks_to_nobody() -> None:
     assert raft.state.leader_id is None
 
 
-def test_who_was_promised_a_vote_goes_first() -> None:
+def test_follower_delays_its_campaign_after_granting_a_pre_vote() -> None:
     """Else the two would each vote for themselves."""
     raft = bereaved("n2")
     turn(raft, question("n3", "n2"))
@@ -173,7 +173,7 @@ def test_who_was_promised_a_vote_goes_first() -> None:
 
 
 @pytest.mark.parametrize("under_way", [False, True])
-def test_nobody_gives_way_to_one_that_is_no_voter(under_way: bool) -> None:  # noqa: FBT001 - a parameter
+def test_pre_candidate_does_not_yield_to_a_non_voter(under_way: bool) -> None:  # noqa: FBT001 - a parameter
     """It is heard and promised a vote, as a log that lags can't tell; but it may never win."""
     raft = bereaved("n2")
     if under_way:
@@ -188,7 +188,7 @@ def test_nobody_gives_way_to_one_that_is_no_voter(under_way: bool) -> None:  # n
         assert asked(raft) == ["n1", "n3"]
 
 
-def test_of_two_that_ask_at_once_the_one_with_more_log_wins() -> None:
+def test_concurrent_pre_candidates_are_ranked_by_log_then_name() -> None:
     """Equal logs: the lesser name. Both see it alike, so that exactly one gives way."""
     both = {name: bereaved(name) for name in ("n2", "n3")}
     for raft in both.values():
@@ -203,7 +203,7 @@ def test_of_two_that_ask_at_once_the_one_with_more_log_wins() -> None:
     assert role(both["n2"]) is Role.FOLLOWER
 
 
-def test_who_gave_way_in_vain_asks_itself() -> None:
+def test_pre_candidate_that_yielded_campaigns_again_after_a_delay() -> None:
     """The other may have died as well."""
     raft = bereaved("n3")
     asked(raft)
@@ -226,7 +226,7 @@ def test_a_cluster_replaces_a_dead_leader_without_a_timeout(seed: int) -> None:
     assert max(one.raft.current_term for one in network.servers.values()) == term + 1
 
 
-def test_a_lie_costs_an_election_and_nothing_else() -> None:
+def test_false_disconnect_report_loses_no_committed_entry() -> None:
     """The leader lives and everyone is told that it does not: somebody leads on."""
     network = Network(3)
     leader = network.elect()
@@ -254,7 +254,7 @@ class LyingSwarm(Swarm):
                 server.work(lambda raft: raft.campaign_early())
 
 
-def test_lies_break_no_promise() -> None:
+def test_false_disconnect_reports_violate_no_safety_property() -> None:
     """Nothing of Raft's safety rests on what a server is told of others (Figure 3)."""
     seeds = scaled(5)
     lies = 0

@@ -40,7 +40,7 @@ def test_a_server_starts_as_a_follower() -> None:
     assert (raft.state.leader_id, raft.state.commit_index) == (None, 0)
 
 
-def test_a_follower_that_hears_nothing_asks_around_before_it_campaigns() -> None:
+def test_election_timeout_starts_a_pre_vote_without_raising_the_term() -> None:
     """No term changes before a majority says that it would vote (§5.2, thesis §9.6)."""
     raft = core("n1", 1, 2)
 
@@ -101,7 +101,7 @@ def test_a_repeated_vote_counts_once() -> None:
     assert role(raft) is Role.CANDIDATE
 
 
-def test_a_stranger_has_no_vote() -> None:
+def test_vote_from_a_non_member_is_not_counted() -> None:
     """Only who is in the configuration counts (§6)."""
     raft, _ = candidate()
 
@@ -119,7 +119,7 @@ def test_a_vote_of_an_earlier_election_does_not_count() -> None:
     assert role(raft) is Role.CANDIDATE
 
 
-def test_a_new_leader_speaks_at_once_to_prevent_further_elections() -> None:
+def test_new_leader_sends_append_entries_at_once() -> None:
     """Figure 2, leaders: upon election; the no-op of §8 rides along."""
     raft, _ = candidate(1)
 
@@ -157,7 +157,7 @@ def test_a_follower_that_hears_its_leader_starts_no_election() -> None:
     assert role(raft) is Role.FOLLOWER
 
 
-def test_granting_a_vote_puts_the_own_election_off() -> None:
+def test_granting_a_vote_resets_the_election_timer() -> None:
     """Figure 2, followers: the candidate gets its time; refusing one does not."""
     granting, refusing = core("n1"), core("n1", 1)
     for raft in (granting, refusing):
@@ -270,7 +270,7 @@ def test_a_leader_that_sees_a_larger_term_steps_down(message: Message) -> None:
 
 
 @pytest.mark.parametrize("start", [Role.FOLLOWER, Role.CANDIDATE, Role.LEADER])
-def test_requests_of_an_older_term_are_refused_and_told_the_present_one(start: Role) -> None:
+def test_request_of_an_older_term_is_refused_with_the_current_term(start: Role) -> None:
     """Figure 2, both RPCs, receiver rule 1; so that whoever is behind catches up."""
     raft = core("n1", term=5)
     if start is Role.CANDIDATE:

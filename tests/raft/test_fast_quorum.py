@@ -59,11 +59,11 @@ def test_an_entry_goes_at_once_to_a_majority_and_to_the_others_with_the_next_tic
     assert sent(tick(raft, 1)) == {"n3": [2, 3]}, "what is not committed yet stays with n2"
 
 
-def test_of_five_two_others_are_sent_entries_at_once() -> None:
+def test_leader_of_five_sends_entries_at_once_to_two_followers() -> None:
     assert proposed(settled("n1 n2 n3 n4 n5")) == {"n2": [2], "n3": [2]}
 
 
-def test_learners_get_what_is_committed_tick_by_tick() -> None:
+def test_learners_get_committed_entries_on_the_next_tick() -> None:
     """No commit waits for them (thesis §4.2.1)."""
     raft = settled(learners="n9")
 
@@ -74,7 +74,7 @@ def test_learners_get_what_is_committed_tick_by_tick() -> None:
     assert sent(tick(raft, 1)) == {"n3": [2], "n9": [2]}
 
 
-def test_what_is_uncommitted_for_a_tick_goes_to_everybody() -> None:
+def test_entry_uncommitted_for_a_tick_is_sent_to_all_followers() -> None:
     """Else a follower that is paused, slow, cut off or full could hold up every write."""
     raft = settled()
     proposed(raft)
@@ -91,7 +91,7 @@ def test_what_is_uncommitted_for_a_tick_goes_to_everybody() -> None:
     assert proposed(raft) == {"n3": [4]}, "who was quicker is the fast quorum now"
 
 
-def test_once_in_an_election_timeout_everybody_is_sent_what_there_is() -> None:
+def test_entries_go_to_all_followers_once_per_election_timeout() -> None:
     """So that a follower that is merely the slower one does not stay in the fast quorum."""
     raft = settled()
     for _ in range(OPTIONS.election_ticks_min - 1):
@@ -108,7 +108,7 @@ def test_once_in_an_election_timeout_everybody_is_sent_what_there_is() -> None:
     assert proposed(raft) == {"n3": [32]}
 
 
-def test_the_next_fast_quorum_is_told_by_an_entry_that_all_were_sent_alike() -> None:
+def test_fast_quorum_is_chosen_by_an_entry_sent_to_all_followers_at_once() -> None:
     """What the old one was sent before, it acknowledges first even where it is the slower one."""
     raft = settled()
     for _ in range(OPTIONS.election_ticks_min - 1):
@@ -127,7 +127,7 @@ def test_the_next_fast_quorum_is_told_by_an_entry_that_all_were_sent_alike() -> 
     assert proposed(raft) == {"n3": [33]}
 
 
-def test_a_learner_takes_no_voters_place() -> None:
+def test_learner_is_never_in_the_fast_quorum() -> None:
     """No commit comes of what it stores (thesis §4.2.1), however quick it is."""
     raft = settled("n1 n3 n4", learners="n2")
     until_it_is_chosen_anew(raft, "n3", "n4")
@@ -139,7 +139,7 @@ def test_a_learner_takes_no_voters_place() -> None:
     assert raft.state.fast_quorum.peers == frozenset({"n1", "n4"})
 
 
-def test_a_follower_whose_process_is_gone_is_not_waited_for() -> None:
+def test_disconnected_follower_is_not_waited_for() -> None:
     raft = settled()
     proposed(raft)
 
@@ -151,7 +151,7 @@ def test_a_follower_whose_process_is_gone_is_not_waited_for() -> None:
     assert sent(turn(raft)) == {"n3": [2]}
 
 
-def test_who_is_to_lead_next_gets_everything() -> None:
+def test_transfer_target_is_sent_all_entries() -> None:
     """Thesis §3.10, step 2."""
     raft = settled()
     proposed(raft)
@@ -165,7 +165,7 @@ def test_who_is_to_lead_next_gets_everything() -> None:
     assert [message.target for message in of(out, TimeoutNow)] == ["n3"]
 
 
-def test_a_change_of_the_configuration_goes_to_everybody_and_so_does_what_follows() -> None:
+def test_configuration_change_and_later_entries_go_to_all_followers() -> None:
     """The old fast quorum may be no majority of the new configuration (§6)."""
     raft = settled()
 
@@ -194,14 +194,14 @@ def test_a_leader_whose_disk_is_slow_is_no_part_of_the_fast_quorum() -> None:
     persist(raft, late)
 
 
-def test_a_new_leader_sends_to_everybody() -> None:
+def test_new_leader_starts_without_a_fast_quorum() -> None:
     """It knows of nobody yet who is quick."""
     raft = leader(began_with=conf("n1 n2 n3"), options=OPTIONS)
 
     assert raft.state.fast_quorum.peers is None
 
 
-def test_without_it_everybody_is_sent_everything_at_once() -> None:
+def test_entries_go_to_all_followers_if_majority_first_is_off() -> None:
     options = Options(majority_first=False)
 
     assert proposed(seated(options=options)) == {"n2": [2], "n3": [2]}

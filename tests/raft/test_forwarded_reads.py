@@ -43,7 +43,7 @@ def question(source: ServerId, number: int) -> ReadIndex:
     return ReadIndex(source, "n1", 2, number)
 
 
-def test_one_question_is_about_all_reads_of_a_turn() -> None:
+def test_reads_of_one_turn_share_one_read_index_request() -> None:
     raft = following()
 
     number = asked(raft, "a", "b")
@@ -52,7 +52,7 @@ def test_one_question_is_about_all_reads_of_a_turn() -> None:
     assert step(raft, answer(number, 9)) == ([], []), "a copy of the answer releases nothing"
 
 
-def test_an_answer_is_for_all_older_questions_too() -> None:
+def test_read_index_response_also_releases_older_requests() -> None:
     """Their reads came in before this one was asked."""
     raft = following()
     first, second, third = asked(raft, "a"), asked(raft, "b"), asked(raft, "c")
@@ -62,7 +62,7 @@ def test_an_answer_is_for_all_older_questions_too() -> None:
     assert step(raft, answer(third, 8))[0] == [(8, ["c"])]
 
 
-def test_an_answer_to_an_older_question_releases_no_newer_read() -> None:
+def test_older_read_index_response_releases_no_newer_read() -> None:
     """Its index may be from before a write that the newer read must see."""
     raft = following()
     first = asked(raft, "a")
@@ -72,7 +72,7 @@ def test_an_answer_to_an_older_question_releases_no_newer_read() -> None:
     assert step(raft, answer(first, 7))[0] == []
 
 
-def test_an_answer_of_an_earlier_term_releases_nothing() -> None:
+def test_read_index_response_of_an_earlier_term_is_ignored() -> None:
     """Who was asked may have been deposed since."""
     raft = following()
     number = asked(raft, "a")
@@ -82,7 +82,7 @@ def test_an_answer_of_an_earlier_term_releases_nothing() -> None:
     assert step(raft, answer(number, 7))[0] == []
 
 
-def test_an_answer_to_a_former_life_releases_nothing() -> None:
+def test_read_index_response_from_before_a_restart_is_ignored() -> None:
     """The term is the same after a restart, and so are all names."""
     numbers = set()
     for seed in range(50):
@@ -97,7 +97,7 @@ def test_an_answer_to_a_former_life_releases_nothing() -> None:
     assert step(raft, answer(number - 1, 7))[0] == []
 
 
-def test_a_lost_question_is_asked_again_under_another_number() -> None:
+def test_lost_read_index_request_is_resent_with_a_new_number() -> None:
     raft = following()
     first = asked(raft, "a")
 
@@ -110,7 +110,7 @@ def test_a_lost_question_is_asked_again_under_another_number() -> None:
     assert of(tick(raft, OPTIONS.heartbeat_ticks), ReadIndex) == [], "all is answered"
 
 
-def test_nothing_is_asked_while_no_leader_is_known() -> None:
+def test_read_index_request_waits_for_a_known_leader() -> None:
     raft = core("n2", 1, 2, term=2)
 
     raft.read_index("a")
@@ -120,7 +120,7 @@ def test_nothing_is_asked_while_no_leader_is_known() -> None:
     assert only(sent, ReadIndex).target == "n1"
 
 
-def test_nothing_is_asked_in_a_term_that_is_not_on_disk() -> None:
+def test_read_index_request_waits_until_the_term_is_persisted() -> None:
     """What is said in a term is said once it can't be forgotten."""
     raft = core("n2", 1, 2, term=2)
     raft.step(append("n1", "n2", term=3, prev=(2, 2)))
@@ -133,7 +133,7 @@ def test_nothing_is_asked_in_a_term_that_is_not_on_disk() -> None:
     assert len(of(turn(raft), ReadIndex)) == 1
 
 
-def test_a_leader_answers_with_what_a_majority_has_confirmed() -> None:
+def test_leader_answers_read_index_after_majority_confirmation() -> None:
     """As for its own reads: after the question came in."""
     raft = leader(1, term=1)
     turn(raft, success("n2", term=2, match_index=2), success("n3", term=2, match_index=2))
@@ -149,7 +149,7 @@ def test_a_leader_answers_with_what_a_majority_has_confirmed() -> None:
     ]
 
 
-def test_a_question_that_comes_during_a_round_waits_for_the_next() -> None:
+def test_read_index_request_during_a_round_waits_for_the_next_round() -> None:
     """The round's index was taken before it (thesis §6.4, step 2)."""
     raft = leader(1, term=1)
     turn(raft, success("n2", term=2, match_index=2), success("n3", term=2, match_index=2))
@@ -175,7 +175,7 @@ def test_a_leader_that_has_committed_nothing_of_its_term_does_not_answer() -> No
     assert of(sent, ReadIndexResponse) == [ReadIndexResponse("n1", "n2", 2, 5, 2)]
 
 
-def test_who_does_not_lead_says_so() -> None:
+def test_non_leader_refuses_a_read_index_request() -> None:
     raft = following()
 
     _, sent = step(raft, ReadIndex("n3", "n2", 2, 5))
@@ -183,7 +183,7 @@ def test_who_does_not_lead_says_so() -> None:
     assert sent == [ReadIndexResponse("n2", "n3", 2, 5, read_index=0)]
 
 
-def test_a_refused_read_is_handed_back() -> None:
+def test_refused_read_is_returned_to_the_caller() -> None:
     """It had no effect, so its caller may ask another."""
     raft = following()
     number = asked(raft, "a")
@@ -193,7 +193,7 @@ def test_a_refused_read_is_handed_back() -> None:
     assert raft.ready().reads_refused == ["a"]
 
 
-def test_a_candidate_that_wins_confirms_its_reads_itself() -> None:
+def test_reads_pending_during_an_election_are_released_or_refused() -> None:
     """Those that came in while it stood for election are not forgotten."""
     network = Network(3)
     name = network.elect()

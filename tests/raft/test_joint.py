@@ -77,7 +77,7 @@ def test_joint_consensus_confirms_reads_by_both_majorities(who: str, enough: boo
 
 
 @BOTH_HALVES
-def test_a_leader_stays_in_office_by_both_majorities(who: str, enough: bool) -> None:  # noqa: FBT001 - a table
+def test_joint_consensus_check_quorum_needs_both_majorities(who: str, enough: bool) -> None:  # noqa: FBT001 - a table
     """Thesis §6.2: who is heard by one half alone steps down."""
     raft = joint_leader()
 
@@ -120,7 +120,7 @@ def test_a_new_voter_stands_for_election_before_the_change_is_committed() -> Non
     assert role(raft) is Role.PRE_CANDIDATE
 
 
-def test_a_server_votes_that_does_not_know_yet_that_it_may() -> None:
+def test_learner_grants_a_vote_before_it_learns_of_its_promotion() -> None:
     """Thesis §4.1: whoever asks counts by its own configuration."""
     raft = member("n4", conf("n1 n2 n3", learners="n4"), 1, term=1)
 
@@ -171,7 +171,7 @@ def test_learners_are_not_asked_for_votes_and_theirs_do_not_count() -> None:
     assert role(raft) is Role.PRE_CANDIDATE
 
 
-def test_learners_do_not_keep_a_leader_in_office() -> None:
+def test_learners_do_not_count_for_check_quorum() -> None:
     """Thesis §6.2: only voters could elect another."""
     raft = seated(learners="n4 n5")
 
@@ -195,7 +195,7 @@ def test_learners_confirm_no_read() -> None:
 
 
 @pytest.mark.parametrize("learners", ["n4", ""])
-def test_who_is_no_voter_never_campaigns(learners: str) -> None:
+def test_non_voter_never_campaigns(learners: str) -> None:
     """A learner, or a server that its configuration does not name."""
     raft = member("n4", conf("n1 n2 n3", learners=learners), 1, term=1)
 
@@ -218,7 +218,7 @@ def test_a_server_without_any_configuration_follows() -> None:
     assert role(raft) is Role.FOLLOWER
 
 
-def test_a_truncated_configuration_is_taken_back() -> None:
+def test_truncated_configuration_is_rolled_back() -> None:
     """Thesis §4.1: it goes with its entry, and with it what it made of servers."""
     raft = member("n4", conf("n1 n2 n3", learners="n4"), 1, term=1)
     promoted = entry(2, 1, conf("n1 n2 n3 n4", outgoing="n1 n2 n3"))
@@ -244,7 +244,7 @@ def test_a_configuration_that_is_replaced_by_another_leaves_no_trace() -> None:
     assert raft.state.configurations == [(0, conf("n1 n2 n3")), (2, other)]
 
 
-def test_a_configuration_is_in_force_again_after_a_restart() -> None:
+def test_configuration_is_restored_after_a_restart() -> None:
     """It is in the log, and the log is on disk."""
     raft = member("n1", conf("n1 n2 n3"), 1, JOINT, term=1)
 

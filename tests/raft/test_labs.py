@@ -34,7 +34,7 @@ def test_a_leader_without_faults_stays_for_ever() -> None:
     assert {server.raft.current_term for server in network.servers.values()} == {term}
 
 
-def test_leaders_come_and_go_with_the_network() -> None:
+def test_leadership_follows_the_quorum_through_partitions() -> None:
     """The leader leaves: another; it returns: no change; no quorum: none; a quorum: one."""
     network = cluster(3)
     first = one_leader(network)
@@ -56,7 +56,7 @@ def test_leaders_come_and_go_with_the_network() -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_many_elections_with_three_of_seven_away(seed: int) -> None:
+def test_leader_is_elected_repeatedly_with_three_of_seven_disconnected(seed: int) -> None:
     network = cluster(7, seed=seed)
     random = Random(seed)
     one_leader(network)
@@ -112,7 +112,7 @@ def test_an_idle_cluster_sends_heartbeats_alone() -> None:
     assert not list(entries_sent(network))
 
 
-def test_followers_fail_one_after_the_other() -> None:
+def test_agreement_under_successive_follower_failures() -> None:
     """With one of three away it goes on; with two it stops, and nothing is committed."""
     network = cluster(3)
     agree(network, b"all", on=3)
@@ -129,7 +129,7 @@ def test_followers_fail_one_after_the_other() -> None:
     assert not any(b"nobody but me" in network.data_applied(name) for name in network.servers)
 
 
-def test_leaders_fail_one_after_the_other() -> None:
+def test_agreement_under_successive_leader_failures() -> None:
     network = cluster(3)
     agree(network, b"first", on=3)
     first = network.leader()
@@ -149,7 +149,7 @@ def test_leaders_fail_one_after_the_other() -> None:
     assert not any(b"lost" in network.data_applied(name) for name in network.servers)
 
 
-def test_a_follower_that_returns_gets_everything() -> None:
+def test_rejoining_follower_catches_up() -> None:
     network = cluster(3)
     agree(network, b"0", on=3)
     leader = network.leader()
@@ -165,7 +165,7 @@ def test_a_follower_that_returns_gets_everything() -> None:
     assert network.data_applied(away) == [b"%d" % number for number in range(6)]
 
 
-def test_nothing_is_agreed_on_without_a_majority_and_all_is_well_with_one() -> None:
+def test_agreement_stops_without_a_majority_and_resumes_with_one() -> None:
     """Three of five are away; then they elect among themselves or follow: one history."""
     network = cluster(5)
     agree(network, b"before", on=5)
@@ -236,7 +236,7 @@ def test_a_leader_backs_up_quickly_over_long_wrong_logs() -> None:
     assert len({tuple(network.data_applied(name)) for name in network.servers}) == 1
 
 
-def test_votes_are_few_where_nothing_happens() -> None:
+def test_idle_cluster_sends_only_one_round_of_vote_requests() -> None:
     """RPC counts: an election costs one round of questions, and nobody asks again."""
     network = cluster(3)
     votes: list[Message] = []

@@ -12,7 +12,7 @@ from .network import Network
 pytestmark = pytest.mark.slow
 
 
-def test_each_server_in_turn_and_all_at_once_are_restarted() -> None:
+def test_committed_commands_survive_restarts_of_all_servers_and_the_leader() -> None:
     network = cluster(3)
     agree(network, b"11", on=3)
     for name in sorted(network.servers):
@@ -35,7 +35,7 @@ def test_each_server_in_turn_and_all_at_once_are_restarted() -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_two_of_five_are_away_in_turn_and_crash(seed: int) -> None:
+def test_agreement_survives_repeated_partitions_and_crashes_of_five_servers(seed: int) -> None:
     network = cluster(5, seed=seed)
     for number in range(5):
         agree(network, b"%d first" % number, on=5)
@@ -55,7 +55,7 @@ def test_two_of_five_are_away_in_turn_and_crash(seed: int) -> None:
     agree(network, b"end", on=5)
 
 
-def test_a_leader_and_one_follower_crash_and_the_other_comes_back() -> None:
+def test_agreement_resumes_after_leader_and_follower_crash() -> None:
     network = cluster(3)
     agree(network, b"101", on=3)
     leader = network.leader()
@@ -75,7 +75,9 @@ def test_a_leader_and_one_follower_crash_and_the_other_comes_back() -> None:
 
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize("loss", [0.0, 0.3])
-def test_leaders_die_with_entries_that_few_have(seed: int, loss: float) -> None:
+def test_agreement_survives_leader_crashes_with_partly_replicated_entries(
+    seed: int, loss: float
+) -> None:
     """Figure 8 over and over: crashes of leaders, at least three of five alive, then peace."""
     network = cluster(5, seed=seed)
     random = Random(seed)
@@ -115,7 +117,7 @@ def peace(network: Network) -> None:
 
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize("loss", [0.0, 0.2])
-def test_everything_at_once_and_no_agreed_command_is_lost(seed: int, loss: float) -> None:
+def test_no_applied_command_is_lost_under_churn(seed: int, loss: float) -> None:
     """Servers leave, return, crash and start; whatever was applied anywhere is in the end."""
     network = cluster(5, seed=seed)
     random = Random(seed)

@@ -48,7 +48,7 @@ def fill(network: Network, words: str, *, on: int) -> int:
     return count
 
 
-def test_all_compact_and_nobody_needs_a_snapshot() -> None:
+def test_no_snapshot_is_sent_if_no_follower_lags() -> None:
     """Basic: where nobody lags, each has its own, and none travels."""
     network = cluster()
 
@@ -62,7 +62,7 @@ def test_all_compact_and_nobody_needs_a_snapshot() -> None:
 
 @pytest.mark.parametrize("loss", [0.0, 0.1])
 @pytest.mark.parametrize("seed", range(2))
-def test_who_was_cut_off_gets_a_snapshot(seed: int, loss: float) -> None:
+def test_partitioned_server_gets_a_snapshot(seed: int, loss: float) -> None:
     """Install, also over lossy links: in every third round it is the leader who is away."""
     network = cluster(seed=seed)
     random = Random(seed)
@@ -86,7 +86,7 @@ def test_who_was_cut_off_gets_a_snapshot(seed: int, loss: float) -> None:
 
 @pytest.mark.parametrize("loss", [0.0, 0.1])
 @pytest.mark.parametrize("seed", range(2))
-def test_who_was_dead_gets_a_snapshot(seed: int, loss: float) -> None:
+def test_crashed_server_gets_a_snapshot(seed: int, loss: float) -> None:
     """Crash, also over lossy links: it starts from its own snapshot, and is sent a newer one."""
     network = cluster(seed=seed)
     random = Random(seed)
@@ -109,7 +109,7 @@ def test_who_was_dead_gets_a_snapshot(seed: int, loss: float) -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_all_die_at_once_and_go_on_from_their_snapshots(seed: int) -> None:
+def test_all_servers_recover_from_their_snapshots_after_a_crash(seed: int) -> None:
     """All crash: what is behind each snapshot is still there, and what it holds is not lost."""
     network = cluster(seed=seed)
     commands = 0
@@ -125,7 +125,7 @@ def test_all_die_at_once_and_go_on_from_their_snapshots(seed: int) -> None:
     peace(network, b"end", commands=commands)
 
 
-def test_what_is_written_behind_a_snapshot_outlives_two_restarts() -> None:
+def test_entries_after_a_snapshot_survive_two_restarts() -> None:
     """Init: a start must keep its snapshot in mind when it next writes to the disk."""
     network = cluster()
     commands = fill(network, "first", on=3)

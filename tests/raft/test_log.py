@@ -41,7 +41,7 @@ def test_splice_replaces_only_what_conflicts(
     assert terms(log) == expected
 
 
-def test_what_splice_replaced_is_handed_to_the_disk_again() -> None:
+def test_entries_replaced_by_splice_are_saved_again() -> None:
     """Else the disk would keep what was removed."""
     log = Log(log_of(1, 1, 1))
     assert log.take_unsaved() == []
@@ -52,7 +52,7 @@ def test_what_splice_replaced_is_handed_to_the_disk_again() -> None:
     assert log.take_unsaved() == []
 
 
-def test_what_is_spliced_twice_before_the_disk_takes_it_is_handed_over_once() -> None:
+def test_entries_spliced_twice_before_a_save_are_saved_once() -> None:
     """One turn of the loop may replace what the same turn had appended."""
     log = Log(log_of(1))
 
@@ -74,7 +74,7 @@ def test_what_is_spliced_twice_before_the_disk_takes_it_is_handed_over_once() ->
         (6, 100, []),
     ],
 )
-def test_slice_takes_what_fits_and_at_least_one(
+def test_slice_respects_the_byte_limit_but_returns_at_least_one_entry(
     first: Index, bytes_max: int, expected: list[Index]
 ) -> None:
     """Each entry here has 3 bytes; one that is larger than the budget goes alone."""
@@ -83,7 +83,7 @@ def test_slice_takes_what_fits_and_at_least_one(
     assert [entry.index for entry in log.slice(first, log.last_index, bytes_max)] == expected
 
 
-def test_slice_behind_a_base_counts_from_it() -> None:
+def test_slice_of_a_compacted_log_is_indexed_from_its_base() -> None:
     """A snapshot covers what came before (§7)."""
     log = Log(log_of(2, 2, first=8), base=(7, 2))
 
@@ -122,7 +122,7 @@ def test_terms_are_found_in_the_log(term: Term, first: Index, last: Index | None
         ((1, 2), 9, 1, False),
     ],
 )
-def test_which_log_is_more_up_to_date(
+def test_up_to_date_check_compares_last_term_then_length(
     own: tuple[Term, ...], last_log_index: Index, last_log_term: Term, *, expected: bool
 ) -> None:
     """§5.4.1: the later last term wins; with equal terms, the longer log."""

@@ -43,7 +43,7 @@ def flagged(match_index: int, needs: int, *, term: int = 1) -> AppendEntriesResp
     )
 
 
-def test_it_votes_by_the_log_that_it_still_has() -> None:
+def test_server_without_its_snapshot_votes_by_its_remaining_log() -> None:
     """A candidate without what it has acknowledged gets no vote (§5.4.1)."""
     behind = turn(loser(2, 2), RequestVote("n2", "n1", 3, 6, 2))
     level = turn(loser(2, 2), RequestVote("n2", "n1", 3, 7, 2))
@@ -53,7 +53,7 @@ def test_it_votes_by_the_log_that_it_still_has() -> None:
     assert votes == [False, True, False]
 
 
-def test_it_never_stands_for_election() -> None:
+def test_server_without_its_snapshot_never_campaigns() -> None:
     """Neither by itself nor when a leader asks it to: it could answer nobody."""
     raft = loser(2, 2)
 
@@ -64,7 +64,7 @@ def test_it_never_stands_for_election() -> None:
     assert (raft.state.role, raft.current_term) == (Role.FOLLOWER, 2)
 
 
-def test_it_stores_and_acknowledges_but_applies_nothing_and_says_what_it_needs() -> None:
+def test_server_without_its_snapshot_acknowledges_entries_but_applies_none() -> None:
     """Its log counts towards the majority as before."""
     raft = loser(2)
     raft.step(append(term=2, prev=(6, 2), terms=(2,), commit=7))
@@ -80,7 +80,7 @@ def test_it_stores_and_acknowledges_but_applies_nothing_and_says_what_it_needs()
     assert (rejected.success, rejected.needs_snapshot) == (False, 5)
 
 
-def test_a_snapshot_of_what_is_lost_ends_it_even_behind_the_commit_index() -> None:
+def test_replacement_snapshot_is_installed_even_below_the_commit_index() -> None:
     """What follows it in the log is applied behind it (Figure 13, rule 6)."""
     raft = loser(2, 2, 2)
     turn(raft, append(term=2, prev=(8, 2), commit=8))
@@ -95,7 +95,7 @@ def test_a_snapshot_of_what_is_lost_ends_it_even_behind_the_commit_index() -> No
     assert raft.state.is_electable()
 
 
-def test_an_older_snapshot_does_not_help() -> None:
+def test_snapshot_older_than_the_lost_one_is_rejected() -> None:
     """The leader must not take it for the end of the matter."""
     raft = loser(2)
     turn(raft, append(term=2, prev=(6, 2), commit=6))
@@ -106,7 +106,7 @@ def test_an_older_snapshot_does_not_help() -> None:
     assert raft.state.needs_snapshot == 5
 
 
-def test_its_leader_goes_on_sending_entries_beside_the_snapshot() -> None:
+def test_leader_keeps_sending_entries_to_a_follower_that_needs_a_snapshot() -> None:
     """Else a leader that needs this vote to commit could never take that snapshot."""
     raft = leader(1, 1)
     turn(raft, flagged(3, 2, term=2))
@@ -121,7 +121,7 @@ def test_its_leader_goes_on_sending_entries_beside_the_snapshot() -> None:
     assert raft.peers_in_need_of_snapshot == []
 
 
-def test_its_word_that_the_snapshot_is_in_force_ends_the_need() -> None:
+def test_install_snapshot_response_clears_the_need_for_a_snapshot() -> None:
     raft = leader(1, 1)
     turn(raft, flagged(3, 2, term=2))
 

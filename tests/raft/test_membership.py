@@ -33,7 +33,7 @@ def refusal(raft: Raft, target: Configuration) -> str:
     return refused.value.reason
 
 
-def test_other_voters_go_through_a_joint_configuration() -> None:
+def test_voter_change_uses_a_joint_configuration() -> None:
     """§6: first both sets together; neither half alone decides anything."""
     raft = seated()
 
@@ -55,7 +55,7 @@ def test_a_change_of_learners_alone_is_one_entry() -> None:
     assert not raft.change_in_progress
 
 
-def test_a_configuration_is_in_force_before_it_is_committed() -> None:
+def test_configuration_takes_effect_before_it_is_committed() -> None:
     """§6: a server uses the latest configuration in its log, committed or not."""
     raft = seated()
 
@@ -139,7 +139,7 @@ def test_only_a_leader_changes_the_configuration() -> None:
     assert "does not lead" in refusal(core("n1"), conf("n1"))
 
 
-def test_no_change_while_the_leadership_is_handed_over() -> None:
+def test_no_change_during_a_leadership_transfer() -> None:
     """Thesis §3.10: nothing is appended that the successor would have to catch up on."""
     raft = seated()
     raft.transfer_leadership("n2")
@@ -154,12 +154,12 @@ def test_no_change_while_the_leadership_is_handed_over() -> None:
         (conf("n1 n2", learners="n2 n3"), "n2 can't be voter and learner at once"),
     ],
 )
-def test_an_unsound_configuration_is_refused(target: Configuration, reason: str) -> None:
+def test_invalid_configuration_is_refused(target: Configuration, reason: str) -> None:
     """It would be in force at once, and could not be taken back."""
     assert reason in refusal(seated(), target)
 
 
-def test_the_joint_configuration_is_not_left_while_the_leadership_is_handed_over() -> None:
+def test_joint_configuration_is_not_left_during_a_leadership_transfer() -> None:
     """The successor leaves it: it was told to campaign with the log as it is."""
     raft = seated()
     raft.change_configuration(conf("n1 n2 n4"))
@@ -204,7 +204,7 @@ def test_a_voter_becomes_a_learner_when_the_joint_configuration_is_left() -> Non
     assert sorted(raft.state.progress) == ["n2", "n3"]
 
 
-def test_members_are_named_as_long_as_somebody_has_to_reach_them() -> None:
+def test_leaving_member_stays_listed_until_the_joint_configuration_ends() -> None:
     """A voter that leaves is talked to until the joint configuration is left."""
     names = ("n1", "n2", "n3", "n4")
     n1, n2, n3, n4 = (Member(f"{name}#1", name, 1, f"p-{name}", f"c-{name}") for name in names)
@@ -221,7 +221,7 @@ def test_members_are_named_as_long_as_somebody_has_to_reach_them() -> None:
     assert newest(raft).members == (n1, n2, n4)
 
 
-def test_the_mark_of_incarnations_never_falls() -> None:
+def test_incarnation_mark_never_decreases() -> None:
     """One that was given once is never given again."""
     raft = seated()
     raft.change_configuration(conf("n1 n2 n3", mark=7))
@@ -234,7 +234,7 @@ def test_the_mark_of_incarnations_never_falls() -> None:
     assert (joint.incarnation_mark, newest(raft).incarnation_mark) == (7, 7)
 
 
-def test_a_configuration_written_before_there_was_a_mark_is_read() -> None:
+def test_configuration_without_an_incarnation_mark_is_decoded() -> None:
     """Identity files, logs and snapshots of older versions hold such."""
     old = encode_configuration(conf("n1 n2"))[:-1]
     old = bytes([old[0] - 1]) + old[1:]  # An array of one element less.

@@ -95,7 +95,7 @@ def test_a_removed_leader_hands_over_without_an_election_timeout() -> None:
     assert reasons[-1] == f"transfer from {leader}"
 
 
-def test_a_removed_server_disturbs_nobody() -> None:
+def test_removed_server_does_not_disrupt_the_cluster() -> None:
     """Thesis §4.2.3: it hears nothing more, asks around, and is refused."""
     network = Network(4)
     leader = network.elect()
@@ -110,7 +110,7 @@ def test_a_removed_server_disturbs_nobody() -> None:
     assert network.servers[removed].raft.current_term == term
 
 
-def test_a_removed_server_that_lacks_even_the_joint_entry_disturbs_nobody() -> None:
+def test_removed_server_without_the_joint_entry_does_not_disrupt_the_cluster() -> None:
     """It was down during the change, and comes back with the old configuration."""
     network = Network(4)
     leader = network.elect()
@@ -144,7 +144,7 @@ def test_a_removed_leader_that_was_cut_off_cannot_win_again() -> None:
     assert applied(network, *others) == {()}
 
 
-def test_a_change_accepted_by_an_isolated_leader_is_taken_back() -> None:
+def test_change_accepted_by_an_isolated_leader_is_rolled_back() -> None:
     """Nobody else has it; a new leader's log replaces it."""
     network = Network(3)
     old = network.elect()
@@ -166,7 +166,7 @@ def test_a_change_accepted_by_an_isolated_leader_is_taken_back() -> None:
     assert not state.progress
 
 
-def test_the_joint_configuration_is_left_by_whoever_leads_then() -> None:
+def test_next_leader_completes_a_committed_joint_configuration() -> None:
     """§6: its leader died as soon as the joint entry was committed."""
     network = Network(3)
     old = network.elect()

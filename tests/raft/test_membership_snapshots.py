@@ -11,7 +11,7 @@ JOINT = conf("n1 n2 n4", outgoing="n1 n2 n3")
 FINAL = conf("n1 n2 n4")
 
 
-def test_a_snapshot_holds_the_configuration_of_its_place_not_a_later_one() -> None:
+def test_snapshot_holds_the_configuration_at_its_index() -> None:
     """A change goes on while it is taken."""
     raft = member("n2", FIRST, 1, 1, JOINT, 1, FINAL, term=1)
 
@@ -20,7 +20,7 @@ def test_a_snapshot_holds_the_configuration_of_its_place_not_a_later_one() -> No
     assert held == [FIRST, FIRST, FIRST, JOINT, JOINT, FINAL]
 
 
-def test_a_configuration_stays_in_force_when_its_entry_is_compacted() -> None:
+def test_configuration_stays_in_effect_when_its_entry_is_compacted() -> None:
     """It is in the snapshot then (§7)."""
     raft = seated()
     raft.change_configuration(FINAL)
@@ -36,7 +36,7 @@ def test_a_configuration_stays_in_force_when_its_entry_is_compacted() -> None:
     assert raft.change_configuration(FIRST) == 4
 
 
-def test_a_configuration_behind_the_snapshot_is_in_force_after_a_restart() -> None:
+def test_configuration_after_the_snapshot_is_restored_on_restart() -> None:
     """The log goes on behind the snapshot, with a change."""
     position = SnapshotPosition(7, 1, JOINT)
 
@@ -45,7 +45,7 @@ def test_a_configuration_behind_the_snapshot_is_in_force_after_a_restart() -> No
     assert raft.state.configurations == [(7, JOINT), (9, FINAL)]
 
 
-def test_a_truncated_configuration_gives_way_to_that_of_the_snapshot() -> None:
+def test_truncated_configuration_falls_back_to_that_of_the_snapshot() -> None:
     """There is always one to go back to."""
     raft = member("n2", FIRST, 1, FINAL, term=1, snapshot=SnapshotPosition(7, 1, JOINT))
 
@@ -78,7 +78,7 @@ def test_an_installed_snapshot_brings_its_configuration() -> None:
     assert role(raft) is Role.PRE_CANDIDATE
 
 
-def test_an_installed_snapshot_takes_an_uncommitted_configuration_back() -> None:
+def test_installed_snapshot_rolls_back_an_uncommitted_configuration() -> None:
     """The log does not lead up to it, so nothing of the log stays (Figure 13, rule 7)."""
     raft = member("n2", FIRST, 1, JOINT, term=1)
     turn(raft, append("n1", "n2", term=2, prev=(9, 2)))
@@ -88,7 +88,7 @@ def test_an_installed_snapshot_takes_an_uncommitted_configuration_back() -> None
     assert raft.state.configurations == [(7, conf("n1 n2 n5"))]
 
 
-def test_an_installed_snapshot_keeps_a_configuration_behind_it() -> None:
+def test_installed_snapshot_keeps_a_later_configuration() -> None:
     """The log leads up to it; what follows stays (Figure 13, rule 6)."""
     raft = member("n2", FIRST, 1, 1, JOINT, term=1)
     turn(raft, append("n1", "n2", term=1, prev=(3, 1)))

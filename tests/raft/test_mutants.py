@@ -64,7 +64,7 @@ def named(bug: Bug) -> str:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("planted", [*map(bug_named, CLASSIC)], ids=named, indirect=True)
-def test_a_server_is_caught_that(planted: Bug) -> None:
+def test_random_faults_detect_the_seeded_bug(planted: Bug) -> None:
     """A test that cannot fail proves nothing: so these bugs must make the random faults fail."""
     for seed in range(SEEDS_MAX):
         try:
@@ -76,7 +76,7 @@ def test_a_server_is_caught_that(planted: Bug) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("planted", [*map(bug_named, OF_MEMBERSHIP)], ids=named, indirect=True)
-def test_a_server_is_caught_during_changes_that(planted: Bug) -> None:
+def test_random_membership_changes_detect_the_seeded_bug(planted: Bug) -> None:
     """The same for the rules of thesis chapter 4, in runs of configuration changes."""
     for seed in range(SEEDS_MAX):
         try:

@@ -77,7 +77,7 @@ def test_a_lost_pre_vote_leaves_the_term_alone() -> None:
     assert raft.current_term == 1
 
 
-def test_of_two_that_ask_each_other_one_gives_way() -> None:
+def test_one_of_two_concurrent_pre_candidates_yields() -> None:
     """Both would grant the pre-vote, and then vote for themselves: the longer log continues."""
     servers = {name: core(name, 1) for name in ("n1", "n2")}
     questions = {name: of(time_out(raft), PreVote) for name, raft in servers.items()}
@@ -137,7 +137,7 @@ def test_a_leader_is_not_disturbed_by_a_larger_term_of_a_candidate() -> None:
     assert role(raft) is Role.LEADER
 
 
-def test_a_transfer_sets_stickiness_aside() -> None:
+def test_leadership_transfer_overrides_leader_stickiness() -> None:
     """Thesis §4.2.3, last paragraph: the leader itself wants this election."""
     raft = core("n1", term=1)
     turn(raft, append("n3", term=1))
@@ -204,7 +204,7 @@ def test_a_learner_never_campaigns() -> None:
     assert role(raft) is Role.FOLLOWER
 
 
-def test_a_pre_vote_that_is_won_when_the_disk_has_come_to_hang_leads_nowhere() -> None:
+def test_won_pre_vote_starts_no_election_while_the_disk_hangs() -> None:
     """The candidate could not write its own vote down; the node died of it (simulated seed 335)."""
     raft = core("n1", term=1)
     time_out(raft)

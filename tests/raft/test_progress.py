@@ -36,7 +36,7 @@ def test_an_acknowledgement_moves_match_index_up_only(
         (Progress(next_index=9, match_index=6, state=REPLICATE), 4, 7),
     ],
 )
-def test_a_refusal_goes_back_to_probing_but_never_behind_what_matches(
+def test_rejection_resumes_probing_but_never_below_match_index(
     before: Progress, guess: int, expected: int
 ) -> None:
     """§5.3; what was under way does not count any more."""

@@ -95,7 +95,7 @@ def test_a_vote_is_won_lost_or_pending(
         (JOINT, (1, 5, 5, 5, 9), 5),
     ],
 )
-def test_what_a_majority_stores_may_be_committed(
+def test_index_stored_on_a_majority_may_be_committed(
     configuration: Configuration, matches: tuple[int, ...], expected: int
 ) -> None:
     """§5.3, §6: the highest index that a majority of each half has reached."""

@@ -27,7 +27,7 @@ def names_in(path: Path) -> set[str]:
 
 
 @pytest.mark.parametrize("file", sorted({file for file, _ in NAMES}))
-def test_the_page_names_what_exists(file: str) -> None:
+def test_raft_page_references_only_existing_functions_and_tests(file: str) -> None:
     """A renamed function or test must be renamed in the page too."""
     folder = ROOT / ("tests" if Path(file).name.startswith("test_") else "raftcache")
     if file.startswith("orchestrator/"):
@@ -40,7 +40,7 @@ def test_the_page_names_what_exists(file: str) -> None:
     assert named <= names_in(folder / file)
 
 
-def test_every_rule_of_the_figures_and_chapters_is_there() -> None:
+def test_raft_page_covers_every_rule_of_the_figures_and_chapters() -> None:
     """A rule that was left out is missed by nothing else."""
     sections = set(re.findall(r"§(\d+\.\d+)", PAGE.partition("## The thesis")[2]))
 

@@ -152,7 +152,7 @@ def confirmed(raft: Raft, *peers: str) -> list[str]:
     return asked(sent)
 
 
-def test_no_more_are_asked_than_a_majority_takes() -> None:
+def test_read_confirmation_asks_only_a_majority() -> None:
     """Each one who is asked costs a message, a turn and an answer."""
     raft = settled(FIVE)
 
@@ -165,7 +165,7 @@ def test_no_more_are_asked_than_a_majority_takes() -> None:
     assert confirmed(raft, "n3") == ["n3"], "the first who answered when all were asked"
 
 
-def test_a_follower_that_asks_is_asked_as_well() -> None:
+def test_read_confirmation_includes_the_requesting_follower() -> None:
     """Else it would wait for a heartbeat to hear that what it may read is committed."""
     raft = settled()
     confirmed(raft, "n2")
@@ -181,7 +181,7 @@ def test_a_follower_that_asks_is_asked_as_well() -> None:
     assert [entry.index for entry in appends[-1].entries] == [index]
 
 
-def test_all_are_asked_where_those_first_asked_do_not_answer_in_time() -> None:
+def test_read_confirmation_falls_back_to_all_followers_after_a_tick() -> None:
     """A follower that is paused, or behind a cut, costs a tick and not a heartbeat."""
     raft = settled()
     confirmed(raft, "n2")
@@ -194,7 +194,7 @@ def test_all_are_asked_where_those_first_asked_do_not_answer_in_time() -> None:
     assert confirmed(raft, "n3") == ["n3"], "the other one is not asked again"
 
 
-def test_all_are_asked_again_after_a_heartbeats_time() -> None:
+def test_read_confirmation_asks_all_followers_after_a_heartbeat_interval() -> None:
     """Another may have become the quicker one."""
     raft = settled()
     confirmed(raft, "n2")
@@ -204,7 +204,7 @@ def test_all_are_asked_again_after_a_heartbeats_time() -> None:
     assert confirmed(raft, "n3") == ["n3"]
 
 
-def test_those_who_were_asked_by_the_last_configuration_may_not_do() -> None:
+def test_read_confirmation_uses_the_current_configuration() -> None:
     """Enough is what the present one says (§6)."""
     raft = settled()
     confirmed(raft, "n2")
@@ -218,7 +218,7 @@ def test_those_who_were_asked_by_the_last_configuration_may_not_do() -> None:
     assert step(raft, success("n5", term=2, match_index=2, read_round=2))[0] == [(2, ["a"])]
 
 
-def test_reads_are_refused_at_once_when_the_leader_loses_its_office() -> None:
+def test_pending_reads_are_refused_when_the_leader_steps_down() -> None:
     """Both those of the round under way and those that wait; nobody is left hanging."""
     raft = settled()
     raft.read_index("a")
@@ -242,7 +242,7 @@ def test_a_lone_voter_confirms_itself() -> None:
     assert raft.ready().reads_released == [(1, ["a"])]
 
 
-def test_rounds_of_an_earlier_office_do_not_count() -> None:
+def test_read_rounds_of_an_earlier_term_do_not_count() -> None:
     """Their acknowledgements are of an older term (§5.1)."""
     raft = settled()
     raft.read_index("a")

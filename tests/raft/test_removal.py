@@ -56,7 +56,7 @@ def test_a_leader_that_leaves_leads_until_the_change_is_committed() -> None:
     assert of(out, TimeoutNow) == []
 
 
-def test_a_removed_leader_tells_all_and_hands_over_to_a_voter() -> None:
+def test_removed_leader_announces_the_commit_and_transfers_to_a_voter() -> None:
     """Thesis §4.2.2, §3.10: all learn what is committed, and one campaigns at once."""
     raft = seated()
     raft.change_configuration(conf("n2 n3", learners="n4"))
@@ -129,7 +129,7 @@ def test_a_removed_leader_never_campaigns_again() -> None:
     assert not raft.state.is_electable()
 
 
-def test_who_learns_from_others_that_it_was_removed_stands_for_no_election() -> None:
+def test_retired_server_never_campaigns() -> None:
     """Thesis §4.2.3: neither by a timeout, nor by an answer that comes late, nor by order."""
     raft = core("n1")
     time_out(raft)
@@ -143,7 +143,7 @@ def test_who_learns_from_others_that_it_was_removed_stands_for_no_election() -> 
     assert (role(raft), raft.current_term) == (Role.FOLLOWER, 0)
 
 
-def test_who_learns_from_others_that_it_was_removed_asks_them_about_no_read() -> None:
+def test_retired_server_refuses_reads_and_sends_no_read_index() -> None:
     """Nobody answers it: the reads are refused, and it asks no more."""
     raft = core("n1")
     turn(raft, append("n2", term=1))
@@ -160,7 +160,7 @@ def test_who_learns_from_others_that_it_was_removed_asks_them_about_no_read() ->
     assert of([*ready.messages, *out], ReadIndex) == []
 
 
-def test_who_is_removed_while_its_disk_takes_its_own_vote_asks_nobody() -> None:
+def test_server_retired_while_persisting_its_vote_requests_no_votes() -> None:
     """Thesis §4.2.3: the disk had the vote 1.4 s later, and the requests left (seed 1180859)."""
     raft = core("n1")
     time_out(raft)
@@ -177,7 +177,7 @@ def test_who_is_removed_while_its_disk_takes_its_own_vote_asks_nobody() -> None:
     assert turn(raft) == []
 
 
-def test_an_election_that_is_over_before_the_own_vote_is_durable_asks_nobody() -> None:
+def test_no_votes_are_requested_if_the_election_ends_before_the_vote_is_durable() -> None:
     """Another leads the term by then: a late request could only disturb (§5.2)."""
     raft = core("n1")
     time_out(raft)
@@ -191,7 +191,7 @@ def test_an_election_that_is_over_before_the_own_vote_is_durable_asks_nobody() -
     assert of(turn(raft), RequestVote) == []
 
 
-def test_who_is_about_to_be_removed_campaigns_without_counting_itself() -> None:
+def test_server_being_removed_campaigns_without_counting_itself() -> None:
     """Thesis §4.2.2, Figure 4.6.
 
     It may be the only one with the last entry. The others, still in the joint configuration, then
@@ -213,7 +213,7 @@ def test_who_is_about_to_be_removed_campaigns_without_counting_itself() -> None:
     assert raft.is_leader
 
 
-def test_a_removed_server_is_heard_until_the_change_is_committed_and_not_after() -> None:
+def test_removed_server_may_take_part_only_until_the_change_is_committed() -> None:
     """Its vote, or its lead, may be needed as long; later it only disturbs."""
     joint = conf("n2#1 n3#1 n4#2", outgoing="n1#1 n2#1 n3#1", mark=2)
     final = conf("n2#1 n3#1 n4#2", mark=2)
@@ -229,7 +229,7 @@ def test_a_removed_server_is_heard_until_the_change_is_committed_and_not_after()
     assert not may_take_part(raft.state, "n1#1")
 
 
-def test_a_server_listens_to_members_that_it_has_not_heard_of_yet() -> None:
+def test_server_accepts_messages_from_newer_unknown_incarnations() -> None:
     """A server that lags must hear a leader that joined meanwhile: incarnations only rise."""
     began_with = Configuration(
         ("n1#1", "n2#1"),
@@ -256,7 +256,7 @@ def test_a_server_listens_to_members_that_it_has_not_heard_of_yet() -> None:
     assert heard == ["n2#1", "n2#2", "n9#7"]
 
 
-def test_a_removed_incarnation_stays_out_though_nobody_names_it() -> None:
+def test_incarnation_mark_excludes_removed_incarnations() -> None:
     """The mark stands for all that are gone."""
     raft = member("n1#1", conf("n1#1 n2#5", mark=5), 1, term=1)
 
@@ -265,7 +265,7 @@ def test_a_removed_incarnation_stays_out_though_nobody_names_it() -> None:
     assert heard == ["n3#6"]
 
 
-def test_a_server_that_has_joined_listens_to_everybody() -> None:
+def test_server_without_a_configuration_accepts_any_sender() -> None:
     """It knows of no configuration, so any incarnation may be a member."""
     raft = member("n4#2", conf(""), term=0)
 

@@ -117,7 +117,7 @@ def test_a_follower_never_commits_beyond_what_matches_the_leader() -> None:
     assert raft.state.commit_index == 1
 
 
-def test_a_server_without_room_stores_no_commands() -> None:
+def test_server_with_a_full_disk_stores_no_commands() -> None:
     """It takes a leader's no-op, and claims nothing that it did not store."""
     raft = core("n1", 1, term=1)
     raft.state.has_room = False
@@ -155,7 +155,7 @@ def test_commit_index_never_falls() -> None:
     assert raft.state.commit_index == 2
 
 
-def test_a_leader_commit_beyond_the_log_is_no_reason_to_fall_over() -> None:
+def test_leader_commit_beyond_the_log_commits_nothing_on_rejection() -> None:
     """As after a loss of the follower's log: it answers, and commits only what it has."""
     raft = core("n1", 1, term=1)
 
@@ -186,7 +186,7 @@ def test_an_append_from_before_the_commit_index_is_answered_with_what_is_committ
         ((), (3, 1), (0, 1)),
     ],
 )
-def test_a_refusal_says_where_to_look_on(
+def test_rejection_carries_the_conflict_term_and_index(
     own: tuple[Term, ...], prev: tuple[Index, Term], conflict: tuple[Term, Index]
 ) -> None:
     """§5.3, the optimisation: the conflicting term and the first index stored of it."""
@@ -401,7 +401,7 @@ def test_heartbeats_leave_on_time_even_when_entries_do() -> None:
     assert [len(one.entries) for one in out] == [0, 1]
 
 
-def test_an_acknowledgement_of_what_is_not_there_is_ignored() -> None:
+def test_acknowledgement_beyond_the_log_is_ignored() -> None:
     """Numbers from the wire are never trusted blindly."""
     raft = leader()
 

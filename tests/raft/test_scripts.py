@@ -9,7 +9,7 @@ from .script_runner import Script, scripts
 
 
 @pytest.mark.parametrize("path", scripts(), ids=lambda path: path.stem)
-def test_what_happens_is_what_the_script_says(path: Path) -> None:
+def test_trace_matches_the_script(path: Path) -> None:
     """Each script shows one exchange of the paper, every transition of it."""
     text = path.read_text()
 
@@ -21,6 +21,6 @@ def test_what_happens_is_what_the_script_says(path: Path) -> None:
         assert happened == text, f"{path.name}; if this is right: REWRITE=1 bin/test tests/raft"
 
 
-def test_there_are_scripts() -> None:
+def test_script_directory_is_not_empty() -> None:
     """An empty directory would pass too."""
     assert len(scripts()) >= 31

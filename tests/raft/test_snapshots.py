@@ -79,7 +79,7 @@ def test_a_compacted_log_keeps_the_term_of_its_base() -> None:
     assert [log.term_at(index) for index in (3, 4, 5, 6)] == [None, 1, 1, 2]
 
 
-def test_only_what_is_applied_and_durable_is_forgotten() -> None:
+def test_compaction_discards_only_applied_and_durable_entries() -> None:
     """A snapshot holds what is committed; the rest exists nowhere else (§7)."""
     raft = follower(1, 1, 1, 1, commit=2, term=1)
 
@@ -111,7 +111,7 @@ def test_heartbeats_of_a_waiting_follower_do_not_end_its_wait() -> None:
     assert raft.state.progress["n2"].state is ProgressState.SNAPSHOT
 
 
-def test_entries_go_on_behind_the_snapshot_once_it_is_in_force() -> None:
+def test_replication_resumes_after_the_snapshot_is_installed() -> None:
     """The response says what the follower has now (Figure 13)."""
     raft = compacted_leader()
     turn(raft, rejection("n2", term=2, prev=5, conflict=(0, 1)))
@@ -123,7 +123,7 @@ def test_entries_go_on_behind_the_snapshot_once_it_is_in_force() -> None:
     assert raft.peers_in_need_of_snapshot == []
 
 
-def test_a_number_beyond_the_log_is_not_believed() -> None:
+def test_snapshot_response_beyond_the_log_is_ignored() -> None:
     """Numbers from the wire are checked."""
     raft = compacted_leader()
 
@@ -204,7 +204,7 @@ def test_entries_follow_the_base_of_an_installed_snapshot() -> None:
     assert only(out, AppendEntriesResponse).match_index == 6
 
 
-def test_a_paused_state_machine_is_handed_nothing() -> None:
+def test_paused_state_machine_gets_no_entries() -> None:
     """While it is restored, committed entries wait in the log."""
     raft = follower(1, commit=1, term=2)
     raft.install_snapshot(position(5, 2))
@@ -218,7 +218,7 @@ def test_a_paused_state_machine_is_handed_nothing() -> None:
     assert [entry.index for entry in raft.ready().committed] == [6]
 
 
-def test_a_leader_of_an_older_term_learns_that_its_time_is_over() -> None:
+def test_install_snapshot_of_an_older_term_is_answered_with_the_current_term() -> None:
     """Figure 13, rule 1."""
     raft = core("n1", 1, term=4)
 
@@ -227,7 +227,7 @@ def test_a_leader_of_an_older_term_learns_that_its_time_is_over() -> None:
     assert only(out, InstallSnapshotResponse) == InstallSnapshotResponse("n1", "n2", 4, 0)
 
 
-def test_a_chunk_is_a_sign_of_life_of_the_leader() -> None:
+def test_snapshot_chunk_counts_as_a_leader_heartbeat() -> None:
     """A long transfer is no silence."""
     raft = core("n1", 1, term=3)
 
@@ -239,7 +239,7 @@ def test_a_chunk_is_a_sign_of_life_of_the_leader() -> None:
     assert raft.state.leader_id == "n2"
 
 
-def test_a_restart_goes_on_from_the_snapshot_and_the_log_behind_it() -> None:
+def test_restart_resumes_from_the_snapshot_and_the_later_log() -> None:
     """Nothing below the base is applied again."""
     raft = Raft(
         "n1",

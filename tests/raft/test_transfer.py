@@ -31,7 +31,7 @@ def settled() -> Raft:
     return raft
 
 
-def test_a_target_that_has_everything_is_told_to_campaign_at_once() -> None:
+def test_up_to_date_target_gets_timeout_now_at_once() -> None:
     """Thesis §3.10, step 3."""
     raft = settled()
 
@@ -60,7 +60,7 @@ def test_a_leader_takes_no_proposals_while_it_hands_over() -> None:
         raft.propose(b"x")
 
 
-def test_a_transfer_ends_after_an_election_timeout_and_proposals_go_on() -> None:
+def test_transfer_times_out_after_an_election_timeout_and_proposals_resume() -> None:
     """Thesis §3.10: the target may be dead."""
     raft = settled()
     raft.transfer_leadership("n3")
@@ -73,7 +73,7 @@ def test_a_transfer_ends_after_an_election_timeout_and_proposals_go_on() -> None
     assert raft.accepts_proposals
 
 
-def test_a_second_transfer_takes_the_place_of_the_first() -> None:
+def test_second_transfer_replaces_the_first() -> None:
     """The last word counts; its time begins anew."""
     raft = settled()
     raft.transfer_leadership("n3")
@@ -85,7 +85,7 @@ def test_a_second_transfer_takes_the_place_of_the_first() -> None:
     assert ticks_until_proposals(raft) == OPTIONS.election_ticks_min
 
 
-def test_each_transfer_has_a_whole_election_timeout_and_tells_its_target_once() -> None:
+def test_each_transfer_has_a_full_election_timeout_and_sends_timeout_now_once() -> None:
     """Whatever became of those before it: given up in time, or replaced."""
     raft = settled()
     for target in ("n2", "n2", "n3", "n2"):
@@ -115,7 +115,7 @@ def ticks_until_proposals(raft: Raft) -> int:
     return ticks
 
 
-def test_the_target_campaigns_without_asking_around() -> None:
+def test_transfer_target_campaigns_without_a_pre_vote() -> None:
     """Thesis §3.10: no PreVote, as the leader itself wants it; voters can tell."""
     raft = core("n2", 1, 2, term=2)
     turn(raft, append("n1", "n2", term=2, prev=(2, 2)))
@@ -128,7 +128,7 @@ def test_the_target_campaigns_without_asking_around() -> None:
     ]
 
 
-def test_an_old_call_to_campaign_is_ignored() -> None:
+def test_timeout_now_of_an_older_term_is_ignored() -> None:
     """It is of a leader of an older term (§5.1)."""
     raft = core("n2", 1, 2, term=5)
 
@@ -161,7 +161,7 @@ def test_the_best_target_is_the_voter_that_is_furthest_along_and_alive() -> None
     assert transfer.best_target(raft.state) == "n3"
 
 
-def test_the_best_target_is_no_voter_that_leaves_while_another_is_there() -> None:
+def test_best_target_prefers_a_voter_that_is_not_leaving() -> None:
     """In a joint configuration it is still one, but would soon hand over itself (thesis §4.2.2)."""
     raft = settled()
     raft.change_configuration(Configuration(("n1", "n3")))
@@ -174,7 +174,7 @@ def test_the_best_target_is_no_voter_that_leaves_while_another_is_there() -> Non
     assert transfer.best_target(raft.state) == "n2"
 
 
-def test_the_best_target_is_one_whose_disk_is_in_order() -> None:
+def test_best_target_has_a_healthy_disk() -> None:
     """Else the next leader would have to hand over as well."""
     raft = settled()
     assert transfer.best_target(raft.state) == "n2"
