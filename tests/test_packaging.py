@@ -100,7 +100,7 @@ def test_the_next(raft_cluster):
         'import raftcache_orchestrator.testing\npytest_plugins = "raftcache_orchestrator.testing"',
     ],
 )
-def test_the_fixture_needs_no_line_in_conftest_and_lines_do_no_harm(
+def test_fixture_works_with_or_without_conftest_entries(
     conftest: str, complete: Path, tmp_path: Path
 ) -> None:
     (tmp_path / "conftest.py").write_text(conftest)

@@ -108,7 +108,7 @@ STORES_OBJECTS = "raftcache/integrations/objects.py"
 """Web frameworks cache any Python object, and all of their backends use pickle for that."""
 
 
-def test_nothing_turns_data_into_code() -> None:
+def test_shipped_code_has_no_eval_pickle_unsafe_yaml_or_shell() -> None:
     """No pickle, no eval, no unsafe YAML, no shell in anything that ships.
 
     Tests may: planted bugs are made by changing the source and running it.
@@ -138,7 +138,7 @@ def test_the_search_for_forbidden_calls_finds_them(text: str) -> None:
     assert list(offences(text)) != []
 
 
-def test_no_file_tells_of_the_machine_it_was_written_on() -> None:
+def test_no_file_contains_details_of_the_development_machine() -> None:
     found = [
         f"{path.relative_to(ROOT)}:{number}: {line.strip()[:80]}"
         for path in tracked()

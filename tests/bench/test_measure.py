@@ -47,7 +47,7 @@ def test_a_reply_names_its_slot() -> None:
         (b"\xc1", "a request was refused: the answer can't be read"),
     ],
 )
-def test_a_refusal_ends_the_measurement_in_the_node_s_words(frame: bytes, words: str) -> None:
+def test_error_reply_ends_the_measurement_with_its_message(frame: bytes, words: str) -> None:
     """Errors are quick to answer: a bench that counted them would praise a broken cluster."""
     with pytest.raises(CheckFailed) as caught:
         slot_in(frame)
@@ -55,7 +55,7 @@ def test_a_refusal_ends_the_measurement_in_the_node_s_words(frame: bytes, words:
     assert caught.value.message == words
 
 
-def test_only_what_was_sent_after_the_warm_up_counts() -> None:
+def test_only_requests_sent_after_the_warm_up_count() -> None:
     clock = Clock(1.0, 2.0)
     begin, end = clock.begin, clock.end
 
@@ -79,7 +79,7 @@ def test_latencies_are_ranked_and_batches_count_by_the_operation() -> None:
     assert speed.cpu_us == 2_000.0
 
 
-def test_when_nothing_was_answered_there_is_no_speed() -> None:
+def test_measurement_without_replies_fails() -> None:
     with pytest.raises(CheckFailed, match="nothing was answered in time"):
         speed_of(Clock(0.0, 1.0), Load(clients=1), 0.0, 0.0)
 
@@ -102,7 +102,7 @@ def patiently(measure: Callable[[Times], T], times: Times) -> T:
 
 
 @pytest.mark.processes
-def test_a_load_is_put_on_both_and_the_floor_answers_with_as_many_bytes() -> None:
+def test_load_is_measured_on_the_cluster_and_the_baseline_server() -> None:
     with TemporaryCluster(1, prefix="raftcache-test-") as throwaway:
         throwaway.up()
         (endpoint,) = throwaway.endpoints.values()
@@ -131,7 +131,7 @@ def test_a_load_is_put_on_both_and_the_floor_answers_with_as_many_bytes() -> Non
 
 
 @pytest.mark.processes
-def test_the_floor_answers_what_a_node_would() -> None:
+def test_baseline_server_answers_benchmark_requests() -> None:
     load = Load(clients=1)
     with started_floor({"set": 120, "batch": 3_000}) as (endpoint, pid):
         row = patiently(

@@ -34,7 +34,7 @@ def compare(*arguments: str, folder: Path) -> "subprocess.CompletedProcess[str]"
     )
 
 
-def test_floors_take_turns_and_come_out_as_table_picture_and_data(tmp_path: Path) -> None:
+def test_baselines_alternate_and_produce_table_chart_and_json(tmp_path: Path) -> None:
     done = compare("--only", "floor", "--mix", "set,get", folder=tmp_path)
     assert done.returncode == 0, done.stderr
     results = msgspec.json.decode((tmp_path / "peers.json").read_bytes())
@@ -58,7 +58,7 @@ def test_a_peer_that_is_not_installed_is_named(tmp_path: Path) -> None:
     assert "left out: redis, one process needs Debian's package redis-server" in done.stderr
 
 
-def test_a_benchmark_that_there_is_not_is_refused_with_those_there_are() -> None:
+def test_unknown_benchmark_is_refused_with_the_available_names() -> None:
     """The command finds its folder wherever it is called from, and starts nothing."""
     done = subprocess.run(
         [str(BENCHMARKS / "run"), "speed"], cwd="/", capture_output=True, text=True, check=False

@@ -37,11 +37,11 @@ LOOP = "thread (0x1): MainThread;run (raftcache/node/loop.py:142);_turn (raftcac
         ("Server.apply_and_reply (raftcache/node/server.py:204)", "other"),
     ],
 )
-def test_the_innermost_frame_that_tells_decides(frames: str, kind: str) -> None:
+def test_sample_is_classified_by_its_innermost_known_frame(frames: str, kind: str) -> None:
     assert kind_of(f"{LOOP};{frames}".split(";")) == kind
 
 
-def test_shares_are_those_of_the_loop_and_come_to_one() -> None:
+def test_shares_cover_only_the_loop_thread_and_sum_to_one() -> None:
     stacks = [
         f"{LOOP};Poller.poll (zmq/sugar/poll.py:106) 6",
         f"{LOOP};decode_request (raftcache/protocol/requests.py:95) 3",
@@ -59,7 +59,9 @@ def test_without_stacks_there_are_no_shares() -> None:
     assert set(shares([]).values()) == {0.0}
 
 
-def test_what_is_not_installed_is_named(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_missing_py_spy_gives_an_install_hint(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
     with pytest.raises(UsageError) as caught:
@@ -67,9 +69,7 @@ def test_what_is_not_installed_is_named(monkeypatch: pytest.MonkeyPatch, tmp_pat
     assert caught.value.hint == "pip install py-spy"
 
 
-def test_a_refusal_of_py_spy_is_told_in_its_own_words(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
+def test_py_spy_error_message_is_passed_on(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     program = tmp_path / "py-spy"
     program.write_text("#!/bin/sh\necho 'Error: Permission Denied' >&2\nexit 1\n")
     program.chmod(0o755)

@@ -164,7 +164,7 @@ def test_a_saved_recording_shows_the_same_again(page: LivePage, browser: "Browse
         assert other.tab.locator("#buttons button[data-verb]:enabled").count() == 0
 
 
-def test_the_keyboard_is_enough(page: LivePage) -> None:
+def test_page_is_operable_by_keyboard(page: LivePage) -> None:
     leader = page.leader()
     page.node(leader).focus()
     page.tab.keyboard.press("Enter")

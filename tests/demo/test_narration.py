@@ -64,7 +64,9 @@ def event(kind: str, **fields: Any) -> dict[str, Any]:
         ),
     ],
 )
-def test_an_event_is_told(given: dict[str, Any], text: str, rule: str) -> None:
+def test_event_is_narrated_with_its_time_text_and_rule(
+    given: dict[str, Any], text: str, rule: str
+) -> None:
     line = narrate(given)
 
     assert line is not None
@@ -86,7 +88,7 @@ def test_an_event_is_told(given: dict[str, Any], text: str, rule: str) -> None:
         event("leader_lost", leader="n3"),
     ],
 )
-def test_what_is_no_news_is_not_told(given: dict[str, Any]) -> None:
+def test_irrelevant_event_is_not_narrated(given: dict[str, Any]) -> None:
     assert narrate(given) is None
 
 

@@ -117,12 +117,12 @@ def base_port(tmp_path: Path) -> Iterator[int]:
 
 
 @pytest.mark.parametrize("page", WITH_COMMANDS, ids=lambda page: page.name)
-def test_in_a_clone(page: Path, tmp_path: Path, base_port: int) -> None:
+def test_documented_commands_work_in_a_clone(page: Path, tmp_path: Path, base_port: int) -> None:
     follow_all(page, Reader(tmp_path, base_port, installed=None))
 
 
 @pytest.mark.parametrize("page", INSTALLED, ids=lambda page: page.name)
-def test_with_the_installed_package(
+def test_documented_commands_work_with_the_installed_package(
     page: Path, tmp_path: Path, base_port: int, programs: Path
 ) -> None:
     """There, `bin/cluster` is called `raftcache`, and `.venv/bin/python` is `python`."""

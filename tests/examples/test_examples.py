@@ -89,7 +89,9 @@ def test_the_config_watcher_sees_every_change_over_a_failover(
     assert watcher.end() == 0
 
 
-def test_the_rate_limiter_lets_so_many_pass(raft_cluster: RaftCluster, start: Start) -> None:
+def test_rate_limiter_enforces_one_limit_across_processes(
+    raft_cluster: RaftCluster, start: Start
+) -> None:
     """One count for all processes; the other customer has one of its own."""
     module = example("rate_limiter")
     module.ANSWER_SECONDS = CALL_SECONDS
@@ -159,7 +161,9 @@ def run_of(line: str) -> int:
     return int(line.rpartition(" ")[2]) if ": run " in line else 0
 
 
-def test_one_worker_computes_what_all_want(raft_cluster: RaftCluster, start: Start) -> None:
+def test_cached_function_is_computed_by_only_one_worker(
+    raft_cluster: RaftCluster, start: Start
+) -> None:
     programs = [
         start("cached_function.py", "tea", endpoints=raft_cluster.endpoints) for _ in range(3)
     ]

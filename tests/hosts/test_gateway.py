@@ -69,7 +69,7 @@ def test_clients_reach_the_gateway_while_the_host_of_the_leader_is_lost(cluster)
         assert gateway.wait(60) == 0
 
 
-def test_a_node_tells_other_hosts_when_it_is_cut_off(network):
+def test_probes_report_an_isolated_node_as_alive_but_not_ready(network):
     first, *others = network.hosts[:3]
     for host in (first, *others):
         host.start("--http", "0.0.0.0:7480")

@@ -14,7 +14,7 @@ from .recorded import recorded, wait_for_more
 pytestmark = pytest.mark.processes
 
 
-def test_the_cable_of_the_leader_is_unplugged(cluster, tmp_path):
+def test_cluster_fails_over_when_the_leader_is_unplugged(cluster, tmp_path):
     with recorded(cluster, tmp_path) as recorder:
         wait_for_more(recorder)
         first = cluster.leader()
@@ -43,7 +43,7 @@ def test_a_lost_host_is_replaced_by_another(cluster, tmp_path):
         wait_for_more(recorder)
 
 
-def test_slow_and_lossy_links(cluster, tmp_path):
+def test_cluster_makes_progress_over_slow_and_lossy_links(cluster, tmp_path):
     first, second, third = cluster.hosts[:3]
     with recorded(cluster, tmp_path) as recorder:
         cluster.link(first, second, Link(delay_ms=20, loss=0.1))
@@ -51,7 +51,7 @@ def test_slow_and_lossy_links(cluster, tmp_path):
         wait_for_more(recorder, 200)
 
 
-def test_commands_from_a_distant_host(cluster, tmp_path):
+def test_commands_work_over_high_latency_links(cluster, tmp_path):
     """A new encrypted connection takes several round trips."""
     for host in cluster.hosts:
         cluster.switch.set_link("observer", host.name, Link(delay_ms=60))
@@ -71,7 +71,7 @@ def test_commands_from_a_distant_host(cluster, tmp_path):
         assert subprocess.run(arguments, cwd=ROOT, check=False).returncode == 0, command
 
 
-def test_a_link_is_cut_in_one_direction(cluster, tmp_path):
+def test_cluster_makes_progress_with_a_one_way_link_cut(cluster, tmp_path):
     with recorded(cluster, tmp_path) as recorder:
         first = cluster.leader()
         other = next(host for host in cluster.hosts[:3] if host is not first)
@@ -82,7 +82,7 @@ def test_a_link_is_cut_in_one_direction(cluster, tmp_path):
         wait_for_more(recorder, 200)
 
 
-def test_a_host_gets_another_address(network, tmp_path):
+def test_node_rejoins_after_its_host_gets_another_address(network, tmp_path):
     """The others know its name, and look it up again."""
     hosts = network.hosts[:3]
     for host in hosts:
@@ -97,7 +97,7 @@ def test_a_host_gets_another_address(network, tmp_path):
     wait_until(lambda: moved.status().get("role") in {"follower", "leader"}, "it is found")
 
 
-def test_a_host_returns_after_many_writes(network, tmp_path):
+def test_returning_host_catches_up_after_many_writes(network, tmp_path):
     """The log that it lacks is deleted meanwhile, so it gets a snapshot."""
     network.arguments += ("--storage-segment", "64KiB", "--storage-snapshot-wal", "256KiB")
     for host in network.hosts[:3]:

@@ -82,7 +82,7 @@ class Terminals:
         )
 
 
-def test_three_hosts_in_ten_commands(network, programs):
+def test_documented_three_host_setup_works_in_ten_commands(network, programs):
     title, blocks = next(chapters())
     assert title == "Three hosts in ten commands"
     assert sum(len(text.splitlines()) for _, text in blocks) == 10

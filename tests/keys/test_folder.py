@@ -97,7 +97,7 @@ def test_the_file_of_a_client_may_have_been_moved(folder: KeyFolder, capsys: Cap
 
 
 @pytest.mark.parametrize("name", ["web", "n1"])
-def test_an_interrupted_replacement_never_ends_with_a_key_that_nobody_has(
+def test_interrupted_replacement_trusts_only_an_existing_credential(
     name: str, folder: KeyFolder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     folder.add_client("web", "write")
@@ -207,12 +207,14 @@ def test_a_missing_file_names_the_command_that_creates_it(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize("name", ["client-other.json", "trusted.json", "node-n1.json"])
-def test_a_client_is_told_which_file_it_needs(folder: KeyFolder, name: str) -> None:
+def test_wrong_credential_file_error_names_the_file_a_client_needs(
+    folder: KeyFolder, name: str
+) -> None:
     with pytest.raises(KeyFileError, match=r"needs a file such as client-admin\.json"):
         read_client_keys(folder.path / name)
 
 
-def test_a_node_without_a_file_is_told_how_to_get_one(folder: KeyFolder) -> None:
+def test_missing_node_credential_error_names_the_command_to_add_it(folder: KeyFolder) -> None:
     with pytest.raises(KeyFileError, match=r"raftcache credentials add .*keys n9 --node"):
         read_node_keys(folder.path, "n9")
 

@@ -40,7 +40,7 @@ def web(cluster):
         cluster.keys.revoke("web")
 
 
-def test_each_role_may_do_what_it_says(cluster):
+def test_read_role_can_read_but_not_write(cluster):
     cluster.keys.add_client("reader", "read")
     with cluster.client() as admin:
         admin.set("greeting", "hello")
@@ -56,7 +56,9 @@ def test_each_role_may_do_what_it_says(cluster):
         reader.set("greeting", "bye")
 
 
-def test_a_client_without_a_valid_key_is_told_why(cluster, web, tmp_path, monkeypatch):
+def test_client_without_a_valid_credential_gets_an_explanatory_error(
+    cluster, web, tmp_path, monkeypatch
+):
     endpoints = [*cluster.endpoints.values()]
     monkeypatch.delenv("RAFTCACHE_KEY", raising=False)
     with (
@@ -80,7 +82,7 @@ def says(client, text):
     return False
 
 
-def test_the_variable_names_the_key(cluster, monkeypatch):
+def test_environment_variable_selects_the_credential(cluster, monkeypatch):
     monkeypatch.setenv("RAFTCACHE_KEY", str(cluster.file()))
     monkeypatch.setenv("RAFTCACHE_ENDPOINTS", ",".join(cluster.endpoints.values()))
 
@@ -190,7 +192,7 @@ def test_a_status_that_is_watched_continues_with_the_new_key(cluster, web):
             process.kill()
 
 
-def test_a_node_that_joins_at_a_wrong_port_is_told_so(cluster, tmp_path):
+def test_join_at_a_wrong_port_is_reported(cluster, tmp_path):
     """That for other nodes, to which the node adds 100 once more."""
     cluster.keys.add_node("n9")
     command = [
@@ -221,7 +223,7 @@ def many_files():
 
 
 @pytest.mark.usefixtures("many_files")
-def test_strangers_are_closed_and_counted(cluster):
+def test_unauthenticated_connections_are_closed_and_counted(cluster):
     """Silent ones, and others that send something else than a handshake."""
     address, port = cluster.addresses["n1"], 7400
 

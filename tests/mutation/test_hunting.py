@@ -20,7 +20,7 @@ pytestmark = pytest.mark.slow
 MAJORITY = "counts half of the voters as a majority"
 
 
-def test_the_simulator_finds_a_bug_and_the_bug_is_gone_then() -> None:
+def test_simulator_finds_a_planted_bug_and_the_bug_is_removed_afterwards() -> None:
     catch = hunt_by_seeds(MAJORITY, run_one, range(1, 21))
 
     assert catch.failure

@@ -33,7 +33,7 @@ def majority_bug(old: str, new: str) -> Bug:
         ("return voter_count // 2 + 1", "number = voter_count\nreturn number"),
     ],
 )
-def test_a_bug_is_in_force_until_it_is_removed(old: str, new: str) -> None:
+def test_planted_bug_is_active_until_it_is_removed(old: str, new: str) -> None:
     planted = Planted(majority_bug(old, new))
     assert configuration.majority(5) == 5
 

@@ -103,7 +103,7 @@ def test_the_metrics_are_those_of_this_node(tmp_path: Path) -> None:
     assert {labels for _, labels, _ in found} == {'{node="n1"}'}
 
 
-def test_there_is_nothing_else(tmp_path: Path) -> None:
+def test_other_paths_and_methods_are_refused(tmp_path: Path) -> None:
     with probes(tmp_path, READY) as (server, _):
         for path in ("/", "/api/v1/key/a", "/api/v1/events", "/api/v1/cluster"):
             assert ask(server, path).error[0].endswith("use /livez, /readyz or /metrics")
@@ -115,7 +115,7 @@ def test_the_host_may_have_any_name(tmp_path: Path) -> None:
         assert ask(server, "/readyz", Host="n1.example:7480").status == 200
 
 
-def test_clients_that_never_read_keep_nobody_out(tmp_path: Path) -> None:
+def test_clients_that_never_read_do_not_block_others(tmp_path: Path) -> None:
     with probes(tmp_path, READY) as (server, _):
         silent = [Wire(server.port) for _ in range(20)]
         for wire in silent:
@@ -129,7 +129,7 @@ def test_clients_that_never_read_keep_nobody_out(tmp_path: Path) -> None:
             wire.__exit__(None, None, None)
 
 
-def test_requests_at_the_same_time_cost_the_node_one(tmp_path: Path) -> None:
+def test_concurrent_probes_share_one_status_request(tmp_path: Path) -> None:
     async def read(endpoint: str) -> None:
         status = NodeStatus(endpoint)
         await asyncio.gather(*(status.read() for _ in range(100)))
@@ -160,7 +160,7 @@ def test_a_name_that_no_host_can_have_is_refused() -> None:
         ProbeServer("n1..example:0", "ipc:///nowhere", lambda: True)
 
 
-def test_it_also_listens_on_ipv6(tmp_path: Path) -> None:
+def test_probe_server_listens_on_ipv6(tmp_path: Path) -> None:
     server = ProbeServer("[::1]:0", f"ipc://{tmp_path}/admin", lambda: True)
 
     assert server.port

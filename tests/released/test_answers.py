@@ -95,12 +95,12 @@ def folder(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
-def test_without_a_cluster(folder):
+def test_output_matches_the_release_without_a_cluster(folder):
     assert differences_in("never started") == {}
 
 
 @pytest.mark.processes
-def test_in_every_state_of_a_cluster(folder):
+def test_output_matches_the_release_in_every_cluster_state(folder):
     found = {
         situation: differences_in(situation)
         for situation in ("up", "degraded", "without a quorum", "down")
@@ -110,5 +110,5 @@ def test_in_every_state_of_a_cluster(folder):
 
 
 @pytest.mark.processes
-def test_on_clusters_of_their_own(folder):
+def test_output_matches_the_release_for_commands_with_their_own_cluster(folder):
     assert differences_in("on their own") == {}

@@ -39,7 +39,7 @@ def cluster(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("command", ["set a b", "delete a", "incr a"])
-def test_a_write_without_an_answer_is_2(cluster, command):
+def test_unanswered_write_exits_2(cluster, command):
     cluster(lambda node, _request: node.die())
 
     answer = ask(command)

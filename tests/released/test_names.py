@@ -44,7 +44,7 @@ def test_options_of_commands_are_there(release, verb):
         ("(name, ttl=0, *, timeout=0)", "missing a required argument: 'name'"),
     ],
 )
-def test_what_breaks_a_call_is_found(now, told):
+def test_incompatible_signature_change_is_detected(now, told):
     lost = differences("(key, ttl=0, *, timeout=0)", now, "f")
 
     assert lost == [] if told is None else told in lost[0]

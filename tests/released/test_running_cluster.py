@@ -48,7 +48,7 @@ def keepers(shell):
     return {name: pid for name, pid in shell.pids().items() if name != "gateway"}
 
 
-def test_it_is_used_upgraded_and_taken_down(shell):
+def test_released_cluster_can_be_used_upgraded_and_stopped(shell):
     before = keepers(shell)
 
     succeed(
@@ -74,7 +74,7 @@ def test_it_is_used_upgraded_and_taken_down(shell):
     assert shell("get", "greeting")[1] == "hello\n"
 
 
-def test_its_nodes_and_members_are_changed(shell):
+def test_released_cluster_supports_node_and_membership_commands(shell):
     succeed(
         *("kill leader", "start", "stop one-follower", "start", "restart n1", "transfer"),
         *("pause leader", "resume", "partition leader followers", "heal", "isolate leader", "heal"),

@@ -33,7 +33,7 @@ def variables(lines):
     return dict(line.split("=", 1) for line in lines if line.startswith("RAFTCACHE_"))
 
 
-def test_programs_find_what_they_found(folder):
+def test_environment_variables_for_child_programs_match_the_release(folder):
     up = ask("up")
     endpoints = ",".join(up.documents[0]["endpoints"])
     found = {}

@@ -36,7 +36,7 @@ def alone() -> Iterator[FakeNode]:
         yield node
 
 
-def test_a_write_whose_node_dies_of_it_is_unknown(alone: FakeNode) -> None:
+def test_write_is_unknown_if_its_node_dies(alone: FakeNode) -> None:
     with (
         closing(RemoteAccess([alone.endpoint], "").client(SECONDS)) as client,
         pytest.raises(OutcomeUnknown, match="n1 received the write but did not answer"),

@@ -43,7 +43,7 @@ def test_data_is_read_and_written(run: Run) -> None:
     assert run("get", "greeting")[0] == 1
 
 
-def test_status_and_wait_tell_what_can_not_be_reached(run: Run, nodes: Nodes) -> None:
+def test_status_and_wait_report_unreachable_nodes(run: Run, nodes: Nodes) -> None:
     assert run("wait")[0] == 0
     healthy = document(run, "status")
     lost = nodes.followers()[0]

@@ -52,7 +52,7 @@ def seeds(call: Call) -> object:
     return None if call.remote is None else call.remote.seeds
 
 
-def test_the_option_always_counts(call: Callable[..., Call], local: str) -> None:
+def test_endpoints_option_always_takes_precedence(call: Callable[..., Call], local: str) -> None:
     assert seeds(call("--endpoints", "n1.example")) == (OTHER,)
 
 
@@ -73,7 +73,7 @@ def test_the_variable_counts_only_without_a_cluster_here(
     assert seeds(call()) is None
 
 
-def test_it_is_said_which_cluster_is_meant_if_the_variable_names_another_one(
+def test_warning_names_the_cluster_used_if_the_variable_names_another(
     call: Callable[..., Call],
     local: str,
     monkeypatch: pytest.MonkeyPatch,
@@ -109,7 +109,7 @@ def test_other_commands_say_that_they_are_for_this_host(verb: str) -> None:
         (["add", "n4", "--name", "n5", "--endpoints", "a"], "NAME and --name differ"),
     ],
 )
-def test_what_makes_no_sense_is_refused(arguments: list[str], message: str) -> None:
+def test_invalid_arguments_are_refused(arguments: list[str], message: str) -> None:
     code, _, said = run_here(*arguments)
 
     assert code in {64, 78}

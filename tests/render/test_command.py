@@ -93,6 +93,6 @@ def test_without_a_cluster_file_the_defaults_apply(here, capsys):
         (["compose", "--output", "/proc/files"], 78, "/proc/files"),
     ],
 )
-def test_what_is_wrong_is_said(arguments, code, message, capsys):
+def test_invalid_arguments_are_reported(arguments, code, message, capsys):
     assert main(["render", *arguments]) == code
     assert message in capsys.readouterr().err

@@ -32,7 +32,7 @@ def test_compose_accepts_the_file(tmp_path):
     assert complaints(text.replace("restart:", "restarts:")) != ""
 
 
-def test_its_first_line_says_that_it_is_for_a_trial_on_one_host():
+def test_first_line_marks_the_file_as_a_single_host_trial():
     assert rendered().startswith("# A trial setup: all nodes run on this host")
 
 

@@ -53,7 +53,7 @@ def test_hosts_differ_in_their_address_only():
         "cluster.example, b.example",
     ],
 )
-def test_hosts_without_names_of_their_own_get_some(hosts):
+def test_hosts_without_usable_names_get_default_node_names(hosts):
     files = rendered(f"hosts: [{hosts}]")
 
     names = [assignments(text)[1] for name, text in files.items() if name.endswith(".env")]
@@ -111,13 +111,13 @@ def test_a_node_with_much_data_has_time_to_read_it():
     assert "TimeoutStartSec=1980s" in assignments(unit)
 
 
-def test_a_node_that_needs_somebody_is_not_restarted():
+def test_unit_does_not_restart_on_exit_codes_that_need_an_operator():
     unit = rendered("hosts: [n1]")["raftcache.service"]
 
     assert "RestartPreventExitStatus=64 65 74 78" in assignments(unit)
 
 
-def test_without_hosts_it_says_how_to_name_them():
+def test_missing_hosts_error_suggests_the_hosts_option():
     with pytest.raises(BadConfiguration, match="names of the hosts are missing") as caught:
         rendered("nodes: 3")
 

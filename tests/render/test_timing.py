@@ -13,7 +13,7 @@ def test_the_defaults_fit_short_round_trips(round_trip):
 
 
 @pytest.mark.parametrize("round_trip", [11, 17, 50, 300, 10_000])
-def test_longer_ones_get_timeouts_that_are_valid_and_much_longer(round_trip):
+def test_long_round_trips_get_valid_and_much_longer_timeouts(round_trip):
     spec = with_round_trip(Spec(), round_trip)
     low, high = spec.election_timeout_min_ms, spec.election_timeout_max_ms
 

@@ -137,7 +137,7 @@ def test_the_former_folder_of_a_node_that_has_moved_is_not_used_again(hosts):
     assert new.status()["caught_up"]
 
 
-def test_a_node_in_memory_never_comes_back_as_its_former_self(hosts):
+def test_in_memory_node_rejoins_with_a_new_incarnation(hosts):
     """It has forgotten its vote, so it is another member to the others."""
     nodes = hosts.add(3)
     arguments = ("--join", hosts.addresses(nodes), "--storage-durability", "memory")

@@ -119,7 +119,7 @@ def test_the_advertised_port_is_that_of_listen_unless_given():
         ({"data": "d", "cache-eviction": "lru"}, "--cache-eviction: 'lru' is not allowed"),
     ],
 )
-def test_a_wrong_value_is_refused_with_what_is_allowed(given, message):
+def test_invalid_value_is_refused_with_the_allowed_values(given, message):
     with pytest.raises(OrchestratorError) as refused:
         settings(given)
 

@@ -30,7 +30,7 @@ def has_ipv6():
     return True
 
 
-def test_it_reports_to_systemd_when_it_is_ready(hosts, tmp_path):
+def test_node_notifies_systemd_when_it_is_ready(hosts, tmp_path):
     first, second = hosts.add(2)
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(str(tmp_path / "notify"))
@@ -53,7 +53,7 @@ def test_it_reports_to_systemd_when_it_is_ready(hosts, tmp_path):
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP])
-def test_a_signal_stops_it_at_any_time(hosts, number):
+def test_signal_stops_a_joining_node_cleanly(hosts, number):
     [host] = hosts.add(1)
     host.start("--join", f"{host.address},{host.address}:8000")
     host.wait_for("joining")
@@ -62,7 +62,7 @@ def test_a_signal_stops_it_at_any_time(hosts, number):
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_a_signal_stops_it_before_it_has_read_its_settings(tmp_path, number):
+def test_signal_stops_the_node_before_it_has_read_its_settings(tmp_path, number):
     settings = tmp_path / "settings.json"
     os.mkfifo(settings)
     command = [sys.executable, "-m", "raftcache.standalone", str(settings)]
@@ -76,7 +76,7 @@ def test_a_signal_stops_it_before_it_has_read_its_settings(tmp_path, number):
     assert (process.returncode, said) == (0, b"")
 
 
-def test_repeated_signals_do_not_interrupt_its_stop(hosts):
+def test_repeated_signals_do_not_interrupt_shutdown(hosts):
     """As when Ctrl-C is pressed again, or a shell passes a signal on."""
     [host] = hosts.cluster(1)
 
@@ -165,7 +165,7 @@ def test_a_cluster_begins_with_a_snapshot(hosts, tmp_path):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="a process namespace needs root")
-def test_it_stops_as_process_1_of_a_container(hosts):
+def test_node_stops_on_sigterm_as_pid_1_of_a_container(hosts):
     """The kernel ignores signals for which process 1 has no handler."""
     [host] = hosts.add(1)
     host.start(before=("unshare", "--pid", "--fork"))
@@ -215,7 +215,7 @@ def test_a_node_keeps_the_name_of_its_cluster(hosts):
 
 
 @pytest.mark.skipif(not has_ipv6(), reason="the loopback interface has no IPv6 address")
-def test_it_listens_on_ipv6(hosts, tmp_path, monkeypatch):
+def test_node_listens_on_ipv6(hosts, tmp_path, monkeypatch):
     first, second = hosts.add(2)
     places = ["[::1]:21400", "[::1]:21800"]  # No other test uses this address.
     for number, (host, place) in enumerate(zip(hosts.all, places, strict=True), 1):

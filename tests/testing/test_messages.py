@@ -23,7 +23,7 @@ def cluster_of(folder: Path, **cluster: Any) -> RaftCluster:
     return RaftCluster(cast("TemporaryCluster", site), folder)
 
 
-def test_what_can_not_be_done_says_what_can(tmp_path: Path) -> None:
+def test_error_message_includes_its_hint(tmp_path: Path) -> None:
     """The hint is for the command line's second line; a test that fails has only one."""
 
     def kill(*_: str) -> None:
@@ -37,21 +37,21 @@ def test_what_can_not_be_done_says_what_can(tmp_path: Path) -> None:
     assert told.traceback[-1].ishidden(told)
 
 
-def test_a_report_of_a_cluster_that_nobody_leads_names_no_term(tmp_path: Path) -> None:
+def test_report_of_a_leaderless_cluster_names_no_term(tmp_path: Path) -> None:
     nodes = [SimpleNamespace(name="n1", state="killed")]
     view = SimpleNamespace(nodes=nodes, leader=None, term=None)
 
     assert cluster_of(tmp_path, status=lambda: view).report() == "now: n1 killed; nobody leads"
 
 
-def test_a_report_outlives_a_cluster_that_can_not_be_asked(tmp_path: Path) -> None:
+def test_report_is_empty_if_the_cluster_is_unreachable(tmp_path: Path) -> None:
     def status() -> None:
         raise OrchestratorError("it is gone")
 
     assert cluster_of(tmp_path, status=status).report() == ""
 
 
-def test_fixtures_show_what_they_are(tmp_path: Path) -> None:
+def test_fixtures_have_descriptive_reprs(tmp_path: Path) -> None:
     cluster = cluster_of(tmp_path)
     client = RecordingClient("c1", Dictionary(), Recording())
 

@@ -62,7 +62,7 @@ def recording() -> Recording:
     return Recording()
 
 
-def test_what_is_in_order_is_found_in_order(recording: Recording, tmp_path: Path) -> None:
+def test_correct_history_is_recorded_and_linearizable(recording: Recording, tmp_path: Path) -> None:
     client = RecordingClient("c1", Dictionary(), recording)
     assert client.get("a") is None
     assert client.set("a", "1") == 1
@@ -95,18 +95,18 @@ def test_a_lost_write_fails_the_test_and_leaves_the_history(
     assert read_history(tmp_path / "history") == recording.history()
 
 
-def test_an_operation_under_way_forbids_a_verdict(recording: Recording) -> None:
+def test_history_is_refused_while_an_operation_is_in_flight(recording: Recording) -> None:
     """What is left out could be the write that explains a read."""
     with pytest.raises(AssertionError, match=r"still at work .c1: set 'a'.: join the threads"):
         recording.record("c1", "set", "a", Arguments(), recording.history, lambda _: Result())
 
 
-def test_no_operations_are_no_proof(recording: Recording) -> None:
+def test_empty_history_is_refused(recording: Recording) -> None:
     with pytest.raises(AssertionError, match=r"nothing was recorded.*recording_client"):
         recording.history()
 
 
-def test_what_can_not_be_recorded_is_not_there(recording: Recording) -> None:
+def test_unrecordable_method_raises_attribute_error(recording: Recording) -> None:
     client = RecordingClient("c1", Dictionary(), recording)
 
     with pytest.raises(AttributeError, match=r"no `expire`: .* raft_cluster.client"):

@@ -22,7 +22,7 @@ def test_a_shape_becomes_a_part_of_cluster_yaml() -> None:
     assert (spec.durability, spec.heartbeat_ms, spec.restart) == ("memory", 20, "never")
 
 
-def test_equal_wishes_are_equal_shapes() -> None:
+def test_equal_options_give_equal_shapes() -> None:
     """Tests that want the same share the processes."""
     one = read_shape(Shape(), (), {"settings": {"raft": {"heartbeat": "20ms"}, "cache": {}}})
     other = read_shape(Shape(), (), {"settings": {"cache": {}, "raft": {"heartbeat": "20ms"}}})
@@ -44,7 +44,7 @@ def test_equal_wishes_are_equal_shapes() -> None:
         ((), {"settings": {"nodes": 5}}, "settings: `nodes` is decided by the fixture"),
     ],
 )
-def test_a_wish_that_can_not_be_fulfilled_is_refused_by_name(
+def test_invalid_shape_option_is_refused_by_name(
     arguments: tuple[Any, ...], options: dict[str, Any], message: str
 ) -> None:
     with pytest.raises(UsageError, match=message):

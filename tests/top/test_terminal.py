@@ -21,7 +21,7 @@ pytestmark = pytest.mark.processes
 ROOT = Path(__file__).parents[2]
 
 
-def test_a_key_kills_the_chosen_node_and_another_one_ends(raft_cluster: RaftCluster) -> None:
+def test_key_k_kills_the_selected_node_and_q_quits(raft_cluster: RaftCluster) -> None:
     """The leader is chosen at first."""
     terminal, inside = pty.openpty()
     fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", 40, 120, 0, 0))
