@@ -22,7 +22,7 @@ print(json.dumps([run_seed(seed, options).trace_hash for seed in json.loads(sys.
 
 
 @pytest.mark.processes
-def test_a_seed_is_a_run_whatever_the_hash_seed() -> None:
+def test_trace_is_independent_of_the_hash_seed() -> None:
     """The same events at the same microseconds, in other processes too."""
     told = {
         subprocess.run(
@@ -38,14 +38,14 @@ def test_a_seed_is_a_run_whatever_the_hash_seed() -> None:
     assert told == {json.dumps([run_seed(seed, SHORTER).trace_hash for seed in SEEDS])}
 
 
-def test_looking_closely_changes_nothing() -> None:
+def test_verbose_tracing_does_not_change_the_run() -> None:
     usual, verbose = run_seed(17, SHORTER), run_seed(17, LOOKED_AT)
 
     assert verbose.trace_hash == usual.trace_hash
     assert len(verbose.trace) > len(usual.trace)
 
 
-def test_another_seed_salt_or_change_is_another_run() -> None:
+def test_different_seed_salt_or_options_change_the_trace() -> None:
     outcomes = [
         run_seed(17, SHORTER),
         run_seed(18, SHORTER),

@@ -25,7 +25,7 @@ def cluster() -> SimulatedCluster:
     return cluster
 
 
-def test_a_node_that_lags_behind_a_late_request_need_not_know_of_it(
+def test_final_check_tolerates_a_node_lagging_behind_a_late_request(
     cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It answers for all that it had when the verdict began (seed 7003834)."""
@@ -54,7 +54,7 @@ def test_a_node_that_lags_behind_a_late_request_need_not_know_of_it(
 
 
 @pytest.mark.parametrize("back", [1, 5, 30])
-def test_a_node_that_remembers_another_value_is_found(cluster: SimulatedCluster, back: int) -> None:
+def test_final_check_detects_divergent_history(cluster: SimulatedCluster, back: int) -> None:
     past = cluster.process(cluster.names[-1]).server.store._keyspace._history._steps
     change = past[-back]
     assert isinstance(change, Change), "each set had an entry of its own"
@@ -65,7 +65,7 @@ def test_a_node_that_remembers_another_value_is_found(cluster: SimulatedCluster,
         check_final_state(cluster, [])
 
 
-def test_a_node_that_has_forgotten_its_past_is_found(cluster: SimulatedCluster) -> None:
+def test_final_check_detects_missing_history(cluster: SimulatedCluster) -> None:
     keyspace = cluster.process(cluster.names[-1]).server.store._keyspace
     keyspace.forget(keyspace.store_rev)
 

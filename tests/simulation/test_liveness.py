@@ -30,7 +30,7 @@ def cluster_that_waits() -> SimulatedCluster:
     return cluster
 
 
-def test_a_node_may_hold_a_request_for_as_long_as_its_client_said() -> None:
+def test_node_may_hold_a_request_until_its_deadline() -> None:
     """What was handed on and lost on its way is answered at its deadline (seed 7002054)."""
     cluster = cluster_that_waits()
 
@@ -40,7 +40,7 @@ def test_a_node_may_hold_a_request_for_as_long_as_its_client_said() -> None:
     assert [call.outcome for call in cluster.calls.values()] == ["timeout/unknown"]
 
 
-def test_a_request_that_is_held_for_longer_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_request_held_past_its_deadline_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ForwardedRequests, "take_expired", lambda _self, _now_ms: [])
     cluster = cluster_that_waits()
 
@@ -48,7 +48,7 @@ def test_a_request_that_is_held_for_longer_is_found_out(monkeypatch: pytest.Monk
         check_rest(cluster)
 
 
-def test_a_request_that_a_node_forgets_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unanswered_request_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nobody waits for it any more, and its client never hears of it."""
     cluster = cluster_that_waits()
     for name in cluster.names:
@@ -82,7 +82,7 @@ def leader_asked_too_early(cluster: SimulatedCluster) -> FaultInjector:
     return faults
 
 
-def test_peace_waits_for_a_change_that_a_leader_has_yet_to_begin() -> None:
+def test_settling_waits_for_a_membership_change_not_yet_started() -> None:
     """All seemed quiet, and then a member went that everybody waited for (seed 7002390)."""
     cluster = SimulatedCluster(1).up()
     faults = leader_asked_too_early(cluster)
@@ -95,7 +95,7 @@ def test_peace_waits_for_a_change_that_a_leader_has_yet_to_begin() -> None:
     cluster.elect()
 
 
-def test_a_change_that_is_begun_and_never_ends_is_found_out(
+def test_unfinished_membership_change_is_detected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     cluster = SimulatedCluster(1).up()

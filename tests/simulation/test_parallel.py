@@ -19,14 +19,14 @@ def reports(first: int, end: int) -> list[Outcome | Lost]:
     return [one for one in run_seeds(first, end, SHORT, workers=2) if one is not None]
 
 
-def test_each_seed_is_run_once_and_as_it_is_alone() -> None:
+def test_parallel_seeds_run_once_and_match_a_single_run() -> None:
     found = reports(3, 12)
 
     assert sorted(one.seed for one in found) == list(range(3, 12))
     assert {one.seed: one for one in found}[5] == run_seed(5, SHORT)
 
 
-def test_a_worker_that_dies_is_told_and_the_rest_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dead_worker_is_reported_and_other_seeds_continue(monkeypatch: pytest.MonkeyPatch) -> None:
     def deadly(seed: int, options: Options) -> Outcome:
         if seed == 4:
             os._exit(9)
@@ -42,7 +42,7 @@ def test_a_worker_that_dies_is_told_and_the_rest_goes_on(monkeypatch: pytest.Mon
     assert sorted(one.seed for one in found) == list(range(1, 9))
 
 
-def test_a_run_that_does_not_end_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hanging_run_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     def endless(seed: int, options: Options) -> Outcome:
         while seed == 2:
             time.sleep(60)
@@ -57,7 +57,7 @@ def test_a_run_that_does_not_end_is_told(monkeypatch: pytest.MonkeyPatch) -> Non
     assert Lost(2, "the run did not end within 3 s") in lost
 
 
-def test_whoever_stops_early_leaves_no_process_behind() -> None:
+def test_closing_the_run_early_leaves_no_worker_process() -> None:
     going_on = run_seeds(1, 1_000_000, SHORT, workers=2)
     tally = Tally()
     for report in going_on:

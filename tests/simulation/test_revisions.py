@@ -104,7 +104,7 @@ def unsettled(op: str, outcome: str, **asked: Any) -> Exchange:
         ),
     ],
 )
-def test_an_error_is_found(history: list[Exchange]) -> None:
+def test_invalid_history_is_detected(history: list[Exchange]) -> None:
     assert history_errors(history)
 
 

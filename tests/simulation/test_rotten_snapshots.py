@@ -87,7 +87,7 @@ def sent_another(cluster: SimulatedCluster, name: str, *, written: bool) -> Inde
     return restarts()[0]
 
 
-def test_a_log_restarts_where_the_kernel_alone_knows_of_it() -> None:
+def test_log_restart_in_the_page_cache_survives_a_kill() -> None:
     """Killed before the sync, it is read back all the same (seed 30000249)."""
     cluster, name = with_a_snapshot()
     restarted = sent_another(cluster, name, written=True)
@@ -103,7 +103,7 @@ def test_a_log_restarts_where_the_kernel_alone_knows_of_it() -> None:
     assert cluster.checks.durable[name].restarted == restarted
 
 
-def test_a_restart_that_was_never_written_excuses_nobody() -> None:
+def test_unwritten_log_restart_falls_back_to_the_older_snapshot() -> None:
     """What stands in for the snapshot is all there, and must do."""
     cluster, name = with_a_snapshot()
     sent_another(cluster, name, written=False)
@@ -117,7 +117,7 @@ def test_a_restart_that_was_never_written_excuses_nobody() -> None:
 
 
 @pytest.mark.parametrize("frees_too_much", [False, True])
-def test_an_older_snapshot_and_the_log_behind_it_must_do(
+def test_recovery_from_an_older_snapshot_requires_the_log_after_it(
     frees_too_much: bool,  # noqa: FBT001 - the case
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -154,7 +154,9 @@ def test_an_older_snapshot_and_the_log_behind_it_must_do(
 
 
 @pytest.mark.parametrize(("term", "restarted"), [(4, 15), (3, 0)])
-def test_a_log_of_another_history_has_restarted(term: Term, restarted: Index) -> None:
+def test_snapshot_with_a_different_term_counts_as_a_log_restart(
+    term: Term, restarted: Index
+) -> None:
     """Whether it reached that far or not: what counts is the entry, and that is its term."""
     durable = DurableLog(lambda: 15)
     log = [Entry(index, 3, EntryKind.NOOP, b"") for index in range(1, 18)]

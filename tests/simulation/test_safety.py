@@ -30,7 +30,7 @@ def test_two_transfers_to_one_target_may_have_writes_between_them() -> None:
     assert cluster.leader() == name
 
 
-def test_who_was_deposed_may_order_a_campaign_of_who_has_another_log_now() -> None:
+def test_timeout_now_check_ignores_targets_in_a_later_term() -> None:
     """It goes by what it heard in its term, and in a later one nobody obeys it (seed 1220603)."""
     cluster = SimulatedCluster(1).up()
     leader = cluster.process(cluster.elect())

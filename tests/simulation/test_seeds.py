@@ -32,13 +32,13 @@ BEFORE_SESSIONS = {"sessions": 0, "watchers": 0}
 
 
 @pytest.mark.parametrize("seed", [1180572, 1181373])
-def test_a_follower_in_need_waits_less_than_a_refused_snapshot_rests(seed: int) -> None:
+def test_snapshot_for_a_needed_follower_is_not_delayed_by_backoff(seed: int) -> None:
     """The leader's log began where no snapshot of it did, and a majority needed the follower."""
     assert told(run_seed(seed, Options())) == ""
 
 
 @pytest.mark.parametrize("part", range(scaled(1)))
-def test_promises_are_kept_in_the_worlds_of_these_seeds(part: int) -> None:
+def test_invariants_hold_for_the_fixed_seeds(part: int) -> None:
     """Linearizable histories, equal states, all acknowledged survives, progress once it is healed.
 
     After each turn and frame the invariants of ``simulation.checks`` hold too: one leader per
@@ -77,7 +77,7 @@ def told(outcome: Outcome) -> str:
 
 
 @pytest.mark.parametrize("kind", sorted(KINDS))
-def test_promises_are_kept_under_one_kind_of_fault_alone(kind: str) -> None:
+def test_invariants_hold_under_each_single_fault_kind(kind: str) -> None:
     """A crowd of faults hides what one alone would show; some need a second one, though."""
     changes = {
         "events": 1_500,
@@ -94,7 +94,7 @@ def test_promises_are_kept_under_one_kind_of_fault_alone(kind: str) -> None:
     assert outcome.faults[kind] >= 1
 
 
-def test_the_worlds_differ() -> None:
+def test_drawn_profiles_cover_all_faults_crash_points_and_sizes() -> None:
     """Fails when the draw loses a kind, a point, or a size."""
     profiles = [draw_profile(seed) for seed in range(400)]
 
@@ -105,7 +105,7 @@ def test_the_worlds_differ() -> None:
         assert len({getattr(profile, name) for profile in profiles}) > 1, name
 
 
-def test_nothing_takes_all_that_a_world_promises() -> None:
+def test_profiles_draw_no_faults_beyond_their_durability() -> None:
     """A busy world is drawn from a wild one, and its points ask for faults (seed 3000031)."""
     for seed in range(2_000):
         profile = draw_profile(seed)
@@ -128,7 +128,7 @@ def test_nothing_takes_all_that_a_world_promises() -> None:
             assert "power" not in profile.point_effects, seed
 
 
-def test_who_is_stopped_while_answers_leave_sends_those_of_that_moment() -> None:
+def test_reply_term_is_checked_as_of_the_time_of_its_decision() -> None:
     """A refusal's term is judged by when it was decided, not by when it left (seed 2000025)."""
     changes = {
         **BEFORE_SESSIONS,
@@ -150,39 +150,39 @@ def test_who_is_stopped_while_answers_leave_sends_those_of_that_moment() -> None
     assert told(run_seed(2000025, Options(changes=changes, salt=2))) == ""
 
 
-def test_peace_begins_when_all_have_ended_whom_a_fault_ends() -> None:
+def test_settling_waits_until_all_failing_nodes_have_exited() -> None:
     """A failed disk's node went in peace, and nobody started it any more (seed 3000053)."""
     assert told(run_seed(3000053, Options(changes=BEFORE_SESSIONS))) == ""
 
 
-def test_a_directory_that_is_nobodys_is_not_taken_for_anothers() -> None:
+def test_unowned_directory_is_not_mistaken_for_that_of_another_node() -> None:
     """Who found it joined anew, as it should, and was told off for it (seed 160179)."""
     assert told(run_seed(160179, Options(changes=BEFORE_SESSIONS))) == ""
 
 
-def test_three_that_drew_the_same_timeout_once_are_not_told_to_draw_no_others() -> None:
+def test_equal_election_timeouts_drawn_once_raise_no_false_alarm() -> None:
     """Timers that a leader's word begins anew draw nothing (seed 40005246)."""
     assert told(run_seed(40005246)) == ""
 
 
-def test_what_a_leader_knew_in_the_turn_that_it_died_in_is_known() -> None:
+def test_commit_index_from_the_last_turn_of_a_crashed_leader_is_tracked() -> None:
     """Its word that a place was committed had left, and was believed (seed 40010994)."""
     assert told(run_seed(40010994)) == ""
 
 
-def test_what_was_set_aside_was_there_when_it_was_told_of() -> None:
+def test_damaged_snapshot_report_is_checked_as_of_the_time_it_was_sent() -> None:
     """The files of a former life lay in its place when the leader heard (seed 40015327)."""
     assert told(run_seed(40015327)) == ""
 
 
 @pytest.mark.parametrize("seed", [50000286, 50000492])
-def test_disks_do_not_lose_more_than_a_majority_can_make_good(seed: int) -> None:
+def test_disk_faults_stay_within_what_a_majority_can_recover(seed: int) -> None:
     """An unreadable sector is as good as rot, and one snapshot that is kept may not rot alone."""
     assert told(run_seed(seed)) == ""
 
 
 @pytest.mark.parametrize("name", sorted({*PROFILES} - {"overload"}))  # test_overload.py has that
-def test_each_kind_of_world_can_be_asked_for(name: str) -> None:
+def test_each_profile_can_be_selected(name: str) -> None:
     outcome = run_seed(2, Options(profile=name, changes={"events": 500}))
 
     assert told(outcome) == ""
@@ -211,7 +211,7 @@ def power_cut_of_all(seed: int, *, honest_disks: bool) -> list[str]:
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-def test_control_disks_that_only_claim_to_sync_lose_writes_and_the_judge_says_so(seed: int) -> None:
+def test_checker_detects_lost_writes_on_disks_that_fake_fsync(seed: int) -> None:
     """With fsync a no-op and the cache dropped, acknowledged writes are gone.
 
     The same run with honest disks keeps all. If this finds nothing, no other test here proves

@@ -16,7 +16,7 @@ WORLD = Options(profile="sessions", changes={"events": 2_000})
 SEEDS = range(1, 5)
 
 
-def test_what_is_sent_again_is_done_once() -> None:
+def test_retried_writes_are_applied_once() -> None:
     """Over whatever strikes; and much is sent again, or this would tell nothing."""
     found = [run_seed(seed, WORLD) for seed in SEEDS]
 
@@ -33,7 +33,7 @@ def test_what_is_sent_again_is_done_once() -> None:
     assert ended["timeout/unknown"] > 5
 
 
-def test_a_table_that_forgets_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_session_table_that_forgets_replies_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     """The judges can fail: a retry that is executed again is seen in what clients were told."""
     look_up = Sessions.look_up
 
@@ -54,7 +54,7 @@ def test_a_table_that_forgets_is_found_out(monkeypatch: pytest.MonkeyPatch) -> N
     assert not all(run_seed(seed, WORLD).ok for seed in SEEDS)
 
 
-def test_a_table_that_forgets_runs_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_session_table_that_forgets_runs_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     """Clients send several at once, and again: that too is seen if it is done twice."""
     monkeypatch.setattr(Sessions, "record_run", lambda *_: None)
 
@@ -75,7 +75,7 @@ def test_a_fence_without_effect_is_found() -> None:
         planted.remove()
 
 
-def test_a_key_that_outlives_its_time_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_key_that_outlives_its_ttl_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Keyspace, "due", lambda _self, _count_max: [])
 
     assert not run_seed(1, WORLD).ok, "the leader tries again and again, or the key is seen"

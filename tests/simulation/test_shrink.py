@@ -34,7 +34,7 @@ def imagined(seed: int, options: Options) -> Outcome:
     )
 
 
-def test_what_a_failure_does_not_need_is_left_out() -> None:
+def test_shrink_removes_options_that_the_failure_does_not_need() -> None:
     points = ["reply.after_send", "leader_tick.after_receive", "shutdown.in_progress"]
     options = Options(
         profile="frequent_faults", changes={"points": points, "clients": 8, "nodes": 5}
@@ -48,7 +48,7 @@ def test_what_a_failure_does_not_need_is_left_out() -> None:
     assert (found.outcome.profile.loss, len(set(found.outcome.profile.mix))) == (0, 1)
 
 
-def test_a_search_ends_when_it_is_told_to() -> None:
+def test_shrink_stops_on_request_or_at_its_run_limit() -> None:
     options = Options(changes={"points": ["reply.after_send"]})
 
     unchanged = shrink(imagined(7, options), options, go_on=lambda: False, run=imagined)
@@ -58,7 +58,7 @@ def test_a_search_ends_when_it_is_told_to() -> None:
     assert bounded.runs == 5
 
 
-def test_another_failure_is_no_substitute() -> None:
+def test_shrink_rejects_a_different_failure() -> None:
     """Whoever looks for a lost entry is not helped by a slow election."""
     options = Options()
     failed = msgspec.structs.replace(imagined(7, options), failure="entry 7 is gone")
@@ -71,7 +71,7 @@ def test_another_failure_is_no_substitute() -> None:
     assert found.options == options
 
 
-def test_failures_are_of_one_kind_whatever_their_numbers() -> None:
+def test_failure_signature_ignores_numbers() -> None:
     assert signature("entry 4@2 is gone: n1") == signature("entry 17@9 is gone: n3")
     assert signature("entry 4 is gone") != signature("terms never fall")
     assert signature("n1: entry 4 is gone") != signature("n1: terms never fall")

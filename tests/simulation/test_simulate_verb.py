@@ -30,7 +30,7 @@ def _folder_for_pictures(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
     monkeypatch.chdir(tmp_path)
 
 
-def test_one_seed_tells_its_world_first_and_its_trace(capsys: Captured) -> None:
+def test_single_seed_prints_its_profile_and_trace_hash(capsys: Captured) -> None:
     assert main(["simulate", "--seed", "5", "--profile", "no_faults", "--nodes", "1"]) == 0
 
     lines = capsys.readouterr().out.splitlines()
@@ -42,7 +42,7 @@ def test_one_seed_tells_its_world_first_and_its_trace(capsys: Captured) -> None:
     assert "All guarantees were kept." in Path("runs", "seed-5.html").read_text()
 
 
-def test_the_help_names_every_kind_of_world(capsys: Captured) -> None:
+def test_help_names_every_profile(capsys: Captured) -> None:
     """Whoever adds one tells those who may want it."""
     with pytest.raises(SystemExit):
         main(["simulate", "--help"])
@@ -52,7 +52,7 @@ def test_the_help_names_every_kind_of_world(capsys: Captured) -> None:
     assert sorted(set(PROFILES) - named) == []
 
 
-def test_one_seed_as_a_document(capsys: Captured) -> None:
+def test_single_seed_prints_a_json_document(capsys: Captured) -> None:
     assert main(["--json", "simulate", "--seed", "5"]) == 0
 
     told = json.loads(capsys.readouterr().out)
@@ -77,7 +77,7 @@ def test_the_whole_trace_of_a_seed_has_every_message(capsys: Captured) -> None:
         ('{"events": 1, "faults": ["kill_all"], "durability": "os"}', "os"),
     ],
 )
-def test_faults_that_are_asked_for_strike_where_they_can_be_stood(
+def test_requested_faults_select_a_durability_that_tolerates_them(
     changes: str, durability: str, capsys: Captured
 ) -> None:
     """All at once would lose what a world of less durability has promised."""
@@ -134,9 +134,7 @@ def test_a_seed_that_fails_says_how_to_repeat_it(
         (["--seeds", "3", "--trace"], "--trace is for one seed"),
     ],
 )
-def test_what_makes_no_sense_is_refused(
-    arguments: list[str], message: str, capsys: Captured
-) -> None:
+def test_invalid_arguments_exit_64(arguments: list[str], message: str, capsys: Captured) -> None:
     assert exit_code(["simulate", *arguments]) == 64
     assert message in capsys.readouterr().err
 
@@ -148,7 +146,9 @@ def exit_code(arguments: list[str]) -> int:
         return int(ended.code or 0)
 
 
-def test_ctrl_c_ends_it_with_the_tally(capsys: Captured, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ctrl_c_prints_the_tally_and_exits_130(
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def interrupted(
         _first: int, _end: int, options: Options
     ) -> Generator[Outcome | Lost | None, None, None]:
@@ -164,7 +164,7 @@ def test_ctrl_c_ends_it_with_the_tally(capsys: Captured, monkeypatch: pytest.Mon
     assert told.endswith("all promises were kept\n")
 
 
-def test_a_lost_worker_is_no_success(capsys: Captured, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_lost_worker_fails_the_run(capsys: Captured, monkeypatch: pytest.MonkeyPatch) -> None:
     def dying(
         _first: int, _end: int, _options: Options
     ) -> Generator[Outcome | Lost | None, None, None]:

@@ -15,7 +15,7 @@ WATCHED = Options(profile="watch", changes={"events": 2_500})
 SEEDS_MAX = 40
 
 
-def test_watchers_are_told_what_the_log_has_done() -> None:
+def test_watchers_receive_the_events_of_the_log_under_faults() -> None:
     """Over crashes, cuts and snapshots, from node to node."""
     outcomes = [run_seed(seed, WATCHED) for seed in range(1, 7)]
 

@@ -61,7 +61,9 @@ CASES: list[tuple[str, dict[str, Any], str]] = [
 @pytest.mark.parametrize(
     ("bug", "changes", "promise"), CASES, ids=[bug.replace(" ", "_") for bug, _, _ in CASES]
 )
-def test_a_planted_mistake_is_noticed(bug: str, changes: dict[str, Any], promise: str) -> None:
+def test_planted_bug_is_detected_by_the_intended_check(
+    bug: str, changes: dict[str, Any], promise: str
+) -> None:
     """In a world that has little else in it, within a few seeds, and by the check that is meant."""
     options = Options(
         profile="no_faults",

@@ -12,14 +12,14 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("kind", ["small_limits", "full_cache", "reconfiguration"])
-def test_promises_are_kept_there(kind: str) -> None:
+def test_invariants_hold_in_each_special_profile(kind: str) -> None:
     """Where bounds are narrow, where there is no room, where members change all the time."""
     for seed in (1, 2):
         outcome = run_seed(seed, Options(profile=kind, changes={"events": 1_500}))
         assert outcome.detail == "", f"bin/cluster simulate --profile {kind} --seed {seed}"
 
 
-def test_bounds_are_what_they_were_after_a_narrow_world() -> None:
+def test_limits_are_restored_after_the_narrow_profile() -> None:
     """Whoever comes next in the same process must not notice."""
     waiting_max = watches.WATCHES_MAX
 
