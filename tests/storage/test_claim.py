@@ -19,7 +19,7 @@ def test_a_process_that_starts_again_has_the_same_claim(tmp_path):
     assert [take(tmp_path, claim) for claim in "ab"] == ["a", "a"]
 
 
-def test_a_node_in_memory_has_a_new_one_each_time(tmp_path):
+def test_in_memory_node_gets_a_new_claim_on_each_start(tmp_path):
     assert [take(tmp_path, claim, is_kept=False) for claim in "ab"] == ["a", "b"]
 
 

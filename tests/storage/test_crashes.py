@@ -107,7 +107,7 @@ def lost_promise(disk: SimulatedDisk, writing: _Writing) -> str:
     return ""
 
 
-def test_no_promised_write_is_lost_at_any_power_cut() -> None:
+def test_no_acknowledged_write_is_lost_at_any_power_cut() -> None:
     """Whatever survives of the unsynced, across rolls to new segments."""
     writing = _Writing()
     count = 0

@@ -155,7 +155,7 @@ def with_second(disk: SimulatedDisk) -> SimulatedDisk:
         (encode_batches([batch(term=1)]), "the term falls"),
     ],
 )
-def test_a_frame_that_makes_no_sense_is_refused(payload: bytes, says: str) -> None:
+def test_invalid_frame_with_a_valid_checksum_is_refused(payload: bytes, says: str) -> None:
     """Its checksum is right, so a defect wrote it; guessing would make things worse."""
     disk = written_disk([batch(entry(1), term=2)])
     data = disk.content(segment_path())

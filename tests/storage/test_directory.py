@@ -61,7 +61,7 @@ def many_segments() -> SimulatedDisk:
         (CLUSTER_ID, "n1", 2, "never takes over the state of another"),
     ],
 )
-def test_a_directory_of_another_is_refused_and_not_touched(
+def test_directory_of_another_node_is_refused_and_unchanged(
     cluster_id: str, node_id: str, incarnation: int, says: str
 ) -> None:
     """Swapped or copied directories are found before anything is written."""
@@ -198,7 +198,7 @@ def test_bootstrap_leaves_a_directory_of_the_same_identity_as_it_is() -> None:
     "other",
     [identity("n2"), identity(cluster_id=OTHER_CLUSTER), identity(incarnation=2)],
 )
-def test_bootstrap_refuses_the_directory_of_another(other: Identity) -> None:
+def test_bootstrap_refuses_the_directory_of_another_node(other: Identity) -> None:
     disk = written_disk([batch(entry(1), term=1)])
 
     with pytest.raises(WrongDirectory, match="is of node n1#1"):
@@ -229,7 +229,7 @@ def test_an_identity_that_cannot_be_stored_is_refused(change: dict[str, object],
         bootstrap(DIRECTORY, msgspec.structs.replace(identity(), **change), files=SimulatedDisk())
 
 
-def test_under_os_a_clean_end_outlives_the_boot() -> None:
+def test_os_durability_survives_a_reboot_after_a_clean_shutdown() -> None:
     disk = written_disk([])
     wal, _ = reopen(DIRECTORY, disk, durability="os")
     append(wal, batch(entry(1), term=1))
@@ -242,7 +242,7 @@ def test_under_os_a_clean_end_outlives_the_boot() -> None:
 
 
 @pytest.mark.parametrize("durability", ["os", "fsync"])
-def test_under_os_another_boot_is_refused_after_any_other_end(durability: Durability) -> None:
+def test_os_durability_refuses_a_reboot_after_an_unclean_shutdown(durability: Durability) -> None:
     """What the kernel had not yet written is gone, votes among it."""
     disk = written_disk([])
     wal, _ = reopen(DIRECTORY, disk, durability="os")
@@ -254,7 +254,7 @@ def test_under_os_another_boot_is_refused_after_any_other_end(durability: Durabi
 
 
 @pytest.mark.parametrize("call", ["write", "sync"])
-def test_under_os_an_end_after_a_disk_error_is_not_clean(call: str) -> None:
+def test_os_durability_shutdown_after_a_disk_error_is_unclean(call: str) -> None:
     """The write fails while the node runs, the sync when it stops."""
     disk = written_disk([])
     wal, _ = reopen(DIRECTORY, disk, durability="os")
@@ -288,7 +288,7 @@ def test_going_from_os_to_fsync_makes_everything_durable_first() -> None:
     assert again.entries == recovered.entries
 
 
-def test_no_changed_byte_in_the_identity_goes_unseen() -> None:
+def test_every_changed_byte_in_the_identity_is_detected_or_harmless() -> None:
     data = encode_identity(identity())
     for offset in range(len(data)):
         for pattern in (0xFF, 0x01, 0x20):
@@ -315,7 +315,7 @@ def test_an_identity_is_readable_by_people() -> None:
     assert "tcp://127.0.0.1:7503" in text
 
 
-def test_a_second_process_is_told_who_has_the_directory(tmp_path: Path) -> None:
+def test_directory_lock_error_names_the_holding_process(tmp_path: Path) -> None:
     """And the lock goes with the process, however it ends."""
     make(str(tmp_path))
     program = (
@@ -340,7 +340,9 @@ def test_a_second_process_is_told_who_has_the_directory(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", ["identity", "wal-00000001.seg"])
 @pytest.mark.parametrize("put", ["symlink", "directory", "pipe"])
-def test_something_else_in_a_files_place_is_refused(tmp_path: Path, name: str, put: str) -> None:
+def test_symlink_directory_or_fifo_in_place_of_a_file_is_refused(
+    tmp_path: Path, name: str, put: str
+) -> None:
     make(str(tmp_path))
     path = tmp_path / name
     kept = tmp_path / "kept"
@@ -366,7 +368,7 @@ def test_a_file_where_the_directory_should_be_is_refused(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("code", [errno.EACCES, errno.EROFS])
-def test_what_may_not_be_opened_or_written_is_refused_with_a_reason(code: int) -> None:
+def test_permission_and_read_only_errors_are_reported_with_their_reason(code: int) -> None:
     """As a file with mode 000, or on a read-only file system, would be."""
     for call, count in [("open", 2), ("create", 0), ("write", 0)]:
         disk = written_disk([])
@@ -400,7 +402,7 @@ def test_the_boot_id_names_this_run_of_the_kernel() -> None:
 
 
 @pytest.mark.parametrize("refusal", [errno.EINVAL, errno.EBADF, errno.EOPNOTSUPP])
-def test_a_file_system_that_syncs_no_directories_will_do(
+def test_unsupported_directory_fsync_is_tolerated(
     refusal: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Some network file systems answer so; a real failure of the disk still counts."""

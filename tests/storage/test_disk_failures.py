@@ -51,7 +51,7 @@ class Filling:
 @pytest.mark.parametrize("code", [errno.EIO, errno.ENOSPC])
 @pytest.mark.parametrize("call", ["write", "sync", "rename", "sync_directory"])
 @pytest.mark.parametrize("after", range(12))
-def test_after_a_failed_call_nothing_is_written_and_nothing_promised_is_lost(
+def test_failed_disk_call_stops_writes_and_loses_no_acknowledged_entry(
     call: str, code: int, after: int
 ) -> None:
     """A second fsync that succeeds proves nothing, so there is none."""
@@ -83,7 +83,7 @@ def test_after_a_failed_call_nothing_is_written_and_nothing_promised_is_lost(
 @pytest.mark.parametrize("code", [errno.EIO, errno.ENOSPC])
 @pytest.mark.parametrize("call", ["write", "sync", "rename", "sync_directory"])
 @pytest.mark.parametrize("after", range(12))
-def test_a_restart_after_any_failed_call_keeps_what_it_promises_then(
+def test_entries_recovered_after_any_failed_call_are_durable(
     call: str, code: int, after: int
 ) -> None:
     """The cache may hold what the disk never got; nothing may be built on that."""
@@ -102,7 +102,7 @@ def test_a_restart_after_any_failed_call_keeps_what_it_promises_then(
     assert recovered_from(disk).entries == [*recovered.entries, entry(count + 1)]
 
 
-def test_what_a_failed_fsync_left_in_the_cache_is_written_again() -> None:
+def test_data_cached_after_a_failed_fsync_is_rewritten_on_recovery() -> None:
     """Linux calls such bytes clean: they read well and would be gone after a power cut."""
     disk = SimulatedDisk()
     wal = opened(disk)
@@ -123,7 +123,7 @@ def test_what_a_failed_fsync_left_in_the_cache_is_written_again() -> None:
 @pytest.mark.parametrize(
     ("call", "after"), [("write", 0), ("write", 1), ("sync", 0), ("sync", 1), ("sync_directory", 0)]
 )
-def test_a_start_that_fails_leaves_nothing_of_a_torn_write_for_later(call: str, after: int) -> None:
+def test_failed_recovery_leaves_no_remains_of_a_torn_write(call: str, after: int) -> None:
     """Zeros may be in the cache alone: the disk then keeps what they were to clear."""
     disk = SimulatedDisk()
     wal = opened(disk, segment_bytes=8192)
@@ -145,7 +145,7 @@ def test_a_start_that_fails_leaves_nothing_of_a_torn_write_for_later(call: str, 
     assert recovered_from(disk).entries == [entry(1), entry(2)]
 
 
-def test_a_full_disk_is_noticed_while_there_is_room_for_votes() -> None:
+def test_full_disk_is_detected_while_space_for_votes_remains() -> None:
     """Mutations are refused in time, votes still go in, and space brings all back."""
     disk = SimulatedDisk(capacity_bytes=4096 * 3)
     wal = opened(disk)
@@ -196,7 +196,7 @@ def test_a_disk_that_fails_otherwise_while_preparing_ends_the_log() -> None:
         wal.prepare()
 
 
-def test_opening_on_a_failing_disk_says_so_and_frees_the_directory() -> None:
+def test_open_on_a_failing_disk_raises_and_unlocks_the_directory() -> None:
     disk = SimulatedDisk()
     make(DIRECTORY, disk)
     for call in ("sync", "write", "sync_directory", "open", "read", "create"):
@@ -209,7 +209,7 @@ def test_opening_on_a_failing_disk_says_so_and_frees_the_directory() -> None:
 
 
 @pytest.mark.parametrize("call", ["write", "sync"])
-def test_the_writer_thread_reports_a_failure_and_promises_nothing_more(call: str) -> None:
+def test_writer_thread_reports_a_failure_and_acknowledges_nothing_more(call: str) -> None:
     disk = SimulatedDisk()
     notified = threading.Semaphore(0)
     wal = opened(disk, segment_bytes=65_536)
@@ -245,7 +245,7 @@ def test_a_defect_in_the_writer_thread_is_a_failure_too() -> None:
         writer.close(clean=True)
 
 
-def test_the_writer_tells_when_room_goes_and_comes_back(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_writer_reports_when_the_disk_fills_and_frees_up(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftcache.storage.wal_writer._RETRY_SECONDS", 0.01)
     disk = SimulatedDisk(capacity_bytes=4096 * 3)
     changed = threading.Semaphore(0)
@@ -288,7 +288,7 @@ def test_a_failure_names_the_file() -> None:
     "call", ["create", "allocate", "write", "sync", "rename", "sync_directory"]
 )
 @pytest.mark.parametrize("times", [1, 3])
-def test_a_log_that_may_wait_for_room_goes_on_where_it_was(call: str, times: int) -> None:
+def test_log_resumes_after_waiting_for_disk_space(call: str, times: int) -> None:
     """Overwriting takes space on some file systems. Whatever call it is that finds none."""
     for after in range(25):
         disk = SimulatedDisk()
@@ -305,7 +305,7 @@ def test_a_log_that_may_wait_for_room_goes_on_where_it_was(call: str, times: int
         assert len(recovered_from(disk).entries) == 100
 
 
-def test_what_a_full_disk_dropped_is_written_again_before_it_is_promised() -> None:
+def test_data_dropped_by_a_full_disk_is_rewritten_before_sync_returns() -> None:
     disk = SimulatedDisk()
     wal = opened(disk)
     wal.wait_for_room = lambda: True
@@ -318,7 +318,9 @@ def test_what_a_full_disk_dropped_is_written_again_before_it_is_promised() -> No
     assert len(recovered_from(disk).entries) == 8
 
 
-def test_a_writer_that_waits_for_room_says_so_and_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_writer_reports_a_full_disk_and_resumes_when_space_returns(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr("raftcache.storage.wal_writer._RETRY_SECONDS", 0.01)
     disk = SimulatedDisk()
     changed = threading.Semaphore(0)

@@ -59,7 +59,7 @@ def test_log_and_snapshots_survive_short_reads_and_writes(tmp_path: Path) -> Non
     assert slices_of(OS_FILES, take(OS_FILES, 8, directory=directory).path) == SLICES
 
 
-def test_files_in_memory_and_simulated_ones_do_what_real_ones_do(tmp_path: Path) -> None:
+def test_memory_and_simulated_files_behave_like_real_files(tmp_path: Path) -> None:
     """Hundreds of calls in a row, over the same few names."""
     for seed in range(20):
         folder = str(tmp_path / str(seed))

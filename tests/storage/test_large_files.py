@@ -56,7 +56,7 @@ def check_portions(disk: SimulatedDisk, work: Callable[[], object], *, slack: in
     assert min(portions[:-1]) >= PORTION, "more syncs than needed take longer"
 
 
-def test_a_snapshot_that_is_taken() -> None:
+def test_taken_snapshot_is_synced_in_portions() -> None:
     disk = empty_disk()
 
     check_portions(disk, lambda: take(disk, 1, slices=SLICES), slack=1_000 + 2_000)
@@ -64,7 +64,7 @@ def test_a_snapshot_that_is_taken() -> None:
     assert slices_of(disk, f"{DIRECTORY}/{disk.names(DIRECTORY)[0]}") == SLICES
 
 
-def test_a_snapshot_that_is_received() -> None:
+def test_received_snapshot_is_synced_in_portions() -> None:
     sent, disk = empty_disk(), empty_disk()
     stored = take(sent, 1, slices=SLICES)
     data = sent.content(stored.path)
@@ -80,7 +80,7 @@ def test_a_snapshot_that_is_received() -> None:
     assert disk.content(receiver.publish().path) == data
 
 
-def test_a_snapshot_that_is_saved_elsewhere() -> None:
+def test_exported_snapshot_is_synced_in_portions() -> None:
     disk = empty_disk()
     stored = take(disk, 1, slices=SLICES)
     reader = SnapshotReader(disk, stored.path, CLUSTER_ID)
@@ -90,7 +90,7 @@ def test_a_snapshot_that_is_saved_elsewhere() -> None:
     assert disk.content(f"{DIRECTORY}/saved") == disk.content(stored.path)
 
 
-def test_the_next_segment_of_the_log() -> None:
+def test_next_log_segment_is_preallocated_in_portions() -> None:
     """As far as is asked for, and not written again when more is."""
     disk = empty_disk()
     size = 30 * PORTION + 512

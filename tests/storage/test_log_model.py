@@ -171,7 +171,7 @@ class Course:
 
 @pytest.mark.parametrize("part", range(2))
 @pytest.mark.parametrize("durability", ["fsync", "os"])
-def test_the_log_holds_what_a_list_would(part: int, durability: Durability) -> None:
+def test_log_matches_a_list_model(part: int, durability: Durability) -> None:
     """Written over, freed, begun anew behind a snapshot and opened again, in any order.
 
     Whatever ended the process: also the host, unless the durability is less and it came unawares.

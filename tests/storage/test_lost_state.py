@@ -51,7 +51,7 @@ def open_any(disk: SimulatedDisk) -> tuple[int, HardState, int]:
     return recovered.identity.incarnation, recovered.hard_state, len(recovered.entries)
 
 
-def test_a_new_incarnation_begins_with_nothing_that_a_former_one_left() -> None:
+def test_new_incarnation_discards_all_earlier_state() -> None:
     disk = written_disk([Batch(HardState(5, "n2#1"), [entry(1, term=5)])])
     take(disk, 1, term=5)
 
@@ -64,7 +64,7 @@ def test_a_new_incarnation_begins_with_nothing_that_a_former_one_left() -> None:
     assert (found.state, found.configuration_index) == ("kept", 40)
 
 
-def test_interrupted_at_any_change_it_begins_all_the_same() -> None:
+def test_starting_a_new_incarnation_is_atomic_under_power_cuts() -> None:
     """Until the identity is there, the former state is; after that, none of it is."""
     change = 0
     outcomes = set()
@@ -86,7 +86,7 @@ def test_interrupted_at_any_change_it_begins_all_the_same() -> None:
     assert change > 10
 
 
-def test_the_directory_of_another_is_not_taken() -> None:
+def test_new_incarnation_refuses_the_directory_of_another_node() -> None:
     disk = written_disk([])
     other = msgspec.structs.replace(joined(), node_id="n2")
 
@@ -94,7 +94,7 @@ def test_the_directory_of_another_is_not_taken() -> None:
         start_new_incarnation(DIRECTORY, other, files=disk)
 
 
-def test_a_log_without_an_identity_is_no_empty_directory() -> None:
+def test_log_without_an_identity_is_refused_and_not_treated_as_lost_state() -> None:
     """Somebody may put the file back; nothing is thrown away on a guess."""
     disk = written_disk([])
     disk.remove(f"{DIRECTORY}/identity")
@@ -104,7 +104,7 @@ def test_a_log_without_an_identity_is_no_empty_directory() -> None:
     assert not isinstance(refused.value, StateLost)
 
 
-def test_in_memory_a_directory_stands_for_one_life() -> None:
+def test_in_memory_identity_can_be_used_only_once() -> None:
     disk = SimulatedDisk()
     bootstrap(DIRECTORY, in_memory(), files=disk)
     assert disk.names(DIRECTORY) == ["identity", "lock"]
@@ -119,7 +119,7 @@ def test_in_memory_a_directory_stands_for_one_life() -> None:
         open_any(disk)
 
 
-def test_a_bootstrap_that_is_repeated_gives_no_second_life() -> None:
+def test_repeated_bootstrap_does_not_revive_an_in_memory_identity() -> None:
     """`up`, killed and called again, completes the others' directories."""
     disk = SimulatedDisk()
     bootstrap(DIRECTORY, in_memory(), files=disk)
@@ -132,12 +132,12 @@ def test_a_bootstrap_that_is_repeated_gives_no_second_life() -> None:
         take_identity(DIRECTORY, **OWNER, files=disk)
 
 
-def test_a_log_on_disk_is_not_forgotten_in_memory() -> None:
+def test_memory_durability_refuses_a_directory_with_a_log() -> None:
     with pytest.raises(StorageError, match="under `memory` it would be forgotten"):
         take_identity(DIRECTORY, **OWNER, files=written_disk([]))
 
 
-def test_a_directory_serves_one_process_also_in_memory() -> None:
+def test_directory_is_locked_under_memory_durability() -> None:
     disk = SimulatedDisk()
     lock_for_memory(DIRECTORY, **OWNER, files=disk)
 
@@ -145,7 +145,7 @@ def test_a_directory_serves_one_process_also_in_memory() -> None:
         lock_for_memory(DIRECTORY, **OWNER, files=disk)
 
 
-def test_files_in_memory_are_files() -> None:
+def test_memory_files_support_write_rename_and_remove() -> None:
     files = MemoryFiles()
     handle = files.create("/m/a")
     files.write(handle, b"world", 6)
@@ -161,7 +161,7 @@ def test_files_in_memory_are_files() -> None:
         files.open("/m/b", write=False)
 
 
-def test_a_clean_life_on_disk_goes_on() -> None:
+def test_clean_shutdown_keeps_incarnation_term_and_vote() -> None:
     disk = written_disk([])
     wal, _ = reopen(DIRECTORY, disk)
     append(wal, Batch(HardState(3, "n1#1"), []))

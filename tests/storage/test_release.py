@@ -56,7 +56,7 @@ def segments(disk: SimulatedDisk) -> list[int]:
     return [int(name[4:-4]) for name in disk.names(DIRECTORY) if name.endswith(".seg")]
 
 
-def test_only_whole_segments_up_to_the_index_go() -> None:
+def test_release_deletes_only_whole_segments_up_to_the_index() -> None:
     for index in range(20):
         disk = SimulatedDisk()
         wal = opened(disk)
@@ -77,7 +77,7 @@ def test_only_whole_segments_up_to_the_index_go() -> None:
         assert recovered.hard_state == HardState(15)
 
 
-def test_the_segment_in_use_never_goes() -> None:
+def test_active_segment_is_never_deleted() -> None:
     """It holds term and vote, whatever entries are gone."""
     disk = SimulatedDisk()
     wal = opened(disk)
@@ -94,7 +94,7 @@ def test_the_segment_in_use_never_goes() -> None:
     assert recovered.hard_state == HardState(15, "n2#1")
 
 
-def test_a_segment_that_was_begun_does_not_stand_for_term_and_vote() -> None:
+def test_segment_with_term_and_vote_is_kept_while_the_next_is_empty() -> None:
     """A crash between a roll and its frame leaves it empty: the one before must stay."""
     disk = SimulatedDisk()
     wal = opened(disk)
@@ -118,7 +118,7 @@ def test_a_segment_that_was_begun_does_not_stand_for_term_and_vote() -> None:
     assert recovered.entries == [entry(3)]
 
 
-def test_a_restart_voids_all_that_was_before_it() -> None:
+def test_log_restart_makes_all_earlier_segments_releasable() -> None:
     """An uncommitted tail that was longer than the snapshot keeps no segment alive."""
     disk = SimulatedDisk()
     wal = opened(disk)
@@ -135,7 +135,7 @@ def test_a_restart_voids_all_that_was_before_it() -> None:
     assert (recovered.base, recovered.entries) == ((5, 3), [entry(6, 3)])
 
 
-def test_a_log_that_restarts_with_entries_goes_on_in_further_segments() -> None:
+def test_log_restart_with_entries_is_recovered_across_later_segments() -> None:
     """Each segment says behind which entry it begins; entries of the restart's own batch count.
 
     A follower that took a snapshot over and got the next entry in the same turn would not start
@@ -172,7 +172,7 @@ def test_a_snapshot_behind_the_restart_of_another_term_is_refused() -> None:
 
 
 @pytest.mark.parametrize("missing", [1, 2, 3, 4])
-def test_a_missing_segment_is_noticed_though_some_may_be_gone(missing: int) -> None:
+def test_missing_segment_is_detected_after_a_release(missing: int) -> None:
     """Only what a snapshot stands for may be missing, and only at the front."""
     disk = SimulatedDisk()
     wal = opened(disk)
@@ -254,7 +254,7 @@ def test_a_first_segment_without_term_and_vote_is_refused() -> None:
 
 
 @pytest.mark.parametrize("gone", ["identity alone", "identity and most of the log"])
-def test_a_used_directory_is_never_made_anew(gone: str) -> None:
+def test_bootstrap_refuses_a_used_directory_without_an_identity(gone: str) -> None:
     """Its first segment may be gone for good reasons; its data is still somebody's."""
     disk = SimulatedDisk()
     wal = opened(disk)
@@ -300,7 +300,7 @@ def test_the_writer_frees_the_log_on_its_own_thread(tmp_path: Path) -> None:
     assert writer.size_bytes < full
 
 
-def test_the_writer_frees_all_that_may_go_when_nothing_else_is_to_do(tmp_path: Path) -> None:
+def test_idle_writer_deletes_all_released_segments(tmp_path: Path) -> None:
     directory = str(tmp_path)
     make(directory, segment_bytes=SEGMENT_BYTES)
     wal, _ = reopen(directory, segment_bytes=SEGMENT_BYTES)

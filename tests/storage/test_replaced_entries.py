@@ -35,7 +35,7 @@ def replaced_from(first: int) -> tuple[SimulatedDisk, Wal, list[Entry]]:
 
 
 @pytest.mark.parametrize("first", range(2, 9))
-def test_what_a_new_leader_replaced_comes_back_from_no_segment(first: int) -> None:
+def test_entries_replaced_by_a_new_leader_are_never_recovered(first: int) -> None:
     """Entries in the first remaining segment may replace some in those that are gone."""
     for covered in range(first, 13):
         disk, wal, log = replaced_from(first)
@@ -50,7 +50,7 @@ def test_what_a_new_leader_replaced_comes_back_from_no_segment(first: int) -> No
         assert recovered.notes == [], "snapshot and log agree"
 
 
-def test_a_place_that_was_replaced_is_not_where_the_log_begins() -> None:
+def test_replay_does_not_use_the_term_of_a_replaced_base_entry() -> None:
     """Else a snapshot would seem to fit a log that ends before it."""
     replay = LogReplay()
     replay.wal_index.segments.append(SegmentSummary(2))
@@ -64,7 +64,7 @@ def test_a_place_that_was_replaced_is_not_where_the_log_begins() -> None:
 
 
 @pytest.mark.parametrize("first", range(2, 9))
-def test_a_log_without_its_snapshots_begins_behind_an_entry_that_counts(first: int) -> None:
+def test_log_without_snapshots_recovers_from_a_valid_base_entry(first: int) -> None:
     """A segment can begin behind an entry that a later leader replaced (Figure 2, receiver rule 3).
 
     Once all before it was freed and every snapshot is damaged, the log begins there all the same,

@@ -94,7 +94,7 @@ def wrong_snapshot(disk: SimulatedDisk, recovered: Recovered) -> str:
     return "" if slices_of(disk, recovered.snapshot.path) == contents(base) else "other contents"
 
 
-def test_no_promise_is_lost_at_any_power_cut() -> None:
+def test_no_acknowledged_data_is_lost_at_any_power_cut() -> None:
     """While snapshots are written, named, replaced and stand for log."""
     living = _Living()
     steps = 0
@@ -130,7 +130,7 @@ class _LyingDisk(SimulatedDisk):
 
 
 @pytest.mark.parametrize("lies_about", ["files", "names"])
-def test_the_same_power_cuts_lose_promises_on_a_disk_that_lies(
+def test_same_power_cuts_lose_data_if_fsync_does_nothing(
     lies_about: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The control: no fsync of the file, or none of the directory, is found."""
@@ -239,7 +239,7 @@ def test_a_crash_at_any_step_of_an_install_leaves_the_old_log_or_the_snapshot(ta
 
 
 @pytest.mark.parametrize("tail", [9, 20])
-def test_a_snapshot_that_agrees_with_the_log_leaves_what_follows_it(tail: int) -> None:
+def test_matching_snapshot_keeps_the_log_entries_after_it(tail: int) -> None:
     """Entries behind it were perhaps acknowledged: they stay (Figure 13, rule 6)."""
     installing = _Installing(tail=tail, matching=True, more=2)
 
@@ -326,7 +326,7 @@ def test_an_opening_that_restarts_the_log_can_be_interrupted_anywhere() -> None:
     assert interrupted(prepare) > 5
 
 
-def test_the_log_goes_on_behind_a_restart_that_opening_made() -> None:
+def test_log_accepts_appends_after_a_restart_made_by_recovery() -> None:
     disk = SimulatedDisk()
     make(DIRECTORY, disk, segment_bytes=4096)
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096)

@@ -48,7 +48,7 @@ def refused(data: bytes) -> bool:
 
 
 @pytest.mark.parametrize("pattern", [0xFF, *(1 << bit for bit in range(8))])
-def test_no_changed_byte_goes_unseen(pattern: int) -> None:
+def test_every_changed_byte_is_detected(pattern: int) -> None:
     """Header, members, lengths, checks, payloads, trailer: all of them."""
     data = small_file()
     assert not refused(data), "the control: unchanged, it is read"
@@ -60,7 +60,7 @@ def test_no_changed_byte_goes_unseen(pattern: int) -> None:
         assert refused(bytes(changed)), offset
 
 
-def test_no_missing_or_added_byte_goes_unseen() -> None:
+def test_every_missing_or_added_byte_is_detected() -> None:
     data = small_file()
 
     for length in range(len(data)):
@@ -70,7 +70,7 @@ def test_no_missing_or_added_byte_goes_unseen() -> None:
     assert refused(data + data)
 
 
-def test_a_chunk_in_another_place_or_of_another_file_does_not_fit() -> None:
+def test_misplaced_or_foreign_chunk_is_refused() -> None:
     """A stale or misplaced block has a checksum of its own that is right."""
     disk = empty_disk()
     same = [b"a" * CHUNK_BYTES, b"b" * CHUNK_BYTES, b"b" * CHUNK_BYTES]
@@ -109,7 +109,7 @@ def test_an_absurd_length_reserves_no_memory(length: int) -> None:
 
 
 @pytest.mark.parametrize("encoded", [b"\xc1", b"\x90", b"\x94\x07\x01\x90\x07"])
-def test_a_header_that_makes_no_sense_is_refused(encoded: bytes) -> None:
+def test_invalid_header_with_a_valid_checksum_is_refused(encoded: bytes) -> None:
     """Its checksum is right, so a defect wrote it, or a stranger."""
     good = small_file()
     fields = good[:36] + struct.pack("<I", len(encoded)) + encoded
@@ -121,7 +121,7 @@ def test_a_header_that_makes_no_sense_is_refused(encoded: bytes) -> None:
 
 
 @pytest.mark.parametrize("position", [(0, 1), (1, 0), (-5, 1), (2**63, 1)])
-def test_a_position_that_is_no_place_in_a_log_is_refused(position: tuple[int, int]) -> None:
+def test_out_of_range_snapshot_position_is_refused(position: tuple[int, int]) -> None:
     """What is read from another node's file is not believed without a look."""
     header = encode_snapshot_header(CLUSTER_ID, SnapshotMeta(*position, CONFIGURATION, 1))
     disk = empty_disk()
@@ -157,7 +157,7 @@ def flipped(disk: SimulatedDisk, path: str, *, at: float = 0.5) -> SimulatedDisk
 
 
 @pytest.mark.parametrize("at", [0.0, 0.001, 0.01, 0.3, 0.9, 0.999])
-def test_a_damaged_newest_snapshot_costs_nothing_but_time(at: float) -> None:
+def test_damaged_newest_snapshot_falls_back_to_the_older_one(at: float) -> None:
     """The older one and the log since it stand in, and the damaged one is kept."""
     disk = flipped(node_with_two_snapshots(), path_of(30), at=at)
     bad = disk.content(path_of(30))
@@ -186,7 +186,7 @@ def test_without_damage_the_newest_snapshot_counts() -> None:
     assert recovered.entries == ENTRIES[30:]
 
 
-def test_a_first_snapshot_that_rots_leaves_the_whole_log() -> None:
+def test_damaged_first_snapshot_falls_back_to_the_whole_log() -> None:
     disk = SimulatedDisk()
     make(DIRECTORY, disk, segment_bytes=4096)
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096)
@@ -251,7 +251,7 @@ def test_a_node_without_any_sound_snapshot_may_ask_another_node_for_one() -> Non
         ([("n1",), ("n2", "n3")], True),
     ],
 )
-def test_who_could_send_a_snapshot_is_told_by_the_newest_configuration(
+def test_lost_snapshot_is_tolerated_only_if_the_newest_configuration_has_peers(
     changes: list[tuple[str, ...]],
     others: bool,  # noqa: FBT001 - a table's column
 ) -> None:
@@ -274,7 +274,7 @@ def test_who_could_send_a_snapshot_is_told_by_the_newest_configuration(
             reopen(DIRECTORY, disk, segment_bytes=4096, may_lack_snapshot=True)
 
 
-def test_a_sound_node_is_never_told_that_it_lacks_a_snapshot() -> None:
+def test_healthy_node_does_not_report_a_missing_snapshot() -> None:
     _, recovered = reopen(DIRECTORY, node_with_two_snapshots(), may_lack_snapshot=True)
 
     assert not recovered.lacks_snapshot
@@ -321,7 +321,7 @@ def test_a_snapshot_under_the_name_of_another_is_set_aside() -> None:
     assert "has a wrong name" in recovered.notes[0]
 
 
-def test_what_is_set_aside_replaces_nothing() -> None:
+def test_renaming_a_damaged_snapshot_overwrites_no_file() -> None:
     disk = empty_disk()
     shelf = shelf_of(disk)
 
@@ -346,7 +346,7 @@ def test_a_snapshot_of_a_newer_format_is_refused_and_not_set_aside() -> None:
     assert snapshot_name(30, 1) in disk.names(DIRECTORY)
 
 
-def test_what_was_never_finished_is_removed_at_the_next_start() -> None:
+def test_unfinished_snapshot_files_are_removed_at_startup() -> None:
     """Nobody was told of it."""
     disk = node_with_two_snapshots()
     for name in ("snapshot-next.tmp", f"incoming-{snapshot_name(50, 2)}"):

@@ -103,7 +103,7 @@ def test_a_snapshot_that_fills_the_disk_takes_nothing_from_the_log() -> None:
 
 
 @pytest.mark.parametrize("call", ["open", "read"])
-def test_a_snapshot_that_may_not_be_read_says_so(call: str) -> None:
+def test_unreadable_snapshot_reports_the_permission_error(call: str) -> None:
     """That is no damage: it is a matter for whoever owns the files."""
     disk = empty_disk()
     stored = take(disk, 5)

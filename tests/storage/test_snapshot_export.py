@@ -91,7 +91,7 @@ def test_an_export_to_a_full_disk_leaves_nothing(call: str) -> None:
     assert disk.names("/saved") == []
 
 
-def test_an_export_that_was_cut_short_has_no_name() -> None:
+def test_interrupted_export_leaves_no_partial_file_under_its_name() -> None:
     for step in range(1, 50):
         for seed in range(8):
             disk = saving_disk()
@@ -122,7 +122,7 @@ def test_a_file_of_another_kind_is_no_export(tmp_path: Path, data: bytes, says: 
         read_export(str(path))
 
 
-def test_a_missing_export_says_so(tmp_path: Path) -> None:
+def test_missing_export_raises_snapshot_failed(tmp_path: Path) -> None:
     with pytest.raises(SnapshotFailed, match=r"could not read .*/none: No such file"):
         read_export(str(tmp_path / "none"))
 
@@ -153,7 +153,7 @@ def test_a_new_cluster_begins_with_an_export() -> None:
     assert reopen(DIRECTORY, disk, cluster_id=OTHER_CLUSTER)[1].entries == [entry(8, 4)]
 
 
-def test_a_new_cluster_is_nothing_without_its_export() -> None:
+def test_seeded_directory_without_its_snapshot_is_refused() -> None:
     """An empty node could else outvote those that have the data."""
     disk = SimulatedDisk()
     seeded(disk, reader_of(saving_disk()))
@@ -163,7 +163,7 @@ def test_a_new_cluster_is_nothing_without_its_export() -> None:
         reopen(DIRECTORY, disk, cluster_id=OTHER_CLUSTER)
 
 
-def test_a_beginning_that_was_interrupted_anywhere_is_completed() -> None:
+def test_interrupted_seeding_is_completed_by_a_retry() -> None:
     """``restore`` killed midway and repeated goes on."""
     reader = reader_of(saving_disk())
     for step in range(1, 100):

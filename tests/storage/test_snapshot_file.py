@@ -40,7 +40,7 @@ def test_a_snapshot_gives_back_its_slices_in_order(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "size", [1, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1, 3 * CHUNK_BYTES, 1_300_000]
 )
-def test_a_slice_of_any_size_comes_back_as_one(size: int) -> None:
+def test_slice_of_any_size_round_trips_unsplit(size: int) -> None:
     """Values may be larger than a chunk; the store gets its own slices back."""
     disk = empty_disk()
     slices = [b"before", bytes(range(256)) * (size // 256) + b"x" * (size % 256), b"after"]
@@ -50,7 +50,7 @@ def test_a_slice_of_any_size_comes_back_as_one(size: int) -> None:
     assert slices_of(disk, stored.path) == slices
 
 
-def test_a_snapshot_of_nothing_is_a_snapshot() -> None:
+def test_empty_snapshot_round_trips() -> None:
     disk = empty_disk()
 
     assert slices_of(disk, take(disk, 1, slices=[]).path) == []
@@ -91,7 +91,7 @@ def test_a_snapshot_that_is_being_read_may_be_removed() -> None:
     assert shelf.positions() == [(3, 1), (2, 1)]
 
 
-def test_the_newest_snapshots_stay_and_say_how_much_log_may_go() -> None:
+def test_retention_keeps_the_newest_snapshots_and_returns_the_releasable_index() -> None:
     """One snapshot alone frees no log: behind it, the log is what is left if it rots."""
     disk = empty_disk()
     shelf = shelf_of(disk)

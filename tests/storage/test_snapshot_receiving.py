@@ -50,7 +50,7 @@ def test_a_snapshot_arrives_as_it_was() -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_a_transfer_goes_on_wherever_it_was_broken_off(seed: int) -> None:
+def test_interrupted_transfer_resumes_at_any_point(seed: int) -> None:
     """Pieces are lost, repeated, reordered and cut anew; one number says where to go on."""
     stored, data = sent()
     random = Random(seed)
@@ -76,7 +76,7 @@ def test_a_transfer_goes_on_wherever_it_was_broken_off(seed: int) -> None:
     assert disk.content(receiver.publish().path) == data
 
 
-def test_a_transfer_may_go_on_at_every_single_offset() -> None:
+def test_transfer_can_resume_at_every_offset() -> None:
     stored, data = sent(slices=[b"short"])
     for cut in range(1, len(data)):
         disk = empty_disk()
@@ -93,7 +93,9 @@ def test_a_transfer_may_go_on_at_every_single_offset() -> None:
     ("offset", "count"),
     [(-1, 1), (-(2**63), 10), (0, 10**6), (1, 10**6), (2**40, 1), (2**63, 0), (10**18, 10)],
 )
-def test_a_piece_outside_of_the_file_is_refused_and_harms_nothing(offset: int, count: int) -> None:
+def test_chunk_outside_the_file_is_refused_and_the_transfer_continues(
+    offset: int, count: int
+) -> None:
     """It would grow the file without bound, or write where nothing belongs."""
     stored, data = sent()
     disk = empty_disk()
@@ -119,7 +121,7 @@ def test_a_piece_outside_of_the_file_is_refused_and_harms_nothing(offset: int, c
         {"last_included_term": -7},
     ],
 )
-def test_an_announcement_that_makes_no_sense_makes_no_file(changed: dict[str, int]) -> None:
+def test_invalid_snapshot_announcement_creates_no_file(changed: dict[str, int]) -> None:
     disk = empty_disk()
 
     with pytest.raises(MalformedFrames):
@@ -158,7 +160,7 @@ def test_halves_of_two_nodes_files_make_no_snapshot() -> None:
         receiver.verify()
 
 
-def test_no_byte_that_changes_on_the_way_or_on_the_disk_goes_unseen() -> None:
+def test_byte_changed_in_transit_or_on_disk_is_detected() -> None:
     """What is verified is what this disk gives back, not what came."""
     stored, data = sent(slices=[b"short", b"and a bit longer"])
     for offset in range(len(data)):
@@ -223,7 +225,7 @@ def test_a_node_takes_its_own_snapshot_while_another_one_arrives() -> None:
     assert slices_of(disk, own.path) != slices_of(disk, path_of(9, 4)) == SLICES
 
 
-def test_raw_reads_of_a_file_that_lost_its_name_go_on() -> None:
+def test_raw_reads_continue_after_the_file_is_deleted() -> None:
     """A slow receiver is served to the end, whatever retention does meanwhile."""
     disk = empty_disk()
     stored = take(disk, 1)

@@ -100,7 +100,7 @@ def test_a_write_of_which_any_pages_are_missing_is_as_if_it_had_not_begun() -> N
         assert recovered.entries == (big if all(kept) else big[:1])
 
 
-def test_the_log_goes_on_behind_a_torn_tail() -> None:
+def test_log_accepts_appends_after_a_torn_tail() -> None:
     disk, full = disk_and_segment()
     *_, start, end = frame_offsets(full)
     torn = with_segment(disk, full[: end - SECTOR_BYTES] + bytes(len(full) - end + SECTOR_BYTES))
@@ -117,7 +117,7 @@ def test_the_log_goes_on_behind_a_torn_tail() -> None:
 @pytest.mark.parametrize(
     "pattern", [0xFF, *(pytest.param(1 << bit, marks=pytest.mark.slow) for bit in range(8))]
 )
-def test_no_changed_byte_in_the_last_three_records_goes_unseen(pattern: int) -> None:
+def test_damage_in_the_last_three_records_is_never_taken_for_a_torn_tail(pattern: int) -> None:
     """Damage is never taken for a torn tail: the log is whole, or refused."""
     disk, full = disk_and_segment()
     *_, start, _, _, end = frame_offsets(full)
@@ -141,7 +141,7 @@ def test_no_changed_byte_in_the_last_three_records_goes_unseen(pattern: int) -> 
     assert refused > len(offsets) * 0.8, "most bytes matter"
 
 
-def test_no_changed_byte_in_a_segment_header_goes_unseen() -> None:
+def test_every_changed_byte_in_a_segment_header_is_detected() -> None:
     disk, full = disk_and_segment()
 
     for offset in range(SECTOR_BYTES):

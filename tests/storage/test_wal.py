@@ -21,7 +21,7 @@ def test_a_new_directory_holds_an_empty_log(tmp_path: Path) -> None:
     assert recovered.notes == []
 
 
-def test_what_was_written_is_there_after_opening_again(tmp_path: Path) -> None:
+def test_written_data_is_recovered_after_reopening(tmp_path: Path) -> None:
     make(str(tmp_path))
     wal, _ = reopen(str(tmp_path))
     append(wal, batch(entry(1), entry(2), term=1, vote="n1#1"), batch(entry(3)))

@@ -38,7 +38,7 @@ def test_a_frame_takes_whole_sectors(length: int, sectors: int) -> None:
     "payload",
     [b"", b"x", bytes(511), bytes(512), bytes(5000), b"x" * 700 + bytes(513) + b"y", b"\xff" * 999],
 )
-def test_what_goes_in_comes_out_and_never_looks_unwritten(payload: bytes) -> None:
+def test_frame_round_trips_and_never_looks_unwritten(payload: bytes) -> None:
     """Whatever users store, each sector of a written frame has a byte that is not zero."""
     frame = encoded(payload)
 
@@ -56,7 +56,7 @@ def test_what_goes_in_comes_out_and_never_looks_unwritten(payload: bytes) -> Non
 
 
 @pytest.mark.parametrize("sector", range(5))
-def test_a_missing_sector_shows(sector: int) -> None:
+def test_missing_sector_is_detected(sector: int) -> None:
     frame = bytearray(encoded(b"x" * 2400))
     assert len(frame) == 5 * SECTOR_BYTES
 

@@ -34,7 +34,7 @@ BEFORE = [batch(entry(1), entry(2), term=2), batch(term=3, base=(5, 2)), batch(e
         ([batch(base=(20, 3)), batch(entry(8))], False),
     ],
 )
-def test_what_may_come_next(batches: list[Batch], fits: bool) -> None:  # noqa: FBT001 - a table's column
+def test_index_and_replay_agree_on_valid_next_batches(batches: list[Batch], fits: bool) -> None:  # noqa: FBT001 - a table's column
     """All of them are judged together, each behind the one before."""
     wal_index, replay = WalIndex(), LogReplay()
     for one in (wal_index, replay.wal_index):
@@ -48,12 +48,12 @@ def test_what_may_come_next(batches: list[Batch], fits: bool) -> None:  # noqa: 
     assert (next(filter(None, map(replay.take, batches)), "") == "") == fits
 
 
-def test_a_first_restart_is_behind_some_entry() -> None:
+def test_log_restart_at_index_zero_is_invalid() -> None:
     assert WalIndex().find_problem([batch(base=(0, 0))]) != ""
     assert WalIndex().find_problem([batch(base=(1, 1))]) == ""
 
 
-def test_entries_that_are_numbered_wrongly_between_the_right_ends_are_refused() -> None:
+def test_batch_with_non_consecutive_inner_indexes_is_refused() -> None:
     replay = LogReplay()
     replay.wal_index.segments.append(SegmentSummary(1))
     wrong = [entry(1), Entry(1, 1, EntryKind.COMMANDS, b""), entry(3)]

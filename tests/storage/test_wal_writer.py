@@ -29,7 +29,7 @@ class _Waiter:
             assert self._changed.wait_for(lambda: writer.persisted >= ticket, timeout=30)
 
 
-def test_what_has_a_ticket_is_durable_once_persisted_reaches_it(tmp_path: Path) -> None:
+def test_batch_is_durable_once_persisted_reaches_its_ticket(tmp_path: Path) -> None:
     make(str(tmp_path))
     wal, _ = reopen(str(tmp_path))
     waiter = _Waiter()
@@ -48,7 +48,7 @@ def test_what_has_a_ticket_is_durable_once_persisted_reaches_it(tmp_path: Path) 
     assert recovered.entries == [entry(i) for i in range(1, 101)]
 
 
-def test_closing_writes_what_is_still_queued(tmp_path: Path) -> None:
+def test_close_writes_queued_batches(tmp_path: Path) -> None:
     make(str(tmp_path))
     wal, _ = reopen(str(tmp_path))
     writer = WalWriter(wal, _Waiter().notify)
@@ -63,7 +63,7 @@ def test_closing_writes_what_is_still_queued(tmp_path: Path) -> None:
     assert len(recovered.entries) == 50
 
 
-def test_all_that_waits_goes_into_one_frame(tmp_path: Path) -> None:
+def test_queued_batches_are_group_committed_in_one_frame(tmp_path: Path) -> None:
     """Group commit: one fsync for as many batches as came in during the last one."""
     make(str(tmp_path))
     wal, _ = reopen(str(tmp_path))
@@ -84,9 +84,7 @@ def test_all_that_waits_goes_into_one_frame(tmp_path: Path) -> None:
     assert gate.frames == [1, 10]
 
 
-def test_a_frame_takes_what_waits_until_it_is_large_enough(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_group_commit_is_limited_in_bytes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A single batch may be larger; what waits and is not durable yet is counted in bytes."""
     monkeypatch.setattr(module, "GROUP_BYTES_MAX", 100)
     make(str(tmp_path))
@@ -134,7 +132,7 @@ class _GatedWal:
         self._gate.set()
 
 
-def test_nobody_is_woken_for_what_nobody_waits_for(tmp_path: Path) -> None:
+def test_writer_does_not_notify_without_a_waiter(tmp_path: Path) -> None:
     """It is durable all the same, and whoever looks sees it."""
     make(str(tmp_path))
     wal, _ = reopen(str(tmp_path))
