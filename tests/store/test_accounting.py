@@ -74,7 +74,9 @@ print((resident() - begun) / machine.data_bytes)
         pytest.param(50_000, 100, 0, 500, id="bound to some sessions"),
     ],
 )
-def test_it_is_what_the_process_takes(count: int, size: int, timed: int, sessions: int) -> None:
+def test_accounted_size_is_within_15_percent_of_process_memory(
+    count: int, size: int, timed: int, sessions: int
+) -> None:
     """Within 15 %: who gives a cache so much memory finds it to take so much."""
     arguments = map(str, (count, size, timed, sessions))
     done = subprocess.run(
@@ -88,7 +90,7 @@ def test_it_is_what_the_process_takes(count: int, size: int, timed: int, session
     assert 0.85 <= float(done.stdout) <= 1.15
 
 
-def test_the_formula_of_each_version() -> None:
+def test_data_bytes_follows_the_formula_of_each_version() -> None:
     """By lengths alone, so that all servers agree; in an older cluster it is the older one."""
     machine = StateMachine()
     at(machine, 0, Set(b"key", b"12345"), SetExpiring(b"timed", b"", 1_000))
@@ -104,7 +106,7 @@ def test_the_formula_of_each_version() -> None:
     assert machine.data_bytes == 0
 
 
-def test_what_is_bound_weighs_more() -> None:
+def test_session_binding_adds_to_the_accounted_size() -> None:
     """For as long as it is: until the key goes, is written anew, or its session ends."""
     machine = StateMachine()
     at(machine, 0, RaiseVersion(3), OpenSession(1_000), OpenSession(1_000))

@@ -59,7 +59,7 @@ def log() -> Log:
     return Log()
 
 
-def test_a_bound_key_goes_when_its_session_is_closed(log: Log) -> None:
+def test_bound_key_is_deleted_when_its_session_is_closed(log: Log) -> None:
     """All of them in the entry of the close, in order; and nobody else's."""
     log.apply(bound(b"b", 1), bound(b"a", 1), bound(b"c", 2), Set(b"d", b""))
     assert [log.session_of(key) for key in (b"a", b"c", b"d")] == [1, 2, None]
@@ -82,7 +82,7 @@ def test_a_bound_key_expires_with_its_session(log: Log) -> None:
     assert log.session_of(b"n") is None
 
 
-def test_a_session_goes_as_a_whole_however_many_keys_are_bound_to_it(log: Log) -> None:
+def test_session_expiry_deletes_all_bound_keys_in_one_entry(log: Log) -> None:
     """More than one entry lets go otherwise: none of them is left without it."""
     count = EXPIRED_MAX * 2 // 3
     log.apply(OpenSession(100))
@@ -116,7 +116,7 @@ def test_an_increment_leaves_a_key_bound(log: Log) -> None:
     assert log.session_of(b"n") == "gone"
 
 
-def test_what_comes_first_ends_a_bound_key(log: Log) -> None:
+def test_bound_key_expires_at_the_earlier_of_its_ttl_and_its_session(log: Log) -> None:
     """Its own time to live, or the session's."""
     log.apply(bound(b"a", 2, 50), bound(b"b", 2, 5_000))
 
@@ -128,7 +128,7 @@ def test_what_comes_first_ends_a_bound_key(log: Log) -> None:
     assert log.machine.session_count == 0
 
 
-def test_nothing_is_bound_to_a_session_that_is_gone(log: Log) -> None:
+def test_binding_to_a_closed_session_fails(log: Log) -> None:
     """The key would never go."""
     log.apply(CloseSession(1))
 
@@ -139,7 +139,7 @@ def test_nothing_is_bound_to_a_session_that_is_gone(log: Log) -> None:
     assert log.session_of(b"a") == "gone"
 
 
-def test_bound_keys_stay_so_in_a_snapshot(log: Log) -> None:
+def test_snapshot_preserves_session_bindings(log: Log) -> None:
     """Who was sent one lets the same keys go."""
     log.apply(*[bound(b"k%03d" % number, 1 + number % 2) for number in range(100)])
     before, log.machine = log.machine, restored(slices_of(log.machine, 512))

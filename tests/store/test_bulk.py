@@ -11,7 +11,7 @@ from .snapshots import machine_of, numbered, slices_of
 
 
 @pytest.mark.parametrize("count", [1, 1000, 100_000])
-def test_a_machine_is_dismantled_bit_by_bit(count: int) -> None:
+def test_state_machine_is_freed_incrementally(count: int) -> None:
     machine = machine_of(numbered(2500))
 
     turns = 1
@@ -23,7 +23,7 @@ def test_a_machine_is_dismantled_bit_by_bit(count: int) -> None:
     assert list(machine._keyspace.history()) == []
 
 
-def test_an_unfinished_restore_is_dismantled_too() -> None:
+def test_unfinished_restore_is_freed_incrementally() -> None:
     """A newer snapshot may arrive while one is being installed."""
     restorer = Restorer()
     for data in slices_of(machine_of(numbered(500)), 2000)[:10]:
@@ -60,7 +60,7 @@ def test_sorted_keys_are_appended_as_if_one_by_one(sizes: list[int], shed: int) 
     keys._check()
 
 
-def test_a_machine_of_which_a_snapshot_is_taken_is_not_dismantled() -> None:
+def test_state_machine_is_not_freed_during_a_snapshot() -> None:
     machine = machine_of(numbered(3))
     machine.begin_snapshot()
 

@@ -90,7 +90,7 @@ GOLDEN_3: list[tuple[Command, str]] = [
 
 
 @pytest.mark.parametrize(("command", "golden"), GOLDEN_3)
-def test_version_3_is_these_bytes_for_ever(command: Command, golden: str) -> None:
+def test_version_3_encoding_matches_golden_bytes(command: Command, golden: str) -> None:
     """An entry is of the oldest version that has all that is in it."""
     assert encode_commands([command], 1).hex() == "93030191" + golden
     assert decode_entry(bytes.fromhex("93030191" + golden)) == (1, [command])
@@ -102,7 +102,7 @@ def test_version_3_is_these_bytes_for_ever(command: Command, golden: str) -> Non
 
 
 @pytest.mark.parametrize(("stamp_ms", "commands", "golden"), GOLDEN_2)
-def test_version_2_is_these_bytes_for_ever(
+def test_version_2_encoding_matches_golden_bytes(
     stamp_ms: int, commands: list[Command], golden: str
 ) -> None:
     """What this release writes, later ones must read."""
@@ -111,13 +111,13 @@ def test_version_2_is_these_bytes_for_ever(
 
 
 @pytest.mark.parametrize(("command", "golden"), GOLDEN)
-def test_what_was_in_version_1_is_the_same_in_version_2(command: Command, golden: str) -> None:
+def test_version_1_commands_encode_the_same_in_version_2(command: Command, golden: str) -> None:
     assert encode_commands([command], 0).hex() == "93020091" + golden.removeprefix("920191")
     assert version_of(command) == 1
 
 
 @pytest.mark.parametrize(("command", "golden"), GOLDEN)
-def test_version_1_is_these_bytes_for_ever(command: Command, golden: str) -> None:
+def test_version_1_encoding_matches_golden_bytes(command: Command, golden: str) -> None:
     """What an old release wrote must be read, and the reverse."""
     assert encode_commands([command]).hex() == golden
     assert decode_commands(bytes.fromhex(golden)) == [command]
@@ -151,20 +151,20 @@ def test_version_1_is_these_bytes_for_ever(command: Command, golden: str) -> Non
         pytest.param("9201ddffffffff", id="a length beyond the end"),
     ],
 )
-def test_what_is_not_known_is_not_guessed_at(data: str) -> None:
+def test_unknown_commands_are_rejected(data: str) -> None:
     """A server that skipped what it does not know would differ from the others from then on."""
     with pytest.raises(UnknownCommands, match="release"):
         decode_commands(bytes.fromhex(data))
 
 
-def test_a_stamp_is_read_without_the_commands_behind_it() -> None:
+def test_timestamp_is_read_without_decoding_the_commands() -> None:
     assert stamp_of(encode_commands([Set(b"k", b"v")], 17)) == 17
     assert stamp_of(encode_commands([Set(b"k", b"v")])) is None
     for nonsense in ("", "9302", "9302c4", "80"):
         assert stamp_of(bytes.fromhex(nonsense)) is None
 
 
-def test_a_batch_is_as_new_as_what_is_in_it() -> None:
+def test_batch_version_is_the_highest_of_its_operations() -> None:
     assert version_of(Batch((Get(b"a"), Incr(b"a")))) == 1
     assert version_of(Batch((Get(b"a"), Expire(b"a", 1)))) == 2
     assert version_of(Batch((Expire(b"a", 1), DeleteRange(b"a", None)))) == 3

@@ -18,7 +18,7 @@ def apply(machine: StateMachine, *commands: Command) -> list[Result]:
 
 
 @pytest.mark.parametrize(("to", "oldest"), [(None, 4), (4, 4), (2, 2), (1, 1), (0, 1)])
-def test_the_past_is_forgotten_on_demand(to: int | None, oldest: int) -> None:
+def test_compact_discards_history_up_to_a_revision(to: int | None, oldest: int) -> None:
     """Up to a revision, which itself can still be read, as all behind it."""
     machine = StateMachine(StoreLimits(history_changes=3))
     apply(machine, *SETS)
@@ -43,7 +43,7 @@ def test_the_past_is_forgotten_on_demand(to: int | None, oldest: int) -> None:
     assert machine._keyspace._history.size_bytes == 2 * (4 - oldest)
 
 
-def test_a_past_that_is_yet_to_come_is_not_forgotten() -> None:
+def test_compact_to_a_future_revision_is_refused() -> None:
     machine = StateMachine()
     apply(machine, *SETS)
 
@@ -54,7 +54,7 @@ def test_a_past_that_is_yet_to_come_is_not_forgotten() -> None:
     assert isinstance(machine.read(Range(b"", None, 10, at_rev=0)), RangeResult)
 
 
-def test_a_snapshot_in_the_making_keeps_the_past_of_its_moment() -> None:
+def test_snapshot_in_progress_is_unaffected_by_compaction() -> None:
     """What is forgotten meanwhile is forgotten again when the log goes on."""
     machine = StateMachine()
     apply(machine, *SETS)

@@ -9,7 +9,7 @@ KEYS = st.binary(min_size=1, max_size=2)
 
 
 @given(st.lists(st.tuples(KEYS, st.none() | st.integers())))
-def test_buckets_hold_what_a_dict_would(changes: list[tuple[bytes, int | None]]) -> None:
+def test_sharded_dict_matches_a_dict_model(changes: list[tuple[bytes, int | None]]) -> None:
     buckets: ShardedDict[int] = ShardedDict()
     model: dict[bytes, int] = {}
 
@@ -49,7 +49,7 @@ def test_no_bucket_gets_most_of_the_keys_that_end_in_a_binary_number() -> None:
     assert max(len(each) for each in buckets.dicts) == 2**16
 
 
-def test_buckets_are_dismantled_bit_by_bit() -> None:
+def test_buckets_are_freed_incrementally() -> None:
     buckets: ShardedDict[int] = ShardedDict()
     keys = [b"%d" % number for number in range(1_000)]
     buckets.put_all(keys, range(1_000))

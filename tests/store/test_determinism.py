@@ -78,7 +78,7 @@ print(f"{seen:08x} {slices}")
         pytest.param(SNAPSHOT_PROGRAM, 8, id="a snapshot"),
     ],
 )
-def test_the_hash_seed_of_a_process_decides_nothing(program: str, seeds: int) -> None:
+def test_state_is_independent_of_the_hash_seed(program: str, seeds: int) -> None:
     """One log under many seeds: equal states, answers and snapshots."""
     outputs = set()
     for seed in range(seeds):
@@ -115,7 +115,7 @@ ALLOWED_IMPORTS = {
 
 
 @pytest.mark.parametrize("path", sorted(STORE.rglob("*.py")), ids=lambda path: path.name)
-def test_the_store_can_not_even_ask_for_time_or_chance(path: Path) -> None:
+def test_store_source_uses_no_clock_randomness_or_floats(path: Path) -> None:
     """No clock, randomness, environment or file in what every server must repeat."""
     imported: set[str] = set()
     called: set[str] = set()

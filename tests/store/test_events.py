@@ -96,7 +96,7 @@ def last_of_revision(wanted: list[Told]) -> list[bool]:
 
 
 @given(revisions=_revisions, watch=_watches, from_rev=st.integers(1, 40))
-def test_a_watch_is_told_what_the_log_has_done_in_its_order(
+def test_watch_returns_all_events_in_log_order(
     revisions: list[list[tuple[bytes, bytes | None, int]]], watch: Watch, from_rev: int
 ) -> None:
     """Answer by answer, none splits a revision, and together they are all of it."""
@@ -124,7 +124,7 @@ def test_a_watch_is_told_what_the_log_has_done_in_its_order(
 
 
 @given(revisions=_revisions, watch=_watches, every=st.integers(1, 5))
-def test_who_follows_is_told_all_of_it_however_little_the_history_keeps(
+def test_live_watch_gets_all_events_regardless_of_history_size(
     revisions: list[list[tuple[bytes, bytes | None, int]]], watch: Watch, every: int
 ) -> None:
     """One entry of the log may hold more changes than are kept: no watcher misses them."""
@@ -144,7 +144,7 @@ def test_who_follows_is_told_all_of_it_however_little_the_history_keeps(
 
 
 @given(revisions=_revisions, kept=st.integers(1, 12))
-def test_what_is_no_longer_kept_is_told_to_be_gone_and_nothing_else_is(
+def test_only_revisions_before_the_history_are_reported_as_compacted(
     revisions: list[list[tuple[bytes, bytes | None, int]]], kept: int
 ) -> None:
     """At the revision of the compaction, one before and one after."""
@@ -167,7 +167,7 @@ def test_what_is_no_longer_kept_is_told_to_be_gone_and_nothing_else_is(
 
 
 @given(revisions=_revisions, kept=st.integers(1, 40), prefix=st.sampled_from([b"", *KEYS]))
-def test_pages_of_any_moment_that_is_kept_show_whole_revisions(
+def test_range_at_any_retained_revision_shows_whole_revisions(
     revisions: list[list[tuple[bytes, bytes | None, int]]], kept: int, prefix: bytes
 ) -> None:
     """However many changes share one: what a transaction has done is there as a whole, or not."""
@@ -193,7 +193,7 @@ def of_one_key(model: Model, *, prev: bool = False) -> WatchResult:
     )
 
 
-def test_an_answer_has_a_megabyte_and_the_next_one_goes_on() -> None:
+def test_watch_reply_is_limited_to_a_megabyte_and_sets_next_rev() -> None:
     """A watcher that stalls is not owed more than that at once."""
     model = Model(history_bytes=2**30)
     for letter in b"0123456789":
@@ -206,7 +206,7 @@ def test_an_answer_has_a_megabyte_and_the_next_one_goes_on() -> None:
     assert result.size_bytes <= watch_events.EVENTS_BYTES_MAX
 
 
-def test_the_limits_themselves_are_allowed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_events_exactly_at_the_size_limits_are_allowed(monkeypatch: pytest.MonkeyPatch) -> None:
     model = Model()
     for value in (b"12", b"34", b"56"):
         model.change((b"a", value, DELETE))
@@ -234,7 +234,7 @@ def test_the_limits_themselves_are_allowed(monkeypatch: pytest.MonkeyPatch) -> N
     ]
 
 
-def test_a_revision_that_is_larger_than_an_answer_goes_alone_and_whole() -> None:
+def test_oversized_revision_is_returned_alone_and_whole() -> None:
     model = Model(history_bytes=2**30)
     model.change((b"a", b"first", DELETE))
     model.change(*[(b"a%d" % number, b"x" * 900_000, DELETE) for number in range(3)])
@@ -252,7 +252,7 @@ def test_a_revision_that_is_larger_than_an_answer_goes_alone_and_whole() -> None
     assert [[event.rev for event in one.events] for one in answers] == [[1], [2, 2, 2], [3]]
 
 
-def test_former_values_that_would_make_a_revision_too_large_are_left_out() -> None:
+def test_previous_values_are_omitted_from_an_oversized_revision() -> None:
     """A prefix that is deleted at once may have held far more than a reply can carry."""
     model = Model(history_bytes=2**30)
     keys = [b"a%d" % number for number in range(6)]

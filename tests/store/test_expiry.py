@@ -43,7 +43,7 @@ def keys(machine: StateMachine, at_rev: int | None = None) -> list[bytes]:
     return [item.key for item in page.items]
 
 
-def test_a_key_goes_with_the_first_entry_made_at_its_deadline_and_no_earlier() -> None:
+def test_key_expires_with_the_first_entry_at_its_deadline() -> None:
     """Not by any server's own clock."""
     machine = StateMachine()
     at(machine, 1_000, SetExpiring(b"a", b"1", 500))
@@ -67,7 +67,7 @@ def test_an_expiry_is_a_change_with_a_revision() -> None:
     assert keys(machine, at_rev=2) == [b"a", b"b"]
 
 
-def test_what_is_due_goes_before_the_entry_s_own_commands() -> None:
+def test_expiry_runs_before_the_commands_of_the_entry() -> None:
     machine = StateMachine()
     at(machine, 0, SetExpiring(b"lock", b"first", 10))
 
@@ -76,7 +76,7 @@ def test_what_is_due_goes_before_the_entry_s_own_commands() -> None:
     assert taken == SetResult(3, True)
 
 
-def test_keys_go_in_the_order_of_deadline_and_key() -> None:
+def test_keys_expire_in_order_of_deadline_and_key() -> None:
     machine = StateMachine()
     at(machine, 0, *[SetExpiring(key, b"", ttl) for key, ttl in [(b"c", 5), (b"b", 5), (b"z", 4)]])
 
@@ -90,7 +90,7 @@ def test_keys_go_in_the_order_of_deadline_and_key() -> None:
     ]
 
 
-def test_an_entry_lets_a_thousand_go_and_the_next_one_the_rest() -> None:
+def test_expiry_deletes_at_most_1000_keys_per_entry() -> None:
     """However many are due at once, no turn of a server takes long."""
     machine = StateMachine()
     for first in range(0, EXPIRED_MAX + 3, 500):
@@ -117,7 +117,9 @@ def test_an_entry_lets_a_thousand_go_and_the_next_one_the_rest() -> None:
         pytest.param(Batch((Expire(b"a", 8), Expire(b"a", 7))), 7, id="the last one counts"),
     ],
 )
-def test_what_becomes_of_a_deadline(command: Command, ttl_ms: int | None) -> None:
+def test_each_command_keeps_replaces_or_clears_the_ttl(
+    command: Command, ttl_ms: int | None
+) -> None:
     machine = StateMachine()
     at(machine, 0, SetExpiring(b"a", b"1", 60))
 
@@ -153,7 +155,7 @@ def test_expire_takes_no_revision() -> None:
     assert machine.digest() == digest
 
 
-def test_a_read_counts_from_the_latest_time_that_the_server_heard_of() -> None:
+def test_read_computes_ttl_from_the_latest_known_cluster_time() -> None:
     """And shows a key whose time is up until the entry that lets it go."""
     machine = StateMachine()
     at(machine, 1_000, SetExpiring(b"a", b"1", 500))
@@ -165,7 +167,7 @@ def test_a_read_counts_from_the_latest_time_that_the_server_heard_of() -> None:
         assert (found.found, found.ttl_ms) == (True, left_ms)
 
 
-def test_what_a_server_has_heard_of_is_no_part_of_what_an_entry_does() -> None:
+def test_applied_entry_computes_ttl_from_its_own_timestamp() -> None:
     machine = StateMachine()
     machine.latest_time_ms = 9_000
 
@@ -184,7 +186,7 @@ def test_a_deleted_key_leaves_no_deadline_behind() -> None:
     assert machine.read(Get(b"a")) == GetResult(True, b"2", 3, 3, 1)
 
 
-def test_the_state_of_another_time_is_another_state() -> None:
+def test_digest_depends_on_cluster_time() -> None:
     """Two servers that differ in nothing else would part at the next deadline."""
     early, late = StateMachine(), StateMachine()
     at(early, 1, Set(b"a", b"1"))
@@ -212,7 +214,7 @@ def test_a_server_that_does_not_know_the_next_version_stops() -> None:
         at(machine, 0, RaiseVersion(COMMAND_VERSION + 1))
 
 
-def test_a_digest_that_is_right_or_no_longer_kept_passes() -> None:
+def test_digest_check_passes_if_the_digest_matches_or_is_no_longer_kept() -> None:
     machine = StateMachine()
     at(machine, 0, Set(b"a", b"1"))
     right = machine.digest()

@@ -42,7 +42,9 @@ def seen(store: StateMachine) -> Any:
 
 
 @given(st.lists(ENTRY, max_size=12), st.integers(0, 12))
-def test_in_one_pass_or_one_by_one(entries: list[list[Command]], watched_from: int) -> None:
+def test_bulk_sets_equal_sets_applied_one_by_one(
+    entries: list[list[Command]], watched_from: int
+) -> None:
     """Over keys with deadlines and ties, with a past that is full, and for those who watch."""
     together, apart = StateMachine(SMALL), StateMachine(SMALL)
     for store in (together, apart):
@@ -62,7 +64,7 @@ def test_in_one_pass_or_one_by_one(entries: list[list[Command]], watched_from: i
     assert told[0] == told[1]
 
 
-def test_a_snapshot_that_is_taken_meanwhile_is_of_its_moment() -> None:
+def test_snapshot_in_progress_is_unaffected_by_bulk_sets() -> None:
     """It has to hear of every change, so there is no short way while it is cut."""
     stores = [StateMachine(), StateMachine()]
     keys = [b"%03d" % number for number in range(200)]
@@ -87,7 +89,7 @@ def test_a_snapshot_that_is_taken_meanwhile_is_of_its_moment() -> None:
         Expire(b"k", 5),
     ],
 )
-def test_only_plain_sets_are_plain(odd: Any) -> None:
+def test_fast_path_needs_several_sets_without_options(odd: Any) -> None:
     """One that asks for more makes the others wait for it."""
     plain = Set(b"k", b"v")
 

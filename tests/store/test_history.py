@@ -65,7 +65,9 @@ def assert_same(history: History, plain: Plain, oldest: int, newest: int) -> Non
 
 
 @given(st.lists(STEPS, max_size=12), st.integers(1, 20), st.integers(1, 120))
-def test_as_series_or_one_by_one(steps: list[tuple[str, object]], most: int, size: int) -> None:
+def test_history_with_batched_appends_matches_a_plain_model(
+    steps: list[tuple[str, object]], most: int, size: int
+) -> None:
     history, plain = History(most, size), Plain(most, size)
     rev = oldest = 0
     taken: list[tuple[Iterator[Change], list[Change]]] = []
@@ -97,7 +99,7 @@ def test_as_series_or_one_by_one(steps: list[tuple[str, object]], most: int, siz
 
 
 @pytest.mark.parametrize("changes_max", [1, 3, 100])
-def test_it_is_dismantled_bit_by_bit(changes_max: int) -> None:
+def test_history_is_freed_incrementally(changes_max: int) -> None:
     history = History(1000, 1000)
     for first_rev in (1, 4, 8):
         history.append_batch(series_of(first_rev, [(b"k", None)] * 3))

@@ -51,7 +51,7 @@ def batch(machine: StateMachine, *ops: Operation) -> list[Result]:
     return list(result.results)
 
 
-def test_each_change_takes_the_next_revision_and_nothing_else_does() -> None:
+def test_only_changes_increment_the_revision() -> None:
     machine = StateMachine()
 
     results = apply(
@@ -71,7 +71,7 @@ def test_each_change_takes_the_next_revision_and_nothing_else_does() -> None:
     assert machine.store_rev == 4
 
 
-def test_a_key_that_returns_begins_anew() -> None:
+def test_recreated_key_gets_a_new_create_revision_and_version() -> None:
     """A fence or a compare on ``create_rev`` must see that it is another key now."""
     machine = machine_with(a=b"1")
     apply(machine, Set(b"a", b"2"), Delete(b"a"), Set(b"a", b"3"))
@@ -205,7 +205,7 @@ def test_a_page_ends_at_its_bytes_but_is_never_empty() -> None:
     assert pages == [[b"a"], [b"b", b"c"], [b"d"]]
 
 
-def test_a_moment_that_is_no_longer_kept_is_refused_and_never_wrong() -> None:
+def test_read_at_a_compacted_revision_is_refused() -> None:
     """At the last kept revision, one before and one after it."""
     machine = machine_with(a=b"1", b=b"2", c=b"3")
     apply(machine, *(Set(b"a", b"%d" % number) for number in range(4)))
@@ -222,7 +222,7 @@ def test_a_moment_that_is_no_longer_kept_is_refused_and_never_wrong() -> None:
     assert [item.key for item in later.items] == [b"a", b"b", b"c"]
 
 
-def test_the_past_is_bounded_in_bytes_too() -> None:
+def test_history_is_bounded_in_bytes() -> None:
     machine = StateMachine(StoreLimits(history_bytes=1000))
     apply(machine, *(Set(b"a", b"x" * 300) for _ in range(10)))
 
@@ -230,14 +230,14 @@ def test_the_past_is_bounded_in_bytes_too() -> None:
     assert machine._keyspace._history.size_bytes == 3 * 301
 
 
-def test_a_moment_yet_to_come_is_refused() -> None:
+def test_read_at_a_future_revision_is_refused() -> None:
     result = machine_with(a=b"1").read(Range(b"", None, 10, at_rev=2))
 
     assert isinstance(result, Failure)
     assert result.error == "bad_request"
 
 
-def test_a_batch_can_not_answer_more_than_its_budget() -> None:
+def test_batch_reply_is_limited_by_its_byte_budget() -> None:
     """Reads behind it are refused one by one; writes are done and tell that prev is left out."""
     machine = machine_with(a=b"x" * 1400, b=b"y")
 
@@ -269,7 +269,7 @@ def test_a_batch_can_not_answer_more_than_its_budget() -> None:
     assert last == GetResult()
 
 
-def test_a_batch_of_ranges_pays_for_every_item() -> None:
+def test_every_range_item_counts_against_the_batch_budget() -> None:
     """A thousand pages of a megabyte each would stall a server for seconds."""
     machine = machine_with(a=b"x" * 500, b=b"x" * 500, c=b"x" * 500)
 
@@ -282,7 +282,7 @@ def test_a_batch_of_ranges_pays_for_every_item() -> None:
     assert len(refused) > 90
 
 
-def test_looking_back_is_paid_for_too() -> None:
+def test_historical_reads_count_against_the_batch_budget() -> None:
     machine = StateMachine(StoreLimits(reply_bytes=3000))
     apply(machine, *(Set(b"a", b"") for _ in range(20)))
 
@@ -344,7 +344,7 @@ def test_digests_are_kept_for_the_last_indexes() -> None:
     assert len(set(digests)) == 7
 
 
-def test_the_digest_tells_states_apart_that_are_nearly_equal() -> None:
+def test_digest_distinguishes_nearly_equal_states() -> None:
     """Swapped values, swapped order, moved bytes, one change more: each must be noticed."""
     logs: list[list[Command]] = [
         [Set(b"a", b"1"), Set(b"b", b"2")],

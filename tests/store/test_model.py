@@ -165,7 +165,7 @@ ENTRIES = st.tuples(PAUSES, st.lists(COMMANDS, max_size=4))
 
 
 @given(st.lists(ENTRIES | QUERIES, max_size=25))
-def test_the_store_does_what_a_dict_does(
+def test_store_matches_a_dict_model(
     steps: list[tuple[int, list[Command]] | Query],
 ) -> None:
     """Every command and query, alone and in batches, keys that expire, and pages of the past."""
@@ -191,7 +191,7 @@ ENTRIES_3 = st.tuples(PAUSES, st.lists(COMMANDS_3, max_size=4))
 
 
 @given(st.lists(ENTRIES_3 | QUERIES, max_size=20))
-def test_the_store_of_version_3_does_what_a_dict_does(
+def test_version_3_store_matches_a_dict_model(
     steps: list[tuple[int, list[Command]] | Query],
 ) -> None:
     """Transactions, fences, keys that slide, whole ranges that go; and the kinds of changes."""
@@ -224,7 +224,7 @@ def test_the_store_of_version_3_does_what_a_dict_does(
 
 
 @given(st.lists(st.lists(PLAIN_MUTATIONS, min_size=1, max_size=4), max_size=10))
-def test_entries_without_a_stamp_do_the_same(entries: list[list[Command]]) -> None:
+def test_entries_without_a_timestamp_match_the_dict_model(entries: list[list[Command]]) -> None:
     """What the first release wrote is applied as it was then, digest and all."""
     machine = StateMachine()
     model = Model()
@@ -235,7 +235,7 @@ def test_entries_without_a_stamp_do_the_same(entries: list[list[Command]]) -> No
 
 
 @given(st.lists(COMMANDS | COMMANDS_3), st.integers(0, 2**62))
-def test_commands_come_back_from_their_bytes(commands: list[Command], stamp_ms: int) -> None:
+def test_commands_round_trip_through_their_encoding(commands: list[Command], stamp_ms: int) -> None:
     data = encode_commands(commands, stamp_ms)
 
     assert decode_entry(data) == (stamp_ms, commands)

@@ -75,7 +75,7 @@ STEP = st.tuples(
 
 
 @given(st.lists(STEP, max_size=25))
-def test_a_run_does_what_its_operations_would_do_one_by_one(steps: list[Any]) -> None:
+def test_run_equals_its_operations_applied_one_by_one(steps: list[Any]) -> None:
     """New or sent again, overtaken, overlapping, without a session, outside of the window."""
     together, apart = Log(), Log()
 
@@ -127,7 +127,7 @@ def test_a_run_is_forgotten_once_its_last_number_is_settled() -> None:
     assert table.digest() != empty, "the ack has risen"
 
 
-def test_what_a_run_answers_has_the_room_of_a_session() -> None:
+def test_replies_of_a_run_are_kept_within_the_session_budget() -> None:
     """Where it does not fit as a whole, each answer is kept or dropped by itself."""
     table = Sessions(SessionLimits(answer_bytes=60))
     table.begin(100, 0)
@@ -191,7 +191,7 @@ def test_a_damaged_run_is_refused(row: list[Any], complaint: str | None) -> None
 
 
 @given(st.lists(st.tuples(st.integers(1, 8), st.integers(0, 3)), max_size=12), st.integers(0, 60))
-def test_runs_go_through_a_snapshot_of_any_slices(counts: list[Any], ack: int) -> None:
+def test_runs_survive_a_snapshot_with_any_slice_size(counts: list[Any], ack: int) -> None:
     """With gaps between them, and the beginning of one settled."""
     table = Sessions()
     table.begin(100, 0)

@@ -101,7 +101,7 @@ def test_a_retry_in_the_same_entry_is_a_retry(log: Log) -> None:
     assert results == [IncrResult(1, 1)] * 2
 
 
-def test_a_refusal_stays_one(log: Log) -> None:
+def test_retry_of_a_refused_write_gets_the_same_refusal(log: Log) -> None:
     """What was told `conflict` must not take effect later, whatever the key is by then."""
     log.one(Set(b"k", b"other"))
     conditional = once(1, Set(b"k", b"mine", 0))
@@ -169,7 +169,7 @@ def test_an_answer_that_is_too_large_is_dropped_and_its_write_is_not_repeated(lo
     assert log.machine.store_rev == 2
 
 
-def test_recorded_answers_share_the_room_of_a_reply(log: Log) -> None:
+def test_recorded_replies_count_against_the_batch_reply_budget(log: Log) -> None:
     """A batch of retries can't be told more than any other batch."""
     sessions = [log.one(OpenSession(100)).session for _ in range(80)]
     log.one(Set(b"k", b"x" * 60_000))
@@ -185,7 +185,7 @@ def test_recorded_answers_share_the_room_of_a_reply(log: Log) -> None:
     assert result.results.count(ReplyNotKept()) < 20
 
 
-def test_a_session_ends_by_the_stamp_and_never_early(log: Log) -> None:
+def test_session_expires_at_the_entry_timestamp_and_never_early(log: Log) -> None:
     """At the first entry that is stamped at its end, before the commands of it."""
     assert log.one(KeepAlive(1), 99) == SessionResult(1, 100)
     assert log.one(KeepAlive(1), 99) == SessionResult(1, 100)
@@ -205,7 +205,7 @@ def test_requests_do_not_prolong_a_session(log: Log) -> None:
     assert log.one(KeepAlive(1), 1) == "session_expired"
 
 
-def test_a_session_has_its_full_time_from_a_new_leader(log: Log) -> None:
+def test_new_term_resets_sessions_to_their_full_ttl(log: Log) -> None:
     """Nobody could reach the one before: what was left then must not count."""
     log.one(Incr(b"n"), 95)
 
@@ -215,7 +215,7 @@ def test_a_session_has_its_full_time_from_a_new_leader(log: Log) -> None:
     assert log.one(KeepAlive(1), 99) == SessionResult(1, 100)
 
 
-def test_a_configuration_gives_no_time(log: Log) -> None:
+def test_configuration_entry_does_not_extend_sessions(log: Log) -> None:
     """Only a new term does: else a change of members would keep dead sessions alive."""
     log.one(Incr(b"n"), 95)
 
@@ -224,7 +224,7 @@ def test_a_configuration_gives_no_time(log: Log) -> None:
     assert log.machine.next_deadline_ms == 100
 
 
-def test_a_closed_session_is_gone_and_its_id_with_it(log: Log) -> None:
+def test_closed_session_is_expired_and_its_id_is_not_reused(log: Log) -> None:
     """Nobody else ever gets the id."""
     assert log.one(CloseSession(1)) == SessionResult(1, 0)
 
@@ -259,7 +259,7 @@ def test_the_end_of_many_sessions_is_spread_over_entries(log: Log) -> None:
     assert log.value(b"k") is None
 
 
-def test_a_snapshot_holds_what_was_answered() -> None:
+def test_snapshot_preserves_recorded_replies() -> None:
     """A retry behind it, and behind the log that it stands for, gets the first answer."""
     log = Log()
     log.one(OpenSession(1_000))
@@ -305,7 +305,7 @@ COMMANDS = st.one_of(
 ENTRIES = st.lists(st.tuples(st.integers(0, 25), st.lists(COMMANDS, max_size=4)), max_size=12)
 
 
-def test_a_snapshot_tells_nothing_of_what_is_answered_while_it_is_taken(log: Log) -> None:
+def test_snapshot_excludes_replies_recorded_while_it_is_taken(log: Log) -> None:
     """The log behind it has that again."""
     log.one(once(1, Incr(b"n")))
     of_the_moment = slices_of(log.machine)
@@ -317,7 +317,7 @@ def test_a_snapshot_tells_nothing_of_what_is_answered_while_it_is_taken(log: Log
 
 
 @given(ENTRIES, ENTRIES, ENTRIES, st.integers(256, 600))
-def test_a_machine_that_was_restored_goes_on_like_the_one_that_lived(
+def test_restored_machine_behaves_like_the_original(
     before: Any, meanwhile: Any, after: Any, slice_bytes: int
 ) -> None:
     """Same answers, same ends, same digests, whatever came while the snapshot was cut."""
@@ -344,7 +344,7 @@ def test_a_machine_that_was_restored_goes_on_like_the_one_that_lived(
     assert_same(lived.machine, other.machine)
 
 
-def test_a_state_without_sessions_has_the_digest_that_it_had() -> None:
+def test_new_term_does_not_change_the_digest_without_sessions() -> None:
     """Nodes of the release before must agree until the cluster is raised."""
     old = StateMachine()
     old.apply(1, encode_commands([Set(b"k", b"v")], 5))
@@ -376,7 +376,7 @@ def test_sessions_are_of_version_3(command: Command) -> None:
         decode_entry(b"\x93\x02" + data[2:])
 
 
-def test_a_delete_is_answered_like_the_first_time(log: Log) -> None:
+def test_retried_delete_gets_the_first_reply(log: Log) -> None:
     """The second would find nothing to delete."""
     log.one(Set(b"k", b"v"))
 

@@ -169,7 +169,7 @@ STEP = st.one_of(
 
 
 @given(st.lists(STEP, max_size=60))
-def test_the_table_does_what_a_plain_model_does(steps: list[Any]) -> None:
+def test_session_table_matches_a_plain_model(steps: list[Any]) -> None:
     """Ids, the window, first answers, expiry in order, and the bounds."""
     run = Run(SMALL)
 
@@ -182,7 +182,7 @@ def test_the_table_does_what_a_plain_model_does(steps: list[Any]) -> None:
 
 
 @given(st.lists(STEP, max_size=40), st.lists(STEP, max_size=40), st.integers(180, 700))
-def test_a_snapshot_of_the_table_is_of_its_moment(
+def test_snapshot_of_the_table_is_point_in_time(
     before: list[Any], meanwhile: list[Any], room: int
 ) -> None:
     """What changes or ends while the slices are cut is written as it was."""
@@ -247,7 +247,7 @@ def test_a_refusal_is_remembered_however_small_the_budget() -> None:
     assert again == msgspec.structs.replace(conflict, value=None, value_omitted=True)
 
 
-def test_a_table_at_its_bound_refuses_and_drops_nobody() -> None:
+def test_full_session_table_refuses_new_sessions_and_evicts_none() -> None:
     """A session that lives is never evicted; the answer tells when to come back."""
     table = Sessions(SMALL)
     for _ in range(3):
@@ -259,7 +259,7 @@ def test_a_table_at_its_bound_refuses_and_drops_nobody() -> None:
     assert table.full().retry_after_ms
 
 
-def test_an_id_is_never_given_twice() -> None:
+def test_session_id_is_never_reused() -> None:
     """Not even that of a session that is gone, in a table that went through a snapshot."""
     table = Sessions(SMALL)
     table.begin(10, 0)
@@ -280,7 +280,7 @@ def test_a_new_term_gives_every_session_its_full_time() -> None:
     assert table.next_due(240) == 1
 
 
-def test_keys_are_bound_up_to_a_bound() -> None:
+def test_number_of_bound_keys_is_limited() -> None:
     """What one entry removes at the end of a session is bounded."""
     table = Sessions(SMALL)
     table.begin(100, 0)
@@ -330,14 +330,14 @@ def test_a_damaged_slice_is_refused(changes: dict[str, Any], complaint: str) -> 
     assert complaint in wrong
 
 
-def test_the_slice_that_the_others_were_made_of_is_sound() -> None:
+def test_undamaged_base_slice_is_accepted() -> None:
     """The table above fails for what it changes, and for nothing else."""
     made = msgspec.convert([10, 3, 5, 3, [ROW]], SessionRows)
 
     assert SessionLoader(Sessions()).feed(made, b"", 10) is None
 
 
-def test_a_copy_of_a_session_does_not_follow_it() -> None:
+def test_session_copy_is_independent_of_the_original() -> None:
     """A snapshot keeps what was, whatever is executed afterwards."""
     table = Sessions()
     table.begin(100, 0)

@@ -77,7 +77,7 @@ WORLDS = worlds([], SIMPLE | COMMANDS) | worlds([[RaiseVersion(3)]], NEWER)
 
 
 @given(WORLDS, st.sampled_from([SMALL, StoreLimits()]), st.sampled_from([1, 4096]))
-def test_what_is_restored_is_the_state_at_the_beginning(
+def test_restore_yields_the_state_at_the_start_of_the_snapshot(
     world: World, limits: StoreLimits, passed_over_max: int
 ) -> None:
     """In any order of writes and slices; and from there on it goes on alike."""
@@ -113,7 +113,9 @@ def test_what_is_restored_is_the_state_at_the_beginning(
 
 
 @given(ENTRIES, st.lists(st.lists(SIMPLE, min_size=1, max_size=3), max_size=30))
-def test_writes_meanwhile_do_not_change_a_byte(before: list[Entry], during: list[Entry]) -> None:
+def test_concurrent_writes_do_not_change_the_snapshot_bytes(
+    before: list[Entry], during: list[Entry]
+) -> None:
     """Servers that take one at the same index can compare theirs."""
     machine = machine_of(before)
     run = machine.begin_snapshot()
@@ -144,7 +146,9 @@ def test_writes_meanwhile_do_not_change_a_byte(before: list[Entry], during: list
         pytest.param([Delete(b"k%05d" % n) for n in range(100)], None, id="all are deleted"),
     ],
 )
-def test_what_is_kept_for_a_run(meanwhile: list[Command], kept: int | None) -> None:
+def test_snapshot_keeps_pre_images_only_for_unwritten_records(
+    meanwhile: list[Command], kept: int | None
+) -> None:
     """Only what is not in a slice yet, and once: memory for a run is not wasted."""
     machine = machine_of(numbered(100))
     run = machine.begin_snapshot()
@@ -172,7 +176,7 @@ def test_what_is_kept_for_a_run(meanwhile: list[Command], kept: int | None) -> N
     ],
 )
 @pytest.mark.parametrize("bytes_max", [SLICE_BYTES_MIN, 1000, 65536, 10_000_000])
-def test_every_state_comes_back(entries: list[Entry], bytes_max: int) -> None:
+def test_any_state_round_trips_within_the_slice_size(entries: list[Entry], bytes_max: int) -> None:
     """Of whatever size; and no slice is larger than was asked for."""
     machine = machine_of(entries)
 
@@ -184,7 +188,7 @@ def test_every_state_comes_back(entries: list[Entry], bytes_max: int) -> None:
 
 
 @pytest.mark.parametrize("size", range(SLICE_BYTES_MIN - 120, SLICE_BYTES_MIN + 5))
-def test_a_value_that_just_fits_or_just_does_not(size: int) -> None:
+def test_values_around_the_slice_size_round_trip(size: int) -> None:
     machine = machine_of([[Set(b"a", b""), Set(b"b", b"v" * size), Set(b"c", b"")]])
 
     slices = slices_of(machine, SLICE_BYTES_MIN)
@@ -194,7 +198,7 @@ def test_a_value_that_just_fits_or_just_does_not(size: int) -> None:
 
 
 @pytest.mark.parametrize("size", [*range(0, 120, 7), 65535, 65536])
-def test_large_revisions_need_more_room_and_have_it(size: int) -> None:
+def test_slices_with_large_revisions_stay_within_their_size(size: int) -> None:
     """After years, each of a record's numbers takes nine bytes instead of one."""
     machine = machine_of([])
     machine._keyspace.store_rev = machine._keyspace.oldest_rev = 2**62
@@ -206,13 +210,13 @@ def test_large_revisions_need_more_room_and_have_it(size: int) -> None:
     assert_same(restored(slices), machine)
 
 
-def test_a_key_longer_than_a_slice_makes_a_longer_one() -> None:
+def test_key_longer_than_a_slice_round_trips() -> None:
     machine = machine_of([[Set(b"a" * 1000, b"v" * 1000)]])
 
     assert_same(restored(slices_of(machine, SLICE_BYTES_MIN)), machine)
 
 
-def test_a_huge_value_is_in_parts_even_if_it_is_overwritten_between_them() -> None:
+def test_huge_value_is_split_and_restored_despite_concurrent_overwrites() -> None:
     before: list[Entry] = [[Set(b"a", b"1" * 2000), Set(b"b", b"2")]]
     machine = machine_of(before)
     run = machine.begin_snapshot()
@@ -225,7 +229,7 @@ def test_a_huge_value_is_in_parts_even_if_it_is_overwritten_between_them() -> No
     assert_same(restored([data for data in slices if data]), machine_of(before))
 
 
-def test_a_run_ends_although_writes_outrun_it() -> None:
+def test_snapshot_finishes_despite_faster_writes() -> None:
     """Every key is rewritten, and many made, for each slice."""
     before = numbered(200, 50)
     machine = machine_of(before)
@@ -242,7 +246,7 @@ def test_a_run_ends_although_writes_outrun_it() -> None:
     assert_same(restored(slices), machine_of(before))
 
 
-def test_no_slice_looks_at_more_than_it_holds(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_records_scanned_per_slice_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """Not the first, not the last, and not where thousands of keys are new."""
     monkeypatch.setattr(record_scan, "SKIPPED_MAX", 50)
     before = numbered(1000, 20)
@@ -285,7 +289,7 @@ def test_one_snapshot_is_taken_at_a_time() -> None:
 
 
 @pytest.mark.parametrize("slices_before", range(8))
-def test_an_aborted_run_leaves_nothing_behind(slices_before: int) -> None:
+def test_aborted_snapshot_releases_its_resources(slices_before: int) -> None:
     machine = machine_of(numbered(20), SMALL)
     run = machine.begin_snapshot()
     for _ in range(slices_before):
@@ -302,7 +306,7 @@ def test_an_aborted_run_leaves_nothing_behind(slices_before: int) -> None:
     assert_same(restored(slices_of(machine), SMALL), machine)
 
 
-def test_a_run_that_ended_is_not_undone_by_a_late_abort() -> None:
+def test_late_abort_does_not_affect_the_next_snapshot() -> None:
     machine = machine_of(numbered(20))
     run = machine.begin_snapshot()
     rest_of(run)
@@ -315,7 +319,7 @@ def test_a_run_that_ended_is_not_undone_by_a_late_abort() -> None:
     assert_same(restored(rest_of(later)), machine_of(numbered(20)))
 
 
-def test_nothing_is_kept_when_no_snapshot_is_taken() -> None:
+def test_no_pre_images_are_kept_after_a_snapshot_ends() -> None:
     machine = machine_of(numbered(20))
     run = machine.begin_snapshot()
     rest_of(run)
@@ -324,7 +328,7 @@ def test_nothing_is_kept_when_no_snapshot_is_taken() -> None:
     assert run.pre_image_count == 0
 
 
-def test_a_snapshot_that_lost_a_record_is_never_finished() -> None:
+def test_snapshot_with_an_inconsistent_record_fails() -> None:
     """The log is cut off for it, so a defect must show before, not at the restore."""
     machine = machine_of(numbered(20))
     machine._keyspace._records[b"k00007"] = Record(b"other", 8, 8, 1)
@@ -333,7 +337,7 @@ def test_a_snapshot_that_lost_a_record_is_never_finished() -> None:
         slices_of(machine)
 
 
-def test_a_restored_past_keeps_to_the_limits_of_its_new_home() -> None:
+def test_restored_history_obeys_the_limits_of_the_restoring_machine() -> None:
     machine = machine_of([[Set(b"a", b"%d" % number)] for number in range(10)])
 
     small = restored(slices_of(machine), SMALL)
@@ -343,7 +347,7 @@ def test_a_restored_past_keeps_to_the_limits_of_its_new_home() -> None:
     assert_same(small, machine_of([[Set(b"a", b"%d" % number)] for number in range(10)], SMALL))
 
 
-def test_a_server_without_digests_makes_no_secret_of_its_state() -> None:
+def test_snapshot_without_digest_history_restores_the_current_digest() -> None:
     entries: list[Entry] = [[Set(b"a", b"1")], [Set(b"b", b"1")]]
     slices = slices_of(machine_of(entries, StoreLimits(digests=0)))
 
@@ -354,7 +358,7 @@ def test_a_server_without_digests_makes_no_secret_of_its_state() -> None:
     assert machine.digest_at(1) is None
 
 
-def test_a_page_goes_on_after_a_restore() -> None:
+def test_pagination_continues_after_a_restore() -> None:
     """At the revision of the first page, which the new leader knows from its snapshot."""
     machine = machine_of([*numbered(5), [Delete(b"k00003"), Set(b"k00004", b"new")]])
     query = Range(b"k00002", None, 10, at_rev=5)

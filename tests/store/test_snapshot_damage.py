@@ -103,7 +103,7 @@ def test_a_slice_of_another_snapshot_is_noticed() -> None:
 
 
 @pytest.mark.parametrize("begin", ["920006", "97000603050002a0", "9400cd0100c0c3"])
-def test_another_version_is_told_from_damage(begin: str) -> None:
+def test_unknown_version_is_distinguished_from_corruption(begin: str) -> None:
     """It must be neither set aside nor guessed at."""
     error = restore_or_refuse([bytes.fromhex(begin)])
 
@@ -295,7 +295,7 @@ KK, UV = [b"k", b"k"], [b"", b"u"]
         ),
     ],
 )
-def test_what_no_server_writes_is_refused(slices: list[Slice], message: str) -> None:
+def test_invalid_content_with_valid_checksums_is_refused(slices: list[Slice], message: str) -> None:
     """Even with every number and checksum right: a defect elsewhere must not become a state."""
     error = restore_or_refuse(with_end(*slices))
 
@@ -303,13 +303,13 @@ def test_what_no_server_writes_is_refused(slices: list[Slice], message: str) -> 
     assert message in str(error)
 
 
-def test_a_snapshot_of_a_later_command_version_is_told_from_damage() -> None:
+def test_later_command_version_is_distinguished_from_corruption() -> None:
     error = restore_or_refuse(with_end(HEADER_2, Clock(1, 7, COMMAND_VERSION + 1)))
 
     assert isinstance(error, UnknownContents)
 
 
-def test_nothing_follows_the_last_slice() -> None:
+def test_data_after_the_last_slice_is_refused() -> None:
     slices = with_end(HEADER, RECORDS, CHANGES, DIGESTS)
 
     for more in (slices[-1], encode_slice(End(5, 0)), b""):
@@ -338,7 +338,7 @@ def test_bytes_that_are_no_header_are_corrupt(data: str) -> None:
     assert error.number == 0
 
 
-def test_an_absurd_length_takes_no_memory() -> None:
+def test_absurd_length_allocates_no_memory() -> None:
     """A length is believed only as far as there are bytes."""
     first = encode_slice(HEADER)
     for data in (
@@ -354,7 +354,7 @@ def test_an_absurd_length_takes_no_memory() -> None:
         assert peak < 1_000_000
 
 
-def test_nothing_is_given_out_before_the_end_or_after_an_error() -> None:
+def test_restorer_returns_no_machine_before_the_end_or_after_an_error() -> None:
     slices = slices_of(small(), 256)
     restorer = Restorer()
     for data in slices[:-1]:
@@ -367,7 +367,7 @@ def test_nothing_is_given_out_before_the_end_or_after_an_error() -> None:
         restorer.feed(slices[-1])
 
 
-def test_a_machine_is_given_out_once() -> None:
+def test_restorer_returns_its_machine_only_once() -> None:
     restorer = Restorer()
     for data in slices_of(small()):
         restorer.feed(data)

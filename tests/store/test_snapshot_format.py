@@ -70,7 +70,7 @@ def small() -> StateMachine:
     )
 
 
-def test_version_1_is_these_bytes_for_ever() -> None:
+def test_version_1_snapshot_matches_golden_bytes() -> None:
     """What an old release wrote must be read, and the reverse."""
     slices = slices_of(small(), 256)
 
@@ -89,7 +89,7 @@ def timed() -> StateMachine:
     )
 
 
-def test_version_2_is_these_bytes_for_ever() -> None:
+def test_version_2_snapshot_matches_golden_bytes() -> None:
     """With a clock behind the header, and deadlines."""
     slices = slices_of(timed(), 256)
 
@@ -109,7 +109,7 @@ def tied() -> StateMachine:
     )
 
 
-def test_version_3_is_these_bytes_for_ever() -> None:
+def test_version_3_snapshot_matches_golden_bytes() -> None:
     """With what keys are tied to, and a history that tells kinds."""
     slices = slices_of(tied(), 256)
 
@@ -118,7 +118,7 @@ def test_version_3_is_these_bytes_for_ever() -> None:
 
 
 @pytest.mark.parametrize("machine_of_version", [small, timed, tied])
-def test_a_state_that_holds_nothing_newer_is_written_for_the_oldest_release(
+def test_snapshot_uses_the_oldest_format_that_holds_the_state(
     machine_of_version: Callable[[], StateMachine],
 ) -> None:
     """A member that has not been upgraded yet may be sent it."""

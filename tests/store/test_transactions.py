@@ -60,7 +60,7 @@ def failed(result: object) -> tuple[str, str]:
     return result.error, result.message
 
 
-def test_a_write_behind_a_fence_is_done_while_its_key_stands() -> None:
+def test_fenced_write_succeeds_only_while_the_fence_key_keeps_its_create_revision() -> None:
     """Its value may change; deleted and made anew it is another key."""
     machine = machine_of([[Set(b"lock", b"me")], [Set(b"lock", b"me, later")]])
 
@@ -76,7 +76,7 @@ def test_a_write_behind_a_fence_is_done_while_its_key_stands() -> None:
     assert machine.read(Get(b"a")) == GetResult(True, b"1", 3, 3, 1)
 
 
-def test_a_fence_is_judged_when_the_command_is_done() -> None:
+def test_fence_is_checked_at_apply_time() -> None:
     """Not when it was sent: what comes before it in the same entry counts."""
     machine = machine_of([[Set(b"lock", b"me")]])
 
@@ -85,7 +85,7 @@ def test_a_fence_is_judged_when_the_command_is_done() -> None:
     assert failed(results[1])[0] == "fenced"
 
 
-def test_a_whole_batch_stands_behind_a_fence_or_each_of_its_operations() -> None:
+def test_fence_applies_to_a_whole_batch_or_to_single_operations() -> None:
     machine = machine_of([[Set(b"lock", b"me")]])
     ops = (Delete(b"lock"), Fenced(b"lock", 1, Incr(b"n")), Incr(b"n"))
 
@@ -118,7 +118,7 @@ def test_a_whole_batch_stands_behind_a_fence_or_each_of_its_operations() -> None
         (Compare(b"missing", "value", "<", b"m"), False),
     ],
 )
-def test_a_comparison_holds_or_does_not(compare: Compare, holds: bool) -> None:  # noqa: FBT001 - a table's column
+def test_comparison_selects_the_transaction_branch(compare: Compare, holds: bool) -> None:  # noqa: FBT001 - a table's column
     machine = machine_of([[Set(b"a", b"l"), Set(b"b", b""), Set(b"a", b"m")]])
 
     [done] = at(machine, 0, Txn((compare,), (Incr(b"then"),), (Incr(b"else"),)))
@@ -197,7 +197,7 @@ def test_an_operation_that_fails_undoes_its_transaction(failing: Step, error: st
     assert_same(machine, twin)
 
 
-def test_a_transaction_that_fails_leaves_a_snapshot_meanwhile_as_it_was() -> None:
+def test_transactions_do_not_affect_a_snapshot_in_progress() -> None:
     """And so does one that succeeds."""
     entries: list[Entry] = [*numbered(50), [SetExpiring(b"k00049", b"", 10**6)]]
     machine = machine_of(entries)
@@ -211,7 +211,7 @@ def test_a_transaction_that_fails_leaves_a_snapshot_meanwhile_as_it_was() -> Non
     assert_same(restored([data for data in slices if data]), machine_of(entries))
 
 
-def test_what_comes_and_goes_in_a_transaction_takes_its_revision() -> None:
+def test_set_and_delete_in_one_transaction_take_one_revision() -> None:
     """Its operations have told that revision, so it must be one."""
     machine = StateMachine()
 
@@ -224,7 +224,7 @@ def test_what_comes_and_goes_in_a_transaction_takes_its_revision() -> None:
     assert_same(restored(slices_of(machine)), machine)
 
 
-def test_whatever_a_transaction_changes_takes_one_revision() -> None:
+def test_all_changes_of_a_transaction_take_one_revision() -> None:
     """Also what goes behind what is set, and what was never there before or after."""
     machine = machine_of([[Set(key, b"") for key in (b"a", b"b", b"c", b"d")]])
     steps: tuple[Step, ...] = (
@@ -278,7 +278,7 @@ def test_the_answer_of_a_transaction_is_bounded_alike_on_every_server() -> None:
 
 
 @pytest.mark.parametrize("changes_max", [1, 4, 5, 100])
-def test_the_past_is_forgotten_by_whole_revisions(changes_max: int) -> None:
+def test_history_is_trimmed_by_whole_revisions(changes_max: int) -> None:
     """So no page is of half a transaction, before a snapshot and after it."""
     machine = StateMachine(StoreLimits(history_changes=changes_max))
     at(machine, 0, RaiseVersion(3), *[Set(b"%d" % n, b"") for n in range(4)])
@@ -296,7 +296,7 @@ def test_the_past_is_forgotten_by_whole_revisions(changes_max: int) -> None:
     assert too_old is None or failed(too_old)[0] == "compacted"
 
 
-def test_a_range_that_goes_goes_at_one_revision() -> None:
+def test_delete_range_takes_one_revision() -> None:
     machine = machine_of(numbered(5))
     at(machine, 0, RaiseVersion(3))
 
@@ -307,7 +307,7 @@ def test_a_range_that_goes_goes_at_one_revision() -> None:
     assert kinds(machine) == [(6, b"k00001", DELETE), (6, b"k00002", DELETE)]
 
 
-def test_ranges_of_one_request_take_away_so_many_keys_and_no_more() -> None:
+def test_keys_deleted_by_ranges_per_request_are_limited() -> None:
     """However many there are, no turn of a server takes long."""
     machine = machine_of(numbered(DELETED_MAX + 2))
 
@@ -327,7 +327,7 @@ def test_ranges_of_one_request_take_away_so_many_keys_and_no_more() -> None:
 
 
 @pytest.mark.parametrize("count", [DELETED_MAX, DELETED_MAX + 1])
-def test_a_range_of_exactly_as_many_keys_as_may_go_is_deleted(count: int) -> None:
+def test_delete_range_at_exactly_the_key_limit_succeeds(count: int) -> None:
     """At the limit it still fits, and so do ranges without any key behind it."""
     machine = machine_of(numbered(count))
 
@@ -343,7 +343,7 @@ def test_a_range_of_exactly_as_many_keys_as_may_go_is_deleted(count: int) -> Non
         assert len(keys(machine)) > 0
 
 
-def test_a_key_that_slides_lives_on_from_its_last_touch() -> None:
+def test_sliding_key_expires_one_ttl_after_its_last_touch() -> None:
     machine = StateMachine()
     at(machine, 1_000, SetFully(b"a", b"1", 500, True, None))
 
@@ -355,7 +355,7 @@ def test_a_key_that_slides_lives_on_from_its_last_touch() -> None:
     assert kinds(machine) == [(1, b"a", SET), (2, b"a", EXPIRE)]
 
 
-def test_a_touch_of_what_was_written_since_does_nothing() -> None:
+def test_touch_ignores_rewritten_and_non_sliding_keys() -> None:
     """It speaks of another value; and what does not slide does not begin to."""
     machine = StateMachine()
     at(machine, 0, SetFully(b"a", b"1", 500, True, None), SetFully(b"a", b"2", 500, True, None))
@@ -378,7 +378,7 @@ def test_a_touch_of_what_was_written_since_does_nothing() -> None:
         pytest.param(SetFully(b"a", b"2", 500, False, None), 450, id="or does not slide"),
     ],
 )
-def test_what_becomes_of_the_sliding(command: Command, left_ms: int | None) -> None:
+def test_each_command_keeps_or_clears_sliding_expiry(command: Command, left_ms: int | None) -> None:
     machine = StateMachine()
     at(machine, 0, SetFully(b"a", b"1", 60, True, None))
     at(machine, 0, command)
@@ -393,7 +393,7 @@ def test_what_becomes_of_the_sliding(command: Command, left_ms: int | None) -> N
     assert ttl_of(machine, b"a") == left_ms
 
 
-def test_an_eviction_is_of_what_was_seen() -> None:
+def test_eviction_skips_a_key_that_was_rewritten() -> None:
     """A key that was written since stays: someone needs it."""
     machine = StateMachine()
     at(machine, 0, Set(b"a", b"1"), Set(b"b", b"1"), Set(b"b", b"2"))
@@ -404,7 +404,7 @@ def test_an_eviction_is_of_what_was_seen() -> None:
     assert kinds(machine)[-1] == (4, b"a", EVICT)
 
 
-def test_with_version_3_the_past_begins_anew() -> None:
+def test_upgrade_to_version_3_clears_the_history() -> None:
     """What a server was told by an old snapshot has no kinds: all forget it alike."""
     entries: list[list[Command]] = [[Set(b"a", b"1")], [Set(b"a", b"2")]]
     direct, copied = machine_of(entries), restored(slices_of(machine_of(entries)))
