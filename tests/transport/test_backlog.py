@@ -41,7 +41,7 @@ def test_a_client_that_reads_nothing_costs_a_bounded_amount(context: zmq.Context
     server.close()
 
 
-def test_what_was_held_back_arrives_in_order_once_the_client_reads(
+def test_backlog_arrives_in_order_once_the_client_reads(
     context: zmq.Context[Socket],
 ) -> None:
     """A slow reader loses nothing within the bounds."""
@@ -64,7 +64,7 @@ def test_what_was_held_back_arrives_in_order_once_the_client_reads(
     server.close()
 
 
-def test_the_backlog_of_a_client_that_left_goes_with_it(context: zmq.Context[Socket]) -> None:
+def test_backlog_of_a_disconnected_client_is_dropped(context: zmq.Context[Socket]) -> None:
     """Nothing is kept for the dead."""
     server, client, envelope = connected(context)
     while not server.backlogs:
@@ -154,7 +154,7 @@ class Model:
         return True
 
 
-def test_the_bounds_are_on_what_is_kept_now_whatever_was_kept_before(
+def test_backlog_limits_count_only_currently_queued_bytes(
     context: zmq.Context[Socket], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Clients fall behind, catch up and go, again and again."""

@@ -56,7 +56,7 @@ def let_end(listener: ClientSocket, client: Socket) -> None:
     look_until(listener, lambda: listener.connections.count < count)
 
 
-def test_a_client_that_is_gone_is_told_and_those_that_stay_are_not(
+def test_only_disconnected_clients_are_reported_as_gone(
     context: zmq.Context[Socket], listener: ClientSocket
 ) -> None:
     """Its descriptor goes to the next one that comes, and stands for nobody but that."""
@@ -77,7 +77,7 @@ def test_a_client_that_is_gone_is_told_and_those_that_stay_are_not(
     staying.close()
 
 
-def test_a_client_that_went_before_its_first_message_was_read_is_told(
+def test_client_that_disconnects_before_its_first_read_is_reported(
     context: zmq.Context[Socket], listener: ClientSocket
 ) -> None:
     client = ask(context, listener)
@@ -114,7 +114,7 @@ def test_requests_of_ended_connections_are_dropped_under_overload(
     staying.close()
 
 
-def test_a_client_that_names_itself_may_come_back_and_is_never_told(
+def test_client_with_its_own_routing_id_is_never_reported_as_gone(
     context: zmq.Context[Socket], listener: ClientSocket
 ) -> None:
     client = ask(context, listener, b"me")
@@ -126,7 +126,9 @@ def test_a_client_that_names_itself_may_come_back_and_is_never_told(
     assert not listener._tracker.known
 
 
-def test_of_two_that_seem_to_have_one_descriptor_neither_is_told(listener: ClientSocket) -> None:
+def test_clients_with_an_ambiguous_descriptor_are_not_reported_as_gone(
+    listener: ClientSocket,
+) -> None:
     """What came late of the one before must not end the one that is there."""
     connections: ConnectionLimit = listener.connections
     presence = ClientTracker(connections)
@@ -143,7 +145,7 @@ def test_of_two_that_seem_to_have_one_descriptor_neither_is_told(listener: Clien
     assert presence.take_gone() == [b"\0new"]
 
 
-def test_a_peer_of_the_first_protocol_is_served_though_nothing_tells_its_connection(
+def test_zmtp_1_peer_is_served_without_connection_tracking(
     listener: ClientSocket,
 ) -> None:
     """Libzmq takes for ZMTP 1.0 whatever begins with no signature: stray bytes, too."""

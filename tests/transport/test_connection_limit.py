@@ -75,7 +75,7 @@ def test_the_newest_beyond_the_limit_is_cut_and_the_others_are_served(
     assert listener.connections.cut == 1
 
 
-def test_a_place_that_was_given_up_can_be_taken(
+def test_closed_connection_frees_its_slot(
     connected: Callable[[], Socket], listener: ClientSocket
 ) -> None:
     first, second = (connected() for _ in range(2))
@@ -91,7 +91,7 @@ def test_a_place_that_was_given_up_can_be_taken(
     assert listener.connections.cut == 0
 
 
-def test_of_several_beyond_the_limit_all_are_cut_and_each_time_anew(
+def test_all_connections_beyond_the_limit_are_closed_every_time(
     connected: Callable[[], Socket], listener: ClientSocket
 ) -> None:
     """Those within it are served on, however many came after them."""
@@ -111,9 +111,7 @@ def test_of_several_beyond_the_limit_all_are_cut_and_each_time_anew(
             _assert_served(client, listener)
 
 
-def test_a_frame_may_have_exactly_so_many_bytes(
-    context: zmq.Context[Socket], listener: ClientSocket
-) -> None:
+def test_frame_size_limit_is_exact(context: zmq.Context[Socket], listener: ClientSocket) -> None:
     """A longer one ends its connection, and nobody ever gets it."""
     client = context.socket(zmq.DEALER)
     client.connect(listener.router.getsockopt_string(zmq.LAST_ENDPOINT))

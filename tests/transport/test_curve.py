@@ -137,7 +137,7 @@ def test_only_trusted_keys_can_connect(node):
     assert node.authenticator.rejected == 4
 
 
-def test_nobody_can_connect_without_an_authenticator(node):
+def test_connections_are_refused_without_an_authenticator(node):
     """Otherwise a defect at the start of a node would open it to everybody."""
     node.authenticator.socket.close()
 
@@ -160,7 +160,7 @@ def request_of(name):
 
 
 @pytest.mark.parametrize("make", [frame_of, request_of])
-def test_a_node_can_only_speak_for_itself(node, make):
+def test_node_cannot_send_as_another_node(node, make):
     dealer, events = node.connect(node.peers.router, node.node("n2"))
     assert node.outcome(events) == "accepted"
 
@@ -173,7 +173,7 @@ def test_a_node_can_only_speak_for_itself(node, make):
     assert received == [make("n2")]
 
 
-def test_the_role_is_that_of_the_moment(node):
+def test_role_is_looked_up_for_each_request(node):
     dealer, events = node.connect(node.clients.router, node.client())
     assert node.outcome(events) == "accepted"
 
@@ -227,7 +227,7 @@ def test_connections_that_never_authenticate_are_counted(node):
     assert (node.clients.connections.cut, node.clients.connections.count) == (1, 1)
 
 
-def test_strangers_can_not_keep_clients_out(node, monkeypatch):
+def test_unauthenticated_connections_cannot_lock_out_clients(node, monkeypatch):
     monkeypatch.setattr(authenticated_connections, "UNAUTHENTICATED_MAX", 5)
     port = int(node.clients.router.getsockopt_string(zmq.LAST_ENDPOINT).rpartition(":")[2])
     silent = [socket.create_connection(("127.0.0.1", port)) for _ in range(30)]
@@ -249,7 +249,7 @@ def test_strangers_can_not_keep_clients_out(node, monkeypatch):
         one.close()
 
 
-def test_most_strangers_never_reach_libzmq(node, monkeypatch):
+def test_most_unauthenticated_connections_never_reach_libzmq(node, monkeypatch):
     """Clients do: those that are connected, and new ones."""
     monkeypatch.setattr(authenticated_connections, "REJECTED_MAX", 1)
     address = node.clients.router.getsockopt_string(zmq.LAST_ENDPOINT)[6:].split(":")

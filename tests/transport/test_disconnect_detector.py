@@ -48,7 +48,7 @@ def endpoint_of(peers: PeerSockets) -> str:
     return endpoint.rstrip(b"\0").decode()
 
 
-def test_a_peer_that_ends_is_known_to_be_gone_each_time(context: zmq.Context[Socket]) -> None:
+def test_peer_exit_is_detected_each_time(context: zmq.Context[Socket]) -> None:
     """Its connection ends, and its port refuses another.
 
     It is asked a few times more, for what the dead had sent may come in late and pass for life; and
@@ -82,7 +82,7 @@ def test_a_peer_that_ends_is_known_to_be_gone_each_time(context: zmq.Context[Soc
     peers.close()
 
 
-def test_a_connection_that_ends_while_the_port_listens_says_nothing(
+def test_closed_connection_is_no_peer_exit_while_the_port_listens(
     context: zmq.Context[Socket],
 ) -> None:
     """A reset, a cut connection, a crowd: the process is there."""
@@ -108,7 +108,7 @@ def test_a_connection_that_ends_while_the_port_listens_says_nothing(
         peers.close()
 
 
-def test_a_process_whose_connections_end_before_its_port_is_asked_again(
+def test_peer_is_probed_again_if_its_port_closes_after_its_connections(
     context: zmq.Context[Socket],
 ) -> None:
     """The kernel closes what a killed process had open one by one."""
@@ -133,7 +133,7 @@ def test_a_process_whose_connections_end_before_its_port_is_asked_again(
     "code",
     [errno.ETIMEDOUT, errno.ECONNRESET, errno.EADDRNOTAVAIL, errno.EHOSTUNREACH],
 )
-def test_any_other_error_is_no_word_about_the_peer(
+def test_other_connect_errors_do_not_mark_the_peer_as_gone(
     context: zmq.Context[Socket], monkeypatch: pytest.MonkeyPatch, code: int
 ) -> None:
     """It may be our own trouble: no ports left, no descriptors left."""
@@ -152,7 +152,7 @@ def test_any_other_error_is_no_word_about_the_peer(
     peers.close()
 
 
-def test_without_a_descriptor_left_nothing_is_asked(
+def test_probe_is_skipped_without_a_free_descriptor(
     context: zmq.Context[Socket], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A crowd of clients must not end a node that looks for its leader."""
@@ -207,7 +207,7 @@ def test_peers_that_were_connected_before_are_watched_too(context: zmq.Context[S
     peers.close()
 
 
-def test_a_peer_on_another_host_is_not_asked(context: zmq.Context[Socket]) -> None:
+def test_peer_on_another_host_is_not_probed(context: zmq.Context[Socket]) -> None:
     """There a refusal may come from anybody in between."""
     waiter = Poller()
     connection = PeerConnection(context, context.socket(zmq.DEALER), "tcp://192.0.2.1:7501")
@@ -220,7 +220,7 @@ def test_a_peer_on_another_host_is_not_asked(context: zmq.Context[Socket]) -> No
     connection.close()
 
 
-def test_a_peer_that_is_removed_is_asked_for_no_longer(context: zmq.Context[Socket]) -> None:
+def test_removed_peer_is_no_longer_probed(context: zmq.Context[Socket]) -> None:
     """Though its process had just ended; and nothing of it is left open, however often."""
     waiter = Poller()
     peers = listening(context, "tcp://127.0.0.1:*")
@@ -276,7 +276,7 @@ def count_descriptors() -> int:
     return len(list(Path("/proc/self/fd").iterdir()))
 
 
-def test_who_is_connected_follows_the_configuration(context: zmq.Context[Socket]) -> None:
+def test_peer_connections_follow_the_configuration(context: zmq.Context[Socket]) -> None:
     """Peers come, go and come back while all others stay connected."""
     first, second = (listening(context, "tcp://127.0.0.1:*") for _ in range(2))
     waiter = Poller()

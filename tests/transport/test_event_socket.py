@@ -40,7 +40,7 @@ def listen(context: zmq.Context[Socket], publisher: Publisher) -> Iterator[Calla
         one.close(0)
 
 
-def test_all_who_listen_get_each_event_once_and_in_order(
+def test_all_subscribers_get_each_event_once_and_in_order(
     listen: Callable[[], Socket], publisher: Publisher
 ) -> None:
     first = listen()
@@ -59,7 +59,7 @@ def test_all_who_listen_get_each_event_once_and_in_order(
     assert found[-51:] == [*events, b"last"]
 
 
-def test_who_does_not_read_misses_events_and_holds_up_nobody(
+def test_slow_subscriber_misses_events_without_blocking_others(
     listen: Callable[[], Socket], publisher: Publisher
 ) -> None:
     """Publishing never waits, and what is kept for a listener is bounded."""

@@ -90,7 +90,7 @@ def test_a_cut_loses_everything_in_its_direction_and_nothing_else() -> None:
     assert world.faults.counts == {"lost": 2}
 
 
-def test_what_comes_in_is_known_by_its_sender_whatever_the_incarnation() -> None:
+def test_incoming_rule_matches_any_incarnation_of_the_sender() -> None:
     world = World(rule("in", drop=1))
 
     assert world.faults.incoming(frame(ack(), source="n2#7", target=HERE)) == []
@@ -100,7 +100,7 @@ def test_what_comes_in_is_known_by_its_sender_whatever_the_incarnation() -> None
 
 
 @pytest.mark.parametrize("data", [b"", b"\xc1", b"\x93\xa1c\x01\x02", b"\x91" * 5_000])
-def test_what_is_no_frame_of_ours_is_left_to_the_node(data: bytes) -> None:
+def test_undecodable_frame_is_passed_through(data: bytes) -> None:
     assert World(rule("in", drop=1)).faults.incoming(data) == [data]
     assert World(rule("in", drop=1, types=("PreVote",))).faults.incoming(data) == [data]
     assert World(rule("out", drop=1, types=("PreVote",))).send(data) == [data]
@@ -117,7 +117,7 @@ def test_a_drop_by_type_splits_a_frame() -> None:
     assert decode_peer_frame(left) == PeerFrame("c", HERE, PEER, [vote], [handed], [answer])
 
 
-def test_each_part_of_a_frame_says_of_its_sender_what_the_whole_did() -> None:
+def test_split_frames_keep_the_sender_fields() -> None:
     """Else a leader would hear of a node's older release, and refuse what needs the present one."""
     world = World(rule(delay_ms=5, types=("AppendEntries",)))
     told: dict[str, Any] = {"version": 2, "time_ms": 1_000, "reply_to": "tcp://127.0.0.1:7501"}
@@ -143,7 +143,7 @@ def test_each_part_of_a_frame_says_of_its_sender_what_the_whole_did() -> None:
         ("InstallSnapshotAck", {"acks": [SnapshotAck(1, 1, 1)]}),
     ],
 )
-def test_all_that_a_frame_can_hold_has_a_kind(kind: str, items: dict[str, Any]) -> None:
+def test_every_frame_item_type_can_be_dropped_by_a_rule(kind: str, items: dict[str, Any]) -> None:
     whole = frame(ack(), **items)
 
     [left] = World(rule(drop=1, types=(kind,))).send(whole)
@@ -152,7 +152,7 @@ def test_all_that_a_frame_can_hold_has_a_kind(kind: str, items: dict[str, Any]) 
     assert World(rule(drop=1, types=("PreVote",))).send(whole) == [whole]
 
 
-def test_who_asks_for_a_place_is_cut_off_like_a_member() -> None:
+def test_join_frames_are_subject_to_fault_rules() -> None:
     """Such a frame is no peer's, and comes before its sender is one."""
     question = JoinRequest("c", "n2", 0, "lot", "tcp://127.0.0.1:7502", "tcp://127.0.0.1:7402")
     answer = JoinAnswer("c", PEER, "n1", "lot", 2, "granted")
@@ -227,7 +227,7 @@ def test_a_duplicate_comes_later_and_once() -> None:
     assert world.after(1_000) == []
 
 
-def test_a_bandwidth_lets_so_many_bytes_through_in_a_second() -> None:
+def test_bandwidth_rule_limits_bytes_per_second() -> None:
     one = frame(forwarded=[ForwardedRequest(1, 1, 5, bytes(10_000))])
     world = World(rule(bandwidth=len(one) * 10))
 
@@ -255,7 +255,7 @@ def test_snapshots_and_messages_do_not_wait_for_each_other() -> None:
     assert world.after(1_100) == [bulk, bulk]
 
 
-def test_what_is_held_back_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_delayed_frames_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "HELD_FRAMES_MAX", 5)
     world = World(rule(delay_ms=10))
     for one in numbered(8):
@@ -270,7 +270,7 @@ def test_what_is_held_back_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("way_out", ["in time", "cut", "without rules"])
-def test_there_is_room_again_for_as_much_as_was_held_back(
+def test_released_frames_free_the_delay_buffer(
     monkeypatch: pytest.MonkeyPatch, way_out: str
 ) -> None:
     """Exactly so many bytes, however often, and whatever became of those before."""
@@ -302,9 +302,7 @@ def test_there_is_room_again_for_as_much_as_was_held_back(
         ({"reorder": 1}, {"reordered": 3, "delayed": 3}),
     ],
 )
-def test_each_frame_to_which_something_is_done_is_counted(
-    what: dict[str, Any], counts: dict[str, int]
-) -> None:
+def test_each_affected_frame_is_counted(what: dict[str, Any], counts: dict[str, int]) -> None:
     world = World(rule(**what))
 
     for one in numbered(3):
@@ -313,7 +311,7 @@ def test_each_frame_to_which_something_is_done_is_counted(
     assert world.faults.counts == counts
 
 
-def test_what_is_left_after_a_cut_arrives_when_it_was_due() -> None:
+def test_delayed_frames_on_other_links_stay_on_time_after_a_cut() -> None:
     """In the order of its time, though the frames between were taken out."""
     world = World(
         rule(delay_ms=50, jitter_ms=49, reorder=1),
@@ -332,7 +330,7 @@ def test_what_is_left_after_a_cut_arrives_when_it_was_due() -> None:
         assert world.after(0) == [left.pop(0)[1]]
 
 
-def test_the_same_rule_that_is_set_again_begins_anew() -> None:
+def test_reapplied_rule_starts_with_an_empty_queue() -> None:
     """What waited under it before has left, and does not hold up what comes now."""
     [one] = numbered(1)
     slow = rule(bandwidth=len(one))
@@ -349,7 +347,7 @@ def test_the_same_rule_that_is_set_again_begins_anew() -> None:
     assert world.after(1) == [one]
 
 
-def test_a_cut_also_takes_what_is_under_way() -> None:
+def test_cut_also_drops_delayed_frames() -> None:
     world = World(rule(delay_ms=10), FaultRule(peer="n3", direction="out", delay_ms=10))
     there = frame(heartbeat(), target=OTHER)
     world.send(frame(heartbeat()))
@@ -360,7 +358,7 @@ def test_a_cut_also_takes_what_is_under_way() -> None:
     assert world.after(10) == [there]
 
 
-def test_without_rules_all_that_is_held_back_arrives_at_once_in_its_order() -> None:
+def test_clearing_rules_releases_delayed_frames_in_order() -> None:
     world = World(rule(delay_ms=60_000))
     sent = numbered(20)
     for one in sent:
@@ -374,7 +372,7 @@ def test_without_rules_all_that_is_held_back_arrives_at_once_in_its_order() -> N
     assert not world.is_active()
 
 
-def test_without_a_rule_there_is_nothing_to_do() -> None:
+def test_injector_is_inactive_without_rules() -> None:
     world = World()
 
     assert not world.is_active()
@@ -426,14 +424,14 @@ def test_rules_that_are_wrong_are_refused_by_name(rules: Any, complaint: str, js
 
 @pytest.mark.parametrize("number", [float("nan"), float("inf")])
 @pytest.mark.parametrize("field", ["drop", "delay_ms", "reorder"])
-def test_a_number_that_is_none_is_refused(field: str, number: float) -> None:
+def test_invalid_number_in_a_rule_is_refused(field: str, number: float) -> None:
     raw = msgspec.msgpack.encode([{"peer": "n2", "direction": "in", field: number}])
 
     with pytest.raises(FieldError):
         rules_of(msgspec.Raw(raw), json=False)
 
 
-def test_there_is_a_bound_on_rules() -> None:
+def test_number_of_rules_is_limited() -> None:
     raw = msgspec.json.encode([{"peer": "n2", "direction": "in"}] * (RULES_MAX + 1))
 
     with pytest.raises(FieldError) as refused:
@@ -447,7 +445,7 @@ def test_kinds_are_found_in_whichever_case_they_are_written() -> None:
     assert {"AppendEntries", "ForwardedRequest", "Answer", "InstallSnapshot"} < set(KINDS)
 
 
-def test_a_cut_is_known_to_those_who_would_look_behind_it() -> None:
+def test_is_cut_is_true_only_for_total_loss_on_the_link() -> None:
     """A node must not learn through a cut that the process behind it has died."""
     assert World(rule(drop=1.0)).faults.is_cut(PEER)
     assert World(rule("in", drop=1.0)).faults.is_cut(PEER)

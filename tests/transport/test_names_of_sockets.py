@@ -29,7 +29,7 @@ def client(context: zmq.Context[Socket], server: ClientSocket, name: bytes) -> S
     return made
 
 
-def test_a_reply_to_nobody_is_counted_and_ends_nothing(
+def test_reply_to_an_unknown_client_is_dropped_and_counted(
     context: zmq.Context[Socket], server: ClientSocket
 ) -> None:
     """A ROUTER drops it unseen unless it is told not to; and then it raises."""
@@ -46,7 +46,7 @@ def test_a_reply_to_nobody_is_counted_and_ends_nothing(
     here.close()
 
 
-def test_who_takes_anothers_name_gets_none_of_its_replies(
+def test_duplicate_routing_id_gets_no_replies_of_the_first_client(
     context: zmq.Context[Socket], server: ClientSocket
 ) -> None:
     """A ROUTER that hands names over would send them to the newcomer."""
@@ -67,7 +67,7 @@ def test_who_takes_anothers_name_gets_none_of_its_replies(
     thief.close()
 
 
-def test_a_node_that_starts_anew_is_heard_beside_what_is_left_of_its_former_life(
+def test_restarted_node_is_heard_while_its_old_connection_remains(
     context: zmq.Context[Socket],
 ) -> None:
     """With the node's name as its routing id the new one would be mute."""
@@ -98,7 +98,7 @@ def peers(context: zmq.Context[Socket]) -> PeerSockets:
     ("version", "refused"),
     [((4, 3, 4), True), ((4, 1, 9), True), ((4, 3, 5), False), ((4, 4, 0), False)],
 )
-def test_a_libzmq_with_known_holes_is_refused(
+def test_libzmq_with_known_vulnerabilities_is_refused(
     version: tuple[int, int, int], *, refused: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Before 4.3.3 anybody who could connect could end or flood a process."""
@@ -112,6 +112,6 @@ def test_a_libzmq_with_known_holes_is_refused(
         assert main.main(["no such file"], ParentWatch()) == main.EXIT_REFUSED
 
 
-def test_this_libzmq_is_none_of_those() -> None:
+def test_installed_libzmq_has_no_known_vulnerabilities() -> None:
     """The wheels of pyzmq bring their own; a build from source takes the system's."""
     assert socket_options.libzmq_objection() == ""

@@ -29,7 +29,7 @@ def is_ended(connection):
         ("", socket.AF_INET6, "127.0.0.1"),
     ],
 )
-def test_it_takes_new_connections_only_while_it_is_open(address, family, target):
+def test_overflow_socket_takes_new_connections_only_while_open(address, family, target):
     is_dual = family == socket.AF_INET6 and not address
     with socket.create_server((address, 0), family=family, dualstack_ipv6=is_dual) as listening:
         listening.setblocking(False)

@@ -59,7 +59,7 @@ def send_bulk(peers: PeerSockets, peer: str, frame: bytes) -> None:
             peers.router.poll(1)
 
 
-def test_all_that_is_sent_to_a_peer_that_has_moved_goes_to_its_new_place(listen: Listen) -> None:
+def test_frames_to_a_moved_peer_go_to_its_new_address(listen: Listen) -> None:
     """Also its snapshots, which have a connection of their own."""
     sender, places = listen(), [listen() for _ in range(3)]
 
@@ -73,7 +73,7 @@ def test_all_that_is_sent_to_a_peer_that_has_moved_goes_to_its_new_place(listen:
     assert [place.receive(10) for place in places] == [[], [], []]
 
 
-def test_what_can_not_be_sent_is_counted_and_nothing_else_is(listen: Listen) -> None:
+def test_only_unsendable_frames_are_counted_as_dropped(listen: Listen) -> None:
     sender, place = listen(), listen()
     sender.follow({"n2#1": endpoint_of(place)})
     send(sender, "n2#1", b"there is a connection")
@@ -102,7 +102,7 @@ def test_messages_that_no_peer_sends_are_dropped_whole_and_counted(
     stranger.close(0)
 
 
-def test_a_frame_may_have_exactly_so_many_bytes(listen: Listen) -> None:
+def test_frame_size_limit_is_exact(listen: Listen) -> None:
     """A longer one is never received, and its sender connects again."""
     sender, place = listen(), listen()
     sender.follow({"n2#1": endpoint_of(place)})
@@ -119,7 +119,7 @@ def test_a_frame_may_have_exactly_so_many_bytes(listen: Listen) -> None:
     assert set(found) == {b"next"}
 
 
-def test_what_a_fault_has_held_back_goes_the_way_that_it_would_have_gone(listen: Listen) -> None:
+def test_delayed_frame_is_released_to_its_original_destination(listen: Listen) -> None:
     """To its peer, on the connection for snapshots or the other one; or in, to this node."""
     now_ms = 0.0
     sender, place = listen(), listen()

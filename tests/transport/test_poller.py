@@ -45,7 +45,7 @@ def is_left(clients: ClientSocket) -> bool:
     return clients.may_have_more and clients.has_more()
 
 
-def test_what_came_before_the_socket_was_added_is_told(
+def test_poll_reports_messages_queued_before_registration(
     connected: Callable[[Socket], Socket], clients: ClientSocket
 ) -> None:
     """Its descriptor may have told of it long ago, to whoever asked then."""
@@ -59,7 +59,7 @@ def test_what_came_before_the_socket_was_added_is_told(
     assert len(clients.receive(10)) == 1
 
 
-def test_each_message_ends_a_wait_and_nothing_else_does(
+def test_poll_wakes_only_for_new_messages(
     connected: Callable[[Socket], Socket], clients: ClientSocket
 ) -> None:
     """As long as whoever is told reads all that is there."""
@@ -80,7 +80,7 @@ def test_each_message_ends_a_wait_and_nothing_else_does(
     assert waiter.poll(0) == set()
 
 
-def test_a_request_that_a_reply_has_hidden_is_found(
+def test_request_is_found_after_a_send_consumed_the_edge_trigger(
     connected: Callable[[Socket], Socket], clients: ClientSocket
 ) -> None:
     """Sending takes in what the descriptor was about to tell; then only the socket knows."""
@@ -105,7 +105,7 @@ def test_a_request_that_a_reply_has_hidden_is_found(
 
 
 @pytest.mark.parametrize("bound", [1, 3])
-def test_what_a_bound_has_left_is_told_without_a_wait(
+def test_client_socket_reports_messages_left_by_the_receive_limit(
     connected: Callable[[Socket], Socket], clients: ClientSocket, bound: int
 ) -> None:
     """Nothing new happens to it, so its descriptor is silent."""
@@ -125,7 +125,7 @@ def test_what_a_bound_has_left_is_told_without_a_wait(
     assert not clients.may_have_more
 
 
-def test_the_peers_socket_tells_what_a_bound_has_left(
+def test_peer_socket_reports_messages_left_by_the_receive_limit(
     context: zmq.Context[Socket], connected: Callable[[Socket], Socket]
 ) -> None:
     """The same for frames of peers."""
@@ -145,7 +145,7 @@ def test_the_peers_socket_tells_what_a_bound_has_left(
     peers.close()
 
 
-def test_what_comes_to_a_paused_socket_is_told_when_it_is_waited_for_again(
+def test_resumed_socket_reports_messages_queued_while_paused(
     connected: Callable[[Socket], Socket], clients: ClientSocket
 ) -> None:
     """Whether it came before or while nobody waited for it."""
@@ -167,7 +167,7 @@ def test_what_comes_to_a_paused_socket_is_told_when_it_is_waited_for_again(
     assert [frames[-1] for frames in received] == [b"before", b"meanwhile"]
 
 
-def test_a_plain_descriptor_tells_as_long_as_it_has_something() -> None:
+def test_plain_descriptor_is_level_triggered() -> None:
     """The pipe by which threads wake the loop."""
     read_fd, write_fd = os.pipe()
     waiter = Poller()

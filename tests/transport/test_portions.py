@@ -8,7 +8,7 @@ from raftcache.transport.socket_options import Socket
 BOUND_MS = 20_000
 
 
-def test_what_follows_many_bytes_stays_in_the_socket(context: zmq.Context[Socket]) -> None:
+def test_receive_stops_at_the_byte_limit(context: zmq.Context[Socket]) -> None:
     """And the loop is told of it, as no wait would tell."""
     listener = ClientSocket(context, "tcp://127.0.0.1:*", frame_bytes_max=1000, connections_max=9)
     client = context.socket(zmq.DEALER)

@@ -41,7 +41,7 @@ def test_addresses_need_no_lookup(names, endpoint):
     assert Resolver().resolve(endpoint) == endpoint
 
 
-def test_a_name_server_that_does_not_answer_delays_nobody(names):
+def test_unresponsive_name_server_does_not_block_callers(names):
     names.answers.clear()
     names.addresses["n1.example"] = "127.0.0.1"
     resolver = Resolver()

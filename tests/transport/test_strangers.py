@@ -98,7 +98,7 @@ def answer_all(listener: sockets.socket, answer: bytes, opened: ExitStack, *, ke
 
 @pytest.mark.parametrize("keep", [True, False], ids=["stays connected", "hangs up"])
 @pytest.mark.parametrize("answer", ANSWERS.values(), ids=ANSWERS)
-def test_a_program_that_speaks_something_else(
+def test_peer_is_reached_after_a_non_zeromq_program_used_its_port(
     context: zmq.Context[Socket], clock: Clock, answer: bytes, *, keep: bool
 ) -> None:
     for _ in range(2):
@@ -120,7 +120,9 @@ def test_a_program_that_speaks_something_else(
 
 
 @pytest.mark.parametrize("kind", [zmq.PUB, zmq.PULL, zmq.REP, zmq.DEALER])
-def test_another_zeromq_socket(context: zmq.Context[Socket], clock: Clock, kind: int) -> None:
+def test_peer_is_reached_after_another_zeromq_socket_used_its_port(
+    context: zmq.Context[Socket], clock: Clock, kind: int
+) -> None:
     for _ in range(2):
         stranger = context.socket(kind)
         port = stranger.bind_to_random_port("tcp://127.0.0.1")
@@ -140,7 +142,9 @@ def wait_until_free(port: int) -> None:
             return
 
 
-def test_a_socket_that_sends_answers_is_left(context: zmq.Context[Socket], clock: Clock) -> None:
+def test_connection_is_replaced_if_the_remote_socket_sends_replies(
+    context: zmq.Context[Socket], clock: Clock
+) -> None:
     """It is no peer, though the connection is complete."""
     stranger = context.socket(zmq.DEALER)
     port = stranger.bind_to_random_port("tcp://127.0.0.1")
@@ -157,7 +161,7 @@ def test_a_socket_that_sends_answers_is_left(context: zmq.Context[Socket], clock
 
 
 @pytest.mark.parametrize("began_ms", [0, 1, 10**12])
-def test_a_silent_socket_is_replaced_after_exactly_so_long(
+def test_silent_socket_is_replaced_exactly_at_the_timeout(
     context: zmq.Context[Socket], began_ms: int
 ) -> None:
     """It has made no attempt to connect, as after a protocol error."""
@@ -167,7 +171,7 @@ def test_a_silent_socket_is_replaced_after_exactly_so_long(
         assert connection.must_be_replaced(began_ms + SILENCE_MS)
 
 
-def test_each_end_of_a_connection_is_told_once(context: zmq.Context[Socket]) -> None:
+def test_each_disconnect_is_reported_once(context: zmq.Context[Socket]) -> None:
     dealer = context.socket(zmq.DEALER)
     listener = sockets.create_server(("127.0.0.1", 0))
     with listener, closing(PeerConnection(context, dealer, "")) as connection:
