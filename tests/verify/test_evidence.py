@@ -27,7 +27,7 @@ def eager(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("eager")
-def test_the_verdict_is_still_that_of_trying_every_order() -> None:
+def test_verdict_matches_brute_force() -> None:
     verdicts = []
     for seed in range(500):
         history = draw(random.Random(seed))
@@ -38,7 +38,7 @@ def test_the_verdict_is_still_that_of_trying_every_order() -> None:
 
 
 @pytest.mark.usefixtures("eager")
-def test_no_few_answers_of_a_correct_store_contradict_each_other() -> None:
+def test_correct_history_yields_no_contradiction() -> None:
     for seed in range(8):
         history = record(Load(operations=100, keys=1, values=seed % 3), seed)
         for operation in history:
@@ -46,7 +46,7 @@ def test_no_few_answers_of_a_correct_store_contradict_each_other() -> None:
             assert not look.contradicts(operation.return_ns or 0), f"seed {seed}"
 
 
-def test_a_contradiction_late_in_a_long_history_is_seen_without_undoing_all_of_it() -> None:
+def test_late_contradiction_is_found_without_exhaustive_search() -> None:
     """To rule out every other way for hundreds of unknown outcomes takes many times longer."""
     load = Load(operations=6_000, clients=32, keys=1, unknown=0.01)
     store = FaultyStore("stale read", 5_400)
@@ -62,7 +62,7 @@ def test_a_contradiction_late_in_a_long_history_is_seen_without_undoing_all_of_i
 
 
 @pytest.mark.usefixtures("eager")
-def test_looks_that_are_in_vain_come_to_an_end(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unsuccessful_evidence_searches_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """They may cost a little, not more than the search itself."""
     looks: list[int] = []
 

@@ -38,7 +38,7 @@ def written(operations: list[Operation]) -> bytes:
     return file.getvalue()
 
 
-def test_what_is_written_is_read(tmp_path: Path) -> None:
+def test_history_round_trips_through_its_file(tmp_path: Path) -> None:
     operations = record(Load(operations=200), seed=1)
     path = tmp_path / "history.jsonl"
     path.write_bytes(written(operations))
@@ -49,7 +49,7 @@ def test_what_is_written_is_read(tmp_path: Path) -> None:
     assert history.start_ns == 5
 
 
-def test_a_line_is_as_the_page_says() -> None:
+def test_history_line_matches_the_documented_format() -> None:
     """Other programs rely on the names."""
     operation = op("c1", "set v", 1, 2, rev=7, if_rev=3, created=False)
 
@@ -80,7 +80,7 @@ def test_reading_begins_before_the_file_ends() -> None:
 
 
 @given(st.binary())
-def test_any_bytes_have_one_spelling(data: bytes) -> None:
+def test_any_bytes_round_trip_through_json(data: bytes) -> None:
     value = text(data)
 
     again = msgspec.json.decode(msgspec.json.encode(value), type=str | Binary)
@@ -119,7 +119,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize(("line", "message"), REFUSED.values(), ids=REFUSED)
-def test_what_cannot_be_relied_on_is_refused_by_line(
+def test_invalid_line_is_refused_with_its_line_number(
     line: bytes | dict[str, object], message: str, tmp_path: Path
 ) -> None:
     path = tmp_path / "history.jsonl"

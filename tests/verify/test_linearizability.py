@@ -202,7 +202,7 @@ def test_a_history_without_an_explanation_is_invalid(history: list[Operation]) -
 
 
 @pytest.mark.parametrize("block", range(6))
-def test_the_verdict_is_that_of_trying_every_order(block: int) -> None:
+def test_verdict_matches_brute_force(block: int) -> None:
     """Two checkers that share no code; every shortcut of the fast one is at stake."""
     verdicts = set()
     for seed in range(block * 1000, block * 1000 + 1000):
@@ -215,7 +215,7 @@ def test_the_verdict_is_that_of_trying_every_order(block: int) -> None:
     assert verdicts == {True, False}
 
 
-def test_near_the_limits_of_numbers_the_verdict_is_that_of_trying_every_order() -> None:
+def test_verdict_matches_brute_force_near_integer_limits() -> None:
     """A refusal that names no number may need an increment whose outcome nobody knows.
 
     It waited for a sum that needs it, and a sound history was found guilty (seed 7002323).
@@ -240,7 +240,7 @@ def test_the_order_of_the_lines_does_not_matter() -> None:
 
 
 @pytest.mark.slow
-def test_a_search_beyond_its_budget_is_no_verdict() -> None:
+def test_search_beyond_its_budget_gives_an_unknown_verdict() -> None:
     """An honest unknown; and the keys that were judged in time are not dragged along."""
     history = record(Load(operations=9000, clients=32, keys=1), seed=5)
     small = [op("a", "set v", 0, 1, key="small"), op("a", "get -", 2, 3, key="small")]

@@ -43,7 +43,7 @@ LOADS = st.builds(
 
 
 @given(load=LOADS, seed=SEEDS)
-def test_what_a_correct_store_answers_is_valid(load: Load, seed: int) -> None:
+def test_history_of_a_correct_store_is_valid(load: Load, seed: int) -> None:
     """No false alarm: delays, overlaps, and outcomes unknown, late or never."""
     assert check(record(load, seed)).verdict is Verdict.VALID
 
@@ -119,7 +119,7 @@ NOTICED = {"stale read": _later_known, "lost write": _older_seen, "double incr":
 
 
 @pytest.mark.parametrize("fault", NOTICED)
-def test_a_planted_fault_in_a_long_history_is_told_by_a_handful_of_answers(fault: str) -> None:
+def test_planted_fault_in_a_long_history_shrinks_to_three_operations(fault: str) -> None:
     """Out of thousands of operations, one sentence: that is what a person can check."""
     counting = fault == "double incr"
     mix = (("get", 2.0), ("incr", 3.0)) if counting else Load().mix

@@ -25,7 +25,7 @@ def contradiction_of(history: list[Operation]) -> Contradiction:
 
 
 @pytest.mark.parametrize("block", range(4))
-def test_what_is_left_contradicts_and_nothing_in_it_can_be_spared(block: int) -> None:
+def test_shrunk_contradiction_is_minimal(block: int) -> None:
     """By the brute-force twin: the other answers disbelieved, then one more."""
     seen = 0
     for seed in range(block * 500, block * 500 + 500):
@@ -43,7 +43,7 @@ def test_what_is_left_contradicts_and_nothing_in_it_can_be_spared(block: int) ->
     assert seen > 100
 
 
-def test_a_write_that_a_read_depends_on_is_not_made_absurd() -> None:
+def test_shrink_keeps_the_write_that_a_read_depends_on() -> None:
     """Leaving out the write of v would leave a read of a value nobody wrote, and prove nothing."""
     history = [
         op("a", "set v", 0, 1),
@@ -58,7 +58,7 @@ def test_a_write_that_a_read_depends_on_is_not_made_absurd() -> None:
     assert contradiction.minimal
 
 
-def test_what_wrote_the_values_is_told_beside() -> None:
+def test_writes_of_the_observed_values_are_given_as_context() -> None:
     history = [
         op("a", "set v", 0, 1, rev=1),
         op("a", "set w", 2, 3, rev=2),
@@ -72,7 +72,7 @@ def test_what_wrote_the_values_is_told_beside() -> None:
 
 
 @pytest.mark.slow
-def test_without_budget_all_is_kept_and_said_not_to_be_the_smallest() -> None:
+def test_shrink_without_budget_returns_a_non_minimal_result() -> None:
     history = [op("a", f"set v{i}", i, i) for i in range(3000)] + [op("b", "get v1", 5000, 5001)]
     fault = check(history).faults[0]
 
@@ -129,12 +129,12 @@ SENTENCES: dict[str, list[Operation]] = {
 
 
 @pytest.mark.parametrize(("sentence", "history"), SENTENCES.items())
-def test_a_violation_is_said_in_a_sentence(sentence: str, history: list[Operation]) -> None:
+def test_violation_is_explained_in_one_sentence(sentence: str, history: list[Operation]) -> None:
     """Who, what, when, and what stands against it."""
     assert explain(contradiction_of(history), history, 0) == sentence
 
 
-def test_times_that_would_look_the_same_are_told_more_exactly() -> None:
+def test_close_timestamps_are_printed_with_more_precision() -> None:
     late = msgspec.structs.replace(op("b", "incr 1", 0, 1), call_ns=7_000, return_ns=9_000)
     history = [op("a", "incr 1", 0, 0), late]
 
@@ -143,7 +143,7 @@ def test_times_that_would_look_the_same_are_told_more_exactly() -> None:
     assert "at 0.000007 s returned 1, although incr by a had returned 1 at 0.000000 s" in sentence
 
 
-def test_values_are_shown_so_that_a_line_stays_a_line() -> None:
+def test_values_are_shown_on_one_line() -> None:
     assert show("v") == "v"
     assert show("") == "''"
     assert show("a\nb") == "'a\\nb'"

@@ -58,7 +58,7 @@ def test_a_later_revision_than_that_of_the_key_is_a_lost_write() -> None:
     assert summarize(history(*writes, unknown, final_read(2, 2))).writes.lost == 1
 
 
-def test_an_unknown_write_may_be_there_or_not() -> None:
+def test_unknown_write_may_or_may_not_be_applied() -> None:
     writes = [op("a", "set v", 1, 2, rev=1), op("a", "set w", 3, 4, unknown=True)]
 
     for changes in (1, 2):
@@ -121,7 +121,7 @@ def test_acknowledged_writes_that_are_gone_are_counted(
 
 @given(seed=st.integers(0, 2**32), kind=st.sampled_from(["set", "incr"]))
 @settings(deadline=None)
-def test_nothing_is_lost_in_a_correct_store(seed: int, kind: str) -> None:
+def test_correct_store_has_no_lost_or_duplicate_writes(seed: int, kind: str) -> None:
     mix = (("get", 3.0), (kind, 3.0), ("delete", 0.5 if kind == "set" else 0.0))
 
     counted = summarize(history(*record(Load(mix=mix, unknown=0.2), seed)))

@@ -20,7 +20,7 @@ from .simulated_whole import FAULTS, WholeRecording
     clients=st.integers(1, 10),
     operations=st.integers(1, 200),
 )
-def test_what_a_correct_store_answers_is_valid(
+def test_history_of_a_correct_store_is_valid(
     seed: int, unknown: float, clients: int, operations: int
 ) -> None:
     """No false alarm."""
@@ -33,7 +33,7 @@ def test_what_a_correct_store_answers_is_valid(
 
 
 @pytest.mark.parametrize("fault", FAULTS)
-def test_a_store_that_breaks_a_promise_is_found_out(fault: str) -> None:
+def test_faulty_store_is_detected(fault: str) -> None:
     """Of each kind; not each history shows it, but of a few some do."""
     verdicts = []
     for seed in range(10):
@@ -45,7 +45,7 @@ def test_a_store_that_breaks_a_promise_is_found_out(fault: str) -> None:
     assert Verdict.UNKNOWN not in verdicts
 
 
-def test_what_contradicts_over_several_keys_is_told_in_a_sentence(tmp_path: Path) -> None:
+def test_multi_key_violation_is_explained_in_one_sentence(tmp_path: Path) -> None:
     """From a file, as `bin/cluster chaos` leaves it: a write behind a fence of the past."""
     path = tmp_path / "history.jsonl"
     recorded = WholeRecording(Load(clients=4, operations=250), 1, "a fence of the past").run()
