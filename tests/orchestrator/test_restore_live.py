@@ -120,3 +120,17 @@ def test_a_key_that_expired_after_the_save_is_restored_only_with_keep_ttl(shell,
     assert shell("keys")[1] == ""
     assert restore(shell, "--keep-ttl")["keys"] == 1
     assert 0 < shell.document("get", "token")["ttl_ms"] <= 3_600_000
+
+
+def test_cluster_in_memory_is_saved_and_restored_to_disk(tmp_path):
+    shell = Shell(tmp_path, "nodes: 1\nbase_port: auto\nstorage: {durability: memory}\n")
+    try:
+        shell.document("up")
+        shell.document("set", "greeting", "hello")
+
+        shell.document("snapshot", "save", "saved")
+        restore(shell)
+
+        assert shell("get", "greeting")[1] == "hello\n"
+    finally:
+        shell.end()

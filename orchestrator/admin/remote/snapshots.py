@@ -9,63 +9,18 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 
-from raftcache.storage.snapshot_file import SnapshotFailed
-
-from ...errors import CheckFailed, TryAgain
+from ...errors import CheckFailed
 from ...progress import ProgressNotes
-from ..observe.probe import Prober, Reply
-from ..snapshots import Saved, choose_node, export_to, refuse_target, saving, snapshot_of
+from ..snapshots import (
+    Saved,
+    SnapshotDownload,
+    choose_node,
+    export_to,
+    refuse_target,
+    saving,
+    snapshot_of,
+)
 from .access import RemoteAccess
-
-PART_SECONDS = 5.0
-"""Time limit for one part."""
-TRIES_MAX = 6
-
-
-class RemoteSnapshot:
-    """The file of a snapshot on a node."""
-
-    def __init__(self, node: str, prober: Prober, taken: Reply) -> None:
-        self.size_bytes = int(taken["bytes"])
-        self._node = node
-        self._prober = prober
-        self._index = int(taken["index"])
-        self._part = (0, b"")
-        """The last part that was received, with its offset."""
-        self._receive(0)
-
-    def raw_read(self, offset: int, count: int) -> bytes:
-        """Return up to ``count`` bytes from ``offset`` on.
-
-        Raises:
-            SnapshotFailed: the node does not have the file any more.
-            TryAgain: the node does not answer.
-        """
-        data = b""
-        while len(data) < count and offset + len(data) < self.size_bytes:
-            start, part = self._part
-            skipped = offset + len(data) - start
-            if not 0 <= skipped < len(part):
-                self._receive(offset + len(data))
-                continue
-            data += part[skipped : skipped + count - len(data)]
-        return data
-
-    def _receive(self, offset: int) -> None:
-        timeout_ms = int(PART_SECONDS * 1_000)
-        fields = {"op": "snapshot_read", "index": self._index, "offset": offset}
-        for _ in range(TRIES_MAX):
-            asked = self._prober.ask(
-                [self._node], {**fields, "timeout_ms": timeout_ms}, PART_SECONDS + 0.25
-            )
-            reply = asked[self._node].reply
-            if reply is not None and reply["ok"] and reply["data"]:
-                self._part = offset, reply["data"]
-                return
-            if reply is not None and reply.get("error") not in {"timeout", "overloaded"}:
-                reason = reply.get("message", "the file has ended too early")
-                raise SnapshotFailed(f"{self._node} can't send its snapshot: {reason}")
-        raise TryAgain(f"{self._node} does not answer any more; nothing was saved")
 
 
 def save_snapshot(
@@ -98,7 +53,7 @@ def save_snapshot(
         _check_uncertain(name, status["commit"], status["last_index"], notify)
     notes = ProgressNotes(notify)
     with saving(), closing(cluster.admin_prober(name)) as prober:
-        open_taken = partial(RemoteSnapshot, name, prober)
+        open_taken = partial(SnapshotDownload, name, prober)
         snapshot = snapshot_of(
             cluster,
             state,
