@@ -58,6 +58,20 @@ def pytest_runtest_protocol():
         return (yield)
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item, nextitem):
+    """Stop shared clusters that the next test does not use.
+
+    Idle clusters of several workers would take most of the CPU time of a small host.
+    """
+    pool = item.funcargs.get("_raft_cluster_pool")
+    try:
+        return (yield)
+    finally:
+        if pool is not None and "raft_cluster" not in getattr(nextitem, "fixturenames", ()):
+            pool.stop_idle()
+
+
 def pytest_itemcollected(item: pytest.Item) -> None:
     """Let tests that share a fixture run in the same process, which sets it up once.
 

@@ -133,7 +133,11 @@ class Pool:
             cluster.close()
             return
         self._idle[shape] = cluster
-        while len(self._idle) > IDLE_MAX:
+        self.stop_idle(kept=IDLE_MAX)
+
+    def stop_idle(self, *, kept: int = 0) -> None:
+        """Stop the clusters that no test uses, except the ``kept`` most recently used ones."""
+        while len(self._idle) > kept:
             self._idle.pop(next(iter(self._idle))).close()
 
     def make(self, shape: Shape) -> RaftCluster:
