@@ -17,7 +17,7 @@ from .builders import SNAPPY, base_index, elected, elections, fill, left_behind,
 
 pytestmark = pytest.mark.slow
 
-CHUNK_BYTES = 128
+CHUNK_BYTES = 32
 WINDOW_BYTES = WINDOW_CHUNKS * CHUNK_BYTES
 SMALL_CHUNKS = msgspec.structs.replace(SNAPPY, chunk_bytes=CHUNK_BYTES)
 

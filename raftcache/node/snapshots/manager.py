@@ -8,9 +8,10 @@ from ...sizing import Sizing
 from ..context import NodeContext
 from ..messages.message_checks import is_plausible_snapshot
 from ..messages.outbox import Outgoing
+from .catch_up import SLOWING_REST_MS, CatchUpLimit
 from .disk_space import DiskSpace
 from .download import SnapshotDownloads
-from .flow_control import SLOWING_REST_MS, FlowControl
+from .flow_control import FlowControl
 from .install import SnapshotInstaller
 from .send import SnapshotSender
 from .setup import SnapshotProgress, SnapshotSetup
@@ -38,6 +39,7 @@ class SnapshotManager:
         self._flow_control = FlowControl(node, sizing, self.snapshots, disk)
         self._sender = SnapshotSender(node, setup, self.snapshots)
         self._installer = SnapshotInstaller(node, setup, self.snapshots, disk)
+        self._catch_up = CatchUpLimit(node, self.snapshots, self._sender, sizing.log_bytes // 2)
         self.downloads = SnapshotDownloads(setup)
         self._awaited: tuple[Index, int] = (0, 0)
         """The open snapshot whose space is needed, and when it is closed."""
@@ -93,6 +95,7 @@ class SnapshotManager:
         self._sender.on_turn()
         in_use = {**self._sender.in_use(), **self.downloads.in_use}
         is_full = self._flow_control.update(self._installer.incoming, in_use)
+        self._catch_up.update()
         if is_full and in_use and (oldest := min(in_use)) < self.snapshots.newest_index:
             self._close_if_slow(oldest)
         return self._sender.take()

@@ -17,7 +17,7 @@ from ..monitoring.events import name_of
 from .setup import SnapshotSetup
 from .take import LogRetention, Snapshots, position_of
 
-WINDOW_CHUNKS = 16
+WINDOW_CHUNKS = 64
 """How many chunks may be unacknowledged for each follower. This limits the cost of a slow one."""
 QUIET_TICKS_MAX = 20
 """After how many ticks without an acknowledgement the sender returns to the last one."""
@@ -68,6 +68,8 @@ class SnapshotSender:
         self._bulk: list[Outgoing] = []
         self._examined: StoredSnapshot | None = None
         self._rest_ticks = 0
+        self.acked_bytes = 0
+        """How much of all snapshots followers have acknowledged."""
         self._awaited: Index | None = None
         """The snapshot that is being taken for a follower."""
 
@@ -149,6 +151,7 @@ class SnapshotSender:
         # need to wait for a timeout. Resend once; if that is lost too, the timeout handles it.
         if ack.offset < sending.acked or sending.repeated_acks == REPEATED_ACKS:
             sending.next = ack.offset
+        self.acked_bytes += max(0, ack.offset - sending.acked)
         sending.acked = ack.offset
         sending.next = max(sending.next, ack.offset)
 
@@ -247,12 +250,11 @@ class SnapshotSender:
                 self._examine(sending.stored)
 
     def _pump(self, peer: ServerId, sending: _Sending) -> None:
+        """Read all that the window allows at once, because turns are few under heavy writes."""
         reader, offset = sending.reader, sending.next
-        chunk_bytes = self._setup.sizes.chunk_bytes
-        count = min(chunk_bytes, sending.stored.size_bytes - offset)
+        window_end = sending.acked + sending.window * self._setup.sizes.chunk_bytes
+        count = min(window_end, sending.stored.size_bytes) - offset
         if reader is None or sending.is_reading or count <= 0:
-            return
-        if offset + count - sending.acked > sending.window * chunk_bytes:
             return
         sending.is_reading = True
         self._setup.runner.submit(
@@ -278,9 +280,12 @@ class SnapshotSender:
         meta, stored = sending.stored.meta, sending.stored
         source, index = self._node.server_id, sending.index
         head = InstallSnapshot(source, peer, sending.term, index, meta.last_included_term)
-        chunk = SnapshotChunk(head, stored.size_bytes, stored.check, offset, data)
-        frame = PeerFrame(self._setup.cluster_id, source, peer, [], chunks=[chunk])
-        self._bulk.append(Outgoing(peer, encode_peer_frame(frame)))
+        chunk_bytes = self._setup.sizes.chunk_bytes
+        for start in range(0, count, chunk_bytes):
+            part = data[start : start + chunk_bytes]
+            chunk = SnapshotChunk(head, stored.size_bytes, stored.check, offset + start, part)
+            frame = PeerFrame(self._setup.cluster_id, source, peer, [], chunks=[chunk])
+            self._bulk.append(Outgoing(peer, encode_peer_frame(frame)))
         if sending.next == offset:
             sending.next = offset + count
 

@@ -8,7 +8,7 @@ BOUND_BUGS = (
     bug(
         "never slows writers down",
         "the log grows no faster than snapshots are written",
-        Edit(f"{_FLOW_CONTROL}.update", "self._slow_for_followers(room)", "2**30"),
+        Edit(f"{_FLOW_CONTROL}.update", "state.room_bytes = room", "state.room_bytes = 2**30"),
     ),
     bug(
         "keeps in memory all entries that a follower lacks",
