@@ -1,0 +1,116 @@
+"""A full cache under faults stays within its bounds, and the checks of the soak notice errors."""
+
+import os
+import subprocess
+import sys
+
+import msgspec
+import pytest
+
+from benchmarks.cache_soak.expected import ExpectedCounter, ExpectedValues, value_of, version_of
+from benchmarks.cache_soak.usage import memory_of
+
+from .test_overload import BENCHMARKS
+
+PERMANENT, EXPIRING = "w0/permanent/1", "w0/expiring/1"
+SMALL = (
+    *("--workload", "cache", "--cache", "16MiB", "--callers", "4"),
+    *("--settings", "storage: {segment: 1MiB, snapshot_wal: 4MiB}"),
+    *("--settings", "raft: {election_timeout: 1s-2s}"),  # A busy host causes no elections.
+)
+
+
+def soak(folder, *arguments, before=""):
+    """Run the benchmark, after the statements ``before``; return its process and its result."""
+    script = BENCHMARKS / "soak.py"
+    program = (
+        f"import runpy, sys; sys.path[:0] = [{str(BENCHMARKS)!r}, {str(BENCHMARKS.parent)!r}]\n"
+        f"{before}\nrunpy.run_path({str(script)!r}, run_name='__main__')"
+    )
+    command = [sys.executable, "-P", "-c", program, *SMALL, "--out", folder, *arguments]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (folder / "soak.json").exists(), done.stderr
+    return done, msgspec.json.decode((folder / "soak.json").read_bytes())
+
+
+@pytest.mark.processes
+@pytest.mark.slow
+def test_a_full_cache_under_faults_stays_within_its_bounds_and_loses_nothing(tmp_path):
+    done, result = soak(tmp_path, "--minutes", "1")
+
+    assert (done.returncode, result["violations"]) == (0, []), done.stderr
+    assert {(fault["kind"], fault["role"]) for fault in result["faults"]} == {
+        (kind, role) for kind in ("killed", "paused") for role in ("leader", "follower")
+    }
+    assert len(result["backups"]) == 5
+    for usage in (result["memory"], result["disk"]):
+        assert [max(peaks) > 16 for peaks in usage["peaks_mib"].values()] == [True] * 3
+    assert (tmp_path / "soak.svg").read_text().count("<polyline") == 6
+
+
+@pytest.mark.processes
+def test_use_beyond_a_formula_ends_the_soak_with_exit_code_1(tmp_path, monkeypatch):
+    monkeypatch.setenv("TMPDIR", str(tmp_path))  # The logs of a run that fails are kept.
+    tiny = "from cache_soak import run; run.memory_bytes = run.disk_bytes = lambda _: 1024"
+
+    done, result = soak(tmp_path, "--volumes", "none", before=tiny)
+
+    assert done.returncode == 1
+    assert result["volume_gib"] is None
+    for what in ("MiB of memory", "MiB of disk space"):
+        assert sum(what in violation for violation in result["violations"]) == 3
+        assert what in done.stdout
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports the peak of a process")
+def test_the_peak_of_memory_includes_what_was_freed_between_samples():
+    size = 64 * 2**20
+    before, _ = memory_of(os.getpid())
+    assert len(b"x" * size) == size
+
+    assert memory_of(os.getpid())[1] >= before + size // 2
+
+
+@pytest.mark.parametrize("size", [100, 2**20])
+def test_a_changed_or_truncated_value_has_no_version(size):
+    value = value_of(7, size)
+
+    assert (len(value), version_of(value)) == (size, 7)
+    assert version_of(value[:-1]) is None
+    assert version_of(value[:-1] + bytes([value[-1] ^ 1])) is None
+
+
+@pytest.mark.parametrize(
+    ("key", "reads", "error"),
+    [
+        (EXPIRING, [2, 2, None, None], None),
+        (EXPIRING, [2, 3, 3], None),
+        (EXPIRING, [1], "has version 1 instead of 2"),
+        (EXPIRING, [3, 2], "has version 2 instead of 3"),
+        (EXPIRING, [None, 2], "has version 2 instead of none"),
+        (PERMANENT, [None], "has no time to live, and is lost"),
+    ],
+)
+def test_a_read_may_return_the_last_acknowledged_or_an_unanswered_write(key, reads, error):
+    expected = ExpectedValues()
+    expected.on_acknowledged(key, 1)
+    expected.on_acknowledged(key, 2)
+    expected.on_unanswered(key, 3)
+
+    *first, last = [expected.check(key, read and value_of(read, 100)) for read in reads]
+
+    assert (any(first), last) == (False, error and f"{key} {error}")
+
+
+@pytest.mark.parametrize(
+    ("values", "error"),
+    [([1, 2, 4, 5], ""), ([1, 1], "are lost"), ([1, 4], "twice"), ([2, 4], "twice")],
+)
+def test_a_counter_may_skip_one_value_for_each_unanswered_increment(values, error):
+    counter = ExpectedCounter("w0/counter/0")
+    counter.on_unanswered()
+
+    *first, last = [counter.check(value, added=1) for value in values]
+
+    assert not any(first)
+    assert error in last if error else last is None
