@@ -57,8 +57,6 @@ class NodeContext:
     """How many frames of peers were ignored, by reason."""
     faults: LinkFaults | None = None
     """Faults injected into the links to the peers; None: ``chaos.enabled`` is not set."""
-    is_disk_short: bool = False
-    """Whether the disk has no room for snapshots of the present data, so that none is stored."""
     slow_clients: AbstractSet[bytes] = frozenset()
     """The routing ids of clients that have many replies left to read. Their reads wait."""
     has_background_work: bool = True

@@ -92,7 +92,8 @@ class AppendEntriesResponse(msgspec.Struct, frozen=True, array_like=True, gc=Fal
     index after its last entry. ``prev_log_index`` and ``read_round`` repeat those of the request,
     to identify late responses. ``needs_snapshot``: the sender has lost its state up to this index;
     0: it has not. ``fit_to_lead``: the sender's disk has space and is fast. ``room_bytes``: how
-    many more bytes of commands the sender accepts at the moment.
+    many more bytes of commands the sender accepts at the moment. ``is_disk_short``: as a leader, it
+    would refuse to store values, because its next snapshot does not fit.
     """
 
     source: ServerId
@@ -107,6 +108,7 @@ class AppendEntriesResponse(msgspec.Struct, frozen=True, array_like=True, gc=Fal
     needs_snapshot: Index = 0
     fit_to_lead: bool = True
     room_bytes: int = ROOM_BYTES_MAX
+    is_disk_short: bool = False
 
 
 class InstallSnapshot(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=8):

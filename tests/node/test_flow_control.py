@@ -258,3 +258,17 @@ def test_completed_download_does_not_hold_up_writes_that_need_its_space() -> Non
     assert writer.write(60, timeout_ms=1_000) == {"ok"}
 
     assert not cluster.ask(leader, "snapshot_read", admin=True, index=part["index"])["ok"]
+
+
+def test_leader_without_room_for_a_snapshot_transfers_to_a_node_that_has_some() -> None:
+    writer, cluster, leader, (short, spacious) = started(
+        msgspec.structs.replace(SMALL, snapshot_log_bytes=512 * KIB)
+    )
+    writer.write(8)
+    for name in (leader, short):
+        disk = cluster.hosts[name].disk
+        disk.capacity_bytes = disk.used_bytes + 40 * KIB
+
+    cluster.run_until(lambda: cluster.leader() == spacious)
+
+    assert writer.write(1) == {"ok"}

@@ -257,7 +257,8 @@ def test_no_partial_snapshot_file_remains_after_catch_up() -> None:
 
 def test_a_lost_chunk_is_sent_again_without_waiting_for_silence() -> None:
     """The receiver's repeated word is enough; each loss cost a fifth of a second."""
-    cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
+    in_order = msgspec.structs.replace(SMALL_CHUNKS, delay_us=(500, 500))  # as over TCP
+    cluster, leader, _, behind = left_behind(profile=in_order, writes=80)
     assert snapshot_size(cluster, leader) > 3 * WINDOW_BYTES
     chunks = 0
     sent_ms: list[int] = []

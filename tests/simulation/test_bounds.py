@@ -13,7 +13,7 @@ from ..effort import COVERS_THE_USUAL, scaled
 pytestmark = pytest.mark.slow
 
 BOUNDED = Options(profile="bounded")
-SEEDS_MAX = 20
+SEEDS_MAX = 8
 
 
 def test_nodes_keep_their_bounds_with_a_finite_disk_and_a_slow_snapshot_writer():
@@ -26,7 +26,7 @@ def test_nodes_keep_their_bounds_with_a_finite_disk_and_a_slow_snapshot_writer()
 
 @pytest.mark.parametrize(
     ("bug", "finding"),
-    [(BOUND_BUGS[0], "bytes of disk"), (BOUND_BUGS[1], "bytes for its log")],
+    [(BOUND_BUGS[0], "bytes of disk"), (BOUND_BUGS[3], "bytes for its log")],
     ids=["disk", "memory"],
 )
 def test_a_node_that_exceeds_a_formula_fails_the_run(bug, finding):

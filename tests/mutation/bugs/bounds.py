@@ -8,7 +8,7 @@ BOUND_BUGS = (
     bug(
         "never slows writers down",
         "the log grows no faster than snapshots are written",
-        Edit(f"{_FLOW_CONTROL}.update", "state.room_bytes = room", "state.room_bytes = 2**30"),
+        Edit(f"{_FLOW_CONTROL}.update", "node.raft.state.room_bytes = room", "pass"),
     ),
     bug(
         "keeps in memory all entries that a follower lacks",
@@ -23,5 +23,12 @@ BOUND_BUGS = (
         "removes no older snapshot when its disk is full",
         "a node whose disk is full frees what it can",
         Edit(f"{_FLOW_CONTROL}._make_room", "self._disk.free_oldest()", "pass"),
+    ),
+    bug(
+        "never frees applied entries in memory",
+        "the log in memory is bounded",
+        Edit(
+            "raftcache.node.snapshots.log_trim:LogTrimmer._cut", "self._raft.compact(index)", "pass"
+        ),
     ),
 )
