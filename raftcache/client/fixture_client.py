@@ -111,7 +111,7 @@ class _FixtureClient(_Base):  # type: ignore[misc]
             if self._is_async:
                 self._transport.close()
                 with contextlib.suppress(RuntimeError):  # its event loop is closed
-                    self._keepalive.stop()
+                    self._sessions.stop()
             else:
                 super().close()
             super().__init__(**arguments)
