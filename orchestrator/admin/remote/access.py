@@ -98,6 +98,7 @@ class RemoteAccess:
             return
         with closing(self.prober(state)) as prober:
             view = self.observe(state, prober, ANSWER_SECONDS)
+        state.saw_leader(view.leader, view.term)  # The nodes that were named may be cut off.
         if view.leader is None and view.answering < view.quorum:
             raise NoQuorum(
                 f"no quorum: {view.answering} of {view.size} nodes answer, and {view.quorum} "
