@@ -99,4 +99,5 @@ def test_two_lost_volumes_are_replaced_as_the_page_says(pods, tmp_path):
 
     with Client(pods(container["command"]), key=key, timeout=60) as client:
         assert client.get("greeting") == b"hello"
+        wait_until(lambda: len(client.members()) == 3, "the other two have joined")
         assert {member.id for member in client.members()} == {"demo-0", "demo-1", "demo-2"}
