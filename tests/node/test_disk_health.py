@@ -167,7 +167,7 @@ def fill_segment(cluster: SimulatedCluster, leader: str, full: str) -> None:
     while cluster.process(full).writer.has_room:
         number += 1
         assert number < 50, "a segment is soon full"
-        cluster.request(leader, "set", key=b"a", value=b"%d" % number + b"x" * 500)
+        cluster.request(leader, "delete", key=b"%d" % number + b"x" * 500)
         cluster.run_ms(5)
 
 

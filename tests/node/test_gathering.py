@@ -11,6 +11,7 @@ import pytest
 import zmq
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
+from raftcache.counters import Counters
 from raftcache.node import loop as loops
 from raftcache.node.file_worker import Worker
 from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET, Effects
@@ -67,6 +68,7 @@ class _Driven:
 
     def __init__(self) -> None:
         self.is_crowded = False
+        self.counters = Counters()
         self.taken: list[tuple[int, bytes]] = []
         self.ticks = 0
         self.is_over: Callable[[], bool] = lambda: False

@@ -182,7 +182,7 @@ def test_a_second_snapshot_waits_for_the_first_one() -> None:
 def test_appends_and_heartbeats_do_not_begin_a_transfer_anew() -> None:
     """It takes many heartbeats, under load, and arrives at the first attempt."""
     cluster, leader, _, behind = left_behind(
-        profile=msgspec.structs.replace(SLOW_FILES, chunk_bytes=256)
+        profile=msgspec.structs.replace(SLOW_FILES, chunk_bytes=64)
     )
     began_ms = cluster.scheduler.now_ms
     before = elections(cluster)
