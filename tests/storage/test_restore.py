@@ -165,7 +165,7 @@ def test_the_time_between_the_last_entry_and_the_snapshot_always_counts(restored
     assert ttl_ms(new, b"key") == left
 
 
-def test_nothing_is_deducted_for_a_file_without_a_time(restored):
+def test_restore_keeps_times_to_live_of_a_file_without_a_time(restored):
     new, seed = restored(cluster(c.SetExpiring(b"key", b"", 1_000)), 5_000, has_time=False)
 
     assert ttl_ms(new, b"key") == 1_000
