@@ -35,6 +35,8 @@ from .findings import Findings
 TEMPORARY_ERRORS = (IndefiniteError, NoLeader, Overloaded, Timeout, Unreachable)
 """What faults and load may cause. Every other error is a violation, such as a full disk."""
 PAUSE_SECONDS = 0.05
+LOCK_SECONDS = 60.0
+"""Far longer than a write takes at full load. Otherwise each waiter gives up before its turn."""
 BATCH_MAX = 100
 PERMANENT_KEYS = 100
 TTL_MS = (100, 3_600_000)
@@ -172,7 +174,7 @@ class Holder(Worker):
     def step(self) -> None:
         """Hold the lock once."""
         lock, holders = Lock(self.client, "soak"), self._holders
-        held = lock.acquire(timeout=2)
+        held = lock.acquire(timeout=LOCK_SECONDS)
         if held is None:
             return
         try:

@@ -5,7 +5,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from peers.report import describe_host
 
@@ -202,9 +202,17 @@ class Soak:
             cluster.start(name, seconds=PATIENCE_SECONDS)
         else:
             cluster.resume(name)
-        cluster.wait("ready", seconds=PATIENCE_SECONDS)
+        self._await_catch_up(name)
         fault.catch_up = round(meter.seconds - fault.ended, 1)
         self._say(f"{name} has caught up after {fault.catch_up} s")
+
+    def _await_catch_up(self, name: str) -> None:
+        """Wait for the log of a node. After a pause, it calls itself ready until it hears more."""
+        committed = max(self._of_nodes("commit").values(), default=0)
+        self._await(
+            f"{name} catches up", lambda: self._of_nodes("applied").get(name, 0) >= committed
+        )
+        self._cluster.wait("ready", seconds=PATIENCE_SECONDS)
 
     def _back_up(self) -> None:
         counters = {writer.counter.key: writer.counter.value for writer in self._writers}
@@ -218,16 +226,21 @@ class Soak:
 
     def _await_clients(self) -> None:
         """Wait until each kind of client has made progress."""
-        before, kinds = self.findings.counts(), {"writes", "locks held", "events watched"}
-        self._await(
-            "clients write, hold the lock and watch",
-            lambda: kinds <= (self.findings.counts() - before).keys(),
-        )
+        before = self.findings.counts()
+        for kind in ("writes", "locks held", "events watched"):
+            self._await_more(kind, before[kind])
         self._cluster.wait("leader", seconds=PATIENCE_SECONDS)
 
-    def _node_count(self, name: str) -> int:
+    def _await_more(self, kind: str, than: int) -> None:
+        self._await(f"there are more {kind}", lambda: self.findings.counts()[kind] > than)
+
+    def _of_nodes(self, field: str) -> dict[str, Any]:
+        """Return a field of the status of each node that answers."""
         nodes = self._cluster.status().nodes
-        return max((int(node.status["counts"][name]) for node in nodes if node.status), default=0)
+        return {node.name: node.status[field] for node in nodes if node.status}
+
+    def _node_count(self, name: str) -> int:
+        return max((int(counts[name]) for counts in self._of_nodes("counts").values()), default=0)
 
     def _await(self, what: str, condition: Callable[[], bool]) -> None:
         deadline = time.monotonic() + PATIENCE_SECONDS
