@@ -82,6 +82,11 @@ class NodeContext:
             header.node, state.current_term, leader, revision, header.cluster_id
         )
 
+    def replace_store(self, store: StateMachine) -> None:
+        """Continue with another state. The counters of this process stay."""
+        store.stats = self.store.stats
+        self.store = store
+
     def publish(self, kind: str, **fields: Any) -> None:
         """Publish and log an event of this node, with the current term."""
         self.events.publish(kind, self.raft.current_term, **fields)

@@ -4,9 +4,6 @@ from typing import Any, Final, TypeAlias
 
 from ..settings import LimitSettings
 
-FRAME_BYTES_MAX: Final = 64 * 1024 * 1024
-"""A longer frame closes its connection. This is twice the maximum that ``cluster.yaml`` can allow
-for a request, so clients need not send larger requests to find out that they are refused."""
 ID_BYTES_MAX: Final = 1024
 NAME_SHOWN_MAX: Final = 40
 """How many characters of a client's text an error message repeats."""

@@ -7,7 +7,6 @@ import pytest
 from raftcache.client import BadRequest, Get, Operation, Outcome, Pipeline, Record, Set, TooLarge
 from raftcache.client.requests import codec
 from raftcache.client.requests.values import BYTES, JSON
-from raftcache.protocol import limits
 
 
 def test_a_batch_ends_before_it_is_too_large_for_a_node() -> None:
@@ -103,7 +102,6 @@ def test_invalid_operation_is_refused_when_it_is_added() -> None:
 @pytest.mark.parametrize("values", [1, 3])
 def test_request_over_the_frame_limit_is_not_sent(values: int) -> None:
     """A batch, say, that is given as a whole: it is known that nothing was done."""
-    assert codec.FRAME_BYTES_MAX == limits.FRAME_BYTES_MAX
     value = b"x" * (codec.FRAME_BYTES_MAX // values)
     fields = {"ops": [{"op": "set", "key": b"k", "value": value}] * values}
 

@@ -11,7 +11,7 @@ import pytest
 import zmq
 from zmq.utils.monitor import recv_monitor_message
 
-from raftcache.protocol.limits import FRAME_BYTES_MAX
+from raftcache.operations import FRAME_BYTES_MAX
 from raftcache.protocol.peer import PeerFrame, encode_peer_frame
 
 from .bystander import KEY, VALUE, Bystander

@@ -32,7 +32,6 @@ class Node:
         monkeypatch.setattr(access, "time", SimpleNamespace(sleep=self._sleep))
         self.access = Access(context, str(path), "n1", 0)
         self.peers, self.clients = Mock(key_problems=Mock(return_value=set())), Mock()
-        self.access.set_sockets(self.peers, self.clients, None)
         self.authenticator = self.access.authenticator
         self._is_asleep.get(timeout=BOUND_S)
 
@@ -45,7 +44,7 @@ class Node:
         """Check the files once, and apply what has changed."""
         self._wake.release()
         self._is_asleep.get(timeout=BOUND_S)
-        self.access.on_tick()
+        self.access.on_tick(self.peers, self.clients, None)
 
     def role_of(self, name):
         return self.authenticator.roles.get(self.folder.trusted.clients[name].keys[0])

@@ -21,7 +21,7 @@ from ...errors import (
     TooLarge,
     Undecodable,
 )
-from ...operations import OPERATIONS, WRITE_OPS
+from ...operations import FRAME_BYTES_MAX, OPERATIONS, WRITE_OPS
 from .records import (
     NO_VALUE,
     Compare,
@@ -43,9 +43,6 @@ T = TypeVar("T")
 
 Fields: TypeAlias = dict[str, Any]
 """The fields of an operation or a reply, by name."""
-
-FRAME_BYTES_MAX: Final = 64 * 1024 * 1024
-"""A node closes the connection if it receives a longer frame, and does not reply."""
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder()

@@ -97,20 +97,12 @@ class Access:
         self.trusted_digest = self._keys.trusted.digest()
         """Identifies the trusted keys that are in force."""
         self.authenticator = Authenticator(context, *self._keys, RejectedConnections(spare_files))
-        self._peers: PeerSockets | None = None
-        self._sockets: list[AuthenticatedSocket] = []
         self._problems: set[str] = set()
         """What was logged since the keys changed."""
 
-    def set_sockets(self, peers: PeerSockets, *sockets: AuthenticatedSocket | None) -> None:
-        """Record the sockets that are protected."""
-        self._peers = peers
-        self._sockets = [one for one in (peers.authentication, *sockets) if one is not None]
-
-    def on_tick(self) -> None:
-        """Apply changed keys, and log which peers refuse those of this node."""
-        assert self._peers is not None, "its sockets are open"
-        problems = self._peers.key_problems()
+    def on_tick(self, peers: PeerSockets, *others: AuthenticatedSocket | None) -> None:
+        """Apply changed keys to the sockets, and log which peers refuse those of this node."""
+        problems = peers.key_problems()
         for problem in problems - self._problems:
             _log.warning(
                 "%s: copy the files of all nodes from the same folder, and name ports for clients "
@@ -119,13 +111,13 @@ class Access:
             )
         self._problems |= problems
         if self._watch.latest is not self._keys:
-            self._apply(self._peers)
+            self._apply(peers, *others)
 
-    def _apply(self, peers: PeerSockets) -> None:
+    def _apply(self, peers: PeerSockets, *others: AuthenticatedSocket | None) -> None:
         before, self._keys = self._keys, self._watch.latest
         self.trusted_digest = self._keys.trusted.digest()
         if self.authenticator.update(*self._keys):
-            for socket in self._sockets:
+            for socket in filter(None, (peers.authentication, *others)):
                 socket.disconnect()
         if before.own.public != self._keys.own.public:
             peers.renew()

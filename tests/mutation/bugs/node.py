@@ -201,7 +201,7 @@ NODE_BUGS = (
     bug(
         "keeps its old state behind an installed snapshot",
         "Figure 13, rule 8: the state is replaced",
-        Edit(f"{_SNAPSHOTS}:Snapshots.adopt", "self._node.store = store", "pass"),
+        Edit(f"{_SNAPSHOTS}:Snapshots.adopt", "self._node.replace_store(store)", "pass"),
     ),
     bug(
         "applies entries to a state that is half restored",
