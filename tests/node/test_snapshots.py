@@ -409,3 +409,17 @@ def test_snapshots_on_request_are_answered_in_time_whatever_the_disk_does() -> N
     assert (reply["error"], reply["applied"]) == ("timeout", "unknown")
     assert again["index"] == cluster.process(leader).server.store.last_applied
     assert snapshot_size(cluster, leader) == again["bytes"]
+
+
+def test_counters_of_a_node_survive_an_installed_snapshot() -> None:
+    """They count since the process began, whichever store it has."""
+    cluster, leader, (follower, _) = elected(profile=SNAPPY)
+    cluster.ask(follower, "get", key=b"missing")
+    lose(cluster, lambda source, target, _: follower in (source, target))
+    fill(cluster, leader, 60)
+
+    cluster.heal()
+    caught_up(cluster)
+
+    assert cluster.published[follower, "snapshot_receiving"] == 1
+    assert cluster.process(follower).server.store.stats.misses == 1
