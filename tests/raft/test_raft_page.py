@@ -47,7 +47,9 @@ def test_raft_page_covers_every_rule_of_the_figures_and_chapters() -> None:
     assert sections >= {"3.10", "4.1", "4.2", "4.3", "4.4", "5.1", "6.2", "6.4"}
     for figure, count in (("AppendEntries (Figure 2", 5), ("RequestVote (Figure 2", 2)):
         section = PAGE.partition(f"## {figure}")[2].partition("\n## ")[0]
-        assert {int(rule) for rule in re.findall(r"\| (\d)\. ", section)} == {*range(1, count + 1)}
+        assert {int(rule) for rule in re.findall(r"- Rule (\d): ", section)} == {
+            *range(1, count + 1)
+        }
     promises = PAGE.partition("## Promises")[2].partition("\n## ")[0]
     for name in (
         "Election Safety",
@@ -64,13 +66,11 @@ def test_raft_page_covers_every_rule_of_the_figures_and_chapters() -> None:
 
 
 def test_each_rule_has_its_code_and_its_test() -> None:
-    """A row without one of the two would be a rule without proof."""
-    rows = [line for line in PAGE.splitlines() if line.startswith("| ") and "---" not in line]
-    rules = [row for row in rows if not row.endswith("| code | test |")]
+    """An item without one of the two would be a rule without proof."""
+    rules = PAGE.partition("## Deviations")[0].split("\n- ")[1:]
 
-    incomplete = [
-        row for row in rules if not re.search(r"\| `[\w/]+\.py:.+\| `(\w+/)?test_\w+\.py:", row)
-    ]
+    code_and_test = re.compile(r"\(`[\w/]+\.py:[^)]+\)\.\n  - `(\w+/)?test_\w+\.py:")
+    incomplete = [rule for rule in rules if not code_and_test.search(rule)]
 
     assert len(rules) > 60
     assert incomplete == []
