@@ -6,18 +6,22 @@ cluster when its input ends.
 
 import json
 import sys
+from contextlib import suppress
 from importlib import import_module
 from typing import Any
 
 
+def _temporary_cluster() -> Any:
+    """Return the class of temporary clusters, wherever this version has it."""
+    for module in ("orchestrator.hosting.temporary", "orchestrator.temporary"):
+        with suppress(ModuleNotFoundError):
+            return import_module(module).TemporaryCluster
+    return import_module("orchestrator.throwaway").Throwaway
+
+
 def main() -> None:
     """Run the cluster until the input ends."""
-    temporary: Any
-    try:
-        temporary = import_module("orchestrator.hosting.temporary").TemporaryCluster
-    except ModuleNotFoundError:  # older commits
-        temporary = import_module("orchestrator.throwaway").Throwaway
-
+    temporary = _temporary_cluster()
     with temporary(shape=f"storage: {{durability: {sys.argv[1]}}}\n") as cluster:
         cluster.up()
         view = cluster.cluster.wait("ready")
