@@ -1,12 +1,13 @@
 """Compare the working tree with another commit: throughput, and the nodes' CPU time per operation.
 
-    benchmarks/run against COMMIT [--mix set,get] [--callers 1,64,256] [--client req|async]
-                                  [--seconds 3] [--rounds 5]
+    benchmarks/run against COMMIT [--mix set,get] [--callers 1,64,256]
+                                  [--client req|async|blocking] [--seconds 3] [--rounds 5]
 
 A cluster of three nodes of each version is up at the same time, and they are measured in turn, so
 that other load on the host affects both. Each pair of runs gives one ratio; printed are the median
 and, in brackets, the lowest and highest. With ``--client async`` each version is measured through
-its own ``AsyncClient``. Both versions use the Python and the packages of this checkout's .venv.
+its own ``AsyncClient``, and with ``--client blocking`` on the cache workload through its own
+``Client``. Both versions use the Python and the packages of this checkout's .venv.
 """
 
 import argparse
@@ -21,7 +22,7 @@ from statistics import median
 sys.path.insert(0, str(Path(__file__).resolve().parent))
 
 from peers.system import ROOT, RaftCache
-from peers.work import Sample, Work
+from peers.work import CACHE_MIXES, MIXES, Sample, Work, works_of
 
 
 def check_out(commit: str, folder: Path) -> str:
@@ -78,25 +79,26 @@ def main() -> None:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("commit")
-    parser.add_argument("--mix", default="set,get", help="set, get, 90/10; with commas")
+    parser.add_argument("--mix", help=f"{', '.join([*MIXES, *CACHE_MIXES])}; with commas")
     parser.add_argument("--callers", default="1,64,256", help="numbers of clients, with commas")
-    parser.add_argument("--client", choices=["req", "async"], default="req")
+    parser.add_argument("--client", choices=["req", "async", "blocking"], default="req")
     parser.add_argument("--batch", type=int, default=1, help="operations per request (req)")
     parser.add_argument("--seconds", type=float, default=3.0, help="per run")
     parser.add_argument("--rounds", type=int, default=5, help="pairs of runs")
     given = parser.parse_args()
-    works = [
-        Work(mix, int(callers), given.seconds, batch=given.batch)
-        for mix in given.mix.split(",")
-        for callers in given.callers.split(",")
-    ]
+    is_cache = given.client == "blocking"
+    mixes = given.mix or ("cache,cache-get,cache-set" if is_cache else "set,get")
+    if unknown := set(mixes.split(",")) - set(CACHE_MIXES if is_cache else MIXES):
+        parser.error(f"--client {given.client} has no mix {unknown.pop()}")
+    works = works_of(mixes, given.callers, given.seconds, given.batch)
     with tempfile.TemporaryDirectory(prefix="raftcache-against-") as folder:
         name = check_out(given.commit, Path(folder))
         driver = f"ours_{given.client}"
-        with (
-            RaftCache("working tree", "fsync", driver) as now,
-            RaftCache(name, "fsync", driver, Path(folder)) as before,
-        ):
+        now = RaftCache("working tree", "fsync", driver)
+        before = RaftCache(name, "fsync", driver, Path(folder))
+        if is_cache:
+            now, before = now.as_cache(), before.as_cache()
+        with now, before:
             compare(now, before, works, given.rounds)
 
 

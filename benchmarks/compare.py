@@ -1,7 +1,12 @@
 """Measures the same load on this cache, on comparable systems, and on bare sockets, in turn.
 
-    benchmarks/run [--seconds 4] [--rounds 2] [--callers 1,8,64,256] [--mix set,get,90/10]
+    benchmarks/run [--seconds 4] [--rounds 2] [--callers 1,8,64,256] [--mix cache,set,get]
                    [--durability fsync,memory] [--only TEXT] [--out FOLDER]
+
+The mix ``cache`` is what a web application does: 1 or 8 processes make one blocking call at a time,
+90 % are reads, few keys get most calls, every key has a time to live, and the cache is full.
+``cache-get``, ``cache-set`` and ``cache-get-10/s`` are single kinds of calls of one such process.
+In ``set``, ``get`` and ``90/10``, many callers use keys that do not expire, and memory is free.
 
 Systems that are not installed are left out, with the command that installs them. The systems take
 turns (A B A B …), so that other load on the host affects all of them. Compare ratios within one
@@ -21,9 +26,14 @@ from peers.redis import Redis
 from peers.report import RESULTS, Result, save
 from peers.syncobj import SyncObj
 from peers.system import RaftCache, System
-from peers.work import MIXES, Work
+from peers.work import CACHE_MIXES, MIXES, Work, works_of
 
 SYSTEMS: tuple[System, ...] = (
+    RaftCache("raft cache, Client", "fsync").as_cache(),
+    Etcd("etcd, blocking calls", "fsync").as_cache(),
+    Redis("redis, redis-py", "fsync").as_cache(),
+    RaftCache("raft cache, Client", "memory").as_cache(),
+    Redis("redis, redis-py", "memory").as_cache(),
     RaftCache("raft cache", "fsync"),
     RaftCache("raft cache, AsyncClient", "fsync", "ours_async"),
     Etcd("etcd", "fsync"),
@@ -81,23 +91,21 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=4.0)
     parser.add_argument("--rounds", type=int, default=2)
     parser.add_argument("--callers", default="1,8,64,256")
-    parser.add_argument("--mix", default=",".join(MIXES))
+    parser.add_argument("--mix", default=",".join([*CACHE_MIXES, *MIXES]))
     parser.add_argument("--durability", default="fsync,memory")
     parser.add_argument("--only", default="", help="systems whose name contains this")
     parser.add_argument("--out", type=Path, default=RESULTS)
     given = parser.parse_args()
+    works = works_of(given.mix, given.callers, given.seconds)
     systems = []
     for system in SYSTEMS:
+        if not any(work.mix in system.mixes for work in works):
+            continue
         if given.only.lower() in system.name.lower() and system.durability in given.durability:
             if missing := system.missing():
                 print(f"left out: {system.name} needs {missing}", file=sys.stderr)
             else:
                 systems.append(system)
-    works = [
-        Work(mix, int(callers), given.seconds)
-        for mix in given.mix.split(",")
-        for callers in given.callers.split(",")
-    ]
     save(measure(systems, works, given.rounds), given.out, "peers")
 
 

@@ -1,4 +1,4 @@
-"""A cluster of three nodes: ``cluster_process.py DURABILITY``. PYTHONPATH selects the version.
+"""A cluster of three nodes: ``cluster_process.py SETTINGS``. PYTHONPATH selects the version.
 
 It prints the leader's client endpoint and the nodes' process ids as one line of JSON, and stops the
 cluster when its input ends.
@@ -22,7 +22,7 @@ def _temporary_cluster() -> Any:
 def main() -> None:
     """Run the cluster until the input ends."""
     temporary = _temporary_cluster()
-    with temporary(shape=f"storage: {{durability: {sys.argv[1]}}}\n") as cluster:
+    with temporary(shape=sys.argv[1]) as cluster:
         cluster.up()
         view = cluster.cluster.wait("ready")
         [leader] = [node.client for node in view.nodes if node.name == view.leader]

@@ -1,8 +1,9 @@
 """Sends the load to one system: ``driver.py NAME TARGET WORK``, in a process of its own.
 
-It prints ``begin`` and ``end`` around the measured time, and then the results. Each function is the
-cheapest client that its system allows. Its CPU time is reported, too: if it uses a whole processor,
-the result is that of the driver and not of the system.
+It prints ``begin`` and ``end`` around the measured time, and then the results. Functions named
+``blocking`` run the cache workload with the usual Python client; each of the others is the cheapest
+client that its system allows. Its CPU time is reported, too: if it uses a whole processor, the
+result is that of the driver and not of the system.
 """
 
 import asyncio
@@ -11,8 +12,10 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
+from functools import partial
+from importlib import import_module
 from itertools import count
 from typing import Any, Final
 
@@ -20,7 +23,7 @@ import msgspec
 import zmq
 
 from peers.system import ROOT
-from peers.work import KEYS, VALUE, Meter, Sample, Work, is_set, key, say
+from peers.work import CACHE_MIXES, KEYS, VALUE, Meter, Sample, Work, is_set, key, percentile, say
 
 ETCD_CHANNELS: Final = 8
 TIMEOUT_SECONDS: Final = 30.0
@@ -222,11 +225,15 @@ def etcd(target: str, work: Work) -> Sample:
 
 def _field(number: int, data: bytes) -> bytes:
     """Encode a field of bytes as protobuf does."""
-    size, head = len(data), bytearray([number << 3 | 2])
-    while size > 0x7F:
-        head.append(size & 0x7F | 0x80)
-        size >>= 7
-    return bytes([*head, size]) + data
+    return bytes([number << 3 | 2]) + _varint(len(data)) + data
+
+
+def _varint(number: int) -> bytes:
+    head = bytearray()
+    while number > 0x7F:
+        head.append(number & 0x7F | 0x80)
+        number >>= 7
+    return bytes([*head, number])
 
 
 def redis(target: str, work: Work) -> Sample:
@@ -260,9 +267,98 @@ def _children_seconds() -> float:
     return times.children_user + times.children_system
 
 
+def ours_blocking(target: str, work: Work) -> Sample:
+    """Use the blocking client of the version that is measured."""
+    return _run_cache_workload(partial(_cache_workload().RaftCacheConnection, target), work)
+
+
+def redis_blocking(target: str, work: Work) -> Sample:
+    """Use redis-py."""
+    return _run_cache_workload(partial(_RedisConnection, target), work)
+
+
+def etcd_blocking(target: str, work: Work) -> Sample:
+    """Use blocking calls of gRPC."""
+    return _run_cache_workload(partial(_EtcdConnection, target), work)
+
+
+class _RedisConnection:
+    def __init__(self, port: str) -> None:
+        self._client = import_module("redis").Redis(host="127.0.0.1", port=int(port))
+        self.get = self._client.get
+
+    def set(self, name: bytes, value: bytes, *, ttl: int) -> None:
+        self._client.set(name, value, ex=ttl)
+
+    def fill(self, keys: Sequence[bytes], value: bytes, ttl: int) -> None:
+        pipeline = self._client.pipeline(transaction=False)
+        for name in keys:
+            pipeline.set(name, value, ex=ttl)
+        pipeline.execute()
+
+
+class _EtcdConnection:
+    """All keys of a process share one lease, because a lease per key would take a second call."""
+
+    def __init__(self, target: str) -> None:
+        channel = import_module("grpc").insecure_channel(target)
+        self._put = channel.unary_unary("/etcdserverpb.KV/Put")
+        self._range = channel.unary_unary("/etcdserverpb.KV/Range")
+        lease = _varint(time.monotonic_ns())
+        grant = channel.unary_unary("/etcdserverpb.Lease/LeaseGrant")
+        grant(bytes([1 << 3]) + _varint(3_600) + bytes([2 << 3]) + lease)
+        self._lease = bytes([3 << 3]) + lease
+
+    def get(self, name: bytes) -> bytes | None:
+        reply: bytes = self._range(_field(1, name))
+        return reply if name in reply else None
+
+    def set(self, name: bytes, value: bytes, **_: int) -> None:
+        self._put(_field(1, name) + _field(2, value) + self._lease)
+
+    def fill(self, keys: Sequence[bytes], value: bytes, _: int) -> None:
+        rest = _field(2, value) + self._lease
+        for pending in [self._put.future(_field(1, name) + rest) for name in keys]:
+            pending.result(TIMEOUT_SECONDS)
+
+
+def _cache_workload() -> Any:
+    """Import the workload of this version, with the client of the version that is measured."""
+    import_module("raftcache.client")
+    sys.path.insert(0, str(ROOT))
+    return import_module("orchestrator.verification.bench.cache_workload")
+
+
+def _run_cache_workload(connect: Callable[[], object], work: Work) -> Sample:
+    module, (read_share, pause) = _cache_workload(), CACHE_MIXES[work.mix]
+    workload = module.Workload(
+        work.callers, work.seconds, work.warm_up, len(VALUE), read_share, pause
+    )
+    calls = module.run(connect, workload, partial(say, "begin"), partial(say, "end"))
+    latencies = sorted(calls.latencies)
+    return Sample(
+        per_second=len(latencies) / calls.seconds,
+        p50_ms=percentile(latencies, 50) * 1_000,
+        p99_ms=percentile(latencies, 99) * 1_000,
+        driver_us=calls.cpu_seconds / len(latencies) * 1e6,
+        driver_cores=calls.cpu_seconds / calls.seconds,
+        hit_ratio=calls.hit_ratio,
+    )
+
+
 DRIVERS: Final[dict[str, Callable[[str, Work], Sample]]] = {
     driver.__name__: driver
-    for driver in (ours_req, ours_async, ours_async_each, ours_fixed, etcd, redis)
+    for driver in (
+        ours_req,
+        ours_async,
+        ours_async_each,
+        ours_fixed,
+        etcd,
+        redis,
+        ours_blocking,
+        etcd_blocking,
+        redis_blocking,
+    )
 }
 
 if __name__ == "__main__":

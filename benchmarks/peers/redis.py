@@ -4,7 +4,8 @@ import shutil
 import subprocess
 import time
 
-from .system import System, free_ports
+from .system import System, free_ports, how_to_install
+from .work import CACHE_BYTES
 
 START_SECONDS_MAX = 10.0
 
@@ -18,7 +19,7 @@ class Redis(System):
     def missing(self) -> str:
         """Look for the server and its benchmark."""
         if shutil.which("redis-server") and shutil.which("redis-benchmark"):
-            return ""
+            return how_to_install("redis", "'redis[hiredis]'") if self.is_cache else ""
         return "Debian's package redis-server"
 
     def start(self) -> None:
@@ -28,6 +29,8 @@ class Redis(System):
         command = ["redis-server", "--port", self.target, "--dir", str(self.folder), "--save", ""]
         if self.durability == "fsync":
             command += ["--appendonly", "yes", "--appendfsync", "always"]
+        if self.is_cache:
+            command += ["--maxmemory", str(CACHE_BYTES), "--maxmemory-policy", "volatile-lru"]
         self.processes.append(subprocess.Popen(command, stdout=subprocess.DEVNULL))
         ping = ["redis-cli", "-p", self.target, "ping"]
         deadline = time.monotonic() + START_SECONDS_MAX

@@ -15,7 +15,17 @@ from .work import Sample, Work
 
 RESULTS = Path(__file__).resolve().parents[1] / "results"
 _WIDTH, _LABEL, _BAR, _ROW, _TITLE = 860, 250, 16, 22, 42
-_HEADS = ("", "ops/s", "p50 ms", "p99 ms", "server us/op", "driver us/op", "MiB", "ratio to first")
+_HEADS = (
+    "",
+    "ops/s",
+    "p50 ms",
+    "p99 ms",
+    "server us/op",
+    "driver us/op",
+    "MiB",
+    "hits",
+    "ratio to first",
+)
 _STYLE = "text{font:12px sans-serif}.h{font-weight:bold;font-size:13px}.l{text-anchor:end}"
 
 
@@ -63,11 +73,12 @@ def table(groups: Groups) -> str:
             cells = [
                 name,
                 f"{median(rates):,.0f} [{min(rates):,.0f}-{max(rates):,.0f}]",
-                f"{result.median('p50_ms'):.2f}",
+                f"{result.median('p50_ms'):.3f}",
                 f"{result.median('p99_ms'):.1f}",
                 f"{result.median('server_us'):,.0f}",
                 f"{result.median('driver_us'):,.0f} ({result.median('driver_cores'):.2f} cores)",
                 f"{result.median('resident_bytes') / 2**20:,.0f}",
+                f"{result.median('hit_ratio'):.0%}" if result.samples[0].hit_ratio else "",
                 f"{median(rates) / first:.2f}",
             ]
             lines.append(_line(cells))

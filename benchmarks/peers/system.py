@@ -16,7 +16,7 @@ from typing import IO, Self
 import msgspec
 import psutil
 
-from .work import MIXES, Sample, Work
+from .work import CACHE_BYTES, CACHE_MIXES, MIXES, Sample, Work
 
 ROOT = Path(__file__).resolve().parents[2]
 _PROGRAMS = Path(__file__).parent
@@ -28,6 +28,7 @@ class System:
     driver: str
     """The function of ``driver`` that sends the load."""
     mixes: Sequence[str] = MIXES
+    is_cache = False
     checkout = ROOT
     """The version of this project whose modules the driver imports."""
     environment: Mapping[str, str] = {}
@@ -42,6 +43,12 @@ class System:
         """The server processes, if they are not ``processes``."""
         self.target = ""
         """Where the driver connects."""
+
+    def as_cache(self) -> Self:
+        """Make it a system for the cache workload: with a memory limit and a blocking client."""
+        self.is_cache, self.mixes = True, tuple(CACHE_MIXES)
+        self.driver = f"{self.driver.partition('_')[0]}_blocking"
+        return self
 
     def missing(self) -> str:
         """Return what must be installed first; empty: nothing."""
@@ -130,7 +137,10 @@ class RaftCache(System):
 
     def start(self) -> None:
         """Start the cluster in a process that imports this version."""
-        line = first_line(self.run("cluster_process.py", self.durability))
+        settings = f"storage: {{durability: {self.durability}}}\n"
+        if self.is_cache:
+            settings += f"cache: {{max_bytes: {CACHE_BYTES}B}}\n"
+        line = first_line(self.run("cluster_process.py", settings))
         if not line:
             raise SystemExit(f"{self.name}: the cluster did not start; see the messages above")
         self.target, self.pids = json.loads(line)

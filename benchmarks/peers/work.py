@@ -1,5 +1,6 @@
 """The load that every system gets, and what is measured."""
 
+import math
 import sys
 import time
 from collections.abc import Sequence
@@ -10,6 +11,15 @@ import msgspec
 KEYS: Final = 10_000
 VALUE: Final = b"v" * 256
 MIXES: Final = ("set", "get", "90/10")
+CACHE_MIXES: Final = {
+    "cache": (0.9, 0.0),
+    "cache-get": (1.0, 0.0),
+    "cache-set": (0.0, 0.0),
+    "cache-get-10/s": (1.0, 0.1),
+}
+"""Variants of the cache workload: the share of reads, and the seconds between calls."""
+CACHE_BYTES: Final = 16 * 1024 * 1024
+PROCESSES_MAX: Final = 8
 _STRIDE: Final = 7_919  # a prime: all keys are used, and neighbours are far apart
 
 
@@ -17,7 +27,7 @@ class Work(msgspec.Struct, frozen=True):
     """A load: each of ``callers`` waits for its reply before it sends the next request."""
 
     mix: str
-    """``set``, ``get`` (linearizable), or ``90/10``: nine gets to a set."""
+    """``set``, ``get`` (linearizable), ``90/10``: nine gets to a set; or of ``CACHE_MIXES``."""
     callers: int
     seconds: float
     warm_up: float = 1.0
@@ -39,6 +49,21 @@ class Sample(msgspec.Struct, frozen=True):
     """CPU time of all server processes, in microseconds per operation."""
     resident_bytes: int = 0
     """Memory of all server processes at the end."""
+    hit_ratio: float | None = None
+    """The share of reads that found their key, in the cache workload."""
+
+
+def works_of(mixes: str, callers: str, seconds: float, batch: int = 1) -> list[Work]:
+    """Combine mixes and numbers of callers, both with commas.
+
+    A caller of the cache workload is a process, so its numbers are limited.
+    """
+    works = []
+    for mix in mixes.split(","):
+        most = PROCESSES_MAX if mix == "cache" else 1 if mix in CACHE_MIXES else math.inf
+        counts = dict.fromkeys(int(min(int(count), most)) for count in callers.split(","))
+        works += [Work(mix, count, seconds, batch=batch) for count in counts]
+    return works
 
 
 def key(number: int) -> bytes:

@@ -20,7 +20,9 @@ def against(*arguments: str) -> "subprocess.CompletedProcess[str]":
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 
-@pytest.mark.parametrize(("client", "mixes"), [("req", ["set"]), ("async", ["set", "get"])])
+@pytest.mark.parametrize(
+    ("client", "mixes"), [("req", ["set"]), ("async", ["set", "get"]), ("blocking", ["cache"])]
+)
 def test_the_ratios_are_printed_with_their_spread(client: str, mixes: list[str]) -> None:
     quick = ("--seconds", "1", "--rounds", "2", "--callers", "2", "--client", client)
     done = against("HEAD", "--mix", ",".join(mixes), *quick)

@@ -163,7 +163,7 @@ def test_bench_says_that_it_measures_another_cluster(
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("RAFTCACHE_ENDPOINTS", OTHER)
 
-    assert "measured, not that of RAFTCACHE_ENDPOINTS" in run_here("bench")[2]
+    assert "measured, not that of RAFTCACHE_ENDPOINTS" in run_here("bench", "--mix", "set")[2]
 
 
 def test_without_any_cluster_the_option_for_other_hosts_is_named(

@@ -3,7 +3,9 @@
 import argparse
 import os
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from itertools import groupby
 from pathlib import Path
 from typing import Any
 
@@ -14,15 +16,25 @@ from raftcache.client.discovery import ENDPOINTS_VARIABLE as ENDPOINTS
 from ...display import counted
 from ...errors import EXIT_OK, UsageError
 from ...units import format_size, parse_size_bytes
-from ...verification.bench.loads import Load
+from ...verification.bench.cache_workload import cache_bytes
+from ...verification.bench.loads import CACHE, MIXES, Load
 from ...verification.bench.measure import Row, Times
 from ...verification.bench.profiling import Profile
 from ...verification.bench.python_build import describe_python
-from ...verification.bench.suite import PROFILE_TIMES, SUITE, SUITE_TIMES, run_suite, site
+from ...verification.bench.suite import (
+    PROFILE_TIMES,
+    SUITE,
+    SUITE_TIMES,
+    Site,
+    run_suite,
+    site,
+    small_cache_site,
+)
 from ..command import Call, argument, command, number
 from ..console import Console
 
 IN_FLIGHT_MAX = 100_000
+PROCESSES_MAX = 256
 _GENERATOR_BUSY = 0.9
 _HEAD = (
     f"{'load':<23}{'ops/s':>9}{'p50':>7}{'p90':>7}{'p99':>7}{'max':>7}{'CPU':>6}{'floor':>8} of it"
@@ -32,6 +44,9 @@ _HEAD = (
 _EXPLANATION = """
 load: operation, connections x requests of each under way. CPU: microseconds of all
 nodes per operation. floor: a plain ROUTER that only answers, under the same load."""
+_CACHE_EXPLANATION = """\
+cache: processes with the blocking Python client; nine gets for each set, few keys
+get most calls, and all have a time to live. Gets that found their key: {hits}."""
 
 
 def _value(text: str) -> int:
@@ -55,7 +70,10 @@ def _value(text: str) -> int:
         "--batch", type=number(1, 1_000), metavar="N", help="operations in a request (default: 1)"
     ),
     argument(
-        "--mix", choices=("set", "get", "90/10"), help="operations; 90/10: nine gets for each set"
+        "--mix",
+        choices=MIXES,
+        help="operations; 90/10: nine gets for each set; cache: the same from Python processes "
+        "(default: 8), with expiring keys in a full cache",
     ),
     argument("--value", type=_value, metavar="SIZE", help="size of the values (default: 256B)"),
     argument("--seconds", type=number(1, 3_600), metavar="S", help="duration of each load"),
@@ -73,10 +91,12 @@ def run_bench(call: Call) -> int:
 
     The baseline is a server that only replies, under the same load. Without options, several loads
     are measured, in less than a minute. The running cluster is used, and the keys that were written
-    (`bench:...`) are deleted; if none runs, a temporary one is started.
+    (`bench:...`) are deleted; if none runs, a temporary one is started. The load `cache` evicts
+    keys, so it always gets a temporary cluster.
 
     Examples:
         bin/cluster bench
+        bin/cluster bench --mix cache --clients 4
         bin/cluster bench --clients 4 --in-flight 256 --mix 90/10 --value 1KiB
         bin/cluster bench --batch 100 --seconds 10 --json
         bin/cluster bench --profile   # where the leader's time goes
@@ -89,27 +109,24 @@ def run_bench(call: Call) -> int:
         times = PROFILE_TIMES
     if options.seconds:
         times = Times(warm_up=0.5, cluster=options.seconds, floor=options.seconds / 2)
-    profile: Profile | None = None
-    with site(call.paths_if_any) as where:
-        if where.own:
-            others = f", not that of {ENDPOINTS}" if os.environ.get(ENDPOINTS) else ""
-            console.note(f"no cluster is running here: a temporary one is measured{others}")
-        progress = _Progress(console, len(loads))
-        if options.profile is not None:
-            profile = Profile(where.leader_pid, times.cluster - 1, options.profile)
-            progress.profile = profile
-        sizes = " and ".join(map(format_size, sorted({load.value_bytes for load in loads})))
-        head = (
-            f"{counted(len(where.pids), 'node')}, durability {where.durability}, values of {sizes}"
-        )
-        console.say(f"{head}; times in ms\n\n{_HEAD}")
-        rows: list[Row] = []
-        for row in run_suite(where, loads, times, begins=progress.begin, tick=progress.tick):
-            progress.clear()
-            console.say(_format_row(row))
-            rows.append(row)
-        shares = {} if profile is None else profile.finish()
+    progress = _Progress(console, len(loads))
+    rows: list[Row] = []
+    shares: Mapping[str, float] = {}
+    for is_cache, group in groupby(loads, lambda load: load.mix == CACHE):
+        same = list(group)
+        with small_cache_site(same[0].value_bytes) if is_cache else _site(call) as where:
+            if options.profile is not None:
+                progress.profile = Profile(where.leader_pid, times.cluster - 1, options.profile)
+            console.say("\n" * bool(rows) + _title(where, same[0]) + f"\n\n{_HEAD}")
+            for row in run_suite(where, same, times, begins=progress.begin, tick=progress.tick):
+                progress.clear()
+                console.say(_format_row(row))
+                rows.append(row)
+            if progress.profile is not None:
+                shares = progress.profile.finish()
     console.say(_EXPLANATION)
+    if hits := [f"{row.hit_ratio:.0%}" for row in rows if row.hit_ratio is not None]:
+        console.say(_CACHE_EXPLANATION.format(hits=", ".join(hits)))
     if any(_is_limited(row) for row in rows):
         console.say("*: this program had no processor to spare; the cluster could do more.")
     console.say(f"Python build: {describe_python()}")
@@ -121,10 +138,31 @@ def run_bench(call: Call) -> int:
         durability=where.durability,
         python=describe_python(),
         seconds=times.cluster,
-        loads=[_as_json(row) for row in rows],
+        loads=[_as_json(row) for row in rows if row.load.mix != CACHE],
+        cache_loads=[
+            {**_as_json(row), "hit_ratio": row.hit_ratio} for row in rows if row.load.mix == CACHE
+        ],
         **(profiled if shares else {}),
     )
     return EXIT_OK
+
+
+@contextmanager
+def _site(call: Call) -> Iterator[Site]:
+    with site(call.paths_if_any) as where:
+        if where.own:
+            others = f", not that of {ENDPOINTS}" if os.environ.get(ENDPOINTS) else ""
+            call.console.note(f"no cluster is running here: a temporary one is measured{others}")
+        yield where
+
+
+def _title(where: Site, load: Load) -> str:
+    limit = format_size(cache_bytes(load.value_bytes))
+    return (
+        f"{counted(len(where.pids), 'node')}, durability {where.durability}, "
+        + (f"a full cache of {limit}, " if load.mix == CACHE else "")
+        + f"values of {format_size(load.value_bytes)}; times in ms"
+    )
 
 
 def _loads(options: argparse.Namespace) -> list[Load]:
@@ -133,7 +171,13 @@ def _loads(options: argparse.Namespace) -> list[Load]:
         if options.value is None:
             return list(SUITE)
         return [msgspec.structs.replace(load, value_bytes=options.value) for load in SUITE]
-    clients, in_flight = options.clients or 64, options.in_flight or 1
+    is_cache = options.mix == CACHE
+    clients, in_flight = options.clients or (8 if is_cache else 64), options.in_flight or 1
+    if is_cache and (clients > PROCESSES_MAX or in_flight > 1 or (options.batch or 1) > 1):
+        raise UsageError(
+            f"--mix cache starts up to {PROCESSES_MAX} processes that make one call at a time",
+            hint="for more clients, --in-flight or --batch, use --mix 90/10",
+        )
     if clients * in_flight > IN_FLIGHT_MAX:
         raise UsageError(
             f"{clients} clients with {in_flight} requests each are {clients * in_flight:,} at a "
@@ -169,7 +213,8 @@ class _Progress:
     def tick(self, answered: int, seconds: float) -> None:
         if self.profile is not None:
             self.profile.begin()  # only when the load has started
-        self._write(f": {answered * self._batch / seconds:,.0f} ops/s")
+        if answered:
+            self._write(f": {answered * self._batch / seconds:,.0f} ops/s")
 
     def clear(self) -> None:
         if self._shows:

@@ -18,7 +18,8 @@ OK: Final = b"\xa2ok\xc3"
 NOT_OK: Final = b"\xa2ok\xc2"
 ID: Final = b"\xa2id" + bytes([0xA0 | SLOT_DIGITS])
 """The field name ``id`` and the header of a text: the number of a slot, with a fixed width."""
-MIXES: Final = ("set", "get", "90/10")
+CACHE: Final = "cache"
+MIXES: Final = (CACHE, "set", "get", "90/10")
 _STRIDE: Final = 7_919  # a prime: all keys are used, and neighbours are far apart
 _encode = msgspec.msgpack.Encoder().encode
 
@@ -33,7 +34,7 @@ class Load(msgspec.Struct, frozen=True):
     batch: int = 1
     """Operations in a request; 1: no batch."""
     mix: str = "set"
-    """``set``, ``get``, or ``90/10``: nine gets to a set."""
+    """``set``, ``get``, ``90/10``: nine gets to a set, or ``cache``: see ``cache_workload``."""
     value_bytes: int = 256
 
     @property
@@ -78,7 +79,7 @@ def requests_of(load: Load) -> list[Request]:
     for _ in range(count):
         group = []
         for _ in range(load.batch):
-            is_set = load.mix == "set" or (load.mix == "90/10" and operations % 10 == 0)
+            is_set = load.mix == "set" or (load.mix != "get" and operations % 10 == 0)
             key = key_of(operations * _STRIDE % load.keys)
             group.append(_operation(is_set=is_set, key=key, value=value))
             operations += 1

@@ -6,19 +6,25 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import msgspec
 import psutil
 import zmq
 
+from raftcache.errors import RequestError
+
 from ...errors import CheckFailed, TryAgain
 from ...units import format_size
+from . import cache_workload
 from . import echo_server as floor_program
 from .load_generator import Clock, drive, slot_in
-from .loads import Load, Request, fill_requests, requests_of, whole
+from .loads import CACHE, Load, Request, fill_requests, requests_of, whole
 
 ANSWER_MS = 10_000
+_REPLY_BYTES = 120
+"""About the size of a reply without a value."""
 
 Tick = Callable[[int, float], None]
 
@@ -44,6 +50,8 @@ class Row(msgspec.Struct, frozen=True):
     load: Load
     cluster: Speed
     floor: Speed
+    hit_ratio: float | None = None
+    """The share of reads that found their key. Only in the cache workload do some not find it."""
 
     @property
     def share(self) -> float:
@@ -65,16 +73,47 @@ def measure_both(
     """Put one load on the cluster, then on the echo server.
 
     Raises:
-        TryAgain: there was no reply.
+        TryAgain: there was no reply, or a node has ended.
         CheckFailed: a request was refused.
     """
     requests = requests_of(load)
-    sizes = prepare(endpoint, load, requests)
-    clock = Clock(times.warm_up, times.cluster, tick)
-    cluster = measure(endpoint, load, requests, pids, clock)
+    hit_ratio = None
+    try:
+        if load.mix == CACHE:
+            cluster, hit_ratio = _measure_cache(endpoint, load, pids, times, tick)
+            sizes = {"set": _REPLY_BYTES, "get": _REPLY_BYTES + load.value_bytes}
+        else:
+            sizes = prepare(endpoint, load, requests)
+            clock = Clock(times.warm_up, times.cluster, tick)
+            cluster = measure(endpoint, load, requests, pids, clock)
+    except psutil.Error as error:
+        raise TryAgain(f"a node ended while it was measured: {error}") from error
     with started_floor(sizes) as (place, pid):
         clock = Clock(times.warm_up, times.floor, tick)
-        return Row(load, cluster, measure(place, load, requests, [pid], clock))
+        return Row(load, cluster, measure(place, load, requests, [pid], clock), hit_ratio)
+
+
+def _measure_cache(
+    endpoint: str, load: Load, pids: Sequence[int], times: Times, tick: Tick | None
+) -> tuple[Speed, float | None]:
+    """Run the cache workload; return its speed and its hit ratio."""
+    servers, cpu = [psutil.Process(pid) for pid in pids], []
+
+    def read_cpu() -> None:
+        cpu.append(_cpu(servers))
+        if tick is not None:
+            tick(0, 0.0)
+
+    workload = cache_workload.Workload(load.clients, times.cluster, times.warm_up, load.value_bytes)
+    connect = partial(cache_workload.RaftCacheConnection, endpoint)
+    try:
+        calls = cache_workload.run(connect, workload, read_cpu, read_cpu)
+    except RequestError as error:
+        raise CheckFailed(f"a request failed: {error}") from error
+    clock = Clock(0.0, calls.seconds)
+    clock.latencies, clock.answered = calls.latencies, len(calls.latencies)
+    busy = calls.cpu_seconds / calls.seconds / load.clients
+    return speed_of(clock, load, cpu[1] - cpu[0], busy), calls.hit_ratio
 
 
 def prepare(endpoint: str, load: Load, requests: Sequence[Request]) -> dict[str, int]:
@@ -125,22 +164,19 @@ def measure(
     """Put one load on one of the servers with these process ids.
 
     Raises:
-        TryAgain: there was no reply, or a server has ended.
+        TryAgain: there was no reply.
         CheckFailed: a request was refused.
     """
+    servers = [psutil.Process(pid) for pid in pids]
+    gc.collect()
+    gc.disable()  # a garbage collection here would count as latency of the server
     try:
-        servers = [psutil.Process(pid) for pid in pids]
-        gc.collect()
-        gc.disable()  # a garbage collection here would count as latency of the server
-        try:
-            before, own, began = _cpu(servers), time.process_time(), time.perf_counter()
-            drive(endpoint, load, requests, clock)
-            spent, own = _cpu(servers) - before, time.process_time() - own
-            seconds = time.perf_counter() - began
-        finally:
-            gc.enable()
-    except psutil.Error as error:
-        raise TryAgain(f"a node ended while it was measured: {error}") from error
+        before, own, began = _cpu(servers), time.process_time(), time.perf_counter()
+        drive(endpoint, load, requests, clock)
+        spent, own = _cpu(servers) - before, time.process_time() - own
+        seconds = time.perf_counter() - began
+    finally:
+        gc.enable()
     return speed_of(clock, load, spent, own / seconds)
 
 

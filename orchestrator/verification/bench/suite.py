@@ -1,7 +1,7 @@
 """Measures several loads, on the running cluster or on a temporary one."""
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 
 import msgspec
 
@@ -13,10 +13,13 @@ from ...hosting.folder.paths import Paths
 from ...hosting.folder.state import load as load_state
 from ...hosting.supervision.supervisor import Supervisor
 from ...hosting.temporary import TemporaryCluster
-from .loads import KEY_PREFIX, Load
+from .cache_workload import cache_bytes
+from .loads import CACHE, KEY_PREFIX, Load
 from .measure import Row, Times, measure_both
 
 SUITE = (
+    Load(clients=1, mix=CACHE),
+    Load(clients=8, mix=CACHE),
     Load(clients=1),
     Load(clients=64),
     Load(clients=4, in_flight=256),
@@ -55,9 +58,20 @@ def site(paths: Paths | None) -> Iterator[Site]:
         finally:
             _clean(found.endpoint)
         return
-    with TemporaryCluster(prefix="raftcache-bench-") as throwaway:
-        throwaway.up()
-        yield _describe_site(throwaway.cluster, own=True)
+    with _temporary_site("") as temporary:
+        yield temporary
+
+
+def small_cache_site(value_bytes: int) -> AbstractContextManager[Site]:
+    """Start a cluster for the cache workload, which would evict the keys of a running one."""
+    return _temporary_site(f"cache: {{max_bytes: {cache_bytes(value_bytes)}B}}\n")
+
+
+@contextmanager
+def _temporary_site(settings: str) -> Iterator[Site]:
+    with TemporaryCluster(prefix="raftcache-bench-", shape=settings) as temporary:
+        temporary.up()
+        yield _describe_site(temporary.cluster, own=True)
 
 
 def run_suite(
