@@ -10,6 +10,7 @@ import pytest
 from orchestrator.cli.registry import ENTRIES
 from orchestrator.verification.checker import history
 from raftcache import client, operations
+from raftcache.client.requests.values import BYTES
 from raftcache.gateway.api import operations as gateway
 from raftcache.operations import OPERATIONS, OperationType, Wire
 from raftcache.protocol.limits import Limits
@@ -173,6 +174,17 @@ def test_every_class_of_requests_has_a_row():
     }
 
     assert classes == {row.request for row in OPERATIONS.values()}
+
+
+@pytest.mark.parametrize("kind", get_args(gateway.AnyOperation))
+def test_every_field_of_an_operation_over_http_reaches_the_protocol(kind):
+    examples = {"key": "k", "value": "v", "if_value": "old", "if_mod_rev": 3, "by": 2, "ttl_ms": 7}
+    fields = {name: examples[name] for name in kind.__struct_fields__}
+
+    sent = kind(**fields).for_client().fields(BYTES)
+
+    assert sent.pop("op") == kind.__struct_config__.tag
+    assert sent == {name: one.encode() if type(one) is str else one for name, one in fields.items()}
 
 
 def test_every_command_has_a_handler():

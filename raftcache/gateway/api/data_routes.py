@@ -13,6 +13,7 @@ from ...client import (
     Item,
     RequestError,
 )
+from ...operations import INT64_MAX
 from ..http import responses
 from ..http.call import Call
 from ..http.json_text import (
@@ -24,7 +25,6 @@ from ..http.responses import (
     error_of,
 )
 from ..http.urls import (
-    REVISION_MAX,
     checked_prefix,
     seconds_of,
 )
@@ -32,7 +32,6 @@ from .key_handlers import TTL, key_of
 from .operations import (
     AnyComparison,
     AnyOperation,
-    GetKey,
     Number,
     Result,
     comparison_for_client,
@@ -58,7 +57,7 @@ class KeysQuery(msgspec.Struct, frozen=True):
             int,
             Meta(
                 ge=1,
-                le=REVISION_MAX,
+                le=INT64_MAX,
                 description="The state at this revision. With `at_rev` of the first page, all"
                 " pages show the same state.",
             ),
@@ -177,7 +176,7 @@ class DataRoutes:
         ops = (await call.document(Batch, REQUEST_BYTES_MAX, example)).ops
         outcomes = await _result(
             self._client.batch([one.for_client() for one in ops], timeout=self._seconds),
-            is_read=all(isinstance(one, GetKey) for one in ops),
+            is_read=not any(one.row.writes for one in ops),
         )
         return responses.document(BatchResults(results_of(ops, outcomes)))
 

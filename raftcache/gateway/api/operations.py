@@ -1,49 +1,47 @@
-"""The operations of batches and transactions in JSON, with the field names of docs/protocol.md."""
+"""The operations of batches and transactions in JSON, with the field names of docs/protocol.md.
+
+Each class declares which fields HTTP offers, and is its schema in the OpenAPI description. The
+conversions for the client library and the results follow from the table of operations.
+"""
 
 from collections.abc import Sequence
-from typing import Annotated, Any, Literal, TypeAlias
+from typing import Annotated, Any, Final, Literal, TypeAlias, get_args
 
 import msgspec
 from msgspec import UNSET, Meta, UnsetType
 
-from ...client import (
-    Compare,
-    Delete,
-    Expire,
-    Get,
-    Incr,
-    Operation,
-    Outcome,
-    Record,
-    RequestError,
-)
-from ...client import Set as ClientSet
-from ...operations import OPERATIONS, TTL_MS_MAX
-from ..http.json_text import (
-    Key,
-    Text,
-    bytes_of,
-    text_of,
-)
-from ..http.urls import REVISION_MAX
+from ...client import Compare, Operation, Outcome, Record, RequestError
+from ...operations import INT64_MAX, INT64_MIN, OPERATIONS, TTL_MS_MAX, OperationType
+from ..http.json_text import Binary, BinaryKey, Key, Text, bytes_of, text_of
 
-Number: TypeAlias = Annotated[int, Meta(ge=-REVISION_MAX - 1, le=REVISION_MAX)]
-Revision: TypeAlias = Annotated[int, Meta(ge=0, le=REVISION_MAX)]
+Number: TypeAlias = Annotated[int, Meta(ge=INT64_MIN, le=INT64_MAX)]
+Revision: TypeAlias = Annotated[int, Meta(ge=0, le=INT64_MAX)]
 TimeToLive: TypeAlias = Annotated[
     int, Meta(ge=1, le=TTL_MS_MAX, description="Time to live in milliseconds.")
 ]
+
+_CLIENT_CLASSES: Final[dict[str, type[Operation]]] = {kind.op: kind for kind in get_args(Operation)}
 
 
 class _Operation(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_field="op"):
     key: Key
 
+    @property
+    def row(self) -> OperationType:
+        """Its row in the table of operations."""
+        return OPERATIONS[str(self.__struct_config__.tag)]
+
+    def for_client(self) -> Operation:
+        """Return it for the client library, which has the same fields, but a TTL in seconds."""
+        fields = {name: _decoded(getattr(self, name)) for name in self.__struct_fields__}
+        if "ttl_ms" in fields:
+            ttl_ms = fields.pop("ttl_ms")
+            fields["ttl"] = None if ttl_ms is None else ttl_ms / 1_000
+        return _CLIENT_CLASSES[self.row.name](**fields)
+
 
 class GetKey(_Operation, frozen=True, tag="get"):
     """Read a key."""
-
-    def for_client(self) -> Operation:
-        """Return the operation for the client library."""
-        return Get(bytes_of(self.key))
 
 
 class SetKey(_Operation, frozen=True, tag="set"):
@@ -55,26 +53,12 @@ class SetKey(_Operation, frozen=True, tag="set"):
     """0: the key must not exist."""
     if_value: Text | None = None
 
-    def for_client(self) -> Operation:
-        """Return the operation for the client library."""
-        return ClientSet(
-            bytes_of(self.key),
-            bytes_of(self.value),
-            self.if_mod_rev,
-            _optional(self.if_value),
-            _seconds(self.ttl_ms),
-        )
-
 
 class DeleteKey(_Operation, frozen=True, tag="delete"):
     """Delete a key, if its present revision and value are the given ones."""
 
     if_mod_rev: Revision | None = None
     if_value: Text | None = None
-
-    def for_client(self) -> Operation:
-        """Return the operation for the client library."""
-        return Delete(bytes_of(self.key), self.if_mod_rev, _optional(self.if_value))
 
 
 class IncrKey(_Operation, frozen=True, tag="incr"):
@@ -83,19 +67,11 @@ class IncrKey(_Operation, frozen=True, tag="incr"):
     by: Number = 1
     ttl_ms: TimeToLive | None = None
 
-    def for_client(self) -> Operation:
-        """Return the operation for the client library."""
-        return Incr(bytes_of(self.key), self.by, _seconds(self.ttl_ms))
-
 
 class ExpireKey(_Operation, frozen=True, tag="expire"):
     """Set the time to live of a key. null: it does not expire."""
 
     ttl_ms: TimeToLive | None
-
-    def for_client(self) -> Operation:
-        """Return the operation for the client library."""
-        return Expire(bytes_of(self.key), _seconds(self.ttl_ms))
 
 
 AnyOperation: TypeAlias = GetKey | SetKey | DeleteKey | IncrKey | ExpireKey
@@ -145,8 +121,7 @@ AnyComparison: TypeAlias = (
 def comparison_for_client(comparison: AnyComparison) -> Compare:
     """Return a comparison for the client library."""
     field: Any = comparison.__struct_config__.tag
-    to = bytes_of(comparison.to) if isinstance(comparison, CompareValue) else comparison.to
-    return Compare(bytes_of(comparison.key), field, comparison.cmp, to)
+    return Compare(bytes_of(comparison.key), field, comparison.cmp, _decoded(comparison.to))
 
 
 class Result(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -182,7 +157,7 @@ def _result(operation: AnyOperation, outcome: Any) -> Result:
         return Result(ok=False, error=outcome.code, message=outcome.message, mod_rev=mod_rev)
     if isinstance(operation, GetKey):
         return _read(outcome)
-    return Result(ok=True, **{OPERATIONS[str(operation.__struct_config__.tag)].result: outcome})
+    return Result(ok=True, **{operation.row.result: outcome})
 
 
 def _read(record: Record[bytes] | None) -> Result:
@@ -199,9 +174,6 @@ def _read(record: Record[bytes] | None) -> Result:
     )
 
 
-def _seconds(ttl_ms: int | None) -> float | None:
-    return None if ttl_ms is None else ttl_ms / 1_000
-
-
-def _optional(text: Text | None) -> bytes | None:
-    return None if text is None else bytes_of(text)
+def _decoded(value: Any) -> Any:
+    """Return a key or value as bytes, and any other field as it is."""
+    return bytes_of(value) if isinstance(value, str | Binary | BinaryKey) else value

@@ -12,8 +12,8 @@ from http import HTTPStatus
 
 import msgspec
 
+from ...operations import INT64_MAX
 from .responses import HttpError
-from .urls import REVISION_MAX
 
 _ELEMENT = re.compile(r'[ \t,]*+(\*|(?:W/)?"[\x21\x23-\x7e\x80-\U0010ffff]*")[ \t]*+(?=,|\Z)')
 _OWN_TAG = re.compile(r'(W/)?"([1-9][0-9]{0,18})(-text)?"', re.ASCII)
@@ -119,7 +119,7 @@ def _parse(name: str, lines: Sequence[str], *, weak: bool) -> EntityTags:
     text: set[int] = set()
     for element in elements:
         own = _OWN_TAG.fullmatch(element)
-        if own and (weak or not own[1]) and int(own[2]) <= REVISION_MAX:
+        if own and (weak or not own[1]) and int(own[2]) <= INT64_MAX:
             (text if own[3] else exact).add(int(own[2]))
     return EntityTags(exact=frozenset(exact), lines=frozenset(text))
 

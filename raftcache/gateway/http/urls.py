@@ -12,9 +12,6 @@ from urllib.parse import unquote_to_bytes
 from ...operations import KEY_BYTES_MAX, TTL_MS_MAX
 from .responses import HttpError
 
-REVISION_MAX: Final = 2**63 - 1
-"""The limit of the protocol."""
-
 _UNITS_MS: Final = {"ms": 1, "s": 1_000, "m": 60_000, "h": 3_600_000}
 _TTL = re.compile(r"([0-9]{1,15})(ms|s|m|h)", re.ASCII)
 _BROKEN_PERCENT = re.compile(r"%(?![0-9A-Fa-f]{2})")
