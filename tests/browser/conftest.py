@@ -29,7 +29,7 @@ ARGUMENTS = [
 
 def _miss(what: str) -> None:
     """Skip the tests, or fail where they must run."""
-    message = f"{what} is not installed: run tests/browser/install.sh"
+    message = f"{what} is not installed: run `sh tests/browser/install.sh`"
     if os.environ.get(HAVE_TO) == "required":
         pytest.fail(message)
     pytest.skip(message)

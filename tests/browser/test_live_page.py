@@ -116,6 +116,43 @@ def test_the_page_needs_only_its_gateway_and_one_lasting_connection(page: LivePa
     assert streams <= 1
 
 
+VOTES_AT = """async ([events, times]) => {
+    const script = document.querySelector("script[type=module]").src;
+    const { Recording } = await import(new URL("recording.js", script));
+    const recording = new Recording();
+    recording.addAll(events);
+    return times.map((t) => recording.at(t).nodes[0].votes.join(" "));
+}"""
+
+
+def test_a_vote_counts_when_it_has_reached_the_candidate(page: LivePage) -> None:
+    """Without recorded messages, it counts when it is granted."""
+
+    def messages(node: str, sent: list, received: list) -> dict:
+        return {"t_ms": 40, "node": node, "kind": "messages", "sent": sent, "received": received}
+
+    def vote(at_ms: int, peer: str, *, granted: bool = True) -> list:
+        return [at_ms * 1_000, peer, "RequestVoteResponse", 2, granted]
+
+    events = [
+        {"t_ms": 10, "node": "n1", "kind": "role", "role": "candidate", "term": 2},
+        *(
+            {"t_ms": 20, "node": node, "kind": "vote_granted", "candidate": "n1"}
+            for node in ("n2", "n3")
+        ),
+    ]
+    exchanged = [
+        messages("n1", [[5_000, "n2", "PreVote", 2, 1, 1]], [vote(30, "n2")]),
+        messages("n2", [vote(21, "n1")], []),
+        messages("n3", [vote(21, "n1")], []),  # lost
+        messages("n4", [vote(21, "n1", granted=False)], []),
+        messages("n1", [], [vote(22, "n4", granted=False)]),
+    ]
+
+    assert page.tab.evaluate(VOTES_AT, [events + exchanged, [29, 30]]) == ["n1", "n1 n2"]
+    assert page.tab.evaluate(VOTES_AT, [events, [19, 20]]) == ["n1", "n1 n2 n3"]
+
+
 def test_slow_motion_shows_the_votes_of_an_election(page: LivePage) -> None:
     page.tab.get_by_role("button", name="Kill the leader").click()
     page.finished("kill")

@@ -65,6 +65,16 @@ export class Messages {
     this.arrivals = waiting.slice(-1000);
   }
 
+  /* Returns the nodes whose positive answers of a type have reached a node between two times; null
+     if the messages of that time were not recorded. */
+  granted(node, type, from, to) {
+    if (!this.all.length || this.all[0].sent_ms > from) return null;
+    return this.all
+      .slice(countUntil(this.all, from, sentAt), countUntil(this.all, to, sentAt))
+      .filter((one) => one.to === node && one.type === type && one.details[0] && (one.received_ms ?? Infinity) <= to)
+      .map((one) => one.from);
+  }
+
   /* Returns the messages to draw at a time, each with the share of its way that it has covered.
 
      A message is drawn for at least `shown_ms`, because on one host it takes a fraction of a

@@ -113,13 +113,16 @@ export class Recording {
     return { ...found, id, process, isSilent, isUp: !isSilent && !["ended", "stopped", "paused"].includes(process) };
   }
 
-  /* Returns who has voted for a candidate so far: itself, and those who told so. */
+  /* Returns the votes that a candidate has so far: its own, and those that have reached it. A
+     recording without messages only tells when they were granted. */
   votesFor(candidate, role, from, to) {
     const isPreVote = role === "pre_candidate";
-    const granted = this.votes
+    const received = this.messages.granted(candidate, isPreVote ? "PreVoteResponse" : "RequestVoteResponse", from, to);
+    const voters = received ?? this.votes
       .slice(countUntil(this.votes, from - 1), countUntil(this.votes, to))
-      .filter((vote) => vote.candidate === candidate && Boolean(vote.pre_vote) === isPreVote);
-    return [...new Set([candidate, ...granted.map((vote) => vote.node)])];
+      .filter((vote) => vote.candidate === candidate && Boolean(vote.pre_vote) === isPreVote)
+      .map((vote) => vote.node);
+    return [...new Set([candidate, ...voters])];
   }
 
   /* Returns the next or previous event of the feed, seen from a time. */
