@@ -181,7 +181,12 @@ function paintFaults(faults, y, height) {
     pen.fillStyle = colour("fault");
     pen.fillRect(left, y + 2, right - left, height - 4);
     const start = Math.max(GUTTER, right) + 6;
-    if (right > GUTTER && next - start > pen.measureText(fault.text).width) {
+    const inside = Math.max(GUTTER, left) + 6;
+    const needed = pen.measureText(fault.text).width;
+    if (right - inside > needed + 6) {
+      pen.fillStyle = colour("back");
+      pen.fillText(fault.text, inside, y + height / 2);
+    } else if (right > GUTTER && next - start > needed) {
       pen.fillStyle = colour("text");
       pen.fillText(fault.text, start, y + height / 2);
     }
@@ -292,7 +297,7 @@ function paintLatency(y, height) {
   const { found } = bins();
   const highest = Math.max(1, ...found.map((bin) => bin.longest));
   const level = (ms) => (Math.log10(1 + ms) / Math.log10(1 + highest)) * (height - 14);
-  pen.fillStyle = colour("read");
+  pen.fillStyle = colour("soft");
   found.forEach((bin, index) => {
     if (bin.count) pen.fillRect(GUTTER + index * BIN, y + height - level(bin.longest), BIN - 1, 3);
   });
