@@ -1,27 +1,20 @@
 """Sends requests to the nodes of a cluster, by their names, with the transport of the client.
 
 :mod:`raftcache.client.requests.routing` chooses the node, and repeats a request where that is safe.
-The threads and the session of ``Client`` are not needed: a command sends one request at a time, and
-uses the fields of the reply as they are.
+The threads and the session of ``Client`` are not needed: a command sends one request at a time.
 """
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from typing import Any
 
 from raftcache.client.client_key import ClientKey
 from raftcache.client.connections.blocking_transport import BlockingTransport
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.codec import Fields
 from raftcache.client.requests.response_times import Options
-from raftcache.client.requests.routing import (
-    Call,
-    ErrorReply,
-    Kind,
-    Outcome,
-    Routing,
-    Send,
-    Step,
-)
+from raftcache.client.requests.routing import Call, ErrorReply, Outcome, Routing, Send, Step
+from raftcache.client.requests.specs import RequestSpec
 from raftcache.errors import BadRequest, Forbidden, RequestError, TooLarge, Unsupported
 from raftcache.operations import TIMEOUT_MS_MAX
 
@@ -81,7 +74,7 @@ class Sender:
         return self._transport.foreign
 
     def send(
-        self, fields: Fields, kind: Kind, seconds: float, on_failure: OnFailure = lambda _: None
+        self, spec: RequestSpec[Any], seconds: float, on_failure: OnFailure = lambda _: None
     ) -> Fields:
         """Send a request until a node completes it, and return the reply.
 
@@ -90,14 +83,14 @@ class Sender:
         """
         call = _Call(
             self._routing,
-            kind,
+            spec.kind,
             now_ms() + seconds * 1_000,
-            any_node=fields["op"] == "watch",
-            hold_ms=fields.get("wait_ms", 0),
+            any_node=spec.op == "watch",
+            hold_ms=spec.fields.get("wait_ms", 0),
             on_failure=on_failure,
         )
         try:
-            reply = self._transport.perform(call, fields["op"], fields)
+            reply = self._transport.perform(call, spec.op, spec.fields)
         except RequestError as error:
             if error.node is None and not call.in_doubt and call.refusal is not None:
                 raise call.refusal from None

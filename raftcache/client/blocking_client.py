@@ -17,7 +17,7 @@ from .discovery import local_arguments
 from .fixture_client import local_client
 from .requests.sessions import TTL_S, Session
 from .requests.specs import RequestSpec
-from .requests.steps import Changed, Steps
+from .requests.steps import Changed, Steps, run_steps
 from .requests.values import AnyCodec, Codec, CodecName, StrCodec, Text, V
 from .resources import Closeable
 from .watch import FROM_NOW, Cursor, Watch
@@ -213,18 +213,7 @@ class Client(Commands[V], ClientBase[V], Closeable):
     def _run(self, steps: Steps[T], timeout: float | None = None) -> T:
         """Perform the steps of a call and return its result."""
         deadline = self._deadline_ms(timeout) / 1_000
-        try:
-            step = next(steps)
-            while True:
-                try:
-                    result = self._perform_step(step, deadline)
-                except BaseException as error:  # noqa: BLE001 - the generator handles it
-                    step = steps.throw(error)
-                else:
-                    step = steps.send(result)
-        except StopIteration as end:
-            done: T = end.value
-            return done
+        return run_steps(steps, lambda step: self._perform_step(step, deadline))
 
     def _sleep(self, seconds: float) -> None:
         time.sleep(seconds)

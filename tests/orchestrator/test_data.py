@@ -91,7 +91,7 @@ def test_write_is_unknown_at_once_if_its_node_dies(stack: ExitStack) -> None:
     nodes = nodes_of(stack, dies, writes)
 
     with pytest.raises(OutcomeUnknown, match="n1 received the write but did not answer"):
-        shot(stack, nodes).write(op="set", key=b"k", value=b"v")
+        shot(stack, nodes).set(b"k", b"v")
 
     assert asked(nodes) == [1, 0], "sent once, and nowhere else"
 
@@ -99,9 +99,7 @@ def test_write_is_unknown_at_once_if_its_node_dies(stack: ExitStack) -> None:
 def test_read_is_retried_at_another_node_if_its_node_dies(stack: ExitStack) -> None:
     nodes = nodes_of(stack, dies, has_a_value)
 
-    reply = shot(stack, nodes).read(op="get", key=b"k")
-
-    assert reply["value"] == b"value"
+    assert shot(stack, nodes).get(b"k") == b"value"
 
 
 def test_write_is_retried_at_another_node_only_after_a_definite_error(stack: ExitStack) -> None:
@@ -110,7 +108,7 @@ def test_write_is_retried_at_another_node_only_after_a_definite_error(stack: Exi
 
     nodes = nodes_of(stack, knows_no_leader, writes)
 
-    assert shot(stack, nodes).write(op="set", key=b"k", value=b"v")["mod_rev"] == 9
+    assert shot(stack, nodes).set(b"k", b"v") == 9
     assert asked(nodes) == [1, 1]
 
 
@@ -121,7 +119,7 @@ def test_a_refused_compare_is_not_tried_again(stack: ExitStack) -> None:
     nodes = nodes_of(stack, conflicts, writes)
 
     with pytest.raises(CheckFailed, match="nothing was done: the key is at revision 7"):
-        shot(stack, nodes).write(op="set", key=b"k", value=b"v", if_mod_rev=1)
+        shot(stack, nodes).set(b"k", b"v", if_mod_rev=1)
 
     assert asked(nodes) == [1, 0]
 
@@ -134,14 +132,14 @@ def test_reply_to_another_request_is_ignored(stack: ExitStack) -> None:
 
     nodes = nodes_of(stack, stutters)
 
-    assert shot(stack, nodes).read(op="get", key=b"k")["value"] == b"value"
+    assert shot(stack, nodes).get(b"k") == b"value"
 
 
 def test_a_node_that_is_silent_costs_a_read_one_attempt(stack: ExitStack) -> None:
     """As one that is paused: its kernel still accepts connections."""
     nodes = nodes_of(stack, lambda _node, _request: None, has_a_value)
 
-    assert shot(stack, nodes).read(op="get", key=b"k")["value"] == b"value"
+    assert shot(stack, nodes).get(b"k") == b"value"
     assert asked(nodes) == [1, 1]
 
 
@@ -152,20 +150,20 @@ def test_silence_until_the_deadline_is_unknown_for_a_write_and_try_again_for_a_r
         return found(b"value") if request["key"] == b"first" else None
 
     silent = shot(stack, nodes_of(stack, falls_silent))
-    silent.read(op="get", key=b"first")  # so that it has its connection before time counts
+    silent.get(b"first")  # so that it has its connection before time counts
     silent.seconds = 0.2
 
     with pytest.raises(OutcomeUnknown):
-        silent.write(op="incr", key=b"k", by=1)
+        silent.incr(b"k")
     with pytest.raises(TryAgain, match=r"no node answered within 0\.2 s"):
-        silent.read(op="get", key=b"k")
+        silent.get(b"k")
 
 
 def test_without_a_quorum_nothing_is_sent(stack: ExitStack) -> None:
     (alone,) = nodes_of(stack, writes)
 
     with pytest.raises(NoQuorum, match="no quorum: 1 of 3 nodes are up, and 2 must agree"):
-        shot(stack, [alone, GONE, GONE]).write(op="set", key=b"k", value=b"v")
+        shot(stack, [alone, GONE, GONE]).set(b"k", b"v")
 
     assert asked([alone]) == [0]
 
@@ -173,9 +171,9 @@ def test_without_a_quorum_nothing_is_sent(stack: ExitStack) -> None:
 def test_the_nodes_of_another_cluster_at_these_ports_are_left_alone(stack: ExitStack) -> None:
     """It has the ports while this one is down: a write to it would be a write to strangers."""
     strangers = nodes_of(stack, writes, writes, cluster_id="f" * 32)
-    for attempt in (OneShotClient.write, OneShotClient.read):
+    for attempt in (OneShotClient.incr, OneShotClient.get):
         with pytest.raises(NoCluster, match="another cluster uses"):
-            attempt(shot(stack, strangers), op="set", key=b"k", value=b"v")
+            attempt(shot(stack, strangers), b"k")
 
     assert asked(strangers) == [0, 0]
 
@@ -184,9 +182,7 @@ def test_node_of_another_cluster_is_skipped(stack: ExitStack) -> None:
     own = nodes_of(stack, writes, writes)
     strangers = nodes_of(stack, writes, cluster_id="f" * 32)
 
-    reply = shot(stack, [*strangers, *own]).write(op="set", key=b"k", value=b"v")
-
-    assert reply["mod_rev"] == 9
+    assert shot(stack, [*strangers, *own]).set(b"k", b"v") == 9
     assert asked([*strangers, *own]) == [0, 1, 0]
 
 
@@ -196,7 +192,7 @@ def test_the_cluster_id_is_checked_once_per_connection(stack: ExitStack) -> None
     [node] = nodes_of(stack, lambda *_: next(answers))
     one = shot(stack, [node])
 
-    assert [one.read(op="get", key=b"k")["value"] for _ in range(2)] == [b"first", b"second"]
+    assert [one.get(b"k") for _ in range(2)] == [b"first", b"second"]
     assert [request["op"] for request in node.requests] == ["status", "get", "get", "status", "get"]
 
 
@@ -206,7 +202,7 @@ def test_an_advertised_address_of_the_leader_is_not_used(stack: ExitStack) -> No
     [given] = nodes_of(stack, lambda *_: next(answers) | leader_at(advertised.endpoint))
     one = shot(stack, [given])
 
-    assert [one.write(op="set", key=b"k", value=b"v")["mod_rev"] for _ in range(2)] == [9, 10]
+    assert [one.set(b"k", b"v") for _ in range(2)] == [9, 10]
     assert not advertised.requests
 
 
@@ -214,7 +210,7 @@ def test_a_follower_gets_the_whole_timeout_for_a_write(stack: ExitStack) -> None
     """With less, the outcome of a write that it forwards to a slow leader would be unknown."""
     nodes = nodes_of(stack, writes, writes)
 
-    shot(stack, [GONE, *nodes]).write(op="set", key=b"k", value=b"v")
+    shot(stack, [GONE, *nodes]).set(b"k", b"v")
 
     assert nodes[0].requests[-1]["timeout_ms"] == 600_000
 
@@ -241,7 +237,7 @@ def test_a_failed_write_is_sent_once_and_reported_with_the_message_of_the_node(
     nodes = nodes_of(stack, lambda *_: refusal(code, applied), writes)
 
     with pytest.raises(expected) as raised:
-        shot(stack, nodes).write(op="set", key=b"k", value=b"v")
+        shot(stack, nodes).set(b"k", b"v")
 
     assert str(raised.value) == message
     assert asked(nodes) == [1, 0]
@@ -251,9 +247,9 @@ def test_a_local_read_needs_no_quorum(stack: ExitStack) -> None:
     [node] = nodes_of(stack, has_a_value)
     one = shot(stack, [GONE, GONE, node])
 
-    assert one.read(op="get", key=b"k", read="local")["value"] == b"value"
+    assert one.get(b"k", local=True) == b"value"
     with pytest.raises(NoQuorum):
-        one.read(op="get", key=b"k", read="linearizable")
+        one.get(b"k")
 
 
 def test_keys_are_deleted_although_the_leader_changes_meanwhile(stack: ExitStack) -> None:
@@ -284,8 +280,8 @@ class Shelf:
         left = [key for key in keys if key > request.get("after", b"")]
         found = left[: min(3, request["limit"])]
         self.pages.append((request["limit"], request.get("at_rev")))
-        items = [{"key": key} for key in found]
-        return {"items": items, "more": len(found) < len(left), "at_rev": 42}
+        items = [{"key": key, "mod_rev": 1, "create_rev": 1, "key_version": 1} for key in found]
+        return {"items": items, "count": len(items), "more": len(found) < len(left), "at_rev": 42}
 
 
 @pytest.mark.parametrize("limit", [None, 0, 1, 3, 4, 6, 10, 11])
@@ -295,7 +291,7 @@ def test_pages_are_joined_up_to_the_limit_at_one_revision(
     shelf = Shelf()
     one = shot(stack, nodes_of(stack, shelf))
 
-    found = [item["key"] for item in one.items(b"a", limit=limit)]
+    found = [item.key for page in one.pages(b"a", limit=limit) for item in page]
 
     assert found == [b"a%d" % number for number in range(10)][:limit]
     assert [at_rev for _, at_rev in shelf.pages] == [None, 42, 42, 42][: len(shelf.pages)]
@@ -313,7 +309,7 @@ def test_pages_go_on_at_a_later_revision_if_the_first_one_is_no_longer_kept(
     told: list[str] = []
     one = shot(stack, nodes_of(stack, busy))
 
-    assert len([*one.items(b"a", notify=told.append)]) == 10
+    assert sum(map(len, one.pages(b"a", notify=told.append))) == 10
     assert told == ["many changes were made meanwhile: later keys are of a later revision"]
 
 
@@ -321,13 +317,13 @@ def test_the_leader_is_asked_first_and_learners_make_no_quorum(stack: ExitStack)
     nodes = nodes_of(stack, has_a_value, has_a_value, has_a_value)
     one = shot(stack, nodes, leader="n2")
 
-    one.read(op="get", key=b"k")
+    one.get(b"k")
 
     assert asked(nodes) == [0, 1, 0]
     alone = shot(stack, [GONE, GONE, nodes[0], nodes[1]])
     alone._state.nodes[3].voter = False
     with pytest.raises(NoQuorum, match="1 of 3 nodes are up"):
-        alone.read(op="get", key=b"k")
+        alone.get(b"k")
 
 
 def test_the_answer_to_a_request_that_was_given_up_is_not_that_of_the_next(
@@ -340,13 +336,13 @@ def test_the_answer_to_a_request_that_was_given_up_is_not_that_of_the_next(
         return found(request["key"])
 
     one = shot(stack, nodes_of(stack, late))
-    assert one.read(op="get", key=b"first")["value"] == b"first"
+    assert one.get(b"first") == b"first"
     one.seconds = 0.1
     with pytest.raises(TryAgain):
-        one.read(op="get", key=b"slow")
+        one.get(b"slow")
     one.seconds = FOREVER_SECONDS
 
-    assert one.read(op="get", key=b"second")["value"] == b"second"
+    assert one.get(b"second") == b"second"
 
 
 def test_many_keys_are_deleted_page_by_page(

@@ -14,6 +14,8 @@ from orchestrator.cli.console import Console
 from orchestrator.errors import CheckFailed, NoCluster, TryAgain, UsageError
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import ClusterState, new_state
+from raftcache.client.requests.values import BYTES
+from raftcache.client.watch import Cursor
 
 from ..client.fake_node import FakeNode, Fields, Request, Script, refusal
 from .test_data import CLUSTER_ID, FOREVER_SECONDS, GONE, nodes_of
@@ -58,13 +60,9 @@ def watching(
     shot = OneShotClient(state, seconds=seconds)
     stack.callback(shot.close)
     notes: list[str] = []
+    cursor = Cursor(BYTES, b"k", None, from_rev=from_rev, prev=False)
     made = WatchStream(
-        shot,
-        lambda: state,
-        {"key": b"k"},
-        from_rev=from_rev,
-        note=notes.append,
-        explain=lambda: "none answers",
+        shot, lambda: state, cursor, note=notes.append, explain=lambda: "none answers"
     )
     return made, notes
 

@@ -1,27 +1,23 @@
 """Watches keys for the command line, across failures of nodes.
 
-A watch is a long poll at one node, which answers from its applied entries. Each reply has the next
-revision, so the watch can continue at any other node without missing or repeating a change. If
-changes are no longer available, an error is raised.
+The cursor of the client library builds the polls, and continues at any node without missing or
+repeating a change. This module tells the user about failures.
 """
 
 import math
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any
 
-from raftcache.client.requests.codec import events_of
-from raftcache.client.requests.routing import Kind
+from raftcache.client.requests.specs import RequestSpec
+from raftcache.client.watch import HOLD_MS, Cursor
 from raftcache.errors import Compacted, RequestError
 
 from ...errors import CheckFailed, OrchestratorError, UsageError
 from ..cluster import ClusterInfo
-from ..observe.probe import Reply
 from ..sender import INVALID_REQUEST, RETRY_SECONDS, reason_of
 from .client import TIMEOUT_SECONDS, OneShotClient
-
-WAIT_MS = 2_000
-"""Duration of a long poll."""
 
 
 class WatchStream:
@@ -30,8 +26,7 @@ class WatchStream:
     Args:
         shot: sends the requests; the caller closes it.
         load: returns the present state of the cluster, because its nodes may change.
-        fields: the key or prefix, as fields of the request.
-        from_rev: the first revision; None for the next change.
+        cursor: the watched keys, and the first revision.
         note: gets messages for the user.
         explain: returns why no node answers.
     """
@@ -40,18 +35,14 @@ class WatchStream:
         self,
         shot: OneShotClient,
         load: Callable[[], ClusterInfo],
-        fields: dict[str, Any],
+        cursor: Cursor[bytes],
         *,
-        from_rev: int | None,
         note: Callable[[str], None],
         explain: Callable[[], str],
     ) -> None:
         self._shot = shot
         self._load = load
-        self._fields: dict[str, Any] = {"op": "watch", **fields, "wait_ms": WAIT_MS}
-        """The next poll."""
-        if from_rev is not None:
-            self._fields["from_rev"] = from_rev
+        self._cursor = cursor
         self._note = note
         self._explain = explain
         self._node = ""
@@ -62,11 +53,14 @@ class WatchStream:
         """Determine and return the first revision.
 
         Raises:
-            OrchestratorError: as for :meth:`OneShotClient.read`.
+            OrchestratorError: as for :meth:`OneShotClient.send`.
         """
-        if "from_rev" not in self._fields:
-            self._on_reply(self._shot.read(**self._fields | {"wait_ms": 0}))
-        return int(self._fields["from_rev"])
+        if self._cursor.next_rev is None:
+            poll = self._cursor.request(0)
+            poll.read(self._shot.send(poll))
+            self._on_reply()
+        assert self._cursor.next_rev is not None, "each reply has the next revision"
+        return self._cursor.next_rev
 
     def events(self) -> Iterator[dict[str, Any]]:
         """Yield every change from the first revision on, without an end.
@@ -77,31 +71,32 @@ class WatchStream:
         """
         self.begin()
         while True:
+            poll = self._cursor.request(HOLD_MS)
             try:
-                reply = self._shot.sender.send(self._fields, Kind.READ, math.inf, self._on_failure)
+                reply = self._shot.sender.send(poll, math.inf, partial(self._on_failure, poll))
             except Compacted as error:
-                raise _compacted(error.extra["oldest"], self._fields["from_rev"]) from error
+                raise _compacted(error.extra["oldest"], poll.fields["from_rev"]) from error
             except INVALID_REQUEST as error:
                 raise UsageError(reason_of(error)) from error
             except RequestError as error:
-                self._on_failure(error)
+                self._on_failure(poll, error)
                 time.sleep(RETRY_SECONDS)
             else:
-                self._on_reply(reply)
-                yield from events_of(reply)
+                self._on_reply()
+                yield from poll.read(reply)
 
-    def _on_reply(self, reply: Reply) -> None:
+    def _on_reply(self) -> None:
         node = self._shot.sender.node
         if self._node not in {"", node}:
             self._note(f"{self._node} does not answer any more: continues at {node}")
         if self._report_silence_at == math.inf:
             self._note(f"{node} answers again: the watch continues")
         self._node, self._report_silence_at = node, None
-        self._fields["from_rev"] = reply["next_rev"]
 
-    def _on_failure(self, error: RequestError | None) -> None:
+    def _on_failure(self, poll: RequestSpec[Any], error: RequestError | None) -> None:
         if error is not None and "next_rev" in error.extra:  # from a node that stops
-            self._fields["from_rev"] = error.extra["next_rev"]
+            self._cursor.next_rev = error.extra["next_rev"]
+            poll.fields["from_rev"] = self._cursor.next_rev  # the sender repeats this poll
         self._shot.set_state(self._load())
         if self._report_silence_at is None:
             self._report_silence_at = time.monotonic() + TIMEOUT_SECONDS

@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 
 from raftcache.client.requests.routing import Kind
+from raftcache.client.requests.specs import RequestSpec, ask
 from raftcache.errors import RequestError
 
 from ...errors import NoQuorum, TryAgain, UsageError
@@ -76,7 +77,7 @@ def read_members(cluster: ClusterAccess, state: ClusterInfo) -> Members:
     with closing(cluster.admin_sender(state)) as sender:
         while (left := deadline - time.monotonic()) > 0:
             with suppress(RequestError):
-                reply = sender.send({"op": "members"}, Kind.READ, left)
+                reply = sender.send(ask("members"), left)
                 state.saw_leader(leader_name(reply), reply["term"])
                 if leader_name(reply) == reply["node"]:
                     return msgspec.convert(reply, Members)
@@ -99,7 +100,7 @@ def change_members(cluster: ClusterAccess, state: ClusterInfo, fields: dict[str,
     with closing(cluster.admin_sender(state)) as sender:
         while (left := deadline - time.monotonic()) > 0:
             try:
-                reply = sender.send(fields, Kind.MUTATION, left)
+                reply = sender.send(RequestSpec(fields["op"], fields, Kind.MUTATION, dict), left)
             except INVALID_REQUEST as error:
                 raise UsageError(f"the cluster refused: {reason_of(error)}") from error
             except RequestError as error:

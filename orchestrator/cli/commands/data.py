@@ -8,6 +8,13 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import Any
 
+import msgspec
+
+from raftcache.client import Incr, Record
+from raftcache.client.requests.records import TTL_S_MAX
+from raftcache.client.requests.steps import REQUESTS
+from raftcache.client.watch import Cursor
+
 from ...admin.cluster import ClusterInfo
 from ...admin.data.client import TIMEOUT_SECONDS, OneShotClient
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, OrchestratorError, UsageError
@@ -62,12 +69,16 @@ def _client(call: Call) -> "closing[OneShotClient]":
     return closing(call.cluster.client(call.options.timeout))
 
 
-def _write(call: Call, op: str, **fields: Any) -> dict[str, Any]:
-    """Send a write for the given key, without the fields that are None."""
-    key = _non_empty(call.options.key)
-    given = {name: value for name, value in fields.items() if value is not None}
-    with _client(call) as client:
-        return client.write(op=op, key=key, **given)
+def _ttl_seconds(call: Call) -> float | None:
+    """Return the time to live that was given, in the unit of the client."""
+    ttl_ms: int | None = call.options.ttl
+    if ttl_ms is not None and ttl_ms > TTL_S_MAX * 1_000:
+        raise UsageError("a key lives for 100 years at most")
+    return None if ttl_ms is None else ttl_ms / 1_000
+
+
+def _remaining_ms(record: Record[bytes] | None) -> int | None:
+    return None if record is None or record.ttl is None else round(record.ttl * 1_000)
 
 
 def _non_empty(key: str) -> bytes:
@@ -101,17 +112,17 @@ def run_get(call: Call) -> int:
     """
     key = _non_empty(call.options.key)
     with _client(call) as client:
-        reply = client.read(
-            op="get", key=key, read="local" if call.options.local else "linearizable"
-        )
-    if not reply["found"]:
+        record = client.get_record(key, local=call.options.local)
+    if record is None:
         call.console.document(found=False, value=None)
         return EXIT_CHECK_FAILED
-    value: bytes = reply["value"]
+    value = record.value
     if call.console.as_json:
-        revisions = {name: reply[name] for name in ("mod_rev", "create_rev", "key_version")}
+        revisions = {
+            name: getattr(record, name) for name in ("mod_rev", "create_rev", "key_version")
+        }
         shown = as_json_value(value)
-        call.console.document(found=True, value=shown, **revisions, ttl_ms=reply["ttl_ms"])
+        call.console.document(found=True, value=shown, **revisions, ttl_ms=_remaining_ms(record))
     elif sys.stdout.isatty() and not call.options.raw:
         call.console.show(printable(value))
     else:
@@ -152,10 +163,11 @@ def run_set(call: Call) -> int:
     """
     options = call.options
     value = _stdin() if options.value == "-" else os.fsencode(options.value)
-    reply = _write(call, "set", value=value, if_mod_rev=options.if_rev, ttl_ms=options.ttl)
-    what = "created" if reply["created"] else "changed"
-    call.console.say(f"{what} at revision {reply['mod_rev']}")
-    call.console.document(created=reply["created"], mod_rev=reply["mod_rev"])
+    key, ttl = _non_empty(options.key), _ttl_seconds(call)
+    with _client(call) as client:
+        written = client.write(key, value, if_mod_rev=options.if_rev, ttl=ttl)
+    call.console.say(f"{'created' if written.created else 'changed'} at revision {written.mod_rev}")
+    call.console.document(created=written.created, mod_rev=written.mod_rev)
     return EXIT_OK
 
 
@@ -189,7 +201,9 @@ def run_delete(call: Call) -> int:
         raise UsageError("a KEY, or a --prefix: one of the two")
     if options.prefix is not None:
         return _delete_prefix(call)
-    deleted = int(_write(call, "delete", if_mod_rev=options.if_rev)["deleted"])
+    key = _non_empty(options.key)
+    with _client(call) as client:
+        deleted = int(client.delete(key, if_mod_rev=options.if_rev))
     if deleted:
         call.console.say("deleted")
     else:
@@ -228,10 +242,10 @@ def run_ttl(call: Call) -> int:
         bin/cluster ttl token
     """
     with _client(call) as client:
-        reply = client.read(op="get", key=_non_empty(call.options.key))
-    ttl_ms = reply["ttl_ms"]
-    call.console.document(found=reply["found"], ttl_ms=ttl_ms)
-    if not reply["found"]:
+        record = client.get_record(_non_empty(call.options.key))
+    ttl_ms = _remaining_ms(record)
+    call.console.document(found=record is not None, ttl_ms=ttl_ms)
+    if record is None:
         call.console.note("there is no such key")
         return EXIT_CHECK_FAILED
     call.console.say("never" if ttl_ms is None else f"{ttl_ms / 1_000:g}")
@@ -254,8 +268,7 @@ def run_expire(call: Call) -> int:
     """
     ttl_ms = call.options.ttl
     with _client(call) as client:
-        reply = client.write(op="expire", key=_non_empty(call.options.key), ttl_ms=ttl_ms)
-    found = bool(reply["found"])
+        found = client.expire(_non_empty(call.options.key), _ttl_seconds(call))
     call.console.document(found=found, ttl_ms=ttl_ms if found else None)
     if not found:
         call.console.note("there is no such key")
@@ -287,7 +300,9 @@ def run_incr(call: Call) -> int:
         bin/cluster incr stock -3
         bin/cluster incr visits --ttl 1h   # counts for an hour from the first one
     """
-    reply = _write(call, "incr", by=call.options.by, ttl_ms=call.options.ttl)
+    operation = Incr(_non_empty(call.options.key), call.options.by, _ttl_seconds(call))
+    with _client(call) as client:
+        reply = client.send(REQUESTS.write(operation, dict))  # `incr` does not return the revision
     call.console.say(str(reply["value"]))
     call.console.document(value=reply["value"], mod_rev=reply["mod_rev"])
     return EXIT_OK
@@ -326,15 +341,15 @@ def run_keys(call: Call) -> int:
             console.document(count=count)
             return EXIT_OK
         keys_only = not options.values
-        for item in client.items(
-            prefix, limit=options.limit, keys_only=keys_only, notify=console.note
-        ):
+        pages = client.pages(prefix, limit=options.limit, keys_only=keys_only, notify=console.note)
+        for item in itertools.chain.from_iterable(pages):
             if console.as_json:
-                found.append(_for_json(item) if options.values else as_json_value(item["key"]))
+                fields = msgspec.structs.asdict(item)
+                found.append(_for_json(fields) if options.values else as_json_value(item.key))
             elif options.values:
-                console.show(f"{one_line(item['key'])}  {one_line(item['value'])}")
+                console.show(f"{one_line(item.key)}  {one_line(item.value)}")
             else:
-                console.show(one_line(item["key"]))
+                console.show(one_line(item.key))
     console.document(keys=found, count=len(found))
     return EXIT_OK
 
@@ -377,24 +392,21 @@ def run_watch(call: Call) -> int:
     options, console = call.options, call.console
     if options.key is not None and options.prefix is not None:
         raise UsageError("a KEY, or a --prefix: one of the two")
+    key = None if options.key is None else _non_empty(options.key)
     prefix = os.fsencode(options.prefix or "")
-    wanted = {"prefix": prefix} if options.key is None else {"key": _non_empty(options.key)}
+    cursor = Cursor(
+        REQUESTS.codec, key, None if key else prefix, from_rev=options.from_rev, prev=options.prev
+    )
     printer = ChangePrinter(console, prev=options.prev)
 
     def load() -> ClusterInfo:
         return call.cluster.load_running()  # the folder may have been renamed
 
     with closing(call.cluster.client(TIMEOUT_SECONDS)) as client:
-        watching = WatchStream(
-            client,
-            load,
-            {**wanted, "prev": options.prev},
-            from_rev=options.from_rev,
-            note=console.note,
-            explain=call.cluster.explain_silence,
-        )
+        explain = call.cluster.explain_silence
+        watching = WatchStream(client, load, cursor, note=console.note, explain=explain)
         began = watching.begin()
-        about = one_line(wanted.get("key", prefix + b"*"))
+        about = one_line(key or prefix + b"*")
         console.note(f"watching {about} from revision {began}; Ctrl-C ends")
         for event in itertools.islice(watching.events(), options.count):
             printer.print_change(event)

@@ -9,8 +9,10 @@ import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
+from raftcache.client import Get, RequestError
+from raftcache.client.watch import FROM_NOW
 from raftcache.errors import RaftCacheError
 from raftcache.raft.configuration import Configuration
 from raftcache.raft.types import EntryKind
@@ -101,18 +103,18 @@ def data_in_memory(state: ClusterState, notes: ProgressNotes) -> ClusterData:
     """Read every key of a running cluster with its revisions, except keys bound to a session.
 
     Raises:
-        OrchestratorError: as for :meth:`OneShotClient.read`.
+        OrchestratorError: as for :meth:`OneShotClient.send`.
     """
     limits = StoreLimits()
     keyspace = empty_keyspace(limits)
     keyspace.raise_version(COMMAND_VERSION)
     with closing(OneShotClient(state)) as client:
-        for keys in client.key_pages(b""):
-            if records := dict(_records(client, keys)):
+        for page in client.pages(b"", keys_only=True, snapshot=False):
+            if records := dict(_records(client, [item.key for item in page])):
                 keyspace.load([*records], [*records.values()], timed=True)
             notes.say(f"reading the keys: {len(keyspace):,} so far")
-        reply = client.read(op="get", key=b"\0")
-        skip_revisions(keyspace, int(reply["store_rev"]))
+        reply = client.send(FROM_NOW)
+        skip_revisions(keyspace, FROM_NOW.read(reply))
     machine = StateMachine.resume(limits, keyspace, 1, [keyspace.digest()])
     return ClusterData(reply["node"], machine, Configuration(voters=()), 1)
 
@@ -203,12 +205,11 @@ def _replay(found: Recovered, notes: ProgressNotes) -> StateMachine:
 
 def _records(client: OneShotClient, keys: list[bytes]) -> Iterator[tuple[bytes, Record]]:
     """Yield the keys that still exist with their records, for a cluster whose time is 0."""
-    reply = client.read(op="batch", ops=[{"op": "get", "key": key} for key in keys])
-    for key, result in zip(keys, reply["results"], strict=True):
+    for key, outcome in zip(keys, client.batch(map(Get, keys)), strict=True):
         # An operation fails in the batch if its value does not fit in the reply.
-        found = result if result["ok"] else client.read(op="get", key=key)
-        if not found.get("mod_rev") or found.get("session"):
+        found: Any = client.get_record(key) if isinstance(outcome, RequestError) else outcome
+        if found is None or found.session:
             continue
-        revisions = found["mod_rev"], found["create_rev"], found["key_version"]
-        deadline_ms = 0 if found.get("ttl_ms") is None else max(1, found["ttl_ms"])
-        yield key, make_record(found["value"], revisions, deadline_ms)
+        revisions = found.mod_rev, found.create_rev, found.key_version
+        deadline_ms = 0 if found.ttl is None else max(1, round(found.ttl * 1_000))
+        yield key, make_record(found.value, revisions, deadline_ms)

@@ -5,7 +5,7 @@ once, without threads or an event loop.
 """
 
 import math
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from typing import Any, Final, TypeAlias, TypeVar
 
 import msgspec
@@ -56,6 +56,22 @@ class Changed(msgspec.Struct, frozen=True):
 Step: TypeAlias = RequestSpec[Any] | Within | NeedSession | Pause | Changed
 """A request without a timeout of its own must end by the deadline of the whole call."""
 Steps: TypeAlias = Generator[Step, Any, T]
+
+
+def run_steps(steps: Steps[T], perform: Callable[[Any], object]) -> T:
+    """Perform each step with a blocking function, and return the result of the call."""
+    try:
+        step = next(steps)
+        while True:
+            try:
+                result = perform(step)
+            except BaseException as error:  # noqa: BLE001 - the generator handles it
+                step = steps.throw(error)
+            else:
+                step = steps.send(result)
+    except StopIteration as end:
+        done: T = end.value
+        return done
 
 
 def first_change(step: Changed) -> Steps[str | None]:
