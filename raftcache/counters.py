@@ -17,6 +17,9 @@ class Counters(msgspec.Struct):
     rejected_keys: Annotated[
         int, "Connections closed because their credential was unknown or revoked."
     ] = 0
+    lease_reads: Annotated[
+        int, "Reads of clients that the leader answered under its read lease, without a round."
+    ] = 0
 
 
 def counter_descriptions() -> dict[str, str]:

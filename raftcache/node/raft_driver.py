@@ -67,9 +67,9 @@ class RaftDriver:
             return True
         return any(messages for _, _, messages in behind_disk) or waits_for_own_disk(state)
 
-    def run(self) -> None:
+    def run(self, now_us: int) -> None:
         """Carry out a ``Ready`` up to the messages; :meth:`apply` does the rest."""
-        self._ready = ready = self._raft.ready()
+        self._ready = ready = self._raft.ready(now_us)
         # (1) Persist. The write starts after the messages of this turn were sent (``Disk.begin``):
         # a leader sends in parallel with its own write (§10.2.1). A batch survives as a whole or
         # not at all.
@@ -111,6 +111,8 @@ class RaftDriver:
             self._apply_entries(ready.committed)
         for index, groups in ready.reads_released:
             self._router.on_reads_released(index, groups)
+        for group in ready.reads_leased:
+            self._node.counters.lease_reads += len(group.requests)
         self._router.answer_reads()
         if ready.reads_refused:
             self._router.on_reads_refused(ready.reads_refused)

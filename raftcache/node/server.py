@@ -20,7 +20,7 @@ from ..protocol.peer import ForwardedRequest, PeerFrame, decode_peer_frame
 from ..protocol.replies import ReplyHeader
 from ..protocol.requests import request_frame, split_envelope
 from ..protocol.senders import AuthenticatedClient
-from ..raft import membership, transfer
+from ..raft import lease, membership, transfer
 from ..raft.configuration import server_id_of
 from ..raft.core import Raft
 from ..raft.messages import AppendEntriesResponse, Message
@@ -35,6 +35,7 @@ from .deduplication.forwarded import PROCESS_BITS, DuplicateFilter
 from .interfaces import ADMIN_SOCKET, Effects, NodeInfo, Storage
 from .leadership.disk_health import DiskWatch
 from .leadership.leader_changes import LeadershipObserver
+from .leadership.read_lease import LeasePolicy, LeaseSetup
 from .leadership.readiness import ReadinessTracker
 from .leadership.transfer import Transfers
 from .live_events import LiveEvents, LiveTopic
@@ -94,6 +95,7 @@ class Server(NodeContext):
         storage: takes batches; :meth:`on_persisted` says when one is durable.
         random: draws election timeouts.
         publish: takes events.
+        leases: when read leases are used, and their clock.
         setup: what only a process has.
     """
 
@@ -110,6 +112,7 @@ class Server(NodeContext):
         storage: Storage,
         random: Random,
         publish: EventSink,
+        leases: LeaseSetup,
         setup: ServerSetup = ServerSetup(),  # noqa: B008 - a frozen value
     ) -> None:
         server_id = server_id_of(info.node_id, info.incarnation)
@@ -147,8 +150,11 @@ class Server(NodeContext):
         self._duplicates = DuplicateFilter()
         self._forwarded: deque[tuple[ServerId, ForwardedRequest]] = deque()
         self._first_term = raft.current_term
-        self.due_ms: int | None = None
+        self._campaign_ms: int | None = None
         """When :meth:`on_time` has work; None: never."""
+        self._now_us = leases.now_us
+        self._leases = LeasePolicy(self, leases)
+        raft.honour_earlier_promise()
         self._create_parts(recovered, setup)
 
     def _create_parts(self, recovered: RecoveredState, setup: ServerSetup) -> None:
@@ -185,6 +191,7 @@ class Server(NodeContext):
             disk=self.disk,
             leadership=self._leadership,
             readiness=self.readiness,
+            leases=self._leases,
             snapshots=self.snapshots,
             data_alarms=[*self.maintenance.state_checker.alarms, *self._quota.alarms()],
         )
@@ -236,6 +243,7 @@ class Server(NodeContext):
             if refusal == "stranger" and self.peers.is_former(frame.source):
                 self._queue_forwarded(frame)  # Requests that a former member has forwarded.
             return
+        self._leases.on_clock(frame.source, frame.clock_id)
         for message in frame.messages:
             self._take_message(frame.source, message)
         if frame.forwarded:
@@ -297,7 +305,8 @@ class Server(NodeContext):
         self.router.start_turn()
         if not self.is_header_current:
             self.refresh_header()
-        self._driver.run()
+        # Not `now_ms`: the process may have been paused after that, before it read its input.
+        self._driver.run(self._now_us())
         if not self._driver.must_send_first:
             return None
         wanted, crowded = self._driver.wants_disk, self.router.is_crowded
@@ -336,14 +345,23 @@ class Server(NodeContext):
         If it was the leader, this node starts an election after a random delay. Waiting for the
         next tick would not separate the nodes, because their ticks may coincide.
         """
-        if self.raft.peer_disconnected(peer) and self.due_ms is None:
-            self.due_ms = self.now_ms + self._random.randint(0, self.tick_ms)
+        if self.raft.peer_disconnected(peer) and self._campaign_ms is None:
+            self._campaign_ms = self.now_ms + self._random.randint(0, self.tick_ms)
 
     def on_time(self) -> None:
         """Start an election if that is due. Raft checks whether the leader is still gone."""
-        if self.due_ms is not None and self.now_ms >= self.due_ms:
-            self.due_ms = None
+        if self._campaign_ms is not None and self.now_ms >= self._campaign_ms:
+            self._campaign_ms = None
             self.raft.campaign_early()
+
+    @property
+    def due_ms(self) -> int | None:
+        """When a turn is needed for an early election or a vote that waits; None: never."""
+        delay_us = lease.vote_delay_us(self.raft.state)
+        if not delay_us:
+            return self._campaign_ms
+        vote_ms = self.now_ms + 1 + delay_us // 1_000
+        return min(vote_ms, self._campaign_ms or vote_ms)
 
     @property
     def key_count(self) -> int:

@@ -78,7 +78,8 @@ class PeerFrame(msgspec.Struct, frozen=True, array_like=True, gc=False):
     ``source`` and ``target`` are server ids such as ``n1#1``: node and incarnation. ``version`` is
     the newest command version that the sender can read. ``time_ms`` is the cluster time, sent only
     by a leader (others: 0). ``reply_to`` is the sender's peer endpoint, which a lagging receiver
-    may not have in its log yet.
+    may not have in its log yet. ``clock_id`` identifies the clock by which the sender honours read
+    leases; 0: it does not know them.
     """
 
     cluster_id: str
@@ -94,6 +95,7 @@ class PeerFrame(msgspec.Struct, frozen=True, array_like=True, gc=False):
     digests: list[StateDigest] = []
     reply_to: str = ""
     keys_read: list[KeysRead] = []
+    clock_id: int = 0
 
 
 _encoder = msgspec.msgpack.Encoder()

@@ -12,7 +12,7 @@ counting itself, and then transfers the leadership.
 
 import msgspec
 
-from . import replication, roles, transfer
+from . import lease, replication, roles, transfer
 from .configuration import Configuration, encode_configuration, incarnation_of
 from .state import CatchUp, Progress, ProgressState, RaftState
 from .types import EntryKind, Index, Role, ServerId
@@ -148,6 +148,7 @@ def _append(state: RaftState, configuration: Configuration) -> Index:
     data = encode_configuration(configuration)
     index = replication.propose(state, EntryKind.CONFIGURATION, data)
     state.configurations.append((index, configuration))
+    lease.end(state)  # Those who have promised need not be a majority of the new voters.
     present = state.progress
     # A new server gets this entry first, and its response tells where its log ends.
     state.progress = {

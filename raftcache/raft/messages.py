@@ -71,6 +71,7 @@ class AppendEntries(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=
     """A leader replicates entries, or sends a heartbeat (§5.2, §5.3).
 
     ``read_round`` is the newest round of leadership confirmation (thesis §6.4); 0: there was none.
+    ``wants_lease``: whoever answers promises to honour a read lease (thesis §6.4.1).
     """
 
     source: ServerId
@@ -81,6 +82,7 @@ class AppendEntries(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=
     entries: tuple[Entry, ...]
     leader_commit: Index
     read_round: int = 0
+    wants_lease: bool = False
 
 
 class AppendEntriesResponse(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=6):

@@ -3,7 +3,8 @@
 A read may be answered from the state machine once (1) the leader has committed an entry of its
 own term, (2) a majority has confirmed *after the read arrived* that it still leads, and (3)
 everything that was committed when the round began is applied. All reads that wait share one round;
-the next round starts when it is decided.
+the next round starts when it is decided. During a read lease (``lease``), an earlier round takes
+the place of (2).
 
 The leader asks only a majority: the servers that answered first when all were asked, which happens
 once per heartbeat interval. If they have not confirmed a round by the next tick, it asks all.
@@ -18,7 +19,7 @@ former process is ignored. All requests end with the term.
 from collections.abc import Sequence
 from typing import Any
 
-from . import fast_quorum, replication
+from . import fast_quorum, lease, replication
 from .configuration import has_quorum
 from .messages import ReadIndex, ReadIndexResponse
 from .state import RaftState
@@ -114,11 +115,32 @@ def rule_release_reads(state: RaftState) -> None:
         lambda voter: voter == state.server_id or state.progress[voter].read_round >= number,
     ):
         state.read_under_way = None
+        lease.on_round_confirmed(state)
         if state.read_asks_all:
             state.read_quorum = _first_majority(state, number)
         if contexts:
             state.reads_released.append((read_index, contexts))
-        _answer_followers(state, read_index)
+        _answer_followers(state, state.follower_reads_under_way, read_index)
+
+
+def rule_use_lease(state: RaftState) -> None:
+    """Release the reads that wait if this server has a read lease, and renew it in advance.
+
+    Only reads renew it, so an idle cluster sends nothing for it.
+    """
+    if not (state.read_waiting or state.follower_reads) or not (left_us := lease.left_us(state)):
+        return
+    if state.read_waiting:
+        state.reads_released.append((state.commit_index, state.read_waiting))
+        state.reads_leased, state.read_waiting = state.read_waiting, []
+    if state.follower_reads:
+        readers = sorted(state.follower_reads.keys() & state.progress.keys())
+        fast_quorum.release_committed(state, readers)
+        for peer in readers:  # They need the commit index to apply the entries.
+            replication.emit_append_entries(state, peer, state.progress[peer], ())
+        _answer_followers(state, state.follower_reads, state.commit_index)
+    if left_us < lease.RENEW_US and state.read_under_way is None:
+        _start_round(state)
 
 
 def rule_start_round(state: RaftState) -> None:
@@ -134,7 +156,12 @@ def rule_start_round(state: RaftState) -> None:
         or state.commit_index < state.term_start_index
     ):
         return
+    _start_round(state)
+
+
+def _start_round(state: RaftState) -> None:
     state.read_round += 1
+    lease.on_round_started(state)
     state.read_under_way = (state.read_round, state.commit_index, state.read_waiting)
     state.read_waiting = []
     state.follower_reads_under_way, state.follower_reads = state.follower_reads, {}
@@ -182,8 +209,8 @@ def _are_majority(state: RaftState, others: Sequence[ServerId]) -> bool:
     )
 
 
-def _answer_followers(state: RaftState, read_index: Index) -> None:
-    """Send the confirmed read index to the followers that asked before the round began."""
-    for peer, number in sorted(state.follower_reads_under_way.items()):
+def _answer_followers(state: RaftState, requests: dict[ServerId, int], read_index: Index) -> None:
+    """Send a confirmed read index to the followers that wait for it, and forget their requests."""
+    for peer, number in sorted(requests.items()):
         state.messages.append(ReadIndexResponse(*state.header(peer), number, read_index))
-    state.follower_reads_under_way = {}
+    requests.clear()

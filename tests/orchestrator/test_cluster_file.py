@@ -120,7 +120,7 @@ REFUSALS = [
         "raft:\n  hartbeat: 5ms",
         (
             "2:3: unknown setting `raft.hartbeat`; did you mean `heartbeat`? "
-            "Allowed in `raft`: heartbeat, election_timeout, detect_disconnects"
+            "Allowed in `raft`: heartbeat, election_timeout, detect_disconnects, read_lease"
         ),
     ),
     (

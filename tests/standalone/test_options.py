@@ -21,6 +21,7 @@ EXAMPLES = {
     "raft-heartbeat": "20ms",
     "raft-election-timeout": "1s-2s",
     "raft-detect-disconnects": "false",
+    "raft-read-lease": "always",
     "storage-durability": "os",
     "storage-segment": "1MiB",
     "storage-snapshot-wal": "2MiB",

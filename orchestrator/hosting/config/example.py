@@ -11,7 +11,7 @@ _HEAD = """\
 # docs/configuration.md lists all settings with their allowed values. `bin/cluster --help` ends with
 # the place of the documentation.
 """
-_SELDOM_NEEDED = ("host", "raft.detect_disconnects")
+_SELDOM_NEEDED = ("host", "raft.detect_disconnects", "raft.read_lease")
 _COLUMNS = 100
 
 

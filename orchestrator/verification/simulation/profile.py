@@ -5,7 +5,7 @@ import msgspec
 from raftcache.node.snapshots.setup import SnapshotSizes
 from raftcache.protocol.limits import Limits
 from raftcache.raft.types import Options
-from raftcache.settings import DEFAULTS, Durability, Eviction
+from raftcache.settings import DEFAULTS, Durability, Eviction, ReadLease
 from raftcache.sizing import Sizing
 
 NO_LIMIT_BYTES = 512 * 1024 * 1024
@@ -21,6 +21,8 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     election_ticks_max: int = 30
     clock_rates: tuple[int, ...] = (1000,)
     """The rate of each node's clock, in thousandths. The last one is used for all further nodes."""
+    read_lease: ReadLease = "never"
+    """Each node has a host of its own, so only `always` turns read leases on."""
     segment_bytes: int = 8192
     cache_bytes: int = NO_LIMIT_BYTES
     """The size of keys and values above which keys are evicted."""

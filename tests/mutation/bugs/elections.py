@@ -21,7 +21,7 @@ ELECTION_BUGS = (
     bug(
         "answers with a vote that its disk does not have",
         "Figure 2: persistent state is durable before the answer",
-        Edit(f"{_ELECTION}:handle_request_vote", "state.after_persist", "state.messages"),
+        Edit("raftcache.raft.lease:send_vote", "state.after_persist", "state.messages"),
     ),
     bug(
         "asks for votes before its own is on its disk",

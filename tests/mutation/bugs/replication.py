@@ -234,7 +234,7 @@ REPLICATION_BUGS = (
         "reads at an index that is too old",
         "thesis §6.4, step 2: the read index is the commit index",
         Edit(
-            f"{_READ_INDEX}:rule_start_round",
+            f"{_READ_INDEX}:_start_round",
             "(state.read_round, state.commit_index, state.read_waiting)",
             "(state.read_round, max(0, state.commit_index - 1), state.read_waiting)",
         ),

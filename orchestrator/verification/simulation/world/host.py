@@ -30,6 +30,7 @@ class SimulatedHost:
         self.member = member_at(number)
         """The node's name and endpoints. Its incarnation may have changed since."""
         self.clock_rate = profile.clock_rate(number - 1)
+        self.clock_id = number
         self.durability = profile.durability
         self.boot_id = "simulated"
         """The id of the kernel's present boot."""
@@ -83,7 +84,11 @@ class SimulatedHost:
         )
         target = JoinTarget("", self.join_peers, member.peer_endpoint, member.client_endpoint)
         return NodeEnvironment(
-            directory, self.disk, target if self.join_peers else None, self.clock_rate
+            directory,
+            self.disk,
+            target if self.join_peers else None,
+            self.clock_rate,
+            self.clock_id,
         )
 
     def files(self) -> list[str]:

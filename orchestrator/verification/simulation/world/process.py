@@ -15,6 +15,7 @@ from typing import Any, NamedTuple, Protocol
 from raftcache.errors import DiskFailed, StateLost
 from raftcache.node.interfaces import Effects, NodeInfo
 from raftcache.node.join.joiner import Joiner, JoinTarget
+from raftcache.node.leadership.read_lease import LeaseSetup
 from raftcache.node.messages.outbox import Outgoing
 from raftcache.node.server import Server
 from raftcache.node.startup import (
@@ -92,6 +93,7 @@ class NodeEnvironment(NamedTuple):
     """The nodes to ask for a place if there is no state; None: the node doesn't start then."""
     clock_rate: int
     """The rate of its clock, in thousandths."""
+    clock_id: int
 
 
 class SimulatedMemoryLog(MemoryLog):
@@ -222,6 +224,7 @@ class Process:
             storage=self.storage,
             random=self._random,
             publish=partial(self._world.on_event, self.name),
+            leases=LeaseSetup(profile.read_lease, self._environment.clock_id, self.clock.now_us),
         )
         self.is_open = True
         return self.server

@@ -1,0 +1,81 @@
+"""Decides on whose promises a leader relies for its read lease (``raft/lease.py``).
+
+Each frame names the clock of its sender. Releases that make no promises name none.
+"""
+
+from collections.abc import Callable
+from hashlib import blake2b
+from secrets import token_hex
+from typing import Any, NamedTuple
+
+from ...raft import lease
+from ...raft.types import ServerId
+from ...settings import ReadLease
+from ..context import NodeContext
+from ..monitoring.events import name_of
+
+NO_CLOCK = 0
+"""The clock id in the frames of a release without read leases."""
+
+
+class LeaseSetup(NamedTuple):
+    """The setting ``raft.read_lease``, and the clock that measures leases."""
+
+    mode: ReadLease
+    clock_id: int
+    now_us: Callable[[], int]
+
+
+def clock_id_of(boot_id: str, time_namespace: str, host: str) -> int:
+    """Return a number that is equal for processes that certainly share a monotonic clock.
+
+    The boot id alone does not prove that: copies of a running virtual machine have the same one,
+    but other addresses, and the clock of a time namespace may stand still while the others run.
+    """
+    text = f"{boot_id or token_hex()} {time_namespace} {host}"
+    return int.from_bytes(blake2b(text.encode(), digest_size=7).digest()) + 1
+
+
+class LeasePolicy:
+    """Knows the clocks of the peers, and tells Raft which of them the setting accepts."""
+
+    def __init__(self, node: NodeContext, setup: LeaseSetup) -> None:
+        self._raft = node.raft
+        self._setup = setup
+        self._clocks: dict[ServerId, int] = {}
+        node.outbox.clock_id = setup.clock_id
+        self.on_clock(node.server_id, setup.clock_id)
+
+    def on_clock(self, source: ServerId, clock_id: int) -> None:
+        """Record the clock in a frame, before Raft gets its messages.
+
+        A node may return on another host, or with an older release.
+        """
+        if self._clocks.get(source) != clock_id:
+            self._clocks[source] = clock_id
+            accepted = frozenset(one for one in self._clocks if not self._objection(one))
+            self._raft.rely_on_promises(accepted)
+
+    def status(self) -> dict[str, Any] | None:
+        """Return whether this leader uses read leases, and if not, why; None on other nodes."""
+        if not self._raft.is_leader:
+            return None
+        state = self._raft.state
+        voters = filter(state.configuration.is_voter, state.configuration.everyone())
+        reason = next(filter(None, map(self._objection, voters)), "")
+        if not reason and state.lease.is_given_up:
+            reason = "this leader has begun a transfer of its leadership in this term"
+        return {"enabled": lease.is_allowed(state), "reason": reason}
+
+    def _objection(self, server: ServerId) -> str:
+        """Return why the promises of a server are not relied on; empty if they are."""
+        mode, clock_id = self._setup.mode, self._clocks.get(server)
+        if mode == "never":
+            return "raft.read_lease is `never`"
+        if clock_id is None:
+            return f"{name_of(server)} has not been heard yet"
+        if clock_id == NO_CLOCK:
+            return f"{name_of(server)} runs a release without read leases"
+        if mode == "same-host" and clock_id != self._setup.clock_id:
+            return f"{name_of(server)} is not known to be on the same host"
+        return ""
