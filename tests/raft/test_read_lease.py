@@ -173,6 +173,18 @@ def test_reads_renew_the_lease_in_advance_with_one_round_for_many() -> None:
     assert raft.state.read_round == 10
 
 
+def test_a_read_may_skip_the_rules_unless_the_lease_has_ended_or_needs_a_renewal() -> None:
+    raft, renew_us, end_us = holder(), BEGIN_US + USABLE_US - RENEW_US, BEGIN_US + USABLE_US
+    assert not relying().may_read_at_once(0)
+    assert raft.may_read_at_once(renew_us)
+    assert not raft.may_read_at_once(renew_us + 1)
+
+    assert reads_at_once(raft, renew_us + 1)
+
+    assert raft.may_read_at_once(end_us - 1)
+    assert not raft.may_read_at_once(end_us)
+
+
 def test_a_leader_without_reads_asks_for_no_lease() -> None:
     raft = holder()
     raft.propose(b"write")
