@@ -65,6 +65,11 @@ class DisconnectWatch:
         """Return whether one of the ready sources needs :meth:`take_gone`."""
         return not self._sources.isdisjoint(ready)
 
+    @property
+    def is_probing(self) -> bool:
+        """Whether :meth:`probe_again` has work at the next tick."""
+        return bool(self._probes_left)
+
     def take_gone(self) -> list[str]:
         """Return the peers whose ports have refused a connection since the last call.
 

@@ -69,10 +69,10 @@ class Poller:
 
     def poll(self, timeout_ms: int) -> set[Source]:
         """Wait until a source may be ready, at most ``timeout_ms``; return all such sources."""
-        sources = self._sources
         ready = self._check_added() if self._added else set()
-        found = self._poll.poll(0 if ready else timeout_ms)
-        return ready | {sources[descriptor] for descriptor, _ in found}
+        for descriptor, _ in self._poll.poll(0 if ready else timeout_ms):
+            ready.add(self._sources[descriptor])
+        return ready
 
     def _check_added(self) -> set[Source]:
         """Return the newly added sockets that have input already."""

@@ -182,3 +182,27 @@ def test_plain_descriptor_is_level_triggered() -> None:
     assert waiter.poll(0) == set()
     os.close(read_fd)
     os.close(write_fd)
+
+
+def test_second_request_is_found_after_requests_came_one_at_a_time(
+    context: zmq.Context[Socket],
+) -> None:
+    """The socket does not look for it before the reply, and the descriptor does not signal it."""
+    clients = ClientSocket(context, "inproc://single", frame_bytes_max=100, connections_max=10)
+    dealer = context.socket(zmq.DEALER)
+    dealer.connect("inproc://single")
+    assert clients.router.poll(0) == 0
+    dealer.send(b"alone")
+    assert clients.router.poll(WAIT_MS)
+    [(client, _)] = clients.receive(10)
+    clients.send([client], b"reply")
+    assert not is_left(clients)
+
+    for body in (b"1", b"2", b"3"):
+        dealer.send(body)
+
+    assert clients.receive(10) == [[client, b"1"]]
+    assert is_left(clients)
+    assert clients.receive(10) == [[client, b"2"], [client, b"3"]]
+    dealer.close(0)
+    clients.close()
