@@ -4,6 +4,8 @@ import msgspec
 
 UP, KILLED, STOPPED, PAUSED = "up", "killed", "stopped", "paused"
 """Wanted states of a node."""
+PLANNED, ASKED, COMMITTED = "planned", "asked", "committed"
+"""Steps of a membership change; each is stored before it begins."""
 
 
 class NodeRecord(msgspec.Struct):
@@ -24,6 +26,26 @@ class LastLeader(msgspec.Struct, frozen=True):
 
     node: str
     term: int
+
+
+class MembershipChange(msgspec.Struct, kw_only=True):
+    """An unfinished membership change, from which a later command continues after a crash."""
+
+    words: str
+    """The command, such as ``scale 5``."""
+    step: str = PLANNED
+    """``planned``: not requested yet. ``asked``: requested, and maybe committed. ``committed``."""
+    added: list[str] = []
+    removed: list[str] = []
+    replaced: list[str] = []
+    former: dict[str, int] = {}
+    """Incarnation of each replaced node, so that a repeated request does not replace its successor.
+    """
+    aside: dict[str, str] = {}
+    """Names of the archived directories by node. They are stored before a directory is moved, so
+    that the directory of a new incarnation is not archived in its place."""
+    cleared: list[str] = []
+    """Nodes whose process has ended and whose directory is archived."""
 
 
 class ClusterInfo(msgspec.Struct, kw_only=True):

@@ -14,16 +14,16 @@ import msgspec
 import pytest
 
 from orchestrator import progress
-from orchestrator.admin.cluster import NodeRecord
+from orchestrator.admin.cluster import MembershipChange, NodeRecord
 from orchestrator.admin.membership.admin_client import Member, Members
 from orchestrator.admin.observe import start_progress
 from orchestrator.admin.observe.view import ClusterView, NodeView
 from orchestrator.errors import CheckFailed, NoQuorum, TryAgain, UsageError
 from orchestrator.hosting.config.spec import NODES_MAX, Spec
-from orchestrator.hosting.folder.state import ClusterState, MembershipChange, new_state
+from orchestrator.hosting.folder.state import ClusterState, new_state
 from orchestrator.hosting.membership import execute
 from orchestrator.hosting.membership.commands import resolve_interrupted
-from orchestrator.hosting.membership.execute import ChangeExecutor
+from orchestrator.hosting.membership.execute import LocalExecutor
 from orchestrator.hosting.membership.plan import (
     choose_removals,
     plan_addition,
@@ -261,7 +261,7 @@ ALL: list[Plan] = list(AFTERWARDS)
 def begin(world: World, plan: Plan) -> None:
     state = world.read()
     change, records = plan(state, world.view())
-    ChangeExecutor(
+    LocalExecutor(
         state, FakeEffects(world, state), on_step=world.event, pause=lambda _: None
     ).begin(change, records, seconds=0.0)
 
@@ -270,7 +270,7 @@ def come_next(world: World, *, given_up: tuple[str, ...] = ()) -> list[str]:
     """Do what the next command does; return what it says."""
     said: list[str] = []
     state = world.read()
-    work = ChangeExecutor(
+    work = LocalExecutor(
         state, FakeEffects(world, state), on_step=world.event, pause=lambda _: None
     )
     resolve_interrupted(state, work, said.append, given_up=given_up)
@@ -429,7 +429,7 @@ def test_new_node_is_awaited_while_it_progresses_unless_a_timeout_is_given(
     effects.observe = observe
 
     with pytest.raises(TryAgain, match=f"n4 did not catch up within {says}"):
-        ChangeExecutor(state, effects, pause=pause).begin(change, records, seconds=seconds)
+        LocalExecutor(state, effects, pause=pause).begin(change, records, seconds=seconds)
 
     assert clock.now == lasts
 
@@ -582,7 +582,7 @@ def test_replacement_targets_the_older_of_two_incarnations() -> None:
     change, _ = replacing(state, world.view())
 
     with pytest.raises(TryAgain):
-        ChangeExecutor(state, FakeEffects(world, state), pause=lambda _: None).begin(
+        LocalExecutor(state, FakeEffects(world, state), pause=lambda _: None).begin(
             change, seconds=-1.0
         )
 

@@ -19,7 +19,7 @@ from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.folder.state import load_existing
 from orchestrator.hosting.membership import commands
 from orchestrator.hosting.membership.effects import MembershipEffects
-from orchestrator.hosting.membership.execute import ChangeExecutor
+from orchestrator.hosting.membership.execute import LocalExecutor
 from raftcache.client import Client
 from raftcache.errors import RaftCacheError
 
@@ -241,14 +241,14 @@ def test_a_removal_that_dies_is_settled_by_the_next(shell: Shell, point: str) ->
     cluster = Cluster.at(shell.folder / "cluster.yaml")
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(
-            commands._Operation,
+            commands.LocalOperation,
             "executor",
-            lambda self: ChangeExecutor(
+            lambda self: LocalExecutor(
                 self.state, MembershipEffects(self.paths, self.state), on_step=die
             ),
         )
-        with pytest.raises(Died):
-            commands.remove(cluster.paths, ["n4"])
+        with pytest.raises(Died), commands.begin(cluster.paths, "remove") as operation:
+            operation.remove(["n4"])
 
     err = settle(shell)
 

@@ -4,13 +4,12 @@ from pathlib import Path
 
 import pytest
 
+from orchestrator.admin.cluster import ASKED, MembershipChange
 from orchestrator.errors import BadConfiguration, UsageError
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import (
-    ASKED,
     ClusterState,
-    MembershipChange,
     load,
     new_record,
     new_state,

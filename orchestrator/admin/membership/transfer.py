@@ -61,6 +61,8 @@ def transfer_from(cluster: ClusterAccess, state: ClusterInfo, leaving: Sequence[
 
     A leader that is removed steps down anyway; this only shortens the failover.
     """
+    if not leaving:
+        return
     with closing(cluster.prober(state)) as prober:
         view = cluster.observe(state, prober)
         if view.leader not in {

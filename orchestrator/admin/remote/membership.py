@@ -1,103 +1,39 @@
-"""Admits and removes nodes whose processes run elsewhere, and transfers the leadership."""
+"""Admits and removes nodes whose processes run elsewhere."""
 
-import time
-from collections.abc import Callable, Sequence
-from contextlib import closing
-from typing import Any
-
-from ...errors import CheckFailed, NoSuchNode, UsageError
+from ..access import current_view
 from ..addresses import parse_address, shown
-from ..cluster import ClusterInfo
-from ..membership import transfer as transfers
-from ..membership.admin_client import Members, change_members
-from ..membership.outcome import MembershipResult, Outcome, parity_warning
-from ..membership.transfer import Transfer
+from ..cluster import MembershipChange, NodeRecord
+from ..membership.change import ChangeExecutor, MembershipRequests
+from ..membership.operation import NewNode, Notify, Operation
 from ..observe.view import ClusterView
-from ..selectors import split_selectors
 from .access import RemoteAccess
 
-Notify = Callable[[str], None]
 
-
-def add(cluster: RemoteAccess, name: str, client: str, notify: Notify) -> MembershipResult:
-    """Admit a node, which becomes a voter when its process has joined and caught up.
+class RemoteOperation(Operation):
+    """Changes only the configuration: a new node votes when its process has joined and caught up.
 
     Raises:
-        CheckFailed: a node with this name has another address.
-        UsageError: the cluster refused the name or the address.
-        TryAgain: it was not committed in time.
+        NoQuorum: the cluster can't take requests.
     """
-    began = time.monotonic()
-    state, before = cluster.load_with_quorum(), cluster.members()
-    for member in before.of(name):
-        if member.client != client:
-            raise CheckFailed(
-                f"{name} is a member already, at {shown(member.client)}",
-                hint=f"bin/cluster remove {name}   first, if it is to move",
-            )
-    if before.of(name):
-        return _result(cluster, [], before)
-    _warn(len(before.members) + 1, notify)
-    peer = parse_address(client).peer
-    fields = {"op": "member_add", "id": name, "peer": peer, "client": client}
-    members = change_members(cluster, state, fields)
-    return _result(cluster, [_outcome(f"add {name}", before, members, began, added=[name])], before)
 
+    def __init__(self, cluster: RemoteAccess, notify: Notify) -> None:
+        state, self._members = cluster.load_with_quorum(), cluster.members()
+        names = dict.fromkeys(member.id for member in self._members.members)
+        super().__init__(cluster, state, [*names], notify)
 
-def remove(cluster: RemoteAccess, texts: Sequence[str], notify: Notify) -> MembershipResult:
-    """Remove nodes by their names; a leader among them transfers its leadership first.
+    def observe(self) -> ClusterView:
+        """Return the state of the nodes that are members now."""
+        return current_view(self.cluster, self.cluster.load())
 
-    Raises:
-        NoSuchNode: there is no node with one of these names.
-        UsageError: no voter would be left.
-        TryAgain: it was not committed in time, for example because too few nodes would be left.
-    """
-    began = time.monotonic()
-    state, before = cluster.load_with_quorum(), cluster.members()
-    names = list(dict.fromkeys(name for text in texts for name in split_selectors(text)))
-    if strangers := [name for name in names if not before.of(name)]:
-        known = ", ".join(dict.fromkeys(member.id for member in before.members))
-        raise NoSuchNode(f"no node is called {', '.join(strangers)}", hint=f"the nodes are {known}")
-    left = {member.id for member in before.members} - {*names}
-    if not left:
-        raise UsageError("a cluster has at least one node: the last can't be removed")
-    _warn(len(left), notify)
-    transfers.transfer_from(cluster, state, names)
-    members = change_members(cluster, state, {"op": "member_change", "add": [], "remove": names})
-    words = f"remove {','.join(names)}"
-    return _result(cluster, [_outcome(words, before, members, began, removed=names)], before)
+    def executor(self) -> ChangeExecutor:
+        """Return an executor that controls no processes."""
+        return ChangeExecutor(self.state, MembershipRequests(self.cluster, self.state))
 
+    def _address_conflict(self, node: NewNode) -> str:
+        others = [one.client for one in self._members.of(node.name) if one.client != node.client]
+        return f"{node.name} is a member already, at {shown(others[0])}" if others else ""
 
-def transfer(cluster: RemoteAccess, texts: Sequence[str]) -> Transfer:
-    """Transfer the leadership to one of these nodes, or to any."""
-    state = cluster.load_with_quorum()
-    return transfers.transfer(cluster, state, _observe(cluster, state), texts)
-
-
-def _outcome(words: str, before: Members, after: Members, began: float, **changed: Any) -> Outcome:
-    names: dict[str, list[str]] = {"added": [], "removed": [], **changed}
-    return Outcome(
-        words=words,
-        **names,
-        replaced=[],
-        members=after.members,
-        former={member.id: member.incarnation for member in before.members},
-        learners=[member.id for member in before.members if member.role == "learner"],
-        kept={},
-        seconds=time.monotonic() - began,
-    )
-
-
-def _result(cluster: RemoteAccess, outcomes: list[Outcome], before: Members) -> MembershipResult:
-    names = list(dict.fromkeys(member.id for member in before.members))
-    return MembershipResult(outcomes=outcomes, before=names, view=_observe(cluster, cluster.load()))
-
-
-def _observe(cluster: RemoteAccess, state: ClusterInfo) -> ClusterView:
-    with closing(cluster.prober(state)) as prober:
-        return cluster.observe(state, prober)
-
-
-def _warn(size: int, notify: Notify) -> None:
-    if warning := parity_warning(size):
-        notify(f"warning: {warning}")
+    def _plan_addition(self, node: NewNode) -> tuple[MembershipChange, list[NodeRecord]]:
+        address = parse_address(node.client)
+        record = NodeRecord(node.name, 0, node.client, address.peer, address.events)
+        return MembershipChange(words=f"add {node.name}", added=[node.name]), [record]

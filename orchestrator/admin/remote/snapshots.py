@@ -11,6 +11,7 @@ from pathlib import Path
 
 from ...errors import CheckFailed
 from ...progress import ProgressNotes
+from ..access import current_view
 from ..snapshots import (
     Saved,
     SnapshotDownload,
@@ -45,8 +46,7 @@ def save_snapshot(
     began = time.monotonic()
     refuse_target(target, force=force)
     state = cluster.load()
-    with closing(cluster.prober(state)) as prober:
-        view = cluster.observe(state, prober)
+    view = current_view(cluster, state)
     name = choose_node(view, node)
     if view.leader is None:
         status = view.node(name).status or {}

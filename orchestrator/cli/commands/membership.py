@@ -1,26 +1,27 @@
 """`add`, `remove`, `replace`, `scale` and `transfer`."""
 
 import time
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from typing import Any, TypeVar
 
 import msgspec
 
 from ...admin.addresses import is_ip_address, parse_address, parse_endpoint, shown
-from ...admin.membership.outcome import MembershipResult, Outcome
+from ...admin.membership.change import Outcome
+from ...admin.membership.operation import MembershipResult, NewNode, Operation
 from ...admin.selectors import HELP
 from ...display import from_here
 from ...errors import EXIT_OK, UsageError
 from ...hosting.config.spec import NODES_MAX
 from ...hosting.folder.state import load
-from ...hosting.membership import commands
+from ...hosting.membership.commands import begin
 from ..command import Call, argument, command, number, to_seconds
 from ..console import Console
 from ..tables import view_as_json
 from .process import NODES
 
-if TYPE_CHECKING:
-    from ...admin.remote.access import RemoteAccess
+_Operation = TypeVar("_Operation", bound=Operation)
 
 _TIMEOUT = argument(
     "--timeout",
@@ -69,17 +70,22 @@ def run_add(call: Call) -> int:
     name = options.node or options.name
     if options.node and options.name not in {"", options.node}:
         raise UsageError("NAME and --name differ")
-    if call.remote is not None:
-        return _admit(call, call.remote, name)
-    if options.address is not None:
-        raise UsageError("--address is for --endpoints: this cluster starts its nodes itself")
-    return _change(
-        call,
-        commands.add,
-        name=name,
-        peer_port=options.peer_port,
-        seconds=options.timeout,
-    )
+    if call.remote is None:
+        if options.address is not None:
+            raise UsageError("--address is for --endpoints: this cluster starts its nodes itself")
+    elif not name or options.address is None:
+        example = "bin/cluster add n4 --address n4.example"
+        raise UsageError("a NAME and its --address are needed", hint=example)
+    elif options.peer_port is not None:
+        raise UsageError("--peer-port is for nodes of this host; others use PORT + 100")
+    new = NewNode(name, options.address or "", options.peer_port)
+    with _reported(call, _begin(call, "add")) as operation:
+        operation.add(new, options.timeout)
+    if call.remote is not None and operation.view.node(name).status is None:
+        others = [shown(node.client) for node in operation.view.nodes if node.name != name]
+        start = _node_command(name, new.client, others, secure=call.remote.key is not None)
+        call.console.note(f"start {name} on its host; it votes once it has caught up:\n  {start}")
+    return EXIT_OK
 
 
 @command(
@@ -98,9 +104,14 @@ def run_remove(call: Call) -> int:
         bin/cluster remove down   # all nodes that are down
     """
     options = call.options
+    with _reported(call, _begin(call, "remove", options.nodes)) as operation:
+        operation.remove(options.nodes, by_name=options.by_name)
     if call.remote is not None:
-        return _dismiss(call, call.remote)
-    return _change(call, commands.remove, options.nodes, by_name=options.by_name)
+        for name in operation.outcomes[0].removed:
+            call.console.note(
+                f"stop the process of {name} on its host, and delete its data directory"
+            )
+    return EXIT_OK
 
 
 @command(
@@ -119,7 +130,10 @@ def run_replace(call: Call) -> int:
         bin/cluster replace down --timeout 10m
     """
     options = call.options
-    return _change(call, commands.replace, options.nodes, seconds=options.timeout)
+    beginning = begin(call.paths, "replace", call.console.note, given_up=options.nodes)
+    with _reported(call, beginning) as operation:
+        operation.replace(options.nodes, options.timeout)
+    return EXIT_OK
 
 
 @command(
@@ -138,60 +152,46 @@ def run_scale(call: Call) -> int:
         bin/cluster scale 1
     """
     options = call.options
-    return _change(call, commands.scale, options.size, seconds=options.timeout)
-
-
-def _admit(call: Call, cluster: "RemoteAccess", name: str) -> int:
-    """Admit a node whose process is started elsewhere."""
-    from ...admin.remote import membership
-
-    options, console = call.options, call.console
-    example = "bin/cluster add n4 --address n4.example"
-    if not name or options.address is None:
-        raise UsageError("a NAME and its --address are needed", hint=example)
-    if options.peer_port is not None:
-        raise UsageError("--peer-port is for nodes of this host; others use PORT + 100")
-    began = time.monotonic()
-    resized = membership.add(cluster, name, options.address, console.note)
-    _report(console, resized, time.monotonic() - began)
-    if resized.view.node(name).status is None:
-        others = [shown(node.client) for node in resized.view.nodes if node.name != name]
-        console.note(
-            f"start {name} on its host; it votes once it has caught up:\n"
-            f"  {_node_command(name, options.address, others, keys=cluster.key is not None)}"
-        )
+    with _reported(
+        call, begin(call.paths, f"scale {options.size}", call.console.note)
+    ) as operation:
+        operation.scale(options.size, options.timeout)
     return EXIT_OK
 
 
-def _node_command(name: str, endpoint: str, others: list[str], *, keys: bool) -> str:
+def _node_command(name: str, endpoint: str, others: list[str], *, secure: bool) -> str:
     """Return the command that starts a node which was admitted at this endpoint."""
     address = parse_address(endpoint)
     where = f"--listen {address}"
     if not is_ip_address(address.host):
         where = f"--listen 0.0.0.0:{address.port} --advertise {address}"
     command = f"raftcache node --data {name} --name {name} {where} --join {','.join(others)}"
-    return f"{command} --keys keys" if keys else command
+    return f"{command} --keys keys" if secure else command
 
 
-def _dismiss(call: Call, cluster: "RemoteAccess") -> int:
-    """Remove nodes whose processes run elsewhere."""
-    from ...admin.remote import membership
+@contextmanager
+def _begin(call: Call, verb: str, given_up: Sequence[str] = ()) -> Iterator[Operation]:
+    """Begin an operation on the cluster of this command, on this host or on others."""
+    if call.remote is None:
+        with begin(call.paths, verb, call.console.note, given_up=given_up) as operation:
+            yield operation
+    else:
+        from ...admin.remote.membership import RemoteOperation
 
-    began = time.monotonic()
-    resized = membership.remove(cluster, call.options.nodes, call.console.note)
-    _report(call.console, resized, time.monotonic() - began)
-    for name in (name for outcome in resized.outcomes for name in outcome.removed):
-        call.console.note(f"stop the process of {name} on its host, and delete its data directory")
-    return EXIT_OK
+        yield RemoteOperation(call.remote, call.console.note)
 
 
-def _change(call: Call, change: Callable[..., MembershipResult], *what: Any, **options: Any) -> int:
-    """Change the membership, and report what has changed."""
+@contextmanager
+def _reported(call: Call, beginning: AbstractContextManager[_Operation]) -> Iterator[_Operation]:
+    """Report what an operation has changed, or what an interruption leaves unfinished."""
     console = call.console
     began = time.monotonic()
     try:
-        resized = change(call.paths, *what, notify=console.note, **options)
+        with beginning as operation:
+            yield operation
     except KeyboardInterrupt:
+        if call.remote is not None:
+            raise
         state = load(call.paths)
         if state is None or state.change is None:
             console.note("\ninterrupted; nothing is left unfinished")
@@ -199,8 +199,7 @@ def _change(call: Call, change: Callable[..., MembershipResult], *what: Any, **o
             words = state.change.words
             console.note(f"\ninterrupted: the next command completes or undoes `{words}`")
         raise
-    _report(console, resized, time.monotonic() - began)
-    return EXIT_OK
+    _report(console, operation.result(), time.monotonic() - began)
 
 
 def _report(console: Console, resized: MembershipResult, seconds: float) -> None:
@@ -267,12 +266,8 @@ def run_transfer(call: Call) -> int:
         bin/cluster transfer old-leader
     """
     console = call.console
-    if call.remote is not None:
-        from ...admin.remote import membership
-
-        moved = membership.transfer(call.remote, call.options.nodes)
-    else:
-        moved = commands.transfer(call.paths, call.options.nodes, notify=console.note)
+    with _begin(call, "transfer") as operation:
+        moved = operation.transfer(call.options.nodes)
     if not moved.changed and moved.term == moved.old_term:
         console.say(f"nothing to do: {moved.leader} leads term {moved.term} already")
     else:

@@ -21,7 +21,7 @@ from ...errors import OrchestratorError
 from ...hosting.access import observe
 from ...hosting.cluster import Cluster
 from ...hosting.folder.logs import last_lines, log_path
-from ...hosting.membership.commands import transfer
+from ...hosting.membership.commands import begin
 from .rates import rates
 from .screen import HISTORY, Screen
 
@@ -94,10 +94,14 @@ class Monitor:
             "r": (f"resume {name}", lambda: cluster.resume(name)),
             "i": (f"isolate {name}", lambda: cluster.isolate(name)),
             "h": ("heal", cluster.heal),
-            "t": (f"transfer {name}", lambda: transfer(cluster.paths, [name])),
+            "t": (f"transfer {name}", lambda: self._transfer(name)),
         }
         if key in actions:
             threading.Thread(target=self._carry_out, args=actions[key], daemon=True).start()
+
+    def _transfer(self, name: str) -> None:
+        with begin(self._cluster.paths, "transfer") as operation:
+            operation.transfer([name])
 
     def _carry_out(self, words: str, action: Callable[[], object]) -> None:
         self.screen.message = f"{words} ..."

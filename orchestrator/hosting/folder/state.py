@@ -14,7 +14,7 @@ from contextlib import contextmanager, suppress
 
 import msgspec
 
-from ...admin.cluster import ClusterInfo, NodeRecord
+from ...admin.cluster import ClusterInfo, MembershipChange, NodeRecord
 from ...errors import BadConfiguration, NoCluster, TryAgain
 from ...files import DiskFull, format_json, replace_file
 from ..config.spec import GATEWAY, PORT_BAND, Spec
@@ -27,30 +27,6 @@ LOCK_SECONDS_MAX = 30.0
 BLOCK_BYTES = 4096
 GROWTH_BYTES = 512
 """Reserve of the state file, by which its content may grow on a full disk."""
-
-
-PLANNED, ASKED, COMMITTED = "planned", "asked", "committed"
-"""Steps of a membership change; each is stored before it begins."""
-
-
-class MembershipChange(msgspec.Struct, kw_only=True):
-    """An unfinished membership change, from which a later command continues after a crash."""
-
-    words: str
-    """The command, such as ``scale 5``."""
-    step: str = PLANNED
-    """``planned``: not requested yet. ``asked``: requested, and maybe committed. ``committed``."""
-    added: list[str] = []
-    removed: list[str] = []
-    replaced: list[str] = []
-    former: dict[str, int] = {}
-    """Incarnation of each replaced node, so that a repeated request does not replace its successor.
-    """
-    aside: dict[str, str] = {}
-    """Names of the archived directories by node. They are stored before a directory is moved, so
-    that the directory of a new incarnation is not archived in its place."""
-    cleared: list[str] = []
-    """Nodes whose process has ended and whose directory is archived."""
 
 
 class ClusterState(ClusterInfo, kw_only=True):

@@ -1,53 +1,39 @@
-"""Adds, removes and replaces nodes, scales the cluster, and transfers the leadership.
+"""Changes the membership of a cluster on this host, whose nodes can also be replaced and scaled.
 
 Each operation holds the lock of the cluster, and first finishes or undoes an interrupted one.
 """
 
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
-from ...admin.cluster import NodeRecord
-from ...admin.membership import transfer as transfers
-from ...admin.membership.outcome import MembershipResult, Outcome, parity_warning
+from ...admin.cluster import PLANNED, MembershipChange, NodeRecord
+from ...admin.membership.operation import NewNode, Notify, Operation, names_in
 from ...admin.membership.transfer import Transfer
 from ...admin.observe.view import ClusterView
-from ...errors import CheckFailed, NoQuorum, NoSuchNode, OrchestratorError, TryAgain
+from ...errors import NoQuorum, OrchestratorError, TryAgain
 from ..access import LocalAccess, observe_once, require_running
 from ..folder.paths import Paths
-from ..folder.state import (
-    PLANNED,
-    ClusterState,
-    MembershipChange,
-    load,
-    load_existing,
-    locked,
-    save,
-)
+from ..folder.state import ClusterState, load, load_existing, locked, save
 from .effects import MembershipEffects
-from .execute import ChangeExecutor
+from .execute import LocalExecutor
 from .plan import choose_removals, plan_addition, plan_removal, plan_replacement, require_quorum
 
 ELECTION_SECONDS = 3.0
 RESOLVE_SECONDS = 10.0
 """How long other commands wait to finish an interrupted membership change."""
 
-Notify = Callable[[str], None]
 
+class LocalOperation(Operation):
+    """An operation that also starts and stops processes. :func:`begin` creates it."""
 
-class _Operation:
-    """The state and view of a cluster while an operation holds the lock."""
+    state: ClusterState
 
     def __init__(self, paths: Paths, state: ClusterState, notify: Notify) -> None:
+        super().__init__(LocalAccess(paths), state, [one.name for one in state.nodes], notify)
         self.paths = paths
-        self.state = state
-        self.notify = notify
-        self.before: list[str] = []
-        """The nodes before the operation."""
-        self.outcomes: list[Outcome] = []
         self.gone: set[str] = set()
         """Nodes that were removed when an interrupted operation was finished."""
-        self.view = self.observe()
         require_running(self.paths, self.view)
 
     def observe(self) -> ClusterView:
@@ -62,177 +48,86 @@ class _Operation:
         self.state.saw_leader(view.leader, view.term)
         return view
 
-    def executor(self) -> ChangeExecutor:
-        return ChangeExecutor(
-            self.state, MembershipEffects(self.paths, self.state), notify=self.notify
-        )
+    def executor(self) -> LocalExecutor:
+        """Return an executor that returns once new nodes are voters."""
+        effects = MembershipEffects(self.paths, self.state)
+        return LocalExecutor(self.state, effects, notify=self.notify)
 
-    def carry_out(
-        self,
-        change: MembershipChange,
-        records: list[NodeRecord] | None = None,
-        *,
-        seconds: float | None = None,
-    ) -> None:
-        size = len(self.before) + len(change.added) - len(change.removed)
-        if size != len(self.before) and (warning := parity_warning(size)):
-            self.notify(f"warning: {warning}")
-        self.outcomes.append(self.executor().begin(change, records, seconds=seconds))
-        self.view = self.observe()
+    def remove(self, texts: Sequence[str], *, by_name: bool = False) -> None:
+        """Remove nodes, unless the interrupted operation before this one has done so."""
+        if not self.gone.issuperset(names_in(texts)):
+            super().remove(texts, by_name=by_name)
 
-    def result(self) -> MembershipResult:
-        return MembershipResult(outcomes=self.outcomes, before=self.before, view=self.view)
+    def replace(self, texts: Sequence[str], seconds: float | None = None) -> None:
+        """Replace nodes by new incarnations with empty directories, one after the other.
+
+        Raises:
+            NoQuorum: the other nodes have no quorum.
+            TryAgain: a node has not caught up in time, but continues.
+        """
+        for name in self.view.select(self.state, texts):
+            change = plan_replacement(self.state, self.view, name, f"replace {name}")
+            self.carry_out(change, seconds=seconds)
+
+    def scale(self, size: int, seconds: float | None = None) -> None:
+        """Add or remove nodes until there are ``size``, in one joint change.
+
+        Raises:
+            OrchestratorError: as for :meth:`add` and :meth:`remove`.
+        """
+        words, missing = f"scale {size}", size - len(self.before)
+        if missing > 0:
+            require_quorum(self.view)
+            self.carry_out(*plan_addition(self.state, missing, words), seconds=seconds)
+        elif missing < 0:
+            self.carry_out(self._plan_removal(choose_removals(self.view, -missing), words))
+
+    def transfer(self, texts: Sequence[str] = ()) -> Transfer:
+        """Transfer the leadership, or raise NoQuorum."""
+        require_quorum(self.view)
+        return super().transfer(texts)
+
+    def _address_conflict(self, node: NewNode) -> str:
+        peer = self.state.node(node.name).peer
+        if node.peer_port is None or peer.endswith(f":{node.peer_port}"):
+            return ""
+        return f"{node.name} is there already, and its peers reach it at {peer}"
+
+    def _plan_addition(self, node: NewNode) -> tuple[MembershipChange, list[NodeRecord]]:
+        require_quorum(self.view)
+        return plan_addition(self.state, 1, "add", name=node.name, peer_port=node.peer_port)
+
+    def _plan_removal(self, names: list[str], words: str) -> MembershipChange:
+        return plan_removal(self.state, self.view, names, words)
 
 
 @contextmanager
-def _begin(
-    paths: Paths, verb: str, notify: Notify, *, given_up: Iterable[str] = ()
-) -> Iterator[_Operation]:
+def begin(
+    paths: Paths, verb: str, notify: Notify = lambda _: None, *, given_up: Sequence[str] = ()
+) -> Iterator[LocalOperation]:
+    """Lock the cluster for an operation; ``given_up`` selects the nodes it removes or replaces."""
     load_existing(paths)  # the lock file needs the folder
     with locked(paths, verb):
-        operation = _Operation(paths, load_existing(paths), notify)
-        if operation.state.change is not None:
-            before = {record.name for record in operation.state.nodes}
-            resolve_interrupted(operation.state, operation.executor(), notify, given_up=given_up)
-            operation.gone = before - {record.name for record in operation.state.nodes}
-            operation.view = operation.observe()
-        operation.before = [record.name for record in operation.state.nodes]
+        state = load_existing(paths)
+        operation = LocalOperation(paths, state, notify)
+        if state.change is not None:
+            resolve_interrupted(state, operation.executor(), notify, given_up=names_in(given_up))
+            before, operation = operation.before, LocalOperation(paths, state, notify)
+            operation.gone = {*before} - {*operation.before}
         yield operation
-        save(paths, operation.state)
-
-
-def add(
-    paths: Paths,
-    *,
-    name: str = "",
-    peer_port: int | None = None,
-    notify: Notify = lambda _: None,
-    seconds: float | None = None,
-) -> MembershipResult:
-    """Add a node, by default with the next free name and ports; return once it is a voter.
-
-    This does nothing if a node with this name and peer port exists.
-
-    Raises:
-        CheckFailed: a node with this name has another peer port, or the new node did not start and
-            was removed again.
-        NoQuorum: there is no quorum.
-        BadConfiguration: its ports are in use.
-        TryAgain: it has not caught up in time, but continues.
-    """
-    with _begin(paths, "add", notify) as operation:
-        if name in operation.before:
-            _same(operation.state.node(name), peer_port)
-            return operation.result()
-        require_quorum(operation.view)
-        change, records = plan_addition(operation.state, 1, "add", name=name, peer_port=peer_port)
-        operation.carry_out(change, records, seconds=seconds)
-        return operation.result()
-
-
-def remove(
-    paths: Paths,
-    texts: Sequence[str],
-    *,
-    by_name: bool = False,
-    notify: Notify = lambda _: None,
-) -> MembershipResult:
-    """Remove nodes in one membership change.
-
-    With ``by_name``, selectors other than names are not allowed.
-
-    Raises:
-        NoSuchNode: with ``by_name``, a node is not in the cluster.
-        UsageError: no node would be left.
-        NoQuorum: the remaining nodes would have no quorum.
-    """
-    with _begin(paths, "remove", notify, given_up=_named(texts)) as operation:
-        if _named(texts) <= operation.gone:
-            return operation.result()
-        if by_name and (strangers := _named(texts) - {*operation.before}):
-            raise NoSuchNode(f"no node is called {', '.join(sorted(strangers))}")
-        names = operation.view.select(operation.state, texts)
-        operation.carry_out(
-            plan_removal(operation.state, operation.view, names, f"remove {','.join(names)}")
-        )
-        return operation.result()
-
-
-def replace(
-    paths: Paths,
-    texts: Sequence[str],
-    *,
-    notify: Notify = lambda _: None,
-    seconds: float | None = None,
-) -> MembershipResult:
-    """Replace nodes by new incarnations with empty directories, one after the other.
-
-    Raises:
-        NoQuorum: the other nodes have no quorum.
-        TryAgain: a node has not caught up in time, but continues.
-    """
-    with _begin(paths, "replace", notify, given_up=_named(texts)) as operation:
-        for name in operation.view.select(operation.state, texts):
-            change = plan_replacement(operation.state, operation.view, name, f"replace {name}")
-            operation.carry_out(change, seconds=seconds)
-        return operation.result()
-
-
-def scale(
-    paths: Paths,
-    size: int,
-    *,
-    notify: Notify = lambda _: None,
-    seconds: float | None = None,
-) -> MembershipResult:
-    """Add or remove nodes until there are ``size``, in one joint change.
-
-    Raises:
-        OrchestratorError: as for :func:`add` and :func:`remove`.
-    """
-    words = f"scale {size}"
-    with _begin(paths, words, notify) as operation:
-        missing = size - len(operation.before)
-        if missing == 0:
-            return operation.result()
-        require_quorum(operation.view)
-        records = None
-        if missing > 0:
-            change, records = plan_addition(operation.state, missing, words)
-        else:
-            names = choose_removals(operation.view, -missing)
-            change = plan_removal(operation.state, operation.view, names, words)
-        operation.carry_out(change, records, seconds=seconds)
-        return operation.result()
-
-
-def transfer(
-    paths: Paths,
-    texts: Sequence[str] = (),
-    *,
-    notify: Notify = lambda _: None,
-) -> Transfer:
-    """Transfer the leadership to one of these nodes, or to any.
-
-    Raises:
-        UsageError: none of the nodes can lead.
-        TryAgain: the leader has not changed; no data is lost.
-    """
-    with _begin(paths, "transfer", notify) as operation:
-        require_quorum(operation.view)
-        return transfers.transfer(LocalAccess(paths), operation.state, operation.view, texts)
+        save(paths, state)
 
 
 def undo_unrequested_change(paths: Paths, notify: Notify) -> None:
     """Undo an interrupted change that was not requested yet; the caller holds the lock."""
     state = load(paths)
     if state is not None and state.change is not None and state.change.step == PLANNED:
-        resolve_interrupted(state, ChangeExecutor(state, MembershipEffects(paths, state)), notify)
+        resolve_interrupted(state, LocalExecutor(state, MembershipEffects(paths, state)), notify)
 
 
 def resolve_interrupted(
     state: ClusterState,
-    work: ChangeExecutor,
+    work: LocalExecutor,
     notify: Notify,
     *,
     given_up: Iterable[str] = (),
@@ -282,7 +177,7 @@ def try_resolve_interrupted(
                 return
             if state.change.step != PLANNED and view.leader is None:
                 raise NoQuorum("there is no leader")
-            work = ChangeExecutor(state, MembershipEffects(paths, state), notify=notify)
+            work = LocalExecutor(state, MembershipEffects(paths, state), notify=notify)
             resolve_interrupted(state, work, notify, seconds=seconds)
     except TryAgain as error:
         if state.change is not None:
@@ -291,16 +186,3 @@ def try_resolve_interrupted(
         assert state is not None, "it was loaded"
         words = "" if state.change is None else f"`{state.change.words}` is not finished: "
         notify(f"{words}{error.message}")
-
-
-def _same(record: NodeRecord, peer_port: int | None) -> None:
-    if peer_port is not None and not record.peer.endswith(f":{peer_port}"):
-        raise CheckFailed(
-            f"{record.name} is there already, and its peers reach it at {record.peer}",
-            hint=f"bin/cluster remove {record.name}   first, if it is to move",
-        )
-
-
-def _named(texts: Sequence[str]) -> set[str]:
-    """Return the nodes that are meant, as far as they are called by their names."""
-    return {part.strip() for text in texts for part in text.split(",")}

@@ -3,11 +3,9 @@
 import shutil
 import time
 from contextlib import closing
-from typing import Any
 
 from ...admin.cluster import UP, endpoints
-from ...admin.membership.admin_client import Members, change_members, read_members
-from ...admin.membership.transfer import transfer_from
+from ...admin.membership.change import MembershipRequests
 from ...admin.observe.probe import Prober
 from ...admin.observe.view import ClusterView
 from ...errors import TryAgain
@@ -23,31 +21,20 @@ from ..supervision.supervisor import Supervisor
 QUIET_POLL_SECONDS = 0.05
 
 
-class MembershipEffects:
+class MembershipEffects(MembershipRequests):
     """The side effects of a membership change. All are idempotent; the caller holds the lock."""
 
+    _state: ClusterState
+
     def __init__(self, paths: Paths, state: ClusterState) -> None:
+        super().__init__(LocalAccess(paths), state)
         self._paths = paths
-        self._state = state
         self._supervisor = Supervisor(paths)
-        self._admin = LocalAccess(paths)
         self._failed: dict[str, str] = {}
 
     def save(self) -> None:
         """Save the state."""
         save(self._paths, self._state)
-
-    def members(self) -> Members:
-        """Return the members from the leader."""
-        return read_members(self._admin, self._state)
-
-    def commit(self, fields: dict[str, Any]) -> Members:
-        """Request a change; return once it is committed."""
-        return change_members(self._admin, self._state, fields)
-
-    def transfer_leadership_from(self, leaving: list[str]) -> None:
-        """Try to transfer the leadership to a node that stays."""
-        transfer_from(LocalAccess(self._paths), self._state, leaving)
 
     def start(self, names: list[str]) -> None:
         """Update the settings of all nodes, and start the given ones."""

@@ -1,7 +1,7 @@
 """Carries out a membership change in steps that can be repeated after a crash.
 
 The progress is stored before each step (``state.change``), and each step is idempotent. So a later
-command can continue an interrupted change (:meth:`ChangeExecutor.resume`), or discard one that was
+command can continue an interrupted change (:meth:`LocalExecutor.resume`), or discard one that was
 not requested yet.
 
 First the cluster commits the change. Then new nodes start and become voters, and the processes of
@@ -9,18 +9,17 @@ removed nodes end.
 """
 
 import time
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Sequence
 
 from raftcache.narration.names import join_names
 
-from ...admin.cluster import NodeRecord
+from ...admin.cluster import PLANNED, MembershipChange, NodeRecord
 from ...admin.membership.admin_client import Members
-from ...admin.membership.outcome import Outcome
+from ...admin.membership.change import ChangeExecutor, Outcome
 from ...admin.observe.start_progress import StartProgress
 from ...errors import CheckFailed, TryAgain, UsageError
 from ...progress import Deadline
-from ..folder.state import ASKED, COMMITTED, PLANNED, ClusterState, MembershipChange
+from ..folder.state import ClusterState
 from .effects import MembershipEffects
 from .plan import archive_name, node_order
 
@@ -29,8 +28,11 @@ LEARN_SECONDS = 60.0
 POLL_SECONDS = 0.05
 
 
-class ChangeExecutor:
-    """Carries out one change; ``on_step`` is called after each step, for tests of crashes."""
+class LocalExecutor(ChangeExecutor):
+    """Carries out one change, with processes and directories of this host."""
+
+    _state: ClusterState
+    _effects: MembershipEffects
 
     def __init__(
         self,
@@ -41,23 +43,20 @@ class ChangeExecutor:
         on_step: Callable[[str], None] = lambda _: None,
         pause: Callable[[float], None] = time.sleep,
     ) -> None:
-        self._state = state
-        self._effects = effects
-        self._notify = notify
-        self._on_step = on_step
+        super().__init__(state, effects, notify=notify, on_step=on_step)
         self._pause = pause
 
     def begin(
         self,
         change: MembershipChange,
-        records: list[NodeRecord] | None = None,
+        records: Sequence[NodeRecord] = (),
         *,
         seconds: float | None = None,
     ) -> Outcome:
         """Store a change and carry it out; ``records`` describe the added nodes."""
         assert self._state.change is None, "one change at a time"
         self._state.nodes = sorted(
-            [*self._state.nodes, *(records or [])], key=lambda record: node_order(record.name)
+            [*self._state.nodes, *records], key=lambda record: node_order(record.name)
         )
         self._state.change = change
         self._effects.save()
@@ -72,26 +71,11 @@ class ChangeExecutor:
             CheckFailed: a node can't start. Added nodes were removed again.
         """
         change = self._change()
-        began = time.monotonic()
-        former = {one.name: one.incarnation for one in self._state.nodes if one.incarnation}
-        learners = [one.name for one in self._state.nodes if one.incarnation and not one.voter]
-        if change.step == PLANNED:
-            self._effects.transfer_leadership_from([*change.removed, *change.replaced])
-            self._on_step("handed over")
-            if change.replaced:
-                members = self._effects.members()
-                for name in change.replaced:
-                    if lives := [one.incarnation for one in members.of(name)]:
-                        change.former[name] = min(lives)
-            self._save_step(ASKED)
-        if change.step == ASKED:
-            self._commit_or_discard(change)
-            self._on_step("committed")
-            for name in change.removed:
-                change.aside.setdefault(name, archive_name(name, "removed"))
-            for name in change.replaced:
-                change.aside.setdefault(name, archive_name(name, "damaged"))
-            self._save_step(COMMITTED)
+        return self._execute(change, [self._state.node(name) for name in change.added], seconds)
+
+    def _complete(
+        self, change: MembershipChange, seconds: float | None
+    ) -> tuple[Members, dict[str, str]]:
         kept = self._apply(change)
         if change.added or change.replaced:
             self._await_votes(change, Deadline(seconds, LEARN_SECONDS))
@@ -103,17 +87,7 @@ class ChangeExecutor:
         self._effects.save()
         self._on_step("done")
         self._effects.update_gateway()
-        return Outcome(
-            words=change.words,
-            added=change.added,
-            removed=change.removed,
-            replaced=change.replaced,
-            members=members.members,
-            former=former,
-            learners=learners,
-            kept=kept,
-            seconds=time.monotonic() - began,
-        )
+        return members, kept
 
     def discard(self) -> None:
         """Discard a change that was not requested yet."""
@@ -146,35 +120,23 @@ class ChangeExecutor:
         assert self._state.change is not None, "there is a change under way"
         return self._state.change
 
-    def _save_step(self, step: str) -> None:
-        self._change().step = step
+    def _save_step(self, change: MembershipChange, step: str) -> None:
+        change.step = step
         self._effects.save()
         self._on_step(step)
 
-    def _commit_or_discard(self, change: MembershipChange) -> None:
+    def _commit(self, change: MembershipChange, records: Sequence[NodeRecord]) -> None:
         try:
-            self._commit(change)
+            super()._commit(change, records)
         except UsageError:  # a committed change is never refused, so this one was not committed
             change.step = PLANNED
             self.discard()
             raise
-
-    def _commit(self, change: MembershipChange) -> None:
+        self._on_step("committed")
+        for name in change.removed:
+            change.aside.setdefault(name, archive_name(name, "removed"))
         for name in change.replaced:
-            record = self._state.node(name)
-            fields: dict[str, Any] = {"id": name, "peer": record.peer, "client": record.client}
-            if name in change.former:  # missing if an older version stored the change
-                fields["incarnation"] = change.former[name]
-            self._effects.commit({"op": "member_replace", **fields})
-            self._notify(f"{name} is replaced by a new incarnation: committed")
-        if change.added or change.removed:
-            records = [self._state.node(name) for name in change.added]
-            add = [{"id": r.name, "peer": r.peer, "client": r.client} for r in records]
-            self._effects.commit({"op": "member_change", "add": add, "remove": change.removed})
-        if change.added:
-            self._notify(f"{join_names(change.added)} added as learners: committed")
-        if change.removed:
-            self._notify(f"{join_names(change.removed)} removed: committed")
+            change.aside.setdefault(name, archive_name(name, "damaged"))
 
     def _apply(self, change: MembershipChange) -> dict[str, str]:
         """Update processes and directories after the change was committed."""
