@@ -9,7 +9,6 @@ from orchestrator.verification.simulation.cluster import (
     wipe,
 )
 from orchestrator.verification.simulation.profile import Profile
-from orchestrator.verification.simulation.verdict.history import history_errors
 from orchestrator.verification.simulation.workload.clients import Workload
 
 from .builders import SNAPPY, counter, elected, fill, keep_copies, lose
@@ -185,7 +184,7 @@ def test_all_five_members_are_swapped_at_once() -> None:
     cluster.run_ms(2_000)
     cluster.elect()
     assert len(set(cluster.digests().values())) == 1
-    assert not history_errors(workload.history)
+    assert not workload.history.errors()
 
 
 def test_members_come_and_go_under_load_without_a_failed_write() -> None:
@@ -204,13 +203,13 @@ def test_members_come_and_go_under_load_without_a_failed_write() -> None:
     workload.stop()
     cluster.run_ms(1_000)
     # The newcomer before it had a place, and the one that was removed, say that they can't.
-    asked = [one for one in workload.history if one.node not in {name, follower}]
+    asked = [one for one in workload.history.operations() if one.node not in {name, follower}]
     assert len(asked) > 50
     assert {one.outcome for one in asked} <= {"ok", "failed"}
-    refused = {one.reply.get("error") for one in asked if one.outcome == "failed"}
+    refused = {one.error for one in asked if one.outcome == "failed"}
     assert refused <= {"conflict", "not_leader"}
-    assert any(one.node == name and one.outcome == "ok" for one in workload.history)
-    assert not history_errors(workload.history)
+    assert any(one.node == name and one.outcome == "ok" for one in workload.history.operations())
+    assert not workload.history.errors()
 
 
 def test_a_second_change_is_refused_while_one_is_under_way() -> None:

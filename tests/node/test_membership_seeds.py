@@ -13,7 +13,6 @@ from orchestrator.verification.simulation.cluster import (
     wipe,
 )
 from orchestrator.verification.simulation.profile import Profile
-from orchestrator.verification.simulation.verdict.history import history_errors
 from orchestrator.verification.simulation.workload.clients import Workload
 
 from ..effort import scaled
@@ -53,9 +52,9 @@ def run(seed: int) -> None:
     cluster.elect(within_ms=20_000)
     cluster.checks.check_all(cluster.running)
     assert len(set(cluster.digests().values())) == 1, cluster.explain("states differ")
-    wrong = history_errors(workload.history)
+    wrong = workload.history.errors()
     assert not wrong, cluster.explain("\n".join(wrong[:10]))
-    assert any(one.outcome == "ok" for one in workload.history)
+    assert any(one.outcome == "ok" for one in workload.history.operations())
 
 
 def draw(random: Random) -> Profile:

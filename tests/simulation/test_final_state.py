@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import CALM
 from orchestrator.verification.simulation.verdict.final_state import check_final_state
+from orchestrator.verification.simulation.workload.history import RunHistory
 from raftcache.store.records import Change
 
 KEY = b"k"
@@ -47,7 +48,7 @@ def test_final_check_tolerates_a_node_lagging_behind_a_late_request(
 
     monkeypatch.setattr(cluster, "ask", ask_and_be_late)
 
-    check_final_state(cluster, [])
+    check_final_state(cluster, RunHistory(cluster.profile))
 
     assert late == [True, True]
     assert (revision_of(lagging), revision_of(first)) == (NEWEST_REV, NEWEST_REV + 2)
@@ -62,7 +63,7 @@ def test_final_check_detects_divergent_history(cluster: SimulatedCluster, back: 
     past[-back] = replace(change, before=replace(change.before, value=b"never"))
 
     with pytest.raises(AssertionError, match=f"one state at revision {NEWEST_REV - back}"):
-        check_final_state(cluster, [])
+        check_final_state(cluster, RunHistory(cluster.profile))
 
 
 def test_final_check_detects_missing_history(cluster: SimulatedCluster) -> None:
@@ -70,4 +71,4 @@ def test_final_check_detects_missing_history(cluster: SimulatedCluster) -> None:
     keyspace.forget(keyspace.store_rev)
 
     with pytest.raises(AssertionError, match=f"one state at revision {NEWEST_REV - 1}"):
-        check_final_state(cluster, [])
+        check_final_state(cluster, RunHistory(cluster.profile))

@@ -4,28 +4,28 @@ from typing import Any
 
 import pytest
 
-from orchestrator.verification.simulation.profile import Profile
-from orchestrator.verification.simulation.verdict.history import history_errors, revision_errors
-from orchestrator.verification.simulation.workload.clients import FAILED, OK, UNKNOWN, Exchange
+from orchestrator.verification.simulation.profile import CALM, Profile
+from orchestrator.verification.simulation.workload.history import OpenRequest, RunHistory
+
+Exchange = tuple[OpenRequest, dict[str, Any] | None, int]
+"""A request, its reply if there was one, and the time of that."""
+FAILED = {"ok": False, "error": "no_leader", "applied": "no"}
+UNKNOWN = {"ok": False, "error": "timeout", "applied": "unknown"}
 
 
-def operation(op: str, at: tuple[int, int], fields: dict[str, Any], **more: Any) -> Exchange:
+def history_errors(exchanges: list[Exchange], profile: Profile = CALM) -> list[str]:
+    history = RunHistory(profile)
+    for request, reply, returned_us in exchanges:
+        history.begin(request)
+        if reply is not None:
+            history.end(request, reply, returned_us)
+    return history.errors()
+
+
+def operation(op: str, at: tuple[int, int], fields: dict[str, Any], asked: Any) -> Exchange:
     """Return an operation between two times, in milliseconds; on a register by default."""
-    asked = {"key": "register-0", **more.pop("asked", {})}
-    outcome = more.get("outcome", OK)
-    return Exchange(
-        **{
-            "client": at[0],
-            "node": "n1",
-            "op": op,
-            "request": asked,
-            "invoked_us": at[0] * 1_000,
-            "returned_us": None if outcome == UNKNOWN else at[1] * 1_000,
-            "outcome": OK,
-            "reply": fields,
-            **more,
-        }
-    )
+    request = OpenRequest(at[0], "n1", op, {"key": "register-0", **asked}, at[0] * 1_000)
+    return request, {"ok": True, **fields}, at[1] * 1_000
 
 
 def wrote(value: str, at: tuple[int, int], mod_rev: int, **asked: Any) -> Exchange:
@@ -43,8 +43,9 @@ def counted(value: int, at: tuple[int, int]) -> Exchange:
     return operation("incr", at, {"value": value, "mod_rev": value}, asked={"key": "counter-0"})
 
 
-def unsettled(op: str, outcome: str, **asked: Any) -> Exchange:
-    return operation(op, (0, 10), {}, outcome=outcome, asked=asked)
+def unsettled(op: str, reply: dict[str, Any] | None, **asked: Any) -> Exchange:
+    request, _, returned_us = operation(op, (0, 10), {}, asked=asked)
+    return request, reply, returned_us
 
 
 @pytest.mark.parametrize(
@@ -114,6 +115,7 @@ def test_invalid_history_is_detected(history: list[Exchange]) -> None:
         [wrote("a", (0, 10), 1), read("a", (20, 30), 1)],
         [wrote("a", (0, 90), 1), read(None, (10, 20), 0), read("a", (30, 40), 1)],
         [unsettled("set", UNKNOWN, value="a"), read("a", (20, 30), 1)],
+        [unsettled("set", None, value="a"), read("a", (20, 30), 1)],
         [unsettled("set", UNKNOWN, value="a"), read(None, (20, 30), 0)],
         [unsettled("incr", UNKNOWN, key="counter-0"), counted(2, (20, 30))],
         [unsettled("incr", UNKNOWN, key="counter-0"), counted(1, (20, 30))],
@@ -135,8 +137,9 @@ def test_keys_may_expire_by_the_fastest_clock() -> None:
 
 def batch(*results: tuple[str, int]) -> Exchange:
     """Return a batch on one key: each operation and the revision in its result."""
-    told = [{"ok": True, "found": True, "deleted": True, "mod_rev": rev} for _, rev in results]
-    asked = {"ops": [{"op": op, "key": "mixed-0"} for op, _ in results]}
+    same = {"ok": True, "found": True, "deleted": True, "created": False, "create_rev": 1}
+    told = [{**same, "value": "1", "mod_rev": rev} for _, rev in results]
+    asked = {"ops": [{"op": op, "key": "mixed-0", "value": "1"} for op, _ in results]}
     return operation("batch", (0, 10), {"results": told}, asked=asked)
 
 
@@ -152,7 +155,7 @@ def batch(*results: tuple[str, int]) -> Exchange:
 )
 def test_a_batch_reads_its_own_writes(results: list[tuple[str, int]], *, is_wrong: bool) -> None:
     """Or those of another client that came later."""
-    assert bool(revision_errors([batch(*results)])) is is_wrong
+    assert any("a batch reads" in one for one in history_errors([batch(*results)])) is is_wrong
 
 
 def page(at_rev: int, **shown: int) -> Exchange:
@@ -163,7 +166,7 @@ def page(at_rev: int, **shown: int) -> Exchange:
 
 
 def test_a_page_shows_one_revision_and_always_the_same() -> None:
-    assert revision_errors([page(5, a=3, b=5), page(5, a=3, b=5), page(4, a=3)]) == []
-    assert "shows later ones" in revision_errors([page(5, a=6)])[0]
-    assert "has changed" in revision_errors([page(5, a=3, b=5), page(5, b=5)])[0]
-    assert "is missing" in revision_errors([wrote("a", (0, 10), 2), page(2)])[0]
+    assert history_errors([page(5, a=3, b=5), page(5, a=3, b=5), page(4, a=3)]) == []
+    assert "shows later ones" in history_errors([page(5, a=6)])[0]
+    assert "has changed" in history_errors([page(5, a=3, b=5), page(5, b=5)])[0]
+    assert "is missing" in history_errors([wrote("a", (0, 10), 2), page(2)])[0]

@@ -15,7 +15,6 @@ from orchestrator.verification.simulation.nemesis.crash_points import (
 from orchestrator.verification.simulation.profile import Profile
 from orchestrator.verification.simulation.profiles import PROFILES, draw_profile
 from orchestrator.verification.simulation.run import Options, Outcome, run_seed
-from orchestrator.verification.simulation.verdict.history import history_errors
 from orchestrator.verification.simulation.workload.clients import Workload
 
 from ..effort import scaled
@@ -207,7 +206,7 @@ def power_cut_of_all(seed: int, *, honest_disks: bool) -> list[str]:
     cluster.up()
     cluster.elect()
     workload.read_all()
-    return history_errors(workload.history)
+    return workload.history.errors()
 
 
 @pytest.mark.parametrize("seed", [1, 2])

@@ -348,7 +348,6 @@ class SimulatedCluster:
         def arrive() -> None:
             call.replies.append(decoded)
             assert len(call.replies) == 1, self.explain(f"a request got two answers: {call}")
-            call.answered_us = self.scheduler.now_us
             self.record.event(reply)
             if call.on_answer is not None:
                 call.on_answer(call)

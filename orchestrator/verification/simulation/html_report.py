@@ -6,8 +6,7 @@ from typing import Any
 
 from ..report.report import Fault, Run, write_report
 from .cluster import SimulatedCluster
-from .verdict.history import translated
-from .workload.clients import Exchange
+from .workload.history import RunHistory
 
 _DOWN = "gone"
 _MOMENT_MS = 1.0
@@ -15,25 +14,26 @@ _MOMENT_MS = 1.0
 
 
 def write_simulation_report(
-    path: Path, cluster: SimulatedCluster, history: Sequence[Exchange], failure: str | None
+    path: Path, cluster: SimulatedCluster, history: RunHistory, failure: str | None
 ) -> None:
     """Write the report of a run whose events were kept."""
     events = cluster.events or []
     ended_ms = cluster.scheduler.now_us / 1_000
-    unknown = sum(operation.outcome == "unknown" for operation in history)
+    operations = history.operations()
+    unknown = sum(operation.outcome == "unknown" for operation in operations)
     run = Run(
         title=f"simulated cluster, seed {cluster.seed}",
         state="ok" if failure is None else "violated",
         sentence="All guarantees were kept." if failure is None else f"Violated: {failure}",
         facts=[
-            ("operations", f"{len(history):,}"),
+            ("operations", f"{len(operations):,}"),
             ("unknown outcome", f"{unknown:,}"),
             ("virtual time", f"{ended_ms / 1_000:.1f} s"),
         ],
         nodes=sorted({event["node"] for event in events if "node" in event}),
         began_ms=0.0,
         ended_ms=ended_ms,
-        operations=translated(history),
+        operations=operations,
         events=[event for event in events if event["kind"] != _DOWN],
         faults=[*_faults(events, ended_ms)],
     )

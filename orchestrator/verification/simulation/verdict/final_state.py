@@ -5,17 +5,14 @@ no errors. Reads at any node renew a sliding TTL. A session expires in time even
 watch of a future revision is notified when that revision is written.
 """
 
-from collections.abc import Iterable
-
 from raftcache.node.requests.watches import GRACE_MS
 from raftcache.store.machine import StateDiverged
 
 from ..cluster import SimulatedCluster
 from ..profile import Profile
-from ..workload.clients import Exchange
+from ..workload.history import RunHistory
 from ..world.calls import Call
 from ..world.io_threads import SLOW_FACTOR
-from .history import history_errors
 
 FOUND_MAX = 10
 REST_MS = 2_500  # A watch of a second may have another one of grace (seed 5100020).
@@ -27,7 +24,7 @@ BACK = (0, 1, 5, 30)
 """How far back the nodes' histories are compared: in revisions and log indexes."""
 
 
-def check_final_state(cluster: SimulatedCluster, history: Iterable[Exchange]) -> None:
+def check_final_state(cluster: SimulatedCluster, history: RunHistory) -> None:
     """Check a run after all nodes are up and agree.
 
     Raises:
@@ -43,7 +40,7 @@ def check_final_state(cluster: SimulatedCluster, history: Iterable[Exchange]) ->
     _check_past(cluster)
     check_answered(cluster)
     check_rest(cluster)
-    found = history_errors(history, profile)
+    found = history.errors()
     assert not found, "\n".join(found[:FOUND_MAX])
 
 

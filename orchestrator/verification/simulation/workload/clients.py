@@ -8,46 +8,13 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
-import msgspec
-
 from ..cluster import SimulatedCluster
 from ..world.calls import Call
+from .history import OpenRequest, RunHistory
 from .requests import KEYS, SimulatedRequests
 
 PATIENCE_MS = 300
 """How long a client waits after the timeout in its request."""
-
-OK = "ok"
-FAILED = "failed"
-UNKNOWN = "unknown"
-
-
-class Exchange(msgspec.Struct, kw_only=True):
-    """A request and its reply, as they were sent. Times are virtual microseconds.
-
-    ``verdict.history`` converts these to the checker's history, and itself checks what that format
-    can't express: batches, local reads and past revisions.
-
-    ``outcome``: ``ok``; ``failed``: it has no effect, now or later; ``unknown``: it may take effect
-    at any time, and ``returned_us`` is None.
-    """
-
-    client: int
-    node: str
-    op: str
-    request: dict[str, Any]
-    """The fields of the request."""
-    invoked_us: int
-    returned_us: int | None = None
-    outcome: str = UNKNOWN
-    reply: dict[str, Any] = {}
-    """The fields of the answer, if there was one."""
-
-    @property
-    def key(self) -> str:
-        """Its key; empty if there are several."""
-        key: str = self.request.get("key", "")
-        return key
 
 
 class Workload:
@@ -59,7 +26,7 @@ class Workload:
     """
 
     def __init__(self, cluster: SimulatedCluster, seed: int | str) -> None:
-        self.history: list[Exchange] = []
+        self.history = RunHistory(cluster.profile)
         self.running = True
         self._cluster = cluster
         for number in range(cluster.profile.clients):
@@ -77,29 +44,20 @@ class Workload:
             operation = self.invoke(-1, node, "get", {"key": key})
             reply = self._cluster.ask(node, "get", key=key.encode())
             self.settle(operation, reply)
-            assert operation.outcome == OK, f"a final read failed: {reply}"
+            assert reply["ok"], f"a final read failed: {reply}"
 
     def invoke(
-        self, client: int, node: str, op: str, request: dict[str, Any], *, is_tracked: bool = True
-    ) -> Exchange:
-        """Return an operation that starts now; if it is tracked, add it to the history."""
-        operation = Exchange(
-            client=client,
-            node=node,
-            op=op,
-            request=request,
-            invoked_us=self._cluster.scheduler.now_us,
-        )
+        self, client: int, node: str, op: str, fields: dict[str, Any], *, is_tracked: bool = True
+    ) -> OpenRequest:
+        """Return a request that starts now; if it is tracked, add it to the history."""
+        request = OpenRequest(client, node, op, fields, self._cluster.scheduler.now_us)
         if is_tracked:
-            self.history.append(operation)
-        return operation
+            self.history.begin(request)
+        return request
 
-    def settle(self, operation: Exchange, reply: dict[str, Any]) -> None:
-        """Record the answer to an operation."""
-        operation.reply = reply
-        if reply["ok"] or reply["applied"] == "no":
-            operation.outcome = OK if reply["ok"] else FAILED
-            operation.returned_us = self._cluster.scheduler.now_us
+    def settle(self, request: OpenRequest, reply: dict[str, Any]) -> None:
+        """Record the answer to a request."""
+        self.history.end(request, reply, self._cluster.scheduler.now_us)
 
 
 class Client:

@@ -16,10 +16,10 @@ from raftcache.store.sessions import ANSWER_OVERHEAD_BYTES, SESSION_BYTES
 from ..cluster import SimulatedCluster
 from ..invariants.model_store import WINDOW
 from ..nemesis.process_faults import CLOCK_RATES
-from ..verdict.history import to_json_value
 from ..world.calls import Call
 from ..world.scheduler import NORMAL_RATE
-from .clients import FAILED, OK, UNKNOWN, Client, Exchange, Workload
+from .clients import Client, Workload
+from .history import OpenRequest, to_json_value
 from .requests import COUNTED_WITH_TTL, LOCK, SESSION_READS, UNTRACKED, WITH_TTL, SimulatedRequests
 
 EXPIRED_MS = 3_000
@@ -50,7 +50,7 @@ IMPOSSIBLE = frozenset({"stale_seq", "window_full", "bad_request"})
 class _Numbered(msgspec.Struct):
     """A mutation with its sequence number."""
 
-    operation: Exchange
+    operation: OpenRequest
     fields: dict[str, Any]
     answer: dict[str, Any] | None = None
     """The first answer; all others must be equal."""
@@ -252,7 +252,7 @@ class _SessionClient(Client):
         else:
             seq = random.choice(answered)
             ack = min(self._ack, seq - random.randrange(2))
-            fields["key"] = self._numbered[session, seq].operation.key or UNTRACKED[0]
+            fields["key"] = self._numbered[session, seq].fields.get("key", UNTRACKED[0])
 
         def refused(reply: dict[str, Any]) -> None:
             assert not reply["ok"], f"what is asked for under `seq` {seq} is refused: {reply}"
@@ -327,11 +327,8 @@ class _SessionClient(Client):
             return
         else:
             numbered.answer = answer
-            if operation.outcome == UNKNOWN:
-                operation.reply = reply
-                operation.outcome = OK if reply["ok"] else FAILED
-                operation.returned_us = self.cluster.scheduler.now_us
-            self._requests.learn(operation.op, operation.request, reply)
+            self.workload.settle(operation, reply)
+            self._requests.learn(operation.op, operation.fields, reply)
         if numbered.fields["session"] == self._session:
             # Advance `ack` over all answered numbers.
             self._ack = min(self._unanswered(), default=self._seq + 1) - 1

@@ -31,7 +31,6 @@ class Call:
         timeout_ms: the timeout in the request.
         life: the node's incarnation at which it arrived; 0: none.
         replies: all replies; more than one is a defect.
-        answered_us: when the first one arrived; None: none has.
         on_answer: called with this call when a reply arrives.
         is_fresh_read: it is a linearizable read.
         floor_rev: the newest revision that any node had applied when it arrived.
@@ -45,7 +44,6 @@ class Call:
     timeout_ms: int = TIMEOUT_MS_DEFAULT
     life: int = 0
     replies: list[dict[str, Any]] = field(default_factory=list)
-    answered_us: int | None = None
     on_answer: Callable[["Call"], None] | None = None
     is_fresh_read: bool = False
     floor_rev: int = 0
