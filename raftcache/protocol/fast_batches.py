@@ -10,8 +10,8 @@ from typing import Annotated, Any, Final, cast
 import msgspec
 from msgspec import UNSET, Meta, UnsetType
 
-from ..operations import BATCH_OPS_MAX, AnyWire, BatchWire, Key, Sequence
-from ..store.commands import Batch, Get, IdempotentBatch, IdempotentCommand, Operation
+from ..operations import BATCH_OPS_MAX, AnyWire, BatchWire, Key, Sequence, TimeToLive
+from ..store.commands import Batch, Get, IdempotentBatch, IdempotentCommand, Operation, SetExpiring
 from ..store.commands import Set as SetCommand
 from ..store.records import pack_digests
 from .idempotency import digest_of
@@ -19,10 +19,11 @@ from .schema import UNDECODABLE
 
 
 class PlainSet(msgspec.Struct, gc=False, tag_field="op", tag="set", forbid_unknown_fields=True):
-    """A ``set`` with only a key, a value and a sequence number."""
+    """A ``set`` with only a key, a value, a time to live and a sequence number."""
 
     key: Key
     value: bytes
+    ttl_ms: TimeToLive | UnsetType = UNSET
     seq: Sequence | UnsetType = UNSET
 
 
@@ -50,7 +51,12 @@ def plain_batch(wire: BatchWire[Any, Any], value_bytes: int) -> Batch | Idempote
         return Batch(tuple([Get(one.key) for one in wires]))
     if kinds != _SETS or max([len(one.value) for one in wires]) > value_bytes:
         return None
-    sets = [SetCommand(one.key, one.value) for one in wires]
+    sets = [
+        SetCommand(one.key, one.value)
+        if one.ttl_ms is UNSET
+        else SetExpiring(one.key, one.value, one.ttl_ms)
+        for one in wires
+    ]
     seqs = [one.seq for one in wires]
     if seqs.count(UNSET) == len(seqs):
         return Batch(tuple(sets))
@@ -79,7 +85,7 @@ _GETS: Final = {PlainGet}
 
 
 def _idempotent_batch(
-    wire: AnyWire, seqs: list[Any], sets: list[SetCommand]
+    wire: AnyWire, seqs: list[Any], sets: list[SetCommand | SetExpiring]
 ) -> IdempotentBatch | None:
     first, count = seqs[0], len(seqs)
     if wire.seq is not UNSET or wire.session is UNSET or first is UNSET or count == 1:

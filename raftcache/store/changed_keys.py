@@ -10,7 +10,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from typing import Final
 
-from .records import SET, Change, Span
+from .records import Change, Span
 
 BYTES_MAX: Final = 8 * 1024 * 1024
 """The memory for them. The oldest eighth is dropped when it is used up."""
@@ -34,11 +34,11 @@ class ChangedKeys:
         self._kinds.append(kind)
         self._size_bytes += OVERHEAD_BYTES + len(key)
 
-    def append_sets(self, first_rev: int, keys: Sequence[bytes]) -> None:
-        """Add sets that have a revision each."""
+    def append_all(self, first_rev: int, keys: Sequence[bytes], kind: int) -> None:
+        """Add changes that have a revision each."""
         self._revs.extend(range(first_rev, first_rev + len(keys)))
         self._keys += keys
-        self._kinds += bytes([SET]) * len(keys)
+        self._kinds += bytes([kind]) * len(keys)
         self._size_bytes += OVERHEAD_BYTES * len(keys) + sum(map(len, keys))
 
     def trim(self) -> None:

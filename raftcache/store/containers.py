@@ -12,7 +12,7 @@ order, ``_maxes``, the last item of each, ``_len``, and ``_index``, which is reb
 empty. A test calls its ``_check``, which fails if a release changes them.
 """
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable
 from typing import Final, Generic, TypeVar
 from zlib import crc32
@@ -135,6 +135,28 @@ class OrderedKeys(SortedList):  # type: ignore[misc]  # sortedcontainers has no 
                 self._expand(at)  # splits it in two
             start = end
         self._len += count
+
+    def stored(self, key: bytes) -> bytes:
+        """Return the object that is stored for ``key``, so that another container can share it."""
+        found: bytes = next(self.irange(key, key), key)
+        return found
+
+    def parts(self) -> list[list[bytes]]:
+        """Return all keys, in several lists that must not be changed."""
+        lists: list[list[bytes]] = self._lists
+        return lists
+
+    def remove_all(self, keys: Iterable[bytes]) -> None:
+        """Remove distinct ``keys``, which must be present."""
+        lists, maxes, length_min = self._lists, self._maxes, self._load // 2 + 1
+        for key in keys:
+            at = bisect_left(maxes, key)
+            part = lists[at]
+            if len(part) > length_min and key != maxes[at] and not self._index:
+                del part[bisect_left(part, key)]
+                self._len -= 1
+            else:
+                self.remove(key)
 
     def drop_greatest(self, count: int) -> None:
         """Remove ``count`` or some thousand more of the greatest keys."""

@@ -1,7 +1,7 @@
 """The bounded history: the record of a key before each of the last changes.
 
-- Plain sets that are applied together are stored as one :class:`ChangeBatch`, which saves creating
-  and freeing a :class:`Change` for each. Readers get changes in either case.
+- Sets or removals that are applied together are stored as one :class:`ChangeBatch`, which saves
+  creating and freeing a :class:`Change` for each. Readers get changes in either case.
 - Which changes are dropped depends only on the changes and the two limits, not on how they are
   stored. Whole revisions are dropped.
 - A batch is never modified, because a snapshot in progress may still read it.
@@ -16,18 +16,20 @@ from typing import TypeAlias
 
 import msgspec
 
-from .records import SET, Change, Record, Span
+from .packed import Packed, unpack
+from .records import Change, Record, Span
 
 
 class ChangeBatch(msgspec.Struct, frozen=True, gc=False):
-    """One or more consecutive plain sets, each with a revision of its own."""
+    """One or more consecutive changes of one kind, each with a revision of its own."""
 
     first_rev: int
     keys: tuple[bytes, ...]
-    befores: tuple[Record | None, ...]
+    befores: tuple[Packed | None, ...]
     """The previous record of each key."""
     ends: "array[int]"
     """The running total of the sizes of the changes (:func:`change_size`)."""
+    kind: int
 
     @property
     def last_rev(self) -> int:
@@ -38,7 +40,10 @@ class ChangeBatch(msgspec.Struct, frozen=True, gc=False):
         """Return them as changes, from a position on."""
         rev = self.first_rev + start
         pairs = zip(self.keys[start:], self.befores[start:], strict=True)
-        return [Change(rev, key, before, SET) for rev, (key, before) in enumerate(pairs, rev)]
+        return [
+            Change(rev, key, _record_of(before), self.kind)
+            for rev, (key, before) in enumerate(pairs, rev)
+        ]
 
 
 _Step: TypeAlias = Change | ChangeBatch
@@ -169,7 +174,8 @@ class History:
                     break
                 start = max(0, at_rev + 1 - step.first_rev)
                 changed = zip(step.keys[start:], step.befores[start:], strict=True)
-                differs.update([pair for pair in reversed([*changed]) if pair[0] in span])
+                for key, before in reversed([pair for pair in changed if pair[0] in span]):
+                    differs[key] = _record_of(before)
             elif step.rev <= at_rev:
                 break
             elif step.key in span:
@@ -187,6 +193,10 @@ class History:
 def change_size(key: bytes, before: Record | None) -> int:
     """Return the size of a change, which the history limits."""
     return len(key) + (0 if before is None else len(before.value))
+
+
+def _record_of(before: Packed | None) -> Record | None:
+    return None if before is None else unpack(before)
 
 
 def _changes_of(step: _Step) -> list[Change]:

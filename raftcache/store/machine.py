@@ -29,7 +29,7 @@ from .commands import (
 )
 from .context import AccessStats, ExecutionContext, Handler, StoreLimits, empty_keyspace
 from .keyspace import Keyspace, are_plain
-from .records import EXPIRE, Record
+from .records import Record
 from .results import CompactResult, ExpireResult, Failure, Result, SingleResult
 from .session_commands import expire_sessions
 from .snapshots.writer import SnapshotRun, snapshot_bytes_of
@@ -107,9 +107,17 @@ class StateMachine:
 
     @property
     def next_deadline_ms(self) -> int:
-        """The earliest cluster time at which a key or session expires, or ``NEVER``."""
+        """No key or session expires before this cluster time, which may be ``NEVER``.
+
+        If it is not after the time of :meth:`prepare_expiry`, one of them expires exactly then.
+        """
         keyspace = self._keyspace
-        return min(keyspace.next_deadline_ms, keyspace.sessions.find_due_ms())
+        return min(keyspace.deadlines.next_ms, keyspace.sessions.find_due_ms())
+
+    @property
+    def has_overdue_keys(self) -> bool:
+        """Whether keys were due at the time of the last entry, and exceeded its maximum."""
+        return self._keyspace.deadlines.next_ms <= self._keyspace.time_ms
 
     @property
     def session_count(self) -> int:
@@ -153,6 +161,14 @@ class StateMachine:
         """See :meth:`Keyspace.keys_at`."""
         return self._keyspace.keys_at(position, count, timed=timed)
 
+    def key_lists(self, *, timed: bool) -> list[list[bytes]]:
+        """See :meth:`Keyspace.key_lists`."""
+        return self._keyspace.key_lists(timed=timed)
+
+    def prepare_expiry(self, now_ms: int) -> None:
+        """Do work that would delay the entries that expire keys. The state does not change."""
+        self._keyspace.deadlines.prepare(now_ms)
+
     def unbound_bytes(self, *, timed: bool) -> int:
         """Return the memory of the keys without a session; if ``timed``, of those that expire."""
         keyspace = self._keyspace
@@ -183,7 +199,7 @@ class StateMachine:
         if stamp_ms is not None:
             assert stamp_ms >= keyspace.time_ms, "cluster time never falls"
             keyspace.time_ms = stamp_ms
-            if keyspace.next_deadline_ms <= stamp_ms or keyspace.sessions.due_ms <= stamp_ms:
+            if keyspace.deadlines.next_ms <= stamp_ms or keyspace.sessions.due_ms <= stamp_ms:
                 self._expire_due()
             # The results of reads within an entry must be the same on every server.
             context.now_ms = stamp_ms
@@ -261,6 +277,7 @@ class StateMachine:
     def _advance(self, index: int) -> None:
         self.last_applied = index
         self._keyspace.changed_keys.trim()
+        self._keyspace.deadlines.compact()
         self._digests.append(self._keyspace.digest())
 
     def _expire_due(self) -> None:
@@ -269,12 +286,7 @@ class StateMachine:
         Those that exceed the maximum of one entry stay, and can be read, until the next one.
         """
         keyspace = self._keyspace
-        due = keyspace.due(expire_sessions(keyspace, EXPIRED_MAX))
-        self._context.stats.expired += len(due)
-        for key in due:
-            before = keyspace.get(key)
-            assert before is not None, "a key with a deadline exists"
-            keyspace.remove(key, before, EXPIRE)
+        self._context.stats.expired += keyspace.expire(expire_sessions(keyspace, EXPIRED_MAX))
 
     def _check_digest(self, _context: ExecutionContext, command: CheckDigest) -> SingleResult:
         own = self.digest_at(command.index)

@@ -48,9 +48,13 @@ class MemoryCosts(msgspec.Struct, frozen=True, gc=False):
     deadline_bytes: int
     """Each deadline."""
 
+    def of(self, records: int, deadlines: int) -> int:
+        """Return the memory of so many records and deadlines, besides keys and values."""
+        return self.record_bytes * records + self.deadline_bytes * deadlines
+
 
 _MEMORY_COSTS: Final = {1: MemoryCosts(64, 0), 3: MemoryCosts(216, 136)}
-"""By the version that introduced them. Those of version 3 are measured, to a few per cent."""
+"""By the version that introduced them. The newest are measured, to a few per cent."""
 
 
 def memory_costs(command_version: int) -> MemoryCosts:
@@ -59,11 +63,7 @@ def memory_costs(command_version: int) -> MemoryCosts:
 
 
 class Record(msgspec.Struct, frozen=True, gc=False):
-    """The record of a key.
-
-    There may be millions, so rare fields are in :class:`ExpiringRecord`, and the digest of a record
-    is calculated again when it is removed: it would take 48 bytes each, against half a microsecond.
-    """
+    """The record of a key. Rare fields are in :class:`ExpiringRecord`."""
 
     value: bytes
     mod_rev: int
@@ -151,29 +151,32 @@ def with_lifetime(record: Record, deadline_ms: int, ttl_ms: int = 0, session: in
 
 
 def record_digest(key: bytes, record: Record) -> int:
-    """Return the 64-bit digest of one record.
-
-    Digests of records are added. Without the multiplication and the shift, differences could cancel
-    out, for example if two records had swapped their revisions.
-    """
-    revisions = pack_revisions(record.mod_rev, record.create_rev, record.key_version)
-    high = crc32(revisions, crc32(key))
-    mixed = (high << 32 | crc32(record.value, high)) * MIX & MASK
-    digest = mixed ^ mixed >> 29
-    return digest if type(record) is Record else _lifetime_digest(digest, record)
-
-
-def _lifetime_digest(digest: int, record: Record) -> int:
-    """Return the digest of a record with a deadline or session; ``digest`` is that without them."""
-    if record.deadline_ms:
-        mixed = (digest ^ record.deadline_ms) * _MIX_TIME & MASK
-        digest = mixed ^ mixed >> 31
+    """Return the 64-bit digest of one record."""
+    digest = fields_digest(
+        key, record.value, record.mod_rev, record.create_rev, record.key_version, record.deadline_ms
+    )
     if record.ttl_ms or record.session:
         mixed = (
             digest ^ crc32(_pack_lifetime(record.ttl_ms, record.session))
         ) * _MIX_LIFETIME & MASK
         digest = mixed ^ mixed >> 30
     return digest
+
+
+def fields_digest(
+    key: bytes, value: bytes, mod_rev: int, create_rev: int, key_version: int, deadline_ms: int
+) -> int:
+    """Return the digest of a record that is neither sliding nor bound.
+
+    Digests of records are added. Without the multiplication and the shift, differences could cancel
+    out, for example if two records had swapped their revisions.
+    """
+    high = crc32(pack_revisions(mod_rev, create_rev, key_version), crc32(key))
+    mixed = (high << 32 | crc32(value, high)) * MIX & MASK
+    if not deadline_ms:
+        return mixed ^ mixed >> 29
+    mixed = (mixed ^ mixed >> 29 ^ deadline_ms) * _MIX_TIME & MASK
+    return mixed ^ mixed >> 31
 
 
 DIGEST_BYTES: Final = 8

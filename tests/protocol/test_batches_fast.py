@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftcache.operations import TTL_MS_MAX
 from raftcache.protocol import operations
 from raftcache.protocol.limits import Limits, Refused
 from raftcache.protocol.requests import decode_request
@@ -40,9 +41,16 @@ FIELDS: dict[str, Any] = {
     "ack": st.just(0),
     "prev": st.just(value=True),
     "id": st.just(1),
+    "ttl_ms": st.sampled_from([1, TTL_MS_MAX, 0, TTL_MS_MAX + 1, None, 1.5, "1"]),
 }
 KEY = st.sampled_from([b"k", "text", b"", b"x" * 1025])
-PLAIN_OP = st.sampled_from([{"op": "set", "key": b"k", "value": b"v"}, {"op": "get", "key": b"k"}])
+PLAIN_OP = st.sampled_from(
+    [
+        {"op": "set", "key": b"k", "value": b"v"},
+        {"op": "set", "key": b"k", "value": b"v", "ttl_ms": 5},
+        {"op": "get", "key": b"k"},
+    ]
+)
 ODD_OP = st.fixed_dictionaries(
     {"op": st.sampled_from(["set", "get", "incr", "delete", "what"]), "key": KEY}, optional=FIELDS
 )

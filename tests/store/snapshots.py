@@ -7,7 +7,7 @@ from raftcache.store.commands import Command, Get, Range, Set, encode_commands, 
 from raftcache.store.context import StoreLimits
 from raftcache.store.keyspace import CHANGE_KINDS_VERSION, Keyspace
 from raftcache.store.machine import StateMachine
-from raftcache.store.records import UNKNOWN_KIND, Change, Span, with_lifetime
+from raftcache.store.records import NEVER, UNKNOWN_KIND, Change, Span, with_lifetime
 from raftcache.store.snapshots.format import End, Slice, encode_slice
 from raftcache.store.snapshots.reader import Restorer
 from raftcache.store.snapshots.writer import SnapshotRun
@@ -95,12 +95,22 @@ def assert_same(machine: StateMachine, other: StateMachine) -> None:
     assert list(ours.scan(Span(b"", None), {})) == list(theirs.scan(Span(b"", None), {}))
     assert ours.oldest_rev == theirs.oldest_rev
     assert _past(ours) == _past(theirs)
-    assert list(ours._deadlines) == list(theirs._deadlines)
-    assert ours.next_deadline_ms == theirs.next_deadline_ms
+    assert _keys_with_deadlines(ours) == _keys_with_deadlines(theirs)
+    assert next_deadline_of(machine) == next_deadline_of(other)
     assert (ours.time_ms, ours.command_version) == (theirs.time_ms, theirs.command_version)
     assert ours._history.size_bytes == theirs._history.size_bytes
     assert machine._digests == other._digests
     ours._ordered._check()
+
+
+def next_deadline_of(machine: StateMachine) -> int:
+    """Return the exact time at which the next key or session expires."""
+    machine.prepare_expiry(NEVER)
+    return machine.next_deadline_ms
+
+
+def _keys_with_deadlines(keyspace: Keyspace) -> list[bytes]:
+    return sorted(key for part in keyspace.deadlines.parts() for key in part)
 
 
 def _past(keyspace: Keyspace) -> list[Change]:

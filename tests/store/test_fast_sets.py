@@ -19,18 +19,26 @@ from raftcache.store.commands import (
 )
 from raftcache.store.keyspace import SEVERAL, are_plain
 from raftcache.store.machine import StateMachine
+from raftcache.store.packed import COPIED_BYTES_MAX
 
-from .snapshots import SMALL, apply, rest_of, restored, slices_of
+from .snapshots import SMALL, apply, next_deadline_of, rest_of, restored, slices_of
 
 KEY = st.sampled_from([b"a", b"b", b"c", b"dd"])
+VALUE = st.sampled_from([b"", b"v", b"v" * COPIED_BYTES_MAX, b"v" * (COPIED_BYTES_MAX + 1)])
 SETS = st.one_of(
     st.lists(st.builds(Set, KEY, st.binary(max_size=900)), min_size=1, max_size=8),
     st.lists(st.builds(Set, KEY, st.binary(max_size=9)), min_size=24, max_size=48),
+    st.lists(
+        st.builds(SetExpiring, KEY, VALUE, st.integers(1, 40)) | st.builds(Set, KEY, VALUE),
+        min_size=4,
+        max_size=12,
+    ),
 )
 ENTRY = st.one_of(
     SETS,
     st.builds(lambda sets: [Batch(tuple(sets))], SETS),
     st.builds(lambda key: [SetExpiring(key, b"soon", 9)], KEY),
+    st.builds(lambda key: [SetFully(key, b"sliding", 20, True, None)], KEY),
     st.builds(lambda key: [Expire(key, 30)], KEY),
     st.builds(lambda key: [SetFully(key, b"tied", None, False, 1)], KEY),
 )
@@ -38,7 +46,7 @@ ENTRY = st.one_of(
 
 def seen(store: StateMachine) -> Any:
     """Return all that can be told of a state: its snapshot holds the records and the past."""
-    return slices_of(store), store.digest(), store.data_bytes, store.next_deadline_ms
+    return slices_of(store), store.digest(), store.data_bytes, next_deadline_of(store)
 
 
 @given(st.lists(ENTRY, max_size=12), st.integers(0, 12))
@@ -85,7 +93,8 @@ def test_snapshot_in_progress_is_unaffected_by_bulk_sets() -> None:
         Set(b"k", b"v", 0),
         Set(b"k", b"v", None, b"w"),
         Set(b"k", b"v", None, None, True),
-        SetExpiring(b"k", b"v", 5),
+        SetExpiring(b"k", b"v", 5, 0),
+        SetFully(b"k", b"v", 5, True, None),
         Expire(b"k", 5),
     ],
 )
@@ -94,6 +103,7 @@ def test_fast_path_needs_several_sets_without_options(odd: Any) -> None:
     plain = Set(b"k", b"v")
 
     assert are_plain([plain] * SEVERAL)
+    assert are_plain([plain, SetExpiring(b"k", b"v", 5)] * SEVERAL)
     assert not are_plain([plain, odd, *[plain] * SEVERAL])
     assert not are_plain([plain] * (SEVERAL - 1))
     assert not are_plain([])

@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftcache.store.history import ChangeBatch, History, change_size
+from raftcache.store.packed import pack
 from raftcache.store.records import DELETE, SET, Change, Record, Span
 
 KEYS = st.sampled_from([b"a", b"b", b"cc", b"d"])
@@ -48,7 +49,10 @@ class Plain:
 def series_of(rev: int, pairs: list[tuple[bytes, Record | None]]) -> ChangeBatch:
     """Return sets from ``rev`` on."""
     keys, befores = zip(*pairs, strict=True)
-    return ChangeBatch(rev, keys, befores, array("Q", accumulate(map(change_size, keys, befores))))
+    ends = array("Q", accumulate(map(change_size, keys, befores)))
+    return ChangeBatch(
+        rev, keys, tuple(before and pack(before, 0) for before in befores), ends, SET
+    )
 
 
 def assert_same(history: History, plain: Plain, oldest: int, newest: int) -> None:

@@ -153,10 +153,11 @@ def check_sums(machine: StateMachine, model: Model) -> None:
         revisions = mod_rev, create_rev, key_version
         shares += record_digest(key, make_record(value, revisions, *times))
     empty = StateMachine()._keyspace
-    empty._digest_sum = shares % 2**64
+    empty._table.digest_sum = shares % 2**64
     empty.store_rev, empty.time_ms = model.store_rev, model.time_ms
     assert machine.digest() == empty.digest()
     assert machine.key_count == len(model.state)
+    machine.prepare_expiry(NEVER)
     assert machine.next_deadline_ms == min(model.deadlines.values(), default=NEVER)
     assert machine.data_bytes == sum(64 + len(k) + len(r[0]) for k, r in model.state.items())
 

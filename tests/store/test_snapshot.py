@@ -20,6 +20,7 @@ from raftcache.store.commands import (
 )
 from raftcache.store.context import StoreLimits
 from raftcache.store.keyspace import Keyspace
+from raftcache.store.packed import pack
 from raftcache.store.records import Record
 from raftcache.store.snapshots import record_scan
 from raftcache.store.snapshots.format import SLICE_BYTES_MIN
@@ -331,7 +332,7 @@ def test_no_pre_images_are_kept_after_a_snapshot_ends() -> None:
 def test_snapshot_with_an_inconsistent_record_fails() -> None:
     """The log is cut off for it, so a defect must show before, not at the restore."""
     machine = machine_of(numbered(20))
-    machine._keyspace._records[b"k00007"] = Record(b"other", 8, 8, 1)
+    machine._keyspace._table.packed[b"k00007"] = pack(Record(b"other", 8, 8, 1), 0)
 
     with pytest.raises(AssertionError, match="records of the snapshot"):
         slices_of(machine)

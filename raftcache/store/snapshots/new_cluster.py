@@ -5,7 +5,7 @@ they know, such as a session, a revision or a fence, may get another meaning in 
 """
 
 from ..keyspace import Keyspace
-from ..records import DELETE, EXPIRE
+from ..records import DELETE
 from .writer import SESSIONS_VERSION
 
 
@@ -13,7 +13,7 @@ def end_sessions(keyspace: Keyspace, ids_skipped: int) -> None:
     """End all sessions and remove their keys; no new session gets one of the next ids."""
     sessions = keyspace.sessions
     for session_id in sessions.ids():
-        _remove(keyspace, sessions.end(session_id) or [], DELETE)
+        keyspace.remove_each(sessions.end(session_id) or [], DELETE)
     if keyspace.command_version >= SESSIONS_VERSION:
         sessions.last_id += ids_skipped
 
@@ -22,7 +22,7 @@ def advance_time(keyspace: Keyspace, time_ms: int) -> None:
     """Let the cluster time pass until ``time_ms``, and remove all keys that are due by then."""
     if keyspace.command_version > 1:  # The first version has no time, and no deadlines.
         keyspace.time_ms = max(keyspace.time_ms, time_ms)
-        _remove(keyspace, keyspace.due(len(keyspace)), EXPIRE)
+        keyspace.expire(len(keyspace))
 
 
 def skip_revisions(keyspace: Keyspace, store_rev: int) -> None:
@@ -30,10 +30,3 @@ def skip_revisions(keyspace: Keyspace, store_rev: int) -> None:
     assert store_rev >= keyspace.store_rev, "revisions never fall"
     keyspace.forget(keyspace.store_rev)
     keyspace.store_rev = keyspace.oldest_rev = store_rev
-
-
-def _remove(keyspace: Keyspace, keys: list[bytes], kind: int) -> None:
-    for key in keys:
-        before = keyspace.get(key)
-        assert before is not None, "a key that is bound or due exists"
-        keyspace.remove(key, before, kind)

@@ -165,8 +165,8 @@ SESSION_BUGS = (
         "what is due goes, whoever writes",
         Edit(
             f"{_MACHINE}.next_deadline_ms",
-            "return min(keyspace.next_deadline_ms, keyspace.sessions.find_due_ms())",
-            "return keyspace.next_deadline_ms",
+            "return min(keyspace.deadlines.next_ms, keyspace.sessions.find_due_ms())",
+            "return keyspace.deadlines.next_ms",
         ),
     ),
     bug(
@@ -198,9 +198,11 @@ SESSION_BUGS = (
         "forgets which keys are bound when a snapshot is restored",
         "§7: all that answers depend on is in the snapshot",
         Edit(
-            "raftcache.store.keyspace:Keyspace.load",
-            "if record.session:",
-            "if False:",
+            "raftcache.store.table:RecordTable.load",
+            "self.ordered.append_sorted(keys)",
+            "self.ordered.append_sorted(keys)\n"
+            "for key, record in pairs:\n"
+            "    self._sessions.unbind(record.session, key)",
         ),
     ),
     bug(

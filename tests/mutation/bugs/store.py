@@ -4,6 +4,7 @@ from ..planting import Edit, bug
 
 _MACHINE = "raftcache.store.machine"
 _KEYSPACE = "raftcache.store.keyspace"
+_TABLE = "raftcache.store.table:RecordTable"
 _WRITES = "raftcache.store.writes"
 
 STORE_BUGS = (
@@ -57,9 +58,9 @@ STORE_BUGS = (
         "orders what it applies by hash",
         "replicas agree whatever their hash seed is",
         Edit(
-            f"{_KEYSPACE}:Keyspace.place",
-            "digest_sum = self._digest_sum\n",
-            "digest_sum = self._digest_sum + (hash(key) & 1)\n",
+            f"{_TABLE}._add",
+            "self.digest_sum += digest",
+            "self.digest_sum += digest + (hash(key) & 1)",
         ),
     ),
     bug(
@@ -78,9 +79,9 @@ STORE_BUGS = (
         "forgets a key that comes back",
         "a key that was deleted begins anew",
         Edit(
-            f"{_KEYSPACE}:Keyspace.remove",
-            "self._ordered.remove(key)",
-            "self._ordered.remove(key) if len(self._ordered) % 5 else None",
+            f"{_TABLE}.remove",
+            "self.ordered.remove(key)",
+            "self.ordered.remove(key) if len(self.ordered) % 5 else None",
         ),
     ),
     bug(

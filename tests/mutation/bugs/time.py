@@ -59,15 +59,19 @@ TIME_BUGS = (
         "keeps a deadline that a later write has replaced",
         "a key has one deadline",
         Edit(
-            f"{_KEYSPACE}:Keyspace._clear_lifetime",
-            "self._move_deadline(key, before.deadline_ms, 0)",
-            "pass",
+            "raftcache.store.deadlines:DeadlineIndex._find_due",
+            "if header_of(self._records[key])[_DEADLINE] == self.next_ms:",
+            "if True:",
         ),
     ),
     bug(
         "forgets deadlines when a snapshot is restored",
         "§7: all that answers depend on is in the snapshot",
-        Edit(f"{_KEYSPACE}:Keyspace.load", "if timed:", "if False:"),
+        Edit(
+            "raftcache.store.snapshots.reader:Restorer._on_records",
+            "_with_lifetimes(made, _records(made))",
+            "_records(made)",
+        ),
     ),
     bug(
         "does not tell a snapshot that a deadline moves",

@@ -67,9 +67,9 @@ WATCH_BUGS = (
         "tells that a key was deleted whose time was up",
         "an event tells why a key went",
         Edit(
-            "raftcache.store.machine:StateMachine._expire_due",
-            "keyspace.remove(key, before, EXPIRE)",
-            "keyspace.remove(key, before)",
+            f"{_KEYSPACE}.expire",
+            "EXPIRE",
+            "DELETE",
         ),
     ),
     bug(

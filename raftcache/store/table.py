@@ -1,0 +1,209 @@
+"""The present records: by key, in the order of keys and by deadline, with their size and digest.
+
+The table knows nothing of the history. Its methods for many keys have the same result as those for
+one key, and are written out for speed; tests compare them.
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+from zlib import crc32
+
+from .commands import Set, SetExpiring
+from .containers import BUCKET_MASK, SHARED, OrderedKeys, ShardedDict
+from .deadlines import DeadlineIndex
+from .packed import (
+    COPIED_BYTES_MAX,
+    HEADER_BYTES,
+    LargeRecord,
+    Packed,
+    header_of,
+    pack,
+    pack_header,
+    unpack,
+    unpack_header,
+)
+from .records import MemoryCosts, Record, fields_digest, record_digest
+from .sessions import Sessions
+
+
+class Replaced(NamedTuple):
+    """What many keys had before a change."""
+
+    records: list[Packed | None]
+    sizes: list[int]
+    """The length of each key and its former value."""
+
+
+class RecordTable:
+    """A map from keys to records. It tells ``sessions`` which keys are bound to them.
+
+    ``digest_sum`` is the sum of the digests of all records, and ``payload_bytes`` the total length
+    of all keys and values.
+    """
+
+    def __init__(self, sessions: Sessions) -> None:
+        self.packed: ShardedDict[Packed] = ShardedDict()
+        self.ordered = OrderedKeys()
+        self.deadlines = DeadlineIndex(self.packed)
+        self.digest_sum = 0
+        self.payload_bytes = 0
+        self._timed_payload_bytes = 0
+        self._sessions = sessions
+        self._bound_counts, self._bound_payloads = [0, 0], [0, 0]
+        """Of the bound keys without a deadline, and of those with one."""
+
+    def get(self, key: bytes) -> Record | None:
+        """Return the record of ``key``, or None."""
+        packed = self.packed.dicts[crc32(key[SHARED]) & BUCKET_MASK].get(key)
+        return None if packed is None else unpack(packed)
+
+    def bound_bytes(self, costs: MemoryCosts) -> int:
+        """Return the memory of the records that are bound to a session."""
+        counts = self._bound_counts
+        return sum(self._bound_payloads) + costs.of(sum(counts), counts[True])
+
+    def volatile_bytes(self, costs: MemoryCosts) -> int:
+        """Return the memory of the records that expire and are not bound."""
+        count = len(self.deadlines) - self._bound_counts[True]
+        return self._timed_payload_bytes - self._bound_payloads[True] + costs.of(count, count)
+
+    def put(self, key: bytes, record: Record) -> None:
+        """Store ``record`` under ``key``."""
+        shard = self.packed.dicts[crc32(key[SHARED]) & BUCKET_MASK]
+        before, deadline_ms = shard.get(key), record.deadline_ms
+        if before is None:
+            self.ordered.add(key)
+            entry_ms = run = 0
+        else:
+            _, entry_ms, run = self._subtract(key, before)
+            if deadline_ms < entry_ms:
+                key, entry_ms = self.deadlines.remove(entry_ms, key, run), 0
+            elif deadline_ms and not entry_ms:
+                key = self.ordered.stored(key)
+        if deadline_ms and not entry_ms:
+            entry_ms, run = deadline_ms, self.deadlines.add(deadline_ms, key)
+        shard[key] = pack(record, self._add(key, record), entry_ms, run)
+
+    def put_all(self, sets: Sequence[Set | SetExpiring], first_rev: int, time_ms: int) -> Replaced:
+        """Store the values of ``sets`` at consecutive revisions. Deadlines count from a time."""
+        dicts, index, open_run = self.packed.dicts, self.deadlines, self.deadlines.open_run()
+        befores, sizes = replaced = Replaced([], [])
+        new_keys: list[bytes] = []
+        entries: list[tuple[int, bytes]] = []
+        digest_sum = payload = timed_payload = 0
+        for rev, command in enumerate(sets, first_rev):
+            key, value = command.key, command.value
+            size = len(key)
+            deadline_ms = time_ms + command.ttl_ms if type(command) is SetExpiring else 0
+            shard = dicts[crc32(key[SHARED]) & BUCKET_MASK]
+            before = shard.get(key)
+            added = size + len(value)
+            if before is None:
+                new_keys.append(key)
+                create_rev, version, entry_ms, run = rev, 0, 0, 0
+                payload += added
+            else:
+                header = unpack_header(before if isinstance(before, bytes) else before.header)
+                _, create_rev, version, digest, _, entry_ms, run, length = header
+                size += len(before) - length
+                payload += added - size
+                digest_sum -= digest
+                if length > HEADER_BYTES:
+                    self._count_bound(key, unpack(before), -1)
+                if entry_ms:
+                    timed_payload -= size
+                    if deadline_ms < entry_ms:
+                        if run == open_run:
+                            index.add_all(entries)
+                            entries = []
+                        key, entry_ms = index.remove(entry_ms, key, run), 0
+                elif deadline_ms:
+                    key = self.ordered.stored(key)
+            if deadline_ms:
+                timed_payload += added
+                if not entry_ms:
+                    entries.append((deadline_ms, key))
+                    entry_ms, run = deadline_ms, open_run
+            version += 1
+            digest = fields_digest(key, value, rev, create_rev, version, deadline_ms)
+            digest_sum += digest
+            new = pack_header(
+                rev, create_rev, version, digest, deadline_ms, entry_ms, run, HEADER_BYTES
+            )
+            shard[key] = new + value if len(value) <= COPIED_BYTES_MAX else LargeRecord(new, value)
+            befores.append(before)
+            sizes.append(size)
+        self.ordered.add_new(new_keys)
+        index.add_all(entries)
+        self.digest_sum += digest_sum
+        self.payload_bytes += payload
+        self._timed_payload_bytes += timed_payload
+        return replaced
+
+    def remove(self, key: bytes) -> None:
+        """Remove ``key``, which exists."""
+        _, entry_ms, run = self._subtract(key, self.packed[key])
+        del self.packed[key]
+        if entry_ms:
+            self.deadlines.remove(entry_ms, key, run)
+        self.ordered.remove(key)
+
+    def remove_all(self, keys: Sequence[bytes], *, has_entries: bool = True) -> Replaced:
+        """Remove distinct ``keys``, which exist; ``has_entries``: also from the deadlines."""
+        dicts = self.packed.dicts
+        befores, sizes = replaced = Replaced([], [])
+        for key in keys:
+            before = dicts[crc32(key[SHARED]) & BUCKET_MASK].pop(key)
+            size, entry_ms, run = self._subtract(key, before)
+            if entry_ms and has_entries:
+                self.deadlines.remove(entry_ms, key, run)
+            befores.append(before)
+            sizes.append(size)
+        self.ordered.remove_all(keys)
+        return replaced
+
+    def load(self, keys: list[bytes], records: list[Record]) -> None:
+        """Add records whose keys are sorted, distinct, and greater than all present ones."""
+        run, pairs = self.deadlines.open_run(), [*zip(keys, records, strict=True)]
+        packed = [pack(r, self._add(key, r), r.deadline_ms, run) for key, r in pairs]
+        self.ordered.append_sorted(keys)
+        self.packed.put_all(keys, packed)
+        self.deadlines.add_all([(r.deadline_ms, key) for key, r in pairs if r.deadline_ms])
+
+    def free(self, keys_max: int) -> bool:
+        """Free about so many keys of a table that is no longer used; True: all are freed."""
+        records_gone = self.packed.free(keys_max)
+        deadlines_gone = self.deadlines.free(keys_max)
+        self.ordered.drop_greatest(keys_max)
+        return records_gone and deadlines_gone and not len(self.ordered)
+
+    def _add(self, key: bytes, record: Record) -> int:
+        """Add a record to the totals; return its digest."""
+        digest, size = record_digest(key, record), len(key) + len(record.value)
+        self.digest_sum += digest
+        self.payload_bytes += size
+        if record.deadline_ms:
+            self._timed_payload_bytes += size
+        if record.session:
+            self._count_bound(key, record, 1)
+        return digest
+
+    def _subtract(self, key: bytes, packed: Packed) -> tuple[int, int, int]:
+        """Subtract a record from the totals; return its size, and the time and run of its entry."""
+        _, _, _, digest, _, entry_ms, run, length = header_of(packed)
+        size = len(key) + len(packed) - length
+        self.digest_sum -= digest
+        self.payload_bytes -= size
+        if entry_ms:
+            self._timed_payload_bytes -= size
+        if length > HEADER_BYTES:
+            self._count_bound(key, unpack(packed), -1)
+        return size, entry_ms, run
+
+    def _count_bound(self, key: bytes, record: Record, sign: int) -> None:
+        """Bind a key to the session of its record (1), or unbind it (-1), if there is one."""
+        if record.session:
+            (self._sessions.bind if sign > 0 else self._sessions.unbind)(record.session, key)
+            timed = bool(record.deadline_ms)
+            self._bound_counts[timed] += sign
+            self._bound_payloads[timed] += sign * (len(key) + len(record.value))
