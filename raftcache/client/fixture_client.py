@@ -94,6 +94,9 @@ class _FixtureClient(_Base):  # type: ignore[misc]
                 self._is_connected = False
                 if not self._is_async:
                     super().close()
+                for watch in [*self._watches]:
+                    with contextlib.suppress(RuntimeError):  # its event loop is closed
+                        watch.close()
 
     def _follow(self) -> None:
         """Connect to the cluster of the current test."""

@@ -25,11 +25,17 @@ class _Process:
         self.generation = number
         self.pid = getpid()
         self.page = mmap.mmap(-1, mmap.PAGESIZE, mmap.MAP_PRIVATE)
+        self.is_page_wiped = False
         if sys.platform == "linux":
             with suppress(OSError):  # before Linux 4.14, and in some sandboxes
                 self.page.madvise(_MADV_WIPEONFORK)
+                self.is_page_wiped = True
         self.page[0] = 1
         self.lock = RLock()
+
+    def __getitem__(self, _index: int) -> int:
+        """Return what the page would have if it were wiped in a child."""
+        return self.generation == generation()
 
 
 _processes: Final = {0: _Process(0)}
@@ -46,6 +52,15 @@ def generation() -> int:
         number = process.generation + 1
         _latest = process = _processes.setdefault(number, _Process(number))
     return process.generation
+
+
+def marker() -> mmap.mmap | _Process:
+    """Return an object whose item 0 is true only in this process, for the hottest paths.
+
+    On Linux, reading it needs no system call.
+    """
+    process = _processes[generation()]
+    return process.page if process.is_page_wiped else process
 
 
 def process_lock() -> AbstractContextManager[object]:

@@ -333,11 +333,19 @@ def test_watch_without_wait_returns_existing_events() -> None:
 
     holder.expire(server.now_ms + 1)
     holder.on_turn()
-    told_now = server.replies.take()
-    holder.expire(server.now_ms + 1)
-    told_then = server.replies.take()
 
-    [now, then] = [msgspec.msgpack.decode(one[2]) for one in told_now + told_then]
-    assert (len(told_now), told(now)) == (1, [("set", 1, b"a", b"1")])
-    assert (told(then), then["next_rev"]) == ([], 2)
+    [changed, unchanged] = [msgspec.msgpack.decode(one[2]) for one in server.replies.take()]
+    assert told(changed) == [("set", 1, b"a", b"1")]
+    assert (told(unchanged), unchanged["next_rev"]) == ([], 2)
     assert is_empty(holder)
+
+
+def test_watch_that_does_not_wait_is_answered_without_a_tick() -> None:
+    """Near caches send one before they return the result of a read."""
+    cluster, leader, _ = raised()
+    cluster.ask(leader, "set", key=b"other", value=b"1")
+    cluster.process(leader).server.on_tick = lambda: None
+
+    reply = cluster.ask(leader, "watch", prefix=b"a", from_rev=1, wait_ms=0)
+
+    assert (reply["events"], reply["next_rev"]) == ([], 2)

@@ -6,6 +6,7 @@ from typing import Any, ParamSpec, TypeAlias, TypeVar
 
 from ..async_client import AsyncClient
 from ..client_base import check_client
+from ..near.cache import AsyncNearCache
 from .caching import PATIENCE_S, WAIT_S, CachedFunction, Caching, with_invalidation
 
 P = ParamSpec("P")
@@ -24,6 +25,7 @@ def async_cached(
     wait: float = WAIT_S,
     patience: float = PATIENCE_S,
     key: Callable[..., str] | None = None,
+    near: bool | AsyncNearCache[Any] = False,
 ) -> Callable[[Callable[P, Awaitable[R]]], AsyncCachedFunction[P, R]]:
     """Return a decorator that stores a coroutine function's results in the cluster.
 
@@ -33,7 +35,7 @@ def async_cached(
 
     def decorate(function: Callable[P, Awaitable[R]]) -> AsyncCachedFunction[P, R]:
         caching = Caching(
-            client, function, ttl=ttl, stale=stale, wait=wait, patience=patience, key=key
+            client, function, ttl=ttl, stale=stale, wait=wait, patience=patience, key=key, near=near
         )
 
         @functools.wraps(function)

@@ -6,7 +6,7 @@ its own connection asks the cluster until it answers again.
 
 import time
 import weakref
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from ...errors import (
@@ -116,9 +116,18 @@ class Attempt:
     def send(self, spec: RequestSpec[Any]) -> Steps[Any]:
         """Send a request and return its result."""
         result = yield Within(spec, self._seconds())
+        self._count_answer()
+        return result
+
+    def run(self, steps: Callable[[float], Steps[Any]]) -> Steps[Any]:
+        """Perform steps that get the seconds of one request, and return their result."""
+        result = yield from steps(self._seconds())
+        self._count_answer()
+        return result
+
+    def _count_answer(self) -> None:
         self._outage.answers += 1
         self._answers += 1
-        return result
 
     def session(self) -> Steps[Session]:
         """Return the session of the client."""

@@ -1,0 +1,335 @@
+""":class:`NearCache` and :class:`AsyncNearCache`. They differ only in how they call the client."""
+
+# ruff: noqa: ASYNC109 - the nodes get the timeout, too
+# ruff: noqa: SLF001 - a part of the client
+
+import math
+import weakref
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager
+from functools import wraps
+from types import TracebackType
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    ClassVar,
+    Concatenate,
+    Final,
+    Generic,
+    ParamSpec,
+    Self,
+    TypeVar,
+    overload,
+)
+
+from ..blocking_client import Client
+from ..client_base import check_client
+from ..commands import Commands
+from ..forks import RenewedAfterFork, process_lock
+from ..requests.codec import Fields, decoded, value_of
+from ..requests.steps import Steps
+from ..requests.values import BYTES, Codec, Text, V, as_bytes
+from ..resources import Closeable
+from . import reads
+from .background import Background
+from .memory import Entry, Memory, NearCacheStats
+
+if TYPE_CHECKING:
+    from ..async_client import AsyncClient
+
+P = ParamSpec("P")
+T = TypeVar("T")
+D = TypeVar("D")
+
+MAX_AGE_S: Final = 0.25
+MAX_ENTRIES: Final = 10_000
+MAX_BYTES: Final = 32 * 1024 * 1024
+
+
+class NearCacheBase(Closeable, RenewedAfterFork, Generic[V]):
+    """What the near caches of both clients have in common."""
+
+    _is_async: ClassVar[bool]
+
+    def __init__(
+        self, client: Any, prefix: Text, max_age: float, max_entries: int, max_bytes: int
+    ) -> None:
+        other = "NearCache" if self._is_async else "AsyncNearCache"
+        check_client(client, type(self).__name__, other, is_async=self._is_async)
+        _check_limits(max_age, max_entries=max_entries, max_bytes=max_bytes)
+        super().__init__()
+        self.client = client
+        self._codec: Codec[Any] = client._requests.codec
+        self.prefix = as_bytes(prefix)
+        self._limits = max_age, max_entries, max_bytes
+        self._is_closed = False
+        self._after_fork()
+
+    def _after_fork(self) -> None:
+        self._memory = Memory(self.prefix, *self._limits)
+        self._background: Background | None = None
+
+    def __repr__(self) -> str:
+        """Return the prefix."""
+        return f"<{type(self).__name__} of {self.prefix!r}{': closed' * self._is_closed}>"
+
+    def _advice(self) -> str:
+        return "create a client and a near cache there"
+
+    def stats(self) -> NearCacheStats:
+        """Return the statistics of this process."""
+        self._notice_fork()
+        return self._memory.stats()
+
+    def close(self) -> None:
+        """End the watch and free the memory. The client stays open."""
+        self._notice_fork()
+        self._is_closed = True
+        if self._background is not None:
+            self._background.close()
+
+    def _check(self, key: bytes | None = None) -> Memory:
+        """Return the memory of this process, if the near cache is open and covers the key."""
+        self._notice_fork()
+        if self._is_closed:
+            raise ValueError(f"this {type(self).__name__} is closed")
+        if key is not None and not key.startswith(self.prefix):
+            raise ValueError(
+                f"the key {key!r} does not begin with {self.prefix!r}, the prefix of this"
+                " near cache: pass the whole key, and use the client for other keys"
+            )
+        return self._memory
+
+    def _look_up(self, key: bytes) -> Entry | None:
+        """Return the entry of a key if it may be read."""
+        memory, background = self._check(key), self._background
+        if background is None or background.is_closed:
+            return None
+        return memory.look_up(key, background.wake)
+
+    def _ask(self, key: bytes, seconds: float | None) -> Steps[Fields]:
+        """Read a key from the cluster, and return the reply."""
+        deadline = self.client._deadline_ms(seconds) / 1_000
+        memory = self._check(key)
+        memory.count_miss()
+        results = yield from reads.read(memory, [key], deadline)
+        self._keep_current(memory)
+        return results[0]
+
+    def _recall(self, key: bytes, ttl_min: float) -> bytes | None:
+        """Return the stored bytes of a key from memory, if it lives longer than ``ttl_min``."""
+        entry = self._memory.hit(key) or self._look_up(key)
+        if entry is None or entry.expires - self._memory.clock() <= ttl_min:
+            return None
+        return entry.value
+
+    def _load(self, timeout: float | None) -> Steps[None]:
+        memory = self._check()
+        yield from reads.load(memory, self.client._timeout if timeout is None else timeout)
+        self._keep_current(memory)
+
+    def _keep_current(self, memory: Memory) -> None:
+        """Start or resume the background work. It ends with the client, which may open again."""
+        client = self.client
+        with process_lock():
+            background = self._background
+            if background is None or background.is_closed:
+                background = self._background = Background(memory, client._routing)
+                client._watches.add(background)
+                weakref.finalize(self, background.close, wait=False).atexit = False
+        memory.wake(background.wake)
+        if self._is_closed or client._is_closing:  # another thread may have missed this one
+            background.close()
+            memory.stop()
+
+    def _value(self, key: bytes, reply: Fields, default: object) -> Any:
+        return value_of(key, reply, self._codec) if reply["found"] else default
+
+    @contextmanager
+    def _writing(self, key: Text | None) -> Iterator[None]:
+        """Let the next read of a key, or of any key, see a write, whatever its outcome is."""
+        stored_key = None if key is None else as_bytes(key)
+        memory = self._check(stored_key)
+        try:
+            yield
+        finally:
+            if stored_key is None:
+                memory.doubt()
+            else:
+                memory.drop(stored_key)
+
+
+def _check_limits(max_age: float, **sizes: int) -> None:
+    if not isinstance(max_age, int | float):
+        raise TypeError(f"max_age is {max_age!r}: it must be a number of seconds")
+    if not 0 < max_age < math.inf:
+        raise ValueError(f"max_age is {max_age}: it must be more than 0 seconds, and finite")
+    for name, size in sizes.items():
+        if not isinstance(size, int):
+            raise TypeError(f"{name} is {size!r}: it must be an integer")
+        if size < 1:
+            raise ValueError(f"{name} is {size}: it must be at least 1")
+
+
+def _key_finder(method: Callable[..., Any]) -> Callable[[tuple[Any, ...], dict[str, Any]], Any]:
+    """Return a function that finds the key in the arguments of a write. None: it has several."""
+    if method.__code__.co_varnames[1] != "key":
+        return lambda _args, _kwargs: None
+    return lambda args, kwargs: args[0] if args else kwargs.get("key")
+
+
+def _write(
+    method: Callable[Concatenate[Commands[V], P], T],
+) -> Callable[Concatenate["NearCache[V]", P], T]:
+    """Return a write of the client as a method of :class:`NearCache`."""
+    key_of = _key_finder(method)
+
+    @wraps(method)
+    def write(self: "NearCache[V]", /, *args: P.args, **kwargs: P.kwargs) -> T:
+        with self._writing(key_of(args, kwargs)):
+            result: T = getattr(self.client, method.__name__)(*args, **kwargs)
+            return result
+
+    return write
+
+
+def _async_write(
+    method: Callable[Concatenate[Commands[V], P], T],
+) -> Callable[Concatenate["AsyncNearCache[V]", P], Coroutine[Any, Any, T]]:
+    """Return a write of the client as a method of :class:`AsyncNearCache`."""
+    key_of = _key_finder(method)
+
+    @wraps(method)
+    async def write(self: "AsyncNearCache[V]", /, *args: P.args, **kwargs: P.kwargs) -> T:
+        with self._writing(key_of(args, kwargs)):
+            result: T = await getattr(self.client, method.__name__)(*args, **kwargs)
+            return result
+
+    return write
+
+
+class NearCache(NearCacheBase[V]):
+    """Answers repeated reads of the keys with a prefix from the memory of this process.
+
+    A value is never more than ``max_age`` out of date, reads never go back in time, and writes
+    through the near cache are seen at once. When it can't prove that it is current, it asks the
+    cluster. Threads can share it, and after a fork it also works in the child.
+
+    Args:
+        client: The client, whose codec and timeout apply. Closing it ends the watch.
+        prefix: The beginning of all keys. Methods take whole keys.
+        max_age: How many seconds a value may be out of date.
+        max_entries: How many keys are kept, including those that are known to be missing.
+        max_bytes: How much memory they may take.
+    """
+
+    _is_async = False
+
+    def __init__(
+        self,
+        client: Client[V],
+        prefix: Text,
+        *,
+        max_age: float = MAX_AGE_S,
+        max_entries: int = MAX_ENTRIES,
+        max_bytes: int = MAX_BYTES,
+    ) -> None:
+        super().__init__(client, prefix, max_age, max_entries, max_bytes)
+
+    @overload
+    def get(self, key: Text, *, timeout: float | None = None) -> V | None: ...
+    @overload
+    def get(self, key: Text, default: D, *, timeout: float | None = None) -> V | D: ...
+    def get(self, key: Text, default: object = None, *, timeout: float | None = None) -> object:
+        """Return the value of a key, or ``default`` if the key does not exist.
+
+        Each call decodes the value, so callers never share a mutable one.
+
+        Raises:
+            RequestError: The cluster had to be asked, and did not answer.
+        """
+        if type(key) is not bytes:
+            key = key.encode() if type(key) is str else as_bytes(key)
+        entry = self._memory.hit(key) or self._look_up(key)
+        if entry is None:
+            return self._value(key, self.client._run(self._ask(key, timeout)), default)
+        value = entry.value
+        if value is None:
+            return default
+        return value if self._codec is BYTES else decoded(self._codec, key, value)
+
+    def load(self, *, timeout: float | None = None) -> None:
+        """Read all keys of the prefix, as many as fit. ``timeout`` applies to each request."""
+        self.client._run(self._load(timeout))
+
+    set = _write(Commands.set)
+    write = _write(Commands.write)
+    cas = _write(Commands.cas)
+    delete = _write(Commands.delete)
+    delete_range = _write(Commands.delete_range)
+    incr = _write(Commands.incr)
+    expire = _write(Commands.expire)
+    batch = _write(Commands.batch)
+    txn = _write(Commands.txn)
+
+
+class AsyncNearCache(NearCacheBase[V]):
+    """A :class:`NearCache` of an :class:`AsyncClient`. Its reads and writes are coroutines."""
+
+    _is_async = True
+
+    def __init__(
+        self,
+        client: "AsyncClient[V]",
+        prefix: Text,
+        *,
+        max_age: float = MAX_AGE_S,
+        max_entries: int = MAX_ENTRIES,
+        max_bytes: int = MAX_BYTES,
+    ) -> None:
+        super().__init__(client, prefix, max_age, max_entries, max_bytes)
+
+    @overload
+    async def get(self, key: Text, *, timeout: float | None = None) -> V | None: ...
+    @overload
+    async def get(self, key: Text, default: D, *, timeout: float | None = None) -> V | D: ...
+    async def get(
+        self, key: Text, default: object = None, *, timeout: float | None = None
+    ) -> object:
+        """Return the value of a key, or ``default``, like :meth:`NearCache.get`."""
+        if type(key) is not bytes:
+            key = key.encode() if type(key) is str else as_bytes(key)
+        entry = self._memory.hit(key) or self._look_up(key)
+        if entry is None:
+            return self._value(key, await self.client._run(self._ask(key, timeout)), default)
+        value = entry.value
+        if value is None:
+            return default
+        return value if self._codec is BYTES else decoded(self._codec, key, value)
+
+    async def load(self, *, timeout: float | None = None) -> None:
+        """Read all keys of the prefix, as many as fit. ``timeout`` applies to each request."""
+        await self.client._run(self._load(timeout))
+
+    set = _async_write(Commands.set)
+    write = _async_write(Commands.write)
+    cas = _async_write(Commands.cas)
+    delete = _async_write(Commands.delete)
+    delete_range = _async_write(Commands.delete_range)
+    incr = _async_write(Commands.incr)
+    expire = _async_write(Commands.expire)
+    batch = _async_write(Commands.batch)
+    txn = _async_write(Commands.txn)
+
+    async def __aenter__(self) -> Self:
+        """Return the near cache itself."""
+        return self
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        """Close it."""
+        self.close()
