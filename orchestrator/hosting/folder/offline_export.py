@@ -111,7 +111,7 @@ def data_in_memory(state: ClusterState, notes: ProgressNotes) -> ClusterData:
     with closing(OneShotClient(state)) as client:
         for page in client.pages(b"", keys_only=True, snapshot=False):
             if records := dict(_records(client, [item.key for item in page])):
-                keyspace.load([*records], [*records.values()], timed=True)
+                keyspace.load([*records], [*records.values()])
             notes.say(f"reading the keys: {len(keyspace):,} so far")
         reply = client.send(FROM_NOW)
         skip_revisions(keyspace, FROM_NOW.read(reply))
