@@ -1,6 +1,6 @@
 /* The list of what has happened, with an explanation of each election. */
 
-import { element } from "./dom.js";
+import { element, write } from "./dom.js";
 
 const SHOWN = 40;
 
@@ -22,14 +22,15 @@ export class Feed {
       this.items.delete(event);
     }
     events.forEach((event, place) => {
-      if (!this.items.has(event)) this.items.set(event, this.item(event, clock));
+      if (!this.items.has(event)) this.items.set(event, this.item(event));
       const item = this.items.get(event);
+      write(item.firstChild, clock(event.t_ms)); // the time of day may become known later
       if (this.list.children[place] !== item) this.list.insertBefore(item, this.list.children[place] ?? null);
     });
   }
 
-  item(event, clock) {
-    const time = element("time", {}, clock(event.t_ms));
+  item(event) {
+    const time = element("time", {});
     const text = element("p", {}, describe(event));
     if (event.kind !== "election") return element("li", { class: isFault(event) ? `${event.kind} fault` : event.kind }, time, text);
     const replay = element("button", { type: "button", class: "quiet" }, "Replay slowly");
