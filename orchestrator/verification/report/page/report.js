@@ -6,7 +6,7 @@ const operations = unpack(run.operations);
 const OUTCOMES = ["acknowledged", "failed, without effect", "unknown outcome"];
 const GUTTER = 96;
 const MIN_SPAN = 0.01;
-const ROW = { fault: 16, node: 20, client: 16, chart: 84 };
+const ROW = { fault: 20, node: 20, client: 16, chart: 84 };
 
 const byId = (id) => document.getElementById(id);
 const seconds = (ms) => `${(ms / 1000).toFixed(3)} s`;
