@@ -3,7 +3,7 @@
 Events can be lost while a node starts, so a cause may be missing. It must not come later.
 """
 
-from raftcache.narration.causes import causes_of, step_of
+from raftcache.narration.event_times import causes_of, step_of
 from raftcache.narration.order import time_of
 
 DOWN = {"ended", "stopped", "paused"}

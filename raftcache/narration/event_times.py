@@ -1,10 +1,9 @@
 """Makes the times in events of nodes on several hosts comparable."""
 
 import time
-from collections.abc import Mapping
-from typing import Any, Final
+from collections.abc import Hashable, Mapping
+from typing import Any, Final, TypeAlias
 
-from .causes import causes_of, step_of
 from .host_clocks import GATEWAY, HostClocks
 
 VOTES: Final = frozenset({"PreVote", "PreVoteResponse", "RequestVote", "RequestVoteResponse"})
@@ -13,6 +12,8 @@ KNOWN_MAX: Final = 5_000
 _ENTRIES: Final = "AppendEntries"
 
 Message = tuple[Any, ...]
+Step: TypeAlias = tuple[Hashable, ...]
+"""What an event stands for, if other nodes react to it."""
 
 
 class EventTimes:
@@ -99,8 +100,7 @@ class EventTimes:
         first = self._causes.get(key)
         if first is None or at < first[0]:
             self._causes[key] = (at, shown)
-            if len(self._causes) > KNOWN_MAX:
-                del self._causes[next(iter(self._causes))]
+            _trim(self._causes)
             return shown
         return first[1] if at == first[0] else shown
 
@@ -121,17 +121,15 @@ class EventTimes:
             self._events[step] = own
             for effect in self._effects.pop(step, ()):
                 self._clocks.observe(*own, *effect, now_us())
-        for known in (self._events, self._effects):
-            if len(known) > KNOWN_MAX:
-                del known[next(iter(known))]
+        _trim(self._events)
+        _trim(self._effects)
 
     def _on_sent(self, message: Message, at: float) -> None:
         """Record when a message was sent. A repeated one may be received before it is repeated."""
         if message in self._sent:
             return
         self._sent[message] = at
-        if len(self._sent) > KNOWN_MAX:
-            del self._sent[next(iter(self._sent))]
+        _trim(self._sent)
         received = self._received.pop(message, None)
         if received is not None:
             self._observe(message, at, received)
@@ -142,11 +140,49 @@ class EventTimes:
             self._observe(message, sent, at)
         elif message[2] in VOTES:
             self._received.setdefault(message, at)
-            if len(self._received) > KNOWN_MAX:
-                del self._received[next(iter(self._received))]
+            _trim(self._received)
 
     def _observe(self, message: Message, sent: float, received: float) -> None:
         self._clocks.observe(message[0], sent, message[1], received, now_us())
+
+
+def step_of(event: Mapping[str, Any]) -> Step | None:
+    """Return the step of an election that an event reports."""
+    node, term = event.get("node"), event.get("term")
+    match event.get("kind"):
+        case "election_started":
+            # Pre-votes are requested for the next term.
+            is_pre_vote = event.get("stage") == "pre_vote"
+            return "request", node, int(term or 0) + is_pre_vote, is_pre_vote
+        case "vote_granted" if not event.get("pre_vote"):
+            return "vote", node, event.get("candidate"), event.get("candidate_term")
+        case "role" if event.get("role") == "leader":
+            return "leader", node, term
+        case _:
+            return None
+
+
+def causes_of(event: Mapping[str, Any]) -> list[Step]:
+    """Return the steps on other nodes to which an event is a reaction."""
+    node, term = event.get("node"), event.get("term")
+    match event.get("kind"):
+        case "vote_granted" | "vote_refused":
+            request = event.get("candidate_term"), bool(event.get("pre_vote"))
+            return [("request", event.get("candidate"), *request)]
+        case "role" if event.get("role") == "leader":
+            return [
+                ("vote", voter, node, term) for voter in event.get("votes") or () if voter != node
+            ]
+        case "leader" if event.get("leader") != node:
+            return [("leader", event.get("leader"), term)]
+        case _:
+            return []
+
+
+def _trim(known: dict[Message, Any]) -> None:
+    """Forget the oldest item if there are too many."""
+    if len(known) > KNOWN_MAX:
+        del known[next(iter(known))]
 
 
 def now_us() -> float:

@@ -7,6 +7,7 @@ import threading
 import time
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import msgspec
 import pytest
@@ -15,7 +16,7 @@ from raftcache.client import Conflict
 from raftcache.gateway.api import cluster_command
 from raftcache.gateway.api import key_routes as keys_module
 from raftcache.gateway.api.cluster_command import ClusterCommand
-from raftcache.gateway.api.key_routes import Keys
+from raftcache.gateway.api.key_routes import KeyRoutes
 from raftcache.gateway.http.preconditions import parse_conditions
 from raftcache.gateway.http.responses import HttpError
 from raftcache.gateway.main import _renewed
@@ -201,7 +202,7 @@ def test_an_error_in_the_gateway_is_answered_after_a_100_too(
     async def broken(*_: Any) -> None:
         raise ZeroDivisionError
 
-    monkeypatch.setattr(Keys, "put", broken)
+    monkeypatch.setattr(KeyRoutes, "_change", broken)
     with gateway.connect() as wire:
         wire.send(wire.head("PUT", f"{KEY}a", b"v", Expect="100-continue"))
         assert wire.read().status == 100
@@ -272,7 +273,9 @@ def test_all_attempts_of_a_conditional_write_share_its_time(
             return msgspec.defstruct("Record", [("mod_rev", int, 1)])()
 
     monkeypatch.setattr(keys_module.time, "monotonic", lambda: now)
-    requested = Keys(Client(), 5.0).put(b"k", b"v", parse_conditions(["*"], []))  # type: ignore[arg-type]
+    call = Mock(parameter=lambda _: b"k", body=AsyncMock(return_value=b"v"))
+    call.conditions.return_value = parse_conditions(["*"], [])
+    requested = KeyRoutes(Client(), 5.0, 100).put(call)  # type: ignore[arg-type]
     with pytest.raises(HttpError) as raised:
         requested.send(None)
 

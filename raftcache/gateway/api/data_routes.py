@@ -1,8 +1,7 @@
 """Lists keys, and changes many keys in one request."""
 
-from collections.abc import Awaitable
 from http import HTTPStatus
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 import msgspec
 from aiohttp.web_response import Response
@@ -11,7 +10,6 @@ from msgspec import UNSET, Meta, UnsetType
 from ...client import (
     AsyncClient,
     Item,
-    RequestError,
 )
 from ...operations import INT64_MAX
 from ..http import responses
@@ -22,13 +20,13 @@ from ..http.json_text import (
 )
 from ..http.responses import (
     HttpError,
-    error_of,
+    result_of,
 )
 from ..http.urls import (
     checked_prefix,
     seconds_of,
 )
-from .key_handlers import TTL, key_of
+from .key_routes import TTL, key_of
 from .operations import (
     AnyComparison,
     AnyOperation,
@@ -37,8 +35,6 @@ from .operations import (
     comparison_for_client,
     results_of,
 )
-
-T = TypeVar("T")
 
 REQUEST_BYTES_MAX: Final = 4 * 1024 * 1024
 """The maximum length of a batch or transaction; ``limits.request`` of the cluster may be lower."""
@@ -152,7 +148,7 @@ class DataRoutes:
             timeout=self._seconds,
         )
         try:
-            page = await _result(requested, is_read=True)
+            page = await result_of(requested, is_read=True)
         except HttpError as error:
             if error.status is HTTPStatus.BAD_REQUEST and query.at_rev is not None:
                 message = f"there is no revision {query.at_rev} yet"
@@ -165,7 +161,7 @@ class DataRoutes:
         """Add to the integer in a key."""
         query: IncrQuery = call.query
         ttl = None if query.ttl is None else seconds_of(query.ttl)
-        value = await _result(
+        value = await result_of(
             self._client.incr(key_of(call), query.by, ttl=ttl, timeout=self._seconds)
         )
         return responses.document(Sum(value))
@@ -174,7 +170,7 @@ class DataRoutes:
         """Execute independent operations."""
         example = '{"ops": [{"op": "set", "key": "a", "value": "1"}]}'
         ops = (await call.document(Batch, REQUEST_BYTES_MAX, example)).ops
-        outcomes = await _result(
+        outcomes = await result_of(
             self._client.batch([one.for_client() for one in ops], timeout=self._seconds),
             is_read=not any(one.row.writes for one in ops),
         )
@@ -184,7 +180,7 @@ class DataRoutes:
         """Execute a transaction."""
         example = '{"then": [{"op": "set", "key": "a", "value": "1"}]}'
         txn = await call.document(Transaction, REQUEST_BYTES_MAX, example)
-        result = await _result(
+        result = await result_of(
             self._client.txn(
                 [comparison_for_client(one) for one in txn.compare],
                 [one.for_client() for one in txn.then],
@@ -195,14 +191,6 @@ class DataRoutes:
         executed = txn.then if result.succeeded else txn.or_else
         results = results_of(executed, result.results)
         return responses.document(TransactionResults(result.succeeded, results))
-
-
-async def _result(requested: Awaitable[T], *, is_read: bool = False) -> T:
-    """Return the result of a request to the cluster, or raise its error as an ``HttpError``."""
-    try:
-        return await requested
-    except RequestError as error:
-        raise error_of(error, is_read=is_read) from error
 
 
 def _item(item: Item[bytes], *, with_value: bool) -> KeyItem:

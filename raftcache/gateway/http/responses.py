@@ -4,17 +4,16 @@ An error is JSON of the form ``{"message", "status"}``, with the status as text.
 Only status 504 means that a write may have taken effect.
 """
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Mapping
 from http import HTTPStatus
+from typing import TypeVar
 
 import msgspec
 from aiohttp.web_response import Response
 
-from ...client import (
-    DefiniteError,
-    IndefiniteError,
-    RequestError,
-)
+from ...client import DefiniteError, IndefiniteError, RequestError
+
+T = TypeVar("T")
 
 RETRY_AFTER_SECONDS = 1
 _COMMON = {"Server": "raftcache", "X-Content-Type-Options": "nosniff"}
@@ -87,6 +86,14 @@ def error_of(error: RequestError, *, is_read: bool) -> HttpError:
     if type(error) is DefiniteError:  # a code that this version does not know
         return HttpError(HTTPStatus.BAD_GATEWAY, message)
     return HttpError(_STATUS.get(error.code, HTTPStatus.BAD_GATEWAY), message)
+
+
+async def result_of(requested: Awaitable[T], *, is_read: bool = False) -> T:
+    """Return the result of a request to the cluster, or raise its error as an ``HttpError``."""
+    try:
+        return await requested
+    except RequestError as error:
+        raise error_of(error, is_read=is_read) from error
 
 
 def headers_of(status: HTTPStatus) -> dict[str, str]:
