@@ -28,7 +28,7 @@ Errors of requests are divided first by whether the operation may have taken eff
     │   ├── SessionExpired        the session has ended
     │   ├── StaleSeq              the result of this write is no longer stored
     │   └── InternalError         a defect in the server
-    ├── KeyFileError              a file with keys cannot be used
+    ├── KeyFileError              a credential cannot be used
     ├── MalformedFrames           a socket received bytes that are not a valid message
     └── StorageError              a node's data directory cannot be used
         ├── CorruptRecord         a file is damaged; has ``path`` and ``offset``
@@ -243,7 +243,7 @@ class InternalError(IndefiniteError):
 
 
 class KeyFileError(RaftCacheError):
-    """A file with keys is missing or cannot be used; the message names it and says what to do."""
+    """A credential is missing or cannot be used; the message names it and says what to do."""
 
 
 class MalformedFrames(RaftCacheError):

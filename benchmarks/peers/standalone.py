@@ -11,7 +11,7 @@ from peers.system import ROOT, System
 
 sys.path.insert(0, str(ROOT))
 
-from orchestrator.hosting.credentials.folder import KeyFolder
+from orchestrator.hosting.credentials.folder import CredentialFolder
 from raftcache.client import Client, RequestError
 
 _START_SECONDS: Final = 60
@@ -38,7 +38,7 @@ class StandaloneNodes(System):
         addresses = {f"n{number}": f"{prefix}.{number}" for number in (1, 2, 3)}
         command = ["node", "--join", ",".join(addresses.values())]
         if self._has_keys:
-            KeyFolder.create(self.folder / "keys", [*addresses])
+            CredentialFolder.create(self.folder / "keys", [*addresses])
             command += ["--keys", str(self.folder / "keys")]
         self.environment = {"RAFTCACHE_KEY": str(self.key)}
         for name, address in addresses.items():

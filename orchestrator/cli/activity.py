@@ -20,7 +20,7 @@ class Activity:
         self._taken = 0.0
         self._answering: set[str] = set()
         self._has_lost = False
-        """Whether a node does not answer any more: keys may have been replaced."""
+        """Whether a node does not answer any more: credentials may have been replaced."""
 
     def prober(self, cluster: ClusterAccess, state: ClusterInfo) -> Prober:
         """Return the connections to the nodes, new ones if nodes have changed or are silent."""

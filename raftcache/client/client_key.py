@@ -1,6 +1,6 @@
 """The credential of a client, from a file that ``raftcache credentials`` has created.
 
-The file is read again for each new connection, so a running client uses a replaced key.
+The file is read again for each new connection, so a running client uses a replaced credential.
 """
 
 import os
@@ -18,7 +18,7 @@ KEY_VARIABLE: Final = "RAFTCACHE_KEY"
 
 
 class ClientKey:
-    """The key of a client, shared by all of its connections.
+    """The credential of a client, shared by all of its connections.
 
     Raises:
         KeyFileError: The file cannot be used.
@@ -50,7 +50,7 @@ class ClientKey:
 
 
 def find_key(path: str | Path | None) -> ClientKey | None:
-    """Return the key in this file. None: in the file that RAFTCACHE_KEY names, if it is set.
+    """Return the credential in this file. None: the one that RAFTCACHE_KEY names, if it is set.
 
     Raises:
         KeyFileError: The file cannot be used.

@@ -50,8 +50,8 @@ class Settings(SharedSettings, frozen=True, kw_only=True):
     With ``discovery`` it also determines ``cluster_id``, and a node without state may create a
     cluster. Without both, the directory must belong to ``incarnation``.
 
-    ``keys`` is the folder with the keys of the cluster. Without keys, ``client_role`` is the role
-    of every client: with ``admin``, the client socket also accepts the operations of the
+    ``keys`` is the folder with the credentials of the cluster. Without them, ``client_role`` is
+    the role of every client: with ``admin``, the client socket also accepts the operations of the
     administration socket.
     """
 

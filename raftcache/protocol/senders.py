@@ -1,4 +1,4 @@
-"""Who has sent a message, where keys show it."""
+"""Who has sent a message, where credentials show it."""
 
 import msgspec
 
@@ -12,7 +12,7 @@ class AuthenticatedClient(bytes):
     """The routing id of a client, and its role when the message was received."""
 
     role: ClientRole | None
-    """None: the key was revoked after the client had connected."""
+    """None: the credential was revoked after the client had connected."""
 
 
 class _Head(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -36,8 +36,8 @@ HELLO_S: Final = 1.5
 """How long a client may take to send its HELLO. After a little longer, libzmq would close its
 connection."""
 SILENT_S: Final = 0.5
-"""How long a connection without a message stays open after a key was revoked, because it may belong
-to that key."""
+"""How long a connection without a message stays open after a credential was revoked, because it may
+belong to that credential."""
 OPEN_S: Final = 0.1
 """Smaller: clients need more attempts. Larger: existing clients get less CPU time."""
 CLOSED_S: Final = 0.4
@@ -47,7 +47,7 @@ REJECTED_MAX: Final = 100
 
 
 class AuthenticatedConnections(ConnectionLimit):
-    """Limits the connections of a listening socket that requires keys.
+    """Limits the connections of a listening socket that requires credentials.
 
     ``connections_max`` is the limit for authenticated ones.
     """

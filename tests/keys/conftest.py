@@ -8,7 +8,7 @@ from random import SystemRandom
 
 import pytest
 
-from orchestrator.hosting.credentials.folder import KeyFolder
+from orchestrator.hosting.credentials.folder import CredentialFolder
 from raftcache.client import Client, RequestError
 from tests.end_to_end.nodes import ROOT, wait_until
 from tests.end_to_end.test_protocol_page import node_js
@@ -25,7 +25,7 @@ class KeyedCluster:
         self.path = path
         self.addresses = {f"n{k}": f"{prefix}.{k}" for k in (1, 2, 3)}
         self.endpoints = {name: f"tcp://{one}:7400" for name, one in self.addresses.items()}
-        self.keys = KeyFolder.create(path / "keys", [*self.addresses])
+        self.keys = CredentialFolder.create(path / "keys", [*self.addresses])
         self.processes = {}
 
     def start(self, name):

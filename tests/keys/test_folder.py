@@ -9,7 +9,7 @@ import pytest
 
 from orchestrator.cli import main
 from orchestrator.errors import BadConfiguration
-from orchestrator.hosting.credentials.folder import KeyFolder
+from orchestrator.hosting.credentials.folder import CredentialFolder
 from raftcache.errors import KeyFileError
 from raftcache.key_files import read_client_keys, read_node_keys, read_trusted
 
@@ -17,15 +17,15 @@ Captured = pytest.CaptureFixture[str]
 
 
 @pytest.fixture
-def folder(tmp_path: Path) -> KeyFolder:
-    return KeyFolder.create(tmp_path / "keys", ["n1", "n2"])
+def folder(tmp_path: Path) -> CredentialFolder:
+    return CredentialFolder.create(tmp_path / "keys", ["n1", "n2"])
 
 
 def secrets(path: Path) -> set[str]:
     return {*re.findall(r'"secret": "(.{40})"', path.read_text())}
 
 
-def test_each_file_has_only_its_own_secrets(folder: KeyFolder) -> None:
+def test_each_file_has_only_its_own_secrets(folder: CredentialFolder) -> None:
     files = {path.name: secrets(path) for path in folder.path.iterdir()}
 
     assert {*files} == {"trusted.json", "client-admin.json", "node-n1.json", "node-n2.json"}
@@ -40,7 +40,9 @@ def test_each_file_has_only_its_own_secrets(folder: KeyFolder) -> None:
     assert folder.path.stat().st_mode & 0o777 == 0o700
 
 
-def test_a_folder_with_keys_is_never_overwritten(folder: KeyFolder, capsys: Captured) -> None:
+def test_a_folder_with_keys_is_never_overwritten(
+    folder: CredentialFolder, capsys: Captured
+) -> None:
     before = {path: path.read_bytes() for path in folder.path.iterdir()}
 
     assert main(["keys", "create", str(folder.path), "--nodes", "n1,n2"]) == 78
@@ -49,7 +51,7 @@ def test_a_folder_with_keys_is_never_overwritten(folder: KeyFolder, capsys: Capt
     assert {path: path.read_bytes() for path in folder.path.iterdir()} == before
 
 
-def test_both_keys_of_a_client_are_valid_until_the_last_step(folder: KeyFolder) -> None:
+def test_both_keys_of_a_client_are_valid_until_the_last_step(folder: CredentialFolder) -> None:
     old = read_client_keys(folder.add_client("web", "read")).public
 
     assert folder.replace("web", proceed=False) == "added"
@@ -61,7 +63,7 @@ def test_both_keys_of_a_client_are_valid_until_the_last_step(folder: KeyFolder) 
     assert read_trusted(folder.path).clients["web"].role == "read"
 
 
-def test_clients_know_the_key_of_the_cluster_before_nodes_use_it(folder: KeyFolder) -> None:
+def test_clients_know_the_key_of_the_cluster_before_nodes_use_it(folder: CredentialFolder) -> None:
     def known() -> list[str]:
         return read_client_keys(folder.path / "client-admin.json").cluster
 
@@ -80,7 +82,9 @@ def test_clients_know_the_key_of_the_cluster_before_nodes_use_it(folder: KeyFold
     assert seen == [("added", 2, True), ("used", 2, False), ("removed", 1, False)]
 
 
-def test_the_file_of_a_client_may_have_been_moved(folder: KeyFolder, capsys: Captured) -> None:
+def test_the_file_of_a_client_may_have_been_moved(
+    folder: CredentialFolder, capsys: Captured
+) -> None:
     """The secret of a client stays where it is used."""
     folder.add_client("web", "write")
     (folder.path / "client-web.json").unlink()
@@ -98,7 +102,7 @@ def test_the_file_of_a_client_may_have_been_moved(folder: KeyFolder, capsys: Cap
 
 @pytest.mark.parametrize("name", ["web", "n1"])
 def test_interrupted_replacement_trusts_only_an_existing_credential(
-    name: str, folder: KeyFolder, monkeypatch: pytest.MonkeyPatch
+    name: str, folder: CredentialFolder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     folder.add_client("web", "write")
     with monkeypatch.context() as patch:
@@ -122,7 +126,7 @@ def interrupt(*_: object) -> None:
     raise KeyboardInterrupt
 
 
-def test_a_revoked_key_is_gone(folder: KeyFolder, capsys: Captured) -> None:
+def test_a_revoked_key_is_gone(folder: CredentialFolder, capsys: Captured) -> None:
     folder.add_client("web", "write")
 
     assert main(["keys", "revoke", str(folder.path), "web"]) == 0
@@ -135,14 +139,14 @@ def test_a_revoked_key_is_gone(folder: KeyFolder, capsys: Captured) -> None:
 
 @pytest.mark.parametrize("name", ["../n1", "", "cluster", "a b", ".n1", "n1"])
 def test_names_that_no_node_can_have_are_refused(
-    name: str, folder: KeyFolder, capsys: Captured
+    name: str, folder: CredentialFolder, capsys: Captured
 ) -> None:
     assert main(["keys", "add", str(folder.path), name]) == 64
 
 
 @pytest.mark.parametrize(("mode", "is_allowed"), [(0o600, True), (0o400, True), (0o644, False)])
 def test_other_users_must_not_be_able_to_read_a_secret(
-    mode: int, *, is_allowed: bool, folder: KeyFolder
+    mode: int, *, is_allowed: bool, folder: CredentialFolder
 ) -> None:
     path = folder.path / "client-admin.json"
     path.chmod(mode)
@@ -155,7 +159,7 @@ def test_other_users_must_not_be_able_to_read_a_secret(
 
 
 def test_the_group_may_read_only_what_belongs_to_root(
-    folder: KeyFolder, monkeypatch: pytest.MonkeyPatch
+    folder: CredentialFolder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = folder.path / "client-admin.json"
     path.chmod(0o640)
@@ -170,7 +174,7 @@ def test_the_group_may_read_only_what_belongs_to_root(
 
 
 def test_secrets_of_another_user_are_refused(
-    folder: KeyFolder, monkeypatch: pytest.MonkeyPatch
+    folder: CredentialFolder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = folder.path / "client-admin.json"
     if path.stat().st_uid == 0:
@@ -208,18 +212,20 @@ def test_a_missing_file_names_the_command_that_creates_it(tmp_path: Path) -> Non
 
 @pytest.mark.parametrize("name", ["client-other.json", "trusted.json", "node-n1.json"])
 def test_wrong_credential_file_error_names_the_file_a_client_needs(
-    folder: KeyFolder, name: str
+    folder: CredentialFolder, name: str
 ) -> None:
     with pytest.raises(KeyFileError, match=r"needs a file such as client-admin\.json"):
         read_client_keys(folder.path / name)
 
 
-def test_missing_node_credential_error_names_the_command_to_add_it(folder: KeyFolder) -> None:
+def test_missing_node_credential_error_names_the_command_to_add_it(
+    folder: CredentialFolder,
+) -> None:
     with pytest.raises(KeyFileError, match=r"raftcache credentials add .*keys n9 --node"):
         read_node_keys(folder.path, "n9")
 
 
-def test_a_node_is_added_where_only_one_other_has_its_file(folder: KeyFolder) -> None:
+def test_a_node_is_added_where_only_one_other_has_its_file(folder: CredentialFolder) -> None:
     """On the host of a node, the files of the others are missing."""
     (folder.path / "node-n1.json").unlink()
     folder.add_node("n3")
@@ -231,7 +237,7 @@ def test_a_node_is_added_where_only_one_other_has_its_file(folder: KeyFolder) ->
         folder.add_node("n4")
 
 
-def test_secrets_are_not_printed(folder: KeyFolder) -> None:
+def test_secrets_are_not_printed(folder: CredentialFolder) -> None:
     node = read_node_keys(folder.path, "n1")
     client = read_client_keys(folder.path / "client-admin.json")
 
@@ -255,7 +261,7 @@ def test_keys_with_a_prefix_are_still_listed(
 def test_the_advice_for_a_key_on_a_read_only_mount_is_not_chmod(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    path = KeyFolder.create(tmp_path / "keys", ["n1"]).add_client("orders", "write")
+    path = CredentialFolder.create(tmp_path / "keys", ["n1"]).add_client("orders", "write")
     path.chmod(0o644)  # the default for the files of a secret
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_flag=os.ST_RDONLY))
 

@@ -11,7 +11,7 @@ import zmq
 from msgspec.structs import replace
 
 from orchestrator.files import format_json
-from orchestrator.hosting.credentials.folder import KeyFolder, new_pair
+from orchestrator.hosting.credentials.folder import CredentialFolder, new_pair
 from raftcache.errors import KeyFileError
 from raftcache.key_files import TRUSTED_FILE, TrustedClient, read_node_keys, read_trusted
 from raftcache.node.access import access
@@ -26,7 +26,7 @@ class Node:
     """The access control of the node n1. Its thread checks the files once per :meth:`tick`."""
 
     def __init__(self, path, context, monkeypatch):
-        self.folder = KeyFolder.create(path, ["n1", "n2"])
+        self.folder = CredentialFolder.create(path, ["n1", "n2"])
         self.folder.add_client("web", "write")
         self._is_asleep, self._wake = queue.Queue(), threading.Semaphore(0)
         monkeypatch.setattr(access, "time", SimpleNamespace(sleep=self._sleep))
@@ -190,7 +190,7 @@ def test_a_refusal_by_a_peer_is_logged_once_for_each_version_of_the_files(node, 
 def test_a_credential_file_is_refused_with_any_further_permission(
     tmp_path, monkeypatch, name, owner, allowed, bit
 ):
-    KeyFolder.create(tmp_path, ["n1"])
+    CredentialFolder.create(tmp_path, ["n1"])
     (tmp_path / name).chmod(0o400 | bit)
     run_as(monkeypatch, user=1000, owner=owner)
 
@@ -203,7 +203,7 @@ def test_a_credential_file_is_refused_with_any_further_permission(
 
 
 def test_the_credential_of_another_node_is_refused(tmp_path):
-    KeyFolder.create(tmp_path, ["n1", "n2"])
+    CredentialFolder.create(tmp_path, ["n1", "n2"])
     (tmp_path / "node-n2.json").replace(tmp_path / "node-n1.json")
 
     with pytest.raises(KeyFileError, match="of n2, not of n1"):
@@ -226,7 +226,7 @@ def test_the_credential_of_another_node_is_refused(tmp_path):
     ],
 )
 def test_an_unusable_file_is_refused_with_the_reason(tmp_path, damage, message):
-    KeyFolder.create(tmp_path, ["n1"])
+    CredentialFolder.create(tmp_path, ["n1"])
 
     damage(tmp_path / TRUSTED_FILE)
 

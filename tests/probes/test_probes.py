@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from orchestrator.hosting.credentials.folder import KeyFolder
+from orchestrator.hosting.credentials.folder import CredentialFolder
 from raftcache.gateway.http.listener import ListenError
 from raftcache.probes import ProbeServer
 from raftcache.probes.routes import NodeStatus
@@ -79,7 +79,7 @@ def test_the_key_of_a_client_on_this_host_is_not_used(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The admin socket is not encrypted."""
-    KeyFolder.create(tmp_path / "keys", ["n1"])
+    CredentialFolder.create(tmp_path / "keys", ["n1"])
     monkeypatch.setenv("RAFTCACHE_KEY", str(tmp_path / "keys" / "client-admin.json"))
 
     with probes(tmp_path, READY) as (server, _):

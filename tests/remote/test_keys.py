@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from orchestrator.admin.observe.view import ClusterView, NodeView
-from orchestrator.hosting.credentials.folder import KeyFolder
+from orchestrator.hosting.credentials.folder import CredentialFolder
 from raftcache.key_files import Trusted, TrustedClient
 
 from ..end_to_end.nodes import Nodes, wait_until, write_settings
@@ -21,7 +21,7 @@ def test_commands_use_a_key_also_while_that_of_the_cluster_is_replaced(
 ) -> None:
     """Then some nodes have the old one and others the new one."""
     monkeypatch.chdir(tmp_path)
-    folder = KeyFolder.create(tmp_path / "keys", ["n1", "n2", "n3"])
+    folder = CredentialFolder.create(tmp_path / "keys", ["n1", "n2", "n3"])
     reader = str(folder.add_client("reader", "read"))
     admin = str(tmp_path / "keys" / "client-admin.json")
     with Nodes(tmp_path) as nodes:
@@ -62,7 +62,7 @@ def test_commands_use_a_key_also_while_that_of_the_cluster_is_replaced(
 
 def test_status_reports_a_node_that_still_trusts_a_revoked_key(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    folder = KeyFolder.create(tmp_path / "keys", ["n1", "n2", "n3"])
+    folder = CredentialFolder.create(tmp_path / "keys", ["n1", "n2", "n3"])
     folder.add_client("web", "write")
     shutil.copytree(folder.path, tmp_path / "copy")
 

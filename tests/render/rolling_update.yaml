@@ -63,7 +63,7 @@ spec:
 # You may change the image, the resources, and the size and class of the volumes.
 # - affinity: a host never runs two nodes. In a test cluster with fewer hosts, delete it.
 # - resources: a limit for the processor would suspend busy nodes, which causes elections.
-# - defaultMode: 288 is 0440. The node refuses keys that every user can read.
+# - defaultMode: 288 is 0440. The node refuses credentials that every user can read.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

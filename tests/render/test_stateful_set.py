@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from orchestrator.hosting.config.cluster_file import parse_spec
-from orchestrator.hosting.credentials.folder import KeyFolder
+from orchestrator.hosting.credentials.folder import CredentialFolder
 from orchestrator.hosting.render.kubernetes import render_kubernetes
 from raftcache.client import Client
 
@@ -49,7 +49,7 @@ class Deployment:
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
         metadata = {"name": self._namespace, "labels": labels}
         control_plane.request("POST", "/api/v1/namespaces", {"metadata": metadata})
-        KeyFolder.create(folder / "keys", [f"demo-{place}" for place in range(PODS_MAX)])
+        CredentialFolder.create(folder / "keys", [f"demo-{place}" for place in range(PODS_MAX)])
         self._key = str(folder / "keys/client-admin.json")
         self.kubelet = stack.enter_context(closing(Kubelet(control_plane, self._namespace, folder)))
 

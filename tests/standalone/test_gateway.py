@@ -11,7 +11,7 @@ import time
 import pytest
 
 from orchestrator.errors import BadConfiguration, UsageError
-from orchestrator.hosting.credentials.folder import KeyFolder
+from orchestrator.hosting.credentials.folder import CredentialFolder
 from orchestrator.hosting.standalone.gateway import read_gateway_settings
 from raftcache.client import Unreachable
 from raftcache.gateway.main import follow_members
@@ -131,7 +131,7 @@ def test_a_gateway_serves_nodes_with_keys_and_transfers_the_leadership(hosts, tm
     three = hosts.add(3)
     names = ["n1", "n2", "n3"]
     keys = tmp_path / "keys"
-    KeyFolder.create(keys, names)
+    CredentialFolder.create(keys, names)
     for name, host in zip(names, three, strict=True):
         join = hosts.addresses(three)
         host.start("--keys", str(keys), "--name", name, "--cluster", "far", "--join", join)

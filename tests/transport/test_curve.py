@@ -10,7 +10,7 @@ import msgspec
 import pytest
 import zmq
 
-from orchestrator.hosting.credentials.folder import KeyFolder
+from orchestrator.hosting.credentials.folder import CredentialFolder
 from raftcache.errors import KeyFileError
 from raftcache.key_files import (
     encrypt,
@@ -38,7 +38,7 @@ class Node:
     """The protected sockets of one node, and programs that connect to them."""
 
     def __init__(self, path):
-        self.folder = KeyFolder.create(path, ["n1", "n2", "n3"])
+        self.folder = CredentialFolder.create(path, ["n1", "n2", "n3"])
         self.folder.add_client("web", "write")
         self.context = zmq.Context()
         keys, trusted = read_node_keys(path, "n1"), read_trusted(path)
@@ -121,7 +121,7 @@ def node(tmp_path):
 
 
 def test_only_trusted_keys_can_connect(node):
-    stranger = KeyFolder.create(node.folder.path.parent / "other", ["n1"])
+    stranger = CredentialFolder.create(node.folder.path.parent / "other", ["n1"])
     unknown = read_client_keys(stranger.path / "client-admin.json")
     clients, events, peers = node.clients.router, node.publisher.socket, node.peers.router
 

@@ -99,7 +99,7 @@ def subscribe(
 ) -> Iterator[dict[str, Any] | None]:
     """Yield events, and None if there was none for ``poll_ms``.
 
-    ``key`` is the file with the key of this client, if the nodes require one. ``note`` is
+    ``key`` is the file with the credential of this client, if the nodes require one. ``note`` is
     told when no node can be reached, with the reason that ``explain`` returns, if that changes, and
     when one can be reached again.
     """

@@ -123,9 +123,9 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def differing_keys(self) -> dict[str, list[str]]:
-        """The nodes whose trusted keys are not those of a majority, and from whose they differ.
+        """The nodes that trust other credentials than a majority, and from whose they differ.
 
-        Only nodes that report their trusted keys are compared.
+        Only nodes that report their trusted credentials are compared.
         """
         digests = {
             node.name: digest

@@ -34,10 +34,10 @@ class RemoteAccess:
     Args:
         seeds: the endpoints of one or several nodes.
         source: where the user has named them, for messages.
-        key: the file with the key of this client; empty if the cluster requires none.
+        key: the credential of this client; empty if the cluster requires none.
 
     Raises:
-        BadConfiguration: the file with the key can't be used.
+        BadConfiguration: the credential can't be used.
     """
 
     is_remote = True

@@ -7,7 +7,7 @@ from ...errors import EXIT_OK
 from ..command import Call, argument, command
 
 if TYPE_CHECKING:
-    from ...hosting.credentials.folder import KeyFolder
+    from ...hosting.credentials.folder import CredentialFolder
 
 _FOLDER = argument("folder", metavar="DIR", type=Path, help="the folder with the credentials")
 _ROLES = ("read", "write", "admin")
@@ -35,9 +35,9 @@ def run_credentials_create(call: Call) -> int:
         raftcache node --keys keys …                  # on each host
         RAFTCACHE_KEY=keys/client-admin.json python service.py
     """
-    from ...hosting.credentials.folder import KeyFolder
+    from ...hosting.credentials.folder import CredentialFolder
 
-    folder = KeyFolder.create(call.options.folder, call.options.nodes)
+    folder = CredentialFolder.create(call.options.folder, call.options.nodes)
     files = sorted(path.name for path in folder.path.glob("*.json"))
     call.console.say(f"created {', '.join(files)} in {folder.path}")
     call.console.say("each node needs trusted.json and its own file, each client only its own file")
@@ -91,7 +91,7 @@ _ADVICE = {
     ("cluster", "removed"): "copy trusted.json to all nodes, and their files to all clients",
 }
 """What to do afterwards, by the kind of the credential and the step."""
-_REFUSED = "copy trusted.json to all nodes: they refuse the key within a second"
+_REFUSED = "copy trusted.json to all nodes: they refuse the credential within a second"
 
 
 @command(
@@ -172,7 +172,7 @@ def run_credentials_list(call: Call) -> int:
     return EXIT_OK
 
 
-def _open(call: Call) -> "KeyFolder":
-    from ...hosting.credentials.folder import KeyFolder
+def _open(call: Call) -> "CredentialFolder":
+    from ...hosting.credentials.folder import CredentialFolder
 
-    return KeyFolder(call.options.folder)
+    return CredentialFolder(call.options.folder)

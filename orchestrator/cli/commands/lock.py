@@ -102,7 +102,7 @@ def run_lock(call: Call) -> int:
     _let_signals_interrupt()
     state = call.cluster.load()
     endpoints = [node.client for node in state.nodes]
-    key = _key_file(call)
+    key = _credential_path(call)
     with Client(endpoints, session_ttl=options.ttl / 1_000, key=key) as client:
         try:
             _check_cluster(client, state)
@@ -152,15 +152,15 @@ def _environment(call: Call, held: "Held", endpoints: list[str]) -> dict[str, st
         ENDPOINTS: ",".join(endpoints),
         FENCE_KEY: held.fence.key.decode(),
         FENCE_CREATE_REV: str(held.fence.create_rev),
-        KEY_VARIABLE: _key_file(call),
+        KEY_VARIABLE: _credential_path(call),
     }
     if call.remote is None and FILE_VARIABLE in os.environ:
         environment[FILE_VARIABLE] = str(call.paths.file)  # that of `run` may be another cluster's
     return environment
 
 
-def _key_file(call: Call) -> str:
-    """Return the file with the key for the cluster; empty if it needs none."""
+def _credential_path(call: Call) -> str:
+    """Return the path of the credential for the cluster; empty if it needs none."""
     return "" if call.remote is None or call.remote.key is None else str(call.remote.key.path)
 
 

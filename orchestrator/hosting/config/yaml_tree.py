@@ -35,7 +35,7 @@ class Sequence(msgspec.Struct, frozen=True):
 
 
 class Mapping(msgspec.Struct, frozen=True):
-    """Keys with their positions and values, in the order of the text."""
+    """Settings with their positions and values, in the order of the text."""
 
     mark: Mark
     items: dict[str, tuple[Mark, "Node"]]

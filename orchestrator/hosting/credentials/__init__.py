@@ -1,1 +1,1 @@
-"""Creates, replaces and revokes the keys of a cluster and of its clients."""
+"""Creates, replaces and revokes the credentials of a cluster and of its clients."""

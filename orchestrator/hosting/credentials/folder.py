@@ -1,4 +1,4 @@
-"""The folder with all keys of a cluster. :mod:`raftcache.key_files` describes its files.
+"""The folder with all credentials of a cluster. :mod:`raftcache.key_files` describes them.
 
 Replacing a key takes several steps, because files reach the hosts one after the other. Both keys
 are valid between the first step and the last.
@@ -41,8 +41,8 @@ Step: TypeAlias = Literal["added", "used", "removed"]
 use it, and the old one is not valid any more."""
 
 
-class KeyFolder:
-    """The keys in a folder.
+class CredentialFolder:
+    """The credentials in a folder.
 
     Raises:
         BadConfiguration: a file is missing or wrong.
@@ -56,8 +56,8 @@ class KeyFolder:
             raise BadConfiguration(str(error)) from error
 
     @classmethod
-    def create(cls, path: Path, nodes: list[str]) -> "KeyFolder":
-        """Create the keys of a cluster, of its nodes, and of a client with the role admin.
+    def create(cls, path: Path, nodes: list[str]) -> "CredentialFolder":
+        """Create the credentials of a cluster, of its nodes, and of a client with the role admin.
 
         Raises:
             BadConfiguration: the folder has credentials already.
@@ -89,7 +89,7 @@ class KeyFolder:
         return cls(path)
 
     def add_node(self, name: str) -> Path:
-        """Create the keys of another node; return its file."""
+        """Create the credential of another node; return its file."""
         self._check_new(name)
         pair = new_pair()
         path = self.path / node_file(name)
@@ -98,7 +98,7 @@ class KeyFolder:
         return path
 
     def add_client(self, name: str, role: ClientRole) -> Path:
-        """Create the key of another client; return its file."""
+        """Create the credential of another client; return its file."""
         self._check_new(name)
         pair = new_pair()
         path = self._client_path(name)
@@ -118,10 +118,10 @@ class KeyFolder:
         return path
 
     def replace(self, name: str, *, proceed: bool) -> Step:
-        """Begin to replace a key, or ``proceed`` with the next step; return what was done.
+        """Begin to replace a credential, or ``proceed`` with the next step; return what was done.
 
         Raises:
-            UsageError: there is no such key, or this step is not the next one.
+            UsageError: there is no such credential, or this step is not the next one.
         """
         keys = self._keys_of(name)
         if proceed != (len(keys) > 1):

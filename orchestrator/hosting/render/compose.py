@@ -17,10 +17,10 @@ A trial setup: all nodes run on this host, so the data is lost with it. For seve
 
   docker compose up --detach --wait
   docker compose exec n1 raftcache set greeting hello
-  docker compose down            # --volumes also deletes the data and the keys
+  docker compose down            # --volumes also deletes the data and the credentials
 
 Programs on this host connect to {endpoints},
-with the key from: docker compose cp n1:{keys}/client-admin.json ."""
+with the credential from: docker compose cp n1:{keys}/client-admin.json ."""
 
 
 def render_compose(spec: Spec) -> dict[str, str]:
@@ -55,7 +55,7 @@ def render_compose(spec: Spec) -> dict[str, str]:
 
 
 def _keys(nodes: list[str]) -> dict[str, Any]:
-    """Return the service that creates the keys at the first start."""
+    """Return the service that creates the credentials at the first start."""
     create = f"raftcache credentials create {_KEYS} --nodes {','.join(nodes)}"
     return {
         "image": f"raftcache:{__version__}",

@@ -49,7 +49,7 @@ You may change the image, the resources, and the size and class of the volumes.
   majority. After a change, replace the pods with docs/deployment/update-pods.sh.
 - affinity: a host never runs two nodes. In a test cluster with fewer hosts, delete it.
 - resources: a limit for the processor would suspend busy nodes, which causes elections.
-- defaultMode: 288 is 0440. The node refuses keys that every user can read."""
+- defaultMode: 288 is 0440. The node refuses credentials that every user can read."""
 
 
 def _object(kind: str, api: str, name: str, cluster: str, spec: dict[str, Any]) -> dict[str, Any]:

@@ -25,7 +25,7 @@ def node_arguments(
         spec: the values of cluster.yaml.
         hosts: the host names of the first nodes.
         data: the directory of the node.
-        keys: the folder with the keys.
+        keys: the folder with the credentials.
         http: where ``/livez`` and ``/readyz`` are served.
     """
     port = client_port(spec)
@@ -64,7 +64,7 @@ def names_of(hosts: Sequence[str]) -> list[str]:
     """Return the first label of each host name, or n1, n2, n3 if those can't be names."""
     labels = [label_of(host) for host in hosts]
     are_good = all(len(label) <= NAME_LENGTH_MAX and not label.isdecimal() for label in labels)
-    # Keys of these names exist in every cluster.
+    # Credentials of these names exist in every cluster.
     if are_good and len({*labels, ADMIN, CLUSTER}) == len(hosts) + 2:
         return labels
     return [f"n{place}" for place in range(1, len(hosts) + 1)]

@@ -13,7 +13,7 @@ _UNIT = """\
 #   /etc/systemd/system/{unit}
 # The file HOST.env is different on each host, and becomes
 #   /etc/raftcache/node.env
-# The keys are in /etc/raftcache/keys, for example from
+# The credentials are in /etc/raftcache/keys, for example from
 #   raftcache credentials create keys --nodes {names}
 # docs/deployment.md describes all steps.
 

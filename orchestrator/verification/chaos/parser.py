@@ -82,8 +82,8 @@ class _Reading:
 
     def __init__(self, tree: Mapping, nodes: int | None) -> None:
         self.problems: list[Problem] = []
-        parts = {key: tree.items.get(key) for key in ("cluster", "steps")}
-        plain = {key: item for key, item in tree.items.items() if key not in parts}
+        parts = {name: tree.items.get(name) for name in ("cluster", "steps")}
+        plain = {name: item for name, item in tree.items.items() if name not in parts}
         self.walk = SpecReader()
         self.walk.mapping(Mapping(tree.mark, plain), "", _TOP)
         self.spec, self.shape = self._read_cluster(parts["cluster"])
@@ -98,7 +98,7 @@ class _Reading:
         values = dict(self.walk.values)
         given = {word: values.pop(f"mix_{word}", 0) for word in OPERATIONS}
         mix = {word: count for word, count in given.items() if count or word in MIX}
-        load = {key: values.pop(key) for key in Load.__struct_fields__ if key in values}
+        load = {name: values.pop(name) for name in Load.__struct_fields__ if name in values}
         if any(mix.values()):
             load["mix"] = mix
         return Scenario(
@@ -122,8 +122,8 @@ class _Reading:
         if walk.problems:
             self.problems += walk.problems
             return spec, ""
-        rest = {key: value for key, (_, value) in node.items.items() if key != "nodes"}
-        return spec, "".join(f"{key}: {_flow(value)}\n" for key, value in rest.items())
+        rest = {name: value for name, (_, value) in node.items.items() if name != "nodes"}
+        return spec, "".join(f"{name}: {_flow(value)}\n" for name, value in rest.items())
 
     def _check_load(self) -> None:
         values, marks = self.walk.values, self.walk.marks
@@ -205,8 +205,8 @@ def _link_problems(
     of_links = {*EFFECTS, "types", "one_way"}
     for field in sorted(of_links.intersection(values), key=lambda field: marks[field]):
         if action != "link":
-            key = "type" if field == "types" else field
-            found.append((marks[field], f"{key}: is only allowed with `link`, not with {action}"))
+            name = "type" if field == "types" else field
+            found.append((marks[field], f"{name}: is only allowed with `link`, not with {action}"))
     if "direction" in values and action != "isolate":
         found.append(
             (marks["direction"], f"direction: is only allowed with `isolate`, not with {action}")
@@ -278,10 +278,10 @@ def _step_problems(walk: SpecReader, item: Mapping, duration_ms: int) -> list[tu
         found.append((marks["for_ms"], what))
     if "repeat" in values and "every" not in item.items:
         found.append((marks["repeat"], "repeat: needs an interval, such as `every: 5s`"))
-    for key in ("at_ms", "every_ms"):
-        if values.get(key, 0) >= duration_ms and not (key == "every_ms" and "at_ms" in values):
-            what = f"{key[:-3]}: is never reached: the run ends after {duration_ms / 1000:g} s"
-            found.append((marks[key], f"{what}; shorten it, or raise `duration`"))
+    for name in ("at_ms", "every_ms"):
+        if values.get(name, 0) >= duration_ms and not (name == "every_ms" and "at_ms" in values):
+            what = f"{name[:-3]}: is never reached: the run ends after {duration_ms / 1000:g} s"
+            found.append((marks[name], f"{what}; shorten it, or raise `duration`"))
     return found
 
 
@@ -295,7 +295,7 @@ def _firings(step: Step, duration_ms: int) -> int:
 def _flow(node: Node) -> str:
     """Write checked values as they are read: none of them needs quotes."""
     if isinstance(node, Mapping):
-        inside = ", ".join(f"{key}: {_flow(value)}" for key, (_, value) in node.items.items())
+        inside = ", ".join(f"{name}: {_flow(value)}" for name, (_, value) in node.items.items())
         return f"{{{inside}}}"
     assert isinstance(node, Scalar), "a cluster's settings have single values or sections"
     return node.text
@@ -379,7 +379,7 @@ def _kinds(value: Scalar) -> tuple[str, ...]:
 
 _LATE = quantity(parse_duration_ms, 0, 60_000, "use 0ms to 1m")
 
-_LINK_KEYS: dict[str, Entry] = {
+_LINK_SETTINGS: dict[str, Entry] = {
     "direction": (choice("in", "out"), ("direction",)),
     "drop": (_chance, ("drop",)),
     "delay": (_LATE, ("delay",)),
@@ -417,5 +417,5 @@ _STEP: dict[str, Entry] = {
     "for": (_duration(1, 3_600_000, "use 1ms to 1h"), ("for_ms",)),
     "repeat": (integer(1, FIRINGS_MAX), ("repeat",)),
     **{action: (_selector(action), (action,)) for action in ACTIONS},
-    **_LINK_KEYS,
+    **_LINK_SETTINGS,
 }

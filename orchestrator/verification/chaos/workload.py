@@ -20,7 +20,7 @@ from .scenario import Load
 class Workload:
     """The clients of a load, from :meth:`start` to :meth:`stop`.
 
-    ``key_file`` is the file with the key of the clients; empty if the nodes require none.
+    ``key_file`` is the credential of the clients; empty if the nodes require none.
     """
 
     def __init__(

@@ -1,1 +1,1 @@
-"""Who may connect to a node, and what the keys of its clients allow."""
+"""Who may connect to a node, and what the credentials of its clients allow."""

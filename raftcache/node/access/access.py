@@ -1,4 +1,4 @@
-"""Applies changed keys to the sockets of a node."""
+"""Applies changed credentials to the sockets of a node."""
 
 import logging
 import threading
@@ -21,15 +21,15 @@ CHECK_S: Final = 0.2
 _log = logging.getLogger("raftcache.node")
 
 
-class Keys(NamedTuple):
-    """The keys of a node, and those that it trusts."""
+class Credentials(NamedTuple):
+    """The credential of a node, and those that it trusts."""
 
     own: NodeKeys
     trusted: Trusted
 
 
-class KeyWatch:
-    """The newest keys in a folder.
+class CredentialWatch:
+    """The newest credentials in a folder.
 
     A thread reads changed files, so that a slow file system does not delay the event loop.
 
@@ -43,7 +43,7 @@ class KeyWatch:
         self._paths = [Path(folder) / TRUSTED_FILE, Path(folder) / node_file(name)]
         self._state = self._read_state()
         self.latest = self._read()
-        """Replaced after each change. While a file can't be used, the last keys stay valid."""
+        """Replaced after each change. While a file can't be used, the last ones stay valid."""
         threading.Thread(target=self._run, name="raftcache-keys", daemon=True).start()
 
     def _run(self) -> None:
@@ -60,8 +60,8 @@ class KeyWatch:
             else:
                 _log.info("read the changed credentials in %s", self._folder)
 
-    def _read(self) -> Keys:
-        return Keys(read_node_keys(self._folder, self._name), read_trusted(self._folder))
+    def _read(self) -> Credentials:
+        return Credentials(read_node_keys(self._folder, self._name), read_trusted(self._folder))
 
     def _read_state(self) -> list[tuple[int, int]]:
         """Return what changes when a file is written or replaced, or gets another mode."""
@@ -81,24 +81,24 @@ class Access:
 
     Args:
         context: the ZeroMQ context of the process.
-        folder: the folder with the keys.
+        folder: the folder with the credentials.
         name: the name of the node.
         spare_files: how many file descriptors the connections of strangers may use.
 
     Raises:
-        KeyFileError: the keys can't be used.
+        KeyFileError: the credentials can't be used.
     """
 
     def __init__(
         self, context: zmq.Context[Socket], folder: str, name: str, spare_files: int
     ) -> None:
-        self._watch = KeyWatch(folder, name)
+        self._watch = CredentialWatch(folder, name)
         self._keys = self._watch.latest
         self.trusted_digest = self._keys.trusted.digest()
-        """Identifies the trusted keys that are in force."""
+        """Identifies the trusted credentials that are in force."""
         self.authenticator = Authenticator(context, *self._keys, RejectedConnections(spare_files))
         self._problems: set[str] = set()
-        """What was logged since the keys changed."""
+        """What was logged since the credentials changed."""
 
     def on_tick(self, peers: PeerSockets, *others: AuthenticatedSocket | None) -> None:
         """Apply changed keys to the sockets, and log which peers refuse those of this node."""

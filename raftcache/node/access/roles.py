@@ -8,7 +8,7 @@ from ...protocol.requests import Request
 def refusal_of(request: Request, role: ClientRole | None) -> tuple[str, str] | None:
     """Return the error code and the message if this role does not allow a request, else None.
 
-    ``role`` is None if the key of the client was revoked while it was connected.
+    ``role`` is None if the credential of the client was revoked while it was connected.
     """
     if role == "admin":
         return None
