@@ -7,6 +7,7 @@ from ..admin.access import ClusterAccess
 from ..admin.cluster import ClusterInfo, endpoints
 from ..admin.observe.probe import Prober
 from ..admin.observe.view import ClusterView
+from ..display import counted
 from .top.rates import rates
 
 
@@ -65,8 +66,5 @@ def activity_in_short(measured: dict[str, Any]) -> str:
     clock = measured["time"][11:19]
     if measured["connections"] is None:
         return f"{clock}"
-    noun = "client connection" if measured["connections"] == 1 else "client connections"
-    return (
-        f"{clock}   {measured['operations_per_second']:,.0f} operations/s   "
-        f"{measured['connections']:,} {noun}"
-    )
+    connections = counted(measured["connections"], "client connection")
+    return f"{clock}   {measured['operations_per_second']:,.0f} operations/s   {connections}"

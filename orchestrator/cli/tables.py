@@ -5,6 +5,7 @@ from typing import Any
 import msgspec
 
 from ..admin.observe.view import ClusterView, NodeView
+from ..display import counted
 from ..hosting.supervision.gateway import GatewayView
 from ..units import format_size
 from .console import Console
@@ -96,7 +97,7 @@ def cache_in_short(view: ClusterView) -> str:
     used, most = (
         max(status["sizes"].get(name, 0) for status in told) for name in ("bytes", "bytes_max")
     )
-    size = f"cache: {keys:,} key{'' if keys == 1 else 's'}, {format_size(used)}"
+    size = f"cache: {counted(keys, 'key')}, {format_size(used)}"
     if most:  # a node that asks to join does not know its limit
         size += f" of {format_size(most)}"
     if not any((hits, misses, expiries, evictions)):

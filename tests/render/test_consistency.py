@@ -5,10 +5,10 @@ import re
 import pytest
 import yaml
 
+from orchestrator.cli.commands.render import write_files
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.render.compose import render_compose
-from orchestrator.hosting.render.files import write_files
 from orchestrator.hosting.render.kubernetes import render_kubernetes
 from orchestrator.hosting.render.node_command import kubernetes_name, names_of
 from orchestrator.hosting.render.systemd import render_systemd

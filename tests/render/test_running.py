@@ -4,8 +4,8 @@ import subprocess
 
 import pytest
 
+from orchestrator.cli.commands.render import TARGETS
 from orchestrator.hosting.config.cluster_file import parse_spec
-from orchestrator.hosting.render.files import TARGETS
 from raftcache.client import Client
 
 from ..end_to_end.nodes import ROOT

@@ -17,6 +17,7 @@ from raftcache.client.watch import Cursor
 
 from ...admin.cluster import ClusterInfo
 from ...admin.data.client import TIMEOUT_SECONDS, OneShotClient
+from ...display import counted
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, OrchestratorError, UsageError
 from ...units import parse_duration_ms
 from ..command import Call, argument, command, exclusive, to_seconds
@@ -227,7 +228,7 @@ def _delete_prefix(call: Call) -> int:
             if deleted:
                 call.console.note(f"{deleted:,} keys were deleted before the following error")
             raise
-    call.console.say(f"deleted {deleted:,} {'key' if deleted == 1 else 'keys'}")
+    call.console.say(f"deleted {counted(deleted, 'key')}")
     call.console.document(deleted=deleted)
     return EXIT_OK if deleted else EXIT_CHECK_FAILED
 

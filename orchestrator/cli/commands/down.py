@@ -3,6 +3,7 @@
 import os
 from pathlib import Path
 
+from ...display import counted
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, UsageError
 from ...hosting.config import FILE_NAME, STATE_NAME
 from ...hosting.folder.paths import FILE_VARIABLE, Paths, working_folder
@@ -64,9 +65,7 @@ def report_stop(console: Console, stopped: StopResult) -> int:
     left = stopped.leftovers
     count = stopped.stopped + stopped.killed
     killed = f", {stopped.killed} of them by force" if stopped.killed else ""
-    did = (
-        f"{count} node{'' if count == 1 else 's'} ended{killed}" if count else "nothing was running"
-    )
+    did = f"{counted(count, 'node')} ended{killed}" if count else "nothing was running"
     if not left.found:
         console.say(
             f"down: {did}; no process, no port and no socket is left  ({stopped.seconds:.1f} s)"

@@ -1,20 +1,29 @@
 """`render`: generates files that run the nodes on several hosts."""
 
+from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
 
-from ...errors import EXIT_OK
+from ...errors import EXIT_OK, BadConfiguration
 from ...hosting.config.cluster_file import read_spec
 from ...hosting.config.spec import Spec
 from ...hosting.config.syntax import parse_hosts
 from ...hosting.folder.paths import NoClusterFile
 from ...hosting.lifecycle.new_cluster import require_file
-from ...hosting.render.files import TARGETS, write_files
+from ...hosting.render.compose import render_compose
+from ...hosting.render.kubernetes import render_kubernetes
+from ...hosting.render.systemd import render_systemd
 from ...hosting.render.timing import with_round_trip
 from ...units import parse_duration_ms
 from ..command import Call, argument, command
 
+TARGETS: dict[str, Callable[[Spec], dict[str, str]]] = {
+    "systemd": render_systemd,
+    "kubernetes": render_kubernetes,
+    "compose": render_compose,
+}
+"""The function for each target. It returns the content of each file by its name."""
 ROUND_TRIP_MS_MAX = 10_000
 
 
@@ -85,3 +94,25 @@ def _read(call: Call) -> Spec:
     for warning in reading.warnings:
         call.console.note(f"warning: {warning}")
     return reading.spec
+
+
+def write_files(folder: Path, files: dict[str, str], *, force: bool) -> list[Path]:
+    """Write files into a folder, which is created, and return their paths.
+
+    Raises:
+        BadConfiguration: one of them exists with another content, so nothing was written.
+    """
+    paths = {folder / name: text for name, text in files.items()}
+    try:
+        for path, text in paths.items():
+            if not force and path.exists() and path.read_bytes() != text.encode():
+                raise BadConfiguration(
+                    f"{path} exists with another content; nothing was written",
+                    hint="--force replaces it",
+                )
+        folder.mkdir(parents=True, exist_ok=True)
+        for path, text in paths.items():
+            path.write_text(text, encoding="utf-8")
+    except OSError as error:
+        raise BadConfiguration(f"{error.filename or folder}: {error.strerror}") from error
+    return [*paths]

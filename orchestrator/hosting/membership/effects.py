@@ -4,13 +4,11 @@ import shutil
 import time
 from contextlib import closing
 
-from ...admin.cluster import UP, endpoints
+from ...admin.cluster import UP
 from ...admin.membership.change import MembershipRequests
-from ...admin.observe.probe import Prober
 from ...admin.observe.view import ClusterView
 from ...errors import TryAgain
 from ..access import LocalAccess, observe_once
-from ..folder.logs import last_lines
 from ..folder.node_settings import extend_settings
 from ..folder.paths import Paths
 from ..folder.state import ClusterState, save
@@ -91,13 +89,13 @@ class MembershipEffects(MembershipRequests):
         """Return the nodes that can't start, with the reasons."""
         find_unrecoverable(self._supervisor, names, self._failed)
         return {
-            name: "\n  | ".join([why, *last_lines(self._paths.log(name), 1)])
+            name: "\n  | ".join([why, *self.last_log_lines(name)])
             for name, why in self._failed.items()
         }
 
     def last_log_lines(self, name: str) -> list[str]:
         """Return the last log line of a node, if any."""
-        return last_lines(self._paths.log(name), 1)
+        return self._cluster.last_log_lines(name)
 
     def observe(self) -> ClusterView:
         """Return the state of all nodes."""
@@ -105,7 +103,7 @@ class MembershipEffects(MembershipRequests):
 
     def have_caught_up(self, names: list[str]) -> bool:
         """Return whether all these nodes report that they have caught up."""
-        with closing(Prober(endpoints(self._state))) as prober:
+        with closing(self._cluster.prober(self._state)) as prober:
             statuses = prober.statuses(names, 0.2)
         return all(statuses.get(name, {}).get("caught_up") for name in names)
 

@@ -9,22 +9,24 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from raftcache.errors import StorageError
+from raftcache.errors import RaftCacheError, StorageError
 from raftcache.settings import SETTINGS_FORMAT, to_sections
 from raftcache.storage.advice import STANDALONE as STATE
 from raftcache.storage.files import OS_FILES
-from raftcache.storage.identity import read_identity
+from raftcache.storage.identity import IDENTITY_NAME, read_identity
 
+from ...admin.snapshots import export_to
 from ...errors import BadConfiguration
 from ...files import format_json
 from ...progress import ProgressNotes
+from ..folder.offline_export import data_of_node, open_snapshot
 from ..processes.environment import program_environment
 from .options import NodeOptions
-from .restore import snapshot_to_restore
 
 RUN = "run"
 """The subfolder with the settings and the socket for administration."""
 SETTINGS = "settings.json"
+SNAPSHOT = "restore.snapshot"
 
 
 class _FormerNode(msgspec.Struct):
@@ -50,7 +52,7 @@ def become_node(options: NodeOptions, notify: Callable[[str], None]) -> NoReturn
         run.mkdir(mode=0o700, exist_ok=True)
         _refuse_other_node(folder, options)
         if options.restore:
-            restore = snapshot_to_restore(
+            restore = _snapshot_to_restore(
                 options.restore, folder / STATE, run, ProgressNotes(notify)
             )
             options = msgspec.structs.replace(options, restore=restore)
@@ -128,3 +130,41 @@ def node_settings(options: NodeOptions) -> dict[str, Any]:
         **to_sections(options.spec),
     }
     return {"node": node, "http": options.http}
+
+
+def _snapshot_to_restore(source: str, state: Path, run: Path, notes: ProgressNotes) -> str:
+    """Return the path of the snapshot for ``--restore``, which may also name a data folder.
+
+    A folder is for a cluster that has lost a majority of its disks. All entries of its log are
+    used: nobody can tell any more which of the last ones were committed.
+
+    Args:
+        source: a snapshot, or the folder of a stopped node.
+        state: the folder with the log of the new node. Once it has one, nothing is restored, and
+            the source is returned as it is.
+        run: where the snapshot is written.
+        notes: receives the progress.
+
+    Raises:
+        BadConfiguration: the folder can't be read, or its node still runs.
+    """
+    made = run / SNAPSHOT
+    with suppress(FileNotFoundError):
+        made.unlink()
+    folder = Path(source).absolute()
+    if not folder.is_dir() or (state / IDENTITY_NAME).exists():
+        return str(folder)
+    old = folder / state.name
+    try:
+        identity = read_identity(OS_FILES, str(old))
+        if identity is None:
+            raise BadConfiguration(
+                f"--restore: {folder} has no data of a node",
+                hint="name the folder that was the --data of a node, or a saved snapshot",
+            )
+        data = data_of_node(str(old), identity, notes)
+        with open_snapshot(data, identity.cluster_id, run, notes) as reader:
+            export_to(reader, made, notes, force=True)
+    except (RaftCacheError, OSError) as error:
+        raise BadConfiguration(f"--restore: {folder} can't be read: {error}") from error
+    return str(made)
