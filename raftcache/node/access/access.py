@@ -101,7 +101,7 @@ class Access:
         """What was logged since the credentials changed."""
 
     def on_tick(self, peers: PeerSockets, *others: AuthenticatedSocket | None) -> None:
-        """Apply changed keys to the sockets, and log which peers refuse those of this node."""
+        """Apply changed credentials to the sockets, and log which peers refuse this node."""
         problems = peers.key_problems()
         for problem in problems - self._problems:
             _log.warning(
