@@ -4,11 +4,13 @@ import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
+from types import SimpleNamespace
 
 import pytest
 
 from orchestrator.admin.cluster import LastLeader
 from orchestrator.admin.data.client import OneShotClient
+from orchestrator.cli.commands.data import _ttl_seconds
 from orchestrator.errors import (
     CheckFailed,
     NoCluster,
@@ -19,6 +21,8 @@ from orchestrator.errors import (
 )
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import new_state
+from raftcache.client import STR, Get, Set
+from raftcache.operations import TTL_MS_MAX
 
 from ..client.fake_node import FakeNode, Fields, Request, Script, found, leader_at, refusal
 from ..nowhere import NOWHERE
@@ -241,6 +245,31 @@ def test_a_failed_write_is_sent_once_and_reported_with_the_message_of_the_node(
 
     assert str(raised.value) == message
     assert asked(nodes) == [1, 0]
+
+
+def test_batch_returns_the_outcomes_of_the_client_library(stack: ExitStack) -> None:
+    results = [{"ok": True, "mod_rev": 9}, {"ok": True, "found": False}]
+    nodes = nodes_of(stack, lambda *_: {"results": results})
+
+    assert shot(stack, nodes).batch([Set(b"k", b"v"), Get(b"other")]) == [9, None]
+
+
+def test_batch_with_writes_is_unknown_if_its_node_dies(stack: ExitStack) -> None:
+    nodes = nodes_of(stack, dies, writes)
+
+    with pytest.raises(OutcomeUnknown):
+        shot(stack, nodes).batch([Set(b"k", b"v")])
+
+    assert asked(nodes) == [1, 0]
+
+
+def test_ttl_above_the_maximum_is_a_usage_error() -> None:
+    def given(ttl_ms: int) -> float | None:
+        return _ttl_seconds(SimpleNamespace(options=SimpleNamespace(ttl=ttl_ms)))
+
+    assert Set(b"k", b"v", ttl=given(TTL_MS_MAX)).fields(STR)["ttl_ms"] == TTL_MS_MAX
+    with pytest.raises(UsageError, match=f"from 1 to {TTL_MS_MAX}"):
+        given(TTL_MS_MAX + 1)
 
 
 def test_a_local_read_needs_no_quorum(stack: ExitStack) -> None:

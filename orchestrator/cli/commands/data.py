@@ -11,9 +11,9 @@ from typing import Any
 import msgspec
 
 from raftcache.client import Incr, Record
-from raftcache.client.requests.records import TTL_S_MAX
 from raftcache.client.requests.steps import REQUESTS
 from raftcache.client.watch import Cursor
+from raftcache.operations import TTL_MS_MAX
 
 from ...admin.cluster import ClusterInfo
 from ...admin.data.client import TIMEOUT_SECONDS, OneShotClient
@@ -73,8 +73,8 @@ def _client(call: Call) -> "closing[OneShotClient]":
 def _ttl_seconds(call: Call) -> float | None:
     """Return the time to live that was given, in the unit of the client."""
     ttl_ms: int | None = call.options.ttl
-    if ttl_ms is not None and ttl_ms > TTL_S_MAX * 1_000:
-        raise UsageError("a key lives for 100 years at most")
+    if ttl_ms is not None and ttl_ms > TTL_MS_MAX:  # the client would raise ValueError
+        raise UsageError(f"`ttl_ms` must be a whole number of milliseconds from 1 to {TTL_MS_MAX}")
     return None if ttl_ms is None else ttl_ms / 1_000
 
 
