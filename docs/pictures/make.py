@@ -25,14 +25,32 @@ chaos: {enabled: true}
 """
 SCENARIO = """\
 name: failover
-duration: 8s
+duration: 10s
 load: {clients: 4, rate: 300/s}
 steps:
   - {at: 2s, kill: leader, for: 2s}
-  - {at: 5s, pause: leader, for: 1s}
+  - {at: 7s, pause: leader, for: 1s}
 """
-SIZE = {"width": 1280, "height": 860}
+SIZE = {"width": 1280, "height": 945}
 PATIENCE_MS = 300_000
+STOP_AT_VOTE = """async () => {
+    // Step the clock of the page by hand, because a busy browser skips the moment.
+    let now = performance.now();
+    performance.now = () => now;
+    const step = (ms) => { now += ms; return new Promise(requestAnimationFrame); };
+    const isSent = () => [...document.querySelectorAll(".message.answer:not([visibility]) text")]
+        .some((text) => text.textContent === "you have my vote");
+    [...document.querySelectorAll("#feed button")]
+        .find((button) => button.textContent === "Replay slowly").click();
+    do await step(100); while (!isSent());
+    while (isSent()) await step(-5);
+    const ring = document.querySelector("#ring");
+    let took = 0;
+    for (; ring.textContent.includes("1 of 2 votes"); took += 5) await step(5);
+    await step(-took / 2);
+    document.querySelector("#play").click();
+    await step(0);
+}"""
 
 
 def run(folder: Path, *arguments: str) -> dict[str, object]:
@@ -75,9 +93,7 @@ def picture_failover(browser: Browser, folder: Path) -> None:
         page.locator("#summary", has_text="leads in term").wait_for()
         page.get_by_role("button", name="Kill the leader").click()
         page.locator("#feed .election", has_text="has ended").first.wait_for()
-        page.get_by_role("button", name="Replay slowly").first.click()
-        page.locator("#ring .message.answer text", has_text="you have my vote").first.wait_for()
-        page.locator("#play").click()
+        page.evaluate(STOP_AT_VOTE)
         page.evaluate("scrollTo(0, 0)")
         page.screenshot(path=HERE / "live-page.png")
         page.emulate_media(color_scheme="dark")
@@ -101,7 +117,7 @@ def main() -> None:
     """Make all pictures."""
     chromium = shutil.which("chromium")
     if chromium is None:
-        sys.exit("Chromium is not installed: run tests/browser/install.sh")
+        sys.exit("Chromium is not installed: run `sh tests/browser/install.sh`")
     with tempfile.TemporaryDirectory() as name, sync_playwright() as playwright:
         folder = Path(name)
         (folder / "cluster.yaml").write_text(YAML)
