@@ -41,6 +41,11 @@ class _Run(msgspec.Struct, gc=False):
     times_ms: "array[int]"
     keys: list[bytes]
 
+    def position(self, time_ms: int, key: bytes) -> int:
+        """Return how many entries are before this one."""
+        start = bisect_left(self.times_ms, time_ms)
+        return bisect_left(self.keys, key, start, bisect_right(self.times_ms, time_ms, start))
+
 
 class DeadlineIndex:
     """The entries of the keys of ``records`` that have a deadline.
@@ -105,18 +110,16 @@ class DeadlineIndex:
         """Remove an entry. Return its key, which is the object that the other containers have."""
         if run_id == self._open_id:
             return self._pop(run_id, bisect_left(self._open, (time_ms, key)))
-        run = self._runs[run_id]
-        position = bisect_left(run.times_ms, time_ms)
-        if run.keys[position] != key:
-            end = bisect_right(run.times_ms, time_ms, position)
-            position = bisect_left(run.keys, key, position, end)
-        return self._pop(run_id, position)
+        return self._pop(run_id, self._runs[run_id].position(time_ms, key))
 
     def take_due(self, time_ms: int, count_max: int) -> list[bytes]:
         """Remove the first entries of keys with a deadline up to ``time_ms``; return the keys."""
         keys: list[bytes] = []
         while (run_id := self._find_due(time_ms)) is not None and len(keys) < count_max:
             keys.append(self._pop(run_id, 0))
+            run, heads = self._runs.get(run_id), self._heads
+            if run is not None and (len(heads) == 1 or run.times_ms[0] <= heads[1][0]):
+                keys += self._take_following(run_id, time_ms, count_max - len(keys))
         return keys
 
     def prepare(self, time_ms: int) -> None:
@@ -170,6 +173,20 @@ class DeadlineIndex:
         self.next_ms = NEVER
         return None
 
+    def _take_following(self, run_id: int, time_ms: int, count_max: int) -> list[bytes]:
+        """Remove the first entries of the heap's first run, while they are the next due ones."""
+        run, records = self._runs[run_id], self._records
+        # The second of a heap is one of the two after the first.
+        end = min([(time_ms + 1, b""), *self._open[:1], *self._heads[1:3]])
+        keys = run.keys[: min(run.position(end[0], end[1]), count_max)]
+        for position, key in enumerate(keys):
+            if header_of(records[key])[_DEADLINE] != run.times_ms[position]:
+                del keys[position:]
+                break
+        del run.keys[: len(keys)], run.times_ms[: len(keys)]
+        self._on_removed(run_id, run, len(keys))
+        return keys
+
     def _first(self) -> tuple[int, bytes, int] | None:
         """Return the first of all entries, and the id of its run."""
         heads = self._heads
@@ -187,21 +204,25 @@ class DeadlineIndex:
         return heads[0] if heads else None
 
     def _pop(self, run_id: int, position: int) -> bytes:
-        self._count -= 1
         if run_id == self._open_id:
+            self._count -= 1
             return self._open.pop(position)[1]
         run = self._runs[run_id]
         del run.times_ms[position]
         key = run.keys.pop(position)
+        self._on_removed(run_id, run, 1)
+        return key
+
+    def _on_removed(self, run_id: int, run: _Run, count: int) -> None:
+        self._count -= count
         left = len(run.keys)
         if not left:
             del self._runs[run_id]
             self._parts = None
-        elif left == RUN_ENTRIES_MIN:
+        elif left <= RUN_ENTRIES_MIN < left + count:
             self._small.append(run_id)
-        elif not left % _SHRINK_STEP:
+        elif -left % _SHRINK_STEP < count:
             run.times_ms = run.times_ms[:]  # An array keeps the memory of single removed items.
-        return key
 
     def _add_again(self, key: bytes) -> None:
         """Give a key without an entry one at its deadline."""
