@@ -107,6 +107,8 @@ def test_these_scenarios_are_shipped() -> None:
         "lossy-links",
         "partitions-and-deaths",
         "paused-leader",
+        "reads-under-lease",
+        "reads-without-lease",
         "storm",
     ]
 

@@ -26,6 +26,16 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
         yield nodes
 
 
+def test_nodes_of_one_host_use_read_leases_by_default(nodes: Nodes) -> None:
+    """So the other tests pause a leader that uses them."""
+
+    def uses_leases() -> bool:
+        status = nodes.status(nodes.wait_ready()) or {}
+        return status.get("read_lease") == {"enabled": True, "reason": ""}
+
+    wait_until(uses_leases, "the leader uses read leases")
+
+
 @pytest.mark.parametrize("link", ["alive", "dead"])
 def test_a_resumed_leader_serves_no_stale_read(nodes: Nodes, link: str) -> None:
     """Reads that wait in its sockets are its first work when it wakes up.

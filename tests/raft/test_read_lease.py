@@ -153,11 +153,14 @@ def test_a_read_under_a_lease_sees_what_was_committed_since_the_round() -> None:
 
 def test_a_follower_gets_its_read_index_and_the_commit_index_without_a_round() -> None:
     raft = holder()
+    index = raft.propose(b"write")
+    at(raft, BEGIN_US)
+    at(raft, BEGIN_US, success("n2", term=2, match_index=index))
 
     sent = at(raft, BEGIN_US + 1, ReadIndex("n3", "n1", 2, 7))
 
-    assert only(sent, ReadIndexResponse) == ReadIndexResponse("n1", "n3", 2, 7, 2)
-    assert only(sent, AppendEntries).leader_commit == 2
+    assert only(sent, ReadIndexResponse) == ReadIndexResponse("n1", "n3", 2, 7, index)
+    assert {(one.target, one.leader_commit) for one in of(sent, AppendEntries)} == {("n3", index)}
     assert raft.state.read_round == 1
     assert of(at(raft, BEGIN_US + USABLE_US, ReadIndex("n3", "n1", 2, 8)), ReadIndexResponse) == []
 
@@ -221,6 +224,7 @@ def test_a_leader_that_steps_down_has_no_lease() -> None:
 
     raft.step(vote_request("n3", term=3, last=(2, 2), transfer=True))
 
+    assert not raft.may_read_at_once(BEGIN_US)
     assert not reads_at_once(raft, BEGIN_US)
 
 

@@ -1,0 +1,35 @@
+# Reads come so often that the leader always has a read lease. Whatever happens to it then, it must
+# not answer from what it holds once another node leads.
+
+name: reads-under-lease
+about: Leaders with a read lease are frozen, killed, stopped and cut off; no read may be stale.
+duration: 30s
+
+cluster:
+  nodes: 3
+  raft: {read_lease: always}
+
+load:
+  clients: 8
+  rate: 1000/s
+  mix: {get: 8, set: 1, incr: 1}
+  keys: 2                     # few, so that reads meet writes
+  timeout: 2s
+
+steps:
+  - at: 1s
+    every: 8s +- 300ms
+    pause: leader
+    for: 700ms
+  - at: 3s
+    every: 8s +- 300ms
+    isolate: leader
+    for: 700ms
+  - at: 5s
+    every: 8s +- 300ms
+    kill: leader
+    for: 500ms
+  - at: 7s
+    every: 8s +- 300ms
+    stop: leader
+    for: 500ms
