@@ -64,6 +64,13 @@ class NodeContext:
 
     Set it where such work begins. Every tick sets it, too.
     """
+    is_settled: bool = False
+    """Whether the input since the last whole turn needs nothing but the output that it has made.
+
+    Other input resets it.
+    """
+    elapsed_ticks: int = 1
+    """How many ticks the present one counts for: more than one after idle ticks."""
     _header_leader: ServerId | None = None
 
     def refresh_header(self) -> None:
@@ -106,5 +113,5 @@ class NodeContext:
     def is_header_current(self) -> bool:
         """Whether the header of the replies has the present term and leader."""
         state = self.raft.state
-        known = (self.replies.header.term, self._header_leader)
-        return known == (state.current_term, state.leader_id)
+        is_of_term = self.replies.header.term == state.current_term
+        return is_of_term and self._header_leader == state.leader_id

@@ -132,15 +132,17 @@ class RaftDriver:
                 self._raft.postpone(entry.index)
                 break
 
-    def on_persisted(self) -> None:
-        """Send what waited for the disk, in the order in which it was handed over."""
+    def on_persisted(self) -> bool:
+        """Send what waited for the disk, in its order; return whether anything did."""
         persisted = self._storage.persisted
         behind_disk = self._unpersisted
+        count = len(behind_disk)
         while behind_disk and behind_disk[0][0] <= persisted:
             _, mark, messages = behind_disk.popleft()
             self._outbox.add_messages(messages)
             if mark is not None:
                 self._raft.advance(mark)
+        return len(behind_disk) < count
 
     @property
     def _leads_alone(self) -> bool:

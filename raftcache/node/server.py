@@ -24,7 +24,8 @@ from ..raft import lease, membership, transfer
 from ..raft.configuration import server_id_of
 from ..raft.core import Raft
 from ..raft.messages import AppendEntriesResponse, Message
-from ..raft.types import Options, ServerId
+from ..raft.types import Options, Role, ServerId
+from ..store.commands import Get
 from ..transport.fault_injection import LinkFaults
 from .access.roles import refusal_of
 from .admin import NodeOperations
@@ -39,6 +40,7 @@ from .leadership.read_lease import LeasePolicy, LeaseSetup
 from .leadership.readiness import ReadinessTracker
 from .leadership.transfer import Transfers
 from .live_events import LiveEvents, LiveTopic
+from .maintenance.idle import IdleTicks
 from .maintenance.maintenance import Maintenance
 from .membership.changes import MEMBER_OPS, Membership
 from .membership.peers import Announcement, PeerRegistry
@@ -152,6 +154,8 @@ class Server(NodeContext):
         self._first_term = raft.current_term
         self._campaign_ms: int | None = None
         """When :meth:`on_time` has work; None: never."""
+        self._wants_disk = self._is_crowded = False
+        """As of the last whole turn."""
         self._now_us = leases.now_us
         self._leases = LeasePolicy(self, leases)
         raft.honour_earlier_promise()
@@ -180,6 +184,8 @@ class Server(NodeContext):
         self.readiness = ReadinessTracker(self)
         self._leadership = LeadershipObserver(self, self.readiness, self.router, self.membership)
         self.operations = NodeOperations(self, self.snapshots, self.status)
+        self._idle = IdleTicks(self, self._waiting_ms)
+        self.idle_ticks = self._idle.count
         self.live = None if setup.live is None else LiveEvents(self, setup.live, self.status)
 
     def status(self) -> dict[str, Any]:
@@ -202,6 +208,7 @@ class Server(NodeContext):
 
     def on_client(self, socket: int, frames: list[bytes]) -> None:
         """Take one message from the clients' or the administrators' socket."""
+        self._idle.active_ms = self.now_ms
         envelope, body = split_envelope(frames)
         origin = ClientOrigin(socket, envelope)
         try:
@@ -229,6 +236,7 @@ class Server(NodeContext):
 
         Frames of unknown senders are counted and dropped.
         """
+        self.is_settled = False
         if is_join_frame(data):
             self.has_background_work = True
             self.membership.on_frame(data)
@@ -269,11 +277,24 @@ class Server(NodeContext):
 
     def on_persisted(self) -> None:
         """Continue with what waited for the disk: the ``persisted`` ticket has risen."""
-        self._driver.on_persisted()
+        state = self.raft.state
+        was_following = (
+            state.role is Role.FOLLOWER and state.persisted_hard_state == state.hard_state
+        )
+        # The acknowledgement of a follower is complete: it needs no rule of Raft.
+        if not (self._driver.on_persisted() and was_following):
+            self.is_settled = False
+
+    def on_idle_ticks(self, count: int) -> None:
+        """Count the ticks that this node has slept through (:attr:`idle_ticks`)."""
+        if count:
+            self.is_settled = False
+            self._idle.on_passed(count)
 
     def on_tick(self) -> None:
         """Advance Raft's time by one tick, and reply to requests whose deadline has passed."""
-        self.has_background_work = True
+        self.has_background_work, self.is_settled = True, False
+        self._idle.on_tick()
         self.disk.on_tick()
         self.raft.tick()
         self.readiness.on_tick()
@@ -326,9 +347,21 @@ class Server(NodeContext):
         if self.has_background_work:
             chunks = self._do_background_work()
             join_frames, endpoints = self.peers.take(), self.peers.endpoints()
-        frames, replies = [*self.outbox.take(), *join_frames], self.replies.take()
-        wanted, crowded = self._driver.wants_disk, self.router.is_crowded
-        return Effects(replies, frames, chunks, endpoints, wanted, crowded)
+        frames, replies = self.outbox.take() + join_frames, self.replies.take()
+        self._wants_disk, self._is_crowded = self._driver.wants_disk, self.router.is_crowded
+        self.is_settled = not (
+            self.has_background_work
+            or self.router.needs_turn
+            or self.maintenance.ttl_refresher.waiting
+            or self.has_more
+            or self.due_ms is not None
+        )
+        return Effects(replies, frames, chunks, endpoints, self._wants_disk, self._is_crowded)
+
+    def take_output(self) -> Effects:
+        """Return the output of a turn that ends early, because the node :attr:`is_settled`."""
+        replies, frames = self.replies.take(), self.outbox.take()
+        return Effects(replies, frames, [], None, self._wants_disk, self._is_crowded)
 
     def _do_background_work(self) -> list[Outgoing]:
         """Continue transfers of the leadership and snapshots; return the chunks to be sent."""
@@ -345,6 +378,7 @@ class Server(NodeContext):
         If it was the leader, this node starts an election after a random delay. Waiting for the
         next tick would not separate the nodes, because their ticks may coincide.
         """
+        self.is_settled = False
         if self.raft.peer_disconnected(peer) and self._campaign_ms is None:
             self._campaign_ms = self.now_ms + self._random.randint(0, self.tick_ms)
 
@@ -392,6 +426,7 @@ class Server(NodeContext):
     def begin_stop(self) -> None:
         """Transfer the leadership, if another voter can take it (thesis §3.10)."""
         self.publish("stopping")
+        self.is_settled = False
         target = transfer.best_target(self.raft.state) if self.raft.accepts_proposals else None
         if target is not None:
             self.raft.transfer_leadership(target)
@@ -412,6 +447,11 @@ class Server(NodeContext):
         self.operations.close()
         return Effects(self.replies.take(), self.outbox.take(), [])
 
+    def _waiting_ms(self) -> int:
+        """Return when a request that waits needs a tick: a watch at its deadline, others now."""
+        is_idle = self.router.is_idle and self.membership.is_idle and self.operations.is_idle
+        return self.router.watches.next_deadline_ms if is_idle else self.now_ms
+
     def _administer(self, pending: Pending) -> None:
         """Carry out a request about the cluster, as its leader."""
         self.has_background_work = True
@@ -429,7 +469,7 @@ class Server(NodeContext):
     def _route(self, pending: Pending) -> None:
         request = pending.request
         if request.is_own:
-            self.has_background_work = True
+            self.has_background_work, self.is_settled = True, False
             self.refresh_header()
             if request.op in LEADER_OPS:
                 self.router.route(pending)
@@ -444,8 +484,14 @@ class Server(NodeContext):
                 return
             result = self.store.read(request.query)
             self.replies.result(pending, result, age_ms=self.leader_contact_ms)
-        else:
+        # Not `now_ms`: the lease must be valid after the request has arrived.
+        elif type(request.query) is not Get or not self.router.read_at_once(
+            pending, self._now_us()
+        ):
+            self.is_settled = False
             self.router.route(pending)
+        if self.maintenance.ttl_refresher.waiting:
+            self.is_settled = False
 
     def _refusal(self, frame: PeerFrame) -> str:
         """Return what is wrong with the sender or the target of a frame; empty if nothing is."""

@@ -62,7 +62,8 @@ class _Driven:
     longest_turn_ms = 0.0
     key_count = 0
     now_ms = 0
-    has_more = is_finished = False
+    has_more = is_finished = is_settled = False
+    slow_clients = frozenset()
     may_stop = True
     due_ms = None
 
@@ -79,6 +80,9 @@ class _Driven:
 
     def on_tick(self) -> None:
         self.ticks += 1
+
+    def idle_ticks(self) -> int:
+        return 0
 
     def propose_and_replicate(self) -> None:
         return None

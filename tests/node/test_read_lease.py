@@ -137,7 +137,7 @@ def test_the_clock_is_read_after_the_request() -> None:
     def hold_up(process: Process, _request: object) -> None:
         process.clock.set(jump_ms=LEASE_MS)
 
-    cluster.watched["request"] = [hold_up]
+    cluster.watched["turn"] = [hold_up]
 
     assert cluster.ask(leader, "get", key="a")["ok"]
     assert counters.lease_reads == 0

@@ -45,7 +45,7 @@ def take(listener: ClientSocket) -> bytes:
 def look_until(listener: ClientSocket, condition: Callable[[], bool]) -> None:
     """Look at what is told of connections until ``condition`` holds."""
     while not condition():
-        assert listener.connections._monitor.poll(BOUND_MS), "it was not told"
+        assert listener.connections.monitor.poll(BOUND_MS), "it was not told"
         listener.connections.update()
 
 

@@ -5,6 +5,7 @@ The loop drives such a node like a server. It answers data requests with ``no_le
 """
 
 from collections import Counter
+from collections.abc import Set as AbstractSet
 
 from ...counters import Counters
 from ...protocol.limits import Limits, Refused
@@ -31,7 +32,7 @@ class NodeWithoutState:
         publish: takes events.
     """
 
-    has_more = False
+    has_more = is_settled = False
     may_stop = True
     due_ms = None
 
@@ -46,6 +47,7 @@ class NodeWithoutState:
         self.trusted_keys: str | None = None
         self.longest_turn_ms = 0.0
         self.key_count = 0
+        self.slow_clients: AbstractSet[bytes] = frozenset()
         self.dropped: Counter[str] = Counter()
         self._why = why
         self._message = ""
@@ -79,6 +81,13 @@ class NodeWithoutState:
         """Record when the node started."""
         self.now_ms = self.started_ms = now_ms
         self._events.publish("joining", 0, reason=self._why)
+
+    def idle_ticks(self) -> int:
+        """Return 0: this node takes every tick."""
+        return 0
+
+    def on_idle_ticks(self, count: int) -> None:
+        """Do nothing: there are none."""
 
     def on_persisted(self) -> None:
         """Do nothing: this node has written nothing."""
@@ -134,6 +143,8 @@ class NodeWithoutState:
         changed = endpoints != self._endpoints
         self._endpoints = endpoints
         return Effects(self._replies.take(), outgoing, [], endpoints if changed else None)
+
+    take_output = apply_and_reply
 
     def _publish_progress(self, message: str) -> None:
         if message != self._message:

@@ -114,7 +114,7 @@ class DiskSpace:
 
     def on_tick(self) -> None:
         """Process one tick."""
-        self._rest_ticks = max(0, self._rest_ticks - 1)
+        self._rest_ticks = max(0, self._rest_ticks - self._node.elapsed_ticks)
 
     def count(self, stored: StoredSnapshot) -> None:
         """Count a new snapshot."""

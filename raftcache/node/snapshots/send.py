@@ -121,8 +121,7 @@ class SnapshotSender:
         A receiver that had the whole file but has not installed it may have restarted, or its disk
         may be full. Sending the last chunk again makes it report its state.
         """
-        if self._rest_ticks:
-            self._rest_ticks -= 1
+        self._rest_ticks = max(0, self._rest_ticks - self._node.elapsed_ticks)
         for sending in self._by_peer.values():
             if sending.is_lost:
                 continue

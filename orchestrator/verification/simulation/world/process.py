@@ -335,7 +335,7 @@ class Process:
     def set_clock(self, *, rate: int | None = None, jump_ms: int = 0) -> None:
         """Change the clock's rate, or let it jump ahead."""
         self.clock.set(rate=rate, jump_ms=jump_ms)
-        self._wake_at_tick()  # The present timer was set with the old clock.
+        self._wake_at_tick(self._ticks.idle_ticks)  # The present timer has the old clock.
 
     def _wake(self) -> None:
         if not self._turn_is_due and self.alive:
@@ -348,7 +348,7 @@ class Process:
         wait_us = self.clock.wait_us(due_ms)
         self._world.scheduler.after(wait_us, lambda: self.guarded(action))
 
-    def _wake_at_tick(self) -> None:
+    def _wake_at_tick(self, idle_ticks: int = 0) -> None:
         self._timers += 1
         number = self._timers
 
@@ -356,7 +356,7 @@ class Process:
             if number == self._timers:
                 self._wake()
 
-        self._wake_at(self._ticks.due_ms, wake)
+        self._wake_at(self._ticks.sleep(idle_ticks), wake)
 
     def _turn(self) -> None:
         """Run one iteration of the loop, with the code of ``raftcache.node.turn``."""
@@ -368,6 +368,8 @@ class Process:
             self._stop_deadline_ms = target.now_ms + STOP_MS
             target.begin_stop()
         take_turn(target, self._ticks, self)
+        if self._profile.sleeps_when_idle:
+            self._wake_at_tick(target.idle_ticks())
         if target.due_ms is not None:
             self._wake_at(target.due_ms, self._wake)
         if self.is_open:
