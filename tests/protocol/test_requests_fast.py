@@ -1,5 +1,6 @@
 """The short cut for a single plain ``set`` or ``get`` builds what the general way builds."""
 
+import itertools
 from typing import Any
 
 import msgspec
@@ -7,9 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftcache.operations import SESSION_NUMBER_MAX, TTL_MS_MAX
 from raftcache.protocol import requests
 from raftcache.protocol.limits import ID_BYTES_MAX, Limits, Refused
-from raftcache.protocol.requests import PLAIN_HEADS, decode_plain, decode_request
+from raftcache.protocol.requests import PLAIN_HEADS, decode_request
 
 LIMITS = Limits(value_bytes=8, request_bytes=4000)
 
@@ -35,6 +37,8 @@ FIELDS: dict[str, Any] = {
     "prev": st.just(value=True),
     "seq": st.just(3),
     "session": st.just(7),
+    "ack": st.sampled_from([2, 3]),
+    "ttl_ms": st.sampled_from([1, 0]),
     "v": st.sampled_from([1, 2]),
     "forward": st.just(value=False),
     "b64": st.just(value=True),
@@ -58,6 +62,22 @@ def test_fast_request_decoding_equals_the_general_path(fields: dict[str, Any], r
     assert short == general
 
 
+def test_sets_with_time_to_live_and_sequence_number_decode_as_on_the_general_path(monkeypatch):
+    """Each field is missing, null, at its limits and beyond them."""
+    numbers = [..., None, -1, 0, 1, 2, SESSION_NUMBER_MAX, SESSION_NUMBER_MAX + 1]
+    times = [..., None, 0, 1, TTL_MS_MAX, TTL_MS_MAX + 1]
+    frames = []
+    for values in itertools.product(times, numbers, numbers, numbers):
+        named = zip(["ttl_ms", "session", "seq", "ack"], values, strict=True)
+        fields = {name: value for name, value in named if value is not ...}
+        frames.append(msgspec.msgpack.encode({"op": "set", "key": b"k", "value": b"v", **fields}))
+    fast = [*map(decoded, frames)]
+
+    monkeypatch.setattr(requests, "PLAIN_HEADS", frozenset())
+
+    assert fast == [*map(decoded, frames)]
+
+
 @given(st.binary(max_size=40), st.sampled_from([*PLAIN_HEADS, b""]))
 def test_fast_path_matches_the_general_path_on_arbitrary_bytes(tail: bytes, head: bytes) -> None:
     """What it can't decode, it leaves to the other."""
@@ -74,6 +94,8 @@ def test_fast_path_matches_the_general_path_on_arbitrary_bytes(tail: bytes, head
     [
         {"op": "set", "key": b"k", "value": b"v"},
         {"op": "set", "id": 1, "timeout_ms": 700, "key": b"k", "value": b"v"},
+        {"op": "set", "id": 1, "timeout_ms": 700, "key": b"k", "value": b"v", "ttl_ms": 5}
+        | {"session": 7, "seq": 2, "ack": 1},
         {"op": "get", "key": b"k"},
         {"op": "get", "id": "é" * ID_BYTES_MAX, "timeout_ms": 700, "read": "local", "key": b"k"},
     ],
@@ -83,4 +105,4 @@ def test_common_requests_take_the_fast_path(fields: dict[str, Any]) -> None:
     frame = msgspec.msgpack.encode(fields)
 
     assert frame[:1] in PLAIN_HEADS
-    assert decode_plain(frame) is not None
+    assert requests._plain_request(frame, LIMITS) is not None
