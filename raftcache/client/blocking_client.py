@@ -201,9 +201,11 @@ class Client(Commands[V], ClientBase[V], Closeable):
     def _perform(self, spec: RequestSpec[T], timeout: float | None) -> T:
         """Send one request and return the result of its method."""
         deadline_ms = self._deadline_ms(timeout)
-        reply = self._do(
-            lambda transport: self._sessions.send(transport, spec, deadline_ms), deadline_ms
-        )
+        self._check_usable()
+        try:
+            reply = self._drivers.send(spec, deadline_ms)
+        except Interrupted:
+            raise ValueError(_CLOSED) from None
         return spec.read(reply)
 
     def _start_cleanup(self, cleanup: Cleanup) -> None:

@@ -51,10 +51,14 @@ class Ctrl(BaseException):
 class Interruption:
     """Raises an exception in this thread at the ``number``-th line that the client executes.
 
-    With ``function``, only the lines of functions of that name count.
+    With ``function``, only the lines of functions of that name count. A ``handler`` is called
+    instead, like a signal handler that returns.
     """
 
-    def __init__(self, number: int, function: str | None = None) -> None:
+    def __init__(
+        self, number: int, function: str | None = None, handler: Callable[[], object] | None = None
+    ) -> None:
+        self._handler = handler
         self._left = number
         self._function = function
         self.happened = False
@@ -68,7 +72,7 @@ class Interruption:
     def __exit__(self, *_: object) -> bool:
         """Catch the exception."""
         sys.settrace(self._before)
-        return self.happened
+        return self.happened and self._handler is None
 
     def _trace(self, frame: FrameType, event: str, _argument: object) -> Any:
         if not frame.f_code.co_filename.startswith(_FOLDER):
@@ -79,7 +83,10 @@ class Interruption:
             if self._left == 0:
                 sys.settrace(None)
                 self.happened = True
-                raise Ctrl
+                if self._handler is None:
+                    raise Ctrl
+                self._handler()
+                return None
             self._left -= 1
         return self._trace
 

@@ -1,6 +1,8 @@
 """The numbers and the lease of a session, in virtual time."""
 
 import random
+import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -48,6 +50,28 @@ def test_abandoned_sequence_numbers_are_settled() -> None:
     numbers.allocate(3)
 
     assert numbers.ack == 3
+
+
+def test_threads_without_a_lock_get_distinct_numbers_and_settle_them_all() -> None:
+    numbers, taken = SequenceNumbers(), []
+
+    def write(count):
+        for _ in range(5_000):
+            allocated = numbers.allocate(count)
+            taken.extend(allocated.numbers)
+            assert numbers.ack < allocated.numbers[0]
+            allocated.settle()
+
+    interval = sys.getswitchinterval()
+    sys.setswitchinterval(1e-6)
+    try:
+        with ThreadPoolExecutor(4) as pool:
+            list(pool.map(write, [1, 1, 1, 3]))
+    finally:
+        sys.setswitchinterval(interval)
+
+    assert sorted(taken) == [*range(1, 30_001)]
+    assert (numbers.ack, numbers._settled) == (30_000, {})
 
 
 @pytest.mark.parametrize("seed", range(scaled(20)))

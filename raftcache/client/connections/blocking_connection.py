@@ -8,16 +8,22 @@ its end is reported at once.
 that accepts it.
 """
 
+import contextlib
 import math
+import select
 import struct
-from typing import Final
+from collections.abc import Callable
+from typing import Any, Final
 
 import zmq
+from zmq.backend import zmq_poll
 
 from ...lost_hosts import limit_silence
 from ..client_key import KEY_VARIABLE, ClientKey
+from ..forks import generation
 from ..requests.clock import now_ms
 from .connector import Connector
+from .threads import new_poll
 
 _ENDED = (
     zmq.Event.CLOSED
@@ -56,6 +62,9 @@ class Connection:
     the connection is encrypted.
     """
 
+    _generation: int | None = None
+    """Of the process that has opened the sockets. None: there are none."""
+
     def __init__(
         self,
         context: "zmq.Context[zmq.Socket[bytes]]",
@@ -64,6 +73,8 @@ class Connection:
         key: ClientKey | None = None,
     ) -> None:
         self.endpoint = endpoint
+        self.has_answered = False
+        """Whether a reply has arrived over it."""
         self._key = key
         self._cancel_fd = cancel_fd
         self._connect_by_ms = now_ms() + _CONNECT_MS
@@ -71,6 +82,12 @@ class Connection:
         self._was_ready = False
         self._dealer = context.socket(zmq.DEALER)
         self._monitor: zmq.Socket[bytes] | None = None
+        self._generation = generation()
+        backend: Any = super(zmq.Socket, self._dealer)  # without pyzmq's checks of arguments
+        self._send: Callable[[bytes, int], None] = backend.send
+        self._recv: Callable[[int], bytes] = backend.recv
+        self._signals: Any = None
+        """Waits for :attr:`descriptors`."""
         try:
             self._dealer.setsockopt(zmq.LINGER, 0)
             self._dealer.setsockopt(zmq.IMMEDIATE, 1)
@@ -87,6 +104,7 @@ class Connection:
             raise
         self._poller = zmq.Poller()
         self.listen_with(self._poller)
+        self._only_dealer = [(self._dealer, _POLLIN)]
 
     def resolve(self) -> float | None:
         """Connect when the host's address is known. Until then, return when to call this again.
@@ -111,8 +129,8 @@ class Connection:
     def try_send(self, request: bytes) -> bool:
         """Send a request if the connection is ready now."""
         try:
-            self._dealer.send(b"", _NOBLOCK_MORE)
-            self._dealer.send(request, _NOBLOCK)
+            self._send(b"", _NOBLOCK_MORE)
+            self._send(request, _NOBLOCK)
         except zmq.Again:
             return False
         self._was_ready = True
@@ -126,6 +144,30 @@ class Connection:
             wait_ms = max(0, wait_ms - math.ceil(pause_ms))
         return self._connector.is_not_found or bool(self._poller.poll(math.ceil(wait_ms)))
 
+    def await_frame(self, until_ms: float) -> bytes | None:
+        """Wait for a message and :meth:`receive` it. None: it is too late, or the connection ended.
+
+        This needs fewer system calls than :meth:`wait`. And pyzmq prolongs a wait at each signal.
+        """
+        if zmq_poll(self._only_dealer, 0):  # faster than the option EVENTS
+            return self.receive()
+        if self._signals is None:
+            self._signals = self._new_signals()
+        while (left_ms := until_ms - now_ms()) > 0 and self._signals.poll(left_ms):
+            if self._generation != generation():  # a signal handler has forked
+                break
+            frame = self.receive()
+            if frame is not None or self.has_ended():
+                return frame
+        return None
+
+    def _new_signals(self) -> Any:
+        assert new_poll is not None, "otherwise no caller waits itself"
+        signals = new_poll()
+        for descriptor in self.descriptors:
+            signals.register(descriptor, select.POLLIN)
+        return signals
+
     def listen_with(self, poller: zmq.Poller, event: int = zmq.POLLIN) -> None:
         """Register everything that :meth:`wait` waits for with a poller for several connections.
 
@@ -138,12 +180,19 @@ class Connection:
             poller.register(self._cancel_fd, zmq.POLLIN)
 
     def receive(self) -> bytes | None:
-        """Return the body of the next message: None if there is none, b"" if it is malformed."""
+        """Return the body of the next message, or None if there is none.
+
+        Asking for the end of a message takes longer than receiving it. The frames of a malformed
+        one are returned separately, and the caller finds that they are no reply.
+        """
         try:
-            frames = self._dealer.recv_multipart(zmq.NOBLOCK)
+            delimiter = self._recv(_NOBLOCK)
         except zmq.Again:
             return None
-        return frames[1] if len(frames) == 2 and not frames[0] else b""
+        try:
+            return delimiter or self._recv(_NOBLOCK)
+        except zmq.Again:
+            return b""
 
     def has_ended(self) -> bool:
         """Return whether the connection has ended. Earlier frames may still be unread."""
@@ -200,10 +249,16 @@ class Connection:
         return bool(events & (zmq.POLLIN | zmq.POLLOUT if sending else zmq.POLLIN))
 
     def close(self) -> None:
-        """Close both sockets. Unsent data is dropped."""
-        if self._dealer.closed:
+        """Close both sockets. Unsent data is dropped. A child process leaves them to its parent."""
+        if self._generation != generation() or self._dealer.closed:
             return
-        self._dealer.disable_monitor()
+        with contextlib.suppress(zmq.ZMQError):  # another thread is closing the client
+            self._dealer.disable_monitor()
         if self._monitor is not None:
             self._monitor.close(0)
         self._dealer.close(0)
+
+    def __del__(self) -> None:
+        """Close a connection that was lost because of an exception from a signal handler."""
+        if self._generation is not None and not self._dealer.closed:
+            self.close()

@@ -3,12 +3,17 @@
 :mod:`.routing` decides which node to ask. If a node does not reply in time, its connection stays
 open until the call ends, because the reply may still arrive. Then the connection is closed, and
 unsent data is dropped.
+
+Another thread may send a first request meanwhile (:mod:`.direct_calls`). So whoever uses a
+connection takes it out of the idle ones before.
 """
 
 import contextlib
+import itertools
 import math
 from collections.abc import Callable
 
+import msgspec
 import zmq
 
 from ...errors import OutcomeUnknown
@@ -24,10 +29,21 @@ CHECK_MS = 200
 """How often a waiting call checks whether it was cancelled. Smaller: more wakeups."""
 _STATUS_MS = 1_000
 """How long a node may take to report its cluster id."""
+CLOSED_IN_FLIGHT = "the client was closed before an answer came"
 
 
 class Interrupted(Exception):  # noqa: N818 - an event, and nobody's error
     """The call was cancelled, or the client was closed."""
+
+
+class FirstRequest(msgspec.Struct):
+    """The first request of a call, which the caller has sent itself."""
+
+    id: int = 0
+    sent_ms: float = 0
+    connection: Connection | None = None
+    reply: Fields | None = None
+    strays: int = 0
 
 
 class BlockingTransport:
@@ -47,15 +63,20 @@ class BlockingTransport:
         """The endpoints with a new connection, over which no cluster id has been reported yet."""
         self._is_wanted = is_wanted
         self._cancel_fd = cancel_fd
-        self._last_id = 0
+        self.next_id = itertools.count(1).__next__
         self._connections: dict[str, Connection] = {}
+        """Those that nobody is using."""
         self._unanswered: dict[int, Connection] = {}
         """The connections of unanswered requests of the current call, by request id. They are
         closed at its end, so that nothing is sent or answered late."""
+        self._connecting: Connection | None = None
+        """The connection of the current step, until the request is sent or it is closed."""
         self._context: ZmqContext | None = None
 
-    def perform(self, call: routing.Call, op: str, fields: Fields) -> Fields:
-        """Send one call and return its successful reply.
+    def perform(
+        self, call: routing.Call, op: str, fields: Fields, first: FirstRequest | None = None
+    ) -> Fields:
+        """Send one call, or continue it after ``first``, and return its successful reply.
 
         Raises:
             RequestError: The call failed. The class says whether it may have taken effect.
@@ -64,28 +85,36 @@ class BlockingTransport:
         has_connected = False
         try:
             call.begin(fields)
-            while True:
+            reply = None if first is None else self._resume(call, first)
+            while reply is None:
                 self.check_cancelled()
                 if call.has_trouble and not has_connected:
                     has_connected = True
                     self._connect_to_all()
                 step = call.next_step(now_ms())
-                reply: Fields | None
                 if isinstance(step, routing.Pause):
                     reply = self._pause(call, step.until_ms)
                 else:
                     reply = self._send(call, step, op, fields)
-                if reply is not None:
-                    return reply
         except Interrupted:
             if call.kind is not routing.Kind.READ and (call.in_doubt or self._unanswered):
-                raise OutcomeUnknown("the client was closed before an answer came") from None
+                raise OutcomeUnknown(CLOSED_IN_FLIGHT) from None
             raise
         finally:
             call.end()
             for connection in self._unanswered.values():
                 connection.close()
             self._unanswered.clear()
+        return reply
+
+    def take(self, endpoint: str) -> Connection | None:
+        """Return the idle connection to a node, if there is one. Nobody else uses it then."""
+        return self._connections.pop(endpoint, None)
+
+    def put_back(self, connection: Connection) -> None:
+        """Keep a connection without unanswered requests for later calls, unless there is one."""
+        if self._connections.setdefault(connection.endpoint, connection) is not connection:
+            connection.close()
 
     def close(self) -> None:
         """Close all connections, in the thread that sends calls or after that thread has ended."""
@@ -94,6 +123,16 @@ class BlockingTransport:
         self._connections.clear()
         if self._context is not None:
             self._context.end()
+
+    def _resume(self, call: routing.Call, first: FirstRequest) -> Fields | None:
+        """Process the first request like one of :meth:`_send`."""
+        connection = first.connection
+        assert connection is not None, "it was sent"
+        step = call.send_to(connection.endpoint, first.sent_ms)
+        self._unanswered[first.id] = connection
+        if first.reply is None:
+            return self._listen(call, connection, first.id, step.answer_by_ms, first.strays)
+        return first.reply if self._settle(call, first.id, specs.outcome_of(first.reply)) else None
 
     def _pause(self, call: routing.Call, until_ms: float) -> Fields | None:
         if not self._unanswered:
@@ -107,8 +146,7 @@ class BlockingTransport:
         self, call: routing.Call, step: routing.Send, op: str, fields: Fields
     ) -> Fields | None:
         """Send one request. Return the reply if it completes the call."""
-        self._last_id += 1
-        request_id = fields.get("id", self._last_id)  # in `member_add`, the name of the member
+        request_id = fields.get("id", self.next_id())  # in `member_add`, the name of the member
         request = codec.encode_request(
             op, fields, request_id=request_id, timeout_ms=step.timeout_ms
         )
@@ -118,8 +156,24 @@ class BlockingTransport:
         except zmq.ZMQError as error:
             call.settle(now_ms(), routing.NotSent(str(error)), endpoint)
             return None
+        try:
+            return self._send_over(connection, call, step, request_id, request)
+        finally:
+            unused, self._connecting = self._connecting, None
+            if unused is not None:
+                self.put_back(unused)
+
+    def _send_over(
+        self,
+        connection: Connection,
+        call: routing.Call,
+        step: routing.Send,
+        request_id: int,
+        request: bytes,
+    ) -> Fields | None:
+        self._connecting = connection
         answer_by_ms = step.answer_by_ms
-        if self.routing.cluster_id is not None and endpoint in self._unchecked:
+        if self.routing.cluster_id is not None and step.endpoint in self._unchecked:
             wait_ms = _left_ms(answer_by_ms)
             if not self._check_cluster_id(call, connection, step):
                 return None
@@ -131,7 +185,7 @@ class BlockingTransport:
             if call.is_redirected or not self._try_send(call, connection, request):
                 self._settle_not_sent(call, connection)
                 return None
-        self._unanswered[request_id] = self._connections.pop(endpoint)
+        self._unanswered[request_id], self._connecting = connection, None
         return self._listen(call, connection, request_id, answer_by_ms)
 
     def _check_cluster_id(
@@ -152,7 +206,8 @@ class BlockingTransport:
                 self._unchecked.remove(endpoint)
                 return True
             self.foreign.add(endpoint)
-        self._connections.pop(endpoint).close()
+        connection.close()
+        self._connecting = None
         call.settle(now_ms(), routing.NotSent("it did not report the id of the cluster"), endpoint)
         return False
 
@@ -182,7 +237,7 @@ class BlockingTransport:
         if has_ended or connection.is_overdue():
             reason = connection.failure() if has_ended else reason
             connection.close()
-            del self._connections[endpoint]
+            self._connecting = None
         call.settle(now_ms(), routing.NotSent(reason), endpoint)
 
     def _connect_to_all(self) -> None:
@@ -194,13 +249,17 @@ class BlockingTransport:
         for endpoint in self.routing.endpoints:
             if endpoint not in asked:
                 with contextlib.suppress(zmq.ZMQError):  # reported when the node is asked
-                    self._connection(endpoint)
+                    self.put_back(self._connection(endpoint))
 
     def _listen(
-        self, call: routing.Call, current: Connection | None, current_id: int, by_ms: float
+        self,
+        call: routing.Call,
+        current: Connection | None,
+        current_id: int,
+        by_ms: float,
+        strays: int = 0,
     ) -> Fields | None:
         """Wait for a reply to any request of this call. None: it is time for the next step."""
-        strays = 0
         while True:
             left_ms = _left_ms(by_ms)
             if self._wait(min(left_ms, CHECK_MS)):
@@ -223,32 +282,30 @@ class BlockingTransport:
         for request_id, connection in [*self._unanswered.items()]:
             outcome, reply, others = _take_reply(connection, request_id, self.routing.nodes)
             strays += others
-            if outcome is not None:
-                del self._unanswered[request_id]
-                self._keep_or_close(connection, outcome)
-                if call.settle(now_ms(), outcome, connection.endpoint):
-                    return reply, strays
+            if outcome is not None and self._settle(call, request_id, outcome):
+                return reply, strays
         return None, strays
 
-    def _keep_or_close(self, connection: Connection, outcome: routing.Outcome) -> None:
-        """Reuse a connection for the next call if it has no unanswered request."""
-        answered = isinstance(outcome, routing.OkReply | routing.ErrorReply)
-        if answered and connection.endpoint not in self._connections:
-            self._connections[connection.endpoint] = connection
+    def _settle(self, call: routing.Call, request_id: int, outcome: routing.Outcome) -> bool:
+        """Process a reply or the end of a connection; return whether the call is complete."""
+        connection = self._unanswered.pop(request_id)
+        connection.has_answered = not isinstance(outcome, routing.ConnectionLost)
+        if connection.has_answered and not connection.has_ended():
+            self.put_back(connection)
         else:
             connection.close()
+        return call.settle(now_ms(), outcome, connection.endpoint)
 
     def _connection(self, endpoint: str) -> Connection:
-        connection = self._connections.get(endpoint)
+        """Take the connection to a node, or open one."""
+        connection = self.take(endpoint)
         if connection is not None and connection.has_ended():
-            del self._connections[endpoint]
             connection.close()
             connection = None
         if connection is None:
             if self._context is None:
                 self._context = ZmqContext()
             connection = Connection(self._context, endpoint, self._cancel_fd, self.routing.key)
-            self._connections[endpoint] = connection
             self._unchecked.add(endpoint)
         return connection
 

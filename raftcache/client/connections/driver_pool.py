@@ -8,14 +8,18 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Final, TypeVar
+from threading import main_thread
+from typing import Any, Final, TypeVar
 
 from ..requests.clock import now_ms
+from ..requests.codec import Fields
 from ..requests.routing import Routing
+from ..requests.specs import RequestSpec
 from .blocking_transport import BlockingTransport, Interrupted
+from .direct_calls import DirectCalls
 from .session_manager import Cleanup, SessionManager
-from .threads import get_ident, is_main_thread
-from .transport import BlockingAdapter, Work, run_blocking
+from .threads import get_ident, new_poll, uses_gevent
+from .transport import BlockingAdapter, Transport, Work, run_blocking
 from .worker import Worker
 
 T = TypeVar("T")
@@ -29,22 +33,23 @@ _CLEANUP_AGAIN_S: Final = 0.25
 
 
 class Driver:
-    """A worker and its connections, for the calls of one thread at a time.
-
-    Only the worker uses the connections, so that no exception in another thread can leave them in
-    an inconsistent state.
-    """
+    """A worker and its connections, for the calls of one thread at a time."""
 
     def __init__(
-        self, routing: Routing, on_idle: Callable[[], float | None] = lambda: None
+        self,
+        routing: Routing,
+        sessions: SessionManager,
+        run: Callable[[Work[Fields], Transport], Fields],
+        on_idle: Callable[[], float | None] = lambda: None,
     ) -> None:
         self.worker = worker = Worker("raftcache-calls", on_idle)
-        self.connections = BlockingTransport(routing, lambda: worker.is_wanted)
-        self.transport = BlockingAdapter(self.connections)
+        connections = BlockingTransport(routing, lambda: worker.is_wanted)
+        self.transport = BlockingAdapter(connections)
+        self.direct = DirectCalls(connections, worker, sessions, run)
 
     def stop(self, *, wait: bool = True) -> None:
         """End the current call and the thread, and close the connections."""
-        self.worker.stop(self.connections.close, wait=wait)
+        self.worker.stop(self.direct.close, wait=wait)
 
 
 class DriverPool:
@@ -54,7 +59,7 @@ class DriverPool:
         self._routing = routing
         self._sessions = sessions
         self._cleanups: deque[Cleanup] = deque()
-        self._main = Driver(routing, self._clean_up)
+        self._main = Driver(routing, sessions, self._perform, self._clean_up)
         """For the main thread, for work in the background, and for calls beyond the maximum."""
         self._others: list[Driver] = []
         self._idle: deque[Driver] = deque()
@@ -71,15 +76,24 @@ class DriverPool:
             Unreachable: All drivers were busy until the deadline.
             Interrupted: The client was closed.
         """
-        ident = get_ident()
-        if ident in self._callees:
-            raise RuntimeError("a destructor that runs in the client's own thread can't use it")
-        driver = self._main if is_main_thread(ident) else self._take()
+        driver, _ = self._driver()
         try:
-            return driver.worker.do(partial(self._perform, work, driver), deadline_ms)
+            return driver.worker.do(partial(self._perform, work, driver.transport), deadline_ms)
         finally:
             if driver is not self._main:
                 self._idle.append(driver)
+
+    def send(self, spec: RequestSpec[Any], deadline_ms: float) -> Fields:
+        """Send one call and return its successful reply. It raises the same as :meth:`do`."""
+        driver, is_direct = self._driver()
+        try:
+            reply = driver.direct.send(spec, deadline_ms) if is_direct else None
+        finally:
+            if driver is not self._main:
+                self._idle.append(driver)
+        return reply or self.do(
+            partial(self._sessions.send, spec=spec, deadline_ms=deadline_ms), deadline_ms
+        )
 
     def start_cleanup(self, cleanup: Cleanup) -> None:
         """Delete keys in the background, until it succeeds or their session has ended."""
@@ -111,7 +125,7 @@ class DriverPool:
                 with suppress(Interrupted):  # then the session expires
                     run_blocking(self._sessions.close(self._main.transport))
         finally:
-            self._main.connections.close()
+            self._main.direct.close()
 
     def _clean_up(self) -> float | None:
         """Delete pending keys; return the seconds until the next attempt."""
@@ -126,6 +140,18 @@ class DriverPool:
             cleanups.popleft()
         return None
 
+    def _driver(self) -> tuple[Driver, bool]:
+        """Return a driver for the calling thread, and whether it may use the connections itself."""
+        ident = get_ident()
+        if ident in self._callees:
+            raise RuntimeError("a destructor that runs in the client's own thread can't use it")
+        if uses_gevent():  # a wait for a socket would block all greenlets
+            return self._take(), False
+        if ident == main_thread().ident:
+            return self._main, new_poll is not None
+        driver = self._take()
+        return driver, new_poll is not None and driver is not self._main
+
     def _take(self) -> Driver:
         """Return an idle driver, or a new one."""
         try:
@@ -134,16 +160,17 @@ class DriverPool:
             if len(self._others) >= DRIVERS_MAX:
                 return self._main
         known = self._routing
-        driver = Driver(Routing(known.endpoints, leader=known.leader, key=known.key))
+        routing = Routing(known.endpoints, leader=known.leader, key=known.key)
+        driver = Driver(routing, self._sessions, self._perform)
         self._others.append(driver)
         if self._is_closing:  # another thread closed the client and may have missed this driver
             driver.stop()
         return driver
 
-    def _perform(self, work: Work[T], driver: Driver) -> T:
+    def _perform(self, work: Work[T], transport: Transport) -> T:
         ident = get_ident()
         self._callees.add(ident)
         try:
-            return run_blocking(work(driver.transport))
+            return run_blocking(work(transport))
         finally:
             self._callees.discard(ident)

@@ -4,6 +4,7 @@ Both clients run these coroutines (:mod:`.transport`). :mod:`.blocking_session` 
 locks, and :mod:`.async_session` adds tasks.
 """
 
+import sys
 from contextlib import AbstractContextManager, nullcontext, suppress
 from typing import Any, Final
 
@@ -23,7 +24,7 @@ from ..requests import codec
 from ..requests.clock import now_ms
 from ..requests.codec import Fields
 from ..requests.routing import Call, Kind
-from ..requests.sessions import AllocatedNumbers, OpenBackoff, Session, State
+from ..requests.sessions import WINDOW, AllocatedNumbers, OpenBackoff, Session, State
 from ..requests.specs import RequestSpec, Results
 from .transport import Transport
 
@@ -31,6 +32,15 @@ _CLOSE_MS: Final = 500
 """How long a client that is closed waits for the cluster to end its session."""
 _RENEW_AGAIN_S: Final = 0.05
 _NUMBER_AGAIN_S: Final = 0.005
+_has_gil: Final = getattr(sys, "_is_gil_enabled", lambda: True)
+
+
+class Numbered(msgspec.Struct, frozen=True):
+    """A write with its sequence numbers."""
+
+    session: Session
+    fields: Fields
+    numbers: AllocatedNumbers
 
 
 class Cleanup(msgspec.Struct, frozen=True):
@@ -46,27 +56,34 @@ class SessionManager:
     """The current session of a client, and the calls that use it."""
 
     _numbering: AbstractContextManager[object] = nullcontext()
-    """Guards the sequence numbers, if several threads use them."""
+    """Guards the sequence numbers, if several threads use them, but not :meth:`try_number`."""
 
     def __init__(self, ttl_ms: int, *, exactly_once: bool) -> None:
         self.current: Session | None = None
         self._ttl_ms = ttl_ms
-        self._exactly_once = exactly_once
+        self.exactly_once = exactly_once
         self._backoff = OpenBackoff()
 
     async def send(
-        self, transport: Transport, spec: RequestSpec[Any], deadline_ms: float
+        self,
+        transport: Transport,
+        spec: RequestSpec[Any],
+        deadline_ms: float,
+        numbered: Numbered | None = None,
     ) -> Fields:
         """Send one call and return its successful reply.
 
-        Writes are numbered in the session and repeated until their outcome is known.
+        Writes are numbered in the session and repeated until their outcome is known. ``numbered``:
+        the result of :meth:`try_number`, if the write was sent with it.
         """
-        while spec.kind is Kind.MUTATION and self._exactly_once:
-            session = self._alive() or await self._await_session(transport, deadline_ms)
-            if session is None:
-                break
-            call = Call(transport.routing, Kind.ONCE, deadline_ms)
-            fields, numbers = await self._number(transport, session, spec.fields, deadline_ms)
+        while spec.kind is Kind.MUTATION and self.exactly_once:
+            if numbered is None:
+                alive = self._alive() or await self._await_session(transport, deadline_ms)
+                if alive is None:
+                    break
+                numbered = await self._number(transport, alive, spec.fields, deadline_ms)
+            session, fields, numbers = numbered.session, numbered.fields, numbered.numbers
+            call, numbered = Call(transport.routing, Kind.ONCE, deadline_ms), None
             try:
                 reply = await transport.perform(call, spec.op, fields)
                 codec.check_result_kept(reply)
@@ -87,9 +104,16 @@ class SessionManager:
         call = Call(transport.routing, spec.kind, deadline_ms, spec.pinned, spec.any_node)
         return await transport.perform(call, spec.op, spec.fields)
 
+    def try_number(self, fields: Fields, numbers: AllocatedNumbers) -> Numbered | None:
+        """Number a single write without a lock. None: that needs a session, or time."""
+        session = self._alive()
+        if session is None or "ops" in fields or not _has_gil():
+            return None
+        return _numbered(session, fields, 1, numbers)
+
     async def require(self, transport: Transport, deadline_ms: float) -> Session:
         """Return the session, opened if necessary, or raise Unsupported."""
-        if not self._exactly_once:
+        if not self.exactly_once:
             raise Unsupported("this client was made with exactly_once=False: it has no session")
         self._backoff.retry_at_ms = 0
         session = await self._await_session(transport, deadline_ms)
@@ -162,13 +186,14 @@ class SessionManager:
 
     async def _number(
         self, transport: Transport, session: Session, fields: Fields, deadline_ms: float
-    ) -> tuple[Fields, AllocatedNumbers]:
+    ) -> Numbered:
         """Number a write. If too many older ones are unanswered, wait for them."""
         count = len(fields.get("ops", "1"))
         while True:
             with self._numbering:
-                if session.numbers.free >= count:
-                    return codec.with_sequence_numbers(fields, session)
+                numbered = _numbered(session, fields, count, AllocatedNumbers())
+            if numbered is not None:
+                return numbered
             if now_ms() >= deadline_ms:
                 raise Unreachable(
                     "the write was not sent before the deadline, because too many older writes are"
@@ -187,6 +212,19 @@ class SessionManager:
     def _notify(self) -> None:
         """Tell the listeners the state of the current session, unless they know it already."""
         raise NotImplementedError
+
+
+def _numbered(
+    session: Session, fields: Fields, count: int, numbers: AllocatedNumbers
+) -> Numbered | None:
+    """Allocate ``numbers`` for up to ``count`` writes, if the window has room for them."""
+    if session.numbers.free < count:
+        return None
+    fields = codec.with_sequence_numbers(fields, session, numbers)
+    if numbers.stop - 1 > fields["ack"] + WINDOW:  # another thread has taken the room
+        numbers.settle()
+        return None
+    return Numbered(session, fields, numbers)
 
 
 async def renew(transport: Transport, session: Session) -> float:

@@ -6,6 +6,7 @@ only the wait for such a thread uses gevent.
 """
 
 import math
+import select
 import sys
 import threading
 import time
@@ -25,6 +26,8 @@ def original(module: str, name: str) -> Any:
 allocate_lock: Callable[[], Any] = original("_thread", "allocate_lock")
 get_ident: Callable[[], int] = original("_thread", "get_ident")
 sleep: Callable[[float], None] = original("time", "sleep")
+new_poll: Callable[[], Any] | None = original("select", "poll") if hasattr(select, "poll") else None
+"""eventlet removes it."""
 
 
 _WAKE_S = 0.1
@@ -60,17 +63,12 @@ class Signal:
 
 def runs_signal_handlers(ident: int) -> bool:
     """Return whether signal handlers, or other greenlets, can run in the thread ``ident``."""
-    return ident == threading.main_thread().ident or _uses_gevent()
-
-
-def is_main_thread(ident: int) -> bool:
-    """Return whether ``ident`` is the main thread, and not that of all greenlets."""
-    return ident == threading.main_thread().ident and not _uses_gevent()
+    return ident == threading.main_thread().ident or uses_gevent()
 
 
 def signal() -> "Signal | _GreenSignal":
     """Return an event that the current thread or greenlet can wait for."""
-    return _GreenSignal() if _uses_gevent() else Signal()
+    return _GreenSignal() if uses_gevent() else Signal()
 
 
 def start(function: Callable[[], None], name: str) -> threading.Thread | None:
@@ -78,7 +76,7 @@ def start(function: Callable[[], None], name: str) -> threading.Thread | None:
 
     Under gevent this returns None, because thread objects are greenlets there.
     """
-    if _uses_gevent():
+    if uses_gevent():
         original("_thread", "start_new_thread")(function, ())
         return None
     thread = threading.Thread(target=function, name=name, daemon=True)
@@ -93,7 +91,8 @@ def start(function: Callable[[], None], name: str) -> threading.Thread | None:
     return thread
 
 
-def _uses_gevent() -> bool:
+def uses_gevent() -> bool:
+    """Return whether gevent has replaced threads with greenlets."""
     monkey = sys.modules.get("gevent.monkey")
     return monkey is not None and bool(monkey.is_module_patched("threading"))
 

@@ -10,7 +10,7 @@ from typing import Any, Protocol, TypeAlias, TypeVar
 
 from ..requests.codec import Fields
 from ..requests.routing import Call, Routing
-from .blocking_transport import BlockingTransport
+from .blocking_transport import BlockingTransport, FirstRequest
 from .threads import sleep
 
 T = TypeVar("T")
@@ -32,15 +32,17 @@ Work: TypeAlias = Callable[[Transport], Coroutine[Any, Any, T]]
 
 
 class BlockingAdapter:
-    """A blocking transport as a :class:`Transport`."""
+    """A blocking transport as a :class:`Transport`. Its first call continues after ``first``."""
 
-    def __init__(self, transport: BlockingTransport) -> None:
+    def __init__(self, transport: BlockingTransport, first: FirstRequest | None = None) -> None:
+        self._first = first
         self.routing = transport.routing
         self._transport = transport
 
     async def perform(self, call: Call, op: str, fields: Fields) -> Fields:
         """Send one call and return its successful reply."""
-        return self._transport.perform(call, op, fields)
+        first, self._first = self._first, None
+        return self._transport.perform(call, op, fields, first)
 
     async def sleep(self, seconds: float) -> None:
         """Wait for this many seconds; then raise Interrupted if the call was cancelled."""

@@ -2,8 +2,8 @@
 
 Python runs signal handlers in the main thread, between any two instructions, and their exceptions
 (such as KeyboardInterrupt) can end a function anywhere. No signal handler runs in a worker thread.
-So only workers use connections, sessions and other state that must stay consistent. A thread that
-is interrupted leaves only an abandoned job.
+So only workers change connections, sessions and other state in several steps. A thread that is
+interrupted leaves only an abandoned job. :mod:`.direct_calls` describes what it does by itself.
 
 No signal handler runs in the other threads of the program either. While the worker is idle, they
 run their jobs themselves, which saves two switches between threads.
@@ -95,6 +95,11 @@ class Worker:
         if job is None:
             return not self._is_stopping
         return job.is_last or not (self._is_stopping or job.is_abandoned)
+
+    @property
+    def is_free(self) -> bool:
+        """Whether the thread is not stopping and runs no job, not even an abandoned one."""
+        return self._current is None and not self._is_stopping
 
     def do(self, work: Callable[[], T], deadline_ms: float) -> T:
         """Run a function in the worker and return its result.

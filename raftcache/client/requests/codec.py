@@ -276,23 +276,23 @@ def members_of(reply: Fields) -> list[Member]:
     return [msgspec.convert(member, Member) for member in reply["members"]]
 
 
-def with_sequence_numbers(fields: Fields, session: Session) -> tuple[Fields, AllocatedNumbers]:
-    """Return a write with its sequence number in the session, and the allocated numbers.
+def with_sequence_numbers(fields: Fields, session: Session, allocated: AllocatedNumbers) -> Fields:
+    """Return a write with its sequence number in the session, which ``allocated`` then holds.
 
     In a batch, each write has its own number.
     """
     ack = session.numbers.ack
     ops = fields.get("ops")
     if ops is None:
-        allocated = session.numbers.allocate(1)
-        return {**fields, "session": session.id, "seq": allocated.numbers[0], "ack": ack}, allocated
-    allocated = session.numbers.allocate(sum([operation["op"] in WRITE_OPS for operation in ops]))
+        session.numbers.allocate(1, allocated)
+        return {**fields, "session": session.id, "seq": allocated.stop - 1, "ack": ack}
+    session.numbers.allocate(sum([operation["op"] in WRITE_OPS for operation in ops]), allocated)
     numbers = iter(allocated.numbers)
     sent = [
         {**operation, "seq": next(numbers)} if operation["op"] in WRITE_OPS else operation
         for operation in ops
     ]
-    return {**fields, "ops": sent, "session": session.id, "ack": ack}, allocated
+    return {**fields, "ops": sent, "session": session.id, "ack": ack}
 
 
 def check_result_kept(reply: Fields) -> None:
