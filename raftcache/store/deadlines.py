@@ -12,7 +12,7 @@
 from array import array
 from bisect import bisect_left, bisect_right, insort
 from heapq import heapify, heappop, heappush, heapreplace
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -177,7 +177,7 @@ class DeadlineIndex:
         """Remove the first entries of the heap's first run, while they are the next due ones."""
         run, records = self._runs[run_id], self._records
         # The second of a heap is one of the two after the first.
-        end = min([(time_ms + 1, b""), *self._open[:1], *self._heads[1:3]])
+        end: tuple[Any, ...] = min([(time_ms + 1, b""), *self._open[:1], *self._heads[1:3]])
         keys = run.keys[: min(run.position(end[0], end[1]), count_max)]
         for position, key in enumerate(keys):
             if header_of(records[key])[_DEADLINE] != run.times_ms[position]:
