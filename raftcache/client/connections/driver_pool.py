@@ -27,8 +27,12 @@ T = TypeVar("T")
 DRIVERS_MAX: Final = 64
 """How many threads can call at the same time before one waits for another. Larger: during an outage
 a busy program opens more connections, each with threads of libzmq."""
-_CLEANUP_MS: Final = 250
-"""The timeout of an attempt to delete keys in the background, because other calls wait for it."""
+_CLEANUP_MS: Final = 5_000
+"""The timeout of an attempt to delete keys in the background. Smaller: in a busy cluster, none is
+confirmed."""
+_CLEANUPS_MAX: Final = 250
+"""How many are sent in one batch. Each has one or two writes, and other calls need sequence numbers
+meanwhile."""
 _CLEANUP_AGAIN_S: Final = 0.25
 
 
@@ -59,8 +63,10 @@ class DriverPool:
         self._routing = routing
         self._sessions = sessions
         self._cleanups: deque[Cleanup] = deque()
-        self._main = Driver(routing, sessions, self._perform, self._clean_up)
-        """For the main thread, for work in the background, and for calls beyond the maximum."""
+        self._main = Driver(routing, sessions, self._perform)
+        """For the main thread, and for calls beyond the maximum."""
+        self._cleaner = self._new_driver(self._clean_up)
+        """Deletes keys in the background, so that no call waits for that."""
         self._others: list[Driver] = []
         self._idle: deque[Driver] = deque()
         self._callees: set[int] = set()
@@ -98,12 +104,12 @@ class DriverPool:
     def start_cleanup(self, cleanup: Cleanup) -> None:
         """Delete keys in the background, until it succeeds or their session has ended."""
         self._cleanups.append(cleanup)
-        self._main.worker.submit(lambda: None)  # the keys are deleted when the worker is idle
+        self._cleaner.worker.submit(lambda: None)  # the keys are deleted when the worker is idle
 
     def close(self) -> None:
         """End all calls, then the session, and close all connections."""
         self._stop_others()
-        for driver in [*self._others]:
+        for driver in [*self._others, self._cleaner]:
             driver.stop()
         if self._sessions.current is not None:
             self._main.worker.submit(lambda: None)  # so that its thread ends the session
@@ -116,7 +122,7 @@ class DriverPool:
 
     def _stop_others(self) -> None:
         self._is_closing = True
-        for driver in [*self._others]:
+        for driver in [*self._others, self._cleaner]:
             driver.stop(wait=False)
 
     def _close_main(self) -> None:
@@ -129,15 +135,17 @@ class DriverPool:
 
     def _clean_up(self) -> float | None:
         """Delete pending keys; return the seconds until the next attempt."""
-        transport, cleanups = self._main.transport, self._cleanups
+        transport, cleanups = self._cleaner.transport, self._cleanups
         while cleanups:
-            attempt = self._sessions.clean_up(transport, cleanups[0], now_ms() + _CLEANUP_MS)
+            batch = [cleanups.popleft() for _ in range(min(len(cleanups), _CLEANUPS_MAX))]
+            attempt = self._sessions.clean_up_all(transport, batch, now_ms() + _CLEANUP_MS)
             try:
-                if not run_blocking(attempt):
-                    return _CLEANUP_AGAIN_S
+                left = run_blocking(attempt)
             except Interrupted:
                 return None  # the client is being closed
-            cleanups.popleft()
+            if left:
+                cleanups.extend(left)
+                return _CLEANUP_AGAIN_S
         return None
 
     def _driver(self) -> tuple[Driver, bool]:
@@ -159,13 +167,16 @@ class DriverPool:
         except IndexError:
             if len(self._others) >= DRIVERS_MAX:
                 return self._main
-        known = self._routing
-        routing = Routing(known.endpoints, leader=known.leader, key=known.key)
-        driver = Driver(routing, self._sessions, self._perform)
+        driver = self._new_driver()
         self._others.append(driver)
         if self._is_closing:  # another thread closed the client and may have missed this driver
             driver.stop()
         return driver
+
+    def _new_driver(self, on_idle: Callable[[], float | None] = lambda: None) -> Driver:
+        known = self._routing
+        routing = Routing(known.endpoints, leader=known.leader, key=known.key)
+        return Driver(routing, self._sessions, self._perform, on_idle)
 
     def _perform(self, work: Work[T], transport: Transport) -> T:
         ident = get_ident()

@@ -6,6 +6,7 @@ locks, and :mod:`.async_session` adds tasks.
 
 import sys
 from contextlib import AbstractContextManager, nullcontext, suppress
+from itertools import accumulate, chain
 from typing import Any, Final
 
 import msgspec
@@ -126,16 +127,30 @@ class SessionManager:
 
     async def clean_up(self, transport: Transport, cleanup: Cleanup, deadline_ms: float) -> bool:
         """Try once to delete keys; return whether they are gone for good, or their session is."""
-        if cleanup.session.state(now_ms()) is State.LOST:
-            return True
+        return not await self.clean_up_all(transport, [cleanup], deadline_ms)
+
+    async def clean_up_all(
+        self, transport: Transport, cleanups: list[Cleanup], deadline_ms: float
+    ) -> list[Cleanup]:
+        """Try once to delete keys, with one batch; return the cleanups that must be repeated."""
+        due = [one for one in cleanups if one.session.state(now_ms()) is not State.LOST]
+        if not due:
+            return []
         # The write that created the keys may still be in transit. The cluster rejects it once `ack`
         # has passed its number.
-        is_settled = cleanup.session.numbers.ack >= cleanup.last_number
+        acks = [one.session.numbers.ack for one in due]
+        parts = [one.spec.fields["ops"] for one in due]
+        spec = msgspec.structs.replace(due[0].spec, fields={"ops": [*chain.from_iterable(parts)]})
         try:
-            *_, deleted = (await self.send(transport, cleanup.spec, deadline_ms))["results"]
+            results = (await self.send(transport, spec, deadline_ms))["results"]
         except RequestError:
-            return False
-        return is_settled and (deleted["ok"] or deleted["error"] == Conflict.code)
+            return due
+        deletions = [results[end - 1] for end in accumulate(map(len, parts))]
+        return [
+            one
+            for one, ack, deleted in zip(due, acks, deletions, strict=True)
+            if ack < one.last_number or not (deleted["ok"] or deleted["error"] == Conflict.code)
+        ]
 
     async def close(self, transport: Transport) -> None:
         """End the session at the cluster, which releases its locks at once."""
