@@ -60,8 +60,9 @@ limits:
 cache:
   # Memory for keys and values on each node.
   max_bytes: 512MiB
-  # What happens to a write when `max_bytes` is reached. `volatile-lru` evicts keys with a time to
-  # live that have not been used recently, `allkeys-lru` any such keys. `none` refuses the write.
+  # What happens to a write when `max_bytes` is reached. `volatile-` policies evict keys with a time
+  # to live, `allkeys-` policies any keys: with `lru` those that were not used recently, with `lfu`
+  # those that bring the fewest hits for their size. `none` refuses the write.
   eviction: volatile-lru
 
 # Fault injection.

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from .settings import KIB, MIB
+from .settings import KIB, MIB, Eviction
 
 VALUES_IN_HISTORY: Final = 3
 """The history has room for so many of the largest values, whatever its setting."""
@@ -21,6 +21,11 @@ CLIENT_BYTES: Final = 64 * KIB
 """A connection and its session, without large requests and replies in transit."""
 
 
+def usage_table_bytes(eviction: Eviction, cache_bytes: int) -> int:
+    """Return the size of the table in which a leader counts the uses of keys; 0: it has none."""
+    return min(max(cache_bytes // 8, MIB), 512 * MIB) if eviction.endswith("lfu") else 0
+
+
 class Sizing(msgspec.Struct, frozen=True, kw_only=True):
     """The settings that determine the size of a node."""
 
@@ -31,6 +36,7 @@ class Sizing(msgspec.Struct, frozen=True, kw_only=True):
     segment_bytes: int
     snapshot_wal_bytes: int
     snapshots_kept: int
+    eviction: Eviction = "none"
 
     @property
     def snapshot_bytes(self) -> int:
@@ -63,7 +69,8 @@ class Sizing(msgspec.Struct, frozen=True, kw_only=True):
         queues = QUEUED_REQUESTS * self.request_bytes + (nodes - 1) * PEER_BYTES
         files = 2 * self.segment_bytes if has_disk else self.disk_bytes
         history = 4 * self._history_bytes
-        return PROCESS_BYTES + data + history + queues + files + clients * CLIENT_BYTES
+        usage = usage_table_bytes(self.eviction, self.cache_bytes)
+        return PROCESS_BYTES + data + usage + history + queues + files + clients * CLIENT_BYTES
 
     @property
     def _history_bytes(self) -> int:

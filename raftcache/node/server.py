@@ -165,7 +165,7 @@ class Server(NodeContext):
         """Create each part after those that it needs."""
         random = self._random
         self.maintenance = maintenance = Maintenance(self)
-        self._quota = Quota(self, Evictor(self, maintenance.recency))
+        self._quota = Quota(self, Evictor(self, maintenance.usage))
         entries = EntryBuilder(self, maintenance.time, maintenance.versions, self._quota, random)
         self._propose_own = entries.propose_own
         process_id = random.getrandbits(PROCESS_BITS)

@@ -10,7 +10,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from typing import Final
 
-from .records import Change, Span
+from .records import SET, Change, Span
 
 BYTES_MAX: Final = 8 * 1024 * 1024
 """The memory for them. The oldest eighth is dropped when it is used up."""
@@ -51,6 +51,12 @@ class ChangedKeys:
         count = bisect_right(self._revs, up_to)
         self._size_bytes -= OVERHEAD_BYTES * count + sum(map(len, self._keys[:count]))
         del self._revs[:count], self._keys[:count], self._kinds[:count]
+
+    def set_after(self, rev: int) -> list[bytes]:
+        """Return the keys that were set after a revision, in order, as far as they are kept."""
+        first = bisect_right(self._revs, rev)
+        changes = zip(self._keys[first:], self._kinds[first:], strict=True)
+        return [key for key, kind in changes if kind == SET]
 
     def find(self, span: Span, from_rev: int, to_rev: int) -> list[Change] | None:
         """Return the changes in ``span`` from one revision to another, without previous records.

@@ -12,7 +12,7 @@
 """
 
 from array import array
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from heapq import merge
 from itertools import accumulate, islice
 from typing import Any, Final, Protocol, TypeGuard
@@ -27,6 +27,7 @@ from .records import (
     SET,
     UNKNOWN_KIND,
     Change,
+    KeySummary,
     Record,
     Span,
     make_record,
@@ -125,22 +126,16 @@ class Keyspace:
         deadline_bytes = costs.deadline_bytes if timed else 0
         return costs.record_bytes + len(key) + value_bytes + deadline_bytes
 
-    def keys_at(self, position: int, count: int, *, timed: bool) -> list[bytes]:
-        """Return up to ``count`` keys from a position; if ``timed``, of those with a deadline."""
-        found: list[bytes] = []
-        for part in self.key_lists(timed=timed):
-            found += part[position : position + count - len(found)]
-            position = max(0, position - len(part))
-            if len(found) == count:
-                break
-        return found
-
     def key_lists(self, *, timed: bool) -> list[list[bytes]]:
         """Return all keys, or, if ``timed``, those with a deadline, in lists of up to 2,000.
 
         The lists are not copies. They may be empty, and their order differs between servers.
         """
         return (self.deadlines if timed else self._ordered).parts()
+
+    def summarize_unbound(self, keys: Iterable[bytes], *, timed: bool) -> list[KeySummary]:
+        """See :meth:`RecordTable.summarize_unbound`."""
+        return self._table.summarize_unbound(keys, self._costs, timed=timed)
 
     def count_keys(self, *, timed: bool) -> int:
         """Return the number of keys, or, if ``timed``, of those with a deadline."""

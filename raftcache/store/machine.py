@@ -9,8 +9,9 @@
 """
 
 from collections import deque
-from collections.abc import Mapping
-from typing import Final
+from collections.abc import Iterable, Mapping
+from itertools import takewhile
+from typing import Any, Final
 
 from ..errors import RaftCacheError
 from . import reads, session_commands, transactions, writes
@@ -20,6 +21,7 @@ from .commands import (
     Batch,
     CheckDigest,
     Compact,
+    Evict,
     Query,
     RaiseVersion,
     RejectedOperation,
@@ -29,7 +31,7 @@ from .commands import (
 )
 from .context import AccessStats, ExecutionContext, Handler, StoreLimits, empty_keyspace
 from .keyspace import Keyspace, are_plain
-from .records import Record
+from .records import KeySummary, Record
 from .results import CompactResult, ExpireResult, Failure, Result, SingleResult
 from .session_commands import expire_sessions
 from .snapshots.writer import SnapshotRun, snapshot_bytes_of
@@ -153,13 +155,17 @@ class StateMachine:
         """The changes of this state, new and past, for watches."""
         return EventFeed(self._keyspace)
 
+    def summarize_unbound(self, keys: Iterable[bytes], *, timed: bool) -> list[KeySummary]:
+        """See :meth:`Keyspace.summarize_unbound`."""
+        return self._keyspace.summarize_unbound(keys, timed=timed)
+
+    def keys_set_after(self, rev: int) -> list[bytes]:
+        """See :meth:`ChangedKeys.set_after`."""
+        return self._keyspace.changed_keys.set_after(rev)
+
     def count_keys(self, *, timed: bool) -> int:
         """See :meth:`Keyspace.count_keys`."""
         return self._keyspace.count_keys(timed=timed)
-
-    def keys_at(self, position: int, count: int, *, timed: bool) -> list[bytes]:
-        """See :meth:`Keyspace.keys_at`."""
-        return self._keyspace.keys_at(position, count, timed=timed)
 
     def key_lists(self, *, timed: bool) -> list[list[bytes]]:
         """See :meth:`Keyspace.key_lists`."""
@@ -204,6 +210,10 @@ class StateMachine:
             # The results of reads within an entry must be the same on every server.
             context.now_ms = stamp_ms
         results: list[Result] = []
+        if commands and type(commands[0]) is Evict:
+            evictions: list[Any] = [*takewhile(lambda one: type(one) is Evict, commands)]
+            results += writes.evict_all(context, evictions)
+            commands = commands[len(evictions) :]
         if keyspace.has_revision_per_change and are_plain(commands):
             results += keyspace.put_all(commands)
         else:

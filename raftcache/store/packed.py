@@ -22,6 +22,8 @@ COPIED_BYTES_MAX: Final = 4096
 
 pack_header: Final = _HEADER.pack
 unpack_header: Final = _HEADER.unpack_from
+unpack_summary: Final = Packer("<Q24xQ12xB").unpack_from
+"""Returns ``mod_rev``, ``deadline_ms`` and the length of a header."""
 _unpack_record: Final = Packer("<QQQ8xQ12xB").unpack_from
 
 

@@ -8,7 +8,7 @@
 from collections.abc import Sequence
 from struct import Struct as Packer
 from struct import pack, unpack
-from typing import ClassVar, Final
+from typing import ClassVar, Final, TypeAlias
 from zlib import crc32
 
 import msgspec
@@ -53,7 +53,7 @@ class MemoryCosts(msgspec.Struct, frozen=True, gc=False):
         return self.record_bytes * records + self.deadline_bytes * deadlines
 
 
-_MEMORY_COSTS: Final = {1: MemoryCosts(64, 0), 3: MemoryCosts(216, 136)}
+_MEMORY_COSTS: Final = {1: MemoryCosts(64, 0), 3: MemoryCosts(216, 136), 5: MemoryCosts(192, 16)}
 """By the version that introduced them. The newest are measured, to a few per cent."""
 
 
@@ -86,6 +86,10 @@ class ExpiringRecord(Record, frozen=True, gc=False):
     deadline_ms: int  # type: ignore[misc] # the many that have none have no room for it
     ttl_ms: int  # type: ignore[misc]
     session: int  # type: ignore[misc]
+
+
+KeySummary: TypeAlias = tuple[int, int, bytes]
+"""The ``mod_rev`` of a key, the memory of its record, and the key: what eviction needs to know."""
 
 
 class Change(msgspec.Struct, frozen=True, gc=False):

@@ -4,7 +4,7 @@ The table knows nothing of the history. Its methods for many keys have the same 
 one key, and are written out for speed; tests compare them.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 from zlib import crc32
 
@@ -21,8 +21,9 @@ from .packed import (
     pack_header,
     unpack,
     unpack_header,
+    unpack_summary,
 )
-from .records import MemoryCosts, Record, fields_digest, record_digest
+from .records import KeySummary, MemoryCosts, Record, fields_digest, record_digest
 from .sessions import Sessions
 
 
@@ -66,6 +67,24 @@ class RecordTable:
         """Return the memory of the records that expire and are not bound."""
         count = len(self.deadlines) - self._bound_counts[True]
         return self._timed_payload_bytes - self._bound_payloads[True] + costs.of(count, count)
+
+    def summarize_unbound(
+        self, keys: Iterable[bytes], costs: MemoryCosts, *, timed: bool
+    ) -> list[KeySummary]:
+        """Summarize those keys that exist and are not bound; if ``timed``, that also expire."""
+        dicts, lasting, expiring = self.packed.dicts, costs.of(1, 0), costs.of(1, 1)
+        found = []
+        for key in keys:
+            packed = dicts[crc32(key[SHARED]) & BUCKET_MASK].get(key)
+            if packed is None:
+                continue
+            header = packed if isinstance(packed, bytes) else packed.header
+            mod_rev, deadline_ms, length = unpack_summary(header)
+            is_bound = length > HEADER_BYTES and unpack(packed).session
+            if not is_bound and (deadline_ms or not timed):
+                size = len(key) + len(packed) - length + (expiring if deadline_ms else lasting)
+                found.append((mod_rev, size, key))
+        return found
 
     def put(self, key: bytes, record: Record) -> None:
         """Store ``record`` under ``key``."""

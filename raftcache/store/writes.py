@@ -4,7 +4,7 @@ A command that fails returns a :class:`Failure` and changes nothing. Deadlines a
 time stamp of the log entry.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from .commands import Delete, Evict, Expire, Incr, IncrExpiring, Set, SetExpiring, SetFully, Touch
@@ -15,6 +15,8 @@ from .results import DeleteResult, ExpireResult, Failure, IncrResult, SetResult,
 INTEGER_MIN: Final = -(2**63)
 INTEGER_MAX: Final = 2**63 - 1
 _INTEGER_DIGITS_MAX: Final = 20  # a sign and 19 digits
+_EVICTED: Final = ExpireResult(found=True)
+_NOT_EVICTED: Final = ExpireResult(found=False)
 
 
 def set_value(
@@ -159,12 +161,27 @@ def touch(context: ExecutionContext, command: Touch) -> SingleResult:
 
 def evict(context: ExecutionContext, command: Evict) -> SingleResult:
     """Remove a key to free memory, unless it has changed since or is bound to a session."""
-    record = context.view.get(command.key)
-    if record is None or record.mod_rev != command.mod_rev or record.session:
-        return ExpireResult(found=False)
-    context.view.remove(command.key, record, EVICT)
-    context.stats.evicted += 1
-    return ExpireResult(found=True)
+    return evict_all(context, [command])[0]
+
+
+def evict_all(context: ExecutionContext, commands: Sequence[Evict]) -> list[SingleResult]:
+    """Execute evictions in order, each at a revision of its own."""
+    keyspace = context.keyspace
+    unbound = keyspace.summarize_unbound([command.key for command in commands], timed=False)
+    mod_revs = {key: mod_rev for mod_rev, _, key in unbound}
+    keys: list[bytes] = []
+    results: list[SingleResult] = []
+    for command in commands:
+        key = command.key
+        if mod_revs.get(key) == command.mod_rev:
+            del mod_revs[key]
+            keys.append(key)
+            results.append(_EVICTED)
+        else:
+            results.append(_NOT_EVICTED)
+    keyspace.remove_each(keys, EVICT)
+    context.stats.evicted += len(keys)
+    return results
 
 
 def parse_integer(value: bytes) -> int | None:

@@ -16,7 +16,8 @@ from .test_transactions import ready
 
 pytestmark = pytest.mark.slow
 
-CACHE_BYTES = 80_000
+CACHE_BYTES = 64_000
+POLICIES = ["volatile-lru", "allkeys-lru", "volatile-lfu", "allkeys-lfu"]
 VALUE = b"v" * 100
 
 
@@ -57,7 +58,7 @@ def weight(cluster: SimulatedCluster, node: str) -> int:
     return cluster.process(node).server.store.data_bytes
 
 
-@pytest.mark.parametrize("eviction", ["volatile-lru", "allkeys-lru"])
+@pytest.mark.parametrize("eviction", POLICIES)
 def test_eviction_removes_old_keys_to_fit_new_writes(eviction: Eviction) -> None:
     """No write is refused, no node holds more than it may, and all hold the same."""
     cluster, leader, other = full(eviction)
@@ -77,7 +78,7 @@ def test_eviction_removes_old_keys_to_fit_new_writes(eviction: Eviction) -> None
 
 
 @pytest.mark.parametrize(
-    ("eviction", "count"), [("none", 0), ("volatile-lru", 1), ("allkeys-lru", 2)]
+    ("eviction", "count"), [("none", 0), *zip(POLICIES, [1, 2, 1, 2], strict=True)]
 )
 def test_status_has_the_memory_that_eviction_can_free(eviction: Eviction, count: int) -> None:
     cluster, leader, _ = ready()
@@ -120,8 +121,9 @@ def test_eviction_shares_the_entry_of_the_write_that_needs_the_space() -> None:
         assert not isinstance(last, Evict)
 
 
-def test_only_keys_with_a_deadline_are_volatile() -> None:
-    cluster, leader, _ = full("volatile-lru")
+@pytest.mark.parametrize("eviction", ["volatile-lru", "volatile-lfu"])
+def test_only_keys_with_a_deadline_are_volatile(eviction: Eviction) -> None:
+    cluster, leader, _ = full(eviction)
     for number in range(100):
         assert put(cluster, leader, b"stays%03d" % number)["ok"]
 
@@ -130,7 +132,7 @@ def test_only_keys_with_a_deadline_are_volatile() -> None:
     assert sum(key.startswith(b"stays") for key in left) == 100
 
 
-@pytest.mark.parametrize("eviction", ["volatile-lru", "none"])
+@pytest.mark.parametrize("eviction", ["volatile-lru", "volatile-lfu", "none"])
 def test_write_is_refused_if_no_key_is_evictable(eviction: Eviction) -> None:
     """It says why, and what needs no room goes on."""
     cluster, leader, other = full(eviction, ttl_ms=None)
@@ -150,10 +152,11 @@ def test_write_is_refused_if_no_key_is_evictable(eviction: Eviction) -> None:
 
 
 @pytest.mark.parametrize("who", ["leader", "follower"])
-def test_recently_read_keys_are_not_evicted(who: str) -> None:
+@pytest.mark.parametrize("eviction", ["allkeys-lru", "allkeys-lfu"])
+def test_recently_read_keys_are_not_evicted(who: str, eviction: Eviction) -> None:
     """Wherever it is read: a node that does not lead tells the leader some of it."""
     cluster, leader, others = ready()
-    limit(cluster, "allkeys-lru")
+    limit(cluster, eviction)
     node = leader if who == "leader" else others[0]
     hot = [b"hot%02d" % number for number in range(20)]
     for key in hot:
@@ -169,10 +172,11 @@ def test_recently_read_keys_are_not_evicted(who: str) -> None:
     assert len(left) > 200
 
 
-def test_hot_keys_are_evicted_without_reads() -> None:
+@pytest.mark.parametrize("eviction", ["allkeys-lru", "allkeys-lfu"])
+def test_hot_keys_are_evicted_without_reads(eviction: Eviction) -> None:
     """So the test above can fail."""
     cluster, leader, _ = ready()
-    limit(cluster, "allkeys-lru")
+    limit(cluster, eviction)
     for number in range(20):
         put(cluster, leader, b"hot%02d" % number)
     for number in range(600):
@@ -181,10 +185,11 @@ def test_hot_keys_are_evicted_without_reads() -> None:
     assert sum(key.startswith(b"hot") for key in keys(cluster, leader)) <= 4
 
 
-def test_session_bound_keys_are_never_evicted() -> None:
+@pytest.mark.parametrize("eviction", ["allkeys-lru", "allkeys-lfu"])
+def test_session_bound_keys_are_never_evicted(eviction: Eviction) -> None:
     """A lock that went for want of room would be a lock no more."""
     cluster, leader, _ = ready()
-    limit(cluster, "allkeys-lru")
+    limit(cluster, eviction)
     session = cluster.ask(leader, "session_open", ttl_ms=3_600_000)["session"]
     for number in range(100):
         put(cluster, leader, b"bound%03d" % number, 10**8, session=session, bind=True)
@@ -201,6 +206,22 @@ def test_session_bound_keys_are_never_evicted() -> None:
     assert replies[-1]["error"] == "over_quota"
     assert all(key.startswith(b"bound") for key in keys(cluster, leader))
     assert weight(cluster, leader) <= CACHE_BYTES + CACHE_BYTES // 8
+
+
+@pytest.mark.parametrize("eviction", ["volatile-lru", "volatile-lfu"])
+def test_keys_that_stop_expiring_after_they_were_sampled_are_not_evicted(
+    eviction: Eviction,
+) -> None:
+    cluster, leader, _ = full(eviction)
+    sampled = [*cluster.process(leader).server.maintenance.usage.candidates]
+    assert sampled
+    for key in sampled:
+        assert cluster.ask(leader, "expire", key=key, ttl_ms=None)["found"]
+
+    for number in range(20):
+        assert put(cluster, leader, b"new%02d" % number, 10**9)["ok"]
+
+    assert set(sampled) <= set(keys(cluster, leader))
 
 
 def test_conditional_write_never_evicts_the_key_of_its_condition() -> None:

@@ -11,7 +11,7 @@ from raftcache.raft.types import EntryKind
 from raftcache.settings import Eviction
 from raftcache.store.commands import Evict, decode_commands
 
-from .test_eviction import keys, limit, put, weight
+from .test_eviction import POLICIES, keys, limit, put, weight
 from .test_transactions import ready
 
 TTL = {"ttl_ms": 10**9}
@@ -20,6 +20,7 @@ TTL = {"ttl_ms": 10**9}
 @pytest.fixture(autouse=True)
 def _short_turns(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(eviction, "EXAMINED_MAX", 50)
+    monkeypatch.setattr(eviction, "SAMPLE_SIZE", 50)
 
 
 def sets(prefix: bytes, count: int, size: int = 1, **fields: Any) -> list[dict[str, Any]]:
@@ -61,7 +62,7 @@ def session_of(cluster: SimulatedCluster, node: str) -> dict[str, Any]:
     return {"session": cluster.ask(node, "session_open", ttl_ms=3_600_000)["session"], "bind": True}
 
 
-@pytest.mark.parametrize("policy", ["volatile-lru", "allkeys-lru"])
+@pytest.mark.parametrize("policy", POLICIES)
 @pytest.mark.parametrize(
     "write",
     [
@@ -132,9 +133,9 @@ def test_the_only_evictable_key_is_found_among_bound_keys() -> None:
 def test_a_write_is_refused_only_if_all_evictions_are_too_few(over: int) -> None:
     """Nothing is evicted for a write that is refused."""
     cluster, leader, _ = filled("volatile-lru", sets(b"stays", 50), sets(b"timed", 50, **TTL))
-    evictable = 50 * (216 + 136 + len(b"timed0000v"))
+    evictable = 50 * (192 + 16 + len(b"timed0000v"))
 
-    reply = cluster.ask(leader, "set", key=b"k", value=b"v" * (evictable - 217 + over))
+    reply = cluster.ask(leader, "set", key=b"k", value=b"v" * (evictable - 193 + over))
 
     assert reply.get("error") == ("over_quota" if over else None)
     assert len(keys(cluster, leader)) == (100 if over else 51)
@@ -144,7 +145,7 @@ def test_a_write_is_refused_only_if_all_evictions_are_too_few(over: int) -> None
 def test_a_write_that_waits_beyond_its_deadline_is_not_applied() -> None:
     cluster, leader, _ = filled("allkeys-lru", sets(b"small", 1_000))
 
-    reply = cluster.ask(leader, "set", key=b"large", value=b"v" * 220_000, timeout_ms=1)
+    reply = cluster.ask(leader, "set", key=b"large", value=b"v" * 196_000, timeout_ms=1)
 
     assert (reply["error"], reply["applied"]) == ("overloaded", "no")
     assert put(cluster, leader, b"next")["ok"]

@@ -295,7 +295,10 @@ REFUSALS = [
     ("cache: {max_bytes: 1B}", "1:20: cache.max_bytes: 1B is not allowed; use 1MiB to 64TiB"),
     (
         "cache: {eviction: lru}",
-        "1:19: cache.eviction: 'lru' is not allowed; use volatile-lru or allkeys-lru or none",
+        (
+            "1:19: cache.eviction: 'lru' is not allowed; use volatile-lru or allkeys-lru or "
+            "volatile-lfu or allkeys-lfu or none"
+        ),
     ),
     (
         "cache: {size: 1B}",

@@ -79,6 +79,7 @@ def test_the_keys_are_a_secret_that_only_the_node_can_read():
     [
         ("", "2257Mi", "3Gi"),
         ("cache: {max_bytes: 4GiB}", "11217Mi", "17Gi"),
+        ("cache: {eviction: allkeys-lfu}", "2321Mi", "3Gi"),
         ("limits: {clients: 1600}", "1732Mi", "3Gi"),
     ],
 )

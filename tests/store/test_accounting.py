@@ -38,7 +38,7 @@ def resident() -> int:
         return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
 machine = StateMachine(StoreLimits(history_changes=100))
-machine.apply(1, encode_commands([RaiseVersion(3)], 0))
+machine.apply(1, encode_commands([RaiseVersion(5)], 0))
 for _ in range(sessions):
     machine.apply(machine.last_applied + 1, encode_commands([OpenSession(10**7)], 1))
 begun = resident()
@@ -69,7 +69,7 @@ print((resident() - begun) / machine.data_bytes)
     [
         pytest.param(100_000, 100, 0, 0, id="small"),
         pytest.param(40_000, 1024, 0, 0, id="large"),
-        pytest.param(60_000, 100, 1, 0, id="timed", marks=pytest.mark.xfail(strict=True)),
+        pytest.param(60_000, 100, 1, 0, id="timed"),
         pytest.param(20_000, 100, 0, 20_000, id="a session each"),
         pytest.param(50_000, 100, 0, 500, id="bound to some sessions"),
     ],
@@ -101,6 +101,11 @@ def test_data_bytes_follows_the_formula_of_each_version() -> None:
 
     at(machine, 2, Batch((Expire(b"key", 9), Expire(b"timed", None), Set(b"key", b"1"))))
     assert machine.data_bytes == 216 + 4 + 216 + 5
+    assert_same(restored(slices_of(machine)), machine)
+
+    at(machine, 2, RaiseVersion(5), Expire(b"key", 9))
+    assert machine.data_bytes == 192 + 4 + 16 + 192 + 5
+    assert machine.unbound_bytes(timed=True) == 192 + 4 + 16
     assert_same(restored(slices_of(machine)), machine)
     at(machine, 3, Delete(b"key"), Delete(b"timed"))
     assert machine.data_bytes == 0

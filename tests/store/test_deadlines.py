@@ -1,5 +1,6 @@
 """The index of deadlines, with enough keys to fill, shrink and merge its runs."""
 
+from itertools import chain
 from random import Random
 
 import pytest
@@ -58,7 +59,7 @@ def test_keys_expire_in_the_order_of_deadline_and_name(seed, monkeypatch):
         changes = store._keyspace.changes_after(rev)
         assert [c.key for c in changes if c.kind == EXPIRE] == [key for _, key in due[:25]]
         timed = sorted(key for key, deadline in model.items() if deadline)
-        assert sorted(store.keys_at(0, 400, timed=True)) == timed
+        assert sorted(chain(*store.key_lists(timed=True))) == timed
         assert store.count_keys(timed=True) == len(timed)
         assert store.next_deadline_ms <= min(filter(None, model.values()), default=NEVER)
         if seed % 2:
@@ -103,7 +104,7 @@ def test_few_remaining_keys_do_not_keep_their_runs():
 
     index = store._keyspace.deadlines
     assert (index._runs, index._heads, index._unprepared) == ({}, [], [])
-    assert sorted(store.keys_at(0, len(keys), timed=True)) == kept
+    assert sorted(chain(*store.key_lists(timed=True))) == kept
 
 
 @pytest.mark.parametrize("together", [True, False])
@@ -116,5 +117,5 @@ def test_the_index_shares_the_key_object_after_overwrites(together):
         for entry in [sets] if together else [[one] for one in sets]:
             at(store, 0, *entry)
 
-        timed, ordered = (store.keys_at(0, 8, timed=timed) for timed in (True, False))
+        timed, ordered = (chain(*store.key_lists(timed=timed)) for timed in (True, False))
         assert {*map(id, timed)} == {*map(id, ordered)}

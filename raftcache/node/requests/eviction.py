@@ -1,30 +1,31 @@
 """Chooses the keys to evict. The leader decides; the log carries out its decision (§2).
 
-- The leader estimates which keys were used least recently. The eviction is a command in the log,
-  ``Evict(key, mod_rev)``, which does nothing if the key was written since. So all servers evict the
-  same keys at the same point, and the limit of a server is not part of the replicated state.
-- Like Redis, the leader samples a few keys and evicts the one that was unused for longest. The cost
-  does not depend on the number of keys.
+- The eviction is a command in the log, ``Evict(key, mod_rev)``, which does nothing if the key was
+  written since. So all servers evict the same keys at the same point, and neither the limit nor the
+  policy of a server is part of the replicated state.
+- The leader samples some keys, and the least useful ones (``key_usage``) serve the next evictions.
+  The cost does not depend on the number of keys.
 - Keys that are bound to a session are never evicted.
 """
 
 from collections.abc import Iterable
+from itertools import chain, filterfalse
 from random import Random
 from typing import Final
 
 from ...store.commands import Evict
-from ...store.records import Record
+from ...store.records import KeySummary
 from ..context import NodeContext
-from ..maintenance.maintenance import LruEstimate
+from ..maintenance.key_usage import KeyUsage
 
-SAMPLE_SIZE: Final = 5
-"""How many keys are sampled for each eviction."""
-RUN_MAX: Final = 32
-"""If many keys must go, up to so many neighbours are sampled at once, which is faster."""
-SCAN_SIZE: Final = 256
-"""How many keys are examined in order if none of a sample may be evicted."""
+SAMPLE_SIZE: Final = 256
+"""How many keys are sampled at once."""
+STRIDE_MAX: Final = 64
+"""The largest distance between the sampled keys of one list of the store."""
+LISTS_MIN: Final = 16
+"""A sample has keys of at least so many lists, if there are as many."""
 EXAMINED_MAX: Final = 5_000
-"""How many keys one turn examines. It evicts about a fifth of them."""
+"""How many keys one turn examines. It evicts up to a third of them."""
 EVICTIONS_MAX: Final = 4_000
 """No more keys are chosen while so many evictions are not yet applied."""
 
@@ -32,15 +33,16 @@ EVICTIONS_MAX: Final = 4_000
 class Evictor:
     """Chooses keys to evict, and remembers them until their eviction is applied."""
 
-    def __init__(self, node: NodeContext, recency: LruEstimate) -> None:
+    def __init__(self, node: NodeContext, usage: KeyUsage) -> None:
         self._node = node
-        self._recency = recency
+        self._usage = usage
         self._random = Random(node.server_id)
         self._going: dict[bytes, int] = {}
         """The size of each chosen key."""
         self._going_bytes = 0
         self._examined = 0
-        self._scan_position = 0
+        self._checked_index = -1
+        """The candidates were evictable when this entry was the last one applied."""
 
     def begin_turn(self) -> None:
         """Allow the work of one more turn."""
@@ -51,7 +53,7 @@ class Evictor:
         if self._node.limits.eviction == "none":
             return 0
         unbound = self._node.store.unbound_bytes(timed=self._is_volatile)
-        kept_bytes = sum([self._size(key, record) for key, record in self._evictable(kept)])
+        kept_bytes = sum([size for _, size, _ in self._evictable(kept)])
         return max(0, unbound - self._going_bytes - kept_bytes)
 
     def choose(self, bytes_min: int, kept: set[bytes]) -> tuple[list[Evict], int]:
@@ -59,17 +61,21 @@ class Evictor:
 
         Assumes that some keys may be evicted. Those in ``kept`` stay.
         """
+        self._check_candidates()
+        usage, going = self._usage, self._going
         found: list[Evict] = []
         freed = 0
-        while (
-            freed < bytes_min and self._examined < EXAMINED_MAX and len(self._going) < EVICTIONS_MAX
-        ):
-            for key, record in self._least_recent(1 + min(RUN_MAX - 1, len(found) // 8), kept):
-                size = self._going[key] = self._size(key, record)
-                found.append(Evict(key, record.mod_rev))
-                freed += size
-                if freed >= bytes_min:
-                    break
+        while freed < bytes_min and len(going) < EVICTIONS_MAX:
+            if usage.candidates:
+                mod_rev, size, key = usage.candidates.popitem()[1]
+                if key not in kept:
+                    going[key] = size
+                    found.append(Evict(key, mod_rev))
+                    freed += size
+            elif self._examined < EXAMINED_MAX:
+                self._sample(kept)
+            else:
+                break
         self._going_bytes += freed
         return found, freed
 
@@ -79,42 +85,41 @@ class Evictor:
 
     @property
     def _is_volatile(self) -> bool:
-        return self._node.limits.eviction == "volatile-lru"
+        return self._node.limits.eviction.startswith("volatile")
 
-    def _least_recent(self, wanted: int, kept: set[bytes]) -> list[tuple[bytes, Record]]:
-        """Return up to so many of the least recently used keys of a sample."""
-        count = self._node.store.count_keys(timed=self._is_volatile)
-        positions = [self._random.randrange(count) for _ in range(SAMPLE_SIZE)]
-        found = self._sample(positions, wanted, kept)
-        if not found:
-            # A scan finds the last evictable keys among any number of others.
-            position = self._scan_position if self._scan_position < count else 0
-            found = self._sample([position], SCAN_SIZE, kept)
-            self._scan_position = position if found else position + SCAN_SIZE
-        last_use = self._recency.of
-        found.sort(key=lambda item: last_use(*item))
-        return found[:wanted]
+    def _check_candidates(self) -> None:
+        """Drop the candidates that were used or changed since they were sampled."""
+        usage, applied = self._usage, self._node.store.last_applied
+        if applied != self._checked_index:
+            self._checked_index = applied
+            usage.update()
+            before = usage.candidates
+            now = self._evictable(before)
+            usage.candidates = {one[2]: one for one in now if one == before[one[2]]}
 
-    def _sample(
-        self, positions: list[int], length: int, kept: set[bytes]
-    ) -> list[tuple[bytes, Record]]:
-        """Return the evictable keys among ``length`` keys from each position."""
-        keys_at, timed = self._node.store.keys_at, self._is_volatile
-        keys = [key for position in positions for key in keys_at(position, length, timed=timed)]
-        self._examined += len(keys)
-        return self._evictable([key for key in dict.fromkeys(keys) if key not in kept])
+    def _sample(self, kept: set[bytes]) -> None:
+        """Look for new candidates."""
+        keys = self._random_keys()
+        self._examined += max(SAMPLE_SIZE, len(keys))
+        if sample := self._evictable(filterfalse(kept.__contains__, keys)):
+            self._usage.choose_candidates(sample)
 
-    def _evictable(self, keys: Iterable[bytes]) -> list[tuple[bytes, Record]]:
-        """Return those of these keys that may be chosen, with their records."""
-        find, going, any_key = self._node.store.find, self._going, not self._is_volatile
-        return [
-            (key, record)
-            for key in keys
-            if (record := find(key)) is not None
-            and not record.session
-            and (any_key or record.deadline_ms)
-            and key not in going
-        ]
+    def _random_keys(self) -> list[bytes]:
+        """Return about ``SAMPLE_SIZE`` keys, each with the same chance, or all if they are few."""
+        store, timed, draw = self._node.store, self._is_volatile, self._random.random
+        parts = store.key_lists(timed=timed)
+        stride = min(store.count_keys(timed=timed) // SAMPLE_SIZE, STRIDE_MAX)
+        if stride <= 1:
+            return [*chain.from_iterable(parts)]
+        # Neighbours are often equally useful, so the lists of one round are evenly spread.
+        step = max(1, len(parts) // LISTS_MIN)
+        keys: list[bytes] = []
+        while len(keys) < SAMPLE_SIZE:
+            for part in parts[int(draw() * step) :: step]:
+                keys += part[int(draw() * stride) :: stride]
+        return keys
 
-    def _size(self, key: bytes, record: Record) -> int:
-        return self._node.store.record_bytes(key, len(record.value), timed=bool(record.deadline_ms))
+    def _evictable(self, keys: Iterable[bytes]) -> list[KeySummary]:
+        """Return those of these keys that may be chosen."""
+        keys = filterfalse(self._going.__contains__, keys)
+        return self._node.store.summarize_unbound(keys, timed=self._is_volatile)

@@ -128,20 +128,20 @@ CONDITION_BUGS = (
     bug(
         "lets keys go that are bound to a session",
         "a key that is bound goes with its session alone",
-        Edit(f"{_WRITES}:evict", "record.session", "False"),
-        Edit(f"{_ROOM}._evictable", "record.session", "False"),
+        Edit("raftcache.store.table:RecordTable.summarize_unbound", "not is_bound", "True"),
         world="full_cache",
     ),
     bug(
         "lets a key go that was written since",
         "what goes is what was not used, as it was",
-        Edit(f"{_WRITES}:evict", "record.mod_rev != command.mod_rev", "False"),
+        Edit(f"{_WRITES}:evict_all", "mod_revs.get(key) == command.mod_rev", "key in mod_revs"),
         world="full_cache",
     ),
     bug(
         "lets a key go that the same entry writes",
         "a condition does not fail for want of room",
-        Edit(f"{_ROOM}._sample", "key not in kept", "True"),
+        Edit(f"{_ROOM}.choose", "key not in kept", "True"),
+        Edit(f"{_ROOM}._sample", "filterfalse(kept.__contains__, keys)", "keys"),
         world="full_cache",
     ),
     bug(

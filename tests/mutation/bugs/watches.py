@@ -86,9 +86,9 @@ WATCH_BUGS = (
         "tells that a key was deleted that went to make room",
         "an event tells why a key went",
         Edit(
-            "raftcache.store.writes:evict",
-            "context.view.remove(command.key, record, EVICT)",
-            "context.view.remove(command.key, record)",
+            "raftcache.store.writes:evict_all",
+            "keyspace.remove_each(keys, EVICT)",
+            "keyspace.remove_each(keys, 2)",
         ),
         world="full_cache",
     ),
