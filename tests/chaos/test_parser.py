@@ -105,6 +105,7 @@ def test_these_scenarios_are_shipped() -> None:
         "leader-isolated-over-and-over",
         "leader-killed-over-and-over",
         "lossy-links",
+        "near-cache",
         "partitions-and-deaths",
         "paused-leader",
         "reads-under-lease",

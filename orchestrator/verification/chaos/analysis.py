@@ -19,6 +19,7 @@ from ..checker.history import UNCHANGING, Operation
 from ..checker.linearizability import Verdict
 from ..checker.summary import Summary
 from .faults import Fault
+from .near_load import NearVerdict
 from .scenario import CUTTING
 
 WINDOW_MS_MIN = 100.0
@@ -186,6 +187,10 @@ class Judgement(msgspec.Struct, frozen=True, kw_only=True):
     operations: int
     keys: int
     states: States
+    near_reads: int = 0
+    """Reads of near caches,"""
+    near_hits: int = 0
+    """and how many of them were answered from memory."""
 
     @property
     def sentence(self) -> str:
@@ -194,26 +199,33 @@ class Judgement(msgspec.Struct, frozen=True, kw_only=True):
             return f"VIOLATED: {'; '.join(self.violations)}."
         if self.doubts:
             return f"UNKNOWN: {'; '.join(self.doubts)}. No violation was found."
+        near = (
+            f" All {self.near_reads:,} reads of near caches, {self.near_hits:,} of them from"
+            " memory, kept their guarantees."
+        )
         return (
             "No acknowledged write was lost, none was applied twice, and all "
-            f"{self.operations:,} operations are linearizable."
+            f"{self.operations:,} operations are linearizable.{near if self.near_reads else ''}"
         )
 
 
-def judge(verified: Verified, states: States, *, heal_failure: str = "") -> Judgement:
+def judge(
+    verified: Verified, states: States, *, heal_failure: str = "", near: NearVerdict | None = None
+) -> Judgement:
     """Judge a run by its checked history, the states of its nodes, and its recovery."""
-    checked, writes = verified.check, verified.summary.writes
+    checked, writes, near = verified.check, verified.summary.writes, near or NearVerdict()
     invalid = sum(fault.verdict is Verdict.INVALID for fault in checked.faults)
     violations = [
         *_wrong_counts(verified.summary),
         *([heal_failure] if heal_failure else []),
         *([f"the nodes' states differ: {states.note}"] if states.equal is False else []),
         *(f"not linearizable: {violation.sentence}" for violation in verified.violations),
+        *near.violations,
     ]
     if invalid > len(verified.violations):
         more = invalid - len(verified.violations)
         violations.append(f"{more} more keys are not linearizable")
-    doubts = []
+    doubts = [*near.doubts]
     if len(checked.faults) > invalid:
         undecided = len(checked.faults) - invalid
         doubts.append(f"the check of {undecided} keys took too long and was given up")
@@ -231,6 +243,8 @@ def judge(verified: Verified, states: States, *, heal_failure: str = "") -> Judg
         operations=checked.operations,
         keys=checked.keys,
         states=states,
+        near_reads=near.reads,
+        near_hits=near.hits,
     )
 
 

@@ -407,6 +407,7 @@ _TOP: dict[str, Entry] = {
         "keys": (integer(1, 10_000), ("keys",)),
         "value": (_sizes, ("value_bytes_min", "value_bytes_max")),
         "timeout": (_duration(50, 60_000, "use 50ms to 1m"), ("timeout_ms",)),
+        "near_cache": (_duration(10, 60_000, "use 10ms to 1m"), ("near_cache_ms",)),
     },
     "steps": {},
 }

@@ -30,6 +30,7 @@ from .analysis import (
 from .event_log import EventLog
 from .faults import Fault, FaultInjector, drive
 from .html_report import write_chaos_report
+from .near_load import NearLoad, NearVerdict
 from .recording import HistoryRecorder
 from .results import Results
 from .scenario import (
@@ -115,6 +116,7 @@ class _Run:
         self.observer = observer
         self._blamed: list[Operation] = []
         """Operations that contradict each other."""
+        self._near = NearVerdict()
 
     def perform(self, history: BinaryIO, events: BinaryIO) -> Results:
         """Start the cluster, run the load with its faults, and judge the history."""
@@ -144,7 +146,9 @@ class _Run:
         began_ms = began_ns / 1_000_000
         header = Header(name=self.scenario.name, started_ns=began_ns, early_ms=EARLY_MS)
         recorder = HistoryRecorder(header, history)
-        load = Workload(self.scenario.load, list(site.endpoints.values()), recorder, seed=self.seed)
+        endpoints = list(site.endpoints.values())
+        load = Workload(self.scenario.load, endpoints, recorder, seed=self.seed)
+        near = NearLoad(self.scenario.load, endpoints, seed=self.seed, began_s=began_ms / 1_000)
 
         def after(fault: Fault) -> None:
             if fault.undone_ms is not None:
@@ -157,10 +161,12 @@ class _Run:
         faults = FaultInjector(site.cluster, chance_of_targets(self.seed), after, before)
         with CleanupStack() as undoing:
             undoing.callback(load.stop)
+            undoing.callback(near.stop)
             undoing.callback(faults.undo_all)
             log.count_from(began_ms)
             self.observer.load_started(began_ms)
             load.start()
+            near.start()
             drive(
                 faults,
                 plan(self.scenario, self.seed),
@@ -172,7 +178,9 @@ class _Run:
             failure = self._heal(faults)
             healed_ms = time.monotonic() * 1_000
             time.sleep(AFTER_HEAL_SECONDS)
+            near.end()
         load.check()
+        self._near = near.verdict()
         healed_s = None if failure else round((healed_ms - healing_ms) / 1_000, 3)
         return self._judge(site, log, recorder, faults.faults, healed_s, failure)
 
@@ -217,7 +225,7 @@ class _Run:
             folder=self.folder,
             seconds=(ended_ms - began_ms) / 1_000,
             began_ms=began_ms,
-            judgement=judge(verified, states, heal_failure=heal_failure),
+            judgement=judge(verified, states, heal_failure=heal_failure, near=self._near),
             writes=verified.summary.writes,
             longest_gap_ms=longest_gap_ms(recorder.operations, began_ms, ended_ms),
             windows=find_windows(

@@ -41,6 +41,8 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     value_bytes_max: int = 24
     timeout_ms: int = 2_000
     """The deadline of each operation."""
+    near_cache_ms: int | None = None
+    """The ``max_age`` of further clients with near caches. None: there are none."""
 
     @property
     def mixed(self) -> bool:

@@ -9,6 +9,7 @@
 - ``explain``: the smallest contradiction, in a sentence.
 - ``summary``: statistics of the writes.
 - ``check``: all of this in one call.
+- ``near_cache``: the weaker guarantees of near caches.
 
 Nothing here imports ``raftcache``: a checker that shared code with the product would share its
 bugs.

@@ -1,0 +1,89 @@
+"""The check of near caches: its rules at their limits, and whole runs with and without a bug."""
+
+import pytest
+
+from orchestrator.verification.chaos import faults, near_load, runner
+from orchestrator.verification.checker.near_cache import Call, Change, check_near_caches
+from raftcache.client.near.memory import Memory
+
+from .test_runs import BOUND_S, EndsWith, end_when, run
+
+CHANGES = [
+    Change(1, "a", "a1"),
+    Change(2, "b", "b2"),
+    Change(3, "a", "a3"),
+    Change(4, "b", None),
+    Change(5, "b", "b5"),
+]
+"""Each happens at the second of its revision."""
+SETS = [Call("set", one.key, one.value, one.rev, one.rev, one.rev) for one in CHANGES if one.value]
+LOAD = b"duration: 4m\nload: {clients: 1, rate: 50/s, near_cache: 5s}\n"
+
+
+def get(key, value, at):
+    return Call("get", key, value, at, at)
+
+
+@pytest.mark.parametrize(
+    ("calls", "why"),
+    [
+        ([get("a", "a1", 5)], None),
+        ([get("a", "a1", 5.001)], "out of date for more than 2 s"),
+        ([get("a", None, 3)], None),
+        ([get("a", None, 3.001)], "out of date for more than 2 s"),
+        ([get("b", None, 7)], None),
+        ([get("b", None, 7.001)], "out of date for more than 2 s"),
+        ([get("a", "b2", 3)], "no write has stored that"),
+        ([get("a", "a1", 3), get("b", None, 3), get("a", "a3", 3), get("b", "b2", 3)], None),
+        ([get("a", "a3", 3), get("a", "a1", 3)], "a later state"),
+        ([get("b", "b5", 5), get("a", "a1", 5)], "a later state"),
+        ([get("b", "b2", 4), get("b", None, 4), get("a", "a1", 4)], "a later state"),
+        ([SETS[2], get("a", "a3", 3)], None),
+        ([SETS[2], get("a", "a1", 3)], "older than its own write"),
+        ([Call("delete", "b", None, 4, 4), get("b", None, 4)], None),
+        ([Call("delete", "b", None, 4, 4), get("b", "b2", 4)], "older than its own write"),
+    ],
+)
+def test_checker_finds_each_broken_guarantee(calls, why):
+    found = check_near_caches(CHANGES, {"writer": SETS, "reader": calls}, 2)
+
+    assert [one.endswith(why) for one in found] == ([] if why is None else [True])
+
+
+@pytest.fixture
+def changes(monkeypatch):
+    """The changes that the near caches of a run have made so far."""
+    seen, start = [], near_load.NearLoad.start
+
+    def start_and_share(self):
+        self.changes = seen
+        start(self)
+
+    monkeypatch.setattr(near_load.NearLoad, "start", start_and_share)
+    monkeypatch.setattr(runner, "AFTER_HEAL_SECONDS", 0)
+    return seen
+
+
+@pytest.mark.processes
+def test_near_caches_keep_their_guarantees_across_faults(tmp_path, monkeypatch, changes):
+    monkeypatch.setattr(faults, "LEADER_SECONDS_MAX", BOUND_S)
+    observer = EndsWith(2)
+    end_when(monkeypatch, lambda _: observer.has_come and len(changes) > 40)
+    steps = b"steps: [{at: 1s, isolate: leader, for: 1s}, {at: 2500ms, kill: leader, for: 200ms}]"
+
+    results = run(LOAD.replace(b"5s", b"500ms") + steps, tmp_path, observer)
+
+    assert results.exit_code == 0, results.judgement.sentence
+    assert "reads of near caches" in results.judgement.sentence
+
+
+@pytest.mark.processes
+def test_run_finds_near_caches_that_ignore_changes(tmp_path, monkeypatch, changes):
+    monkeypatch.setattr(Memory, "_apply", lambda _self, _event: None)
+    monkeypatch.setattr(Memory, "drop", lambda _self, _key: None)
+    end_when(monkeypatch, lambda _: len(changes) > 40)
+
+    results = run(LOAD + b"cluster: {nodes: 1}\nsteps: []", tmp_path)
+
+    assert results.exit_code == 1
+    assert "VIOLATED: near cache: get near/" in results.judgement.sentence
