@@ -18,7 +18,7 @@ from ..connections.background import BackgroundTransport
 from ..connections.blocking_transport import Interrupted
 from ..requests.clock import now_ms
 from ..requests.routing import Call, Routing
-from ..requests.steps import Steps, Within
+from ..requests.steps import Steps, Within, run_steps
 from ..watch import HOLD_MS, POLL_MS
 from . import reads
 from .memory import ROUND_S, Memory
@@ -44,20 +44,8 @@ class _Thread(BackgroundTransport):
         self.worker.submit(lambda: None)
 
     def _on_idle(self) -> float | None:
-        steps = self._work()
         try:
-            step = next(steps)
-            while True:
-                assert isinstance(step, Within), "each request of a near cache has a timeout"
-                try:
-                    result = self._send_step(step)
-                except RequestError as error:
-                    step = steps.throw(error)
-                else:
-                    step = steps.send(result)
-        except StopIteration as end:
-            pause: float | None = end.value
-            return pause
+            return run_steps(self._work(), self._send_step)
         except (RequestError, Interrupted):
             return RETRY_S
 
