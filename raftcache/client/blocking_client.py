@@ -2,6 +2,7 @@
 
 import time
 import weakref
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
@@ -221,7 +222,10 @@ class Client(Commands[V], ClientBase[V], Closeable):
         time.sleep(seconds)
 
     def _await_change(self, step: Changed) -> object | None:
-        with self.watch(step.key, prefix=step.prefix, from_rev=step.from_rev) as watch:
+        start = partial(self.watch, step.key, prefix=step.prefix, from_rev=step.from_rev)
+        if step.kept is not None:
+            return step.kept.next(start, step.seconds)
+        with start() as watch:
             return watch.next(step.seconds)
 
     def _do(self, work: Work[T], deadline_ms: float) -> T:

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from raftcache.client import AsyncClient, Client
-from raftcache.client.recipes import AsyncSemaphore, Semaphore, async_cached, cached
+from raftcache.client.recipes import AsyncSemaphore, Semaphore, async_cached, cached, caching
 
 from .both import BOTH_CLIENTS
 
@@ -132,3 +132,49 @@ def test_all_semaphore_waiters_acquire_with_any_codec(kind, raft_cluster):
 
     assert len({*fences}) == CALLERS + 2
     assert raft_cluster.client(timeout=60).count() == 0
+
+
+def test_waiting_caller_keeps_one_watch_and_closes_it(raft_cluster, monkeypatch):
+    monkeypatch.setattr(caching, "CHECK_S", 0.01)
+    client, watches, steps, pause = raft_cluster.client(timeout=60), [], [], threading.Event()
+    watch, wait = client.watch, client._await_change
+    client.watch = lambda *args, **kwargs: watches.append(watch(*args, **kwargs)) or watches[-1]
+    client._await_change = lambda step: steps.append(step) or wait(step)
+
+    @cached(client, **CACHING)
+    def report() -> int:
+        while len(steps) < 5:
+            pause.wait(0.005)
+        return 7
+
+    with ThreadPoolExecutor(2) as pool:
+        assert [*pool.map(lambda _: report(), range(2))] == [7, 7]
+
+    assert [repr(one).endswith("closed>") for one in watches] == [True]
+
+
+def test_waiting_tasks_check_the_cluster_at_the_same_time(raft_cluster, monkeypatch):
+    """Concurrent reads travel in one batch, whose results lack the revision of the store."""
+    monkeypatch.setattr(caching, "CHECK_S", 0.01)
+
+    async def main():
+        async with AsyncClient(raft_cluster.endpoints, **OPTIONS) as client:
+            together, rounds = asyncio.Barrier(CALLERS - 1), asyncio.Event()
+            wait = client._await_change
+
+            async def in_step(step):
+                if rounds.is_set():
+                    return await wait(step)
+                await together.wait()
+                rounds.set()
+                return None
+
+            @async_cached(client, **CACHING)
+            async def report() -> int:
+                await rounds.wait()
+                return 7
+
+            client._await_change = in_step
+            return await asyncio.gather(*(report() for _ in range(CALLERS)))
+
+    assert asyncio.run(main()) == [7] * CALLERS

@@ -40,6 +40,29 @@ class Pause(msgspec.Struct, frozen=True):
     seconds: float
 
 
+class KeptWatch:
+    """Keeps the watch of a blocking client, which has its own connections, between two steps."""
+
+    def __init__(self) -> None:
+        self._watch: Any = None
+
+    def next(self, start: Callable[[], Any], seconds: float) -> object | None:
+        """Return the next event of the watch, which ``start`` returns if there is none."""
+        self._watch = self._watch or start()
+        try:
+            event: object | None = self._watch.next(seconds)
+        except Compacted:
+            self.close()
+            raise
+        return event
+
+    def close(self) -> None:
+        """Close the watch, if there is one."""
+        watch, self._watch = self._watch, None
+        if watch is not None:
+            watch.close()
+
+
 class Changed(msgspec.Struct, frozen=True):
     """Step: wait for a change of a key, or of a prefix, from a revision on.
 
@@ -51,6 +74,8 @@ class Changed(msgspec.Struct, frozen=True):
     prefix: bytes | None = None
     seconds: float = math.inf
     """The timeout."""
+    kept: KeptWatch | None = None
+    """Shared by steps that continue to wait for the same change. Its owner closes it."""
 
 
 Step: TypeAlias = RequestSpec[Any] | Within | NeedSession | Pause | Changed
