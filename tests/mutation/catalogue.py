@@ -10,6 +10,7 @@ from .bugs.conditions import CONDITION_BUGS
 from .bugs.detection import DETECTION_BUGS
 from .bugs.elections import ELECTION_BUGS
 from .bugs.identity import IDENTITY_BUGS
+from .bugs.leases import LEASE_BUGS
 from .bugs.links import LINK_BUGS
 from .bugs.load import LOAD_BUGS
 from .bugs.membership import MEMBERSHIP_BUGS
@@ -45,6 +46,7 @@ BUGS: Sequence[Bug] = (
     *TIME_BUGS,
     *IDENTITY_BUGS,
     *LINK_BUGS,
+    *_in("read_lease", LEASE_BUGS),
     *_in("sessions", SESSION_BUGS),
     *_in("sessions", CONDITION_BUGS),
     *_in("watch", WATCH_BUGS),

@@ -12,8 +12,9 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from .aliases import alias_of, name_of
-from .nemesis.all_faults import COMPANIONS, GROUPS, KINDS
+from .nemesis.all_faults import COMPANIONS, GENERAL, GROUPS
 from .nemesis.crash_points import NEEDS, POINTS
+from .nemesis.lease_faults import LEASE_FAULTS
 from .profile import Profile
 from .workload.requests import PLAIN_KEYS, SESSION_KEYS
 
@@ -52,6 +53,9 @@ _TRACKED_WRITES = (
 _ALL_WRITES = (*_TRACKED_WRITES, *("untracked",) * 16)
 _RECONFIGURATIONS = (*GROUPS["member"], "transfer", "transfer")
 _STOPS = ("stop", "long_outage", "isolate")
+_CLOCK_FAULTS = frozenset(("clock_rate", "clock_jump"))
+_LEASE_RATES = ((1000,), (1000, 900, 1100), (1250, 1000, 1250))
+"""Clocks that differ as much as read leases allow, or less."""
 
 Draw: TypeAlias = Callable[[Random], Profile]
 
@@ -82,10 +86,13 @@ def draw_profile(seed: int | str, name: str = "swarm") -> Profile:
 def draw_swarm(random: Random) -> Profile:
     """Draw from all groups: mostly frequent faults, sometimes calm enough for snapshots."""
     number = random.random()
-    if number < 0.12:
-        return _with_more_clients(draw_leader_changes(random), random)
     draw = draw_snapshots if number < 0.42 else draw_frequent_faults
-    return _with_more_clients(draw(random), random)
+    drawn = _with_more_clients((draw_leader_changes if number < 0.12 else draw)(random), random)
+    keeps_time = drawn.clock_rates in _LEASE_RATES and _CLOCK_FAULTS.isdisjoint(drawn.faults)
+    if keeps_time and random.random() < 0.6:
+        faults = (*drawn.faults, *LEASE_FAULTS)
+        return msgspec.structs.replace(drawn, read_lease="always", faults=faults)
+    return drawn
 
 
 def draw_frequent_faults(random: Random) -> Profile:
@@ -295,6 +302,26 @@ PROFILES: Final[dict[str, Draw]] = {
         late_us=one_of(100_000, 600_000),
         fault_pause_us=one_of((20_000, 200_000), (100_000, 500_000)),
     ),
+    # Elections that are shorter than a read lease, with clocks that drift.
+    "read_lease": _variant(
+        draw_leader_changes,
+        read_lease="always",
+        clock_rates=one_of(*_LEASE_RATES),
+        faults=lambda random, profile: (
+            *("suspect_leader",) * 4,
+            "late_transfer",
+            random.choice(("pause", "transfer", *GROUPS["member"])),
+            *(kind for kind in profile.faults[:2] if kind not in _CLOCK_FAULTS),
+        ),
+        fault_pause_us=(30_000, 150_000),
+        away_us=(10_000, 100_000),
+        turn_us=(20, 200),
+        disk_us=(50, 500),
+        delay_us=one_of((50, 500), (50, 500), (200, 6_000)),
+        clients=3,
+        think_us=(0, 20_000),
+        mix=_MIXES[4],
+    ),
     "overload": draw_overload,
     "bounded": draw_bounded,
     **{group: _of_group(group) for group in GROUPS},
@@ -316,7 +343,7 @@ def _completed(profile: Profile, random: Random) -> Profile:
     return _with_values(_within_durability(profile), random)
 
 
-def _draw_kinds(random: Random, kinds: tuple[str, ...] = tuple(KINDS)) -> tuple[str, ...]:
+def _draw_kinds(random: Random, kinds: tuple[str, ...] = tuple(GENERAL)) -> tuple[str, ...]:
     """Draw the kinds of faults, and their frequency."""
     share = random.choice((0.1, 0.3, 0.6))
     chosen = [kind for kind in kinds if random.random() < share]

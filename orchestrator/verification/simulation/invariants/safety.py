@@ -172,6 +172,8 @@ class Checks:
             self._cluster.check_leader(state)
         if state.role is Role.LEADER:
             self._check_match_index(process)
+        if state.lease_keepers:
+            self._check_leases(processes())
         gone = state.early.leader_id
         # This list lacks a leader that died in its first turn.
         had_led = self._cluster.leaders.get(state.current_term, gone) == gone
@@ -270,6 +272,15 @@ class Checks:
                 for voter in sorted({*newest.voters} - {*before.voters, *before.voters_outgoing}):
                     has_log = self.durable[name_of(voter)].has(state.term_start_index)
                     assert has_log, f"makes {voter} a voter, which lacks entries (§4.2.1)"
+
+    def _check_leases(self, processes: list[Process]) -> None:
+        """Check that no read lease is valid once a later term has had a leader (thesis §6.4.1)."""
+        newest = max(self._cluster.leaders, default=0)
+        for process in processes:
+            state = process.server.raft.state
+            is_valid = process.clock.now_us() < state.lease.until_us
+            is_newest = state.role is Role.LEADER and state.current_term >= newest
+            assert is_newest or not is_valid, f"{process.name} has a read lease, and was replaced"
 
     def _check_match_index(self, process: Process) -> None:
         """Check that ``matchIndex`` agrees with the disks, and never decreases (§5.3)."""

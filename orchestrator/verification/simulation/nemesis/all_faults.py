@@ -5,6 +5,7 @@ from typing import Final
 from .disk_faults import DIRECTORY_FAULTS, DISK_FAULTS
 from .injector import Kind
 from .leader_faults import depose_leader
+from .lease_faults import LEASE_FAULTS
 from .link_faults import LINK_FAULTS
 from .membership_faults import MEMBER_FAULTS
 from .process_faults import OPERATOR_REQUESTS, PROCESS_FAULTS
@@ -18,6 +19,8 @@ GROUPS: Final[dict[str, dict[str, Kind]]] = {
     "member": MEMBER_FAULTS,
     "operator": OPERATOR_REQUESTS,
 }
-KINDS: Final = {name: kind for group in GROUPS.values() for name, kind in group.items()}
+GENERAL: Final = {name: kind for group in GROUPS.values() for name, kind in group.items()}
+"""The kinds that are drawn with and without read leases."""
+KINDS: Final = {**GENERAL, **LEASE_FAULTS}
 COMPANIONS: Final = {"restore_old_directory": ("lose_state", "lose_state")}
 """Other faults that some kinds need to have an effect."""
