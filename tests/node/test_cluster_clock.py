@@ -87,6 +87,30 @@ def test_many_keys_expire_in_few_entries() -> None:
     assert 2_700 // EXPIRED_MAX < entries <= 8
 
 
+def test_overdue_keys_expire_without_waiting_for_ticks() -> None:
+    """Meanwhile the leader stays, and all nodes end with the same state."""
+    cluster, leader, _ = ready(profile=msgspec.structs.replace(CALM, tick_ms=200))
+    server = cluster.process(leader).server
+    for part in range(12):
+        ttl_ms = 60_000 - server.maintenance.time.now_ms
+        ops = [
+            {"op": "set", "key": b"%d-%d" % (part, n), "value": b"", "ttl_ms": ttl_ms}
+            for n in range(EXPIRED_MAX)
+        ]
+        assert cluster.ask(leader, "batch", ops=ops)["ok"]
+    term = server.raft.current_term
+    cluster.run_ms(59_000 - server.maintenance.time.now_ms)
+    cluster.run_until(lambda: server.store.key_count < 12 * EXPIRED_MAX)
+    begun_ms = cluster.scheduler.now_ms
+
+    cluster.run_until(lambda: server.store.key_count == 0)
+
+    assert cluster.scheduler.now_ms - begun_ms < 4 * 200
+    assert server.raft.current_term == term
+    cluster.run_until(cluster.is_settled)
+    assert len(set(cluster.digests().values())) == 1
+
+
 def test_cluster_time_stops_without_a_leader() -> None:
     """Whoever could not renew in that time loses nothing."""
     cluster, leader, others = ready()

@@ -283,7 +283,9 @@ PROFILES: Final[dict[str, Draw]] = {
         watchers=2,
         deeds=("untracked",),
         cache_bytes=one_of(1_600, 2_200),
-        eviction=one_of("none", "volatile-lru", "allkeys-lru"),
+        eviction=one_of(
+            "none", "none", "volatile-lru", "allkeys-lru", "volatile-lfu", "allkeys-lfu"
+        ),
     ),
     # Many changes of leader and membership, with late messages. Changes are requested in pairs; the
     # second one must wait.
