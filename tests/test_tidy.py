@@ -186,3 +186,23 @@ def test_every_pin_is_a_plain_version() -> None:
 
     assert pins
     assert [pin for pin in pins if not re.fullmatch(r"[a-z0-9-]+==[0-9][0-9a-z.]*", pin)] == []
+
+
+def has_text_outside_docstrings(source: str, text: str) -> bool:
+    nodes = list(ast.walk(ast.parse(source))) if text in source else []
+    docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+    constants = [one for one in nodes if isinstance(one, ast.Constant) and one not in docstrings]
+    return any(text in str(constant.value) for constant in constants)
+
+
+def test_messages_take_the_name_of_the_command_from_one_constant() -> None:
+    folders = ("orchestrator/", "raftcache/node/", "raftcache/storage/")
+    sources = {name: source for name, source in python_files() if name.startswith(folders)}
+
+    found = {name for name in sources if has_text_outside_docstrings(sources[name], "bin/cluster")}
+
+    assert found == {
+        "orchestrator/cli/commands/completion.py",
+        "orchestrator/cli/dispatch.py",
+        "orchestrator/cli/reference.py",
+    }, "insert raftcache.program.PROGRAM: an installed package has another name"

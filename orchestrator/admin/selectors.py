@@ -7,6 +7,8 @@ from collections.abc import Iterable
 
 import msgspec
 
+from raftcache.program import PROGRAM
+
 from ..errors import NoQuorum, UsageError
 
 WORDS = (
@@ -101,7 +103,7 @@ def _resolve_one(text: str, candidates: Candidates, rng: random.Random) -> list[
 def _leading(text: str, candidates: Candidates) -> str:
     name = candidates.leader if text == "leader" else candidates.old_leader
     if name is None and text == "leader":
-        raise NoQuorum("there is no leader now", hint="bin/cluster status")
+        raise NoQuorum("there is no leader now", hint=f"{PROGRAM} status")
     if name is None:
         raise UsageError("no leader before the present one is known")
     return name

@@ -8,9 +8,9 @@ import sys
 from collections.abc import Sequence
 from typing import Any
 
+from raftcache.program import PROGRAM
+
 SCHEMA = 1
-_IN_SOURCE_TREE = (__package__ or "").startswith("orchestrator.")
-PROGRAM = "bin/cluster" if _IN_SOURCE_TREE else "raftcache"
 
 closed_streams: set[str] = set()
 """Which standard streams were closed at the start. They lead to /dev/null now."""
@@ -33,7 +33,7 @@ class Console:
     def say(self, text: str = "") -> None:
         """Print a line of the result, except with ``--json``."""
         if not self.as_json:
-            sys.stdout.write(localised(text) + "\n")
+            sys.stdout.write(text + "\n")
 
     def show(self, text: str) -> None:
         """Print data of a user as a line of the result, except with ``--json``."""
@@ -60,7 +60,7 @@ class Console:
 
     def _write_error(self, text: str) -> None:
         try:
-            sys.stderr.write(f"{localised(text)}\n")
+            sys.stderr.write(f"{text}\n")
             sys.stderr.flush()
         except OSError:
             # discard what is in the buffer, and later messages
@@ -83,8 +83,7 @@ class Console:
     def error(self, code: str, message: str, hint: str, exit_code: int) -> None:
         """Print an error and what helps."""
         if self.as_json:
-            told = {"message": localised(message), "hint": localised(hint)}
-            self.document(ok=False, error=code, **told, exit_code=exit_code)
+            self.document(ok=False, error=code, message=message, hint=hint, exit_code=exit_code)
             return
         lines = [f"{PROGRAM}: {message}", *(f"  {line}" for line in hint.splitlines())]
         try:
@@ -114,11 +113,6 @@ class Console:
                 for (colour, text), width, side in zip(line, widths, right, strict=True)
             ]
             self.say("  ".join(cells).rstrip())
-
-
-def localised(text: str) -> str:
-    """Return the name of this command: an installed package has another one."""
-    return text if _IN_SOURCE_TREE else text.replace("bin/cluster", PROGRAM)
 
 
 def printable(data: bytes) -> str:

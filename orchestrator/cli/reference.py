@@ -12,11 +12,12 @@ import textwrap
 from pathlib import Path
 from typing import Any
 
+from raftcache.program import PROGRAM
+
 from ..admin.selectors import HELP
 from ..hosting.config import FILE_NAME
 from ..hosting.config.example import example
 from ..hosting.config.schema import schema
-from .console import PROGRAM
 from .dispatch import build_parser, describe, find_command
 from .registry import GROUPS
 

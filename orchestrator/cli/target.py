@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from raftcache.client.client_key import KEY_VARIABLE
 from raftcache.client.discovery import ENDPOINTS_VARIABLE
+from raftcache.program import PROGRAM
 
 from ..display import shell_word
 from ..errors import OrchestratorError, UsageError
@@ -18,7 +19,8 @@ if TYPE_CHECKING:
     from ..admin.remote.access import RemoteAccess
 
 FLAG = "--endpoints"
-_COMMAND = re.compile(r"bin/cluster ([a-z]+)")
+_COMMAND = re.compile(rf"(?<![^\s`]){PROGRAM} (?!node\b)([a-z]+)")
+"""A suggested command for a cluster; `node` runs on any host."""
 
 
 def endpoints_of(text: str) -> tuple[str, ...]:
@@ -69,7 +71,7 @@ def explain_missing_file(error: OrchestratorError, verb: str) -> None:
     """Say how to name a cluster of other hosts, or that the command is not for such a cluster."""
     if verb in WITH_ENDPOINTS:
         error.hint += (
-            f"\nbin/cluster {verb} {FLAG} HOST   for nodes that `raftcache node` has started"
+            f"\n{PROGRAM} {verb} {FLAG} HOST   for nodes that `raftcache node` has started"
         )
     elif os.environ.get(ENDPOINTS_VARIABLE, "").strip():
         reason, hint = _local_only(verb, ENDPOINTS_VARIABLE)

@@ -4,6 +4,8 @@ import time
 from collections.abc import Callable, Iterable
 from contextlib import closing
 
+from raftcache.program import PROGRAM
+
 from ..admin.cluster import endpoints
 from ..admin.observe.probe import Prober
 from ..admin.observe.start_progress import StartProgress
@@ -93,15 +95,15 @@ def _nodes_with_data(view: ClusterView) -> list[str]:
 def _explain_lost_data(state: ClusterState, why: str, with_data: list[str]) -> TryAgain:
     if not with_data:
         return TryAgain(why)
-    command = f"bin/cluster snapshot save FILE --from {with_data[0]}"
+    command = f"{PROGRAM} snapshot save FILE --from {with_data[0]}"
     if state.durability != "memory":
-        command = f"bin/cluster down && {command} --offline"
+        command = f"{PROGRAM} down && {command} --offline"
     return TryAgain(why, hint=f"{command}   saves what {with_data[0]} has")
 
 
 def asks_for_replacement(paths: Paths, name: str) -> bool:
     """Return whether the last log line of a node asks for `replace`: its directory is damaged."""
-    return any(f"bin/cluster replace {name}" in line for line in last_lines(paths.log(name), 1))
+    return any(f"{PROGRAM} replace {name}" in line for line in last_lines(paths.log(name), 1))
 
 
 def find_unrecoverable(supervisor: Supervisor, names: list[str], failed: dict[str, str]) -> None:
@@ -140,7 +142,7 @@ def _explain(
     seconds: float,
 ) -> OrchestratorError:
     if not view.supervisor_running:
-        return TryAgain("the cluster was taken down meanwhile", hint="bin/cluster up")
+        return TryAgain("the cluster was taken down meanwhile", hint=f"{PROGRAM} up")
     lines = []
     for name in not_ready or [node.name for node in view.nodes]:
         why = failed.get(name) or f"{view.node(name).state} after {seconds:.0f} s"
@@ -150,14 +152,14 @@ def _explain(
         count = 1 if name in failed else LOG_LINES_SHOWN
         lines += [f"  | {line}" for line in last_lines(paths.log(name), count)]
     if view.faults:
-        lines.append("faults between the nodes are in force:  bin/cluster heal   ends them")
+        lines.append(f"faults between the nodes are in force:  {PROGRAM} heal   ends them")
     if view.leader is not None:
         lines.append(f"{view.leader} leads, and what runs is left running")
     refused = any("exit code 78" in reason for reason in failed.values())
     kind = BadConfiguration if refused else TryAgain
-    hints = [f"bin/cluster logs {','.join(not_ready)} -n 100   shows more"] if not_ready else []
+    hints = [f"{PROGRAM} logs {','.join(not_ready)} -n 100   shows more"] if not_ready else []
     damaged = [name for name in failed if asks_for_replacement(paths, name)]
     if damaged and view.leader is not None:
         names = ",".join(damaged)
-        hints.insert(0, f"bin/cluster replace {names}   copies its data from the other nodes")
+        hints.insert(0, f"{PROGRAM} replace {names}   copies its data from the other nodes")
     return kind("\n".join(lines), hint="\n".join(hints))

@@ -2,6 +2,8 @@
 
 from typing import Final
 
+from ..program import PROGRAM
+
 STANDALONE: Final = "state"
 """The name of the directory of a node that `raftcache node` has started, in its folder."""
 
@@ -12,7 +14,7 @@ def how_to_replace(directory: str, node: str = "") -> str:
     if name == STANDALONE:
         return f"Move {folder} away and start the node again: it joins with the data of the others"
     return (
-        f"`bin/cluster replace {node or name or 'NODE'}` keeps its directory under another name "
+        f"`{PROGRAM} replace {node or name or 'NODE'}` keeps its directory under another name "
         "and lets the node join again with the data of the others"
     )
 
@@ -26,6 +28,6 @@ def how_to_begin_again(directory: str) -> str:
             "--restore FILE`, or empty"
         )
     return (
-        "begin again from a saved snapshot, with `bin/cluster snapshot restore FILE`, or empty, "
-        "with `bin/cluster up --wipe`"
+        f"begin again from a saved snapshot, with `{PROGRAM} snapshot restore FILE`, or empty, "
+        f"with `{PROGRAM} up --wipe`"
     )

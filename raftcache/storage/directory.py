@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 
 from ..errors import DirectoryLocked, DiskFailed, StateLost, StorageError, WrongDirectory
+from ..program import PROGRAM
 from ..raft.types import HardState
 from ..settings import DEFAULTS, Durability
 from .files import DISK_FULL, OS_FILES, Files, join, read_file
@@ -52,8 +53,8 @@ def no_identity(files: Files, directory: str) -> WrongDirectory:
         return _lost_identity(directory)
     return StateLost(
         f"{directory} holds no state of a node: {IDENTITY_NAME} is missing. Only the first "
-        f"`bin/cluster up` makes it; a node that lost its state must not vote as its former "
-        f"self. Put the directory back, or begin an empty cluster with `bin/cluster up --wipe`"
+        f"`{PROGRAM} up` makes it; a node that lost its state must not vote as its former "
+        f"self. Put the directory back, or begin an empty cluster with `{PROGRAM} up --wipe`"
     )
 
 

@@ -12,6 +12,7 @@ from collections.abc import Callable
 import msgspec
 
 from ..errors import StorageError
+from ..program import PROGRAM
 from ..raft.types import Index
 from .directory import check_owner, lock_directory, lost_memory_state, usable
 from .files import OS_FILES, UNLIMITED_BYTES, Files
@@ -51,7 +52,7 @@ def _refuse_used(directory: str, identity: Identity) -> None:
         raise StorageError(
             f"{directory} holds a log, written under durability `{identity.durability}`: under "
             f"`memory` it would be forgotten. Go on with `{identity.durability}`, or begin an "
-            f"empty cluster with `bin/cluster up --wipe`"
+            f"empty cluster with `{PROGRAM} up --wipe`"
         )
     if identity.state == "lost":
         raise lost_memory_state(directory, identity)

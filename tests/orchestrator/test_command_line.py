@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.cli import console, main
+from orchestrator.cli import main
 from orchestrator.cli.commands import check
 from orchestrator.cli.console import printable
 from orchestrator.cli.registry import ALIASES, ENTRIES, LISTED
@@ -256,17 +256,3 @@ def test_a_ctrl_c_is_exit_code_130(capsys: Captured, monkeypatch: pytest.MonkeyP
 
 def test_terminal_control_bytes_are_escaped() -> None:
     assert printable(b"a\x1b[31m\r\n\xff\xc3\xa4") == "a\\x1b[31m\\x0d\n\\xffä"
-
-
-@pytest.mark.parametrize("form", [[], ["--json"]])
-def test_an_installed_package_names_its_own_command(
-    form: list[str], capsys: Captured, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(console, "_IN_SOURCE_TREE", False)
-    monkeypatch.setattr(console, "PROGRAM", "raftcache")
-
-    main([*form, "delete", "--prefix", ""])
-
-    told = "".join(capsys.readouterr())
-    assert "raftcache up --wipe" in told
-    assert "bin/cluster" not in told

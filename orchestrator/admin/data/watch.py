@@ -13,6 +13,7 @@ from typing import Any
 from raftcache.client.requests.specs import RequestSpec
 from raftcache.client.watch import HOLD_MS, Cursor
 from raftcache.errors import Compacted, RequestError
+from raftcache.program import PROGRAM
 
 from ...errors import CheckFailed, OrchestratorError, UsageError
 from ..cluster import ClusterInfo
@@ -110,7 +111,7 @@ def _compacted(oldest: int, wanted: int) -> OrchestratorError:
         f"compacted: the changes from revision {wanted} to {oldest - 1} are no longer stored, so "
         "some may have been missed",
         hint=(
-            "bin/cluster keys --values              shows the present values\n"
-            f"bin/cluster watch --from-rev {oldest:<10} begins at the oldest stored change"
+            f"{PROGRAM} keys --values              shows the present values\n"
+            f"{PROGRAM} watch --from-rev {oldest:<10} begins at the oldest stored change"
         ),
     )

@@ -12,6 +12,7 @@ from typing import Any, TypeAlias
 
 import msgspec
 
+from raftcache.program import PROGRAM
 from raftcache.protocol.fault_rules import FaultRule
 
 from ...display import shell_word
@@ -129,11 +130,11 @@ def parse_groups(
         UsageError: there are fewer than two groups, or one is empty or unknown.
     """
     parts = [part.strip() for text in texts for part in text.split("|")]
-    example = "bin/cluster partition 'leader|followers'"
+    example = f"{PROGRAM} partition 'leader|followers'"
     if len(parts) < 2:
         raise UsageError(
             "a partition has at least two groups, with | between them (and quotes around)",
-            hint=f"{example}\nbin/cluster isolate {shell_word(parts[0] or 'leader')}",
+            hint=f"{example}\n{PROGRAM} isolate {shell_word(parts[0] or 'leader')}",
         )
     if not all(parts):
         raise UsageError("one of the groups is empty", hint=example)

@@ -13,6 +13,7 @@ import msgspec
 from raftcache.client.requests.routing import Kind
 from raftcache.client.requests.specs import RequestSpec, ask
 from raftcache.errors import RequestError
+from raftcache.program import PROGRAM
 
 from ...errors import NoQuorum, TryAgain, UsageError
 from ..access import ClusterAccess
@@ -84,7 +85,7 @@ def read_members(cluster: ClusterAccess, state: ClusterInfo) -> Members:
             time.sleep(RETRY_SECONDS)
     raise NoQuorum(
         "there is no leader, so the members of the cluster can't be read",
-        hint="bin/cluster start   brings back what is down",
+        hint=f"{PROGRAM} start   brings back what is down",
     )
 
 

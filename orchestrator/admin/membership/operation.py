@@ -11,6 +11,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from raftcache.program import PROGRAM
+
 from ...errors import CheckFailed, NoSuchNode, UsageError
 from ..access import ClusterAccess
 from ..cluster import ClusterInfo, MembershipChange, NodeRecord
@@ -67,7 +69,7 @@ class Operation(ABC):
         if node.name not in self.before:
             self.carry_out(*self._plan_addition(node), seconds=seconds)
         elif conflict := self._address_conflict(node):
-            hint = f"bin/cluster remove {node.name}   first, if it is to move"
+            hint = f"{PROGRAM} remove {node.name}   first, if it is to move"
             raise CheckFailed(conflict, hint=hint)
 
     def remove(self, texts: Sequence[str], *, by_name: bool = False) -> None:
@@ -90,7 +92,7 @@ class Operation(ABC):
         if len(names) == len(self.before):
             raise UsageError(
                 "a cluster has at least one node: the last can't be removed",
-                hint="bin/cluster down --wipe   ends it and deletes its data",
+                hint=f"{PROGRAM} down --wipe   ends it and deletes its data",
             )
         self.carry_out(self._plan_removal(names, f"remove {','.join(names)}"))
 

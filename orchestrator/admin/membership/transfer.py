@@ -7,6 +7,8 @@ from typing import Any
 
 import msgspec
 
+from raftcache.program import PROGRAM
+
 from ...errors import NoQuorum, OrchestratorError, TryAgain, UsageError
 from ..access import ClusterAccess
 from ..cluster import ClusterInfo
@@ -50,7 +52,7 @@ def transfer(
     if view.node(leader).status is None:
         raise TryAgain(f"{leader} leads, but can't be reached from this host; nothing was done")
     if view.size == 1:
-        raise UsageError("there is no other node that could lead", hint="bin/cluster add")
+        raise UsageError("there is no other node that could lead", hint=f"{PROGRAM} add")
     target = choose_target(view, view.select(state, texts) if texts else [])
     with closing(cluster.prober(state)) as prober:
         return transfer_leadership(cluster, state, prober, view, target)
@@ -93,7 +95,7 @@ def choose_target(view: ClusterView, names: list[str]) -> str | None:
     )
     raise UsageError(
         f"only a voter that has caught up can lead: {why}; nothing was done",
-        hint="bin/cluster wait --for caught-up",
+        hint=f"{PROGRAM} wait --for caught-up",
     )
 
 
@@ -128,7 +130,7 @@ def transfer_leadership(
     if reply is not None and not reply.get("ok") and reply.get("applied") == "no":
         raise TryAgain(
             f"{leader} is still the leader: {_reason(reply)}",
-            hint="bin/cluster wait --for caught-up",
+            hint=f"{PROGRAM} wait --for caught-up",
         )
     others = [node.name for node in view.nodes if node.has_process and node.state != "paused"]
     wait_seconds = (1.0 if reply is not None else 0.25) * state.slowness
@@ -137,7 +139,7 @@ def transfer_leadership(
     if found is None:
         raise TryAgain(
             f"{leader} still leads term {term}: {_reason(reply)}",
-            hint="bin/cluster status   shows which node has not caught up",
+            hint=f"{PROGRAM} status   shows which node has not caught up",
         )
     state.saw_leader(found["node"], found["term"])
     if cluster.is_remote:  # the times in the status are those of another host's clock
@@ -155,7 +157,7 @@ def transfer_leadership(
 
 def _leader_and_term(view: ClusterView) -> tuple[str, int]:
     if view.leader is None or view.term is None:
-        raise NoQuorum("there is no leader to transfer from", hint="bin/cluster status")
+        raise NoQuorum("there is no leader to transfer from", hint=f"{PROGRAM} status")
     return view.leader, view.term
 
 

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from raftcache.program import PROGRAM
+
 from ...errors import UsageError
 from ..cluster import ClusterInfo, NodeRecord
 from ..selectors import Candidates, resolve
@@ -159,7 +161,7 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
         """
         names = resolve(texts, self.candidates(state))
         if not names:
-            raise UsageError(f"no node matches {', '.join(texts)}", hint="bin/cluster status")
+            raise UsageError(f"no node matches {', '.join(texts)}", hint=f"{PROGRAM} status")
         return names
 
     def candidates(self, state: ClusterInfo) -> Candidates:

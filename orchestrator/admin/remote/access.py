@@ -7,6 +7,7 @@ from typing import Any
 from raftcache.client.client_key import ClientKey
 from raftcache.errors import KeyFileError
 from raftcache.narration.event_times import EventTimes
+from raftcache.program import PROGRAM
 
 from ...errors import BadConfiguration, NoQuorum
 from ..addresses import shown
@@ -103,7 +104,7 @@ class RemoteAccess:
             raise NoQuorum(
                 f"no quorum: {view.answering} of {view.size} nodes answer, and {view.quorum} "
                 "must agree; nothing was done",
-                hint="bin/cluster status   shows which nodes can't be reached",
+                hint=f"{PROGRAM} status   shows which nodes can't be reached",
             )
 
     def prober(self, state: ClusterInfo) -> Prober:

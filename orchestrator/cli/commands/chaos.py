@@ -3,6 +3,8 @@
 import secrets
 from pathlib import Path
 
+from raftcache.program import PROGRAM
+
 from ...display import counted
 from ...documentation import find_page
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN, UsageError
@@ -62,7 +64,7 @@ def run_chaos(call: Call) -> int:
             raise UsageError(f"`chaos list` takes no '{options.scenario[:40]}'")
         return _list(call)
     if options.scenario is None:
-        raise UsageError("which scenario?", hint="bin/cluster chaos list   lists them")
+        raise UsageError("which scenario?", hint=f"{PROGRAM} chaos list   lists them")
     file = find(options.scenario)
     scenario = read_scenario(file)
     seed = options.seed if options.seed is not None else scenario.seed
@@ -85,7 +87,7 @@ def _list(call: Call) -> int:
         call.console.say(f"  {scenario.about}")
     call.console.say()
     page = find_page("docs/chaos.md")
-    call.console.say(f"bin/cluster chaos run NAME    or a FILE of your own: {page}")
+    call.console.say(f"{PROGRAM} chaos run NAME    or a FILE of your own: {page}")
     call.console.document(
         scenarios=[
             {

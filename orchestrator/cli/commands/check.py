@@ -6,6 +6,8 @@ from typing import Literal
 
 import msgspec
 
+from raftcache.program import PROGRAM
+
 from ...display import counted, shell_word
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, BadConfiguration, NoCluster
 from ...hosting.config.characters import encoding_of
@@ -30,23 +32,23 @@ def recognise(path: Path) -> Literal["spec", "history"]:
     if head.startswith(_LOG):
         raise BadConfiguration(
             f"{path} is a part of a node's log, which only that node reads, at its start",
-            hint="bin/cluster snapshot save FILE   writes all data of a cluster to one file",
+            hint=f"{PROGRAM} snapshot save FILE   writes all data of a cluster to one file",
         )
     if head.startswith(_SNAPSHOT):
         raise BadConfiguration(
             f"{path} is a snapshot: all data of a cluster as it was at one moment",
-            hint=f"bin/cluster snapshot restore {shell_word(path)}   "
+            hint=f"{PROGRAM} snapshot restore {shell_word(path)}   "
             "reads and checks it, and makes a cluster",
         )
     if head.startswith(b"{") and all(mark in head for mark in _IDENTITY):
         raise BadConfiguration(
             f"{path} names the node of a data directory, which only that node reads, at its start",
-            hint="bin/cluster status   shows all nodes of a cluster",
+            hint=f"{PROGRAM} status   shows all nodes of a cluster",
         )
     if b"\0" in head and encoding_of(head) == "utf-8-sig":
         raise BadConfiguration(
             f"{path} is no text: neither a cluster.yaml nor a recorded history",
-            hint="bin/cluster check   without a file checks the cluster.yaml of this folder",
+            hint=f"{PROGRAM} check   without a file checks the cluster.yaml of this folder",
         )
     first, _, _ = head.partition(b"\n")
     return "history" if first.startswith(b"{") and b'"history"' in first else "spec"
@@ -75,7 +77,7 @@ def run_check(call: Call) -> int:
     else:
         found = call.paths.file
         if found is None:
-            raise NoCluster("there is no cluster.yaml here", hint="bin/cluster check FILE")
+            raise NoCluster("there is no cluster.yaml here", hint=f"{PROGRAM} check FILE")
         path = found
     if recognise(path) == "history":
         return _check_history(call, path)

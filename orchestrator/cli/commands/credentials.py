@@ -3,6 +3,8 @@
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from raftcache.program import PROGRAM
+
 from ...errors import EXIT_OK
 from ..command import Call, argument, command
 
@@ -127,7 +129,7 @@ def run_credentials_replace(call: Call) -> int:
             )
     if step != "removed":
         call.console.say(
-            f"then run  bin/cluster credentials replace {folder.path} {options.name} --next"
+            f"then run  {PROGRAM} credentials replace {folder.path} {options.name} --next"
         )
     call.console.document(name=options.name, step=step, advice=advice)
     return EXIT_OK

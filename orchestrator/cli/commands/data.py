@@ -14,6 +14,7 @@ from raftcache.client import Incr, Record
 from raftcache.client.requests.steps import REQUESTS
 from raftcache.client.watch import Cursor
 from raftcache.operations import TTL_MS_MAX
+from raftcache.program import PROGRAM
 
 from ...admin.cluster import ClusterInfo
 from ...admin.data.client import TIMEOUT_SECONDS, OneShotClient
@@ -176,7 +177,7 @@ def _stdin() -> bytes:
     if "stdin" in closed_streams:
         raise UsageError(
             "`-` reads the value from standard input, which is closed; nothing was written",
-            hint="bin/cluster set KEY - < FILE\nbin/cluster set KEY ''   writes an empty value",
+            hint=f"{PROGRAM} set KEY - < FILE\n{PROGRAM} set KEY ''   writes an empty value",
         )
     return sys.stdin.buffer.read(STDIN_BYTES_MAX)
 
@@ -218,7 +219,7 @@ def _delete_prefix(call: Call) -> int:
     if options.if_rev is not None:
         raise UsageError("--if-rev is for a single key")
     if not options.prefix:
-        raise UsageError("--prefix has at least 1 byte", hint="bin/cluster up --wipe   empties all")
+        raise UsageError("--prefix has at least 1 byte", hint=f"{PROGRAM} up --wipe   empties all")
     deleted = 0
     with _client(call) as client:
         try:

@@ -6,7 +6,6 @@ from ...errors import EXIT_OK, BadConfiguration
 from ...hosting.config import FILE_NAME
 from ...hosting.config.example import example
 from ..command import Call, argument, command
-from ..console import localised
 
 
 @command(argument("--force", action="store_true", help="replace an existing file"))
@@ -29,7 +28,7 @@ def write_cluster_file(folder: Path, *, force: bool = False) -> Path:
         BadConfiguration: there is one, or the folder is not writable.
     """
     path = folder / FILE_NAME
-    text = localised(example())
+    text = example()
     try:
         with path.open("w" if force else "x", encoding="utf-8") as file:
             file.write(text)

@@ -13,6 +13,7 @@ from types import FrameType
 from typing import TYPE_CHECKING
 
 from raftcache.client.client_key import KEY_VARIABLE
+from raftcache.program import PROGRAM
 
 from ...admin.cluster import ClusterInfo
 from ...errors import NoCluster, TryAgain, UsageError
@@ -91,7 +92,7 @@ def run_lock(call: Call) -> int:
     """
     options, console = call.options, call.console
     if not options.command:
-        raise UsageError("which command?", hint="bin/cluster lock NAME -- CMD ARGUMENTS")
+        raise UsageError("which command?", hint=f"{PROGRAM} lock NAME -- CMD ARGUMENTS")
     if not options.name:
         raise UsageError("a lock's name has at least one character")
     require_program(options.command[0])
@@ -114,7 +115,7 @@ def run_lock(call: Call) -> int:
             raise UsageError(f"the lock was not acquired: {error.message}") from error
         except RequestError as error:
             raise TryAgain(
-                f"the lock was not acquired: {error}", hint="bin/cluster status"
+                f"the lock was not acquired: {error}", hint=f"{PROGRAM} status"
             ) from error
         if held is None:
             raise LockHeld(f"{options.name} is held by another process")
@@ -142,7 +143,7 @@ def _check_cluster(client: "Client[bytes]", state: ClusterInfo) -> None:
     if answered != state.cluster_id:
         raise NoCluster(
             "another cluster answers at this one's ports",
-            hint="bin/cluster up   needs these ports; others: `base_port` in cluster.yaml",
+            hint=f"{PROGRAM} up   needs these ports; others: `base_port` in cluster.yaml",
         )
 
 

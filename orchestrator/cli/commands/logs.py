@@ -5,6 +5,7 @@ from typing import Any
 
 from raftcache.narration.elections import Elections, explain
 from raftcache.narration.sentences import narrate
+from raftcache.program import PROGRAM
 
 from ...admin.links.description import describe_order
 from ...admin.links.state import parse_rules
@@ -129,7 +130,7 @@ def run_events(call: Call) -> int:
     seconds = None if call.options.follow else call.options.duration
     state = cluster.load() if seconds is None else cluster.load_running()
     if seconds is not None and not any(is_listening(node.client) for node in state.nodes):
-        raise NoCluster("no node is running", hint="bin/cluster up")
+        raise NoCluster("no node is running", hint=f"{PROGRAM} up")
     call.console.note("listening" + ("; Ctrl-C ends" if seconds is None else f" for {seconds:g} s"))
     printer = _EventPrinter(call.console, [node.name for node in state.nodes], raw=call.options.all)
     for event in cluster.listen(state, seconds, call.console.note):

@@ -7,6 +7,8 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from raftcache.program import PROGRAM
+
 from ...admin.addresses import is_ip_address, parse_address, parse_endpoint, shown
 from ...admin.membership.change import Outcome
 from ...admin.membership.operation import MembershipResult, NewNode, Operation
@@ -74,7 +76,7 @@ def run_add(call: Call) -> int:
         if options.address is not None:
             raise UsageError("--address is for --endpoints: this cluster starts its nodes itself")
     elif not name or options.address is None:
-        example = "bin/cluster add n4 --address n4.example"
+        example = f"{PROGRAM} add n4 --address n4.example"
         raise UsageError("a NAME and its --address are needed", hint=example)
     elif options.peer_port is not None:
         raise UsageError("--peer-port is for nodes of this host; others use PORT + 100")

@@ -3,6 +3,7 @@
 import re
 import shlex
 
+from raftcache.program import PROGRAM
 from raftcache.protocol.fault_rules import BANDWIDTH_MAX, DELAY_MS_MAX, FaultRule, kind_named
 
 from ...admin.links.description import describe_cuts, describe_faults, describe_groups
@@ -154,13 +155,13 @@ def run_link(call: Call) -> int:
     if len(options.ends) != 2:
         raise UsageError(
             f"a link has two ends; {len(options.ends)} named here",
-            hint="bin/cluster link n1 n2 --drop 0.1\nbin/cluster link leader followers --delay 9ms",
+            hint=f"{PROGRAM} link n1 n2 --drop 0.1\n{PROGRAM} link leader followers --delay 9ms",
         )
     if rule.does_nothing:
         raise UsageError(
             "which fault? --drop, --delay, --jitter, --duplicate, --reorder or\n"
             "--bandwidth; `heal` removes it",
-            hint=f"bin/cluster link {shlex.join(options.ends)} --drop 0.1",
+            hint=f"{PROGRAM} link {shlex.join(options.ends)} --drop 0.1",
         )
     seen = control.read_links(call.paths, "link")
     change = control.plan_link(seen.view, seen.state, options.ends, rule, one_way=options.one_way)
@@ -178,7 +179,7 @@ def _inject(call: Call, verb: str, change: LinkPlan) -> int:
         changed = control.apply_change(call.paths, change, verb, wait=not call.options.no_wait)
         _report(console, changed)
         if duration is None:
-            console.say("  bin/cluster heal   removes all faults of links")
+            console.say(f"  {PROGRAM} heal   removes all faults of links")
     document_failover(
         console,
         changed.failover,
@@ -260,13 +261,13 @@ def _report_healed(console: Console, healed: HealResult) -> None:
             console.say(f"  {name} is paused and may hold faults still: resume it, and heal again")
     leader, term = healed.view.leader, healed.view.term
     if leader is None:
-        console.say("  there is no leader yet:  bin/cluster wait --for leader")
+        console.say(f"  there is no leader yet:  {PROGRAM} wait --for leader")
     elif healed.ready:
         console.say(
             f"  {leader} leads term {term}, and all have caught up  ({healed.seconds:.1f} s)"
         )
     else:
-        console.say(f"  {leader} leads term {term}; not all have caught up:  bin/cluster status")
+        console.say(f"  {leader} leads term {term}; not all have caught up:  {PROGRAM} status")
 
 
 @command()
@@ -287,7 +288,7 @@ def run_faults(call: Call) -> int:
     if lines:
         told = ", ".join(f"{count:,} {what}" for what, count in seen.frames.items() if count)
         console.say(f"  messages affected since the nodes started: {told or 'none'}")
-        console.say("  bin/cluster heal   removes all faults of links")
+        console.say(f"  {PROGRAM} heal   removes all faults of links")
     console.document(**as_json(seen.links), frames=seen.frames, unreached=seen.unreached)
     return EXIT_OK
 

@@ -8,6 +8,8 @@ from typing import Any
 
 import msgspec
 
+from raftcache.program import PROGRAM
+
 from ...admin.observe.failover import Failover
 from ...admin.observe.view import ClusterView
 from ...admin.selectors import HELP
@@ -112,18 +114,18 @@ def who_leads(console: Console, failover: Failover, back: str, fault: str = "fau
     """Describe the leadership after a fault; ``back`` is the command that undoes the fault."""
     if not failover.has_quorum:
         up = f"{failover.alive} of {failover.size} nodes up"
-        lines = [f"  bin/cluster {back}   undoes it"]
+        lines = [f"  {PROGRAM} {back}   undoes it"]
         if failover.up < failover.alive:
             talk = f"at most {failover.up} of them reach each other"
             up += f", {'none reaches another' if failover.up == 1 else talk}"
-            lines.append("  bin/cluster heal   removes all faults of links")
+            lines.append(f"  {PROGRAM} heal   removes all faults of links")
         up += f", {failover.quorum} must agree"
         return [f"{console.paint('no quorum', 'red')}: writes will wait ({up})", *lines]
     if not failover.changed and failover.leader is not None:
         return [f"{failover.leader} still leads term {failover.term}"]
     if failover.leader is None:
         seconds = failover.waited_seconds
-        words = f"no new leader within {seconds:g} s:  bin/cluster wait --for leader"
+        words = f"no new leader within {seconds:g} s:  {PROGRAM} wait --for leader"
         return [words] if seconds else []
     leader = console.paint(failover.leader, "bold")
     votes = " and ".join(failover.votes) if failover.votes else "its peers"

@@ -9,6 +9,8 @@ from collections.abc import Mapping
 from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING
 
+from raftcache.program import PROGRAM
+
 from ...display import counted, from_here
 from ...errors import EXIT_OK, BadConfiguration, NoCluster, OrchestratorError, UsageError
 from ...hosting.config.spec import NODES_MAX
@@ -61,7 +63,7 @@ def run_run(call: Call) -> int:
     options, console = call.options, call.console
     command: list[str] = options.command
     if not command:
-        raise UsageError("which command?", hint="bin/cluster run -- CMD ARGUMENTS")
+        raise UsageError("which command?", hint=f"{PROGRAM} run -- CMD ARGUMENTS")
     require_program(command[0])
     scenario = _scenario(call)
     size = scenario.nodes if scenario else options.nodes or NODES
@@ -167,7 +169,7 @@ def run_env(call: Call) -> int:
     """
     state = load_existing(call.paths)
     if not Supervisor(call.paths).is_running():
-        raise NoCluster("the cluster is not running", hint="bin/cluster up   starts it")
+        raise NoCluster("the cluster is not running", hint=f"{PROGRAM} up   starts it")
     endpoints = [node.client for node in state.nodes]
     call.console.say(f"export {ENDPOINTS}={shlex.quote(','.join(endpoints))}")
     call.console.document(environment={ENDPOINTS: ",".join(endpoints)}, endpoints=endpoints)

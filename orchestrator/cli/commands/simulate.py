@@ -8,6 +8,8 @@ from typing import Any
 
 import msgspec
 
+from raftcache.program import PROGRAM
+
 from ...display import from_here
 from ...documentation import find_page
 from ...errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, EXIT_OK, UsageError
@@ -22,7 +24,7 @@ from ...verification.simulation.run import Options, Outcome, run_seed
 from ...verification.simulation.shrink import Shrunk, shrink
 from ...verification.simulation.workload.requests import PLAIN_KEYS, SESSION_KEYS
 from ..command import Call, argument, command, number
-from ..console import PROGRAM, Console
+from ..console import Console
 
 SEED_MAX = 2**53
 SEEDS_MAX = 100_000_000
@@ -103,7 +105,7 @@ def run_simulate(call: Call) -> int:
     if given.seed is not None and given.seeds is None and given.minutes is None:
         return _one(call, given.seed, options)
     if given.trace:
-        raise UsageError("--trace is for one seed", hint="bin/cluster simulate --seed N --trace")
+        raise UsageError("--trace is for one seed", hint=f"{PROGRAM} simulate --seed N --trace")
     return _many(call, options)
 
 

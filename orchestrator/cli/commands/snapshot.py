@@ -3,6 +3,8 @@
 from functools import partial
 from pathlib import Path
 
+from raftcache.program import PROGRAM
+
 from ...display import counted
 from ...errors import EXIT_OK, UsageError
 from ...hosting.config.spec import NODES_MAX
@@ -91,7 +93,7 @@ def _save(call: Call) -> int:
     if saved.unconfirmed:
         call.console.note(
             f"{saved.node} has {saved.unconfirmed:,} later log entries, which a majority may have "
-            "acknowledged. To include them, run `bin/cluster down`, and then this command with "
+            f"acknowledged. To include them, run `{PROGRAM} down`, and then this command with "
             "--offline"
         )
     call.console.document(
@@ -139,7 +141,7 @@ def _restore(call: Call) -> int:
         expired, bound = restored.expired_keys, restored.bound_keys
         call.console.say(f"  left out: {expired:,} expired, {bound:,} bound to sessions")
     call.console.say(f"  the next change gets revision {restored.next_revision}")
-    call.console.say("bin/cluster up   starts it")
+    call.console.say(f"{PROGRAM} up   starts it")
     call.console.document(
         file=str(source.absolute()),
         cluster=state.cluster,

@@ -2,6 +2,8 @@
 
 import sys
 
+from raftcache.program import PROGRAM
+
 from ...errors import EXIT_OK, UsageError
 from ..command import Call, command
 
@@ -21,6 +23,6 @@ def run_top(call: Call) -> int:
     from ..top.terminal import run
 
     if call.console.as_json or not (sys.stdin.isatty() and sys.stdout.isatty()):
-        raise UsageError("`top` needs a terminal", hint="bin/cluster status --watch")
+        raise UsageError("`top` needs a terminal", hint=f"{PROGRAM} status --watch")
     run(Cluster(call.paths))
     return EXIT_OK

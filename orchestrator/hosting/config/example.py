@@ -2,13 +2,15 @@
 
 import textwrap
 
+from raftcache.program import PROGRAM
+
 from .spec import GATEWAY_OFFSET, SECTIONS, Spec
 from .table import SETTINGS
 
-_HEAD = """\
-# A cluster for trying things out: `bin/cluster up` starts it, `bin/cluster check` checks this file.
+_HEAD = f"""\
+# A cluster for trying things out: `{PROGRAM} up` starts it, `{PROGRAM} check` checks this file.
 # All settings are optional. These are the defaults, except for `gateway` and `chaos`.
-# docs/configuration.md lists all settings with their allowed values. `bin/cluster --help` ends with
+# docs/configuration.md lists all settings with their allowed values. `{PROGRAM} --help` ends with
 # the place of the documentation.
 """
 _SELDOM_NEEDED = ("host", "raft.detect_disconnects", "raft.read_lease")

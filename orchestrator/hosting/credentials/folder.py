@@ -26,6 +26,7 @@ from raftcache.key_files import (
     read_node_keys,
     read_trusted,
 )
+from raftcache.program import PROGRAM
 from raftcache.protocol.join import is_node_name
 
 from ...errors import BadConfiguration, UsageError
@@ -69,8 +70,8 @@ class CredentialFolder:
         if (path / TRUSTED_FILE).exists():
             raise BadConfiguration(
                 f"{path} has credentials already",
-                hint=f"bin/cluster credentials list {path}   shows them\n"
-                f"bin/cluster credentials add {path} NAME   adds one",
+                hint=f"{PROGRAM} credentials list {path}   shows them\n"
+                f"{PROGRAM} credentials add {path} NAME   adds one",
             )
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
         cluster, admin = new_pair(), new_pair()
@@ -125,7 +126,7 @@ class CredentialFolder:
         """
         keys = self._keys_of(name)
         if proceed != (len(keys) > 1):
-            command = f"bin/cluster credentials replace {self.path} {name}"
+            command = f"{PROGRAM} credentials replace {self.path} {name}"
             if proceed:
                 raise UsageError(f"the credential of {name} is not being replaced", hint=command)
             raise UsageError(
@@ -232,7 +233,7 @@ class CredentialFolder:
         if name in self.trusted.nodes or name in self.trusted.clients:
             raise UsageError(
                 f"{self.path} has a credential of {name} already",
-                hint=f"bin/cluster credentials replace {self.path} {name}   replaces it",
+                hint=f"{PROGRAM} credentials replace {self.path} {name}   replaces it",
             )
 
     def _check_known(self, name: str) -> None:

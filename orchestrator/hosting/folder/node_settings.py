@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from raftcache.program import PROGRAM
 from raftcache.settings import SECTIONS, SETTINGS_FORMAT, to_sections
 
 from ...admin.cluster import NodeRecord
@@ -45,7 +46,7 @@ def _shared(paths: Paths, state: ClusterState) -> dict[str, Any]:
         except (OSError, msgspec.DecodeError, KeyError, TypeError):
             continue
     raise BadConfiguration(
-        f"{paths.run} has no settings of a node", hint="bin/cluster up   writes them again"
+        f"{paths.run} has no settings of a node", hint=f"{PROGRAM} up   writes them again"
     )
 
 

@@ -14,6 +14,8 @@ from contextlib import contextmanager, suppress
 
 import msgspec
 
+from raftcache.program import PROGRAM
+
 from ...admin.cluster import ClusterInfo, MembershipChange, NodeRecord
 from ...errors import BadConfiguration, NoCluster, TryAgain
 from ...files import DiskFull, format_json, replace_file
@@ -162,7 +164,7 @@ def _read(paths: Paths) -> ClusterState | None:
     except msgspec.DecodeError as error:
         raise _Damaged(
             f"{paths.cluster_json} is damaged: {error}",
-            hint="restore a copy of it, or delete the data:  bin/cluster up --wipe",
+            hint=f"restore a copy of it, or delete the data:  {PROGRAM} up --wipe",
         ) from error
     if state.format != FORMAT:
         raise BadConfiguration(
@@ -179,7 +181,7 @@ def load_existing(paths: Paths) -> ClusterState:
     """
     state = load(paths)
     if state is None or not state.bootstrapped:
-        raise NoCluster("there is no cluster here yet", hint="bin/cluster up   makes one")
+        raise NoCluster("there is no cluster here yet", hint=f"{PROGRAM} up   makes one")
     return state
 
 

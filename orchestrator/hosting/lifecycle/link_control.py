@@ -14,6 +14,7 @@ from contextlib import closing, contextmanager
 
 import msgspec
 
+from raftcache.program import PROGRAM
 from raftcache.protocol.fault_rules import FaultRule
 
 from ...admin.cluster import endpoints
@@ -152,7 +153,7 @@ class Network:
             if reply.get("error") == "forbidden":
                 raise BadConfiguration(
                     message,
-                    hint="write it into cluster.yaml, then:  bin/cluster down && bin/cluster up",
+                    hint=f"write it into cluster.yaml, then:  {PROGRAM} down && {PROGRAM} up",
                 )
             if fields["op"] == "fault_list":
                 return None  # it has not joined the cluster yet, and has no links
@@ -177,7 +178,7 @@ def _open_network(
             require_running(paths, view)
             network = Network(view, state, prober, admin)
             if needs_reply and not network.rules:
-                raise TryAgain("no node answers; nothing was changed", hint="bin/cluster status")
+                raise TryAgain("no node answers; nothing was changed", hint=f"{PROGRAM} status")
             yield network
 
 
@@ -232,7 +233,7 @@ def plan_link(
     if not one_way:
         pairs |= {(b, a) for a, b in pairs}
     if not pairs:
-        raise UsageError("a link has two different ends", hint="bin/cluster link n1 n2 --drop 0.1")
+        raise UsageError("a link has two different ends", hint=f"{PROGRAM} link n1 n2 --drop 0.1")
     if rule.is_cut:
         return LinkPlan(cuts=frozenset(pairs))
     faults = [
@@ -363,5 +364,5 @@ def _chosen(
 ) -> list[str]:
     names = resolve(texts, view.candidates(state), rng)
     if not names:
-        raise UsageError(f"no node is {', '.join(texts)} now", hint="bin/cluster status")
+        raise UsageError(f"no node is {', '.join(texts)} now", hint=f"{PROGRAM} status")
     return names

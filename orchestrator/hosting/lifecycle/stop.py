@@ -8,6 +8,8 @@ from collections.abc import Callable
 
 import msgspec
 
+from raftcache.program import PROGRAM
+
 from ...errors import NoCluster
 from ..folder.paths import Paths
 from ..folder.state import ClusterState, load_existing, locked, save_if_possible
@@ -80,7 +82,7 @@ def stop_run(run_id: str) -> StopResult:
     """
     run = next((run for run in find_runs() if run.run_id == run_id), None)
     if run is None:
-        raise NoCluster(f"no running cluster has the id {run_id!r}", hint="bin/cluster ps --all")
+        raise NoCluster(f"no running cluster has the id {run_id!r}", hint=f"{PROGRAM} ps --all")
     if run.deleted or run.foreign:
         return _end_out_of_reach(run)
     return stop_cluster(Paths(run.state, None))

@@ -9,6 +9,8 @@ import secrets
 import shutil
 from collections.abc import Callable
 
+from raftcache.program import PROGRAM
+
 from ...errors import BadConfiguration, UsageError
 from ..config.spec import Spec
 from ..folder.paths import Paths
@@ -57,7 +59,7 @@ def require_surviving_majority(state: ClusterState, names: list[str], verb: str)
     if state.durability == MEMORY and len(voters - set(names)) < state.quorum():
         raise UsageError(
             f"{verb} of {len(names)} nodes at once would lose all data (durability: memory)",
-            hint=f"bin/cluster {verb} --rolling   keeps it: one at a time",
+            hint=f"{PROGRAM} {verb} --rolling   keeps it: one at a time",
         )
 
 
@@ -78,12 +80,12 @@ def _require_same_durability(state: ClusterState, spec: Spec, *, alive: bool) ->
         raise BadConfiguration(
             "storage.durability: memory does not use the data that the nodes have on disk",
             hint=f"durability: {state.durability}   keeps the data\n"
-            "bin/cluster up --wipe   deletes it and makes a new cluster",
+            f"{PROGRAM} up --wipe   deletes it and makes a new cluster",
         )
     if alive:
         raise BadConfiguration(
             f"storage.durability: {spec.durability} needs a new cluster, because the running nodes "
             "have their data in memory",
-            hint="bin/cluster snapshot save FILE   keeps the data\n"
-            "bin/cluster up --wipe   deletes it and makes a new cluster",
+            hint=f"{PROGRAM} snapshot save FILE   keeps the data\n"
+            f"{PROGRAM} up --wipe   deletes it and makes a new cluster",
         )

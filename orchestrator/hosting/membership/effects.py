@@ -4,6 +4,8 @@ import shutil
 import time
 from contextlib import closing
 
+from raftcache.program import PROGRAM
+
 from ...admin.cluster import UP
 from ...admin.membership.change import MembershipRequests
 from ...admin.observe.view import ClusterView
@@ -124,6 +126,6 @@ def await_quiet(paths: Paths, state: ClusterState, seconds: float) -> None:
             joining = ", ".join(one.id for one in members.members if one.joins)
             raise TryAgain(
                 f"{joining or 'the restarted node'} has not become a voter within {seconds:g} s",
-                hint="bin/cluster status   shows the state of all nodes",
+                hint=f"{PROGRAM} status   shows the state of all nodes",
             )
         time.sleep(QUIET_POLL_SECONDS)

@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable, Sequence
 
 from raftcache.narration.names import join_names
+from raftcache.program import PROGRAM
 
 from ...admin.cluster import PLANNED, MembershipChange, NodeRecord
 from ...admin.membership.admin_client import Members
@@ -192,17 +193,17 @@ class LocalExecutor(ChangeExecutor):
         late = f"{join_names(names)} did not catch up within {deadline}; `{change.words}` continues"
         said = [f"\n  | {line}" for name in names for line in self._effects.last_log_lines(name)]
         undo = (
-            f"bin/cluster remove {','.join(change.added)}   undoes it"
+            f"{PROGRAM} remove {','.join(change.added)}   undoes it"
             if change.added
-            else f"bin/cluster logs {','.join(names)}   shows more"
+            else f"{PROGRAM} logs {','.join(names)}   shows more"
         )
-        return TryAgain(late + "".join(said), hint=f"bin/cluster up   waits for it again\n{undo}")
+        return TryAgain(late + "".join(said), hint=f"{PROGRAM} up   waits for it again\n{undo}")
 
     def _start_failed(self, change: MembershipChange, failed: dict[str, str]) -> CheckFailed:
         why = "\n".join(f"{name} does not start: {words}" for name, words in failed.items())
         if not change.added:
             names = ",".join(failed)
-            return CheckFailed(why, hint=f"bin/cluster logs {names}   shows more")
+            return CheckFailed(why, hint=f"{PROGRAM} logs {names}   shows more")
         taken = join_names(self.revert_addition())
         return CheckFailed(f"{why}\n{taken}: removed again; the cluster is as it was before")
 

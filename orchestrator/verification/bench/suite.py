@@ -6,6 +6,7 @@ from contextlib import AbstractContextManager, contextmanager
 import msgspec
 
 from raftcache.client import Client, Delete
+from raftcache.program import PROGRAM
 
 from ...errors import NoQuorum
 from ...hosting.cluster import Cluster
@@ -92,7 +93,7 @@ def _describe_site(cluster: Cluster, *, own: bool) -> Site:
     view = cluster.status()
     leader = next((node for node in view.nodes if node.name == view.leader), None)
     if leader is None or leader.status is None or leader.pid is None:
-        raise NoQuorum("nobody leads, so nothing can be measured", hint="bin/cluster status")
+        raise NoQuorum("nobody leads, so nothing can be measured", hint=f"{PROGRAM} status")
     pids = [node.pid for node in view.nodes if node.pid is not None]
     return Site(leader.client, pids, leader.pid, str(leader.status.get("durability")), own)
 

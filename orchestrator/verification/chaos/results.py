@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 
 from raftcache.narration.elections import Election
+from raftcache.program import PROGRAM
 
 from ...display import shell_word
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN, BadConfiguration
@@ -143,7 +144,7 @@ def create_runs(runs: Path) -> None:
         runs.mkdir(parents=True, exist_ok=True)
         ignore = runs / ".gitignore"
         if not ignore.exists():
-            ignore.write_text("# Created by bin/cluster for the results of its runs.\n*\n")
+            ignore.write_text(f"# Created by {PROGRAM} for the results of its runs.\n*\n")
     except OSError as error:
         raise BadConfiguration(f"{error.filename}: {error.strerror}") from error
 
@@ -243,7 +244,7 @@ def _summary(results: Results) -> list[str]:
     ]
     lines += _table(["at", "leader", "term", "votes", "reason"], election_rows)
     file = shell_word(results.folder / SCENARIO)
-    command = f"    bin/cluster chaos run {file} --seed {results.seed}"
+    command = f"    {PROGRAM} chaos run {file} --seed {results.seed}"
     return [*lines, "", "## Repeat", "", command]
 
 

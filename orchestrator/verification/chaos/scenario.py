@@ -6,6 +6,7 @@ from pathlib import Path
 
 import msgspec
 
+from raftcache.program import PROGRAM
 from raftcache.protocol.fault_rules import FaultRule
 
 from ...errors import BadConfiguration, UsageError
@@ -114,7 +115,7 @@ def find(text: str) -> Path:
         guess = f"; did you mean {near[0]}?" if near else ""
         raise UsageError(
             f"no scenario is called '{text[:40]}'{guess}",
-            hint="bin/cluster chaos list   lists them; for a file of your own, include .yaml",
+            hint=f"{PROGRAM} chaos list   lists them; for a file of your own, include .yaml",
         )
     return SHIPPED / f"{text}.yaml"
 

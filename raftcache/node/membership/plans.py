@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from ...program import PROGRAM
 from ...protocol.join import JoinRequest, is_endpoint, is_node_name
 from ...raft.configuration import Configuration, Member, server_id_of
 from ...raft.types import ServerId
@@ -230,7 +231,7 @@ class _Draft:
                 self.put(_replace(member, change=0))
         staying = [voter for voter in self._voters if not self._members[voter].change]
         if not staying and not any(waited_for):
-            raise PlanRefused("no voter would remain: stop a cluster with `bin/cluster down`")
+            raise PlanRefused(f"no voter would remain: stop a cluster with `{PROGRAM} down`")
         return _replace(
             self._present,
             voters=tuple(sorted(self._voters)),
