@@ -188,7 +188,7 @@ def test_every_field_of_an_operation_over_http_reaches_the_protocol(kind):
 
 
 def test_every_command_has_a_handler():
-    kinds = {*get_args(commands.Command), *get_args(commands.Operation)}
+    kinds = {*get_args(commands.Command), *get_args(commands.Operation), *get_args(commands.Query)}
 
     assert kinds == set(StateMachine()._context.handlers)
 

@@ -257,6 +257,7 @@ class Commands(Generic[V]):
         end: Text | None = None,
         limit: int = specs.PAGE_LIMIT,
         keys_only: bool = False,
+        reverse: bool = False,
         after: Text | None = None,
         at_rev: int | None = None,
         local: bool = False,
@@ -267,13 +268,15 @@ class Commands(Generic[V]):
         The range is all keys with ``prefix``, or all keys from ``start`` (inclusive) to ``end``
         (exclusive). To get the next page of the same snapshot, pass the last key of this page as
         ``after`` and its ``at_rev`` as ``at_rev``. With ``keys_only``, the values are empty.
+        With ``reverse``, the last key comes first, and ``after`` continues with smaller keys.
         ``local`` has the same meaning as in :meth:`get`.
 
         Raises:
+            Unsupported: The node is of a release that does not know ``reverse``.
             Compacted: The cluster no longer has the history back to ``at_rev``. Start again without
                 it.
         """
-        options = {"limit": limit, "keys_only": keys_only, "at_rev": at_rev}
+        options = {"limit": limit, "keys_only": keys_only, "reverse": reverse, "at_rev": at_rev}
         read = "local" if local else None
         spec = self._requests.page(prefix, start, end, after=after, read=read, **options)
         return self._perform(spec, timeout)
@@ -283,7 +286,12 @@ class Commands(Generic[V]):
         return self._perform(specs.count(prefix), timeout)
 
     def items(
-        self, prefix: Text = b"", *, snapshot: bool = True, timeout: float | None = None
+        self,
+        prefix: Text = b"",
+        *,
+        reverse: bool = False,
+        snapshot: bool = True,
+        timeout: float | None = None,
     ) -> Iterator[Item[V]]:
         """Yield the keys with ``prefix`` and their values, sorted by key, from one snapshot.
 
@@ -291,17 +299,26 @@ class Commands(Generic[V]):
         ``snapshot=False`` each page shows the present instead, so the iteration always finishes.
         A key that exists all the time is then yielded once; others are yielded at most once.
 
+        With ``reverse``, the last key comes first.
+
         ``timeout`` applies to each page that is read. This raises the same errors as :meth:`range`.
         """
-        return self._walk(prefix, keys_only=False, snapshot=snapshot, timeout=timeout)
+        return self._walk(prefix, reverse=reverse, snapshot=snapshot, timeout=timeout)
 
     def keys(
-        self, prefix: Text = b"", *, snapshot: bool = True, timeout: float | None = None
+        self,
+        prefix: Text = b"",
+        *,
+        reverse: bool = False,
+        snapshot: bool = True,
+        timeout: float | None = None,
     ) -> Iterator[bytes]:
         """Yield the keys with ``prefix``, sorted. The arguments are those of :meth:`items`."""
         return (
             item.key
-            for item in self._walk(prefix, keys_only=True, snapshot=snapshot, timeout=timeout)
+            for item in self._walk(
+                prefix, keys_only=True, reverse=reverse, snapshot=snapshot, timeout=timeout
+            )
         )
 
     def ping(
@@ -331,13 +348,13 @@ class Commands(Generic[V]):
         return self._perform(RequestSpec("members", {}, Kind.READ, codec.members_of), timeout)
 
     def _walk(
-        self, prefix: Text, *, keys_only: bool, snapshot: bool, timeout: float | None
+        self, prefix: Text, *, snapshot: bool, timeout: float | None, **options: bool
     ) -> Iterator[Item[V]]:
-        spec: RequestSpec[Page[V]] | None = self._requests.page(prefix, keys_only=keys_only)
+        spec: RequestSpec[Page[V]] | None = self._requests.page(prefix, **options)
         while spec is not None:
             page = self._perform(spec, timeout)
             yield from page.items
-            spec = self._requests.next_page(prefix, page, keys_only=keys_only, snapshot=snapshot)
+            spec = self._requests.next_page(prefix, page, snapshot=snapshot, **options)
 
     def _write(
         self, operation: Operation, read: Callable[[codec.Fields], T], timeout: float | None
@@ -405,7 +422,12 @@ class AsyncCommands(Generic[V]):
         return AsyncPipeline(self._requests.codec, partial(self.batch, timeout=timeout))
 
     def items(
-        self, prefix: Text = b"", *, snapshot: bool = True, timeout: float | None = None
+        self,
+        prefix: Text = b"",
+        *,
+        reverse: bool = False,
+        snapshot: bool = True,
+        timeout: float | None = None,
     ) -> AsyncIterator[Item[V]]:
         """Yield the keys with ``prefix`` and their values, sorted by key, from one snapshot.
 
@@ -413,28 +435,37 @@ class AsyncCommands(Generic[V]):
         ``snapshot=False`` each page shows the present instead, so the iteration always finishes.
         A key that exists all the time is then yielded once; others are yielded at most once.
 
+        With ``reverse``, the last key comes first.
+
         ``timeout`` applies to each page that is read. This raises the same errors as :meth:`range`.
         """
-        return self._walk(prefix, keys_only=False, snapshot=snapshot, timeout=timeout)
+        return self._walk(prefix, reverse=reverse, snapshot=snapshot, timeout=timeout)
 
     def keys(
-        self, prefix: Text = b"", *, snapshot: bool = True, timeout: float | None = None
+        self,
+        prefix: Text = b"",
+        *,
+        reverse: bool = False,
+        snapshot: bool = True,
+        timeout: float | None = None,
     ) -> AsyncIterator[bytes]:
         """Yield the keys with ``prefix``, sorted. The arguments are those of :meth:`items`."""
         return (
             item.key
-            async for item in self._walk(prefix, keys_only=True, snapshot=snapshot, timeout=timeout)
+            async for item in self._walk(
+                prefix, keys_only=True, reverse=reverse, snapshot=snapshot, timeout=timeout
+            )
         )
 
     async def _walk(
-        self, prefix: Text, *, keys_only: bool, snapshot: bool, timeout: float | None
+        self, prefix: Text, *, snapshot: bool, timeout: float | None, **options: bool
     ) -> AsyncIterator[Item[V]]:
-        spec: RequestSpec[Page[V]] | None = self._requests.page(prefix, keys_only=keys_only)
+        spec: RequestSpec[Page[V]] | None = self._requests.page(prefix, **options)
         while spec is not None:
             page = await self._perform(spec, timeout)
             for item in page.items:
                 yield item
-            spec = self._requests.next_page(prefix, page, keys_only=keys_only, snapshot=snapshot)
+            spec = self._requests.next_page(prefix, page, snapshot=snapshot, **options)
 
     async def _perform(self, spec: RequestSpec[T], timeout: float | None) -> T:
         raise NotImplementedError

@@ -122,10 +122,10 @@ class StagedChanges:
         return self._keyspace.count(span, differs)
 
     def scan(
-        self, span: Span, differs: dict[bytes, Record | None]
+        self, span: Span, differs: dict[bytes, Record | None], *, reverse: bool = False
     ) -> Iterator[tuple[bytes, Record]]:
         """Iterate over ``span`` in order; ``differs`` is what :meth:`undo` returned."""
-        return self._keyspace.scan(span, differs)
+        return self._keyspace.scan(span, differs, reverse=reverse)
 
     def commit(self) -> None:
         """Apply the changes to the keyspace, at one revision.

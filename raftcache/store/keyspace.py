@@ -320,7 +320,7 @@ class Keyspace:
         return now
 
     def scan(
-        self, span: Span, differs: dict[bytes, Record | None]
+        self, span: Span, differs: dict[bytes, Record | None], *, reverse: bool = False
     ) -> Iterator[tuple[bytes, Record]]:
         """Iterate over ``span`` in order, with the differences of :meth:`undo` applied.
 
@@ -329,13 +329,13 @@ class Keyspace:
         if span.end is not None and span.end <= span.start:
             return
         records = self._table.packed
-        keys: Iterator[bytes] = self._ordered.irange(span.start, span.end, (True, False))
+        keys: Iterator[bytes] = self._ordered.irange(span.start, span.end, (True, False), reverse)
         if not differs:
             for key in keys:
                 yield key, unpack(records[key])
             return
-        gone_since = sorted(key for key in differs if key not in records)
-        for key in merge(keys, gone_since):
+        gone_since = sorted((key for key in differs if key not in records), reverse=reverse)
+        for key in merge(keys, gone_since, reverse=reverse):
             record = differs[key] if key in differs else unpack(records[key])
             if record is not None:
                 yield key, record

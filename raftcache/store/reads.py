@@ -4,13 +4,13 @@ Every result is charged to a budget of bytes. So a batch of a thousand large rea
 block a server nor fill its memory.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Final
 
-from .commands import Get, Range
+from .commands import Get, Range, ReverseRange
 from .context import ITEM_OVERHEAD_BYTES, ExecutionContext, Handler
 from .records import Record, Span
-from .results import Failure, GetResult, Item, RangeResult, SingleResult
+from .results import Failure, GetResult, Item, ItemWithLifetime, RangeResult, SingleResult
 
 _UNDO_BYTES: Final = 32  # the cost of undoing one change of the history, in bytes of the budget
 
@@ -41,7 +41,7 @@ def get(context: ExecutionContext, query: Get) -> SingleResult:
     )
 
 
-def get_range(context: ExecutionContext, query: Range) -> SingleResult:
+def get_range(context: ExecutionContext, query: Range, *, reverse: bool = False) -> SingleResult:
     """Read a page of a range, or count its keys."""
     view = context.view
     if context.reply_budget <= 0:
@@ -65,8 +65,13 @@ def get_range(context: ExecutionContext, query: Range) -> SingleResult:
     differs = view.undo(span, max(at_rev, view.oldest_rev))
     if query.count_only:
         return RangeResult([], view.count(span, differs), False, at_rev)
-    items, more = _page(context, query, span, differs)
+    items, more = _page(context, query, view.scan(span, differs, reverse=reverse))
     return RangeResult(items, len(items), more, at_rev)
+
+
+def get_reverse_range(context: ExecutionContext, query: ReverseRange) -> SingleResult:
+    """Read a page of a range from its end."""
+    return get_range(context, query.range, reverse=True)
 
 
 def _is_unchanged_before_history(context: ExecutionContext, span: Span, at_rev: int) -> bool:
@@ -78,21 +83,26 @@ def _is_unchanged_before_history(context: ExecutionContext, span: Span, at_rev: 
 
 
 def _page(
-    context: ExecutionContext, query: Range, span: Span, differs: dict[bytes, Record | None]
+    context: ExecutionContext, query: Range, records: Iterator[tuple[bytes, Record]]
 ) -> tuple[list[Item], bool]:
     """Return the items of a page, and whether the range has more."""
     size_max = min(context.limits.page_bytes, context.reply_budget)
     items: list[Item] = []
     used = 0
     more = False
-    for key, record in context.view.scan(span, differs):
+    for key, record in records:
         value = None if query.keys_only else record.value
         size = ITEM_OVERHEAD_BYTES + len(key) + (0 if value is None else len(value))
         if items and (len(items) >= query.limit or used + size > size_max):
             more = True
             break
         used += size
-        items.append(Item(key, value, record.mod_rev, record.create_rev, record.key_version))
+        fields = key, value, record.mod_rev, record.create_rev, record.key_version
+        if (record.deadline_ms or record.session) and context.is_query:
+            ttl_ms = max(0, record.deadline_ms - context.now_ms) if record.deadline_ms else None
+            items.append(ItemWithLifetime(*fields, ttl_ms, record.session or None))
+        else:
+            items.append(Item(*fields))
     if len(items) == 1 and context.fits_reply(value := items[0].value):
         used -= ITEM_OVERHEAD_BYTES + len(value or b"")  # It may be the value that is not counted.
     context.reply_budget -= used
@@ -106,4 +116,8 @@ def _too_large(what: str) -> Failure:
     )
 
 
-HANDLERS: Final[Mapping[type, Handler]] = {Get: get, Range: get_range}
+HANDLERS: Final[Mapping[type, Handler]] = {
+    Get: get,
+    Range: get_range,
+    ReverseRange: get_reverse_range,
+}

@@ -66,6 +66,16 @@ class Item(msgspec.Struct, frozen=True, array_like=True, gc=False):
     key_version: int
 
 
+class ItemWithLifetime(Item, frozen=True):
+    """A key that expires or is bound to a session.
+
+    Only queries return it. Sessions save the results of commands, which all nodes encode alike.
+    """
+
+    ttl_ms: int | None
+    session: int | None
+
+
 class RangeResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=5):
     """One page of a range, at revision ``at_rev``.
 

@@ -317,3 +317,26 @@ def test_a_kill_while_a_command_is_started_ends_it_too(
     [child] = [int(line) for line in said.read_text().splitlines() if line.isdecimal()]
     with pytest.raises(ProcessLookupError):
         os.kill(child, 0)
+
+
+def test_both_clients_read_ranges_in_reverse_and_with_lifetimes(raft_cluster: RaftCluster) -> None:
+    keys = [b"k%04d" % number for number in range(1_003)]  # more than a page
+
+    async def backwards() -> tuple[list[bytes], list[bytes]]:
+        async with AsyncClient(raft_cluster.endpoints, timeout=CALL_S) as cache:
+            listed = [key async for key in cache.keys("k", reverse=True)]
+            return listed, [item.key async for item in cache.items("k", reverse=True)]
+
+    with Client(raft_cluster.endpoints, timeout=CALL_S) as cache:
+        with cache.pipeline() as pipeline:
+            for key in keys:
+                pipeline.set(key, b"")
+        cache.set("l/1", b"", ttl=3_600)
+        cache.set("l/2", b"", bind=True)
+
+        bound, expiring = cache.range("l/", reverse=True).items
+        assert (bound.ttl, bound.session) == (None, cache.get_record("l/2").session)
+        assert (0 < expiring.ttl <= 3_600, expiring.session) == (True, 0)
+        assert [*cache.keys("k", reverse=True, snapshot=False)] == keys[::-1]
+        assert [item.key for item in cache.items("k", reverse=True)] == keys[::-1]
+    assert asyncio.run(backwards()) == (keys[::-1], keys[::-1])

@@ -190,3 +190,12 @@ def test_a_revision_of_the_future_is_404(running: Running, at_rev: int) -> None:
     running.ask("PUT", f"{KEY}a", b"v")
 
     assert running.ask("GET", f"{KEYS}?at_rev={at_rev}").status == 404
+
+
+def test_keys_are_listed_in_reverse_and_with_their_time_to_live(running: Running) -> None:
+    for path in ("a", "b?ttl=1h", "c"):
+        running.ask("PUT", KEY + path, b"v")
+
+    keys = json.loads(running.ask("GET", f"{KEYS}?reverse=true&after=c").body)["keys"]
+
+    assert [(key["key"], "ttl_ms" in key) for key in keys] == [("b", True), ("a", False)]

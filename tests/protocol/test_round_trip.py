@@ -17,7 +17,7 @@ from raftcache.protocol.replies import (
     ping_fields,
 )
 from raftcache.protocol.requests import decode_request, request_frame, split_envelope
-from raftcache.store.commands import Get, Range, encode_commands
+from raftcache.store.commands import COMMAND_VERSION, Get, RaiseVersion, Range, encode_commands
 from raftcache.store.machine import StateMachine
 
 HEADER = ReplyHeader("n1", 3, Leader("n2", "tcp://127.0.0.1:7402"), 7)
@@ -213,6 +213,50 @@ def test_a_range_has_items_in_order(server: Server, text: Any) -> None:
     }
     assert "value" not in server(op="range", prefix="a", keys_only=True)["items"][0]
     assert server(op="range", prefix="", count_only=True)["count"] == 3
+
+
+@pytest.mark.parametrize("span", [{"prefix": "k"}, {"start": "k", "end": "k5"}, {"prefix": ""}])
+def test_reverse_pages_at_one_revision_are_the_range_backwards(server: Server, span: Any) -> None:
+    for key in ("a", "k", "k1", "k2", "k3", "k4", "k5", "l"):
+        server(op="set", key=key, value="old")
+    forward = server(op="range", **span)
+    page = server(op="range", **span, reverse=True, limit=2)
+    server(op="delete", key="k1")
+    server(op="delete", key="k3")
+    server(op="set", key="k2", value="new")
+    server(op="set", key="k11", value="new")
+
+    items = page["items"]
+    while page["more"]:
+        position = {"after": items[-1]["key"], "at_rev": page["at_rev"]}
+        page = server(op="range", **span, reverse=True, limit=3, **position)
+        items += page["items"]
+
+    assert items == forward["items"][::-1]
+
+
+def test_reverse_is_refused_in_batches_and_transactions(server: Server) -> None:
+    backwards = {"op": "range", "prefix": "", "reverse": True}
+    [refused, written] = server(op="batch", ops=[backwards, {"op": "incr", "key": "a"}])["results"]
+
+    assert (refused["error"], written["ok"]) == ("unsupported", True)
+    assert server(op="txn", then=[backwards])["error"] == "unsupported"
+
+
+def test_ranges_have_lifetimes_unless_they_pass_through_the_log(server: Server) -> None:
+    server.machine.apply(1, encode_commands([RaiseVersion(COMMAND_VERSION)], 0))
+    session = server(op="session_open", ttl_ms=9_000)["session"]
+    server(op="set", key="a", value="", ttl_ms=5_000)
+    server(op="set", key="b", value="", bind=True, session=session, seq=1)
+    server(op="set", key="c", value="")
+    everything = {"op": "range", "prefix": ""}
+
+    items = server(**everything)["items"]
+    logged = server(op="batch", ops=[everything, {"op": "delete", "key": "d"}])["results"][0]
+
+    lifetimes = [(item.get("ttl_ms"), item.get("session")) for item in items]
+    assert lifetimes == [(5_000, None), (None, session), (None, None)]
+    assert [item.keys() for item in logged["items"]] == [items[2].keys()] * 3
 
 
 def test_pages_at_one_revision_omit_later_writes(server: Server, text: Any) -> None:

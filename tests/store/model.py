@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import msgspec
+from msgspec.structs import astuple
 
 from raftcache.store.commands import (
     Batch,
@@ -321,3 +322,9 @@ class Model:
             for key, (value, *revisions) in found[: op.limit]
         ]
         return RangeResult(items, len(items), len(found) > op.limit, at_rev)
+
+
+def without_lifetimes(page: RangeResult) -> RangeResult:
+    """Return a page without times to live and sessions, which the model's history lacks."""
+    items = [Item(*astuple(item)[: len(Item.__struct_fields__)]) for item in page.items]
+    return RangeResult(items, page.count, page.more, page.at_rev)

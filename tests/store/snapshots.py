@@ -12,7 +12,7 @@ from raftcache.store.snapshots.format import End, Slice, encode_slice
 from raftcache.store.snapshots.reader import Restorer
 from raftcache.store.snapshots.writer import SnapshotRun
 
-from .model import Model
+from .model import Model, without_lifetimes
 
 SMALL = StoreLimits(history_changes=6, history_bytes=2000, digests=4)
 Entry = list[Command]
@@ -135,4 +135,4 @@ def assert_is(machine: StateMachine, model: Model) -> None:
         assert machine.read(Get(key)) == model.do(Get(key))
     for rev in range(machine._keyspace.oldest_rev, machine.store_rev + 1):
         everything = Range(b"", None, 1000, at_rev=rev)
-        assert machine.read(everything) == model.do(everything)
+        assert without_lifetimes(machine.read(everything)) == model.do(everything)

@@ -35,10 +35,10 @@ from raftcache.store.commands import (
 )
 from raftcache.store.machine import StateMachine
 from raftcache.store.records import DELETE, EVICT, EXPIRE, NEVER, SET, make_record, record_digest
-from raftcache.store.results import BatchResult, Failure, Result
+from raftcache.store.results import BatchResult, Failure, RangeResult, Result
 
 from . import model as model_module
-from .model import Model
+from .model import Model, without_lifetimes
 
 KEYS = st.sampled_from([b"a", b"aa", b"ab", b"b", b"b\x00", b"\xff", b"\xff\xff", b"n"])
 WORDS = [b"", b"x", b"y" * 300, b"-0", b"01", b"+1", b" 1", "\u0663".encode()]
@@ -134,14 +134,11 @@ KIND_NAMES = {SET: "set", DELETE: "delete", EXPIRE: "expire", EVICT: "evict"}
 
 
 def plain(result: Result) -> Result:
-    """Take the messages away: they are for people."""
+    """Take the messages away, and the lifetimes in ranges, which the model's history lacks."""
     if isinstance(result, BatchResult):
-        return BatchResult(
-            [
-                msgspec.structs.replace(x, message="") if isinstance(x, Failure) else x
-                for x in result.results
-            ]
-        )
+        return BatchResult([plain(one) for one in result.results])
+    if isinstance(result, RangeResult):
+        return without_lifetimes(result)
     return msgspec.structs.replace(result, message="") if isinstance(result, Failure) else result
 
 

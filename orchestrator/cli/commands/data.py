@@ -8,8 +8,6 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import Any
 
-import msgspec
-
 from raftcache.client import Incr, Record
 from raftcache.client.requests.steps import REQUESTS
 from raftcache.client.watch import Cursor
@@ -28,6 +26,7 @@ STDIN_BYTES_MAX = 256 * 1024 * 1024
 _VALUE_CHARACTERS = 200
 _KEY_WIDTHS = (12, 40)
 _REV_WIDTH = 5
+_REVISIONS = ("mod_rev", "create_rev", "key_version")
 _COLOURS = {"set": "green", "delete": "red", "expire": "yellow", "evict": "yellow"}
 
 
@@ -120,9 +119,7 @@ def run_get(call: Call) -> int:
         return EXIT_CHECK_FAILED
     value = record.value
     if call.console.as_json:
-        revisions = {
-            name: getattr(record, name) for name in ("mod_rev", "create_rev", "key_version")
-        }
+        revisions = {name: getattr(record, name) for name in _REVISIONS}
         shown = as_json_value(value)
         call.console.document(found=True, value=shown, **revisions, ttl_ms=_remaining_ms(record))
     elif sys.stdout.isatty() and not call.options.raw:
@@ -346,7 +343,7 @@ def run_keys(call: Call) -> int:
         pages = client.pages(prefix, limit=options.limit, keys_only=keys_only, notify=console.note)
         for item in itertools.chain.from_iterable(pages):
             if console.as_json:
-                fields = msgspec.structs.asdict(item)
+                fields = {name: getattr(item, name) for name in ("key", "value", *_REVISIONS)}
                 found.append(_for_json(fields) if options.values else as_json_value(item.key))
             elif options.values:
                 console.show(f"{one_line(item.key)}  {one_line(item.value)}")

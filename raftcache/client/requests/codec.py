@@ -229,6 +229,8 @@ def page_of(reply: Fields, codec: Codec[V]) -> Page[V]:
             mod_rev=item["mod_rev"],
             create_rev=item["create_rev"],
             key_version=item["key_version"],
+            ttl=None if (ttl_ms := item.get("ttl_ms")) is None else ttl_ms / 1_000,
+            session=item.get("session") or 0,
         )
         for item in reply["items"]
     )

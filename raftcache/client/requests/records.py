@@ -48,6 +48,10 @@ class Item(msgspec.Struct, Generic[V], frozen=True):
     mod_rev: int
     create_rev: int
     key_version: int
+    ttl: float | None = None
+    """The remaining time to live in seconds when the key was read. None: it does not expire."""
+    session: int = 0
+    """The ID of the session with which the key is deleted. 0: the key is not bound to a session."""
 
 
 class Page(msgspec.Struct, Generic[V], frozen=True):

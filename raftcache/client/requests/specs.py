@@ -153,13 +153,13 @@ class RequestBuilder(Generic[V]):
         return RequestSpec("range", fields, Kind.READ, read)
 
     def next_page(
-        self, prefix: Text, before: Page[V], *, keys_only: bool, snapshot: bool = True
+        self, prefix: Text, before: Page[V], *, snapshot: bool = True, **options: bool
     ) -> RequestSpec[Page[V]] | None:
-        """Build the request for the next page; return None after the last."""
+        """Build the request for the next page, with the options of the first; None: no more."""
         if not before.more or not before.items:
             return None
         last, at_rev = before.items[-1].key, before.at_rev if snapshot else None
-        return self.page(prefix, keys_only=keys_only, after=last, at_rev=at_rev)
+        return self.page(prefix, after=last, at_rev=at_rev, **options)
 
     def _all_fields(self, operations: Sequence[Operation]) -> list[Fields]:
         return [operation.fields(self.codec) for operation in operations]

@@ -45,9 +45,10 @@ class KeysQuery(msgspec.Struct, frozen=True):
     """The query for a list of keys."""
 
     prefix: Annotated[bytes, Meta(description="Only keys with this prefix.")] = b""
-    after: Annotated[bytes, Meta(description="Only keys after this one.")] = b""
+    after: Annotated[bytes, Meta(description="Only keys that are listed after this one.")] = b""
     limit: Annotated[int, Meta(ge=1, le=10_000, description="The maximum number of keys.")] = 1_000
     values: Annotated[bool, Meta(description="Whether to return the values, too.")] = False
+    reverse: Annotated[bool, Meta(description="Whether the last key comes first.")] = False
     at_rev: (
         Annotated[
             int,
@@ -71,6 +72,10 @@ class KeyItem(msgspec.Struct, frozen=True, omit_defaults=True):
     create_rev: int
     key_version: int
     value: Text | UnsetType = UNSET
+    ttl_ms: int | UnsetType = UNSET
+    """The remaining time to live, if the key expires."""
+    bound: bool = False
+    """Whether the key is deleted when the session of a client ends."""
 
 
 class KeyPage(msgspec.Struct, frozen=True):
@@ -144,6 +149,7 @@ class DataRoutes:
             after=checked_prefix(query.after) or None,
             limit=query.limit,
             keys_only=not query.values,
+            reverse=query.reverse,
             at_rev=query.at_rev,
             timeout=self._seconds,
         )
@@ -195,4 +201,6 @@ class DataRoutes:
 
 def _item(item: Item[bytes], *, with_value: bool) -> KeyItem:
     value = text_of(item.value) if with_value else UNSET
-    return KeyItem(text_of(item.key), item.mod_rev, item.create_rev, item.key_version, value)
+    ttl_ms = UNSET if item.ttl is None else round(item.ttl * 1_000)
+    revisions = item.mod_rev, item.create_rev, item.key_version
+    return KeyItem(text_of(item.key), *revisions, value, ttl_ms, bound=bool(item.session))
