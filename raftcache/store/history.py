@@ -12,12 +12,15 @@ from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterator
 from itertools import chain
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 import msgspec
 
 from .packed import Packed, unpack
 from .records import Change, Record, Span
+
+DROPPED_BYTES_MAX: Final = 1024 * 1024
+"""The size of the dropped changes that a batch may keep in memory."""
 
 
 class ChangeBatch(msgspec.Struct, frozen=True, gc=False):
@@ -45,15 +48,18 @@ class ChangeBatch(msgspec.Struct, frozen=True, gc=False):
             for rev, (key, before) in enumerate(pairs, rev)
         ]
 
+    def without_first(self, count: int) -> "ChangeBatch":
+        """Return a batch of the changes after the first ones, which are some but not all."""
+        ends = array("Q", [end - self.ends[count - 1] for end in self.ends[count:]])
+        rev = self.first_rev + count
+        return ChangeBatch(rev, self.keys[count:], self.befores[count:], ends, self.kind)
+
 
 _Step: TypeAlias = Change | ChangeBatch
 
 
 class History:
-    """The last changes, in order, within the limits.
-
-    A batch stays in memory until all its changes are dropped.
-    """
+    """The last changes, in order, within the limits."""
 
     def __init__(self, changes_max: int, bytes_max: int) -> None:
         self._changes_max = changes_max
@@ -132,6 +138,9 @@ class History:
         self.size_bytes -= dropped_bytes - self._dropped_bytes
         if dropped == len(batch.keys):
             self._steps.popleft()
+            dropped = dropped_bytes = 0
+        elif dropped_bytes > DROPPED_BYTES_MAX:
+            self._steps[0] = batch.without_first(dropped)
             dropped = dropped_bytes = 0
         self._dropped, self._dropped_bytes = dropped, dropped_bytes
 

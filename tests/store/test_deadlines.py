@@ -1,12 +1,14 @@
 """The index of deadlines, with enough keys to fill, shrink and merge its runs."""
 
+import tracemalloc
 from itertools import chain
 from random import Random
 
 import pytest
 
 from raftcache.store import deadlines, machine
-from raftcache.store.commands import Delete, Expire, RaiseVersion, Set, SetExpiring, SetFully
+from raftcache.store.commands import Delete, Evict, Expire, RaiseVersion, Set, SetExpiring, SetFully
+from raftcache.store.context import StoreLimits
 from raftcache.store.deadlines import AHEAD_MS, RUN_ENTRIES, RUN_ENTRIES_MIN
 from raftcache.store.machine import StateMachine
 from raftcache.store.packed import COPIED_BYTES_MAX
@@ -119,3 +121,23 @@ def test_the_index_shares_the_key_object_after_overwrites(together):
 
         timed, ordered = (chain(*store.key_lists(timed=timed)) for timed in (True, False))
         assert {*map(id, timed)} == {*map(id, ordered)}
+
+
+@pytest.mark.parametrize("evicts", [False, True])
+def test_large_values_that_are_removed_together_are_freed_beyond_the_history(evicts):
+    store, keys, size = StateMachine(), [b"%d" % number for number in range(200)], 256 * 1024
+    at(store, 0, RaiseVersion(5))
+    tracemalloc.start()
+    try:
+        at(store, 0, *[SetExpiring(key, bytes(size), 100) for key in keys])
+        if evicts:
+            at(store, 0, *[Evict(key, store.find(key).mod_rev) for key in keys])
+        else:
+            at(store, 100)
+        used_bytes, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+
+    assert not store.key_count
+    assert used_bytes < 1.25 * StoreLimits().history_bytes
+    assert_same(restored(slices_of(store)), store)

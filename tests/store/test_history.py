@@ -3,6 +3,7 @@
 from array import array
 from collections.abc import Iterator
 from itertools import accumulate
+from unittest.mock import patch
 
 import pytest
 from hypothesis import given
@@ -95,7 +96,8 @@ def test_history_with_batched_appends_matches_a_plain_model(
             rev = changes[-1].rev
         oldest = plain.forget(up_to)
 
-        assert history.forget(up_to) == oldest
+        with patch("raftcache.store.history.DROPPED_BYTES_MAX", 20):
+            assert history.forget(up_to) == oldest
         assert_same(history, plain, oldest, rev)
         taken.append((history.changes(), [*plain.changes]))
     for walk, changes in taken:
