@@ -290,6 +290,7 @@ class Server(NodeContext):
         if count:
             self.is_settled = False
             self._idle.on_passed(count)
+            self.maintenance.time.on_idle_ticks(count)
 
     def on_tick(self) -> None:
         """Advance Raft's time by one tick, and reply to requests whose deadline has passed."""

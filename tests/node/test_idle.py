@@ -154,3 +154,18 @@ def test_a_node_takes_every_tick_while_requests_arrive() -> None:
 @pytest.mark.parametrize("seed", range(3))
 def test_simulations_with_faults_pass_while_idle_nodes_sleep(seed) -> None:
     assert run_seed(seed, Options(changes={"sleeps_when_idle": True})).failure is None
+
+
+@pytest.mark.parametrize("asks_leader", [True, False])
+@pytest.mark.parametrize("after_ms", [500, 512, 524, 536, 548])
+def test_a_local_read_in_an_idle_cluster_restarts_a_sliding_ttl_from_now(after_ms, asks_leader):
+    cluster, leader, followers = idle_cluster()
+    store = cluster.process(leader).server.store
+    assert cluster.ask(leader, "set", key="a", value="v", ttl_ms=2_000, sliding=True)["ok"]
+    deadline_ms = store.find(b"a").deadline_ms
+    cluster.run_ms(after_ms)
+
+    cluster.request(leader if asks_leader else followers[0], "get", key="a", read="local")
+    cluster.run_until(lambda: store.find(b"a").deadline_ms != deadline_ms)
+
+    assert store.find(b"a").deadline_ms - deadline_ms >= after_ms - TICK_MS
