@@ -1,5 +1,6 @@
 """Watching for the command line: over the deaths of nodes, and what its screen shows."""
 
+import copy
 import itertools
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -21,6 +22,7 @@ from ..client.fake_node import FakeNode, Fields, Request, Script, refusal
 from .test_data import CLUSTER_ID, FOREVER_SECONDS, GONE, nodes_of
 
 LEADER = {"id": "n1", "client": GONE}
+NEW_CLUSTER_ID = "f" * 32
 
 
 @pytest.fixture
@@ -51,6 +53,7 @@ def watching(
     *,
     from_rev: int | None = 1,
     seconds: float = FOREVER_SECONDS,
+    loaded_id: str = CLUSTER_ID,
 ) -> tuple[WatchStream, list[str]]:
     """Return what watches n1, n2, … and the notes that it makes."""
     state: ClusterState = new_state(Spec(), len(nodes), 7400)
@@ -61,8 +64,10 @@ def watching(
     stack.callback(shot.close)
     notes: list[str] = []
     cursor = Cursor(BYTES, b"k", None, from_rev=from_rev, prev=False)
+    loaded = copy.copy(state)
+    loaded.cluster_id = loaded_id
     made = WatchStream(
-        shot, lambda: state, cursor, note=notes.append, explain=lambda: "none answers"
+        shot, lambda: loaded, cursor, note=notes.append, explain=lambda: "none answers"
     )
     return made, notes
 
@@ -157,6 +162,40 @@ def test_compacted_revisions_are_reported(stack: ExitStack) -> None:
 
     with pytest.raises(CheckFailed, match="the changes from revision 4 to 8 are no longer stored"):
         next(made.events())
+
+
+@pytest.mark.parametrize("from_rev", [None, 1])
+def test_watch_ends_when_the_folder_has_a_new_cluster(
+    stack: ExitStack, from_rev: int | None
+) -> None:
+    """The replies have no id, like those of older releases."""
+
+    def dies_while_holding(node: FakeNode, request: Request) -> Fields | None:
+        if not request["wait_ms"]:
+            return tells_one()(node, request)
+        node.die()
+        return None
+
+    nodes = [
+        *nodes_of(stack, dies_while_holding),
+        *nodes_of(stack, tells_one(), cluster_id=NEW_CLUSTER_ID),
+    ]
+    made, _ = watching(stack, [*nodes], from_rev=from_rev, loaded_id=NEW_CLUSTER_ID)
+
+    with pytest.raises(CheckFailed, match="a new cluster has replaced"):
+        next(made.events())
+
+
+def test_watch_ends_before_it_yields_a_change_of_another_cluster(stack: ExitStack) -> None:
+    def is_replaced(node: FakeNode, request: Request) -> Fields:
+        cluster_id = CLUSTER_ID if request["from_rev"] == 1 else NEW_CLUSTER_ID
+        return {**tells_one()(node, request), "cluster_id": cluster_id}
+
+    events = watching(stack, [*nodes_of(stack, is_replaced)])[0].events()
+
+    assert next(events)["rev"] == 1
+    with pytest.raises(CheckFailed, match="a new cluster has replaced"):
+        next(events)
 
 
 def test_invalid_watch_request_is_not_retried(stack: ExitStack) -> None:

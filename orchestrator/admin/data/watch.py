@@ -47,6 +47,7 @@ class WatchStream:
         self._note = note
         self._explain = explain
         self._node = ""
+        self._cluster_id: str | None = None
         self._report_silence_at: float | None = None
         """None: the last poll has succeeded. Infinite: the silence has been reported."""
 
@@ -60,6 +61,7 @@ class WatchStream:
             poll = self._cursor.request(0)
             poll.read(self._shot.send(poll))
             self._on_reply()
+        self._require_same_cluster(self._shot.cluster_id)
         assert self._cursor.next_rev is not None, "each reply has the next revision"
         return self._cursor.next_rev
 
@@ -67,7 +69,7 @@ class WatchStream:
         """Yield every change from the first revision on, without an end.
 
         Raises:
-            CheckFailed: some of the changes are no longer stored.
+            CheckFailed: some of the changes are no longer stored, or the cluster was replaced.
             UsageError: the request is invalid.
         """
         self.begin()
@@ -83,8 +85,19 @@ class WatchStream:
                 self._on_failure(poll, error)
                 time.sleep(RETRY_SECONDS)
             else:
+                self._require_same_cluster(reply.get("cluster_id"))  # older releases send none
                 self._on_reply()
                 yield from poll.read(reply)
+
+    def _require_same_cluster(self, cluster_id: str | None) -> None:
+        """End the watch at another cluster than the first: its revisions have other meanings."""
+        self._cluster_id = self._cluster_id or cluster_id
+        if cluster_id and cluster_id != self._cluster_id:
+            raise CheckFailed(
+                "compacted: a new cluster has replaced the one that was watched, so changes may "
+                "have been missed",
+                hint=f"{PROGRAM} keys --values   shows the present values; then watch again",
+            )
 
     def _on_reply(self) -> None:
         node = self._shot.sender.node
@@ -99,6 +112,7 @@ class WatchStream:
             self._cursor.next_rev = error.extra["next_rev"]
             poll.fields["from_rev"] = self._cursor.next_rev  # the sender repeats this poll
         self._shot.set_state(self._load())
+        self._require_same_cluster(self._shot.cluster_id)
         if self._report_silence_at is None:
             self._report_silence_at = time.monotonic() + TIMEOUT_SECONDS
         elif time.monotonic() > self._report_silence_at:
