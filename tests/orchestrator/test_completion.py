@@ -12,6 +12,8 @@ from contextlib import contextmanager
 
 import pytest
 
+from orchestrator.cli.dispatch import run
+
 from .shell import BOUND_S, ROOT, Shell
 
 pytestmark = [
@@ -45,6 +47,17 @@ ODD_KEYS = [
     ("-- -", "-l m"),
 ]
 """What is typed before the tab key, and the only key that begins so."""
+PATHS = [
+    ("snapshot restore mon\t", ["snapshot", "restore", "monday's $1;*.snapshot"]),
+    ("check my\\ fo\tin\t", ["check", "my folder/inner.yaml"]),
+    ("--file=c-\t", ["--file=c-file"]),
+    ("up --state my\tx", ["up", "--state", "my folder/x"]),
+    ("chaos run stor\t", ["chaos", "run", "storm"]),
+    ("chaos run c-f\t", ["chaos", "run", "c-file"]),
+    ("watch --prefix=ot\t", ["watch", "--prefix=other"]),
+    ("get mon\t", ["get", "mon"]),
+]
+"""What is typed, and the arguments that the program gets."""
 SHELLS = {
     "bash": (["--norc", "-i"], "source <(raftcache completion bash)"),
     "zsh": (["-f", "-i"], "autoload compinit; compinit -u -D; source <(raftcache completion zsh)"),
@@ -68,7 +81,9 @@ def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
     assert made("up")[0] == 0
     for key in ("user:ada", "user:bob", "other", "odd\nkey", *(key for _, key in ODD_KEYS)):
         assert made("set", "--", key, "1")[0] == 0
-    (made.folder / "c-file").touch()
+    (made.folder / "my folder").mkdir()
+    for name in ("c-file", "monday's $1;*.snapshot", "my folder/inner.yaml", "my file"):
+        (made.folder / name).touch()
     program = made.folder / "raftcache"
     program.write_text(PROGRAM.format(python=sys.executable))
     program.chmod(0o755)
@@ -146,3 +161,55 @@ def test_a_completed_key_reaches_the_program_unchanged(shell: Shell, name: str) 
         passed = [arguments_of(terminal, f"raftcache get {typed}\t") for typed, _ in ODD_KEYS]
 
     assert passed == [["get", *["--"] * key.startswith("-"), key] for _, key in ODD_KEYS]
+
+
+@pytest.mark.parametrize("name", SHELLS)
+def test_paths_and_scenarios_are_completed_where_they_are_expected(shell: Shell, name: str) -> None:
+    if shutil.which(name) is None:
+        pytest.skip(f"{name} is not installed: apt-get install {name}")
+    with terminal_with(name, shell) as terminal:
+        assert arguments_of(terminal, f"{SHELLS[name][1]}; raftcache ready") == ["ready"]
+
+        passed = [arguments_of(terminal, f"raftcache {typed}") for typed, _ in PATHS]
+
+    assert passed == [arguments for _, arguments in PATHS]
+
+
+FILES, FOLDERS = 3, 4
+
+
+@pytest.mark.parametrize(
+    ("line", "offered", "exit_code"),
+    [
+        ("snapshot re", ["restore"], 0),
+        ("snapshot save ", [], FILES),
+        ("snapshot --from n1 --force save ", [], FILES),
+        ("snapshot save a --from n", ["n1", "n2", "n3"], 0),
+        ("chaos ", ["run", "list"], 0),
+        ("run --chaos stor", ["storm"], FILES),
+        ("run -- cat ", [], FILES),
+        ("credentials re", ["replace", "revoke"], 0),
+        ("credentials add ", [], FOLDERS),
+        ("credentials add keys ", [], 0),
+        ("help snap", ["snapshot"], 0),
+        ("wrong ", [], 0),
+        ("completion ", ["bash", "zsh", "fish"], 0),
+        ("--key ", [], FILES),
+        ("--key status snap", ["snapshot"], 0),
+        ("--js", ["--json"], 0),
+        ("set --ttl 5s ot", ["other"], 0),
+        ("set --ttl=5s ot", ["other"], 0),
+        ("set --ttl ot", [], 0),
+        ("set other ot", [], 0),
+        ("delete --prefix ot", ["other"], 0),
+        ("link n1 lea", ["leader"], 0),
+    ],
+)
+def test_completions_follow_from_the_declaration_of_the_argument(
+    shell: Shell, capsys: pytest.CaptureFixture[str], line: str, offered: list[str], exit_code: int
+) -> None:
+    words = ["--file", shell.folder / "cluster.yaml", *line.split(" ")]
+
+    code = run(["completion", "words", "--", *(f"={word}" for word in words)])
+
+    assert (capsys.readouterr().out.splitlines(), code) == (offered, exit_code)
