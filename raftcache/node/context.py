@@ -51,7 +51,7 @@ class NodeContext:
     client_count: int = 0
     counters: Counters = field(default_factory=Counters)
     trusted_keys: str | None = None
-    """The digest of the trusted keys; None without keys."""
+    """The digest of the trusted credentials; None without credentials."""
     longest_turn_ms: float = 0.0
     dropped: Counter[str] = field(default_factory=Counter)
     """How many frames of peers were ignored, by reason."""

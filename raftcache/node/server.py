@@ -462,7 +462,7 @@ class Server(NodeContext):
             self.membership.start(pending)
 
     def _role_of(self, socket: int, client: bytes) -> ClientRole | None:
-        """Return the role of a client; None if its key was revoked."""
+        """Return the role of a client; None if its credential was revoked."""
         if socket == ADMIN_SOCKET:
             return "admin"
         return client.role if isinstance(client, AuthenticatedClient) else self.client_role

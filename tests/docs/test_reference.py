@@ -33,7 +33,7 @@ def test_every_command_in_a_block_can_be_typed(page: Path) -> None:
 
 def parse(words: list[str]) -> None:
     """Read a command line as the command does; raises UsageError if it can't be understood."""
-    leading, verb, rest = dispatch._split(words)
+    leading, verb, rest = dispatch.split_arguments(words)
     if verb is None:
         return
     own = dispatch._before_dashes(rest) if verb in TAKES_COMMAND else rest
