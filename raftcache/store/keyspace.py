@@ -106,6 +106,11 @@ class Keyspace:
         return self._table.bound_bytes(self._costs)
 
     @property
+    def pinned_bytes(self) -> int:
+        """The memory of the other records that are pinned."""
+        return self._table.pinned_bytes(self._costs)
+
+    @property
     def volatile_bytes(self) -> int:
         """The memory of the other records that expire."""
         return self._table.volatile_bytes(self._costs)

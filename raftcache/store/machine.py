@@ -14,6 +14,7 @@ from itertools import takewhile
 from typing import Any, Final
 
 from ..errors import RaftCacheError
+from ..operations import PINNED_SUFFIX
 from . import reads, session_commands, transactions, writes
 from .commands import (
     COMMAND_VERSION,
@@ -158,6 +159,16 @@ class StateMachine:
     def summarize_unbound(self, keys: Iterable[bytes], *, timed: bool) -> list[KeySummary]:
         """See :meth:`Keyspace.summarize_unbound`."""
         return self._keyspace.summarize_unbound(keys, timed=timed)
+
+    def is_pinned(self, key: bytes) -> bool:
+        """Return whether a key exists, has the suffix of pinned keys, and does not expire."""
+        record = self._keyspace.get(key) if key.endswith(PINNED_SUFFIX) else None
+        return record is not None and not record.deadline_ms
+
+    @property
+    def pinned_bytes(self) -> int:
+        """See :attr:`Keyspace.pinned_bytes`."""
+        return self._keyspace.pinned_bytes
 
     def keys_set_after(self, rev: int) -> list[bytes]:
         """See :meth:`ChangedKeys.set_after`."""

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 from zlib import crc32
 
+from ..operations import PINNED_SUFFIX
 from .commands import Set, SetExpiring
 from .containers import BUCKET_MASK, SHARED, OrderedKeys, ShardedDict
 from .deadlines import DeadlineIndex
@@ -52,6 +53,8 @@ class RecordTable:
         self._sessions = sessions
         self._bound_counts, self._bound_payloads = [0, 0], [0, 0]
         """Of the bound keys without a deadline, and of those with one."""
+        self._pinned_count = self._pinned_payload = 0
+        """Of the pinned keys that are not bound."""
 
     def get(self, key: bytes) -> Record | None:
         """Return the record of ``key``, or None."""
@@ -62,6 +65,10 @@ class RecordTable:
         """Return the memory of the records that are bound to a session."""
         counts = self._bound_counts
         return sum(self._bound_payloads) + costs.of(sum(counts), counts[True])
+
+    def pinned_bytes(self, costs: MemoryCosts) -> int:
+        """Return the memory of the records that are pinned and not bound."""
+        return self._pinned_payload + costs.of(self._pinned_count, 0)
 
     def volatile_bytes(self, costs: MemoryCosts) -> int:
         """Return the memory of the records that expire and are not bound."""
@@ -103,7 +110,9 @@ class RecordTable:
             entry_ms, run = deadline_ms, self.deadlines.add(deadline_ms, key)
         shard[key] = pack(record, self._add(key, record), entry_ms, run)
 
-    def put_all(self, sets: Sequence[Set | SetExpiring], first_rev: int, time_ms: int) -> Replaced:
+    def put_all(  # noqa: C901, PLR0915 - written out for speed
+        self, sets: Sequence[Set | SetExpiring], first_rev: int, time_ms: int
+    ) -> Replaced:
         """Store the values of ``sets`` at consecutive revisions. Deadlines count from a time."""
         dicts, index, open_run = self.packed.dicts, self.deadlines, self.deadlines.open_run()
         befores, sizes = replaced = Replaced([], [])
@@ -129,6 +138,8 @@ class RecordTable:
                 digest_sum -= digest
                 if length > HEADER_BYTES:
                     self._count_bound(key, unpack(before), -1)
+                elif not entry_ms and key.endswith(PINNED_SUFFIX):
+                    self._count_pinned(size, -1)
                 if entry_ms:
                     timed_payload -= size
                     if deadline_ms < entry_ms:
@@ -143,6 +154,8 @@ class RecordTable:
                 if not entry_ms:
                     entries.append((deadline_ms, key))
                     entry_ms, run = deadline_ms, open_run
+            elif key.endswith(PINNED_SUFFIX):
+                self._count_pinned(added, 1)
             version += 1
             digest = fields_digest(key, value, rev, create_rev, version, deadline_ms)
             digest_sum += digest
@@ -205,6 +218,8 @@ class RecordTable:
             self._timed_payload_bytes += size
         if record.session:
             self._count_bound(key, record, 1)
+        elif not record.deadline_ms and key.endswith(PINNED_SUFFIX):
+            self._count_pinned(size, 1)
         return digest
 
     def _subtract(self, key: bytes, packed: Packed) -> tuple[int, int, int]:
@@ -217,7 +232,13 @@ class RecordTable:
             self._timed_payload_bytes -= size
         if length > HEADER_BYTES:
             self._count_bound(key, unpack(packed), -1)
+        elif not entry_ms and key.endswith(PINNED_SUFFIX):
+            self._count_pinned(size, -1)
         return size, entry_ms, run
+
+    def _count_pinned(self, size: int, sign: int) -> None:
+        self._pinned_count += sign
+        self._pinned_payload += sign * size
 
     def _count_bound(self, key: bytes, record: Record, sign: int) -> None:
         """Bind a key to the session of its record (1), or unbind it (-1), if there is one."""

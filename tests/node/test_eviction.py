@@ -354,3 +354,60 @@ def test_reads_are_counted_by_the_node_that_answers() -> None:
     counts = {node: cluster.ask(node, "status")["counts"] for node in (leader, *others)}
     assert counts[others[0]] == {"hits": 2, "misses": 1, "expiries": 1, "evictions": 0}
     assert counts[leader] == {"hits": 0, "misses": 0, "expiries": 1, "evictions": 0}
+
+
+@pytest.mark.parametrize("eviction", [*POLICIES, "none"])
+def test_pinned_keys_are_never_evicted(eviction: Eviction) -> None:
+    """When they fill the cache, a write is refused instead of waiting for evictions."""
+    cluster, leader, _ = ready()
+    limit(cluster, eviction)
+    pinned = [b"%03d~pinned" % number for number in range(300)]
+    for key in pinned[:100]:
+        assert put(cluster, leader, key)["ok"]
+    for number in range(200):
+        assert put(cluster, leader, b"%04d" % number, 10**9)["ok"] or eviction == "none"
+
+    replies = {key: put(cluster, leader, key) for key in pinned[100:]}
+
+    assert replies[pinned[-1]]["error"] == "over_quota"
+    written = [key for key in pinned if key not in replies or replies[key]["ok"]]
+    assert [key for key in keys(cluster, leader) if key in pinned] == written
+    assert weight(cluster, leader) <= CACHE_BYTES
+
+
+@pytest.mark.parametrize("eviction", POLICIES)
+def test_key_with_a_time_to_live_is_not_pinned(eviction: Eviction) -> None:
+    cluster, leader, _ = ready()
+    limit(cluster, eviction)
+
+    assert all(put(cluster, leader, b"%03d~pinned" % number, 10**9)["ok"] for number in range(300))
+
+
+def test_evictable_bytes_leave_out_pinned_keys_after_every_kind_of_change() -> None:
+    cluster, leader, _ = ready()
+    limit(cluster, "allkeys-lru")
+    session = cluster.ask(leader, "session_open", ttl_ms=3_600_000)["session"]
+    names, draw = [b"%d~pinned" % number for number in range(4)] + [b"plain"], Random(1)
+    lifetimes = [{}, {}, {"ttl_ms": 10**9}]
+    for _ in range(120):
+        key, value = draw.choice(names), b"v" * draw.randrange(50)
+        sets = [{"op": "set", "key": k, "value": value, **draw.choice(lifetimes)} for k in names]
+        op, fields = draw.choice(
+            [
+                ("batch", {"ops": sets}),
+                ("set", {"key": key, "value": value, **draw.choice(lifetimes)}),
+                ("set", {"key": key, "value": value, "session": session, "bind": True}),
+                ("expire", {"key": key, "ttl_ms": draw.choice([None, 10**9])}),
+                ("delete", {"key": key}),
+            ]
+        )
+        assert cluster.ask(leader, op, **fields)["ok"]
+
+        store = cluster.process(leader).server.store
+        expected = sum(
+            store.record_bytes(one, len(record.value), timed=bool(record.deadline_ms))
+            for one in names
+            if (record := store.find(one)) and not record.session
+            if record.deadline_ms or one == b"plain"
+        )
+        assert cluster.ask(leader, "status")["sizes"]["evictable_bytes"] == expected

@@ -5,7 +5,7 @@
   policy of a server is part of the replicated state.
 - The leader samples some keys, and the least useful ones (``key_usage``) serve the next evictions.
   The cost does not depend on the number of keys.
-- Keys that are bound to a session are never evicted.
+- Keys that are bound to a session are never evicted. Nor are pinned keys, such as jobs.
 """
 
 from collections.abc import Iterable
@@ -30,6 +30,16 @@ EVICTIONS_MAX: Final = 4_000
 """No more keys are chosen while so many evictions are not yet applied."""
 
 
+def evictable_bytes(node: NodeContext) -> int:
+    """Return the memory of the keys that the policy of a node may evict."""
+    eviction, store = node.limits.eviction, node.store
+    if eviction == "none":
+        return 0
+    if eviction.startswith("volatile"):
+        return store.unbound_bytes(timed=True)
+    return store.unbound_bytes(timed=False) - store.pinned_bytes
+
+
 class Evictor:
     """Chooses keys to evict, and remembers them until their eviction is applied."""
 
@@ -50,11 +60,8 @@ class Evictor:
 
     def evictable_bytes(self, kept: Iterable[bytes] = ()) -> int:
         """Return the size of the keys that may still be chosen, except for ``kept``."""
-        if self._node.limits.eviction == "none":
-            return 0
-        unbound = self._node.store.unbound_bytes(timed=self._is_volatile)
         kept_bytes = sum([size for _, size, _ in self._evictable(kept)])
-        return max(0, unbound - self._going_bytes - kept_bytes)
+        return max(0, evictable_bytes(self._node) - self._going_bytes - kept_bytes)
 
     def choose(self, bytes_min: int, kept: set[bytes]) -> tuple[list[Evict], int]:
         """Return evictions that free so many bytes, and their size; fewer if the turn is over.
@@ -121,5 +128,7 @@ class Evictor:
 
     def _evictable(self, keys: Iterable[bytes]) -> list[KeySummary]:
         """Return those of these keys that may be chosen."""
-        keys = filterfalse(self._going.__contains__, keys)
-        return self._node.store.summarize_unbound(keys, timed=self._is_volatile)
+        store, keys = self._node.store, filterfalse(self._going.__contains__, keys)
+        if store.pinned_bytes and not self._is_volatile:
+            keys = filterfalse(store.is_pinned, keys)
+        return store.summarize_unbound(keys, timed=self._is_volatile)

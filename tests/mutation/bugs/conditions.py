@@ -147,7 +147,7 @@ CONDITION_BUGS = (
     bug(
         "lets keys go though nothing may",
         "without eviction, a write without room is refused",
-        Edit(f"{_ROOM}.evictable_bytes", 'self._node.limits.eviction == "none"', "False"),
+        Edit("raftcache.node.requests.eviction:evictable_bytes", 'eviction == "none"', "False"),
         world="full_cache",
     ),
     bug(
