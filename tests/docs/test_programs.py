@@ -21,7 +21,7 @@ pytestmark = pytest.mark.processes
 SHOWN = "tcp://127.0.0.1:7401,tcp://127.0.0.1:7402,tcp://127.0.0.1:7403"
 
 
-@pytest.mark.parametrize("name", ["client.md", "migration.md", "web-services.md"])
+@pytest.mark.parametrize("name", ["client.md", "migration.md", "queue.md", "web-services.md"])
 def test_the_programs_run_as_they_stand(
     name: str, raft_cluster: RaftCluster, tmp_path: Path
 ) -> None:

@@ -1,0 +1,121 @@
+"""Work queues for the blocking client."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from types import TracebackType
+from typing import Self, cast, overload
+
+from ..blocking_client import Client
+from ..requests.records import Operation, TxnResult
+from ..requests.values import Text, V
+from .job_store import QueueStats
+from .queue_base import FailedJob, JobBase, WorkQueueBase
+
+
+class Job(JobBase[V]):
+    """A job that this worker has claimed, returned by :meth:`WorkQueue.get`.
+
+    A ``with`` block acknowledges it at its end, or releases it if the block raises an exception.
+    """
+
+    def ack(self, then: Sequence[Operation] = (), *, timeout: float | None = None) -> TxnResult:
+        """Remove the job from the queue, in one transaction with the operations in ``then``.
+
+        Raises:
+            Fenced: The claim has ended, and another worker may have the job. Nothing was changed.
+            DefiniteError: An operation failed. Nothing was changed, and the job is still claimed.
+            IndefiniteError: Either all of it took effect, or the job is released.
+        """
+        return cast("TxnResult", self._run(self._ack(then), timeout))
+
+    def release(self, *, timeout: float | None = None) -> None:
+        """Return the job to its place in the queue, or set it aside after its last attempt.
+
+        This has no effect if the claim has ended.
+
+        Raises:
+            RequestError: The cluster did not answer. The client keeps trying in the background.
+        """
+        self._run(self._release(), timeout)
+
+    def __enter__(self) -> Self:
+        """Return the job."""
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        """Acknowledge or release the job, unless the block has done so."""
+        self._run(self._leave_block(has_failed=kind is not None))
+
+
+class WorkQueue(WorkQueueBase[V]):
+    """A queue of jobs with a name. Jobs are taken in order, each by one worker at a time.
+
+        for job in WorkQueue(cache, "mail"):
+            with job:
+                send(job.value)
+
+    A job stays in the queue until it is acknowledged, and is never evicted. If its worker releases
+    it, or the session of the worker ends, the next worker gets it. After ``max_attempts`` claims
+    it is set aside; all workers should use the same number. Values use the codec of the client.
+    """
+
+    def __init__(self, client: Client[V], name: str, *, max_attempts: int = 5) -> None:
+        super().__init__(client, name, max_attempts)
+
+    def put(self, value: V | Text, *, timeout: float | None = None) -> int:
+        """Add a job at the end of the queue, and return its ID.
+
+        Raises:
+            OverQuota: The cache is full. The job was not added.
+        """
+        return self.put_many([value], timeout=timeout)[0]
+
+    def put_many(self, values: Iterable[V | Text], *, timeout: float | None = None) -> list[int]:
+        """Add any number of jobs in order, and return their IDs.
+
+        Up to 500 jobs with up to 512 KiB are added atomically. More need several requests, each
+        with this ``timeout``; after an error, the first jobs may have been added.
+        """
+        return cast("list[int]", self._run(self._put(values, timeout)))
+
+    @overload
+    def get(self, timeout: None = None) -> Job[V]: ...
+    @overload
+    def get(self, timeout: float) -> Job[V] | None: ...
+    def get(self, timeout: float | None = None) -> Job[V] | None:
+        """Wait for the first job that no worker has, and claim it.
+
+        Return None after ``timeout`` seconds; 0 does not wait, and None waits forever. Each
+        request has the timeout of the client, so a failover does not make a short wait fail.
+
+        Raises:
+            Unsupported: The client has no session.
+            RequestError: The cluster did not answer. No job is claimed.
+        """
+        claim = self._run(self._take(timeout))
+        return None if claim is None else Job(self, claim)
+
+    def __iter__(self) -> Iterator[Job[V]]:
+        """Claim and yield one job after the other, forever."""
+        while True:
+            yield self.get()
+
+    def stats(self, *, timeout: float | None = None) -> QueueStats:
+        """Return how many jobs are waiting, claimed and set aside."""
+        return cast("QueueStats", self._run(self._store.stats(), timeout))
+
+    def failed(self, limit: int = 1_000, *, timeout: float | None = None) -> list[FailedJob[V]]:
+        """Return the first ``limit`` jobs that are set aside, in order."""
+        return cast("list[FailedJob[V]]", self._run(self._failed(limit), timeout))
+
+    def retry(self, job_id: int, *, timeout: float | None = None) -> bool:
+        """Return a job that is set aside to its place, with new attempts. False: there is none."""
+        return cast("bool", self._run(self._store.retry(job_id), timeout))
+
+    def discard(self, job_id: int, *, timeout: float | None = None) -> bool:
+        """Delete a job that is set aside. False: there is none."""
+        return cast("bool", self._run(self._store.discard(job_id), timeout))
