@@ -71,7 +71,7 @@ class RestoredSnapshot:
         self._on_progress = on_progress
         self._copies = 0
         self._size_bytes = reader.size_bytes
-        self._keyspace = keyspace = _load(reader, on_progress)
+        self._keyspace = keyspace = load_keyspace(reader, on_progress)
         saved_keys = len(keyspace)
         ids_left = (SESSION_NUMBER_MAX - keyspace.sessions.last_id) // SESSION_GAP_DIVISOR
         end_sessions(keyspace, SystemRandom().randint(ids_left, 2 * ids_left))
@@ -109,7 +109,8 @@ class RestoredSnapshot:
             pass
 
 
-def _load(reader: SnapshotReader, on_progress: Progress) -> Keyspace:
+def load_keyspace(reader: SnapshotReader, on_progress: Progress) -> Keyspace:
+    """Read and check all data of a snapshot; raise ``RaftCacheError`` if it is damaged."""
     restorer = Restorer()
     read_bytes = 0
     try:

@@ -1,23 +1,40 @@
-"""`snapshot save` and `snapshot restore`: save all data to a file, or restore it."""
+"""`snapshot`: save all data to a file, check such a file, or restore it."""
 
+import shutil
+import tempfile
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from raftcache.program import PROGRAM
 
 from ...display import counted
 from ...errors import EXIT_OK, UsageError
 from ...hosting.config.spec import NODES_MAX
+from ...progress import ProgressNotes
 from ...units import format_size
 from ..command import Call, argument, command, number
 
-_SAVE_ONLY = {"force": "force", "offline": "offline", "timeout": "timeout", "node": "from"}
-_RESTORE_ONLY = {"nodes": "nodes", "wipe": "wipe", "keep_ttl": "keep-ttl"}
+if TYPE_CHECKING:
+    from ...admin.snapshots import Saved
+
+_OPTIONS = {
+    "save": {"node": "from", **{name: name for name in ("force", "offline", "timeout", "keep")}},
+    "inspect": {},
+    "restore": {"nodes": "nodes", "wipe": "wipe", "keep_ttl": "keep-ttl"},
+}
+"""The options of each action, by their names in the program."""
 
 
 @command(
-    argument("what", choices=("save", "restore"), metavar="save|restore"),
-    argument("path", metavar="FILE"),
+    argument("what", choices=[*_OPTIONS], metavar="save|inspect|restore"),
+    argument("path", metavar="FILE", help="save: also a folder, or - for standard output"),
+    argument(
+        "--keep",
+        type=number(1, 100_000),
+        metavar="N",
+        help="save: into the folder FILE, and delete all but the last N snapshots there",
+    ),
     argument("--force", action="store_true", help="save: replace an existing file"),
     argument(
         "--offline", action="store_true", help="save: read the data of a stopped cluster from disk"
@@ -45,26 +62,90 @@ def run_snapshot(call: Call) -> int:
     A saved file has every write that was acknowledged before the command. `restore` makes a new
     cluster, with any number of nodes; all sessions have ended in it, and its revisions continue far
     above those of the old one. The whole file is checked before anything is created or deleted.
+    `inspect` does the same check, needs no cluster, and ends with exit code 1 if it fails.
 
     Examples:
         bin/cluster snapshot save monday.snapshot
+        bin/cluster snapshot save backups --keep 7
+        bin/cluster snapshot save - | gzip > monday.snapshot.gz
+        bin/cluster snapshot inspect monday.snapshot
         bin/cluster snapshot restore monday.snapshot --nodes 5 && bin/cluster up
         bin/cluster snapshot restore monday.snapshot --wipe   # replaces the cluster
     """
     options = call.options
-    is_save = options.what == "save"
-    for name, option in (_RESTORE_ONLY if is_save else _SAVE_ONLY).items():
-        if getattr(options, name):
-            raise UsageError(f"--{option} is not for `snapshot {options.what}`")
-    return _save(call) if is_save else _restore(call)
+    for what, own in _OPTIONS.items():
+        for name, option in own.items():
+            if what != options.what and getattr(options, name):
+                raise UsageError(f"--{option} is not for `snapshot {options.what}`")
+    return {"save": _save, "inspect": _inspect, "restore": _restore}[options.what](call)
 
 
 def _save(call: Call) -> int:
+    from ...admin.backups import BackupFolder
+    from ..streams import is_standard_output
+
+    options, target = call.options, Path(call.options.path)
+    if is_standard_output(options.path):
+        return _save_to_standard_output(call)
+    folder = None
+    if options.keep or target.is_dir() or options.path.endswith("/"):
+        folder = BackupFolder(target, call.cluster.load().cluster)
+        target = folder.new_file()
+    saved = _save_file(call, target)
+    held = saved.contents
+    call.console.say(_summary(saved, target))
+    call.console.say(
+        f"  taken by {saved.node} at log index {held.index:,}  ({saved.seconds:.1f} s)"
+    )
+    deleted = folder.delete_oldest(target, options.keep) if folder and options.keep else []
+    if deleted:
+        call.console.say(f"  deleted {counted(len(deleted), 'older snapshot')}")
+    call.console.document(
+        file=str(target.absolute()),
+        node=saved.node,
+        cluster_id=held.cluster_id,
+        index=held.index,
+        revision=held.revision,
+        keys=held.keys,
+        bytes=held.size_bytes,
+        seconds=round(saved.seconds, 3),
+        deleted=[str(path.absolute()) for path in deleted],
+    )
+    return EXIT_OK
+
+
+def _save_to_standard_output(call: Call) -> int:
+    """Save to a temporary file first, so that only a verified snapshot is written."""
+    from ..streams import standard_output
+
+    if call.options.keep:
+        raise UsageError("--keep is for a folder, not for standard output")
+    output = standard_output(call.console)
+    if output.isatty():
+        raise UsageError("a snapshot is binary: send it to a file or a pipe, not to a terminal")
+    with tempfile.TemporaryDirectory(prefix="raftcache-") as scratch:
+        target = Path(scratch, "saved.snapshot")
+        saved = _save_file(call, target)
+        with target.open("rb") as file:
+            shutil.copyfileobj(file, output)
+    output.flush()
+    call.console.note(_summary(saved, "standard output"))
+    return EXIT_OK
+
+
+def _summary(saved: "Saved", target: object) -> str:
+    held = saved.contents
+    return (
+        f"saved {counted(held.keys, 'key')} as of revision {held.revision:,} to {target}: "
+        f"{format_size(held.size_bytes)}"
+    )
+
+
+def _save_file(call: Call, target: Path) -> "Saved":
     from ...admin.remote import snapshots as remote
     from ...hosting.lifecycle import snapshots as local
 
     options = call.options
-    target = Path(options.path)
     if call.remote is None:
         save = partial(local.save_snapshot, call.paths, offline=options.offline)
     elif options.offline:
@@ -78,14 +159,6 @@ def _save(call: Call) -> int:
         seconds=options.timeout,
         notify=call.console.note,
     )
-    held = saved.contents
-    call.console.say(
-        f"saved {counted(held.keys, 'key')} as of revision {held.revision:,} to {target}: "
-        f"{format_size(held.size_bytes)}"
-    )
-    call.console.say(
-        f"  taken by {saved.node} at log index {held.index:,}  ({saved.seconds:.1f} s)"
-    )
     if options.node:
         call.console.note(
             f"this is what {options.node} has; what the others acknowledged since may be missing"
@@ -96,15 +169,35 @@ def _save(call: Call) -> int:
             f"acknowledged. To include them, run `{PROGRAM} down`, and then this command with "
             "--offline"
         )
-    call.console.document(
-        file=str(target.absolute()),
-        node=saved.node,
+    return saved
+
+
+def _inspect(call: Call) -> int:
+    from ...admin.backups import inspect_snapshot
+
+    source, console = Path(call.options.path), call.console
+    found = inspect_snapshot(source, ProgressNotes(console.note))
+    held, taken = found.contents, found.taken
+    console.say(f"{source} is intact: {format_size(held.size_bytes)}")
+    console.say(f"  taken       {f'{taken:%Y-%m-%d %H:%M:%S} UTC' if taken else 'unknown'}")
+    console.say(f"  cluster id  {held.cluster_id}")
+    console.say(f"  revision    {held.revision:,}, at log index {held.index:,}")
+    console.say(
+        f"  keys        {held.keys:,}: {found.expiring_keys:,} with a time to live, "
+        f"{found.bound_keys:,} bound to sessions"
+    )
+    console.say(f"  sessions    {found.sessions:,}")
+    console.document(
+        file=str(source.absolute()),
+        taken=taken.isoformat() if taken else None,
         cluster_id=held.cluster_id,
         index=held.index,
         revision=held.revision,
         keys=held.keys,
+        expiring_keys=found.expiring_keys,
+        bound_keys=found.bound_keys,
+        sessions=found.sessions,
         bytes=held.size_bytes,
-        seconds=round(saved.seconds, 3),
     )
     return EXIT_OK
 

@@ -1,0 +1,1 @@
+"""The file formats of `export` and `import`: JSON Lines and CSV."""

@@ -1,0 +1,111 @@
+"""The files that commands read and write; ``-`` is standard input or output."""
+
+import os
+import shutil
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import IO
+
+from ..admin.snapshots import refuse_target
+from ..errors import CheckFailed, UsageError
+from ..progress import ProgressNotes
+from ..units import format_size
+from .console import Console, closed_streams
+
+_COPIED_BYTES = 1024 * 1024
+
+
+def is_standard_output(name: str) -> bool:
+    """Return whether a command is to write its data to standard output."""
+    return name in {"-", "/dev/stdout"}
+
+
+def standard_output(console: Console) -> IO[bytes]:
+    """Return standard output for data; raise :class:`UsageError` if it can't be used."""
+    if console.as_json:
+        raise UsageError("--json and the data can't both use standard output; name a FILE")
+    if "stdout" in closed_streams:
+        raise UsageError("standard output is closed; name a FILE")
+    return sys.stdout.buffer
+
+
+@contextmanager
+def open_output(name: str, console: Console, *, force: bool) -> Iterator[IO[bytes]]:
+    """Open a file for writing. A regular file gets its name only when it is complete.
+
+    Raises:
+        UsageError: it exists and ``force`` is not set, or its folder does not exist.
+        CheckFailed: it can't be written.
+    """
+    if is_standard_output(name):
+        yield standard_output(console)
+        sys.stdout.flush()
+        return
+    path = Path(name)
+    try:
+        if path.is_fifo() or path.is_char_device():
+            with path.open("wb") as file:
+                yield file
+        else:
+            refuse_target(path, force=force)
+            with _replacing(path.resolve()) as file:
+                yield file
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        raise CheckFailed(f"{name} can't be written: {error.strerror}") from error
+
+
+@contextmanager
+def _replacing(path: Path) -> Iterator[IO[bytes]]:
+    unfinished = path.with_name(f".{path.name}.{os.getpid()}.tmp")
+    try:
+        with unfinished.open("wb") as file:
+            if path.exists():
+                shutil.copymode(path, unfinished)
+            yield file
+            file.flush()
+            os.fsync(file.fileno())
+        unfinished.replace(path)
+    finally:
+        unfinished.unlink(missing_ok=True)
+
+
+@contextmanager
+def open_input(name: str, notes: ProgressNotes) -> Iterator[IO[bytes]]:
+    """Open a file so that it can be read several times. A pipe is copied to a temporary file.
+
+    Raises:
+        UsageError: it can't be read.
+        CheckFailed: the copy can't be written.
+    """
+    if name == "-" and ("stdin" in closed_streams or sys.stdin.isatty()):
+        raise UsageError("name a FILE, or send one to standard input")
+    with ExitStack() as stack:
+        try:
+            file = sys.stdin.buffer if name == "-" else stack.enter_context(Path(name).open("rb"))
+        except OSError as error:
+            raise UsageError(f"{name} can't be read: {error.strerror}") from error
+        if file.seekable() and file.tell() == 0:
+            yield file
+            return
+        copy = stack.enter_context(tempfile.TemporaryFile())
+        _copy(file, copy, notes)
+        yield copy
+
+
+def _copy(source: IO[bytes], copy: IO[bytes], notes: ProgressNotes) -> None:
+    os.set_blocking(source.fileno(), True)  # otherwise a pause would look like the end
+    try:
+        while data := source.read(_COPIED_BYTES):
+            copy.write(data)
+            notes.say(f"received {format_size(copy.tell())}")
+        copy.flush()
+    except OSError as error:
+        raise CheckFailed(
+            f"the input can't be copied to {tempfile.gettempdir()}: {error.strerror}",
+            hint="the variable TMPDIR names another folder",
+        ) from error

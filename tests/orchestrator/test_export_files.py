@@ -1,0 +1,97 @@
+"""The files of `export` and `import`: nothing changes on the way, and mistakes have a line."""
+
+import csv
+import io
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from orchestrator.admin.data.files.reader import FORMATS, read_rows
+from orchestrator.admin.data.files.rows import BadLine, Row
+from raftcache.operations import KEY_BYTES_MAX, TTL_MS_MAX
+
+TEXTS = st.text("'=+-@ \t\r\n\",;a\u00e9\ufeff\uff1d\u2028").map(str.encode) | st.binary()
+ROWS = st.lists(st.builds(Row, TEXTS.filter(len), TEXTS, st.none() | st.integers(1, TTL_MS_MAX)))
+TABLE = "key,value,ttl\na,\u00e9,1.5\nb,,\n"
+
+
+def read(data, encoding=None):
+    data = data if isinstance(data, bytes) else data.encode()
+    return [row[:3] for row in read_rows(io.BytesIO(data), kind=None, encoding=encoding)]
+
+
+@pytest.mark.parametrize("kind", FORMATS)
+@given(rows=ROWS)
+def test_exported_rows_are_read_back_unchanged(kind, rows):
+    assert read(FORMATS[kind].HEADER + FORMATS[kind].encode(rows)) == [row[:3] for row in rows]
+
+
+@pytest.mark.parametrize("separator", ",;\t")
+@given(rows=ROWS)
+def test_no_exported_cell_is_a_formula_whichever_separator_is_expected(separator, rows):
+    text = io.StringIO(FORMATS["csv"].encode(rows).decode(), newline="")
+
+    for cells in csv.reader(text, delimiter=separator):
+        assert not [cell for cell in cells if cell.lstrip(" ").startswith((*"=+-@\uff1d",))]
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        TABLE,
+        *(TABLE.replace(",", separator) for separator in (";", "\t", "|", ", ")),
+        *(TABLE.replace("\n", end) for end in ("\r\n", "\r", "\n\n", "\n,,\n", ",,\n")),
+        *(TABLE.encode(encoding) for encoding in ("utf-8-sig", "utf-16", "utf-32")),
+        "sep=;\n" + TABLE.replace(",", ";"),
+        "\nOur keys,,\n,,\n" + TABLE,
+        '"TTL ms", Value ,KEY\n1500,\u00e9,a\n,,b',
+        "key,value,ttl\na,\u00e9,1500ms\nb,",
+        '\ufeff\n{"key":"a","value":"\u00e9","ttl":1.5}\r\n\n{"key":{"b64":"Yg=="},"value":""}',
+    ],
+)
+def test_files_are_read_as_people_and_spreadsheets_save_them(data):
+    assert read(data) == [(b"a", "\u00e9".encode(), 1_500), (b"b", b"", None)]
+
+
+def test_a_named_encoding_is_used_and_other_apostrophes_stay():
+    assert read(b"key,value\n'tis,\xe9", "cp1252") == [(b"'tis", "\u00e9".encode(), None)]
+
+
+def test_the_longest_key_and_time_to_live_and_a_large_value_are_accepted():
+    row = (b"k" * KEY_BYTES_MAX, b"v" * 2**20, TTL_MS_MAX)
+
+    assert read(b"key,value,ttl_ms\n%s,%s,%d" % row) == [row]
+
+
+@pytest.mark.parametrize(
+    ("data", "message"),
+    [
+        ("a,1\nb,2\n", "line 1: expected a CSV header"),
+        ("\nkey,value,tll\n", "line 2: unknown column 'tll'"),
+        ("key,value,Key\n", "line 1: there are two columns"),
+        ('key,value\na,"1\n2"\n\nb\n', "line 5: expected a key and a value"),
+        ("key,value\na,1,2\n", "line 2: column 3 has no name"),
+        ('key,value\na,"1\nb,2\n', "line 2: unexpected end of data"),
+        ("key,value\n,1\n", "line 2: the key has 0 bytes"),
+        (f"key,value\n{'k' * (KEY_BYTES_MAX + 1)},1\n", "line 2: the key has 1,025 bytes"),
+        ("key,value,ttl\na,1,0\n", "line 2: a time to live is from"),
+        (f"key,value,ttl_ms\na,1,{TTL_MS_MAX + 1}\n", "line 2: a time to live is from"),
+        ("key,value,ttl\na,1,soon\n", "line 2: the time to live is invalid"),
+        ("key;value;ttl\na;1;3.600\n", "line 2: the time to live 3.600 is ambiguous"),
+        ("key,value,ttl,ttl_ms\na,1,1,1\n", "line 2: there is both"),
+        ("key,value,base64\na,?,value\n", "line 2: the value is not valid base64"),
+        ("key,value,base64\na,1,yes\n", "line 2: the column base64 must be"),
+        (b"key,value\na,1\nb,\xe9\n", "line 3: .*--encoding"),
+        (b'{"key": "a", "value": "\xe9"}', "line 1: .*--encoding"),
+        (TABLE.encode("utf-16")[:-1], "the text is not utf-16"),
+        ('{"key": "a", "value": "1"}\n\n{"key": "b", "val', "line 3: "),
+        ('{"key": "a", "value": 1}', r"line 1: .*\$.value"),
+        ('{"key": "a", "value": "", "tll": 1}', "line 1: .*unknown field `tll`"),
+        ('{"key": "a", "value": "", "ttl_ms": -1}', "line 1: a time to live is from"),
+        ('[{"key": "a", "value": "1"}]', "line 1: .*each line must be like"),
+    ],
+)
+def test_a_mistake_is_reported_with_its_line(data, message):
+    with pytest.raises(BadLine, match=message):
+        read(data)
