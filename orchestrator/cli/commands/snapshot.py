@@ -81,7 +81,7 @@ def run_snapshot(call: Call) -> int:
 
 
 def _save(call: Call) -> int:
-    from ...admin.backups import BackupFolder
+    from ...hosting.folder.backups import BackupFolder
     from ..streams import is_standard_output
 
     options, target = call.options, Path(call.options.path)
@@ -173,7 +173,7 @@ def _save_file(call: Call, target: Path) -> "Saved":
 
 
 def _inspect(call: Call) -> int:
-    from ...admin.backups import inspect_snapshot
+    from ...hosting.folder.backups import inspect_snapshot
 
     source, console = Path(call.options.path), call.console
     found = inspect_snapshot(source, ProgressNotes(console.note))

@@ -12,9 +12,9 @@ from raftcache.restore import load_keyspace
 from raftcache.storage.files import OS_FILES
 from raftcache.storage.snapshot_file import SnapshotReader
 
-from ..errors import CheckFailed, UsageError
-from ..progress import ProgressNotes
-from .snapshots import Contents, contents_of
+from ...admin.snapshots import Contents, contents_of
+from ...errors import CheckFailed, UsageError
+from ...progress import ProgressNotes
 
 
 class Inspected(msgspec.Struct, frozen=True):
