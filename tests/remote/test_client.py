@@ -41,14 +41,14 @@ def test_write_is_unknown_if_its_node_dies(alone: FakeNode) -> None:
         closing(RemoteAccess([alone.endpoint], "").client(SECONDS)) as client,
         pytest.raises(OutcomeUnknown, match="n1 received the write but did not answer"),
     ):
-        client.write(op="set", key=b"k", value=b"v")
+        client.set(b"k", b"v")
 
 
 def test_nodes_that_answer_are_not_looked_up_again(alone: FakeNode) -> None:
     """A listing of many keys sends many requests."""
     with closing(RemoteAccess([alone.endpoint], "").client(SECONDS)) as client:
         for _ in range(3):
-            assert client.read(op="get", key=b"k")["value"] == b"value"
+            assert client.get(b"k") == b"value"
 
     asked = [request["op"] for request in alone.requests]
     assert (asked.count("get"), asked.count("members")) == (3, 1)

@@ -146,4 +146,4 @@ def test_without_a_quorum_nothing_is_sent(stack: ExitStack, refused: str) -> Non
 
     client = RemoteAccess([node(stack, "n1", members, leader=None)], "").client(1.0)
     with closing(client), pytest.raises(NoQuorum, match="1 of 3 nodes answer, and 2 must agree"):
-        client.read(op="get", key=b"k")
+        client.get(b"k")

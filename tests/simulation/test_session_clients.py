@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from orchestrator.verification.simulation.run import Options, run_seed
-from raftcache.store.keyspace import Keyspace
+from raftcache.store.deadlines import DeadlineIndex
 from raftcache.store.results import Failure, Result
 from raftcache.store.sessions import Sessions
 from tests.mutation.planting import Edit, Planted, bug
@@ -76,6 +76,6 @@ def test_a_fence_without_effect_is_found() -> None:
 
 
 def test_key_that_outlives_its_ttl_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Keyspace, "due", lambda _self, _count_max: [])
+    monkeypatch.setattr(DeadlineIndex, "take_due", lambda *_: [])
 
     assert not run_seed(1, WORLD).ok, "the leader tries again and again, or the key is seen"

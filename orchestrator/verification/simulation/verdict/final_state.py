@@ -57,7 +57,9 @@ def _check_past(cluster: SimulatedCluster) -> None:
         pages, digests = [], []
         for name in cluster.names:
             page = cluster.ask(name, "range", prefix=b"", at_rev=at_rev, read="local")
-            pages.append((page["ok"], page.get("items")))
+            # The history in a snapshot has no lifetimes, and the time left depends on the moment.
+            items = [item | {"ttl_ms": None, "session": None} for item in page.get("items", ())]
+            pages.append((page["ok"], items))
             digest = cluster.ask(name, "hash", at=at)
             digests.append((digest["ok"], digest.get("digest")))
         assert pages.count(pages[0]) == len(pages), f"one state at revision {at_rev}: {pages}"
