@@ -112,7 +112,10 @@ class _Columns:
         for name in filter(None, names):
             if name not in _COLUMNS:
                 known = ", ".join(_COLUMNS)
-                raise BadLine(header.line, f"unknown column {name[:40]!r}; there are {known}")
+                raise BadLine(
+                    header.line,
+                    f"unknown column {name[:40]!r}: delete it, or name it one of {known}",
+                )
             if names.count(name) > 1:
                 raise BadLine(header.line, f"there are two columns '{name}'")
         self._separator = header.separator
