@@ -1,7 +1,29 @@
 """Raft Cache: a strongly consistent, replicated, in-memory key-value cache.
 
-Users import from the packages below this one (``from raftcache.client import Client``).
-Nothing inside imports this module, so that no import knot can form through it.
+    from raftcache import Client, AsyncClient
+
+All other names of the client are in :mod:`raftcache.client`.
 """
 
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from .client import AsyncClient, Client
+
 __version__ = "0.1.0"
+__all__ = ["AsyncClient", "Client"]
+
+
+def __dir__() -> list[str]:
+    return sorted({*globals(), *__all__})
+
+
+if not TYPE_CHECKING:  # or type checkers would accept any name
+
+    def __getattr__(name: str) -> object:
+        """Import the client on first use, because nodes do not need it."""
+        if name not in __all__:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from importlib import import_module  # noqa: PLC0415 - see above
+
+        return getattr(import_module(".client", __name__), name)

@@ -1,27 +1,29 @@
 """The asyncio client. It sends concurrent calls in batches and numbers writes in a session."""
 
 import asyncio
+from collections.abc import Awaitable
 from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
 
 from ..errors import TooLarge
 from .async_watch import AsyncWatch
 from .client_base import ClientBase, Endpoints, Folder
-from .commands import AsyncCommands
 from .connections.async_session import AsyncSessionManager
 from .connections.async_transport import AsyncTransport
 from .connections.batching import BatchQueue
 from .connections.session_manager import Cleanup
+from .derived_commands import AsyncDerivedCommands
 from .discovery import local_arguments
 from .fixture_client import local_client
+from .namespaces import NamespaceBase
 from .requests import codec
 from .requests.routing import Kind
 from .requests.sessions import TTL_S, Session
 from .requests.specs import RequestSpec
 from .requests.steps import Changed, Steps
-from .requests.values import AnyCodec, Codec, CodecName, StrCodec, Text, V
+from .requests.values import AnyCodec, Codec, CodecName, Seconds, StrCodec, Text, V
 from .watch import Cursor
 
 if TYPE_CHECKING:
@@ -29,13 +31,15 @@ if TYPE_CHECKING:
 
     from .client_base import AsyncBytesOptions as BytesOptions
     from .client_base import AsyncCodecOptions as CodecOptions
+    from .recipes.async_locks import AsyncLock
+    from .recipes.lease_holder import OnRisk
 
 T = TypeVar("T")
 
 _CLOSED = "this AsyncClient is closed; an `async with` block opens it again"
 
 
-class AsyncClient(AsyncCommands[V], ClientBase[V]):
+class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
     """An asyncio client of a Raft Cache cluster, with the methods of :class:`Client` as coroutines.
 
     It gives the same guarantees as :class:`Client` and has the same arguments. Any number of calls
@@ -70,10 +74,10 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
         self,
         endpoints: Endpoints,
         *,
-        timeout: float = 5.0,
+        timeout: Seconds = 5.0,
         codec: CodecName | Codec[V] = "bytes",
         exactly_once: bool = True,
-        session_ttl: float = TTL_S,
+        session_ttl: Seconds = TTL_S,
         coalesce: bool = True,
         key: str | Path | None = None,
     ) -> None:
@@ -129,6 +133,44 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
             return local_client(AsyncClient, options)
         return AsyncClient(**local_arguments(folder, options))
 
+    @overload
+    def namespace(self, prefix: Text, codec: None = None) -> "AsyncNamespace[V]": ...
+    @overload
+    def namespace(self, prefix: Text, codec: Literal["bytes"]) -> "AsyncNamespace[bytes]": ...
+    @overload
+    def namespace(self, prefix: Text, codec: StrCodec) -> "AsyncNamespace[str]": ...
+    @overload
+    def namespace(self, prefix: Text, codec: AnyCodec) -> "AsyncNamespace[Any]": ...
+    @overload
+    def namespace(self, prefix: Text, codec: Codec[T]) -> "AsyncNamespace[T]": ...
+    def namespace(
+        self, prefix: Text, codec: CodecName | Codec[Any] | None = None
+    ) -> "AsyncNamespace[Any]":
+        """Return a view of the keys with ``prefix``, over the same connections and session.
+
+        Its methods take and return keys without the prefix. By default, it has the same codec.
+        """
+        return AsyncNamespace(self, prefix, codec)
+
+    def lock(
+        self,
+        name: str,
+        *,
+        timeout: Seconds | None = None,
+        delay: Seconds = 0.0,
+        on_risk: "OnRisk" = None,
+        identifier: Text | None = None,
+    ) -> "AsyncLock":
+        """Return the :class:`AsyncLock` with this name, for an ``async with`` block.
+
+        ``timeout`` limits the wait for the lock. The lock does not expire while this client lives.
+        """
+        from .recipes.async_locks import AsyncLock  # noqa: PLC0415 - recipes are built on the client
+
+        return AsyncLock(
+            self, name, timeout=timeout, delay=delay, on_risk=on_risk, identifier=identifier
+        )
+
     def watch(
         self,
         key: Text | None = None,
@@ -148,14 +190,16 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
             Compacted: (from the iterator) The cluster no longer has the history back to
                 ``from_rev``. Read the keys again and watch from that revision.
         """
-        cursor = Cursor(self._requests.codec, key, prefix, from_rev=from_rev, prev=prev)
+        return self._watch(Cursor(self._requests.codec, key, prefix, from_rev=from_rev, prev=prev))
+
+    def _watch(self, cursor: Cursor[V]) -> AsyncWatch[V]:
         if self._is_closing:
             raise ValueError(_CLOSED)
         watch = AsyncWatch(cursor, self._transport, self._transport_of_loop)
         self._watches.add(watch)
         return watch
 
-    async def session(self, *, timeout: float | None = None) -> Session:
+    async def session(self, *, timeout: Seconds | None = None) -> Session:
         """Return the current session; open one if there is none.
 
         Raises:
@@ -206,7 +250,7 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
         """Close the client."""
         await self.close()
 
-    async def _perform(self, spec: RequestSpec[T], timeout: float | None) -> T:
+    async def _perform(self, spec: RequestSpec[T], timeout: Seconds | None) -> T:
         """Send one request, in a batch if possible, and return the result of its method."""
         if self._is_closing:
             raise ValueError(_CLOSED)
@@ -229,7 +273,7 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
                 return spec.read(reply)
         return spec.read(await self._sessions.send(self._transport, spec, deadline_ms))
 
-    async def _run(self, steps: Steps[T], timeout: float | None = None) -> T:
+    async def _run(self, steps: Steps[T], timeout: Seconds | None = None) -> T:
         """Perform the steps of a call and return its result."""
         deadline = self._deadline_ms(timeout) / 1_000
         try:
@@ -247,6 +291,9 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
 
     async def _sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
+
+    async def _await(self, result: Awaitable[T]) -> T:
+        return await result
 
     async def _await_change(self, step: Changed) -> object | None:
         async with self.watch(step.key, prefix=step.prefix, from_rev=step.from_rev) as watch:
@@ -277,3 +324,24 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
     def _transport_of_loop(self) -> AsyncTransport:
         self._own_loop()
         return self._transport
+
+
+class AsyncNamespace(NamespaceBase[V], AsyncClient[V]):
+    """A view of the keys with a prefix, returned by :meth:`AsyncClient.namespace`.
+
+    It has all methods of a client, and can be passed to recipes and near caches. It shares the
+    connections, the session and the listeners of its client.
+    """
+
+    async def session(self, *, timeout: Seconds | None = None) -> Session:
+        """Return the session of the client; open one if there is none."""
+        session: Session = await self._client.session(timeout=timeout)
+        return session
+
+    async def close(self) -> None:
+        """End the watches of this view. The connections stay open, and the view remains usable."""
+        self._close_watches()
+
+    async def __aenter__(self) -> Self:
+        """Return the view."""
+        return self

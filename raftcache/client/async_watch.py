@@ -7,7 +7,7 @@ from typing import Self
 
 from .connections.async_transport import AsyncTransport
 from .requests.records import Event
-from .requests.values import V
+from .requests.values import Seconds, V
 from .watch import Cursor, WatchBase
 
 
@@ -46,7 +46,7 @@ class AsyncWatch(WatchBase[V]):
             raise StopAsyncIteration
         return event
 
-    async def next(self, timeout: float | None = None) -> Event[V] | None:
+    async def next(self, timeout: Seconds | None = None) -> Event[V] | None:
         """Return the next change, or None if the watch was closed or ``timeout`` seconds passed.
 
         Raises:

@@ -2,24 +2,26 @@
 
 import time
 import weakref
+from collections.abc import Awaitable, Coroutine, Iterator
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, overload
 
 from .client_base import ClientBase, Endpoints, Folder
-from .commands import Commands
 from .connections.blocking_session import BlockingSessionManager, SessionKeepalive
 from .connections.blocking_transport import Interrupted
 from .connections.driver_pool import DriverPool
 from .connections.session_manager import Cleanup
 from .connections.transport import Work
 from .connections.zmq_context import warn_of_dropped
+from .derived_commands import DerivedCommands
 from .discovery import local_arguments
 from .fixture_client import local_client
+from .namespaces import NamespaceBase
 from .requests.sessions import TTL_S, Session
 from .requests.specs import RequestSpec
 from .requests.steps import Changed, Steps, run_steps
-from .requests.values import AnyCodec, Codec, CodecName, StrCodec, Text, V
+from .requests.values import AnyCodec, Codec, CodecName, Seconds, StrCodec, Text, V
 from .resources import Closeable
 from .watch import FROM_NOW, Cursor, Watch
 
@@ -27,13 +29,15 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
     from .client_base import BytesOptions, CodecOptions
+    from .recipes.lease_holder import OnRisk
+    from .recipes.locks import Lock
 
 T = TypeVar("T")
 
 _CLOSED = "this Client is closed"
 
 
-class Client(Commands[V], ClientBase[V], Closeable):
+class Client(DerivedCommands[V], ClientBase[V], Closeable):
     """A blocking client of a Raft Cache cluster.
 
     Args:
@@ -43,7 +47,7 @@ class Client(Commands[V], ClientBase[V], Closeable):
         codec: How values are stored: "bytes", "str", "json", "msgpack" or a :class:`Codec`.
         exactly_once: Number the writes in a session, so that a write can be repeated safely.
         session_ttl: The cluster ends the session after this many seconds without contact.
-        key: The file with the key of this client, for a cluster that requires one. By default, it
+        key: The credential file of this client, for a cluster that requires one. By default, it
             is named by the environment variable RAFTCACHE_KEY, if that is set. "": none.
 
     By default every write is applied at most once, even if nodes fail. With the first write the
@@ -79,10 +83,10 @@ class Client(Commands[V], ClientBase[V], Closeable):
         self,
         endpoints: Endpoints,
         *,
-        timeout: float = 5.0,
+        timeout: Seconds = 5.0,
         codec: CodecName | Codec[V] = "bytes",
         exactly_once: bool = True,
-        session_ttl: float = TTL_S,
+        session_ttl: Seconds = TTL_S,
         key: str | Path | None = None,
     ) -> None:
         super().__init__(
@@ -141,6 +145,68 @@ class Client(Commands[V], ClientBase[V], Closeable):
             return local_client(Client, options)
         return Client(**local_arguments(folder, options))
 
+    def __contains__(self, key: Text) -> bool:
+        """Return whether a key exists."""
+        return self.exists(key)
+
+    def __getitem__(self, key: Text) -> V:
+        """Return the value of a key, or raise ``KeyError``."""
+        record = self.get_record(key)
+        if record is None:
+            raise KeyError(key)
+        return record.value
+
+    def __setitem__(self, key: Text, value: V | Text) -> None:
+        """Write a key that does not expire."""
+        self.set(key, value)
+
+    def __delitem__(self, key: Text) -> None:
+        """Delete a key, or raise ``KeyError``."""
+        if not self.delete(key):
+            raise KeyError(key)
+
+    def __iter__(self) -> Iterator[bytes]:
+        """Yield all keys, like :meth:`keys`."""
+        return self.keys()
+
+    @overload
+    def namespace(self, prefix: Text, codec: None = None) -> "Namespace[V]": ...
+    @overload
+    def namespace(self, prefix: Text, codec: Literal["bytes"]) -> "Namespace[bytes]": ...
+    @overload
+    def namespace(self, prefix: Text, codec: StrCodec) -> "Namespace[str]": ...
+    @overload
+    def namespace(self, prefix: Text, codec: AnyCodec) -> "Namespace[Any]": ...
+    @overload
+    def namespace(self, prefix: Text, codec: Codec[T]) -> "Namespace[T]": ...
+    def namespace(
+        self, prefix: Text, codec: CodecName | Codec[Any] | None = None
+    ) -> "Namespace[Any]":
+        """Return a view of the keys with ``prefix``, over the same connections and session.
+
+        Its methods take and return keys without the prefix. By default, it has the same codec.
+        """
+        return Namespace(self, prefix, codec)
+
+    def lock(
+        self,
+        name: str,
+        *,
+        timeout: Seconds | None = None,
+        delay: Seconds = 0.0,
+        on_risk: "OnRisk" = None,
+        identifier: Text | None = None,
+    ) -> "Lock":
+        """Return the :class:`Lock` with this name, for a ``with`` block.
+
+        ``timeout`` limits the wait for the lock. The lock does not expire while this client lives.
+        """
+        from .recipes.locks import Lock  # noqa: PLC0415 - recipes are built on the client
+
+        return Lock(
+            self, name, timeout=timeout, delay=delay, on_risk=on_risk, identifier=identifier
+        )
+
     def watch(
         self,
         key: Text | None = None,
@@ -160,9 +226,11 @@ class Client(Commands[V], ClientBase[V], Closeable):
             Compacted: The cluster no longer has the history back to ``from_rev``. Read the keys
                 again and watch from that revision. The iterator can raise this, too.
         """
-        cursor = Cursor(self._requests.codec, key, prefix, from_rev=from_rev, prev=prev)
+        return self._watch(Cursor(self._requests.codec, key, prefix, from_rev=from_rev, prev=prev))
+
+    def _watch(self, cursor: Cursor[V]) -> Watch[V]:
         self._check_usable()
-        if from_rev is None:
+        if cursor.next_rev is None:
             cursor.begin(self._perform(FROM_NOW, None))
         watch = Watch(cursor, self._routing.endpoints, self._routing.key)
         self._watches.add(watch)
@@ -170,7 +238,7 @@ class Client(Commands[V], ClientBase[V], Closeable):
             watch.close()
         return watch
 
-    def session(self, *, timeout: float | None = None) -> Session:
+    def session(self, *, timeout: Seconds | None = None) -> Session:
         """Return the current session; open one if there is none.
 
         Raises:
@@ -199,7 +267,7 @@ class Client(Commands[V], ClientBase[V], Closeable):
         self._drivers.close()
         self._dropped.detach()
 
-    def _perform(self, spec: RequestSpec[T], timeout: float | None) -> T:
+    def _perform(self, spec: RequestSpec[T], timeout: Seconds | None) -> T:
         """Send one request and return the result of its method."""
         deadline_ms = self._deadline_ms(timeout)
         self._check_usable()
@@ -213,13 +281,18 @@ class Client(Commands[V], ClientBase[V], Closeable):
         self._notice_fork()
         self._drivers.start_cleanup(cleanup)
 
-    def _run(self, steps: Steps[T], timeout: float | None = None) -> T:
+    def _run(self, steps: Steps[T], timeout: Seconds | None = None) -> T:
         """Perform the steps of a call and return its result."""
         deadline = self._deadline_ms(timeout) / 1_000
         return run_steps(steps, lambda step: self._perform_step(step, deadline))
 
     def _sleep(self, seconds: float) -> None:
         time.sleep(seconds)
+
+    def _await(self, result: Awaitable[Any]) -> NoReturn:
+        if isinstance(result, Coroutine):
+            result.close()
+        raise TypeError("a Client can't call a coroutine function: use an AsyncClient")
 
     def _await_change(self, step: Changed) -> object | None:
         start = partial(self.watch, step.key, prefix=step.prefix, from_rev=step.from_rev)
@@ -240,6 +313,23 @@ class Client(Commands[V], ClientBase[V], Closeable):
         self._notice_fork()
         if self._is_closing:
             raise ValueError(_CLOSED)
+
+
+class Namespace(NamespaceBase[V], Client[V]):
+    """A view of the keys with a prefix, returned by :meth:`Client.namespace`.
+
+    It has all methods of a client, and can be passed to recipes and near caches. It shares the
+    connections, the session and the listeners of its client.
+    """
+
+    def session(self, *, timeout: Seconds | None = None) -> Session:
+        """Return the session of the client; open one if there is none."""
+        session: Session = self._client.session(timeout=timeout)
+        return session
+
+    def close(self) -> None:
+        """End the watches of this view. The connections stay open, and the view remains usable."""
+        self._close_watches()
 
 
 def _drop(drivers: DriverPool, keepalive: SessionKeepalive) -> None:

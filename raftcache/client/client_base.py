@@ -12,8 +12,8 @@ from .requests import specs
 from .requests.clock import left, now_ms
 from .requests.routing import Routing
 from .requests.sessions import Listener, Session, State
-from .requests.steps import Changed, NeedSession, Pause, Step, Within
-from .requests.values import Codec, CodecName, V, codec_of
+from .requests.steps import Await, Changed, NeedSession, Pause, Step, Within
+from .requests.values import Codec, CodecName, Seconds, V, codec_of
 from .resources import NotCopyable
 
 Endpoints: TypeAlias = str | Sequence[str]
@@ -26,9 +26,9 @@ C = TypeVar("C")
 class Options(TypedDict, total=False):
     """The options of a :class:`Client`, except the codec, which determines the client's type."""
 
-    timeout: float
+    timeout: Seconds
     exactly_once: bool
-    session_ttl: float
+    session_ttl: Seconds
     key: str | Path | None
 
 
@@ -60,15 +60,17 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
     """A client without its connections."""
 
     _sessions: SessionManager
+    _prefix = b""
+    """The beginning of all keys, in a namespace."""
 
     def __init__(
         self,
         endpoints: Endpoints,
         codec: CodecName | Codec[V],
         *,
-        timeout: float,
+        timeout: Seconds,
         exactly_once: bool,
-        session_ttl: float,
+        session_ttl: Seconds,
         key: str | Path | None,
     ) -> None:
         super().__init__()
@@ -130,6 +132,11 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         self._listeners.remove(listener)
 
     @property
+    def _root(self) -> Any:
+        """The client that has the connections and takes whole keys."""
+        return self
+
+    @property
     def _session(self) -> Session | None:
         return self._sessions.current
 
@@ -147,7 +154,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
     def _start_cleanup(self, cleanup: Cleanup) -> None:
         raise NotImplementedError
 
-    def _deadline_ms(self, timeout: float | None) -> float:
+    def _deadline_ms(self, timeout: Seconds | None) -> float:
         seconds = self._timeout if timeout is None else specs.parse_timeout(timeout)
         return now_ms() + seconds * 1_000
 
@@ -162,6 +169,8 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
                 return self.session(timeout=step.seconds)
             case Pause():
                 return self._sleep(step.seconds)
+            case Await():
+                return self._await(step.result)
             case Changed():
                 return self._await_change(step)
 

@@ -16,12 +16,12 @@ from collections.abc import (
     Sequence,
 )
 from functools import partial, wraps
-from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, ParamSpec, TypeVar, overload
 
 import msgspec
 
 from .pipeline import AsyncPipeline, Pipeline
-from .requests import codec, comparisons, specs
+from .requests import codec, comparisons, pages, specs
 from .requests.records import (
     Compare,
     Delete,
@@ -35,33 +35,54 @@ from .requests.records import (
     Page,
     Record,
     Set,
+    StrItem,
     TxnResult,
     Written,
 )
 from .requests.routing import Kind
 from .requests.specs import RequestBuilder, RequestSpec
 from .requests.steps import Steps
-from .requests.values import Text, V
+from .requests.values import Seconds, Text, V
 
 P = ParamSpec("P")
 T = TypeVar("T")
+D = TypeVar("D")
 
 
 class Commands(Generic[V]):
-    """The commands of a client. Each ``timeout`` is in seconds; None: the client's own timeout."""
+    """The commands of a client. Durations are seconds or a ``timedelta``.
+
+    A ``timeout`` of None stands for the client's own timeout.
+    """
 
     _requests: RequestBuilder[V]
 
-    def get(self, key: Text, *, local: bool = False, timeout: float | None = None) -> V | None:
-        """Return the value of a key, or None if the key does not exist.
+    @overload
+    def get(
+        self, key: Text, *, local: bool = False, timeout: Seconds | None = None
+    ) -> V | None: ...
+    @overload
+    def get(
+        self, key: Text, default: D, *, local: bool = False, timeout: Seconds | None = None
+    ) -> V | D: ...
+    def get(
+        self,
+        key: Text,
+        default: object = None,
+        *,
+        local: bool = False,
+        timeout: Seconds | None = None,
+    ) -> object:
+        """Return the value of a key, or ``default`` if the key does not exist.
 
         With ``local``, any node answers from its own state without asking the leader. This is
         faster, but the value may be outdated.
         """
-        return self._perform(self._requests.get(key, codec.value_of, local=local), timeout)
+        read = codec.value_of if default is None else partial(codec.value_of, default=default)
+        return self._perform(self._requests.get(key, read, local=local), timeout)
 
     def get_record(
-        self, key: Text, *, local: bool = False, timeout: float | None = None
+        self, key: Text, *, local: bool = False, timeout: Seconds | None = None
     ) -> Record[V] | None:
         """Return the value, revisions and TTL of a key, or None if the key does not exist.
 
@@ -74,13 +95,14 @@ class Commands(Generic[V]):
         key: Text,
         value: V | Text,
         *,
-        ttl: float | None = None,
+        ttl: Seconds | None = None,
+        keep_ttl: bool = False,
         sliding: bool = False,
         bind: bool = False,
         if_mod_rev: int | None = None,
         if_value: V | Text | None = None,
         fence: Fence | None = None,
-        timeout: float | None = None,
+        timeout: Seconds | None = None,
     ) -> int:
         """Write a key and return its new revision.
 
@@ -88,6 +110,8 @@ class Commands(Generic[V]):
             key: The key, as bytes or text.
             value: The value, in a type that the client's codec can encode.
             ttl: The key expires after this many seconds of cluster time. None: it never expires.
+            keep_ttl: An existing key keeps its TTL, and stays sliding or bound. That excludes
+                ``ttl``, ``sliding`` and ``bind``.
             sliding: Each read of the key restarts its TTL.
             bind: The key is deleted when the session of this client ends.
             if_mod_rev: Write only if this is the current revision of the key. 0: only if the key
@@ -101,7 +125,7 @@ class Commands(Generic[V]):
                 revision and value.
             Fenced: The lock is no longer held.
         """
-        operation = Set(key, value, if_mod_rev, if_value, ttl, sliding, bind, fence)
+        operation = Set(key, value, if_mod_rev, if_value, ttl, sliding, bind, fence, keep_ttl)
         return self._write(operation, codec.mod_rev_of, timeout)
 
     def write(  # noqa: PLR0913 - as above
@@ -109,16 +133,17 @@ class Commands(Generic[V]):
         key: Text,
         value: V | Text,
         *,
-        ttl: float | None = None,
+        ttl: Seconds | None = None,
+        keep_ttl: bool = False,
         sliding: bool = False,
         bind: bool = False,
         if_mod_rev: int | None = None,
         if_value: V | Text | None = None,
         fence: Fence | None = None,
-        timeout: float | None = None,
+        timeout: Seconds | None = None,
     ) -> Written:
         """Write a key like :meth:`set`; return its new revision and whether the key was created."""
-        operation = Set(key, value, if_mod_rev, if_value, ttl, sliding, bind, fence)
+        operation = Set(key, value, if_mod_rev, if_value, ttl, sliding, bind, fence, keep_ttl)
         return self._write(operation, codec.written_of, timeout)
 
     def cas(
@@ -128,9 +153,10 @@ class Commands(Generic[V]):
         *,
         if_mod_rev: int | None = None,
         if_value: V | Text | msgspec.UnsetType | None = msgspec.UNSET,
-        ttl: float | None = None,
+        ttl: Seconds | None = None,
+        keep_ttl: bool = False,
         fence: Fence | None = None,
-        timeout: float | None = None,
+        timeout: Seconds | None = None,
     ) -> int | None:
         """Compare and set: write a key if it is unchanged. Return its new revision, otherwise None.
 
@@ -142,7 +168,7 @@ class Commands(Generic[V]):
         if if_mod_rev is None and if_value is msgspec.UNSET:
             raise ValueError("cas needs if_mod_rev (0: the key must not exist) or if_value")
         expected = None if if_value is msgspec.UNSET else if_value
-        operation = Set(key, value, if_mod_rev, expected, ttl, fence=fence)
+        operation = Set(key, value, if_mod_rev, expected, ttl, fence=fence, keep_ttl=keep_ttl)
         return self._run(comparisons.cas(self._requests, operation), timeout)
 
     def delete(
@@ -152,7 +178,7 @@ class Commands(Generic[V]):
         if_mod_rev: int | None = None,
         if_value: V | Text | None = None,
         fence: Fence | None = None,
-        timeout: float | None = None,
+        timeout: Seconds | None = None,
     ) -> bool:
         """Delete a key; return whether it existed. The conditions are those of :meth:`set`."""
         operation = Delete(key, if_mod_rev, if_value, fence)
@@ -165,7 +191,7 @@ class Commands(Generic[V]):
         start: Text | None = None,
         end: Text | None = None,
         fence: Fence | None = None,
-        timeout: float | None = None,
+        timeout: Seconds | None = None,
     ) -> int:
         """Delete a range of keys and return their number.
 
@@ -183,9 +209,9 @@ class Commands(Generic[V]):
         key: Text,
         by: int = 1,
         *,
-        ttl: float | None = None,
+        ttl: Seconds | None = None,
         fence: Fence | None = None,
-        timeout: float | None = None,
+        timeout: Seconds | None = None,
     ) -> int:
         """Add ``by`` to the integer in a key and return the sum. A missing key counts as 0.
 
@@ -200,10 +226,10 @@ class Commands(Generic[V]):
     def expire(
         self,
         key: Text,
-        ttl: float | None,
+        ttl: Seconds | None,
         *,
         fence: Fence | None = None,
-        timeout: float | None = None,
+        timeout: Seconds | None = None,
     ) -> bool:
         """Set the TTL of a key to ``ttl`` seconds from now; return whether the key exists.
 
@@ -212,7 +238,7 @@ class Commands(Generic[V]):
         return self._write(Expire(key, ttl, fence), codec.result_reader("expire"), timeout)
 
     def batch(
-        self, operations: Iterable[Operation], *, timeout: float | None = None
+        self, operations: Iterable[Operation], *, timeout: Seconds | None = None
     ) -> list[Outcome]:
         """Send up to 1,000 operations in one request; return their outcomes in the same order.
 
@@ -222,7 +248,7 @@ class Commands(Generic[V]):
         """
         return self._run(comparisons.batch(self._requests, operations), timeout)
 
-    def pipeline(self, *, timeout: float | None = None) -> Pipeline[V]:
+    def pipeline(self, *, timeout: Seconds | None = None) -> Pipeline[V]:
         """Return a pipeline: it collects commands in a ``with`` block and then sends them.
 
         ``timeout`` applies to each batch that the pipeline sends: up to 1,000 commands or 1 MiB.
@@ -236,7 +262,7 @@ class Commands(Generic[V]):
         otherwise: Sequence[Operation] = (),
         *,
         fence: Fence | None = None,
-        timeout: float | None = None,
+        timeout: Seconds | None = None,
     ) -> TxnResult:
         """Run a transaction: ``then`` if all conditions in ``compare`` hold, else ``otherwise``.
 
@@ -261,7 +287,7 @@ class Commands(Generic[V]):
         after: Text | None = None,
         at_rev: int | None = None,
         local: bool = False,
-        timeout: float | None = None,
+        timeout: Seconds | None = None,
     ) -> Page[V]:
         """Return one page of a range of keys.
 
@@ -279,62 +305,112 @@ class Commands(Generic[V]):
         options = {"limit": limit, "keys_only": keys_only, "reverse": reverse, "at_rev": at_rev}
         read = "local" if local else None
         spec = self._requests.page(prefix, start, end, after=after, read=read, **options)
-        return self._perform(spec, timeout)
+        return self._run(pages.read(spec), timeout)
 
-    def count(self, prefix: Text = b"", *, timeout: float | None = None) -> int:
+    def count(self, prefix: Text = b"", *, timeout: Seconds | None = None) -> int:
         """Return the number of keys with ``prefix``."""
         return self._perform(specs.count(prefix), timeout)
 
+    @overload
     def items(
         self,
         prefix: Text = b"",
         *,
+        as_str: Literal[False] = False,
         reverse: bool = False,
         snapshot: bool = True,
-        timeout: float | None = None,
-    ) -> Iterator[Item[V]]:
+        timeout: Seconds | None = None,
+    ) -> Iterator[Item[V]]: ...
+    @overload
+    def items(
+        self,
+        prefix: Text = b"",
+        *,
+        as_str: Literal[True],
+        reverse: bool = False,
+        snapshot: bool = True,
+        timeout: Seconds | None = None,
+    ) -> Iterator[StrItem[V]]: ...
+    def items(
+        self,
+        prefix: Text = b"",
+        *,
+        as_str: bool = False,
+        reverse: bool = False,
+        snapshot: bool = True,
+        timeout: Seconds | None = None,
+    ) -> Iterator[Any]:
         """Yield the keys with ``prefix`` and their values, sorted by key, from one snapshot.
 
         That raises :class:`Compacted` if others write more than the history holds meanwhile. With
         ``snapshot=False`` each page shows the present instead, so the iteration always finishes.
         A key that exists all the time is then yielded once; others are yielded at most once.
 
-        With ``reverse``, the last key comes first.
+        With ``reverse``, the last key comes first. With ``as_str``, keys are str instead of bytes.
+        An item can be unpacked: ``for key, value in cache.items()``.
 
         ``timeout`` applies to each page that is read. This raises the same errors as :meth:`range`.
         """
-        return self._walk(prefix, reverse=reverse, snapshot=snapshot, timeout=timeout)
+        return self._walk(
+            prefix, as_str=as_str, reverse=reverse, snapshot=snapshot, timeout=timeout
+        )
 
+    @overload
     def keys(
         self,
         prefix: Text = b"",
         *,
+        as_str: Literal[False] = False,
         reverse: bool = False,
         snapshot: bool = True,
-        timeout: float | None = None,
-    ) -> Iterator[bytes]:
+        timeout: Seconds | None = None,
+    ) -> Iterator[bytes]: ...
+    @overload
+    def keys(
+        self,
+        prefix: Text = b"",
+        *,
+        as_str: Literal[True],
+        reverse: bool = False,
+        snapshot: bool = True,
+        timeout: Seconds | None = None,
+    ) -> Iterator[str]: ...
+    def keys(
+        self,
+        prefix: Text = b"",
+        *,
+        as_str: bool = False,
+        reverse: bool = False,
+        snapshot: bool = True,
+        timeout: Seconds | None = None,
+    ) -> Iterator[Any]:
         """Yield the keys with ``prefix``, sorted. The arguments are those of :meth:`items`."""
         return (
             item.key
             for item in self._walk(
-                prefix, keys_only=True, reverse=reverse, snapshot=snapshot, timeout=timeout
+                prefix,
+                keys_only=True,
+                as_str=as_str,
+                reverse=reverse,
+                snapshot=snapshot,
+                timeout=timeout,
             )
         )
 
     def ping(
-        self, endpoint: str | None = None, *, timeout: float | None = None
+        self, endpoint: str | None = None, *, timeout: Seconds | None = None
     ) -> Mapping[str, Any]:
         """Return the protocol, build and cluster ID of a node: the one at ``endpoint``, or any."""
         return self._perform(specs.ask("ping", endpoint), timeout)
 
     def status(
-        self, endpoint: str | None = None, *, timeout: float | None = None
+        self, endpoint: str | None = None, *, timeout: Seconds | None = None
     ) -> Mapping[str, Any]:
         """Return the status of a node and its view of the cluster: ``endpoint``, or any node."""
         return self._perform(specs.ask("status", endpoint), timeout)
 
     def hash(
-        self, endpoint: str | None = None, *, at: int | None = None, timeout: float | None = None
+        self, endpoint: str | None = None, *, at: int | None = None, timeout: Seconds | None = None
     ) -> Mapping[str, Any]:
         """Return a hash of a node's state and the log index that it belongs to.
 
@@ -343,36 +419,42 @@ class Commands(Generic[V]):
         spec = specs.ask("hash", endpoint, None if at is None else {"at": at})
         return self._perform(spec, timeout)
 
-    def members(self, *, timeout: float | None = None) -> list[Member]:
+    def members(self, *, timeout: Seconds | None = None) -> list[Member]:
         """Return the members of the cluster's current configuration."""
         return self._perform(RequestSpec("members", {}, Kind.READ, codec.members_of), timeout)
 
     def _walk(
-        self, prefix: Text, *, snapshot: bool, timeout: float | None, **options: bool
-    ) -> Iterator[Item[V]]:
+        self,
+        prefix: Text,
+        *,
+        as_str: bool,
+        snapshot: bool,
+        timeout: Seconds | None,
+        **options: Any,
+    ) -> Iterator[Any]:
         spec: RequestSpec[Page[V]] | None = self._requests.page(prefix, **options)
         while spec is not None:
-            page = self._perform(spec, timeout)
-            yield from page.items
+            page = self._run(pages.read(spec), timeout)
+            yield from map(pages.with_str_key, page.items) if as_str else page.items
             spec = self._requests.next_page(prefix, page, snapshot=snapshot, **options)
 
     def _write(
-        self, operation: Operation, read: Callable[[codec.Fields], T], timeout: float | None
+        self, operation: Operation, read: Callable[[codec.Fields], T], timeout: Seconds | None
     ) -> T:
         if isinstance(operation, Set | Delete) and operation.if_value is not None:
             return self._run(comparisons.write(self._requests, operation, read), timeout)
         return self._perform(self._requests.write(operation, read), timeout)
 
-    def _perform(self, spec: RequestSpec[T], timeout: float | None) -> T:
+    def _perform(self, spec: RequestSpec[T], timeout: Seconds | None) -> T:
         """Send one request and return the result of its method."""
         raise NotImplementedError
 
-    def _run(self, steps: Steps[T], timeout: float | None = None) -> T:
+    def _run(self, steps: Steps[T], timeout: Seconds | None = None) -> T:
         """Perform the steps of a call and return its result."""
         raise NotImplementedError
 
 
-def _coroutine(
+def as_coroutine(
     method: Callable[Concatenate[Commands[V], P], T],
 ) -> Callable[Concatenate["AsyncCommands[V]", P], Coroutine[Any, Any, T]]:
     """Return a method of :class:`Commands` as a coroutine function.
@@ -395,80 +477,158 @@ class AsyncCommands(Generic[V]):
 
     _requests: RequestBuilder[V]
 
-    get = _coroutine(Commands.get)
-    get_record = _coroutine(Commands.get_record)
-    set = _coroutine(Commands.set)
-    write = _coroutine(Commands.write)
-    cas = _coroutine(Commands.cas)
-    delete = _coroutine(Commands.delete)
-    delete_range = _coroutine(Commands.delete_range)
-    incr = _coroutine(Commands.incr)
-    expire = _coroutine(Commands.expire)
-    batch = _coroutine(Commands.batch)
-    txn = _coroutine(Commands.txn)
-    range = _coroutine(Commands.range)
-    count = _coroutine(Commands.count)
-    ping = _coroutine(Commands.ping)
-    status = _coroutine(Commands.status)
-    hash = _coroutine(Commands.hash)
-    members = _coroutine(Commands.members)
+    if TYPE_CHECKING:  # A decorator would lose the overloads.
+
+        @overload
+        async def get(
+            self, key: Text, *, local: bool = False, timeout: Seconds | None = None
+        ) -> V | None: ...
+        @overload
+        async def get(
+            self, key: Text, default: D, *, local: bool = False, timeout: Seconds | None = None
+        ) -> V | D: ...
+        async def get(
+            self,
+            key: Text,
+            default: object = None,
+            *,
+            local: bool = False,
+            timeout: Seconds | None = None,
+        ) -> object:
+            """Return the value of a key, or ``default`` if the key does not exist."""
+
+    else:
+        get = as_coroutine(Commands.get)
+
+    get_record = as_coroutine(Commands.get_record)
+    set = as_coroutine(Commands.set)
+    write = as_coroutine(Commands.write)
+    cas = as_coroutine(Commands.cas)
+    delete = as_coroutine(Commands.delete)
+    delete_range = as_coroutine(Commands.delete_range)
+    incr = as_coroutine(Commands.incr)
+    expire = as_coroutine(Commands.expire)
+    batch = as_coroutine(Commands.batch)
+    txn = as_coroutine(Commands.txn)
+    range = as_coroutine(Commands.range)
+    count = as_coroutine(Commands.count)
+    ping = as_coroutine(Commands.ping)
+    status = as_coroutine(Commands.status)
+    hash = as_coroutine(Commands.hash)
+    members = as_coroutine(Commands.members)
     _write = Commands._write  # noqa: SLF001 - the same method
 
-    def pipeline(self, *, timeout: float | None = None) -> AsyncPipeline[V]:
+    def pipeline(self, *, timeout: Seconds | None = None) -> AsyncPipeline[V]:
         """Return a pipeline: it collects commands in an ``async with`` block and then sends them.
 
         ``timeout`` applies to each batch that the pipeline sends: up to 1,000 commands or 1 MiB.
         """
         return AsyncPipeline(self._requests.codec, partial(self.batch, timeout=timeout))
 
+    @overload
     def items(
         self,
         prefix: Text = b"",
         *,
+        as_str: Literal[False] = False,
         reverse: bool = False,
         snapshot: bool = True,
-        timeout: float | None = None,
-    ) -> AsyncIterator[Item[V]]:
+        timeout: Seconds | None = None,
+    ) -> AsyncIterator[Item[V]]: ...
+    @overload
+    def items(
+        self,
+        prefix: Text = b"",
+        *,
+        as_str: Literal[True],
+        reverse: bool = False,
+        snapshot: bool = True,
+        timeout: Seconds | None = None,
+    ) -> AsyncIterator[StrItem[V]]: ...
+    def items(
+        self,
+        prefix: Text = b"",
+        *,
+        as_str: bool = False,
+        reverse: bool = False,
+        snapshot: bool = True,
+        timeout: Seconds | None = None,
+    ) -> AsyncIterator[Any]:
         """Yield the keys with ``prefix`` and their values, sorted by key, from one snapshot.
 
         That raises :class:`Compacted` if others write more than the history holds meanwhile. With
         ``snapshot=False`` each page shows the present instead, so the iteration always finishes.
         A key that exists all the time is then yielded once; others are yielded at most once.
 
-        With ``reverse``, the last key comes first.
+        With ``reverse``, the last key comes first. With ``as_str``, keys are str instead of bytes.
+        An item can be unpacked: ``for key, value in cache.items()``.
 
         ``timeout`` applies to each page that is read. This raises the same errors as :meth:`range`.
         """
-        return self._walk(prefix, reverse=reverse, snapshot=snapshot, timeout=timeout)
+        return self._walk(
+            prefix, as_str=as_str, reverse=reverse, snapshot=snapshot, timeout=timeout
+        )
 
+    @overload
     def keys(
         self,
         prefix: Text = b"",
         *,
+        as_str: Literal[False] = False,
         reverse: bool = False,
         snapshot: bool = True,
-        timeout: float | None = None,
-    ) -> AsyncIterator[bytes]:
+        timeout: Seconds | None = None,
+    ) -> AsyncIterator[bytes]: ...
+    @overload
+    def keys(
+        self,
+        prefix: Text = b"",
+        *,
+        as_str: Literal[True],
+        reverse: bool = False,
+        snapshot: bool = True,
+        timeout: Seconds | None = None,
+    ) -> AsyncIterator[str]: ...
+    def keys(
+        self,
+        prefix: Text = b"",
+        *,
+        as_str: bool = False,
+        reverse: bool = False,
+        snapshot: bool = True,
+        timeout: Seconds | None = None,
+    ) -> AsyncIterator[Any]:
         """Yield the keys with ``prefix``, sorted. The arguments are those of :meth:`items`."""
         return (
             item.key
             async for item in self._walk(
-                prefix, keys_only=True, reverse=reverse, snapshot=snapshot, timeout=timeout
+                prefix,
+                keys_only=True,
+                as_str=as_str,
+                reverse=reverse,
+                snapshot=snapshot,
+                timeout=timeout,
             )
         )
 
     async def _walk(
-        self, prefix: Text, *, snapshot: bool, timeout: float | None, **options: bool
-    ) -> AsyncIterator[Item[V]]:
+        self,
+        prefix: Text,
+        *,
+        as_str: bool,
+        snapshot: bool,
+        timeout: Seconds | None,
+        **options: Any,
+    ) -> AsyncIterator[Any]:
         spec: RequestSpec[Page[V]] | None = self._requests.page(prefix, **options)
         while spec is not None:
-            page = await self._perform(spec, timeout)
-            for item in page.items:
+            page = await self._run(pages.read(spec), timeout)
+            for item in map(pages.with_str_key, page.items) if as_str else page.items:
                 yield item
             spec = self._requests.next_page(prefix, page, snapshot=snapshot, **options)
 
-    async def _perform(self, spec: RequestSpec[T], timeout: float | None) -> T:
+    async def _perform(self, spec: RequestSpec[T], timeout: Seconds | None) -> T:
         raise NotImplementedError
 
-    async def _run(self, steps: Steps[T], timeout: float | None = None) -> T:
+    async def _run(self, steps: Steps[T], timeout: Seconds | None = None) -> T:
         raise NotImplementedError

@@ -70,9 +70,9 @@ class _FixtureClient(_Base):  # type: ignore[misc]
         self._was_closed = True
         return super().close()
 
-    def watch(self, *arguments: Any, **options: Any) -> Any:
+    def _watch(self, cursor: Any) -> Any:
         self._follow()
-        return super().watch(*arguments, **options)
+        return super()._watch(cursor)
 
     def session(self, **options: Any) -> Any:
         self._follow()

@@ -11,19 +11,33 @@ A pipeline is not a transaction: if one command fails, the others still run.
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from types import TracebackType
-from typing import Any, Final, Generic, Self, TypeVar
+from typing import Any, Final, Generic, Self, TypeVar, overload
 
-from ..errors import DefiniteError, RequestError, TooLarge
-from .requests.records import Delete, Expire, Fence, Get, Incr, Operation, Outcome, Record, Set
+from ..errors import Conflict, DefiniteError, RequestError, TooLarge
+from .requests.records import (
+    Delete,
+    Expire,
+    Fence,
+    Get,
+    GetStored,
+    Incr,
+    Operation,
+    Outcome,
+    Record,
+    Set,
+)
+from .requests.single_keys import ttl_of
 from .requests.specs import OPERATIONS_MAX, operations_of
-from .requests.values import Codec, Text, V
+from .requests.values import Codec, Seconds, Text, V
 
 T = TypeVar("T")
+D = TypeVar("D")
 
 _BATCH_BYTES_MAX: Final = 1 << 20
 """The size at which a new batch starts, well below the limit of a request (4 MiB). A larger
 operation is sent in a batch of its own. It is reduced if the nodes refuse such requests."""
 _OVERHEAD_BYTES: Final = 64
+_NO_VALUE: Final[Any] = object()
 
 
 class Deferred(Generic[T]):
@@ -57,6 +71,15 @@ class Deferred(Generic[T]):
         self._outcome, self._is_there = outcome, True
 
 
+class _Added(Deferred[bool]):
+    """The result of a write on condition that the key does not exist."""
+
+    def _settle(self, outcome: Outcome) -> None:
+        if isinstance(outcome, Conflict):
+            outcome = False
+        super()._settle(outcome if isinstance(outcome, RequestError) else bool(outcome))
+
+
 class _Collected(Generic[V]):
     """The commands of a pipeline, in order, and their :class:`Deferred` results."""
 
@@ -71,20 +94,33 @@ class _Collected(Generic[V]):
         """Return the number of commands that were not sent yet."""
         return f"<{type(self).__name__}: {len(self)} calls to be sent>"
 
-    def get(self, key: Text) -> "Deferred[V | None]":
-        """Read a key. The result is its value, or None if the key does not exist."""
-        return self._add(Get(key), _value_of)
+    @overload
+    def get(self, key: Text) -> "Deferred[V | None]": ...
+    @overload
+    def get(self, key: Text, default: D) -> "Deferred[V | D]": ...
+    def get(self, key: Text, default: object = None) -> Deferred[Any]:
+        """Read a key. The result is its value, or ``default`` if the key does not exist."""
+        return self._add(Get(key), Deferred(lambda one: default if one is None else one.value))
+
+    def exists(self, key: Text) -> Deferred[bool]:
+        """Read a key. The result says whether it exists."""
+        return self._add(GetStored(key), Deferred(lambda record: record is not None))
+
+    def ttl(self, key: Text) -> Deferred[float | None]:
+        """Read a key. The result is its time to live, as :meth:`Client.ttl` returns it."""
+        return self._add(GetStored(key), Deferred(ttl_of))
 
     def get_record(self, key: Text) -> "Deferred[Record[V] | None]":
         """Read a key. The result is its :class:`Record`, or None if the key does not exist."""
         return self._add(Get(key))
 
-    def set(
+    def set(  # noqa: PLR0913 - a set has as many fields on the wire
         self,
         key: Text,
         value: V | Text,
         *,
-        ttl: float | None = None,
+        ttl: Seconds | None = None,
+        keep_ttl: bool = False,
         sliding: bool = False,
         bind: bool = False,
         if_mod_rev: int | None = None,
@@ -92,7 +128,7 @@ class _Collected(Generic[V]):
         fence: Fence | None = None,
     ) -> Deferred[int]:
         """Write a key. The result is its new revision."""
-        return self._add(Set(key, value, if_mod_rev, if_value, ttl, sliding, bind, fence))
+        return self._add(Set(key, value, if_mod_rev, if_value, ttl, sliding, bind, fence, keep_ttl))
 
     def delete(
         self,
@@ -106,28 +142,48 @@ class _Collected(Generic[V]):
         return self._add(Delete(key, if_mod_rev, if_value, fence))
 
     def incr(
-        self, key: Text, by: int = 1, *, ttl: float | None = None, fence: Fence | None = None
+        self, key: Text, by: int = 1, *, ttl: Seconds | None = None, fence: Fence | None = None
     ) -> Deferred[int]:
         """Add ``by`` to the integer in a key. The result is the sum."""
         return self._add(Incr(key, by, ttl, fence))
 
-    def expire(self, key: Text, ttl: float | None, *, fence: Fence | None = None) -> Deferred[bool]:
+    def expire(
+        self, key: Text, ttl: Seconds | None, *, fence: Fence | None = None
+    ) -> Deferred[bool]:
         """Set or remove the TTL of a key. The result says whether the key exists."""
         return self._add(Expire(key, ttl, fence))
 
-    def add(self, operation: Operation) -> Deferred[Any]:
-        """Add any operation. The result is the same as in :meth:`Client.batch`."""
-        return self._add(operation)
+    @overload
+    def add(self, operation: Operation) -> Deferred[Any]: ...
+    @overload
+    def add(
+        self,
+        operation: Text,
+        value: V | Text,
+        *,
+        ttl: Seconds | None = None,
+        sliding: bool = False,
+        bind: bool = False,
+        fence: Fence | None = None,
+    ) -> Deferred[bool]: ...
+    def add(self, operation: Any, value: object = _NO_VALUE, **options: Any) -> Deferred[Any]:
+        """Write a key unless it exists, as ``add(key, value)``. The result says whether it did.
+
+        With one argument, add any operation. The result is the same as in :meth:`Client.batch`.
+        """
+        if value is _NO_VALUE and not options:
+            return self._add(operation)
+        return self._add(Set(operation, value, if_mod_rev=0, **options), _Added())
 
     def __len__(self) -> int:
         """Return the number of commands that were not sent yet."""
         return len(self._commands)
 
-    def _add(self, operation: Operation, read: Callable[[Any], Any] | None = None) -> Deferred[Any]:
+    def _add(self, operation: Operation, deferred: Deferred[Any] | None = None) -> Deferred[Any]:
         [checked] = operations_of([operation])
         fields = checked.fields(self._codec)  # raises if it cannot be encoded
         size = _OVERHEAD_BYTES + sum(len(one) for one in fields.values() if isinstance(one, bytes))
-        deferred: Deferred[Any] = Deferred(read)
+        deferred = deferred or Deferred()
         self._commands.append((operation, deferred, size))
         return deferred
 
@@ -184,10 +240,6 @@ def _count_done(operations: Sequence[Operation], outcomes: Sequence[Outcome]) ->
             first = min(first, position)
         has_values = has_values or isinstance(outcome, Record)
     return first
-
-
-def _value_of(record: Record[V] | None) -> V | None:
-    return None if record is None else record.value
 
 
 class Pipeline(_Collected[V]):

@@ -7,7 +7,18 @@ time stamp of the log entry.
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from .commands import Delete, Evict, Expire, Incr, IncrExpiring, Set, SetExpiring, SetFully, Touch
+from .commands import (
+    Delete,
+    Evict,
+    Expire,
+    Incr,
+    IncrExpiring,
+    Set,
+    SetExpiring,
+    SetFully,
+    SetKeepingTtl,
+    Touch,
+)
 from .context import ExecutionContext, Handler
 from .records import EVICT, Record
 from .results import DeleteResult, ExpireResult, Failure, IncrResult, SetResult, SingleResult
@@ -21,7 +32,7 @@ _NOT_EVICTED: Final = ExpireResult(found=False)
 
 def set_value(
     context: ExecutionContext,
-    command: Set | SetExpiring | SetFully,
+    command: Set | SetExpiring | SetFully | SetKeepingTtl,
     deadline_ms: int = 0,
     ttl_ms: int = 0,
     session: int = 0,
@@ -66,6 +77,14 @@ def set_fully(context: ExecutionContext, command: SetFully) -> SingleResult:
     deadline_ms = 0 if ttl_ms is None else context.view.time_ms + ttl_ms
     sliding_ttl_ms = ttl_ms if ttl_ms is not None and command.sliding else 0
     return set_value(context, command, deadline_ms, sliding_ttl_ms, session or 0)
+
+
+def set_keeping_ttl(context: ExecutionContext, command: SetKeepingTtl) -> SingleResult:
+    """Store a value without changing when the key ends."""
+    before = context.view.get(command.key)
+    if before is None:
+        return set_value(context, command)
+    return set_value(context, command, before.deadline_ms, before.ttl_ms, before.session)
 
 
 def delete(context: ExecutionContext, command: Delete) -> SingleResult:
@@ -202,6 +221,7 @@ HANDLERS: Final[Mapping[type, Handler]] = {
     Set: set_value,
     SetExpiring: set_expiring,
     SetFully: set_fully,
+    SetKeepingTtl: set_keeping_ttl,
     Delete: delete,
     Incr: increment,
     IncrExpiring: increment_expiring,

@@ -107,6 +107,10 @@ WRITES = {
     "expire": (lambda near: near.expire("p/a", LONG), b"1"),
     "batch": (lambda near: near.batch([Set("p/a", "2")]), b"2"),
     "txn": (lambda near: near.txn(then=[Set("p/a", "2")]), b"2"),
+    "add": (lambda near: near.add("p/a", "2"), b"1"),
+    "update": (lambda near: near.update("p/a", lambda old: old + b"2"), b"12"),
+    "set_many": (lambda near: near.set_many({"p/a": "2"}), b"2"),
+    "delete_many": (lambda near: near.delete_many(["p/a"]), None),
 }
 
 

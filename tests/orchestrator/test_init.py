@@ -45,6 +45,7 @@ def test_init_writes_a_file_once(
 @pytest.mark.processes
 def test_keys_expire_as_the_commands_say(shell: Shell) -> None:
     assert shell("set", "token", "a", "--ttl", "1h")[0] == 0
+    assert shell("set", "token", "c", "--keep-ttl")[0] == 0
     assert 3_500 < float(shell("ttl", "token")[1]) <= 3_600
     assert shell("expire", "token", "never")[0] == 0
     assert shell("ttl", "token")[1] == "never\n"

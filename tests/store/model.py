@@ -37,6 +37,7 @@ from raftcache.store.commands import (
     Set,
     SetExpiring,
     SetFully,
+    SetKeepingTtl,
     Touch,
     Txn,
 )
@@ -131,7 +132,7 @@ class Model:
                 return self.incr(key, by, ttl_ms)
             case Expire(key, ttl_ms):
                 return self.expire(key, ttl_ms)
-            case Set() | SetExpiring() | SetFully() | Delete():
+            case Set() | SetExpiring() | SetFully() | SetKeepingTtl() | Delete():
                 return self.conflict(op) or self.change(op)
             case Fenced() | Txn() | DeleteRange() | Touch() | Evict():
                 return self.extend(op)
@@ -243,7 +244,7 @@ class Model:
             self.shared = shared
         return DeleteRangeResult(len(found))
 
-    def conflict(self, op: Set | SetExpiring | SetFully | Delete) -> Failure | None:
+    def conflict(self, op: Set | SetExpiring | SetFully | SetKeepingTtl | Delete) -> Failure | None:
         """Return the failure of a condition, if one fails."""
         value, mod_rev = self.state[op.key][:2] if op.key in self.state else (None, 0)
         rev_holds = op.if_mod_rev in {None, mod_rev}
@@ -251,14 +252,17 @@ class Model:
             return None
         return Failure("conflict", "", mod_rev=mod_rev, value=value)
 
-    def change(self, op: Set | SetExpiring | SetFully | Delete) -> SetResult | DeleteResult:
+    def change(
+        self, op: Set | SetExpiring | SetFully | SetKeepingTtl | Delete
+    ) -> SetResult | DeleteResult:
         """Set or delete."""
         before = self.state.get(op.key)
         prev = before[0] if before and op.prev else None
         if not isinstance(op, Delete):
             rev = self.put(op.key, op.value)
-            ttl_ms = None if isinstance(op, Set) else op.ttl_ms
-            self.set_deadline(op.key, ttl_ms, slides=isinstance(op, SetFully) and op.sliding)
+            if not isinstance(op, SetKeepingTtl):
+                ttl_ms = None if isinstance(op, Set) else op.ttl_ms
+                self.set_deadline(op.key, ttl_ms, slides=isinstance(op, SetFully) and op.sliding)
             return SetResult(rev, before is None, prev, op.prev)
         if before:
             self.remove(op.key)

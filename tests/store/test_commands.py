@@ -25,6 +25,7 @@ from raftcache.store.commands import (
     Set,
     SetExpiring,
     SetFully,
+    SetKeepingTtl,
     Touch,
     Txn,
     UnknownCommands,
@@ -99,6 +100,15 @@ def test_version_3_encoding_matches_golden_bytes(command: Command, golden: str) 
     assert together.hex() == "93030192" + "9601c4016bc40176c0c0c2" + golden
     with pytest.raises(UnknownCommands):
         decode_entry(b"\x93\x02" + together[2:])
+
+
+def test_set_that_keeps_the_ttl_needs_version_5_also_inside_other_commands() -> None:
+    command = SetKeepingTtl(b"k", b"v")
+
+    assert encode_commands([command], 1).hex() == "93050191" + "961bc4016bc40176c0c0c2"
+    for outer in (Batch((command,)), Txn((), (), (command,)), Fenced(b"l", 7, Batch((command,)))):
+        assert version_of(outer) == 5
+        assert decode_entry(encode_commands([outer], 1)) == (1, [outer])
 
 
 @pytest.mark.parametrize(("stamp_ms", "commands", "golden"), GOLDEN_2)

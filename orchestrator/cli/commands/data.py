@@ -142,8 +142,14 @@ def run_get(call: Call) -> int:
             help="only if the key does not exist",
         ),
     ),
-    argument(
-        "--ttl", type=_ttl_ms, metavar="30s", help="time to live (default: the key does not expire)"
+    exclusive(
+        argument(
+            "--ttl",
+            type=_ttl_ms,
+            metavar="30s",
+            help="time to live (default: the key does not expire)",
+        ),
+        argument("--keep-ttl", action="store_true", help="keep the time to live that the key has"),
     ),
     _TIMEOUT,
 )
@@ -164,7 +170,9 @@ def run_set(call: Call) -> int:
     value = _stdin() if options.value == "-" else os.fsencode(options.value)
     key, ttl = _non_empty(options.key), _ttl_seconds(call)
     with _client(call) as client:
-        written = client.write(key, value, if_mod_rev=options.if_rev, ttl=ttl)
+        written = client.write(
+            key, value, if_mod_rev=options.if_rev, ttl=ttl, keep_ttl=options.keep_ttl
+        )
     call.console.say(f"{'created' if written.created else 'changed'} at revision {written.mod_rev}")
     call.console.document(created=written.created, mod_rev=written.mod_rev)
     return EXIT_OK

@@ -22,6 +22,7 @@ from ...lost_hosts import limit_silence
 from ..client_key import KEY_VARIABLE, ClientKey
 from ..forks import generation
 from ..requests.clock import now_ms
+from . import http_ports
 from .connector import Connector
 from .threads import new_poll
 
@@ -41,7 +42,10 @@ _HANDSHAKE_FAILED: Final = {
     int(zmq.Event.HANDSHAKE_FAILED_PROTOCOL),
     int(zmq.Event.HANDSHAKE_FAILED_AUTH),
 }
-_NO_KEY: Final = f"no handshake: the node may require a credential (key=FILE or {KEY_VARIABLE})"
+_NO_KEY: Final = (
+    f"no handshake: the node may require a credential (key=FILE or {KEY_VARIABLE}), or this is an"
+    " HTTP port"
+)
 
 _HANDSHAKE_MS = 2_000
 _CONNECT_MS = 2_000
@@ -213,7 +217,7 @@ class Connection:
         """Return why the connection is not ready yet."""
         if self._connector.address is None:
             return "the host name was not found in time"
-        return "no connection in time"
+        return http_ports.explanation(self._connector.address) or "no connection in time"
 
     def failure(self) -> str:
         """Return why the connection has ended before a request could be sent. Call this once."""
@@ -221,6 +225,11 @@ class Connection:
         if self._connector.is_not_found:
             return "the host name was not found"
         kind, value = MONITOR_EVENT.unpack(self._monitor.recv_multipart(zmq.NOBLOCK)[0])
+        if kind == zmq.Event.HANDSHAKE_FAILED_NO_DETAIL and self._connector.address is not None:
+            http_ports.examine(self._connector.address)
+        return http_ports.explanation(self._connector.address) or self._reason(kind, value)
+
+    def _reason(self, kind: int, value: int) -> str:
         if kind not in _HANDSHAKE_FAILED:
             return "refused" if now_ms() < self._connect_by_ms else "no connection in time"
         if self._key is None:

@@ -24,11 +24,11 @@ from typing import (
 
 from ..blocking_client import Client
 from ..client_base import check_client
-from ..commands import Commands
+from ..derived_commands import DerivedCommands
 from ..forks import RenewedAfterFork, process_lock
 from ..requests.codec import Fields, decoded, value_of
 from ..requests.steps import Steps
-from ..requests.values import BYTES, Codec, Text, V, as_bytes
+from ..requests.values import BYTES, Codec, Seconds, Text, V, as_bytes, seconds_of
 from ..resources import Closeable
 from . import reads
 from .background import Background
@@ -52,13 +52,17 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[V]):
     _is_async: ClassVar[bool]
 
     def __init__(
-        self, client: Any, prefix: Text, max_age: float, max_entries: int, max_bytes: int
+        self, client: Any, prefix: Text, max_age: Seconds, max_entries: int, max_bytes: int
     ) -> None:
         other = "NearCache" if self._is_async else "AsyncNearCache"
         check_client(client, type(self).__name__, other, is_async=self._is_async)
+        max_age = seconds_of(max_age)
         _check_limits(max_age, max_entries=max_entries, max_bytes=max_bytes)
         super().__init__()
         self.client = client
+        self._root = client._root
+        self._namespace: bytes = client._prefix
+        """The memory and the private methods have whole keys, which begin with this."""
         self._codec: Codec[Any] = client._requests.codec
         self.prefix = as_bytes(prefix)
         self._limits = max_age, max_entries, max_bytes
@@ -66,7 +70,7 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[V]):
         self._after_fork()
 
     def _after_fork(self) -> None:
-        self._memory = Memory(self.prefix, *self._limits)
+        self._memory = Memory(self._namespace + self.prefix, *self._limits)
         self._background: Background | None = None
 
     def __repr__(self) -> str:
@@ -93,12 +97,19 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[V]):
         self._notice_fork()
         if self._is_closed:
             raise ValueError(f"this {type(self).__name__} is closed")
-        if key is not None and not key.startswith(self.prefix):
+        if key is not None and not key.startswith(self._memory.prefix):
+            key = key.removeprefix(self._namespace)
             raise ValueError(
                 f"the key {key!r} does not begin with {self.prefix!r}, the prefix of this"
                 " near cache: pass the whole key, and use the client for other keys"
             )
         return self._memory
+
+    def _covers(self, client: object, prefix: bytes) -> bool:
+        return self._root is client and prefix.startswith(self._memory.prefix)
+
+    def _whole(self, key: Text | None) -> bytes | None:
+        return None if key is None else self._namespace + as_bytes(key)
 
     def _look_up(self, key: bytes) -> Entry | None:
         """Return the entry of a key if it may be read."""
@@ -107,7 +118,7 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[V]):
             return None
         return memory.look_up(key, background.wake)
 
-    def _ask(self, key: bytes, seconds: float | None) -> Steps[Fields]:
+    def _ask(self, key: bytes, seconds: Seconds | None) -> Steps[Fields]:
         """Read a key from the cluster, and return the reply."""
         deadline = self.client._deadline_ms(seconds) / 1_000
         memory = self._check(key)
@@ -123,14 +134,14 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[V]):
             return None
         return entry.value
 
-    def _load(self, timeout: float | None) -> Steps[None]:
+    def _load(self, timeout: Seconds | None) -> Steps[None]:
         memory = self._check()
-        yield from reads.load(memory, self.client._timeout if timeout is None else timeout)
+        yield from reads.load(memory, self.client._seconds(timeout))
         self._keep_current(memory)
 
     def _keep_current(self, memory: Memory) -> None:
         """Start or resume the background work. It ends with the client, which may open again."""
-        client = self.client
+        client = self._root
         with process_lock():
             background = self._background
             if background is None or background.is_closed:
@@ -143,23 +154,22 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[V]):
             memory.stop()
 
     def _value(self, key: bytes, reply: Fields, default: object) -> Any:
-        return value_of(key, reply, self._codec) if reply["found"] else default
+        return value_of(key, reply, self._codec, default)
 
     @contextmanager
-    def _writing(self, key: Text | None) -> Iterator[None]:
+    def _writing(self, key: bytes | None) -> Iterator[None]:
         """Let the next read of a key, or of any key, see a write, whatever its outcome is."""
-        stored_key = None if key is None else as_bytes(key)
-        memory = self._check(stored_key)
+        memory = self._check(key)
         try:
             yield
         finally:
-            if stored_key is None:
+            if key is None:
                 memory.doubt()
             else:
-                memory.drop(stored_key)
+                memory.drop(key)
 
 
-def _check_limits(max_age: float, **sizes: int) -> None:
+def _check_limits(max_age: Seconds, **sizes: int) -> None:
     if not isinstance(max_age, int | float):
         raise TypeError(f"max_age is {max_age!r}: it must be a number of seconds")
     if not 0 < max_age < math.inf:
@@ -179,14 +189,14 @@ def _key_finder(method: Callable[..., Any]) -> Callable[[tuple[Any, ...], dict[s
 
 
 def _write(
-    method: Callable[Concatenate[Commands[V], P], T],
+    method: Callable[Concatenate[DerivedCommands[V], P], T],
 ) -> Callable[Concatenate["NearCache[V]", P], T]:
     """Return a write of the client as a method of :class:`NearCache`."""
     key_of = _key_finder(method)
 
     @wraps(method)
     def write(self: "NearCache[V]", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        with self._writing(key_of(args, kwargs)):
+        with self._writing(self._whole(key_of(args, kwargs))):
             result: T = getattr(self.client, method.__name__)(*args, **kwargs)
             return result
 
@@ -194,14 +204,14 @@ def _write(
 
 
 def _async_write(
-    method: Callable[Concatenate[Commands[V], P], T],
+    method: Callable[Concatenate[DerivedCommands[V], P], T],
 ) -> Callable[Concatenate["AsyncNearCache[V]", P], Coroutine[Any, Any, T]]:
     """Return a write of the client as a method of :class:`AsyncNearCache`."""
     key_of = _key_finder(method)
 
     @wraps(method)
     async def write(self: "AsyncNearCache[V]", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        with self._writing(key_of(args, kwargs)):
+        with self._writing(self._whole(key_of(args, kwargs))):
             result: T = await getattr(self.client, method.__name__)(*args, **kwargs)
             return result
 
@@ -230,17 +240,17 @@ class NearCache(NearCacheBase[V]):
         client: Client[V],
         prefix: Text,
         *,
-        max_age: float = MAX_AGE_S,
+        max_age: Seconds = MAX_AGE_S,
         max_entries: int = MAX_ENTRIES,
         max_bytes: int = MAX_BYTES,
     ) -> None:
         super().__init__(client, prefix, max_age, max_entries, max_bytes)
 
     @overload
-    def get(self, key: Text, *, timeout: float | None = None) -> V | None: ...
+    def get(self, key: Text, *, timeout: Seconds | None = None) -> V | None: ...
     @overload
-    def get(self, key: Text, default: D, *, timeout: float | None = None) -> V | D: ...
-    def get(self, key: Text, default: object = None, *, timeout: float | None = None) -> object:
+    def get(self, key: Text, default: D, *, timeout: Seconds | None = None) -> V | D: ...
+    def get(self, key: Text, default: object = None, *, timeout: Seconds | None = None) -> object:
         """Return the value of a key, or ``default`` if the key does not exist.
 
         Each call decodes the value, so callers never share a mutable one.
@@ -250,27 +260,33 @@ class NearCache(NearCacheBase[V]):
         """
         if type(key) is not bytes:
             key = key.encode() if type(key) is str else as_bytes(key)
+        if self._namespace:
+            key = self._namespace + key
         entry = self._memory.hit(key) or self._look_up(key)
         if entry is None:
-            return self._value(key, self.client._run(self._ask(key, timeout)), default)
+            return self._value(key, self._root._run(self._ask(key, timeout)), default)
         value = entry.value
         if value is None:
             return default
         return value if self._codec is BYTES else decoded(self._codec, key, value)
 
-    def load(self, *, timeout: float | None = None) -> None:
+    def load(self, *, timeout: Seconds | None = None) -> None:
         """Read all keys of the prefix, as many as fit. ``timeout`` applies to each request."""
-        self.client._run(self._load(timeout))
+        self._root._run(self._load(timeout))
 
-    set = _write(Commands.set)
-    write = _write(Commands.write)
-    cas = _write(Commands.cas)
-    delete = _write(Commands.delete)
-    delete_range = _write(Commands.delete_range)
-    incr = _write(Commands.incr)
-    expire = _write(Commands.expire)
-    batch = _write(Commands.batch)
-    txn = _write(Commands.txn)
+    set = _write(DerivedCommands.set)
+    write = _write(DerivedCommands.write)
+    cas = _write(DerivedCommands.cas)
+    delete = _write(DerivedCommands.delete)
+    delete_range = _write(DerivedCommands.delete_range)
+    incr = _write(DerivedCommands.incr)
+    expire = _write(DerivedCommands.expire)
+    batch = _write(DerivedCommands.batch)
+    txn = _write(DerivedCommands.txn)
+    add = _write(DerivedCommands.add)
+    update = _write(DerivedCommands.update)
+    set_many = _write(DerivedCommands.set_many)
+    delete_many = _write(DerivedCommands.delete_many)
 
 
 class AsyncNearCache(NearCacheBase[V]):
@@ -283,43 +299,49 @@ class AsyncNearCache(NearCacheBase[V]):
         client: "AsyncClient[V]",
         prefix: Text,
         *,
-        max_age: float = MAX_AGE_S,
+        max_age: Seconds = MAX_AGE_S,
         max_entries: int = MAX_ENTRIES,
         max_bytes: int = MAX_BYTES,
     ) -> None:
         super().__init__(client, prefix, max_age, max_entries, max_bytes)
 
     @overload
-    async def get(self, key: Text, *, timeout: float | None = None) -> V | None: ...
+    async def get(self, key: Text, *, timeout: Seconds | None = None) -> V | None: ...
     @overload
-    async def get(self, key: Text, default: D, *, timeout: float | None = None) -> V | D: ...
+    async def get(self, key: Text, default: D, *, timeout: Seconds | None = None) -> V | D: ...
     async def get(
-        self, key: Text, default: object = None, *, timeout: float | None = None
+        self, key: Text, default: object = None, *, timeout: Seconds | None = None
     ) -> object:
         """Return the value of a key, or ``default``, like :meth:`NearCache.get`."""
         if type(key) is not bytes:
             key = key.encode() if type(key) is str else as_bytes(key)
+        if self._namespace:
+            key = self._namespace + key
         entry = self._memory.hit(key) or self._look_up(key)
         if entry is None:
-            return self._value(key, await self.client._run(self._ask(key, timeout)), default)
+            return self._value(key, await self._root._run(self._ask(key, timeout)), default)
         value = entry.value
         if value is None:
             return default
         return value if self._codec is BYTES else decoded(self._codec, key, value)
 
-    async def load(self, *, timeout: float | None = None) -> None:
+    async def load(self, *, timeout: Seconds | None = None) -> None:
         """Read all keys of the prefix, as many as fit. ``timeout`` applies to each request."""
-        await self.client._run(self._load(timeout))
+        await self._root._run(self._load(timeout))
 
-    set = _async_write(Commands.set)
-    write = _async_write(Commands.write)
-    cas = _async_write(Commands.cas)
-    delete = _async_write(Commands.delete)
-    delete_range = _async_write(Commands.delete_range)
-    incr = _async_write(Commands.incr)
-    expire = _async_write(Commands.expire)
-    batch = _async_write(Commands.batch)
-    txn = _async_write(Commands.txn)
+    set = _async_write(DerivedCommands.set)
+    write = _async_write(DerivedCommands.write)
+    cas = _async_write(DerivedCommands.cas)
+    delete = _async_write(DerivedCommands.delete)
+    delete_range = _async_write(DerivedCommands.delete_range)
+    incr = _async_write(DerivedCommands.incr)
+    expire = _async_write(DerivedCommands.expire)
+    batch = _async_write(DerivedCommands.batch)
+    txn = _async_write(DerivedCommands.txn)
+    add = _async_write(DerivedCommands.add)
+    update = _async_write(DerivedCommands.update)
+    set_many = _async_write(DerivedCommands.set_many)
+    delete_many = _async_write(DerivedCommands.delete_many)
 
     async def __aenter__(self) -> Self:
         """Return the near cache itself."""

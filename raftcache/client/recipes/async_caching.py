@@ -7,6 +7,7 @@ from typing import Any, ParamSpec, TypeAlias, TypeVar
 from ..async_client import AsyncClient
 from ..client_base import check_client
 from ..near.cache import AsyncNearCache
+from ..requests.values import Seconds
 from .caching import PATIENCE_S, WAIT_S, CachedFunction, Caching, with_invalidation
 
 P = ParamSpec("P")
@@ -20,10 +21,10 @@ AsyncCachedFunction: TypeAlias = CachedFunction[
 def async_cached(
     client: AsyncClient[Any],
     *,
-    ttl: float,
-    stale: float = 0.0,
-    wait: float = WAIT_S,
-    patience: float = PATIENCE_S,
+    ttl: Seconds,
+    stale: Seconds = 0.0,
+    wait: Seconds = WAIT_S,
+    patience: Seconds = PATIENCE_S,
     key: Callable[..., str] | None = None,
     near: bool | AsyncNearCache[Any] = False,
 ) -> Callable[[Callable[P, Awaitable[R]]], AsyncCachedFunction[P, R]]:
@@ -40,7 +41,7 @@ def async_cached(
 
         @functools.wraps(function)
         async def call(*args: P.args, **kwargs: P.kwargs) -> R:
-            run = client._run  # noqa: SLF001 - for recipes
+            run = client._root._run  # noqa: SLF001 - for recipes
             name = caching.key_of(args, kwargs)
             found = await run(caching.look_up(name))
             value = found.value
@@ -56,7 +57,7 @@ def async_cached(
 
         async def invalidate(*args: P.args, **kwargs: P.kwargs) -> None:
             name = caching.key_of(args, kwargs)
-            await client._run(caching.invalidate(name))  # noqa: SLF001 - for recipes
+            await client._root._run(caching.invalidate(name))  # noqa: SLF001 - for recipes
 
         return with_invalidation(call, invalidate)
 

@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 
 from ..async_client import AsyncClient
 from ..requests.steps import Steps
+from ..requests.values import Seconds
 from .block_end import entered, noticed_end
 from .lease_holder import ElectionBase, LeaseHolderBase, LockBase, SemaphoreBase
 from .lease_queue import Contenders, Held
@@ -18,7 +19,7 @@ T = TypeVar("T")
 class _LeaseHolder(LeaseHolderBase[AsyncClient[Any]]):
     """Holds places of a queue, in an ``async with`` block or by ``acquire`` and ``release``."""
 
-    async def acquire(self, timeout: float | None = None) -> Held | None:
+    async def acquire(self, timeout: Seconds | None = None) -> Held | None:
         """Wait for a place and return it, or None after ``timeout`` seconds.
 
         The default is the timeout of this object, and without one it waits forever.
@@ -53,6 +54,10 @@ class _LeaseHolder(LeaseHolderBase[AsyncClient[Any]]):
         except BaseException:
             self._release_later(held)
             raise
+
+    async def locked(self) -> bool:
+        """Return whether it is held by any client. For a semaphore: whether all places are."""
+        return await self._run(self._queue.is_full())
 
     async def contenders(self) -> Contenders:
         """Return who holds a place, and who waits for one."""

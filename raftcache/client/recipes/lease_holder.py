@@ -13,7 +13,7 @@ from ..client_base import ClientBase, check_client
 from ..requests.sessions import SessionListener, State
 from ..requests.specs import parse_timeout
 from ..requests.steps import Steps
-from ..requests.values import Text
+from ..requests.values import Seconds, Text, seconds_of
 from ..resources import NotCopyable
 from .block_end import Block, at_end
 from .lease_queue import LAST_REPLY_S, Held, Limits, Queue
@@ -25,13 +25,15 @@ OnRisk: TypeAlias = Callable[[Held], None] | None
 class LeaseHolderBase(NotCopyable, Generic[C]):
     """Holds places of a queue through one client."""
 
-    def __init__(self, client: C, queue: Queue, timeout: float | None, on_risk: OnRisk) -> None:
+    def __init__(
+        self, client: C, queue_in: Callable[..., Queue], timeout: Seconds | None, on_risk: OnRisk
+    ) -> None:
         name = type(self).__name__
         is_async = hasattr(self, "__aenter__")
         other = name.removeprefix("Async") if is_async else f"Async{name}"
         check_client(client, name, other, is_async=is_async)
-        self._client = client
-        self._queue = queue
+        self._client: C = client._root  # noqa: SLF001 - the queue has whole keys
+        self._queue = queue = queue_in(namespace=client._prefix)  # noqa: SLF001 - for recipes
         self._timeout = None if timeout is None else parse_timeout(timeout)
         self._on_risk = on_risk
         self._entered: list[Held] = client._entered.setdefault(queue.prefix, [])  # noqa: SLF001
@@ -48,11 +50,10 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
         return f"create a client there, and with it a {name} of the same name, {self._queue.name!r}"
 
     def _acquire(
-        self, begun: list[Held], timeout: float | None, owner: object
+        self, begun: list[Held], timeout: Seconds | None, owner: object
     ) -> Steps[Held | None]:
         """Wait for a place; leave the queue after the timeout. ``begun`` as in :class:`Queue`."""
-        if timeout is None:
-            timeout = self._timeout
+        timeout = self._timeout if timeout is None else seconds_of(timeout)
         if timeout is None:
             self._check_not_held(owner)
         limits = Limits(timeout, self._client._timeout)  # noqa: SLF001 - for recipes
@@ -201,12 +202,12 @@ class LockBase(LeaseHolderBase[C]):
         client: C,
         name: str,
         *,
-        timeout: float | None = None,
-        delay: float = 0.0,
+        timeout: Seconds | None = None,
+        delay: Seconds = 0.0,
         on_risk: OnRisk = None,
         identifier: Text | None = None,
     ) -> None:
-        queue = Queue("lock", name, label=identifier, delay=delay)
+        queue = partial(Queue, "lock", name, label=identifier, delay=delay)
         super().__init__(client, queue, timeout, on_risk)
 
 
@@ -219,11 +220,11 @@ class SemaphoreBase(LeaseHolderBase[C]):
         name: str,
         places: int,
         *,
-        timeout: float | None = None,
+        timeout: Seconds | None = None,
         on_risk: OnRisk = None,
         identifier: Text | None = None,
     ) -> None:
-        queue = Queue("semaphore", name, places=places, label=identifier)
+        queue = partial(Queue, "semaphore", name, places=places, label=identifier)
         super().__init__(client, queue, timeout, on_risk)
 
 
@@ -236,7 +237,9 @@ class ElectionBase(LeaseHolderBase[C]):
         name: str,
         candidate: Text = b"",
         *,
-        timeout: float | None = None,
+        timeout: Seconds | None = None,
         on_risk: OnRisk = None,
     ) -> None:
-        super().__init__(client, Queue("election", name, label=candidate), timeout, on_risk)
+        super().__init__(
+            client, partial(Queue, "election", name, label=candidate), timeout, on_risk
+        )

@@ -25,11 +25,11 @@ import msgspec
 from ...errors import Fenced, RaftCacheError, RequestError
 from ..requests.clock import left, now_ms
 from ..requests.codec import mod_rev_of, record_of
-from ..requests.records import Delete, Fence, Item, Set
+from ..requests.records import Delete, Fence, Item, LockFence, Set
 from ..requests.sessions import Listener, Session, State
-from ..requests.specs import RequestSpec, Results
+from ..requests.specs import RequestSpec, Results, count
 from ..requests.steps import REQUESTS, Changed, NeedSession, Pause, Steps, Within, first_change
-from ..requests.values import Text, as_bytes
+from ..requests.values import Seconds, Text, as_bytes, seconds_of
 from ..resources import NotCopyable
 
 WAITERS_MAX: Final = 10_000
@@ -185,7 +185,14 @@ class Queue:
     """The queue of the clients that want one of ``places`` under a name."""
 
     def __init__(
-        self, kind: str, name: str, *, places: int = 1, label: Text | None = b"", delay: float = 0.0
+        self,
+        kind: str,
+        name: str,
+        *,
+        namespace: bytes = b"",
+        places: int = 1,
+        label: Text | None = b"",
+        delay: Seconds = 0.0,
     ) -> None:
         if not isinstance(name, str):
             raise TypeError(f"the name is {name!r}: it must be a str")
@@ -193,11 +200,12 @@ class Queue:
             raise ValueError("the name is empty: it must have at least one character")
         if not isinstance(places, int | float) or places < 1:
             raise ValueError(f"the number of places is {places!r}: it must be at least 1")
+        delay = seconds_of(delay)
         if not 0 <= delay < math.inf:
             raise ValueError(f"delay is {delay!r}: it is a number of seconds, 0 or more")
         self.name = name
-        self.prefix = f"{kind}/{_folder(name)}/".encode()
-        self._mark = f"{kind}-held/{name}".encode()
+        self.prefix = namespace + f"{kind}/{_folder(name)}/".encode()
+        self._mark = namespace + f"{kind}-held/{name}".encode()
         self.places = places
         self._label = None if label is None else as_bytes(label)
         """What other clients see of this one. None: its host and process."""
@@ -227,12 +235,12 @@ class Queue:
 
     def _enter(self, begun: list[Held], session: Session, limits: Limits) -> Steps[Held | None]:
         key = self.prefix + b"%x-%x" % (session.id, next(_count))
-        held = Held(self.name, Fence(key, 0), session)
+        held = Held(self.name, LockFence(key, 0), session)
         begun.append(held)
         # Not in a batch, so that its outcome is known even if this call is interrupted.
         make = REQUESTS.write(Set(key, self._own_label(), if_mod_rev=0, bind=True), mod_rev_of)
         mod_rev = yield Within(msgspec.structs.replace(make, joins=False), limits.seconds)
-        held.fence = Fence(key, mod_rev)
+        held.fence = LockFence(key, mod_rev)
         if held.state() is State.LOST:
             return held
         if not (yield from self._wait(held, limits)):
@@ -266,6 +274,11 @@ class Queue:
             if record is not None:  # otherwise the holder has just left
                 label: bytes = record.value
                 return label
+
+    def is_full(self) -> Steps[bool]:
+        """Return whether all places are held."""
+        keys: int = yield count(self.prefix)
+        return keys >= self.places
 
     def contenders(self) -> Steps[Contenders]:
         """Return the labels of the clients that hold a place, and of those that wait."""

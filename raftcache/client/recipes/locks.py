@@ -7,6 +7,7 @@ from typing import Any, TypeVar
 
 from ..blocking_client import Client
 from ..requests.steps import Steps
+from ..requests.values import Seconds
 from .block_end import entered, noticed_end
 from .lease_holder import ElectionBase, LeaseHolderBase, LockBase, SemaphoreBase
 from .lease_queue import Contenders, Held
@@ -17,7 +18,7 @@ T = TypeVar("T")
 class _LeaseHolder(LeaseHolderBase[Client[Any]]):
     """Holds places of a queue, in a ``with`` block or by ``acquire`` and ``release``."""
 
-    def acquire(self, timeout: float | None = None) -> Held | None:
+    def acquire(self, timeout: Seconds | None = None) -> Held | None:
         """Wait for a place and return it, or None after ``timeout`` seconds.
 
         The default is the timeout of this object, and without one it waits forever.
@@ -52,6 +53,10 @@ class _LeaseHolder(LeaseHolderBase[Client[Any]]):
         except BaseException:
             self._release_later(held)
             raise
+
+    def locked(self) -> bool:
+        """Return whether it is held by any client. For a semaphore: whether all places are."""
+        return self._run(self._queue.is_full())
 
     def contenders(self) -> Contenders:
         """Return who holds a place, and who waits for one."""

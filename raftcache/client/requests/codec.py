@@ -22,11 +22,13 @@ from ...errors import (
     Undecodable,
 )
 from ...operations import FRAME_BYTES_MAX, OPERATIONS, WRITE_OPS
+from .recipe_keys import is_skipped
 from .records import (
     NO_VALUE,
     Compare,
     Event,
     Get,
+    GetStored,
     Item,
     Member,
     Operation,
@@ -37,7 +39,7 @@ from .records import (
     Written,
 )
 from .sessions import AllocatedNumbers, Session
-from .values import Codec, V, as_bytes, encoded
+from .values import BYTES, Codec, V, as_bytes, encoded
 
 T = TypeVar("T")
 
@@ -105,7 +107,8 @@ def compare_fields(compare: Compare, codec: Codec[Any]) -> Fields:
     if not isinstance(compare, Compare):
         raise TypeError(f"the conditions of a txn must be Compare objects, not {compare!r}")
     to = encoded(codec, compare.to) if compare.field == "value" else compare.to
-    return {"key": as_bytes(compare.key), "field": compare.field, "cmp": compare.cmp, "to": to}
+    cmp = "=" if compare.cmp == "==" else compare.cmp
+    return {"key": as_bytes(compare.key), "field": compare.field, "cmp": cmp, "to": to}
 
 
 def decoded(codec: Codec[V], key: bytes, stored: bytes) -> V:
@@ -131,7 +134,8 @@ def result_of(
 ) -> Record[V] | int | bool | None:
     """Return the result of an operation, from its reply or from its part of a batch reply."""
     if isinstance(operation, Get):
-        return record_of(as_bytes(operation.key), reply, codec)
+        used: Codec[Any] = BYTES if isinstance(operation, GetStored) else codec
+        return record_of(as_bytes(operation.key), reply, used)
     result: int | bool = _READERS[operation.op](reply)
     return result
 
@@ -209,9 +213,9 @@ def record_of(key: bytes, reply: Fields, codec: Codec[V]) -> Record[V] | None:
     )
 
 
-def value_of(key: bytes, reply: Fields, codec: Codec[V]) -> V | None:
-    """Return the value in a ``get`` reply, or None if the key does not exist."""
-    return decoded(codec, key, reply["value"]) if reply["found"] else None
+def value_of(key: bytes, reply: Fields, codec: Codec[V], default: Any = None) -> V | None:
+    """Return the value in a ``get`` reply, or ``default`` if the key does not exist."""
+    return decoded(codec, key, reply["value"]) if reply["found"] else default
 
 
 def written_of(reply: Fields) -> Written:
@@ -220,7 +224,7 @@ def written_of(reply: Fields) -> Written:
 
 
 def page_of(reply: Fields, codec: Codec[V]) -> Page[V]:
-    """Return the page in a ``range`` reply."""
+    """Return the page in a ``range`` reply, without undecodable values of recipes."""
     no_value: Any = NO_VALUE
     items = tuple(
         Item(
@@ -233,6 +237,7 @@ def page_of(reply: Fields, codec: Codec[V]) -> Page[V]:
             session=item.get("session") or 0,
         )
         for item in reply["items"]
+        if codec is BYTES or not is_skipped(codec, item["key"], item.get("value"))
     )
     return Page(items=items, count=reply["count"], more=reply["more"], at_rev=reply["at_rev"])
 

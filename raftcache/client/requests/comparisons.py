@@ -25,7 +25,13 @@ ATTEMPTS: Final = 50
 """How often a write is tried while other clients write the key without changing its value."""
 
 _Found: TypeAlias = dict[bytes, Record[bytes]]
-_COMPARISONS: Final = {"=": operator.eq, "!=": operator.ne, "<": operator.lt, ">": operator.gt}
+_COMPARISONS: Final = {
+    "=": operator.eq,
+    "==": operator.eq,
+    "!=": operator.ne,
+    "<": operator.lt,
+    ">": operator.gt,
+}
 
 
 def write(

@@ -4,13 +4,15 @@ All are immutable. Keys are returned as bytes. Values are returned in the type t
 codec decodes to; the default is bytes.
 """
 
+from collections.abc import Iterator
+from datetime import timedelta
 from typing import Any, ClassVar, Final, Generic, Literal, TypeAlias
 
 import msgspec
 
 from ...errors import RequestError
 from ...operations import TTL_MS_MAX
-from .values import Codec, Text, V, as_bytes, encoded, require_int
+from .values import Codec, Seconds, Text, V, as_bytes, encoded, require_int
 
 TTL_S_MAX: Final = TTL_MS_MAX // 1_000
 
@@ -40,7 +42,11 @@ class Written(msgspec.Struct, frozen=True):
 
 
 class Item(msgspec.Struct, Generic[V], frozen=True):
-    """One key of a range."""
+    """One key of a range. It can be unpacked as ``key, value``.
+
+    In a range at a past revision, and in later pages of ``items``, a key that has changed since may
+    lack ``ttl`` and ``session``.
+    """
 
     key: bytes
     value: V
@@ -52,6 +58,16 @@ class Item(msgspec.Struct, Generic[V], frozen=True):
     """The remaining time to live in seconds when the key was read. None: it does not expire."""
     session: int = 0
     """The ID of the session with which the key is deleted. 0: the key is not bound to a session."""
+
+    def __iter__(self) -> Iterator[Any]:
+        """Yield the key and the value."""
+        return iter((self.key, self.value))
+
+
+class StrItem(Item[V], frozen=True):
+    """An :class:`Item` whose key is a str."""
+
+    key: str  # type: ignore[assignment]
 
 
 class Page(msgspec.Struct, Generic[V], frozen=True):
@@ -103,6 +119,24 @@ class Fence(msgspec.Struct, frozen=True):
     create_rev: int
 
 
+class LockFence(Fence, frozen=True):
+    """The fence of a lock. It has the whole key, so it is the same in every namespace."""
+
+    def __eq__(self, other: object) -> bool:
+        """Compare it with any fence."""
+        if not isinstance(other, Fence):
+            return NotImplemented
+        return (self.key, self.create_rev) == (other.key, other.create_rev)
+
+    def __hash__(self) -> int:
+        """Return the hash of an equal :class:`Fence`."""
+        return hash(Fence(self.key, self.create_rev))
+
+
+class WholeKeyFields(dict[str, Any]):
+    """The fields of a :class:`LockFence`, to which a namespace does not add its prefix."""
+
+
 class Get(msgspec.Struct, frozen=True):
     """Read a key. The result is a :class:`Record`, or None if the key does not exist."""
 
@@ -114,6 +148,10 @@ class Get(msgspec.Struct, frozen=True):
         return {"op": self.op, "key": as_bytes(self.key)}
 
 
+class GetStored(Get, frozen=True):
+    """Read a key without decoding its value."""
+
+
 class Set(msgspec.Struct, frozen=True):
     """Write a key. The result is its new revision. The fields are those of :meth:`Client.set`."""
 
@@ -122,12 +160,14 @@ class Set(msgspec.Struct, frozen=True):
     value: Any
     if_mod_rev: int | None = None
     if_value: Any = None
-    ttl: float | None = None
+    ttl: Seconds | None = None
     sliding: bool = False
     """Each read of the key restarts its TTL."""
     bind: bool = False
     """The key is deleted when the session of the client ends."""
     fence: Fence | None = None
+    keep_ttl: bool = False
+    """An existing key keeps its TTL, and stays sliding or bound."""
 
     def fields(self, codec: Codec[Any]) -> dict[str, Any]:
         """Return the fields of the request."""
@@ -139,6 +179,10 @@ class Set(msgspec.Struct, frozen=True):
             fields["sliding"] = True
         if self.bind:
             fields["bind"] = True
+        if self.keep_ttl:
+            if self.ttl is not None or self.sliding or self.bind:
+                raise ValueError("keep_ttl can't be combined with ttl, sliding or bind")
+            fields["keep_ttl"] = True
         return with_fence(_with_conditions(fields, self, codec), self.fence)
 
 
@@ -163,7 +207,7 @@ class Incr(msgspec.Struct, frozen=True):
     op: ClassVar = "incr"
     key: Text
     by: int = 1
-    ttl: float | None = None
+    ttl: Seconds | None = None
     fence: Fence | None = None
 
     def fields(self, _codec: Codec[Any]) -> dict[str, Any]:
@@ -179,7 +223,7 @@ class Expire(msgspec.Struct, frozen=True):
 
     op: ClassVar = "expire"
     key: Text
-    ttl: float | None
+    ttl: Seconds | None
     fence: Fence | None = None
 
     def fields(self, _codec: Codec[Any]) -> dict[str, Any]:
@@ -194,7 +238,7 @@ Operation: TypeAlias = Get | Set | Delete | Incr | Expire
 Outcome: TypeAlias = Record[Any] | int | bool | RequestError | None
 """The outcome of one operation in :meth:`Client.batch`: its result, or the error object."""
 
-Cmp: TypeAlias = Literal["=", "!=", "<", ">"]
+Cmp: TypeAlias = Literal["=", "==", "!=", "<", ">"]
 
 
 class Compare(msgspec.Struct, frozen=True):
@@ -202,6 +246,7 @@ class Compare(msgspec.Struct, frozen=True):
 
     The type of ``to`` depends on the field: a value for ``value``, an integer for ``mod_rev``,
     ``create_rev`` and ``key_version`` (0: the key does not exist), a bool for ``exists``.
+    ``==`` is the same as ``=``.
     """
 
     key: Text
@@ -221,10 +266,12 @@ NO_VALUE: Final = b""
 """The value of an item if only keys were requested."""
 
 
-def milliseconds(seconds: float) -> int:
+def milliseconds(seconds: Seconds) -> int:
     """Convert a TTL to milliseconds."""
-    if not isinstance(seconds, int | float):
-        raise TypeError(f"ttl is {seconds!r}: it must be a number of seconds")
+    if isinstance(seconds, timedelta):
+        seconds = seconds.total_seconds()
+    elif not isinstance(seconds, int | float):
+        raise TypeError(f"ttl is {seconds!r}: it must be a number of seconds or a timedelta")
     if not seconds <= TTL_S_MAX:  # also true for NaN
         raise ValueError(f"ttl is {seconds} s: it must be at most {TTL_S_MAX:,} (100 years)")
     found = round(seconds * 1_000)
@@ -240,7 +287,8 @@ def with_fence(fields: dict[str, Any], fence: Fence | None) -> dict[str, Any]:
     if not isinstance(fence, Fence):
         raise TypeError(f"fence is {fence!r}: it must be a Fence, such as a lock's held.fence")
     create_rev = require_int("create_rev", fence.create_rev)
-    fields["fence"] = {"key": as_bytes(fence.key), "create_rev": create_rev}
+    kind = WholeKeyFields if isinstance(fence, LockFence) else dict
+    fields["fence"] = kind(key=as_bytes(fence.key), create_rev=create_rev)
     return fields
 
 

@@ -18,7 +18,7 @@ from .codec import Fields
 from .records import Compare, Fence, Operation, Outcome, Page, TxnResult, with_fence
 from .routing import ErrorReply, Kind, OkReply
 from .routing import Outcome as Settled
-from .values import Codec, Text, V, as_bytes
+from .values import Codec, Seconds, Text, V, as_bytes, seconds_of
 
 T = TypeVar("T")
 
@@ -29,6 +29,10 @@ OPERATIONS_MAX: Final = BATCH_OPS_MAX
 TIMEOUT_S_MAX: Final = 2_000_000.0
 """The longest timeout, about three weeks. Its milliseconds fit in a 32-bit integer."""
 _TCP_ENDPOINT: Final = re.compile(r"tcp://[^\s:/]+:(\d{1,5})|tcp://\[[^\s/]+\]:(\d{1,5})")
+CLIENT_PORT_ADVICE: Final = (
+    "use the client endpoint of a node, such as tcp://127.0.0.1:7401; `members` and `status` of the"
+    " command line show them"
+)
 _PORT_MAX: Final = 65_535
 _NAMES: Final = [kind.__name__ for kind in get_args(Operation)]
 
@@ -153,7 +157,7 @@ class RequestBuilder(Generic[V]):
         return RequestSpec("range", fields, Kind.READ, read)
 
     def next_page(
-        self, prefix: Text, before: Page[V], *, snapshot: bool = True, **options: bool
+        self, prefix: Text, before: Page[V], *, snapshot: bool = True, **options: Any
     ) -> RequestSpec[Page[V]] | None:
         """Build the request for the next page, with the options of the first; None: no more."""
         if not before.more or not before.items:
@@ -234,6 +238,10 @@ def _parse_endpoint(text: str) -> str:
         endpoint = f"tcp://{endpoint}"
     if endpoint.startswith("ipc://"):
         return endpoint
+    if endpoint.startswith(("http://", "https://")):
+        raise ValueError(
+            f"{endpoint!r} is not an endpoint, but an HTTP address: {CLIENT_PORT_ADVICE}"
+        )
     match = _TCP_ENDPOINT.fullmatch(endpoint)
     if match is None or not 1 <= int(match[1] or match[2]) <= _PORT_MAX:
         raise ValueError(
@@ -243,13 +251,14 @@ def _parse_endpoint(text: str) -> str:
     return endpoint
 
 
-def parse_timeout(timeout: float) -> float:
+def parse_timeout(timeout: Seconds) -> float:
     """Return a timeout limited to the range from 0 to the maximum.
 
     Raises:
         ValueError: It is NaN.
         TypeError: It is not a number.
     """
+    timeout = seconds_of(timeout)
     if not isinstance(timeout, int | float):
         raise TypeError(
             f"timeout is {timeout!r}: it must be a number of seconds (math.inf: no limit)"
@@ -259,12 +268,13 @@ def parse_timeout(timeout: float) -> float:
     return min(max(timeout, 0.0), TIMEOUT_S_MAX)
 
 
-def parse_session_ttl(seconds: float) -> int:
+def parse_session_ttl(seconds: Seconds) -> int:
     """Convert the TTL of a session to milliseconds.
 
     Raises:
         ValueError: It is not in the range that clusters accept.
     """
+    seconds = seconds_of(seconds)
     if (
         not isinstance(seconds, int | float)
         or not math.isfinite(seconds)

@@ -5,7 +5,7 @@ once, without threads or an event loop.
 """
 
 import math
-from collections.abc import Callable, Generator
+from collections.abc import Awaitable, Callable, Generator
 from typing import Any, Final, TypeAlias, TypeVar
 
 import msgspec
@@ -38,6 +38,12 @@ class Pause(msgspec.Struct, frozen=True):
     """Step: wait for this many seconds."""
 
     seconds: float
+
+
+class Await(msgspec.Struct, frozen=True):
+    """Step: wait for the result of a coroutine function of the program."""
+
+    result: Awaitable[Any]
 
 
 class KeptWatch:
@@ -78,7 +84,7 @@ class Changed(msgspec.Struct, frozen=True):
     """Shared by steps that continue to wait for the same change. Its owner closes it."""
 
 
-Step: TypeAlias = RequestSpec[Any] | Within | NeedSession | Pause | Changed
+Step: TypeAlias = RequestSpec[Any] | Within | NeedSession | Pause | Await | Changed
 """A request without a timeout of its own must end by the deadline of the whole call."""
 Steps: TypeAlias = Generator[Step, Any, T]
 

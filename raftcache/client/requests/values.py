@@ -5,6 +5,7 @@ Keys are always bytes. Methods also accept a str as a key and encode it as UTF-8
 
 import json
 from collections.abc import Callable
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeAlias
 
 import msgspec
@@ -21,6 +22,9 @@ else:
 
 Text: TypeAlias = str | bytes
 """A key, or a value of a client without a codec."""
+
+Seconds: TypeAlias = float | timedelta
+"""A duration: a number of seconds, or a ``timedelta``."""
 
 StrCodec: TypeAlias = Literal["str"]
 AnyCodec: TypeAlias = Literal["json", "msgpack"]
@@ -57,6 +61,11 @@ def as_bytes(text: Text | bytearray | memoryview) -> bytes:
         f"expected bytes or str, not {type(text).__name__}: keys have no other types; for such"
         " values, create the client with a codec, such as codec='json'"
     )
+
+
+def seconds_of(duration: Seconds) -> float:
+    """Return a duration as a number of seconds."""
+    return duration.total_seconds() if isinstance(duration, timedelta) else duration
 
 
 def encoded(codec: Codec[Any], value: object) -> bytes:

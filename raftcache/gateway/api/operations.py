@@ -52,6 +52,13 @@ class SetKey(_Operation, frozen=True, tag="set"):
     if_mod_rev: Revision | None = None
     """0: the key must not exist."""
     if_value: Text | None = None
+    keep_ttl: bool = False
+    """An existing key keeps its time to live. That excludes ``ttl_ms``."""
+
+    def __post_init__(self) -> None:
+        """Refuse options that contradict each other."""
+        if self.keep_ttl and self.ttl_ms is not None:
+            raise ValueError("`keep_ttl` excludes `ttl_ms`")
 
 
 class DeleteKey(_Operation, frozen=True, tag="delete"):

@@ -88,7 +88,7 @@ class ModelStore:
                 (c.Get, c.Range, c.RaiseVersion, c.CheckDigest, c.Compact, c.ResizeHistory),
                 lambda _: None,
             ),
-            **dict.fromkeys((c.Set, c.SetExpiring, c.SetFully), self._set),
+            **dict.fromkeys((c.Set, c.SetExpiring, c.SetFully, c.SetKeepingTtl), self._set),
             **dict.fromkeys((c.Incr, c.IncrExpiring), self._incr),
             c.Delete: self._delete,
             c.Expire: self._expire,
@@ -254,6 +254,10 @@ class ModelStore:
         has_fence = self._fences or not command.key.startswith(b"fenced-")
         assert has_fence, f"the log lacks the fence of this request: {command}"
         self._check_condition(command)
+        old = self.keys.get(command.key)
+        if old is not None and isinstance(command, c.SetKeepingTtl):
+            self._put(command.key, command.value, old.deadline_ms, old.ttl_ms, old.session)
+            return
         ttl_ms = getattr(command, "ttl_ms", None)
         slides = ttl_ms if ttl_ms is not None and getattr(command, "sliding", False) else 0
         deadline_ms = 0 if ttl_ms is None else self.time_ms + ttl_ms
@@ -371,7 +375,9 @@ def _check_not_evicted(command: Any, going: set[bytes]) -> None:
         case c.Batch() | c.IdempotentBatch():
             for op in command.ops:
                 _check_not_evicted(op, going)
-        case c.Set(key=key) | c.SetExpiring(key=key) | c.SetFully(key=key):
+        case (
+            c.Set(key=key) | c.SetExpiring(key=key) | c.SetFully(key=key) | c.SetKeepingTtl(key=key)
+        ):
             assert key not in going, f"{key!r} goes to make room for its own write: {command}"
         case _:
             return

@@ -1,0 +1,28 @@
+"""Recognises the keys that recipes store. Their values are not for the codec of a client."""
+
+import re
+from typing import Any, Final
+
+from .values import Codec
+
+_PATTERN: Final = re.compile(
+    rb"(?:lock|semaphore|election)/[^/]*/(?:[^/]*/)?[0-9a-f]+-[0-9a-f]+\Z"
+    rb"|lock-held/"
+    rb"|cached/[^/]+/[0-9a-f]{16}/"
+)
+"""It may follow the prefix of any namespace."""
+
+
+def is_skipped(codec: Codec[Any], key: bytes, stored: bytes | None, prefix: bytes = b"") -> bool:
+    """Return whether a value is one of a recipe that the codec cannot decode.
+
+    A reader whose ``prefix`` names the kind of recipe, such as ``lock/``, wants those values.
+    """
+    match = _PATTERN.search(key)
+    if stored is None or match is None or key.index(b"/", match.start()) < len(prefix):
+        return False
+    try:
+        codec.decode(stored)
+    except Exception:  # noqa: BLE001 - a codec may raise anything for other bytes
+        return True
+    return False
