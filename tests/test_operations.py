@@ -177,13 +177,9 @@ def test_every_class_of_requests_has_a_row():
 
 
 @pytest.mark.parametrize("kind", get_args(gateway.AnyOperation))
-@pytest.mark.parametrize("lifetime", [{"ttl_ms": 7}, {"keep_ttl": True}], ids=str)
-def test_every_field_of_an_operation_over_http_reaches_the_protocol(kind, lifetime):
+def test_every_field_of_an_operation_over_http_reaches_the_protocol(kind):
     examples = {"key": "k", "value": "v", "if_value": "old", "if_mod_rev": 3, "by": 2, "ttl_ms": 7}
-    names = {*kind.__struct_fields__}
-    if "keep_ttl" in names:  # it excludes a time to live
-        names -= {"ttl_ms", "keep_ttl"} - lifetime.keys()
-    fields = {name: (examples | lifetime)[name] for name in names}
+    fields = {name: examples[name] for name in kind.__struct_fields__}
 
     sent = kind(**fields).for_client().fields(BYTES)
 

@@ -126,14 +126,15 @@ def test_a_key_can_be_written_for_a_time(query: str, ttl_ms: int | None) -> None
     assert [request.get("ttl_ms") for request in writes] == [ttl_ms] * 3
 
 
-def test_keep_ttl_reaches_the_node_and_excludes_a_ttl() -> None:
-    batch = b'{"ops": [{"op": "set", "key": "a", "value": "", "keep_ttl": true, "ttl_ms": 1}]}'
+def test_keep_ttl_reaches_the_node() -> None:
+    batch = b'{"ops": [{"op": "set", "key": "a", "value": "", "ttl_ms": "keep"}]}'
     with FakeNode(Store()) as node, Running([node.endpoint]) as running:
-        assert running.ask("PUT", f"{KEY}a?keep_ttl=true", b"v").status == 201
-        assert running.ask("POST", f"{KEY}b/value/v?keep_ttl=true").status == 200
-        assert running.ask("PUT", f"{KEY}a?keep_ttl=true&ttl=1s", b"v").status == 400
-        assert running.ask("POST", "/api/v1/batch", batch).status == 400
-    assert [one["keep_ttl"] for one in node.requests if one["op"] == "set"] == [True, True]
+        assert running.ask("PUT", f"{KEY}a?ttl=keep", b"v").status == 201
+        assert running.ask("POST", f"{KEY}b/value/v?ttl=keep").status == 200
+        assert running.ask("POST", "/api/v1/incr/a?ttl=keep").status == 400
+        assert running.ask("POST", "/api/v1/batch", batch).status == 200
+    sent = [one for request in node.requests for one in request.get("ops", [request])]
+    assert [one["keep_ttl"] for one in sent if one["op"] == "set"] == [True] * 3
 
 
 def test_non_utf8_key_differs_from_its_percent_encoded_spelling(gateway: Running) -> None:

@@ -34,7 +34,10 @@ class _Operation(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_fi
     def for_client(self) -> Operation:
         """Return it for the client library, which has the same fields, but a TTL in seconds."""
         fields = {name: _decoded(getattr(self, name)) for name in self.__struct_fields__}
-        if "ttl_ms" in fields:
+        if getattr(self, "ttl_ms", None) == "keep":
+            del fields["ttl_ms"]
+            fields["keep_ttl"] = True
+        elif "ttl_ms" in fields:
             ttl_ms = fields.pop("ttl_ms")
             fields["ttl"] = None if ttl_ms is None else ttl_ms / 1_000
         return _CLIENT_CLASSES[self.row.name](**fields)
@@ -48,17 +51,11 @@ class SetKey(_Operation, frozen=True, tag="set"):
     """Write a key, if its present revision and value are the given ones."""
 
     value: Text
-    ttl_ms: TimeToLive | None = None
+    ttl_ms: TimeToLive | Literal["keep"] | None = None
+    """keep: an existing key keeps its time to live."""
     if_mod_rev: Revision | None = None
     """0: the key must not exist."""
     if_value: Text | None = None
-    keep_ttl: bool = False
-    """An existing key keeps its time to live. That excludes ``ttl_ms``."""
-
-    def __post_init__(self) -> None:
-        """Refuse options that contradict each other."""
-        if self.keep_ttl and self.ttl_ms is not None:
-            raise ValueError("`keep_ttl` excludes `ttl_ms`")
 
 
 class DeleteKey(_Operation, frozen=True, tag="delete"):
