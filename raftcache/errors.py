@@ -48,9 +48,11 @@ class RaftCacheError(Exception):
 class RequestError(RaftCacheError):
     """A request failed.
 
-    Attributes: code: The error code in the protocol. applied: Whether the operation took effect:
-    "no", "yes" or "unknown". node: The ID of the node that replied, or None. extra: Further fields
-    of the reply.
+    Attributes:
+        code: The error code in the protocol.
+        applied: Whether the operation took effect: "no", "yes" or "unknown".
+        node: The ID of the node that replied, or None.
+        extra: Further fields of the reply.
     """
 
     code: ClassVar[str] = "internal"

@@ -18,6 +18,7 @@ from .derived_commands import AsyncDerivedCommands
 from .discovery import local_arguments
 from .fixture_client import local_client
 from .namespaces import NamespaceBase
+from .public_names import public
 from .requests import codec
 from .requests.routing import Kind
 from .requests.sessions import TTL_S, Session
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
     from .client_base import AsyncBytesOptions as BytesOptions
     from .client_base import AsyncCodecOptions as CodecOptions
     from .recipes.async_locks import AsyncLock
+    from .recipes.async_queues import AsyncWorkQueue
     from .recipes.lease_holder import OnRisk
 
 T = TypeVar("T")
@@ -39,6 +41,7 @@ T = TypeVar("T")
 _CLOSED = "this AsyncClient is closed; an `async with` block opens it again"
 
 
+@public
 class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
     """An asyncio client of a Raft Cache cluster, with the methods of :class:`Client` as coroutines.
 
@@ -170,6 +173,12 @@ class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
         return AsyncLock(
             self, name, timeout=timeout, delay=delay, on_risk=on_risk, identifier=identifier
         )
+
+    def queue(self, name: str, *, max_attempts: int = 5) -> "AsyncWorkQueue[V]":
+        """Return the :class:`AsyncWorkQueue` with this name."""
+        from .recipes.async_queues import AsyncWorkQueue  # noqa: PLC0415 - as above
+
+        return AsyncWorkQueue(self, name, max_attempts=max_attempts)
 
     def watch(
         self,

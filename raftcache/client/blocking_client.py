@@ -18,6 +18,7 @@ from .derived_commands import DerivedCommands
 from .discovery import local_arguments
 from .fixture_client import local_client
 from .namespaces import NamespaceBase
+from .public_names import public
 from .requests.sessions import TTL_S, Session
 from .requests.specs import RequestSpec
 from .requests.steps import Changed, Steps, run_steps
@@ -31,12 +32,14 @@ if TYPE_CHECKING:
     from .client_base import BytesOptions, CodecOptions
     from .recipes.lease_holder import OnRisk
     from .recipes.locks import Lock
+    from .recipes.queues import WorkQueue
 
 T = TypeVar("T")
 
 _CLOSED = "this Client is closed"
 
 
+@public
 class Client(DerivedCommands[V], ClientBase[V], Closeable):
     """A blocking client of a Raft Cache cluster.
 
@@ -206,6 +209,12 @@ class Client(DerivedCommands[V], ClientBase[V], Closeable):
         return Lock(
             self, name, timeout=timeout, delay=delay, on_risk=on_risk, identifier=identifier
         )
+
+    def queue(self, name: str, *, max_attempts: int = 5) -> "WorkQueue[V]":
+        """Return the :class:`WorkQueue` with this name."""
+        from .recipes.queues import WorkQueue  # noqa: PLC0415 - as above
+
+        return WorkQueue(self, name, max_attempts=max_attempts)
 
     def watch(
         self,

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, ParamSpec,
 import msgspec
 
 from .pipeline import AsyncPipeline, Pipeline
+from .public_names import renamed
 from .requests import codec, comparisons, pages, specs
 from .requests.records import (
     Compare,
@@ -459,8 +460,10 @@ def as_coroutine(
 ) -> Callable[Concatenate["AsyncCommands[V]", P], Coroutine[Any, Any, T]]:
     """Return a method of :class:`Commands` as a coroutine function.
 
-    The method returns the result of ``_perform`` or ``_run``, which is awaitable here.
+    The method returns the result of ``_perform`` or ``_run``, which is awaitable here. Pass it as
+    ``Commands[V].name``: without ``[V]``, pyright takes the default of ``V`` for all codecs.
     """
+    method = renamed(method, "AsyncClient")
 
     @wraps(method)
     async def command(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -468,7 +471,6 @@ def as_coroutine(
         result: T = await pending
         return result
 
-    command.__qualname__ = f"AsyncClient.{method.__name__}"
     return command
 
 
@@ -500,22 +502,22 @@ class AsyncCommands(Generic[V]):
     else:
         get = as_coroutine(Commands.get)
 
-    get_record = as_coroutine(Commands.get_record)
-    set = as_coroutine(Commands.set)
-    write = as_coroutine(Commands.write)
-    cas = as_coroutine(Commands.cas)
-    delete = as_coroutine(Commands.delete)
-    delete_range = as_coroutine(Commands.delete_range)
-    incr = as_coroutine(Commands.incr)
-    expire = as_coroutine(Commands.expire)
-    batch = as_coroutine(Commands.batch)
-    txn = as_coroutine(Commands.txn)
-    range = as_coroutine(Commands.range)
-    count = as_coroutine(Commands.count)
-    ping = as_coroutine(Commands.ping)
-    status = as_coroutine(Commands.status)
-    hash = as_coroutine(Commands.hash)
-    members = as_coroutine(Commands.members)
+    get_record = as_coroutine(Commands[V].get_record)
+    set = as_coroutine(Commands[V].set)
+    write = as_coroutine(Commands[V].write)
+    cas = as_coroutine(Commands[V].cas)
+    delete = as_coroutine(Commands[V].delete)
+    delete_range = as_coroutine(Commands[V].delete_range)
+    incr = as_coroutine(Commands[V].incr)
+    expire = as_coroutine(Commands[V].expire)
+    batch = as_coroutine(Commands[V].batch)
+    txn = as_coroutine(Commands[V].txn)
+    range = as_coroutine(Commands[V].range)
+    count = as_coroutine(Commands[V].count)
+    ping = as_coroutine(Commands[V].ping)
+    status = as_coroutine(Commands[V].status)
+    hash = as_coroutine(Commands[V].hash)
+    members = as_coroutine(Commands[V].members)
     _write = Commands._write  # noqa: SLF001 - the same method
 
     def pipeline(self, *, timeout: Seconds | None = None) -> AsyncPipeline[V]:

@@ -138,10 +138,10 @@ def _coroutine(
 class AsyncDerivedCommands(AsyncCommands[V]):
     """The methods of :class:`DerivedCommands` as coroutines."""
 
-    exists = _coroutine(DerivedCommands.exists)
-    ttl = _coroutine(DerivedCommands.ttl)
-    add = _coroutine(DerivedCommands.add)
-    delete_many = _coroutine(DerivedCommands.delete_many)
+    exists = _coroutine(DerivedCommands[V].exists)
+    ttl = _coroutine(DerivedCommands[V].ttl)
+    add = _coroutine(DerivedCommands[V].add)
+    delete_many = _coroutine(DerivedCommands[V].delete_many)
     _seconds = DerivedCommands._seconds  # noqa: SLF001 - the same method
 
     if TYPE_CHECKING:  # These accept coroutine functions, or have a type variable of their own.

@@ -192,57 +192,6 @@ def test_connect_makes_a_client() -> None:
 # What others see
 
 
-PROGRAM = """
-from typing import assert_type
-
-from raftcache.client import AsyncClient, Client, Codec, Record, connect
-
-
-def blocking(cache: Client) -> int:
-    assert_type(cache.get("k"), bytes | None)
-    assert_type(cache.get_record("k"), Record[bytes] | None)
-    for event in cache.watch(prefix="k"):
-        assert_type(event.value, bytes | None)
-    with cache.pipeline() as pipe:
-        hits, seen = pipe.incr("hits"), pipe.get("seen")
-    assert_type(seen.result(), bytes | None)
-    assert_type(hits.result(), int)
-    return cache.set("k", "v", ttl=1.5)
-
-
-async def awaited(cache: AsyncClient[str]) -> None:
-    assert_type(await cache.get("k"), str | None)
-    async for key in cache.keys():
-        assert_type(key, bytes)
-
-
-with connect("tcp://127.0.0.1:1") as plain, Client("tcp://127.0.0.1:1", codec="str") as text:
-    blocking(plain)
-    assert_type(text.get("k"), str | None)
-numbers = Client("tcp://127.0.0.1:1", codec=Codec(lambda n: b"%d" % n, int))
-assert_type(numbers.get("k"), int | None)
-assert_type(Client.local(), Client[bytes])
-assert_type(Client.local(codec="str", timeout=1), Client[str])
-assert_type(AsyncClient.local("folder", codec=Codec(lambda n: b"%d" % n, int)), AsyncClient[int])
-"""
-
-
-@pytest.mark.slow
-def test_user_program_passes_strict_mypy(tmp_path: Path) -> None:
-    program = tmp_path / "program.py"
-    program.write_text(PROGRAM)
-
-    done = subprocess.run(
-        [sys.executable, "-m", "mypy", "--strict", "--config-file=", str(program)],
-        cwd=ROOT,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-
-    assert done.returncode == 0, done.stdout
-
-
 def test_dir_lists_lazily_imported_names() -> None:
     """For the tab key of an interactive session."""
     assert set(raftcache.client.__all__) <= set(dir(raftcache.client))

@@ -8,6 +8,7 @@ import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
+from datetime import timedelta
 
 import pytest
 
@@ -276,6 +277,26 @@ def test_claim_whose_reply_was_lost_is_released(connect):
         worker.get()
 
     assert other.get(CALL_S).value == "job"
+
+
+def test_queue_of_a_namespace_has_its_keys_codec_and_writes_there(connect):
+    outside = connect(codec="bytes")
+    shop = outside.cache.namespace("shop/", codec="msgpack")
+    worker = Worker(shop, outside.loop, "mail", 1)
+    assert worker.get(timeout=timedelta(milliseconds=10)) is None
+    Face(shop.queue("mail"), outside.loop).put_many([{"a": 1}, "b"])
+
+    assert outside.get() is None
+    worker.get().release()
+    job = worker.get()
+    worker.cache.set("fenced", [1], fence=job.fence)
+    outside.cache.set("plain", "1")
+    assert worker.cache.range("").items[0].key == b"fenced"  # no key of the queue is undecodable
+    job.ack([Set("sent", job.value)])
+
+    assert outside.cache.get("shop/sent") == b"\xa1b"
+    assert [job.value for job in worker.queue.failed()] == [{"a": 1}]
+    assert outside.cache.count("shop/") == outside.cache.count() - 1
 
 
 def test_invalid_arguments_are_refused(connect):

@@ -26,6 +26,7 @@ from ..blocking_client import Client
 from ..client_base import check_client
 from ..derived_commands import DerivedCommands
 from ..forks import RenewedAfterFork, process_lock
+from ..public_names import public
 from ..requests.codec import Fields, decoded, value_of
 from ..requests.steps import Steps
 from ..requests.values import BYTES, Codec, Seconds, Text, V, as_bytes, seconds_of
@@ -218,6 +219,7 @@ def _async_write(
     return write
 
 
+@public
 class NearCache(NearCacheBase[V]):
     """Answers repeated reads of the keys with a prefix from the memory of this process.
 
@@ -274,21 +276,22 @@ class NearCache(NearCacheBase[V]):
         """Read all keys of the prefix, as many as fit. ``timeout`` applies to each request."""
         self._root._run(self._load(timeout))
 
-    set = _write(DerivedCommands.set)
-    write = _write(DerivedCommands.write)
-    cas = _write(DerivedCommands.cas)
-    delete = _write(DerivedCommands.delete)
-    delete_range = _write(DerivedCommands.delete_range)
-    incr = _write(DerivedCommands.incr)
-    expire = _write(DerivedCommands.expire)
-    batch = _write(DerivedCommands.batch)
-    txn = _write(DerivedCommands.txn)
-    add = _write(DerivedCommands.add)
-    update = _write(DerivedCommands.update)
-    set_many = _write(DerivedCommands.set_many)
-    delete_many = _write(DerivedCommands.delete_many)
+    set = _write(DerivedCommands[V].set)
+    write = _write(DerivedCommands[V].write)
+    cas = _write(DerivedCommands[V].cas)
+    delete = _write(DerivedCommands[V].delete)
+    delete_range = _write(DerivedCommands[V].delete_range)
+    incr = _write(DerivedCommands[V].incr)
+    expire = _write(DerivedCommands[V].expire)
+    batch = _write(DerivedCommands[V].batch)
+    txn = _write(DerivedCommands[V].txn)
+    add = _write(DerivedCommands[V].add)
+    update = _write(DerivedCommands[V].update)
+    set_many = _write(DerivedCommands[V].set_many)
+    delete_many = _write(DerivedCommands[V].delete_many)
 
 
+@public
 class AsyncNearCache(NearCacheBase[V]):
     """A :class:`NearCache` of an :class:`AsyncClient`. Its reads and writes are coroutines."""
 
@@ -329,19 +332,19 @@ class AsyncNearCache(NearCacheBase[V]):
         """Read all keys of the prefix, as many as fit. ``timeout`` applies to each request."""
         await self._root._run(self._load(timeout))
 
-    set = _async_write(DerivedCommands.set)
-    write = _async_write(DerivedCommands.write)
-    cas = _async_write(DerivedCommands.cas)
-    delete = _async_write(DerivedCommands.delete)
-    delete_range = _async_write(DerivedCommands.delete_range)
-    incr = _async_write(DerivedCommands.incr)
-    expire = _async_write(DerivedCommands.expire)
-    batch = _async_write(DerivedCommands.batch)
-    txn = _async_write(DerivedCommands.txn)
-    add = _async_write(DerivedCommands.add)
-    update = _async_write(DerivedCommands.update)
-    set_many = _async_write(DerivedCommands.set_many)
-    delete_many = _async_write(DerivedCommands.delete_many)
+    set = _async_write(DerivedCommands[V].set)
+    write = _async_write(DerivedCommands[V].write)
+    cas = _async_write(DerivedCommands[V].cas)
+    delete = _async_write(DerivedCommands[V].delete)
+    delete_range = _async_write(DerivedCommands[V].delete_range)
+    incr = _async_write(DerivedCommands[V].incr)
+    expire = _async_write(DerivedCommands[V].expire)
+    batch = _async_write(DerivedCommands[V].batch)
+    txn = _async_write(DerivedCommands[V].txn)
+    add = _async_write(DerivedCommands[V].add)
+    update = _async_write(DerivedCommands[V].update)
+    set_many = _async_write(DerivedCommands[V].set_many)
+    delete_many = _async_write(DerivedCommands[V].delete_many)
 
     async def __aenter__(self) -> Self:
         """Return the near cache itself."""

@@ -7,6 +7,7 @@ from types import TracebackType
 from typing import Any, TypeVar
 
 from ..async_client import AsyncClient
+from ..public_names import public
 from ..requests.steps import Steps
 from ..requests.values import Seconds
 from .block_end import entered, noticed_end
@@ -107,6 +108,7 @@ class _LeaseHolder(LeaseHolderBase[AsyncClient[Any]]):
         return await self._client._run(steps)  # noqa: SLF001 - for recipes
 
 
+@public
 class AsyncLock(LockBase[AsyncClient[Any]], _LeaseHolder):
     """A distributed lock with a name.
 
@@ -131,6 +133,7 @@ class AsyncLock(LockBase[AsyncClient[Any]], _LeaseHolder):
     """
 
 
+@public
 class AsyncSemaphore(SemaphoreBase[AsyncClient[Any]], _LeaseHolder):
     """A distributed semaphore: at most ``places`` clients hold it at a time.
 
@@ -139,6 +142,7 @@ class AsyncSemaphore(SemaphoreBase[AsyncClient[Any]], _LeaseHolder):
     """
 
 
+@public
 class AsyncElection(ElectionBase[AsyncClient[Any]], _LeaseHolder):
     """A leader election among the clients that use the same name.
 

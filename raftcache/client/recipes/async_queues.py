@@ -5,22 +5,24 @@ from types import TracebackType
 from typing import Self, cast, overload
 
 from ..async_client import AsyncClient
+from ..public_names import public
 from ..requests.records import Operation, TxnResult
-from ..requests.values import Text, V
+from ..requests.values import Seconds, Text, V
 from .job_store import QueueStats
 from .queue_base import FailedJob, JobBase, WorkQueueBase
 
 
+@public
 class AsyncJob(JobBase[V]):
     """A :class:`Job` of an :class:`AsyncWorkQueue`, with coroutines and ``async with``."""
 
     async def ack(
-        self, then: Sequence[Operation] = (), *, timeout: float | None = None
+        self, then: Sequence[Operation] = (), *, timeout: Seconds | None = None
     ) -> TxnResult:
         """Remove the job from the queue, in one transaction with the operations in ``then``."""
         return cast("TxnResult", await self._run(self._ack(then), timeout))
 
-    async def release(self, *, timeout: float | None = None) -> None:
+    async def release(self, *, timeout: Seconds | None = None) -> None:
         """Return the job to its place in the queue, or set it aside after its last attempt."""
         await self._run(self._release(), timeout)
 
@@ -51,12 +53,12 @@ class AsyncWorkQueue(WorkQueueBase[V]):
     def __init__(self, client: AsyncClient[V], name: str, *, max_attempts: int = 5) -> None:
         super().__init__(client, name, max_attempts)
 
-    async def put(self, value: V | Text, *, timeout: float | None = None) -> int:
+    async def put(self, value: V | Text, *, timeout: Seconds | None = None) -> int:
         """Add a job at the end of the queue, and return its ID."""
         return (await self.put_many([value], timeout=timeout))[0]
 
     async def put_many(
-        self, values: Iterable[V | Text], *, timeout: float | None = None
+        self, values: Iterable[V | Text], *, timeout: Seconds | None = None
     ) -> list[int]:
         """Add any number of jobs in order, and return their IDs."""
         return cast("list[int]", await self._run(self._put(values, timeout)))
@@ -64,8 +66,8 @@ class AsyncWorkQueue(WorkQueueBase[V]):
     @overload
     async def get(self, timeout: None = None) -> AsyncJob[V]: ...
     @overload
-    async def get(self, timeout: float) -> AsyncJob[V] | None: ...
-    async def get(self, timeout: float | None = None) -> AsyncJob[V] | None:
+    async def get(self, timeout: Seconds) -> AsyncJob[V] | None: ...
+    async def get(self, timeout: Seconds | None = None) -> AsyncJob[V] | None:
         """Wait for the first job that no worker has, and claim it. None: the timeout passed."""
         claim = await self._run(self._take(timeout))
         return None if claim is None else AsyncJob(self, claim)
@@ -75,20 +77,20 @@ class AsyncWorkQueue(WorkQueueBase[V]):
         while True:
             yield await self.get()
 
-    async def stats(self, *, timeout: float | None = None) -> QueueStats:
+    async def stats(self, *, timeout: Seconds | None = None) -> QueueStats:
         """Return how many jobs are waiting, claimed and set aside."""
         return cast("QueueStats", await self._run(self._store.stats(), timeout))
 
     async def failed(
-        self, limit: int = 1_000, *, timeout: float | None = None
+        self, limit: int = 1_000, *, timeout: Seconds | None = None
     ) -> list[FailedJob[V]]:
         """Return the first ``limit`` jobs that are set aside, in order."""
         return cast("list[FailedJob[V]]", await self._run(self._failed(limit), timeout))
 
-    async def retry(self, job_id: int, *, timeout: float | None = None) -> bool:
+    async def retry(self, job_id: int, *, timeout: Seconds | None = None) -> bool:
         """Return a job that is set aside to its place, with new attempts. False: there is none."""
         return cast("bool", await self._run(self._store.retry(job_id), timeout))
 
-    async def discard(self, job_id: int, *, timeout: float | None = None) -> bool:
+    async def discard(self, job_id: int, *, timeout: Seconds | None = None) -> bool:
         """Delete a job that is set aside. False: there is none."""
         return cast("bool", await self._run(self._store.discard(job_id), timeout))

@@ -6,6 +6,7 @@ from types import TracebackType
 from typing import Any, TypeVar
 
 from ..blocking_client import Client
+from ..public_names import public
 from ..requests.steps import Steps
 from ..requests.values import Seconds
 from .block_end import entered, noticed_end
@@ -98,6 +99,7 @@ class _LeaseHolder(LeaseHolderBase[Client[Any]]):
         return self._client._run(steps)  # noqa: SLF001 - for recipes
 
 
+@public
 class Lock(LockBase[Client[Any]], _LeaseHolder):
     """A distributed lock with a name.
 
@@ -122,6 +124,7 @@ class Lock(LockBase[Client[Any]], _LeaseHolder):
     """
 
 
+@public
 class Semaphore(SemaphoreBase[Client[Any]], _LeaseHolder):
     """A distributed semaphore: at most ``places`` clients hold it at a time.
 
@@ -130,6 +133,7 @@ class Semaphore(SemaphoreBase[Client[Any]], _LeaseHolder):
     """
 
 
+@public
 class Election(ElectionBase[Client[Any]], _LeaseHolder):
     """A leader election among the clients that use the same name.
 

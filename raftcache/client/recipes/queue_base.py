@@ -14,7 +14,7 @@ from ..requests.codec import decoded
 from ..requests.records import Operation, TxnResult
 from ..requests.specs import RequestSpec, Results, operations_of, parse_timeout
 from ..requests.steps import Steps
-from ..requests.values import Codec, V, encoded
+from ..requests.values import Codec, Seconds, V, encoded
 from ..resources import NotCopyable
 from .job_store import Claim, JobStore
 
@@ -55,17 +55,17 @@ class WorkQueueBase(NotCopyable, Generic[V]):
     def _advice(self) -> str:
         return f"create a client there, and with it a queue of the same name, {self._store.name!r}"
 
-    def _run(self, steps: Steps[Any], timeout: float | None = None) -> Any:
+    def _run(self, steps: Steps[Any], timeout: Seconds | None = None) -> Any:
         """Return the result of steps; with an asyncio client, an awaitable."""
         return self._client._run(steps, timeout)  # noqa: SLF001 - as above
 
-    def _put(self, values: Iterable[object], timeout: float | None) -> Steps[list[int]]:
+    def _put(self, values: Iterable[object], timeout: Seconds | None) -> Steps[list[int]]:
         if isinstance(values, str | bytes | Mapping):
             raise TypeError(f"expected a list of values, not {values!r}: use put for one job")
         seconds = self._client._timeout if timeout is None else parse_timeout(timeout)  # noqa: SLF001
         return self._store.put([encoded(self._codec, value) for value in values], seconds)
 
-    def _take(self, timeout: float | None) -> Steps[Claim | None]:
+    def _take(self, timeout: Seconds | None) -> Steps[Claim | None]:
         deadline = math.inf if timeout is None else time.monotonic() + parse_timeout(timeout)
         return self._store.take(deadline, self._client._timeout, self._abandon)  # noqa: SLF001
 

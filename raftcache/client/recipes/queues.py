@@ -5,19 +5,21 @@ from types import TracebackType
 from typing import Self, cast, overload
 
 from ..blocking_client import Client
+from ..public_names import public
 from ..requests.records import Operation, TxnResult
-from ..requests.values import Text, V
+from ..requests.values import Seconds, Text, V
 from .job_store import QueueStats
 from .queue_base import FailedJob, JobBase, WorkQueueBase
 
 
+@public
 class Job(JobBase[V]):
     """A job that this worker has claimed, returned by :meth:`WorkQueue.get`.
 
     A ``with`` block acknowledges it at its end, or releases it if the block raises an exception.
     """
 
-    def ack(self, then: Sequence[Operation] = (), *, timeout: float | None = None) -> TxnResult:
+    def ack(self, then: Sequence[Operation] = (), *, timeout: Seconds | None = None) -> TxnResult:
         """Remove the job from the queue, in one transaction with the operations in ``then``.
 
         Raises:
@@ -27,7 +29,7 @@ class Job(JobBase[V]):
         """
         return cast("TxnResult", self._run(self._ack(then), timeout))
 
-    def release(self, *, timeout: float | None = None) -> None:
+    def release(self, *, timeout: Seconds | None = None) -> None:
         """Return the job to its place in the queue, or set it aside after its last attempt.
 
         This has no effect if the claim has ended.
@@ -66,7 +68,7 @@ class WorkQueue(WorkQueueBase[V]):
     def __init__(self, client: Client[V], name: str, *, max_attempts: int = 5) -> None:
         super().__init__(client, name, max_attempts)
 
-    def put(self, value: V | Text, *, timeout: float | None = None) -> int:
+    def put(self, value: V | Text, *, timeout: Seconds | None = None) -> int:
         """Add a job at the end of the queue, and return its ID.
 
         Raises:
@@ -74,7 +76,7 @@ class WorkQueue(WorkQueueBase[V]):
         """
         return self.put_many([value], timeout=timeout)[0]
 
-    def put_many(self, values: Iterable[V | Text], *, timeout: float | None = None) -> list[int]:
+    def put_many(self, values: Iterable[V | Text], *, timeout: Seconds | None = None) -> list[int]:
         """Add any number of jobs in order, and return their IDs.
 
         Up to 500 jobs with up to 512 KiB are added atomically. More need several requests, each
@@ -85,8 +87,8 @@ class WorkQueue(WorkQueueBase[V]):
     @overload
     def get(self, timeout: None = None) -> Job[V]: ...
     @overload
-    def get(self, timeout: float) -> Job[V] | None: ...
-    def get(self, timeout: float | None = None) -> Job[V] | None:
+    def get(self, timeout: Seconds) -> Job[V] | None: ...
+    def get(self, timeout: Seconds | None = None) -> Job[V] | None:
         """Wait for the first job that no worker has, and claim it.
 
         Return None after ``timeout`` seconds; 0 does not wait, and None waits forever. Each
@@ -104,18 +106,18 @@ class WorkQueue(WorkQueueBase[V]):
         while True:
             yield self.get()
 
-    def stats(self, *, timeout: float | None = None) -> QueueStats:
+    def stats(self, *, timeout: Seconds | None = None) -> QueueStats:
         """Return how many jobs are waiting, claimed and set aside."""
         return cast("QueueStats", self._run(self._store.stats(), timeout))
 
-    def failed(self, limit: int = 1_000, *, timeout: float | None = None) -> list[FailedJob[V]]:
+    def failed(self, limit: int = 1_000, *, timeout: Seconds | None = None) -> list[FailedJob[V]]:
         """Return the first ``limit`` jobs that are set aside, in order."""
         return cast("list[FailedJob[V]]", self._run(self._failed(limit), timeout))
 
-    def retry(self, job_id: int, *, timeout: float | None = None) -> bool:
+    def retry(self, job_id: int, *, timeout: Seconds | None = None) -> bool:
         """Return a job that is set aside to its place, with new attempts. False: there is none."""
         return cast("bool", self._run(self._store.retry(job_id), timeout))
 
-    def discard(self, job_id: int, *, timeout: float | None = None) -> bool:
+    def discard(self, job_id: int, *, timeout: Seconds | None = None) -> bool:
         """Delete a job that is set aside. False: there is none."""
         return cast("bool", self._run(self._store.discard(job_id), timeout))
