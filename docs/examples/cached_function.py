@@ -13,7 +13,7 @@ import time
 
 import msgspec
 
-from raftcache.client import Client
+from raftcache import Client
 from raftcache.client.recipes import cached
 
 FRESH_SECONDS, STALE_SECONDS = 60.0, 30.0

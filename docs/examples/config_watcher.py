@@ -14,44 +14,48 @@ import sys
 from collections.abc import Callable
 from typing import NoReturn
 
-from raftcache.client import Client, Compacted
-
-PREFIX = "config/"
-SETTINGS_MAX = 10_000
+from raftcache import Client
+from raftcache.client import Compacted
 
 Settings = dict[str, str]
 
 
-def follow(cache: Client[bytes], on_change: Callable[[Settings], None]) -> NoReturn:
+def follow(config: Client[str], on_change: Callable[[Settings], None]) -> NoReturn:
     """Call ``on_change`` with all settings, now and after each change."""
     while True:
-        page = cache.range(PREFIX, limit=SETTINGS_MAX)
-        settings = {name_of(item.key): item.value.decode() for item in page.items}
-        on_change(settings)
         try:
+            settings, revision = read_all(config)
+            on_change(settings)
             # Begin after the revision of the read, so that no change is missed in between.
-            with cache.watch(prefix=PREFIX, from_rev=page.at_rev + 1) as changes:
+            with config.watch(prefix="", from_rev=revision + 1) as changes:
                 for change in changes:
                     if change.value is None:  # deleted, expired
-                        settings.pop(name_of(change.key), None)
+                        settings.pop(change.key.decode(), None)
                     else:
-                        settings[name_of(change.key)] = change.value.decode()
-                    on_change(settings)
+                        settings[change.key.decode()] = change.value
+                    if change.is_last:  # never show a part of a transaction
+                        on_change(settings)
         except Compacted:
             pass  # The changes since then are no longer kept: read everything again.
 
 
-def name_of(key: bytes) -> str:
-    """Return a setting's name."""
-    return key.decode().removeprefix(PREFIX)
+def read_all(config: Client[str]) -> tuple[Settings, int]:
+    """Return all settings as of one revision, and that revision."""
+    page = config.range("")
+    items = [*page.items]
+    while page.more:  # a page has up to 1,000 keys or 1 MiB
+        page = config.range("", after=items[-1].key, at_rev=page.at_rev)
+        items += page.items
+    return {key.decode(): value for key, value in items}, page.at_rev
 
 
 def main() -> int:
     """Print the settings until interrupted."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with Client.local() as cache:
+        config = cache.namespace("config/", codec="str")
         try:
-            follow(cache, lambda settings: print(json.dumps(settings, sort_keys=True), flush=True))
+            follow(config, lambda found: print(json.dumps(found, sort_keys=True), flush=True))
         except KeyboardInterrupt:
             return 0
 

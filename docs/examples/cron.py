@@ -14,7 +14,8 @@ import signal
 import sys
 import time
 
-from raftcache.client import Client, Fenced, RequestError
+from raftcache import Client
+from raftcache.client import Fenced, RequestError
 from raftcache.client.recipes import Election, Held, LeaseLost
 
 LAST = "cron/last"
@@ -33,7 +34,7 @@ def job(name: str, run: int) -> None:
 def lead(cache: Client[bytes], leadership: Held, name: str, period: float) -> None:
     """Run the job whenever it is due, while this process leads."""
     while not leadership.at_risk:
-        due = float(cache.get(LAST) or 0) + period
+        due = float(cache.get(LAST, 0)) + period
         if time.time() < due:
             time.sleep(LOOK_SECONDS)
             continue

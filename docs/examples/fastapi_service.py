@@ -15,8 +15,8 @@ from contextlib import asynccontextmanager
 from fastapi import FastAPI, Request
 from fastapi.responses import JSONResponse
 
-from raftcache.client import AsyncClient, RaftCacheError
-from raftcache.client.recipes import AsyncLock
+from raftcache import AsyncClient
+from raftcache.client import RaftCacheError
 
 SOLD = "tickets/sold"
 
@@ -36,8 +36,8 @@ app = FastAPI(lifespan=lifespan)
 @app.post("/tickets")
 async def sell() -> dict[str, int]:
     """Sell the next ticket. Nobody else gets the same number."""
-    async with AsyncLock(cache, "tickets", timeout=5) as held:
-        number = int(await cache.get(SOLD) or 0) + 1
+    async with cache.lock("tickets", timeout=5) as held:
+        number = int(await cache.get(SOLD, 0)) + 1
         await cache.set(SOLD, str(number), fence=held.fence)  # refused if the lock was lost
     return {"ticket": number}
 

@@ -11,8 +11,8 @@ of its own. If the leader of the cluster dies, requests take a moment longer.
 
 from flask import Flask
 
-from raftcache.client import Client, RaftCacheError
-from raftcache.client.recipes import Lock
+from raftcache import Client
+from raftcache.client import RaftCacheError
 
 SOLD = "tickets/sold"
 
@@ -23,8 +23,8 @@ cache = Client.local()
 @app.post("/tickets")
 def sell() -> dict[str, int]:
     """Sell the next ticket. Nobody else gets the same number."""
-    with Lock(cache, "tickets", timeout=5) as held:
-        number = int(cache.get(SOLD) or 0) + 1
+    with cache.lock("tickets", timeout=5) as held:
+        number = int(cache.get(SOLD, 0)) + 1
         cache.set(SOLD, str(number), fence=held.fence)  # refused if the lock was lost meanwhile
     return {"ticket": number}
 

@@ -9,7 +9,8 @@ with a time to live, and counts atomically. When the key expires, the count begi
 
 import sys
 
-from raftcache.client import Client, RequestError
+from raftcache import Client
+from raftcache.client import RequestError
 
 CALLS_MAX = 5
 WINDOW_SECONDS = 10.0
@@ -22,7 +23,7 @@ class RateLimiter:
     def __init__(
         self, cache: Client[bytes], *, calls: int = CALLS_MAX, window: float = WINDOW_SECONDS
     ) -> None:
-        self._cache = cache
+        self._counts = cache.namespace("calls/")
         self._calls = calls
         self._window = window
 
@@ -33,7 +34,7 @@ class RateLimiter:
         call too many is better than an outage.
         """
         try:
-            count = self._cache.incr(f"calls/{customer}", ttl=self._window, timeout=ANSWER_SECONDS)
+            count = self._counts.incr(customer, ttl=self._window, timeout=ANSWER_SECONDS)
         except RequestError:
             return True
         return count <= self._calls

@@ -1,8 +1,8 @@
-"""Generates the project's cluster.yaml, and parts of docs/configuration.md and docs/cli.md.
+"""Generates the project's cluster.yaml, and parts of configuration.md, cli.md and api.md in docs/.
 
     .venv/bin/python -m orchestrator.cli.reference
 
-writes them anew, after a change of an option, a setting, or a description.
+writes them anew, after a change of an option, a setting, a description, or the Python API.
 """
 
 import argparse
@@ -18,6 +18,7 @@ from ..admin.selectors import HELP
 from ..hosting.config import FILE_NAME
 from ..hosting.config.example import example
 from ..hosting.config.schema import schema
+from .api_reference import api
 from .dispatch import build_parser, describe, find_command
 from .registry import GROUPS
 
@@ -133,7 +134,7 @@ def fill(page: str, generated: str) -> str:
     return f"{before}{BEGIN}\n\n{generated}\n{END}{after}"
 
 
-PAGES = {"configuration.md": configuration, "cli.md": commands}
+PAGES = {"configuration.md": configuration, "cli.md": commands, "api.md": api}
 
 
 def main() -> int:

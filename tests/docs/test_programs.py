@@ -44,6 +44,18 @@ def test_the_programs_run_as_they_stand(
     assert done.returncode == 0, done.stderr
 
 
+def test_readme_program_with_a_job_queue_runs(
+    raft_cluster: RaftCluster, capsys: pytest.CaptureFixture[str]
+) -> None:
+    section = (ROOT / "README.md").read_text(encoding="utf-8").partition("## A job queue")[2]
+    program = re.findall(r"```python\n(.*?)```", section, re.DOTALL)[0]
+
+    exec(program.replace("local(", "local(timeout=120, "), {})  # noqa: S102 - our own page
+
+    assert capsys.readouterr().out.endswith(" 5000\n")
+    assert raft_cluster.client(timeout=120).get("sent") == b"1"
+
+
 def test_every_call_that_replaces_another_works(raft_cluster: RaftCluster) -> None:
     page = (ROOT / "docs/migration.md").read_text(encoding="utf-8")
     cells = [line.split(" | ")[1] for line in page.splitlines() if line.startswith("| ")]

@@ -1,5 +1,6 @@
 """The reference pages agree with the code, and every command on any page can be typed."""
 
+import inspect
 import re
 from pathlib import Path
 
@@ -8,6 +9,8 @@ import pytest
 from orchestrator.cli import dispatch
 from orchestrator.cli.reference import DOCS, PAGES, fill
 from orchestrator.cli.registry import ENTRIES, TAKES_COMMAND
+from raftcache import client
+from raftcache.client import recipes
 
 from . import pages
 
@@ -45,3 +48,12 @@ def test_every_command_in_a_sentence_exists(page: Path) -> None:
     named = re.findall(r"`bin/cluster ([a-z]+)", page.read_text(encoding="utf-8"))
 
     assert {*named} <= {verb.split()[0] for verb in ENTRIES}
+
+
+def test_api_reference_has_every_public_name_and_method() -> None:
+    page = (DOCS / "api.md").read_text(encoding="utf-8")
+    methods = [name for name, _ in inspect.getmembers(client.Client, callable) if name[0] != "_"]
+
+    assert re.findall(r":(?:class|meth|func|mod):`", page) == []
+    assert {*re.findall(r"^### (\w+)$", page, re.MULTILINE)} == {*client.__all__, *recipes.__all__}
+    assert [name for name in methods if f"#### `Client.{name}`" not in page] == []

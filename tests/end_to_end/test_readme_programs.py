@@ -35,7 +35,7 @@ def test_readme_req_example_writes_and_reads(target: Bystander) -> None:
 
 @pytest.mark.smoke
 def test_the_python_client_s_example_runs(target: Bystander) -> None:
-    program = _shown("raftcache.client import")
+    program = _shown("with Client(")
     for shown, endpoint in zip(SHOWN_ENDPOINTS, target.nodes.endpoints, strict=True):
         program = program.replace(shown, endpoint)
 

@@ -1,6 +1,7 @@
 """Each program of docs/examples does what it says, over a failover where that is its point."""
 
 import importlib.util
+import json
 import os
 import subprocess
 from typing import Any
@@ -39,7 +40,11 @@ def commands(name: str) -> list[str]:
 
 @pytest.mark.parametrize(
     ("name", "last_line"),
-    [("rate_limiter.py", "ada is served"), ("cached_function.py", "tea: 314 cents")],
+    [
+        ("rate_limiter.py", "ada is served"),
+        ("cached_function.py", "tea: 314 cents"),
+        ("job_queue.py", "5 words in all"),
+    ],
 )
 def test_the_commands_at_the_top_of_an_example_run_as_they_are_written(
     name: str, last_line: str, raft_cluster: RaftCluster
@@ -87,6 +92,17 @@ def test_the_config_watcher_sees_every_change_over_a_failover(
         '{"size": "4"}',
     ]
     assert watcher.end() == 0
+
+
+def test_the_config_watcher_shows_settings_beyond_the_first_page(
+    raft_cluster: RaftCluster, start: Start
+) -> None:
+    settings = {f"{number:03}": "x" * 5_000 for number in range(500)}
+    raft_cluster.client(timeout=CALL_SECONDS).namespace("config/").set_many(settings)
+
+    watcher = start("config_watcher.py", endpoints=raft_cluster.endpoints)
+
+    assert json.loads(watcher.line()) == settings
 
 
 def test_rate_limiter_enforces_one_limit_across_processes(

@@ -1,0 +1,46 @@
+"""Hand out jobs to any number of workers. Here, they count words.
+
+    bin/cluster up
+    .venv/bin/python docs/examples/job_queue.py put "to be" "or not to"
+    .venv/bin/python docs/examples/job_queue.py work
+
+A worker ends when it has had no job for a second. If it dies, another one gets its job. The total
+changes in the same transaction that acknowledges a job, so no job is counted twice.
+"""
+
+import sys
+
+from raftcache import Client
+from raftcache.client import Fenced, Incr
+
+IDLE_SECONDS = 1.0
+
+
+def work(cache: Client[str]) -> None:
+    """Count the words of each job."""
+    texts = cache.queue("texts")
+    while job := texts.get(timeout=IDLE_SECONDS):
+        try:
+            with job:  # an exception releases the job for another attempt
+                job.ack([Incr("words", len(job.value.split()))])
+        except Fenced:
+            print(f"job {job.id} has gone to another worker")
+    print(f"{cache.get('words', 0)} words in all")
+
+
+def main(arguments: list[str]) -> int:
+    """Add jobs, or work on them."""
+    with Client.local(codec="str") as cache:
+        match arguments:
+            case ["put", *texts]:
+                cache.queue("texts").put_many(texts)
+            case ["work"]:
+                work(cache)
+            case _:
+                print("usage: job_queue.py put TEXT... | job_queue.py work", file=sys.stderr)
+                return 64
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
