@@ -94,7 +94,8 @@ def test_proposals_of_a_deposed_leader_fail_when_it_resumes(
 ) -> None:
     """Other entries stand where the proposals stood, and are applied in their place.
 
-    The replies must not wait for the deadline, a minute away, nor be forgotten altogether.
+    The replies must not wait for the deadline, a minute away, nor be forgotten altogether. Requests
+    that the leader had not read yet when it was paused go to the new leader, and succeed.
     """
     leader = nodes.wait_ready()
     followers = nodes.followers()
@@ -105,6 +106,8 @@ def test_proposals_of_a_deposed_leader_fail_when_it_resumes(
         for number in range(READS):
             _send(dealer, "incr", number, key="replaced", timeout_ms=60_000)
         wait_until(lambda: _has_proposed(nodes, leader), f"{leader} has taken them to its log")
+        status = nodes.status(leader)
+        is_proposed = status["last_index"] > status["commit"]  # unless it stepped down at once
         nodes[leader].pause()
         for name in followers:
             nodes[name].start()
@@ -115,9 +118,10 @@ def test_proposals_of_a_deposed_leader_fail_when_it_resumes(
         nodes[leader].resume()
 
         replies = [_receive(dealer) for _ in range(READS)]
-    assert [reply for reply in replies if reply["ok"]] == []
+    succeeded = [reply["id"] for reply in replies if reply["ok"]]
+    assert not (is_proposed and 0 in succeeded)
     final = nodes.done(new_leader, "get", key="replaced")
-    assert final["found"] is False
+    assert int(final.get("value") or 0) == len(succeeded)
 
 
 def test_pauses_of_the_leader_under_load_lose_nothing(nodes: Nodes) -> None:
