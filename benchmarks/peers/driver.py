@@ -26,6 +26,7 @@ from peers.system import ROOT
 from peers.work import CACHE_MIXES, KEYS, VALUE, Meter, Sample, Work, is_set, key, percentile, say
 
 ETCD_CHANNELS: Final = 8
+ETCD_FILLED_KEYS: Final = 2_000
 TIMEOUT_SECONDS: Final = 30.0
 REPEAT_SECONDS: Final = 0.05
 ERROR_PAUSE_MS: Final = 10
@@ -317,8 +318,10 @@ class _EtcdConnection:
         self._put(_field(1, name) + _field(2, value) + self._lease)
 
     def fill(self, keys: Sequence[bytes], value: bytes, _: int) -> None:
+        """Write only the most popular keys: etcd evicts nothing, and all would take minutes."""
         rest = _field(2, value) + self._lease
-        for pending in [self._put.future(_field(1, name) + rest) for name in keys]:
+        popular = [name for name in keys if int(name.partition(b":")[2]) <= ETCD_FILLED_KEYS]
+        for pending in [self._put.future(_field(1, name) + rest) for name in popular]:
             pending.result(TIMEOUT_SECONDS)
 
 
