@@ -7,7 +7,14 @@ from typing import Any
 import pytest
 
 from orchestrator.verification.checker.history import Arguments, Operation, Result
-from orchestrator.verification.report.report import Fault, Run, effect_times, page_data, render
+from orchestrator.verification.report.report import (
+    Expectation,
+    Fault,
+    Run,
+    effect_times,
+    page_data,
+    render,
+)
 
 MS = 1_000_000
 
@@ -141,3 +148,15 @@ def test_an_operation_without_an_answer_ends_with_the_next_one_of_its_client() -
     data = page_data(run([lost, write("c1", "k", "a", 1_300, 1_301, 1)]))
 
     assert data["operations"]["took"] == [200_000, 1_000]
+
+
+def test_a_missed_expectation_is_in_the_verdict() -> None:
+    met = Expectation("the number of elections", "2", "1", met=True)
+    missed = Expectation("the longest unavailability", "500 ms", "812 ms", met=False)
+
+    assert page_data(run([], expectations=[met]))["verdict"]["state"] == "ok"
+    verdict = page_data(run([], expectations=[met, missed]))["verdict"]
+    assert verdict["state"] == "violated"
+    assert verdict["sentence"] == (
+        "Missed: the longest unavailability was 812 ms, and the limit is 500 ms. Nothing was lost."
+    )

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from ..checker.history import Operation, read_history
-from ..report.report import Fault, Run, write_report
+from ..report.report import Expectation, Fault, Run, write_report
 from . import results as files
 from .analysis import describe
 from .faults import Fault as InjectedFault
@@ -17,7 +17,13 @@ _ENDING = frozenset({"kill", "stop", "restart", "crash"})
 """Faults after which the process of a node is gone."""
 
 
-def write_chaos_report(folder: Path, blamed: Sequence[Operation] = ()) -> Path:
+def write_chaos_report(
+    folder: Path,
+    blamed: Sequence[Operation] = (),
+    *,
+    about: str = "",
+    expectations: Sequence[Expectation] = (),
+) -> Path:
     """Write the report of the run in ``folder``; return its path.
 
     ``blamed`` are the operations that contradict each other.
@@ -35,6 +41,8 @@ def write_chaos_report(folder: Path, blamed: Sequence[Operation] = ()) -> Path:
         state=results["verdict"],
         sentence=results["sentence"],
         violations=results["violations"] if len(results["violations"]) > 1 else (),
+        about=about,
+        expectations=expectations,
         blamed=blamed,
         facts=_facts(results),
         nodes=nodes,

@@ -33,6 +33,15 @@ class Fault(msgspec.Struct, frozen=True):
     down: tuple[str, ...] = ()
 
 
+class Expectation(msgspec.Struct, frozen=True):
+    """A limit that a scenario sets, and what was measured; both as text, with their units."""
+
+    name: str
+    limit: str
+    measured: str
+    met: bool
+
+
 class Run(msgspec.Struct, frozen=True, kw_only=True):
     """Everything that a report shows. Times are those of the operations' clock, in milliseconds."""
 
@@ -52,6 +61,12 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     faults: Sequence[Fault] = ()
     gaps: Sequence[tuple[float, float]] = ()
     """Periods without an acknowledged write."""
+    about: str = ""
+    """The description of the scenario."""
+    expectations: Sequence[Expectation] = ()
+    """One that was missed makes the verdict red, whatever ``state`` is."""
+    output: str = ""
+    """What a program printed."""
 
 
 def write_report(path: Path, run: Run) -> None:
@@ -84,11 +99,10 @@ def page_data(run: Run) -> dict[str, Any]:
     kinds = sorted({operation.op for operation in operations})
     return {
         "title": run.title,
-        "verdict": {
-            "state": run.state,
-            "sentence": run.sentence,
-            "violations": [*run.violations],
-        },
+        "about": run.about,
+        "verdict": _verdict(run),
+        "expectations": msgspec.to_builtins(run.expectations),
+        "output": run.output,
         "facts": [[name, value] for name, value in run.facts],
         "end_ms": round(run.ended_ms - run.began_ms, 3),
         "nodes": [*run.nodes],
@@ -105,6 +119,19 @@ def page_data(run: Run) -> dict[str, Any]:
             for one in run.faults
         ],
         "gaps": [{"from": _since(run, one), "to": _since(run, other)} for one, other in run.gaps],
+    }
+
+
+def _verdict(run: Run) -> dict[str, Any]:
+    missed = [
+        f"Missed: {one.name} was {one.measured}, and the limit is {one.limit}."
+        for one in run.expectations
+        if not one.met
+    ]
+    return {
+        "state": "violated" if missed else run.state,
+        "sentence": " ".join([*missed, run.sentence]),
+        "violations": [*run.violations],
     }
 
 

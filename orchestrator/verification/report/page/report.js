@@ -399,6 +399,13 @@ function writeHead() {
     element("dt", name, pair);
     element("dd", value, pair);
   }
+  for (const one of run.expectations) {
+    const row = element("tr", "", byId("expectations"));
+    for (const text of [one.name, one.limit, one.measured, one.met ? "met" : "missed"]) element("td", text, row);
+  }
+  byId("expectations").hidden = !run.expectations.length;
+  byId("output").textContent = run.output;
+  byId("output").hidden = !run.output;
   canvas.setAttribute("aria-label", `${run.verdict.sentence} The lists below have all elections and faults.`);
 }
 
