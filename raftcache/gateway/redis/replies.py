@@ -1,0 +1,96 @@
+"""The values that commands return, and their encoding in RESP2 and RESP3.
+
+``bytes`` is a bulk string, ``int`` an integer, ``None`` the null string, ``list`` an array and
+``dict`` a map. ``float`` and ``bool`` are those of RESP3. The classes here are the other types.
+"""
+
+import enum
+from typing import Any, Final, TypeAlias
+
+
+class ReplyError(Exception):
+    """An error reply, which may be raised or returned. Its text starts with a code, as ``ERR``.
+
+    A ``str`` is encoded as UTF-8, with the bytes that :func:`shown` has kept.
+    """
+
+    def __init__(self, text: str | bytes) -> None:
+        super().__init__(text)
+        self.text = text.encode(errors="surrogateescape") if isinstance(text, str) else text
+
+
+class Status(bytes):
+    """A simple string, such as ``OK``."""
+
+    __slots__ = ()
+
+
+class Verbatim(bytes):
+    """Text that a client shows without quotes."""
+
+    __slots__ = ()
+
+
+class Members(list[Any]):
+    """A set, in the order in which it is sent."""
+
+    __slots__ = ()
+
+
+class Null(enum.Enum):
+    """The null that is not ``None``."""
+
+    ARRAY = enum.auto()
+
+
+Reply: TypeAlias = bytes | int | float | list[Any] | dict[Any, Any] | ReplyError | Null | None
+
+OK: Final = Status(b"OK")
+NULL_ARRAY: Final = Null.ARRAY
+
+_ONE_LINE: Final = bytes.maketrans(b"\r\n", b"  ")
+
+
+def shown(argument: bytes, length: int = 128) -> str:
+    """Return the start of an argument, for the text of an error."""
+    return argument[:length].partition(b"\0")[0].decode(errors="surrogateescape")
+
+
+def encode(reply: Reply, protocol: int) -> bytes:
+    """Return a reply in version 2 or 3 of the protocol."""
+    if type(reply) is bytes:
+        return b"$%d\r\n%b\r\n" % (len(reply), reply)
+    if reply is OK:
+        return b"+OK\r\n"
+    if type(reply) is int:
+        return b":%d\r\n" % reply
+    if reply is None or reply is NULL_ARRAY:
+        return b"_\r\n" if protocol == 3 else b"$-1\r\n" if reply is None else b"*-1\r\n"
+    if isinstance(reply, list | dict):
+        return _encode_aggregate(reply, protocol)
+    if isinstance(reply, Status):
+        return b"+%b\r\n" % reply.translate(_ONE_LINE)
+    if isinstance(reply, ReplyError):
+        return b"-%b\r\n" % reply.text.translate(_ONE_LINE)
+    return _encode_newer_type(reply, protocol)
+
+
+def _encode_aggregate(reply: list[Any] | dict[Any, Any], protocol: int) -> bytes:
+    items = [one for pair in reply.items() for one in pair] if isinstance(reply, dict) else reply
+    if protocol == 2 or type(reply) is list:
+        head = b"*%d\r\n" % len(items)
+    else:
+        head = b"%b%d\r\n" % (b"%" if isinstance(reply, dict) else b"~", len(reply))
+    return b"".join([head, *[encode(item, protocol) for item in items]])
+
+
+def _encode_newer_type(reply: bytes | float, protocol: int) -> bytes:
+    """Encode a type that RESP2 lacks."""
+    if isinstance(reply, bytes):
+        if protocol == 2:
+            return encode(bytes(reply), protocol)
+        return b"=%d\r\ntxt:%b\r\n" % (len(reply) + 4, reply)
+    if isinstance(reply, bool):
+        return b":%d\r\n" % reply if protocol == 2 else b"#t\r\n" if reply else b"#f\r\n"
+    digits = b"%.17g" % reply
+    return encode(digits, protocol) if protocol == 2 else b",%b\r\n" % digits
