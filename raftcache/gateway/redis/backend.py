@@ -1,0 +1,250 @@
+"""Sends the operations of all connections to the cluster, as few requests.
+
+What arrives while a request is in flight is merged into the next one. Reads and writes have
+separate queues. Callbacks receive the results, because a task or a future for each command would
+take as much time as the rest of its work.
+"""
+
+import asyncio
+import enum
+import logging
+from collections import deque
+from collections.abc import Callable, Coroutine, Iterator
+from operator import itemgetter
+from typing import Any, Final, TypeAlias
+
+import msgspec
+
+from ...client import AsyncClient
+from ...client.requests.codec import Fields
+from ...client.requests.routing import Kind
+from ...client.requests.specs import RequestSpec
+from ...errors import (
+    BadRequest,
+    IndefiniteError,
+    InternalError,
+    NoLeader,
+    OverQuota,
+    RequestError,
+    TooLarge,
+    Unreachable,
+    Unsupported,
+)
+from ...operations import BATCH_OPS_MAX, WRITE_OPS
+
+OPERATIONS_MAX: Final = 500
+BYTES_MAX: Final = 256 * 1024
+"""With that many operations or bytes, nothing more is merged into a request."""
+PARTIAL_REFUSALS: Final = (BadRequest, OverQuota, TooLarge, Unsupported)
+"""Errors of a whole request that only some of its operations may have caused."""
+
+Outcome: TypeAlias = list[Fields] | RequestError
+
+_IN_BATCHES: Final = ({"get"}, {"set", "delete", "incr"})
+"""Requests with only these operations are batches, which all releases of nodes know."""
+_WITH_BUDGET: Final = {"get", "range", "delete_range"}
+_NAME: Final = itemgetter("op")
+_IS_OK: Final = itemgetter("ok")
+
+_log = logging.getLogger("raftcache.gateway")
+
+
+class Lane(enum.Enum):
+    """With which other operations some operations can share a request."""
+
+    READS = enum.auto()
+    WRITES = enum.auto()
+    ALONE = enum.auto()
+    """A request has limits for what it reads and deletes, which others must not use up."""
+
+
+def lane_of(operations: list[Fields]) -> Lane:
+    """Return with which others these operations can share a request."""
+    if len(operations) == 1 and (lane := _COMMON_LANES.get(operations[0]["op"])):
+        return lane
+    names = {*_names(operations)}
+    if not has_writes(operations):
+        return Lane.ALONE if "group" in names else Lane.READS
+    return Lane.WRITES if names.isdisjoint(_WITH_BUDGET) else Lane.ALONE
+
+
+_COMMON_LANES: Final = {"get": Lane.READS, "set": Lane.WRITES, "incr": Lane.WRITES}
+
+
+def has_writes(operations: list[Fields]) -> bool:
+    """Return whether operations can change keys."""
+    return any(name in WRITE_OPS and name != "group" for name in _names(operations))
+
+
+def is_cut_short(results: list[Fields]) -> bool:
+    """Return whether reads may have failed because the reply to their request was full."""
+    return not all(map(_IS_OK, results)) and any(
+        result.get("error") == TooLarge.code for result in results
+    )
+
+
+def _names(operations: list[Fields]) -> Iterator[str]:
+    for operation in operations:
+        yield operation["op"]
+        yield from _names(operation.get("do", []))
+
+
+class _Entry(msgspec.Struct, gc=False):
+    operations: list[Fields]
+    size: int
+    deadline: float
+    deliver: Callable[[Outcome], None]
+
+
+class Backend:
+    """The cluster, as the commands of one gateway use it.
+
+    ``seconds`` is the time limit of a command, and ``value_bytes`` the maximum length of a value.
+    ``outages`` counts the requests that no majority has answered.
+    """
+
+    def __init__(self, client: AsyncClient, seconds: float, value_bytes: int) -> None:
+        self.client = client
+        self.seconds = seconds
+        self.value_bytes = value_bytes
+        self.outages = 0
+        self._loop = asyncio.get_running_loop()
+        self._reads: deque[_Entry] = deque()
+        self._writes: deque[_Entry] = deque()
+        self._is_reading = self._is_writing = False
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def submit(
+        self, operations: list[Fields], lane: Lane, size: int, deliver: Callable[[Outcome], None]
+    ) -> None:
+        """Execute operations of ``size`` bytes in order and atomically; deliver the outcome."""
+        entry = _Entry(operations, size, self._loop.time() + self.seconds, deliver)
+        if lane is Lane.READS:
+            self._reads.append(entry)
+            if not self._is_reading:
+                self._is_reading = True
+                self.start(self._send_reads())
+        elif lane is Lane.WRITES:
+            self._writes.append(entry)
+            if not self._is_writing:
+                self._is_writing = True
+                self.start(self._send_writes())
+        else:
+            self.start(self._send([entry], writes=has_writes(operations)))
+
+    async def execute(self, operations: list[Fields]) -> list[Fields]:
+        """Execute operations in order and atomically; return their results.
+
+        Raises:
+            RequestError: The request has failed as a whole.
+        """
+        future: asyncio.Future[Outcome] = self._loop.create_future()
+        size = len(msgspec.msgpack.encode(operations))
+        self.submit(operations, lane_of(operations), size, future.set_result)
+        outcome = await asyncio.shield(future)
+        if isinstance(outcome, RequestError):
+            raise outcome
+        return outcome
+
+    async def request(
+        self,
+        op: str,
+        fields: Fields,
+        *,
+        writes: bool,
+        timeout: float | None = None,  # noqa: ASYNC109 - the nodes are told the deadline
+    ) -> Fields:
+        """Send one request of the native protocol, and return its reply.
+
+        Raises:
+            RequestError: It has failed.
+        """
+        spec = RequestSpec(op, fields, Kind.MUTATION if writes else Kind.READ, dict)
+        try:
+            return await self.client._perform(spec, timeout)  # noqa: SLF001 - no classes needed
+        except (IndefiniteError, NoLeader, Unreachable) as error:
+            self.outages += error.applied != "yes"
+            raise
+
+    def start(self, work: Coroutine[Any, Any, None]) -> None:
+        """Run a coroutine until it ends or the gateway stops."""
+        task = self._loop.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def close(self) -> None:
+        """Cancel what is under way."""
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    async def _send_reads(self) -> None:
+        try:
+            while self._reads:
+                await self._send(self._take(self._reads), writes=False)
+        finally:
+            self._is_reading = False
+
+    async def _send_writes(self) -> None:
+        try:
+            while self._writes:
+                await self._send(self._take(self._writes), writes=True)
+        finally:
+            self._is_writing = False
+
+    def _take(self, queue: deque[_Entry]) -> list[_Entry]:
+        """Remove the entries for one request, which have about the same deadline."""
+        entries = [first := queue.popleft()]
+        count, size, latest = len(first.operations), first.size, first.deadline + self.seconds / 10
+        while queue:
+            entry = queue[0]
+            count += len(entry.operations)
+            size += entry.size
+            if count > OPERATIONS_MAX or size > BYTES_MAX or entry.deadline > latest:
+                break
+            entries.append(queue.popleft())
+        return entries
+
+    async def _send(self, entries: list[_Entry], *, writes: bool) -> None:
+        operations = [operation for entry in entries for operation in entry.operations]
+        outcome = await self._outcome(operations, entries[0].deadline, writes=writes)
+        if isinstance(outcome, PARTIAL_REFUSALS) and len(entries) > 1:
+            await self._send(entries[: len(entries) // 2], writes=writes)
+            await self._send(entries[len(entries) // 2 :], writes=writes)
+        elif isinstance(outcome, RequestError):
+            for entry in entries:
+                entry.deliver(outcome)
+        else:
+            self._distribute(entries, outcome, may_repeat=not writes and is_cut_short(outcome))
+
+    def _distribute(
+        self, entries: list[_Entry], results: list[Fields], *, may_repeat: bool
+    ) -> None:
+        """Deliver the results. Reads that did not fit behind others are the next to be sent."""
+        again, end = [], 0
+        for entry in entries:
+            start, end = end, end + len(entry.operations)
+            if may_repeat and start and is_cut_short(results[start:end]):
+                again.append(entry)
+            else:
+                entry.deliver(results[start:end])
+        self._reads.extendleft(reversed(again))
+
+    async def _outcome(self, operations: list[Fields], deadline: float, *, writes: bool) -> Outcome:
+        seconds = deadline - self._loop.time()
+        if seconds <= 0:
+            self.outages += 1
+            return Unreachable("it was not sent, because earlier commands are unanswered")
+        is_batch = len(operations) <= BATCH_OPS_MAX and _IN_BATCHES[writes].issuperset(
+            map(_NAME, operations)
+        )
+        op, field = ("batch", "ops") if is_batch else ("group", "do")
+        try:
+            reply = await self.request(op, {field: operations}, writes=writes, timeout=seconds)
+        except RequestError as error:
+            return error
+        except Exception:  # noqa: BLE001 - the connections must get an answer
+            _log.exception("an error in the Redis gateway")
+            return InternalError("an error in the gateway: see its log")
+        results: list[Fields] = reply["results"]
+        return results
