@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from orchestrator.verification.simulation.run import SWARM
+from orchestrator.verification.simulation.world.planting import Bug
 
 from .bugs.bounds import BOUND_BUGS
 from .bugs.conditions import CONDITION_BUGS
@@ -24,7 +25,6 @@ from .bugs.storage import STORAGE_BUGS
 from .bugs.store import STORE_BUGS
 from .bugs.time import TIME_BUGS
 from .bugs.watches import WATCH_BUGS
-from .planting import Bug
 
 
 def _in(world: str, bugs: Sequence[Bug]) -> Sequence[Bug]:

@@ -15,8 +15,9 @@ from pathlib import Path
 from types import FrameType
 from typing import NamedTuple
 
+from orchestrator.verification.simulation.world.planting import Bug, Planted
+
 from .catalogue import bug_named
-from .planting import Bug, Planted
 from .pytest_plugin import BUG_VARIABLE
 
 SEED_SECONDS_MAX = 15.0

@@ -9,9 +9,10 @@ from concurrent.futures import ProcessPoolExecutor, as_completed
 from functools import partial
 from pathlib import Path
 
+from orchestrator.verification.simulation.world.planting import Bug
+
 from .catalogue import BUGS
 from .hunt import hunt_by_seeds, hunt_by_tests
-from .planting import Bug
 from .report import PAGE, Found, page, row, row_of_tests, verdict
 from .results_file import Ledger
 from .run_one import run_one

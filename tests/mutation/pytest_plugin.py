@@ -7,8 +7,9 @@ import os
 
 import pytest
 
+from orchestrator.verification.simulation.world.planting import Planted
+
 from .catalogue import bug_named
-from .planting import Planted
 
 BUG_VARIABLE = "RAFTCACHE_PLANTED_BUG"
 """The environment variable with the bug's name."""

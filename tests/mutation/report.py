@@ -6,8 +6,7 @@ from statistics import median
 from typing import Final, NamedTuple
 
 from orchestrator.verification.simulation.run import SWARM
-
-from .planting import Bug
+from orchestrator.verification.simulation.world.planting import Bug
 
 PAGE = Path(__file__).parent / "RESULTS.md"
 

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import msgspec
 
+from orchestrator.verification.simulation.world.planting import Bug
+
 from .hunt import ROOT, Catch
-from .planting import Bug
 from .report import Found, noted_tests
 
 SEED_CODE = (

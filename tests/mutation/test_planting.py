@@ -2,9 +2,15 @@
 
 import pytest
 
+from orchestrator.verification.simulation.world.planting import (
+    Bug,
+    Edit,
+    Planted,
+    PlantingFailed,
+    bug,
+)
 from raftcache.raft import configuration
 from tests.mutation.catalogue import BUGS, bug_named
-from tests.mutation.planting import Bug, Edit, Planted, PlantingFailed, bug
 
 BUGS_WANTED = 60
 

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from orchestrator.verification.simulation.world.planting import Bug, Planted
 from tests.mutation.catalogue import bug_named
-from tests.mutation.planting import Bug, Planted
 
 from .swarm import Swarm
 

@@ -3,8 +3,8 @@
 import pytest
 
 from orchestrator.verification.simulation.run import Options, run_seed
+from orchestrator.verification.simulation.world.planting import Planted
 from tests.mutation.bugs.retries import RETRY_BUGS
-from tests.mutation.planting import Planted
 
 from ..effort import scaled
 

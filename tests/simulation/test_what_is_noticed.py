@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from orchestrator.verification.simulation.run import Options, run_seed
+from orchestrator.verification.simulation.world.planting import Planted
 from tests.mutation.catalogue import bug_named
-from tests.mutation.planting import Planted
 
 pytestmark = pytest.mark.slow
 

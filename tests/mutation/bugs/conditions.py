@@ -1,6 +1,6 @@
 """Mistakes with fences, transactions and ranges; with keys that slide, or go to make room."""
 
-from ..planting import Edit, bug
+from orchestrator.verification.simulation.world.planting import Edit, bug
 
 _TRANSACTIONS = "raftcache.store.transactions"
 _WRITES = "raftcache.store.writes"

@@ -1,6 +1,6 @@
 """Mistakes about the dead and the living: who is noticed too early, too often, or wrongly back."""
 
-from ..planting import Edit, bug
+from orchestrator.verification.simulation.world.planting import Edit, bug
 
 _DETECTION = "raftcache.raft.early_election"
 _ROLES = "raftcache.raft.roles"

@@ -1,6 +1,7 @@
 """Mistakes in elections: votes, terms, PreVote, CheckQuorum, transfers (§5.2, §5.4.1, §9.6)."""
 
-from ..planting import Edit, bug
+from orchestrator.verification.simulation.world import broken_rules
+from orchestrator.verification.simulation.world.planting import Edit, bug
 
 _ELECTION = "raftcache.raft.election"
 _CORE = "raftcache.raft.core"
@@ -77,15 +78,7 @@ ELECTION_BUGS = (
             "last_log_term >= self.last_term",
         ),
     ),
-    bug(
-        "votes for any log",
-        "§5.4.1: the election restriction",
-        Edit(
-            f"{_ELECTION}:_refusal",
-            "if state.log.is_up_to_date(last_log_index, last_log_term):",
-            "if True:",
-        ),
-    ),
+    broken_rules.VOTES_FOR_ANY_LOG,
     bug(
         "counts a vote of an earlier election",
         "§5.1: what is of an older term is stale",

@@ -1,6 +1,6 @@
 """Mistakes about who is who: joining, incarnations, lives in memory, members that were removed."""
 
-from ..planting import Edit, bug
+from orchestrator.verification.simulation.world.planting import Edit, bug
 
 _PLANS = "raftcache.node.membership.plans"
 _MEMBERSHIP = "raftcache.node.membership.changes"

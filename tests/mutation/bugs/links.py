@@ -1,6 +1,6 @@
 """Mistakes in handing the leadership over, and in the faults that are made on purpose."""
 
-from ..planting import Edit, bug
+from orchestrator.verification.simulation.world.planting import Edit, bug
 
 _TRANSFER = "raftcache.raft.transfer"
 _FAULTS = "raftcache.transport.fault_injection"

@@ -1,6 +1,6 @@
 """Mistakes in configuration changes, each a rule of thesis chapter 4 that is missed (§6)."""
 
-from ..planting import Edit, bug
+from orchestrator.verification.simulation.world.planting import Edit, bug
 
 _MEMBERSHIP = "raftcache.raft.membership"
 _NODE = "raftcache.node.membership.changes:Membership"

@@ -1,6 +1,6 @@
 """Mistakes of what a server keeps in mind: answers to numbers, a fence's key, what is to tell."""
 
-from ..planting import Edit, bug
+from orchestrator.verification.simulation.world.planting import Edit, bug
 
 _SESSIONS = "raftcache.store.sessions:Sessions"
 

@@ -1,6 +1,6 @@
 """Mistakes between the core and the world: replies, hand-ons, snapshots on their way (§7, §8)."""
 
-from ..planting import Edit, bug
+from orchestrator.verification.simulation.world.planting import Edit, bug
 
 _READY = "raftcache.node.raft_driver"
 _REQUESTS = "raftcache.node.requests.router"

@@ -1,6 +1,6 @@
 """Mistakes of reads at followers: whom is asked, about what, and when it holds (thesis §6.4)."""
 
-from ..planting import Edit, bug
+from orchestrator.verification.simulation.world.planting import Edit, bug
 
 _FOLLOWER_READS = "raftcache.raft.read_index"
 

@@ -1,6 +1,7 @@
 """Mistakes in replication, commitment and reads (§5.3, §5.4.2, thesis §6.4, §10.2.1)."""
 
-from ..planting import Edit, bug
+from orchestrator.verification.simulation.world import broken_rules
+from orchestrator.verification.simulation.world.planting import Edit, bug
 
 _CORE = "raftcache.raft.core"
 _REPLICATION = "raftcache.raft.replication"
@@ -9,15 +10,7 @@ _LOG = "raftcache.raft.log"
 _FAST_QUORUM = "raftcache.raft.fast_quorum"
 
 REPLICATION_BUGS = (
-    bug(
-        "commits an older term's entry by counting its copies",
-        "§5.4.2, Figure 8",
-        Edit(
-            f"{_REPLICATION}:rule_advance_commit_index",
-            "index >= state.term_start_index",
-            "index >= 1",
-        ),
-    ),
+    broken_rules.COMMITS_OLDER_TERMS,
     bug(
         "shortens its log to what the message holds",
         "Figure 2, receiver rule 3: only a conflict removes entries",
@@ -187,15 +180,7 @@ REPLICATION_BUGS = (
             "state.last_applied = entry.index - (len(entries) > 40)",
         ),
     ),
-    bug(
-        "releases reads before an entry of its own term is committed",
-        "thesis §6.4, step 1",
-        Edit(
-            f"{_READ_INDEX}:rule_start_round",
-            "state.commit_index < state.term_start_index",
-            "False",
-        ),
-    ),
+    broken_rules.READS_BEFORE_OWN_COMMIT,
     bug(
         "takes the acknowledgement of an earlier round for the present one's",
         "thesis §6.4, step 3",
@@ -221,15 +206,7 @@ REPLICATION_BUGS = (
             ".append(context)",
         ),
     ),
-    bug(
-        "releases reads without asking anybody",
-        "thesis §6.4, step 3",
-        Edit(
-            f"{_READ_INDEX}:rule_release_reads",
-            "state.progress[voter].read_round >= number",
-            "state.progress[voter].read_round >= 0",
-        ),
-    ),
+    broken_rules.READS_WITHOUT_MAJORITY,
     bug(
         "reads at an index that is too old",
         "thesis §6.4, step 2: the read index is the commit index",

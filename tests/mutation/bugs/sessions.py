@@ -1,6 +1,6 @@
 """Mistakes with sessions: what is done once, how long they live, which keys die with them."""
 
-from ..planting import Edit, bug
+from orchestrator.verification.simulation.world.planting import Edit, bug
 
 _TABLE = "raftcache.store.sessions"
 _COMMANDS = "raftcache.store.session_commands"

@@ -1,6 +1,6 @@
 """Mistakes in what the disk is asked for, and in what is read back from it (Figure 2)."""
 
-from ..planting import Edit, bug
+from orchestrator.verification.simulation.world.planting import Edit, bug
 
 _WAL = "raftcache.storage.wal"
 _RECOVERY = "raftcache.storage.recovery"

@@ -1,6 +1,6 @@
 """Mistakes about time: the cluster's clock, keys with deadlines, ticks that were slept through."""
 
-from ..planting import Edit, bug
+from orchestrator.verification.simulation.world.planting import Edit, bug
 
 _TIME = "raftcache.node.maintenance.cluster_clock"
 _MACHINE = "raftcache.store.machine"

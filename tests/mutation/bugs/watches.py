@@ -1,6 +1,6 @@
 """Mistakes with watches: what is told of the past and of the present, and when."""
 
-from ..planting import Edit, bug
+from orchestrator.verification.simulation.world.planting import Edit, bug
 
 _FEED = "raftcache.store.watch_events"
 _KEYSPACE = "raftcache.store.keyspace:Keyspace"

@@ -1,4 +1,4 @@
-"""Planted bugs: small named changes of the product's functions while it runs.
+"""Planted bugs: small named changes of the product's functions in the simulator's process.
 
 A bug quotes the code that it replaces. Quotes are compared as syntax trees, so that formatting
 doesn't matter. The code object of the changed function replaces that of the original, so that every
@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from types import CodeType, FunctionType
 from typing import Any
 
-from orchestrator.errors import OrchestratorError
+from ....errors import OrchestratorError
 
 
 class PlantingFailed(OrchestratorError):  # noqa: N818 - named for the fact
@@ -85,6 +85,13 @@ class Planted:
             changed = _compile(bug, function, tree)
             self._originals.append((function, function.__code__))
             function.__code__ = changed
+
+    def __enter__(self) -> None:
+        """Keep the bug for the duration of a block."""
+
+    def __exit__(self, *_: object) -> None:
+        """Remove the bug."""
+        self.remove()
 
     def remove(self) -> None:
         """Restore the original code."""
