@@ -1,0 +1,1 @@
+"""The commands for strings, keys, expiry and transactions, as operations of the store."""

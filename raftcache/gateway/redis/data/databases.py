@@ -1,0 +1,70 @@
+"""The numbered databases of Redis. Each is a prefix in the keyspace of the cluster."""
+
+import time
+from dataclasses import dataclass, field
+from typing import Final
+
+from ....operations import KEY_BYTES_MAX
+from ..replies import ReplyError
+from .cursors import Cursors
+
+DATABASE_COUNT: Final = 16
+PREFIXES: Final = tuple(b"redis/%d/" % number for number in range(DATABASE_COUNT))
+
+_CLOCK_DRIFT_MS_MAX: Final = 250
+
+
+def unix_ms() -> int:
+    """Return the time of the gateway's clock."""
+    return time.time_ns() // 1_000_000
+
+
+@dataclass(slots=True)
+class Shared:
+    """What the databases of one gateway have in common."""
+
+    value_bytes: int
+    """The size of the largest value."""
+    cursors: Cursors = field(default_factory=Cursors)
+    sampled: dict[int, bytes] = field(default_factory=dict)
+    """By database, the last key that ``RANDOMKEY`` has considered."""
+    _offset_ms: int = 0
+
+    def to_unix_ms(self, deadline_ms: int, ttl_ms: int) -> int:
+        """Convert a deadline in cluster time. The delay of a reply does not change the result."""
+        offset_ms = unix_ms() + ttl_ms - deadline_ms
+        if abs(offset_ms - self._offset_ms) > _CLOCK_DRIFT_MS_MAX:
+            self._offset_ms = offset_ms
+        return deadline_ms + self._offset_ms
+
+
+class Database:
+    """One database. A name is a key without the prefix."""
+
+    def __init__(self, number: int, shared: Shared) -> None:
+        if not 0 <= number < DATABASE_COUNT:
+            raise ReplyError("ERR DB index is out of range")
+        self.number = number
+        self.prefix = PREFIXES[number]
+        self.shared = shared
+
+    def key(self, name: bytes) -> bytes:
+        """Return the key of the cluster for a name."""
+        key = self.prefix + name
+        if len(key) > KEY_BYTES_MAX:
+            most = KEY_BYTES_MAX - len(self.prefix)
+            raise ReplyError(f"ERR the key has {len(name)} bytes, and the limit is {most}")
+        return key
+
+    def start(self, name: bytes) -> bytes:
+        """Return the prefix of the keys whose names start with ``name``, cut to a valid length."""
+        return (self.prefix + name)[:KEY_BYTES_MAX]
+
+    def checked(self, value: bytes) -> bytes:
+        """Return a value, unless it is too large to store."""
+        if len(value) > self.shared.value_bytes:
+            raise ReplyError(
+                f"ERR the value has {len(value)} bytes, and the limit is"
+                f" {self.shared.value_bytes} (the setting limits.value)"
+            )
+        return value

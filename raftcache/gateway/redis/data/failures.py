@@ -1,0 +1,32 @@
+"""Converts errors of the cluster to error replies.
+
+Clients repeat a command after ``LOADING``, ``TRYAGAIN``, ``MASTERDOWN``, ``CLUSTERDOWN`` or
+``READONLY``. The gateway has already tried for its whole timeout, so it uses none of these codes.
+"""
+
+from typing import Final
+
+from ....errors import NoLeader, NotLeader, Overloaded, OverQuota, RequestError, Unreachable
+from ..replies import ReplyError
+
+_OUT_OF_MEMORY: Final = "OOM command not allowed when used memory > 'maxmemory'."
+
+
+def reply_of(error: RequestError, *, writes: bool) -> ReplyError:
+    """Return the reply of a command that has failed. ``writes``: it may change keys."""
+    if writes and error.applied == "yes":
+        return ReplyError(f"UNCERTAIN the write was applied, but its reply is lost ({error})")
+    if writes and error.applied != "no":
+        return ReplyError(
+            "UNCERTAIN the cluster did not confirm the write, which may have been applied or may"
+            f" still be: read before you repeat it ({error})"
+        )
+    if isinstance(error, OverQuota):
+        return ReplyError(_OUT_OF_MEMORY)
+    if error.applied != "no" or isinstance(error, NoLeader | NotLeader | Overloaded | Unreachable):
+        outcome = "the write was not applied" if writes else "nothing was read"
+        return ReplyError(
+            f"UNAVAILABLE no majority of the nodes answered in time, and {outcome}: try again"
+            f" later ({error})"
+        )
+    return ReplyError(f"ERR {error}")

@@ -1,0 +1,59 @@
+"""The commands that test, delete, rename and copy keys."""
+
+from ..replies import OK, Reply, ReplyError, Status
+from .databases import Database
+from .plans import SYNTAX_ERROR, Arguments, Plan, Results, numbered
+
+
+def count(op: str, field: str, database: Database, arguments: Arguments) -> Plan:
+    """``DEL``, ``EXISTS`` and ``TOUCH``: an operation for each key, and the sum of a result."""
+    operations = [{"op": op, "key": database.key(name)} for name in arguments[1:]]
+    return Plan(operations, lambda results: sum(result[field] for result in results))
+
+
+def type_(database: Database, arguments: Arguments) -> Plan:
+    """``TYPE key``."""
+    return Plan(
+        [{"op": "stat", "key": database.key(arguments[1])}],
+        lambda results: Status(b"string" if results[0]["found"] else b"none"),
+    )
+
+
+def rename(database: Database, arguments: Arguments, *, replace: bool) -> Plan:
+    """``RENAME key newkey`` and ``RENAMENX key newkey``."""
+    key, target = database.key(arguments[1]), database.key(arguments[2])
+
+    def reply(results: Results) -> Reply:
+        if not results[0]["found"]:
+            return ReplyError("ERR no such key")
+        return OK if replace else int(results[0]["copied"])
+
+    operation = {"op": "copy", "key": key, "target": target, "move": True, "replace": replace}
+    return Plan([operation], reply)
+
+
+def _copy_to_other(key: bytes, target: bytes, **options: bool) -> Plan:
+    if key == target:
+        raise ReplyError("ERR source and destination objects are the same")
+    operation = {"op": "copy", "key": key, "target": target, **options}
+    return Plan([operation], lambda results: int(results[0]["copied"]))
+
+
+def move(database: Database, arguments: Arguments) -> Plan:
+    """``MOVE key db``."""
+    target = numbered(database, arguments[2]).key(arguments[1])
+    return _copy_to_other(database.key(arguments[1]), target, move=True, replace=False)
+
+
+def copy(database: Database, arguments: Arguments) -> Plan:
+    """``COPY source destination [DB db] [REPLACE]``."""
+    other, replace = database, False
+    rest = iter(arguments[3:])
+    for option in rest:
+        if option.upper() == b"REPLACE":
+            replace = True
+        elif option.upper() == b"DB" and (number := next(rest, None)) is not None:
+            other = numbered(database, number)
+        else:
+            raise ReplyError(SYNTAX_ERROR)
+    return _copy_to_other(database.key(arguments[1]), other.key(arguments[2]), replace=replace)

@@ -1,0 +1,146 @@
+"""Executes commands that may need several requests. One request is used whenever it suffices."""
+
+from collections.abc import Callable, Coroutine
+from typing import Any, Final, TypeAlias
+
+from ....client.requests.codec import Fields
+from ....errors import Compacted, DefiniteError, RequestError, TooLarge
+from ..backend import Backend
+from ..replies import OK, Reply, ReplyError
+from .databases import Database
+from .listing import names_in
+from .patterns import Pattern
+from .plans import Arguments, Plan, Results, size_of
+
+GROUP_OPS_MAX: Final = 10_000
+REPLY_BYTES_MAX: Final = 64 * 1024 * 1024
+"""The maximum of the keys or values that one command collects."""
+SMALL_OPERATIONS: Final = 100
+"""A plan with more operations gets requests of its own."""
+
+Runner: TypeAlias = Callable[[Backend, Plan, Database, Arguments], Coroutine[Any, Any, Reply]]
+
+_SMALL_VALUE_BYTES: Final = 16 * 1024
+_ITEM_BYTES: Final = 48
+_FLUSH_KEYS: Final = 5_000
+
+
+def is_small(plan: Plan) -> bool:
+    """Return whether a request and its reply certainly have room for a plan."""
+    return len(plan.operations) <= SMALL_OPERATIONS and all(
+        one["op"] in ("set", "delete", "stat") and len(one.get("value", b"")) <= _SMALL_VALUE_BYTES
+        for one in plan.operations
+    )
+
+
+async def execute(backend: Backend, plan: Plan) -> Results:
+    """Execute the operations of a plan in one request. Only small ones share it with others."""
+    size = size_of(plan.operations)
+    if size <= SMALL_OPERATIONS:
+        return await backend.execute(plan.operations) if size else []
+    if size > GROUP_OPS_MAX:
+        raise TooLarge(
+            f"this needs {size} operations, and at most {GROUP_OPS_MAX} can be atomic: nothing was"
+            " done; send fewer keys or commands at once, or a pipeline without MULTI"
+        )
+    reply = await backend.request("group", {"do": plan.operations}, writes=plan.writes)
+    results: Results = reply["results"]
+    return results
+
+
+async def at_once(backend: Backend, plan: Plan, _database: Database, _: Arguments) -> Reply:
+    """Execute a plan that must be atomic."""
+    return plan.answer(await execute(backend, plan))
+
+
+async def in_parts(backend: Backend, plan: Plan, _database: Database, _: Arguments) -> Reply:
+    """Execute a plan with an independent operation for each key."""
+    results: Results = []
+    most, read_bytes = GROUP_OPS_MAX, 0
+    while part := plan.operations[len(results) : len(results) + most]:
+        try:
+            done = await execute(backend, Plan(part, plan.reply))
+        except DefiniteError as error:
+            if isinstance(error, TooLarge) and len(part) > 1:
+                most = len(part) // 2
+                continue
+            if results and plan.writes:
+                raise _partly_done(f"the first {len(results)} keys", error) from error
+            raise
+        if not plan.writes:
+            done = await _fitting(backend, part, done)
+        results += done
+        read_bytes += sum(len(result.get("value") or b"") for result in done)
+        _check_size(read_bytes, "ask for fewer keys")
+    return plan.answer(results)
+
+
+async def _fitting(backend: Backend, reads: list[Fields], results: Results) -> Results:
+    """Return the results before the first one for which the reply had no room; at least one."""
+    errors = [result.get("error") for result in results]
+    if TooLarge.code not in errors:
+        return results
+    return results[: errors.index(TooLarge.code)] or [await _alone(backend, reads[0])]
+
+
+async def _alone(backend: Backend, operation: Fields, *, writes: bool = False) -> Fields:
+    fields = {name: value for name, value in operation.items() if name != "op"}
+    return await backend.request(operation["op"], fields, writes=writes)
+
+
+async def keys(backend: Backend, plan: Plan, database: Database, arguments: Arguments) -> Reply:
+    """Execute ``KEYS``: all pages at the revision of the first, while the history has that."""
+    pattern, operation = Pattern(arguments[1]), dict(plan.operations[0])
+    found: list[bytes] = []
+    size = 0
+    while True:
+        try:
+            result = await _alone(backend, operation)
+        except Compacted:
+            del operation["at_rev"]
+            continue
+        names = [*filter(pattern.matches, names_in(database, result))]
+        found += names
+        size += sum(map(len, names)) + _ITEM_BYTES * len(names)
+        _check_size(size, "use SCAN")
+        if not result["more"]:
+            return found
+        operation.update(after=result["items"][-1]["key"], at_rev=result["at_rev"])
+
+
+async def flush(backend: Backend, plan: Plan, _database: Database, _: Arguments) -> Reply:
+    """Execute ``FLUSHDB`` or ``FLUSHALL``."""
+    results = await _alone(backend, {"op": "group", "do": plan.operations}, writes=True)
+    for operation, result in zip(plan.operations, results["results"], strict=True):
+        if not result["ok"]:
+            try:
+                await _delete_in_parts(backend, operation["prefix"])
+            except RequestError as error:
+                raise _partly_done("some keys", error) from error
+    return OK
+
+
+async def _delete_in_parts(backend: Backend, prefix: bytes) -> None:
+    """Delete the keys with a prefix in their order, so that it ends while others write."""
+    start, end = prefix, prefix[:-1] + bytes([prefix[-1] + 1])
+    while start < end:
+        listed = {"op": "range", "start": start, "end": end, "keys_only": True}
+        result = await _alone(backend, {**listed, "limit": _FLUSH_KEYS})
+        stop = result["items"][-1]["key"] if result["more"] else end
+        try:
+            await _alone(backend, {"op": "delete_range", "start": start, "end": stop}, writes=True)
+        except TooLarge:  # Others have added thousands of keys since the page was read.
+            continue
+        start = stop
+
+
+def _partly_done(what: str, error: RequestError) -> ReplyError:
+    return ReplyError(
+        f"UNCERTAIN the command was interrupted, and may have been applied only to {what}: repeat"
+        f" it ({error})"
+    )
+
+
+def _check_size(size: int, advice: str) -> None:
+    if size > REPLY_BYTES_MAX:
+        raise ReplyError(f"ERR the reply would exceed {REPLY_BYTES_MAX >> 20} MiB: {advice}")

@@ -1,0 +1,111 @@
+"""The commands for a whole database. Their plans do as much as one request can."""
+
+import random
+import re
+from typing import Any, Final
+
+from ....client.requests.codec import Fields
+from ....operations import RANGE_LIMIT_DEFAULT, RANGE_LIMIT_MAX
+from ..replies import Reply, ReplyError
+from .databases import PREFIXES, Database
+from .patterns import Pattern
+from .plans import SYNTAX_ERROR, Arguments, Plan, Results, integer, name_of, ok
+
+_CURSOR: Final = re.compile(rb"(?:[+-]?[0-9]{1,20})?")
+_SAMPLE_KEYS: Final = 100
+
+
+def page(prefix: bytes, limit: int, after: bytes | None = None, **fields: Any) -> Fields:
+    """Return the operation that lists keys."""
+    operation = {"op": "range", "prefix": prefix, "limit": limit, "keys_only": True, **fields}
+    return operation if after is None else {**operation, "after": after}
+
+
+def names_in(database: Database, result: Fields) -> list[bytes]:
+    """Return the names in a page."""
+    return [item["key"][len(database.prefix) :] for item in result["items"]]
+
+
+def dbsize(database: Database, _arguments: Arguments) -> Plan:
+    """``DBSIZE``."""
+    operation = {"op": "range", "prefix": database.prefix, "count_only": True}
+    return Plan([operation], lambda results: results[0]["count"])
+
+
+def keys(database: Database, arguments: Arguments) -> Plan:
+    """``KEYS pattern``."""
+    pattern = Pattern(arguments[1])
+
+    def reply(results: Results) -> Reply:
+        if results[0]["more"]:
+            return ReplyError(_too_many_keys(arguments))
+        return [*filter(pattern.matches, names_in(database, results[0]))]
+
+    return Plan([page(database.start(pattern.prefix), RANGE_LIMIT_MAX)], reply)
+
+
+def scan(database: Database, arguments: Arguments) -> Plan:
+    """``SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]``."""
+    if not _CURSOR.fullmatch(arguments[1]):
+        raise ReplyError("ERR invalid cursor")
+    pattern, count, kind = _scan_options(arguments[2:])
+    cursors, cursor = database.shared.cursors, int(arguments[1] or 0)
+    after = database.start(cursors.use(cursor)) if cursor else None
+
+    def reply(results: Results) -> Reply:
+        names = names_in(database, results[0]) if kind == b"string" else []
+        found = [*filter(pattern.matches, names)]
+        if len(found) > count:
+            return [b"%d" % cursors.add(found[count - 1]), found[:count]]
+        return [b"%d" % (cursors.add(names[-1]) if names and results[0]["more"] else 0), found]
+
+    # If few keys match, pages of `count` keys would take too many round trips.
+    limit = min(count if pattern.is_prefix else max(count, RANGE_LIMIT_DEFAULT), RANGE_LIMIT_MAX)
+    return Plan([page(database.start(pattern.prefix), limit, after)], reply)
+
+
+def _scan_options(arguments: Arguments) -> tuple[Pattern, int, bytes]:
+    text, count, kind = b"*", 10, b"string"
+    rest = iter(arguments)
+    for option in map(bytes.upper, rest):
+        value = next(rest, None)
+        if value is None or option not in (b"MATCH", b"COUNT", b"TYPE"):
+            raise ReplyError(SYNTAX_ERROR)
+        if option == b"MATCH":
+            text = value
+        elif option == b"TYPE":
+            kind = value.lower()
+        elif (count := integer(value)) < 1:
+            raise ReplyError(SYNTAX_ERROR)
+    return Pattern(text), count, kind
+
+
+def randomkey(database: Database, _arguments: Arguments) -> Plan:
+    """``RANDOMKEY``. Each call chooses among the next keys, and after the last among the first."""
+    sampled = database.shared.sampled
+
+    def reply(results: Results) -> Reply:
+        names = names_in(database, results[0]) or names_in(database, results[1])
+        if not names:
+            return None
+        sampled[database.number] = database.prefix + names[-1]
+        return random.choice(names)
+
+    starts = sampled.get(database.number), None
+    return Plan([page(database.prefix, _SAMPLE_KEYS, after) for after in starts], reply)
+
+
+def flush(database: Database, arguments: Arguments) -> Plan:
+    """``FLUSHDB [ASYNC | SYNC]`` and ``FLUSHALL [ASYNC | SYNC]``."""
+    if [argument.upper() for argument in arguments[1:]] not in ([], [b"SYNC"], [b"ASYNC"]):
+        raise ReplyError(SYNTAX_ERROR)
+    prefixes = PREFIXES if name_of(arguments) == "flushall" else [database.prefix]
+    operations = [{"op": "delete_range", "prefix": prefix} for prefix in prefixes]
+    return Plan(operations, ok, {"too_large": _too_many_keys(arguments)})
+
+
+def _too_many_keys(arguments: Arguments) -> str:
+    return (
+        f"ERR there are too many keys for '{name_of(arguments)}' in a transaction: send it outside"
+        " MULTI"
+    )

@@ -1,0 +1,140 @@
+"""A plan is what a command does: operations of the native protocol, and how to reply.
+
+Making a plan changes nothing. So the same plan serves a single command, a pipeline, a transaction
+and a script. Operations and results are the maps of docs/protocol.md.
+"""
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from itertools import islice
+from typing import Final, TypeAlias
+
+import msgspec
+
+from ....client.requests.codec import Fields, error_of
+from ....operations import INT64_MAX, INT64_MIN
+from ..replies import NULL_ARRAY, OK, Reply, ReplyError
+from .databases import Database
+from .failures import reply_of
+
+Arguments: TypeAlias = list[bytes]
+"""A command, with its name first."""
+Results: TypeAlias = list[Fields]
+
+SYNTAX_ERROR: Final = "ERR syntax error"
+NOT_AN_INTEGER: Final = "ERR value is not an integer or out of range"
+
+_INTEGER: Final = re.compile(rb"0|-?[1-9][0-9]{0,18}")
+_READS: Final = frozenset({"get", "stat", "range"})
+
+
+class Plan(msgspec.Struct, frozen=True):
+    """Operations that are executed in order and atomically, and the reply to their results."""
+
+    operations: list[Fields]
+    reply: Callable[[Results], Reply]
+    """Gets the results if no operation has failed."""
+    expected: Mapping[str, str] | None = None
+    """The error texts for error codes of the store."""
+
+    @property
+    def writes(self) -> bool:
+        """Whether it may change anything."""
+        return any(map(_writes, self.operations))
+
+    def answer(self, results: Results) -> Reply:
+        """Return the reply to the results of the operations."""
+        for result in results:
+            if not result["ok"]:
+                return self._failure(result, results)
+        return self.reply(results)
+
+    def _failure(self, result: Fields, results: Results) -> Reply:
+        if self.expected is not None and result["error"] in self.expected:
+            return ReplyError(self.expected[result["error"]])
+        error = error_of(result)
+        pairs = zip(self.operations, results, strict=True)
+        if any(one["ok"] and _writes(op) and one.get("succeeded", True) for op, one in pairs):
+            error.applied = "yes"
+        return reply_of(error, writes=self.writes)
+
+
+Planner: TypeAlias = Callable[[Database, Arguments], Plan]
+"""Makes the plan of a command, or raises :class:`ReplyError`."""
+
+
+def _writes(operation: Fields) -> bool:
+    if operation["op"] == "group":
+        return any(map(_writes, operation["do"]))
+    return operation["op"] not in _READS
+
+
+def size_of(operations: Sequence[Fields]) -> int:
+    """Count operations and conditions, as the limit of a request does."""
+    groups = [one for one in operations if one["op"] == "group"]
+    return len(operations) + sum(size_of(one["do"]) + len(one["compare"]) for one in groups)
+
+
+def constant(reply: Reply) -> Plan:
+    """Return a plan that only replies."""
+    return Plan([], lambda _: reply)
+
+
+def ok(_results: Results) -> Reply:
+    """Reply ``OK``."""
+    return OK
+
+
+def condition(key: bytes, field: str, value: object) -> Fields:
+    """Return the condition that a field of a key has a value."""
+    return {"key": key, "field": field, "cmp": "=", "to": value}
+
+
+def guarded(conditions: list[Fields], plan: Plan, otherwise: Reply) -> Plan:
+    """Return a plan that is executed only if the conditions hold."""
+    return Plan(
+        [{"op": "group", "compare": conditions, "do": plan.operations}],
+        lambda results: (
+            plan.answer(results[0]["results"]) if results[0]["succeeded"] else otherwise
+        ),
+    )
+
+
+def transaction(conditions: list[Fields], plans: list[Plan]) -> Plan:
+    """Return the plan of ``EXEC``: the replies of several plans, whose failures undo nothing."""
+
+    def reply(results: Results) -> Reply:
+        if not results[0]["succeeded"]:
+            return NULL_ARRAY
+        rest = iter(results[0]["results"])
+        return [plan.answer([*islice(rest, len(plan.operations))]) for plan in plans]
+
+    operations = [operation for plan in plans for operation in plan.operations]
+    return Plan([{"op": "group", "compare": conditions, "do": operations}], reply)
+
+
+def name_of(arguments: Arguments) -> str:
+    """Return the name of a known command, as errors show it."""
+    return arguments[0].decode().lower()
+
+
+def wrong_arity(arguments: Arguments) -> ReplyError:
+    """Return the error for too few or too many arguments."""
+    return ReplyError(f"ERR wrong number of arguments for '{name_of(arguments)}' command")
+
+
+def integer(argument: bytes) -> int:
+    """Parse a signed 64-bit integer in canonical notation."""
+    if not _INTEGER.fullmatch(argument) or not INT64_MIN <= (number := int(argument)) <= INT64_MAX:
+        raise ReplyError(NOT_AN_INTEGER)
+    return number
+
+
+def numbered(database: Database, argument: bytes) -> Database:
+    """Return the database whose number an argument has."""
+    number = integer(argument)
+    if not -(2**31) <= number < 2**31:
+        raise ReplyError(
+            f"ERR value is out of range, value must between {-(2**31)} and {2**31 - 1}"
+        )
+    return Database(number, database.shared)

@@ -1,0 +1,51 @@
+"""The errors for commands that the gateway does not have."""
+
+from typing import Final
+
+from ..replies import ReplyError, shown
+from .plans import Arguments
+
+_MISSING: Final = {
+    "lists": """BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH LINDEX LINSERT LLEN LMOVE LMPOP LPOP LPOS LPUSH
+        LPUSHX LRANGE LREM LSET LTRIM RPOP RPOPLPUSH RPUSH RPUSHX""",
+    "hashes": """HDEL HEXISTS HGET HGETALL HINCRBY HINCRBYFLOAT HKEYS HLEN HMGET HMSET HRANDFIELD
+        HSCAN HSET HSETNX HSTRLEN HVALS""",
+    "sets": """SADD SCARD SDIFF SDIFFSTORE SINTER SINTERCARD SINTERSTORE SISMEMBER SMEMBERS
+        SMISMEMBER SMOVE SPOP SRANDMEMBER SREM SSCAN SUNION SUNIONSTORE""",
+    "sorted sets": """BZMPOP BZPOPMAX BZPOPMIN ZADD ZCARD ZCOUNT ZDIFF ZDIFFSTORE ZINCRBY ZINTER
+        ZINTERCARD ZINTERSTORE ZLEXCOUNT ZMPOP ZMSCORE ZPOPMAX ZPOPMIN ZRANDMEMBER ZRANGE
+        ZRANGEBYLEX ZRANGEBYSCORE ZRANGESTORE ZRANK ZREM ZREMRANGEBYLEX ZREMRANGEBYRANK
+        ZREMRANGEBYSCORE ZREVRANGE ZREVRANGEBYLEX ZREVRANGEBYSCORE ZREVRANK ZSCAN ZSCORE ZUNION
+        ZUNIONSTORE""",
+    "streams": """XACK XADD XAUTOCLAIM XCLAIM XDEL XGROUP XINFO XLEN XPENDING XRANGE XREAD
+        XREADGROUP XREVRANGE XSETID XTRIM""",
+    "publish/subscribe": """PSUBSCRIBE PUBLISH PUBSUB PUNSUBSCRIBE SPUBLISH SSUBSCRIBE SUBSCRIBE
+        SUNSUBSCRIBE UNSUBSCRIBE""",
+    "geospatial indexes": """GEOADD GEODIST GEOHASH GEOPOS GEORADIUS GEORADIUSBYMEMBER
+        GEORADIUSBYMEMBER_RO GEORADIUS_RO GEOSEARCH GEOSEARCHSTORE""",
+    "HyperLogLogs": "PFADD PFCOUNT PFMERGE",
+    "bit operations": "BITCOUNT BITFIELD BITFIELD_RO BITOP BITPOS GETBIT SETBIT",
+    "functions": "FCALL FCALL_RO FUNCTION",
+    "this command": "DUMP LCS MIGRATE MONITOR OBJECT RESTORE SORT SORT_RO SWAPDB",
+}
+_WHAT: Final = {name.encode(): what for what, names in _MISSING.items() for name in names.split()}
+_SHOWN_BYTES: Final = 128
+
+
+def refusal(arguments: Arguments) -> ReplyError:
+    """Return the error for a command that is not in the table."""
+    name = shown(arguments[0])
+    what = _WHAT.get(arguments[0].upper())
+    if what is not None:
+        return ReplyError(
+            f"ERR '{name.lower()}' is not supported: Raft Cache offers the commands for strings,"
+            f" keys and expiry, but not {what}"
+        )
+    start = b""
+    for argument in arguments[1:]:
+        if len(start) >= _SHOWN_BYTES:
+            break
+        start += b"'%b' " % argument[: _SHOWN_BYTES - len(start)].partition(b"\0")[0]
+    return ReplyError(
+        f"ERR unknown command '{name}', with args beginning with: {shown(start, len(start))}"
+    )

@@ -1,0 +1,213 @@
+"""The state of one connection that concerns data: its database, its transaction and its watches."""
+
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any, Final, TypeAlias
+
+from ....client.requests.codec import Fields
+from ....errors import RequestError
+from ..backend import Backend
+from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status
+from . import large
+from .databases import Database, Shared
+from .failures import reply_of
+from .plans import Arguments, Plan, condition, constant, numbered, size_of, transaction
+from .table import Command, command_of
+
+QUEUE_BYTES_MAX: Final = 8 * 1024 * 1024
+"""The memory for the commands of a transaction, besides one value of the maximum size."""
+WATCHED_MAX: Final = large.GROUP_OPS_MAX // 2
+
+Work: TypeAlias = Plan | Coroutine[Any, Any, Reply]
+"""A coroutine must run when the earlier commands of its connection are answered, and alone."""
+
+_QUEUED: Final = constant(Status(b"QUEUED"))
+_OK: Final = constant(OK)
+_ARGUMENT_BYTES: Final = 64
+_NOT_QUEUED: Final = frozenset({"multi", "exec", "discard", "watch"})
+
+
+class Data:
+    """What the sessions of one gateway share."""
+
+    def __init__(self, backend: Backend) -> None:
+        self.backend = backend
+        self.first_database = Database(0, Shared(backend.value_bytes))
+
+    async def close(self) -> None:
+        """Release what the sessions have started."""
+
+
+class Session:
+    """Turns the commands of one connection into work for the cluster."""
+
+    def __init__(self, data: Data) -> None:
+        self._data = data
+        self.may_write = True
+        self.reset()
+
+    def reset(self) -> None:
+        """Return to the state of a new connection."""
+        self.database = self._data.first_database
+        self._end_transaction()
+
+    def _end_transaction(self) -> None:
+        self.in_multi = self._is_aborted = False
+        self._queue: list[tuple[Command, Arguments] | Plan] = []
+        self._queue_bytes = 0
+        self._unwatch()
+
+    def _unwatch(self) -> None:
+        self._marks: dict[bytes, int] = {}
+        self._marks_bytes = 0
+        self._has_failed_watch = False
+
+    @property
+    def held_bytes(self) -> int:
+        """The memory of the queued commands and the watched keys."""
+        return self._queue_bytes + self._marks_bytes
+
+    def begin(self, arguments: Arguments) -> Work:
+        """Return what a command has to do.
+
+        Raises:
+            ReplyError: The command is refused.
+        """
+        try:
+            command = command_of(arguments, may_write=self.may_write)
+        except ReplyError as error:
+            if arguments[0].upper() == b"EXEC":
+                self._end_transaction()
+                reason = error.text.removeprefix(b"ERR ")
+                raise ReplyError(b"EXECABORT Transaction discarded because of: " + reason) from None
+            self.abort()
+            raise
+        if self.in_multi and command.name not in _NOT_QUEUED:
+            self._enqueue((command, arguments), arguments)
+            return _QUEUED
+        if command.plan is None:
+            return self._control(command.name, arguments)
+        plan = command.plan(self.database, arguments)
+        if command.run is None or large.is_small(plan):
+            return plan
+        return self._run(command.run, plan, self.database, arguments)
+
+    def enqueue(self, call: Callable[[], Reply], arguments: Sequence[bytes] = ()) -> Reply:
+        """Queue a command that needs no data. ``call`` returns its reply at ``EXEC``."""
+
+        def reply(_results: object) -> Reply:
+            try:
+                return call()
+            except ReplyError as error:
+                return error
+
+        self._enqueue(Plan([], reply), arguments)
+        return _QUEUED.answer([])
+
+    def abort(self) -> None:
+        """Make the present transaction fail, if there is one, because a command was refused."""
+        self._is_aborted = self.in_multi
+        self._queue, self._queue_bytes = [], 0
+
+    def _enqueue(self, step: tuple[Command, Arguments] | Plan, arguments: Sequence[bytes]) -> None:
+        if self._is_aborted:
+            return
+        self._queue.append(step)
+        self._queue_bytes += sum(map(len, arguments)) + _ARGUMENT_BYTES * (1 + len(arguments))
+        if self._queue_bytes > QUEUE_BYTES_MAX + self._data.backend.value_bytes:
+            self.abort()
+            raise ReplyError(
+                f"ERR the transaction exceeds {QUEUE_BYTES_MAX >> 20} MiB: send fewer commands in"
+                " each, or a pipeline without MULTI"
+            )
+
+    def _control(self, name: str, arguments: Arguments) -> Work:
+        """Begin a command that changes the state of the connection."""
+        if name in ("exec", "discard") and not self.in_multi:
+            raise ReplyError(f"ERR {name.upper()} without MULTI")
+        match name:
+            case "exec":
+                return self._exec()
+            case "watch" if self.in_multi:  # These two errors do not abort the transaction.
+                return constant(ReplyError("ERR WATCH inside MULTI is not allowed"))
+            case "multi" if self.in_multi:
+                return constant(ReplyError("ERR MULTI calls can not be nested"))
+            case "watch":
+                had_failed, self._has_failed_watch = self._has_failed_watch, True
+                return self._watch(arguments[1:], had_failed=had_failed)
+            case "multi":
+                self.in_multi = True
+            case "discard":
+                self._end_transaction()
+            case "unwatch":
+                self._unwatch()
+            case "select":
+                self.database = numbered(self.database, arguments[1])
+            case _:
+                raise ReplyError(f"ERR '{name}' is not supported")
+        return _OK
+
+    async def _run(
+        self, run: large.Runner, plan: Plan, database: Database, arguments: Arguments
+    ) -> Reply:
+        try:
+            return await run(self._data.backend, plan, database, arguments)
+        except RequestError as error:
+            return reply_of(error, writes=plan.writes)
+
+    async def _watch(self, names: list[bytes], *, had_failed: bool) -> Reply:
+        """Mark keys. Unless that succeeds, the next ``EXEC`` fails: it may be on its way."""
+        keys = [key for key in {*map(self.database.key, names)} if key not in self._marks]
+        if len(self._marks) + len(keys) > WATCHED_MAX:
+            raise ReplyError(f"ERR a connection can watch at most {WATCHED_MAX} keys")
+
+        def keep(results: list[Fields]) -> Reply:
+            self._marks.update(zip(keys, [result["mark"] for result in results], strict=True))
+            self._marks_bytes += sum(map(len, keys)) + 2 * _ARGUMENT_BYTES * len(keys)
+            self._has_failed_watch = had_failed
+            return OK
+
+        plan = Plan([{"op": "mark", "key": key} for key in keys], keep)
+        try:
+            return plan.answer(await large.execute(self._data.backend, plan))
+        except RequestError as error:
+            return reply_of(error, writes=False)
+
+    def _exec(self) -> Work:
+        queue, is_aborted, has_failed_watch = self._queue, self._is_aborted, self._has_failed_watch
+        conditions = [condition(key, "mark", mark) for key, mark in self._marks.items()]
+        self._end_transaction()
+        if is_aborted:
+            raise ReplyError("EXECABORT Transaction discarded because of previous errors.")
+        if has_failed_watch:
+            return constant(NULL_ARRAY)
+        plans, database = _plans_of(queue, self.database)
+        plan = transaction(conditions, plans)
+        if database is self.database and size_of(plan.operations) <= large.SMALL_OPERATIONS:
+            return plan
+        return self._commit(plan, database)
+
+    async def _commit(self, plan: Plan, database: Database) -> Reply:
+        """Execute a transaction. Only if it runs, its ``SELECT`` takes effect."""
+        reply = await self._run(large.at_once, plan, database, [])
+        if isinstance(reply, list):
+            self.database = database
+        return reply
+
+
+def _plans_of(
+    queue: list[tuple[Command, Arguments] | Plan], database: Database
+) -> tuple[list[Plan], Database]:
+    """Return the plans of a transaction, and the database that is selected at its end."""
+    plans: list[Plan] = []
+    for step in queue:
+        if isinstance(step, Plan):
+            plans.append(step)
+            continue
+        command, arguments = step
+        try:
+            if command.name == "select":
+                database = numbered(database, arguments[1])
+            plans.append(_OK if command.plan is None else command.plan(database, arguments))
+        except ReplyError as error:
+            plans.append(constant(error))
+    return plans, database

@@ -1,0 +1,208 @@
+"""The commands that read and write values."""
+
+from collections.abc import Collection
+from typing import Final
+
+from ....client.requests.codec import Fields
+from ....operations import INT64_MIN, TTL_MS_MAX
+from ..replies import Reply, ReplyError
+from .databases import Database
+from .expiry import UNITS, deadline, no_deadline
+from .plans import (
+    NOT_AN_INTEGER,
+    SYNTAX_ERROR,
+    Arguments,
+    Plan,
+    Results,
+    condition,
+    guarded,
+    integer,
+    ok,
+    wrong_arity,
+)
+
+_REDIS_VALUE_BYTES_MAX: Final = 512 * 1024 * 1024
+_LIFETIMES: Final = {*UNITS, b"KEEPTTL", b"PERSIST"}
+_SET_FLAGS: Final = (b"NX", b"XX", b"GET", b"KEEPTTL")
+_INTEGER_ERRORS: Final = {
+    "wrong_type": NOT_AN_INTEGER,
+    "out_of_range": "ERR increment or decrement would overflow",
+}
+_FLOAT_ERRORS: Final = {
+    "wrong_type": "ERR value is not a valid float",
+    "out_of_range": "ERR increment would produce NaN or Infinity",
+}
+
+
+def _value(results: Results) -> Reply:
+    return results[0].get("value")
+
+
+def _size(results: Results) -> Reply:
+    return results[0].get("size") or 0
+
+
+def _one(_results: Results) -> Reply:
+    return 1
+
+
+def get(database: Database, arguments: Arguments) -> Plan:
+    """``GET key``."""
+    return Plan([{"op": "get", "key": database.key(arguments[1])}], _value)
+
+
+def mget(database: Database, arguments: Arguments) -> Plan:
+    """``MGET key [key ...]``."""
+    gets = [{"op": "get", "key": database.key(name)} for name in arguments[1:]]
+    return Plan(gets, lambda results: [result.get("value") for result in results])
+
+
+def getdel(database: Database, arguments: Arguments) -> Plan:
+    """``GETDEL key``."""
+    key = database.key(arguments[1])
+    return Plan([{"op": "get", "key": key}, {"op": "delete", "key": key}], _value)
+
+
+def getex(database: Database, arguments: Arguments) -> Plan:
+    """``GETEX key [EX seconds | PX ms | EXAT time | PXAT time | PERSIST]``."""
+    key = database.key(arguments[1])
+    operations: list[Fields] = [{"op": "get", "key": key}]
+    for option, time in _options(arguments[2:], [b"PERSIST"]).items():
+        if option == b"PERSIST":
+            operations.append(no_deadline(key))
+            continue
+        try:
+            operations.append(deadline(key, UNITS[option], time, arguments, least=1))
+        except ReplyError as error:
+            return _error_if_found(key, error)
+    return Plan(operations, _value)
+
+
+def _error_if_found(key: bytes, error: ReplyError) -> Plan:
+    return Plan([{"op": "stat", "key": key}], lambda found: error if found[0]["found"] else None)
+
+
+def getrange(database: Database, arguments: Arguments) -> Plan:
+    """``GETRANGE key start end``. Both ends are included, and negative ones count from the end."""
+    ends = integer(arguments[2]), integer(arguments[3])
+
+    def reply(results: Results) -> Reply:
+        value: bytes = results[0].get("value") or b""
+        start, end = (max(0, one + len(value)) if one < 0 else one for one in ends)
+        return b"" if 0 > ends[0] > ends[1] else value[start : end + 1]
+
+    return Plan(get(database, arguments).operations, reply)
+
+
+def strlen(database: Database, arguments: Arguments) -> Plan:
+    """``STRLEN key``."""
+    return Plan([{"op": "stat", "key": database.key(arguments[1])}], _size)
+
+
+def _set(database: Database, name: bytes, value: bytes) -> Fields:
+    return {"op": "set", "key": database.key(name), "value": database.checked(value)}
+
+
+def set_(database: Database, arguments: Arguments) -> Plan:
+    """``SET key value [NX | XX] [GET] [EX seconds | PX ms | EXAT time | PXAT time | KEEPTTL]``."""
+    write = _set(database, arguments[1], arguments[2])
+    if len(arguments) == 3:
+        return Plan([write], ok)
+    key, options = write["key"], _options(arguments[3:], _SET_FLAGS)
+    if b"KEEPTTL" in options:
+        write["keep_ttl"] = True
+    operations = [write]
+    for option in options.keys() & UNITS.keys():
+        operations = _expiring(write, option, options[option], arguments)
+    plan = Plan(operations, ok)
+    if b"NX" in options or b"XX" in options:
+        plan = guarded([condition(key, "exists", b"XX" in options)], plan, None)
+    if b"GET" not in options:
+        return plan
+
+    def previous(results: Results) -> Reply:
+        reply = plan.answer(results[1:])
+        return reply if isinstance(reply, ReplyError) else _value(results)
+
+    return Plan([{"op": "get", "key": key}, *plan.operations], previous)
+
+
+def _options(arguments: Arguments, flags: Collection[bytes]) -> dict[bytes, bytes]:
+    """Return the options of ``SET`` or ``GETEX`` with their times. An option may be repeated."""
+    options: dict[bytes, bytes] = {}
+    rest = iter(arguments)
+    for argument in rest:
+        option = argument.upper()
+        time = next(rest, None) if option in UNITS else b"" if option in flags else None
+        if time is None:
+            raise ReplyError(SYNTAX_ERROR)
+        options[option] = time
+    if len(options.keys() & _LIFETIMES) > 1 or (b"NX" in options and b"XX" in options):
+        raise ReplyError(SYNTAX_ERROR)
+    return options
+
+
+def _expiring(write: Fields, option: bytes, time: bytes, arguments: Arguments) -> list[Fields]:
+    """Return the operations of a write with a deadline; usually one."""
+    ending = deadline(write["key"], UNITS[option], time, arguments, least=1)
+    if "unix_ms" in ending or ending["ttl_ms"] > TTL_MS_MAX:
+        return [write, ending]
+    return [{**write, "ttl_ms": ending["ttl_ms"]}]
+
+
+def setex(option: bytes, database: Database, arguments: Arguments) -> Plan:
+    """``SETEX key seconds value``, and the same in milliseconds."""
+    write = _set(database, arguments[1], arguments[3])
+    return Plan(_expiring(write, option, arguments[2], arguments), ok)
+
+
+def getset(database: Database, arguments: Arguments) -> Plan:
+    """``GETSET key value``."""
+    return set_(database, [*arguments, b"GET"])
+
+
+def mset(database: Database, arguments: Arguments) -> Plan:
+    """``MSET key value [key value ...]``."""
+    if len(arguments) % 2 == 0:
+        raise wrong_arity(arguments)
+    pairs = zip(arguments[1::2], arguments[2::2], strict=True)
+    return Plan([_set(database, name, value) for name, value in pairs], ok)
+
+
+def msetnx(database: Database, arguments: Arguments) -> Plan:
+    """``MSETNX key value [key value ...]``, and ``SETNX key value``."""
+    writes = mset(database, arguments).operations
+    absent = [condition(write["key"], "exists", False) for write in writes]
+    return guarded(absent, Plan(writes, _one), 0)
+
+
+def append(database: Database, arguments: Arguments) -> Plan:
+    """``APPEND key value``."""
+    return Plan([{**_set(database, arguments[1], arguments[2]), "op": "append"}], _size)
+
+
+def setrange(database: Database, arguments: Arguments) -> Plan:
+    """``SETRANGE key offset value``."""
+    offset, value = integer(arguments[2]), arguments[3]
+    if offset < 0:
+        raise ReplyError("ERR offset is out of range")
+    if not value:
+        return strlen(database, arguments)
+    if offset + len(value) > _REDIS_VALUE_BYTES_MAX:
+        raise ReplyError("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
+    return Plan([{**_set(database, arguments[1], value), "op": "append", "offset": offset}], _size)
+
+
+def incr(sign: int, database: Database, arguments: Arguments) -> Plan:
+    """``INCR key`` and ``INCRBY key increment``; with the sign -1, ``DECR`` and ``DECRBY``."""
+    by = integer(arguments[2]) if len(arguments) > 2 else 1
+    if sign < 0 and by == INT64_MIN:
+        raise ReplyError("ERR decrement would overflow")
+    operation = {"op": "incr", "key": database.key(arguments[1]), "by": sign * by, "strict": True}
+    return Plan([operation], _value, _INTEGER_ERRORS)
+
+
+def incrbyfloat(database: Database, arguments: Arguments) -> Plan:
+    """``INCRBYFLOAT key increment``."""
+    operation = {"op": "incr_float", "key": database.key(arguments[1]), "by": arguments[2]}
+    return Plan([operation], _value, _FLOAT_ERRORS)

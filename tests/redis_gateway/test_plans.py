@@ -1,0 +1,106 @@
+"""Patterns, cursors, times and errors of the commands for data, without a cluster."""
+
+import pytest
+
+from raftcache import errors
+from raftcache.gateway.redis.data import databases
+from raftcache.gateway.redis.data.cursors import CURSORS_MAX, Cursors
+from raftcache.gateway.redis.data.failures import reply_of
+from raftcache.gateway.redis.data.patterns import PATTERN_BYTES_MAX, Pattern
+from raftcache.gateway.redis.data.table import COMMANDS, command_of
+from raftcache.gateway.redis.replies import ReplyError
+
+
+@pytest.mark.parametrize(
+    ("text", "prefix", "is_prefix"),
+    [
+        (b"*", b"", True),
+        (b"user:*", b"user:", True),
+        (b"a\\*b*", b"a*b", True),
+        (b"user", b"user", False),
+        (b"a?*", b"a", False),
+        (b"a[bc]*", b"a", False),
+        (b"a*b", b"a", False),
+    ],
+)
+def test_a_pattern_knows_the_prefix_of_its_matches(text, prefix, is_prefix):
+    assert (Pattern(text).prefix, Pattern(text).is_prefix) == (prefix, is_prefix)
+
+
+def test_a_pattern_with_many_stars_does_not_backtrack():
+    assert not Pattern(b"a*" * 300 + b"b").matches(b"a" * 1_000)
+
+
+def test_a_pattern_has_a_maximum_length():
+    assert Pattern(b"*" * PATTERN_BYTES_MAX).matches(b"a")
+    with pytest.raises(ReplyError, match="at most 4096 bytes"):
+        Pattern(b"*" * (PATTERN_BYTES_MAX + 1))
+
+
+def test_the_oldest_unused_cursor_is_dropped():
+    cursors = Cursors()
+    numbers = [cursors.add(b"%d" % number) for number in range(CURSORS_MAX + 1)]
+
+    assert all(0 < number < 2**53 for number in numbers)
+    assert [cursors.use(numbers[1]), cursors.use(numbers[1])] == [b"1", b"1"]
+    with pytest.raises(ReplyError, match="invalid cursor"):
+        cursors.use(numbers[0])
+
+
+def test_a_long_scan_does_not_displace_the_cursor_of_a_slow_one():
+    cursors = Cursors()
+    slow, first = cursors.add(b"slow"), cursors.add(b"first")
+    cursors.use(first)
+    for _ in range(CURSORS_MAX):
+        cursors.use(cursors.add(b"fast"))
+
+    assert cursors.use(slow) == b"slow"
+    with pytest.raises(ReplyError, match="invalid cursor"):
+        cursors.use(first)
+
+
+def test_the_unix_time_of_a_deadline_changes_only_if_the_clocks_drift(monkeypatch):
+    shared = databases.Shared(1)
+
+    def converted(now_ms, ttl_ms):
+        monkeypatch.setattr(databases, "unix_ms", lambda: now_ms)
+        return shared.to_unix_ms(9_000, ttl_ms)
+
+    assert converted(1_000_000, 5_000) == converted(1_001_020, 4_000) == 1_005_000
+    assert converted(1_060_000, 3_000) == 1_063_000
+
+
+@pytest.mark.parametrize(
+    ("error", "writes", "start", "outcome"),
+    [
+        (errors.NoLeader("x"), True, b"UNAVAILABLE ", b"was not applied"),
+        (errors.Unreachable("x"), True, b"UNAVAILABLE ", b"was not applied"),
+        (errors.Timeout("x"), False, b"UNAVAILABLE ", b"nothing was read"),
+        (errors.Timeout("x"), True, b"UNCERTAIN ", b"may have been applied"),
+        (errors.SessionExpired("x"), True, b"UNCERTAIN ", b"may have been applied"),
+        (errors.OutcomeUnknown("x", applied="yes"), True, b"UNCERTAIN ", b"was applied"),
+        (errors.OverQuota("x"), True, b"OOM ", b"maxmemory"),
+        (errors.NoSpace("the disk is full"), True, b"ERR ", b"the disk is full"),
+    ],
+)
+def test_an_error_says_whether_a_write_may_have_happened(error, writes, start, outcome):
+    text = reply_of(error, writes=writes).text
+
+    assert text.startswith(start)
+    assert outcome in text
+
+
+@pytest.mark.parametrize("name", [name for name, command in COMMANDS.items() if command.plan])
+def test_a_command_needs_the_role_write_exactly_if_it_can_change_keys(name):
+    command = COMMANDS[name]
+    special = {b"GETEX": [b"k", b"PERSIST"], b"SCAN": [b"0"]}
+    arguments = [name, *special.get(name, [b"1", b"2", b"3"][: abs(command.arity) - 1])]
+
+    plan = command.plan(databases.Database(0, databases.Shared(100)), arguments)
+
+    assert plan.writes == command.writes
+    if plan.writes:
+        with pytest.raises(ReplyError, match="NOPERM"):
+            command_of(arguments, may_write=False)
+    else:
+        assert command_of(arguments, may_write=False) is command
