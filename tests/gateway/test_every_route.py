@@ -8,11 +8,11 @@ from tests.client.fake_node import FakeNode, refusal
 from tests.end_to_end.nodes import wait_until
 
 from .harness import Running, Store
-from .test_roles import PARAMETERS, WRITING
+from .test_roles import PARAMETERS, WRITING_KEYS
 
 SET, GET = {"op": "set", "key": "a", "value": "1"}, {"op": "get", "key": "a"}
 BODIES = {"/api/v1/batch": {"ops": [GET, SET]}, "/api/v1/txn": {"then": [SET]}}
-WRITES = [(*route.split(), BODIES.get(route.split()[1], 1)) for route in sorted(WRITING)]
+WRITES = [(*route.split(), BODIES.get(route.split()[1], 1)) for route in sorted(WRITING_KEYS)]
 READS = [
     *(("GET", path, None) for path in ("/api/v1/key/{key}", "/api/v1/keys", "/api/v1/watch")),
     ("POST", "/api/v1/batch", {"ops": [GET, GET]}),

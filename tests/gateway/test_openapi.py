@@ -24,8 +24,8 @@ from tests.client.fake_node import FakeNode
 from .harness import Running, Store
 
 SCHEMATHESIS = shutil.which("schemathesis", path=Path(sys.executable).parent)
-NOT_TESTED = "^/api/v1/(node|command|events|watch)"
-"""Routes that change the cluster, and streams, which never end."""
+NOT_TESTED = "^/api/v1/(node|command|events|watch|proof|browser)"
+"""Routes that change the cluster, streams, which never end, and the routes of the live page."""
 WRITE_BY_POST = "^/api/v1/(incr|batch|txn|key/{key}/)"
 """In sequences of requests, schemathesis expects 404 for a deleted key. It does not know that these
 routes write the key again."""

@@ -22,8 +22,12 @@ READING = {
     "GET /api/v1/cluster",
     "GET /metrics",
     "GET /openapi.json",
+    *(
+        f"GET /api/v1/browser/{name}"
+        for name in ("folder", "folder-size", "key-size", "locks", "namespaces")
+    ),
 }
-WRITING = {
+WRITING_KEYS = {
     "PUT /api/v1/key/{key}",
     "DELETE /api/v1/key/{key}",
     "POST /api/v1/key/{key}/value/{value}",
@@ -31,6 +35,10 @@ WRITING = {
     "POST /api/v1/incr/{key}",
     "POST /api/v1/batch",
     "POST /api/v1/txn",
+}
+WRITING = WRITING_KEYS | {
+    "DELETE /api/v1/browser/folder",
+    *(f"POST /api/v1/proof/{name}" for name in ("open", "write", "read", "close")),
 }
 ADMINISTRATION = {
     "POST /api/v1/node",

@@ -1,0 +1,242 @@
+"""Shows keys as folders for the live page. A folder is a prefix that ends with ``/`` or ``:``.
+
+Every request does a bounded amount of work, and tells where the next one continues. All reads are
+ranges, because a ``get`` would extend a sliding key and count as a use for eviction.
+"""
+
+import re
+from collections.abc import Callable
+from http import HTTPStatus
+from itertools import groupby
+from typing import Annotated, Final
+
+import msgspec
+from aiohttp.web_response import Response
+from msgspec import Meta
+
+from ...client import AsyncClient, Item, Page
+from ...operations import KEY_BYTES_MAX
+from ..access.roles import Role
+from ..api.routes import Content, Route
+from ..http import responses
+from ..http.call import Call
+from ..http.json_text import Text, text_of
+from ..http.responses import result_of
+from ..http.urls import checked_key, checked_prefix
+
+ROWS: Final = 100
+"""The most entries of a list."""
+PAGE_KEYS: Final = 2_000
+"""The most keys that a node reads or deletes at a time, so that it stays responsive."""
+PAGES: Final = 10
+"""How many of these pages one search reads."""
+VALUE_BYTES: Final = 2 * 1024 * 1024
+"""After so many bytes of values, a request reads no more of them."""
+
+_SEPARATOR: Final = re.compile(rb"[/:]")
+
+
+class FolderQuery(msgspec.Struct, frozen=True):
+    """A folder."""
+
+    prefix: Annotated[bytes, Meta(description="The start of all its keys.")] = b""
+
+
+class PartQuery(FolderQuery, frozen=True):
+    """A part of a folder."""
+
+    after: Annotated[bytes, Meta(description="`next` of the previous response.")] = b""
+
+
+class ListQuery(PartQuery, frozen=True):
+    """The entries of a folder, or the keys in it that contain a text."""
+
+    search: Annotated[
+        bytes, Meta(max_length=256, description="Text in any case; `*` stands for any bytes.")
+    ] = b""
+
+
+class FolderEntry(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A key, or a folder with `count` keys."""
+
+    name: Text
+    count: int | None = None
+    size: int | None = None
+    """The bytes of its values, if they were read."""
+    mod_rev: int | None = None
+    ttl_ms: int | None = None
+    bound: bool = False
+
+
+class FolderList(msgspec.Struct, frozen=True):
+    """Entries of a folder that has `count` keys. `next` is null if no more follow."""
+
+    entries: list[FolderEntry]
+    count: int
+    next: Text | None
+
+
+class FolderSize(msgspec.Struct, frozen=True):
+    """The bytes of the values up to the key `next`; null: up to the end of the folder."""
+
+    size: int
+    next: Text | None
+
+
+class KeySize(msgspec.Struct, frozen=True):
+    """The bytes of a value; null if the key does not exist."""
+
+    size: int | None
+
+
+class FolderDeleted(msgspec.Struct, frozen=True):
+    """How many keys were deleted, and whether the folder has more."""
+
+    deleted: int
+    more: bool
+
+
+class Folders:
+    """Handles the requests of the data browser with the present ``client``."""
+
+    def __init__(self, client: Callable[[], AsyncClient]) -> None:
+        self._client = client
+
+    def routes(self) -> list[Route]:
+        """Return the routes."""
+        return [
+            Route(
+                method,
+                f"/api/v1/browser/{name}",
+                handler,
+                f"Data browser of the live page: {summary}",
+                role=Role.READ if method == "GET" else Role.WRITE,
+                query=query,
+                responses={HTTPStatus.OK: Content("The result.", type=result)},
+            )
+            for method, name, handler, summary, query, result in (
+                ("GET", "folder", self.entries, "list a folder", ListQuery, FolderList),
+                ("DELETE", "folder", self.delete, "delete its keys", FolderQuery, FolderDeleted),
+                ("GET", "folder-size", self.size, "measure a folder", PartQuery, FolderSize),
+                ("GET", "key-size", self.key_size, "measure a key", FolderQuery, KeySize),
+            )
+        ]
+
+    async def entries(self, call: Call) -> Response:
+        """Return the next entries of a folder, or the next keys that a search finds."""
+        query: ListQuery = call.query
+        prefix, after = checked_prefix(query.prefix), checked_prefix(query.after)
+        if query.search:
+            entries, last = await self._search(prefix, after, query.search)
+        else:
+            entries, last = await self._list(prefix, after)
+        count = await self._count(prefix)
+        return responses.document(FolderList(entries, count, text_of(last) if last else None))
+
+    async def size(self, call: Call) -> Response:
+        """Return the size of the next part of a folder."""
+        prefix, after = checked_prefix(call.query.prefix), checked_prefix(call.query.after)
+        size = 0
+        for _ in range(PAGES):
+            page = await read_page(self._client(), prefix, after, PAGE_KEYS, values=True)
+            size += sum(len(item.value) for item in page.items)
+            after = page.items[-1].key if page.more else b""
+            if not after or size >= VALUE_BYTES:
+                break
+        return responses.document(FolderSize(size, text_of(after) if after else None))
+
+    async def key_size(self, call: Call) -> Response:
+        """Return the size of the value of the key that equals the prefix."""
+        key = checked_key(call.query.prefix)
+        page = await read_page(self._client(), key, b"", 1, values=True)
+        sizes = (len(item.value) for item in page.items if item.key == key)
+        return responses.document(KeySize(next(sizes, None)))
+
+    async def delete(self, call: Call) -> Response:
+        """Delete the first keys of a folder. The empty prefix is refused."""
+        prefix, client = checked_key(call.query.prefix), self._client()
+        page = await read_page(client, prefix, b"", PAGE_KEYS + 1)
+        if page.more:
+            deletion = client.delete_range(start=prefix, end=page.items[-1].key)
+        else:
+            deletion = client.delete_range(prefix)
+        return responses.document(FolderDeleted(await result_of(deletion), page.more))
+
+    async def _list(self, prefix: bytes, after: bytes) -> tuple[list[FolderEntry], bytes]:
+        """Return entries, and the name of the last one if others follow."""
+        entries: list[FolderEntry] = []
+        budget = VALUE_BYTES
+        while True:
+            # A folder is skipped up to the last key that it can have.
+            last = after.ljust(KEY_BYTES_MAX, b"\xff") if _folder_of(prefix, after) else after
+            values = budget > 0
+            page = await read_page(self._client(), prefix, last, ROWS + 1, values=values)
+            budget -= sum(len(item.value) for item in page.items)
+            for name, group in groupby(page.items, lambda one: _name_in(prefix, one.key)):
+                if len(entries) == ROWS:
+                    return entries, after
+                items, after = [*group], name
+                size = sum(len(item.value) for item in items) if values else None
+                if not _folder_of(prefix, name):
+                    entries.append(_key_entry(items[0], size))
+                elif page.more and items[-1] is page.items[-1]:
+                    entries.append(FolderEntry(text_of(name), await self._count(name)))
+                else:
+                    entries.append(FolderEntry(text_of(name), len(items), size))
+            if not page.more:
+                return entries, b""
+
+    async def _search(
+        self, prefix: bytes, after: bytes, search: bytes
+    ) -> tuple[list[FolderEntry], bytes]:
+        """Return keys, and the last one that was examined if others follow."""
+        parts = search.lower().split(b"*")
+        entries: list[FolderEntry] = []
+        for _ in range(PAGES):
+            page = await read_page(self._client(), prefix, after, PAGE_KEYS)
+            for item in page.items:
+                if _contains(item.key.lower(), parts):
+                    if len(entries) == ROWS:
+                        return entries, after
+                    entries.append(_key_entry(item, None))
+                after = item.key
+            if not page.more:
+                return entries, b""
+        return entries, after
+
+    async def _count(self, prefix: bytes) -> int:
+        return await result_of(self._client().count(prefix), is_read=True)
+
+
+async def read_page(
+    client: AsyncClient, prefix: bytes, after: bytes, limit: int, *, values: bool = False
+) -> Page[bytes]:
+    """Return the keys with a prefix that follow ``after``; empty: the first ones."""
+    requested = client.range(prefix, after=after or None, limit=limit, keys_only=not values)
+    return await result_of(requested, is_read=True)
+
+
+def _folder_of(prefix: bytes, key: bytes) -> bytes:
+    """Return the folder directly below ``prefix`` that contains a key; empty if there is none."""
+    found = _SEPARATOR.search(key, len(prefix))
+    return key[: found.end()] if found else b""
+
+
+def _name_in(prefix: bytes, key: bytes) -> bytes:
+    return _folder_of(prefix, key) or key
+
+
+def _key_entry(item: Item[bytes], size: int | None) -> FolderEntry:
+    ttl_ms = None if item.ttl is None else round(item.ttl * 1_000)
+    return FolderEntry(text_of(item.key), None, size, item.mod_rev, ttl_ms, bool(item.session))
+
+
+def _contains(key: bytes, parts: list[bytes]) -> bool:
+    """Return whether a key has these parts in this order."""
+    position = 0
+    for part in parts:
+        position = key.find(part, position)
+        if position < 0:
+            return False
+        position += len(part)
+    return True

@@ -1,0 +1,176 @@
+"""The writes with which the live page shows that no acknowledged write is lost.
+
+Each page has a session, and writes rising numbers to a few keys that are bound to it. Bound keys
+are not evicted and do not expire, and the cluster deletes them when the page no longer renews its
+session. The page keeps the account (``static/ledger.js``), so it outlasts gateway and cluster.
+"""
+
+import contextlib
+import time
+from collections.abc import Callable, Mapping
+from http import HTTPStatus
+from typing import Annotated, Any, Final
+
+import msgspec
+from aiohttp.web_response import Response
+
+from ...client import AsyncClient, SessionExpired
+from ...client.requests.routing import Kind
+from ...client.requests.specs import RequestSpec
+from ...operations import SESSION_NUMBER_MAX, SessionId
+from ..access.roles import Role
+from ..api.routes import Content, Route
+from ..http import responses
+from ..http.call import Call
+from ..http.responses import result_of
+
+KEYS: Final = 100
+"""How many keys a page has. Write number n replaces the value of key n modulo this."""
+SESSION_TTL_MS: Final = 20_000
+_BODY_BYTES_MAX: Final = 1_024
+
+
+class ProofSession(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The session of a page."""
+
+    session: SessionId
+
+
+class ProofWrite(ProofSession, frozen=True):
+    """A write. Its number is higher than that of all earlier ones of the session."""
+
+    number: Annotated[int, msgspec.Meta(ge=1, le=SESSION_NUMBER_MAX)]
+
+
+class ProofOpened(msgspec.Struct, frozen=True):
+    """A new session, which ends `ttl_ms` after it was last read back."""
+
+    session: int
+    ttl_ms: int
+    prefix: str
+    keys: int
+    cluster_id: str
+
+
+class ProofWritten(msgspec.Struct, frozen=True):
+    """An acknowledged write. Its times are those of the events."""
+
+    key: str
+    mod_rev: int
+    leader: str
+    term: int
+    sent_ms: float
+    answered_ms: float
+
+
+class ProofRead(msgspec.Struct, frozen=True):
+    """The number in each key at a revision; 0 for a key that is missing or has another value."""
+
+    numbers: list[int]
+    at_rev: int
+    is_open: bool
+    """Whether the session still exists. If not, the cluster has none of its keys."""
+    cluster_id: str = ""
+    """The cluster that does not have the session."""
+
+
+class Proof:
+    """Handles the requests of pages with the present ``client``."""
+
+    def __init__(self, client: Callable[[], AsyncClient]) -> None:
+        self._client = client
+
+    def routes(self) -> list[Route]:
+        """Return the routes."""
+        session = Content("The session.", type=ProofSession, example=ProofSession(7))
+        write = Content("The write.", type=ProofWrite, example=ProofWrite(7, 1))
+        return [
+            Route(
+                "POST",
+                f"/api/v1/proof/{handler.__name__}",
+                handler,
+                f"Test writes of the live page: {summary}",
+                role=Role.WRITE,
+                body=body,
+                responses={HTTPStatus.OK: Content("The result.", type=result)},
+            )
+            for handler, summary, body, result in (
+                (self.open, "open a session", None, ProofOpened),
+                (self.write, "write a number", write, ProofWritten),
+                (self.read, "read them back, and renew the session", session, ProofRead),
+                (self.close, "end the session, which deletes its keys", session, ProofSession),
+            )
+        ]
+
+    async def open(self, _: Call) -> Response:
+        """Open a session. If the reply is lost, the session expires unused."""
+        opened = self._send("session_open", Kind.READ, {"ttl_ms": SESSION_TTL_MS})
+        session = (await result_of(opened, is_read=True))["session"]
+        return responses.document(
+            ProofOpened(session, SESSION_TTL_MS, _prefix(session), KEYS, await self._cluster_id())
+        )
+
+    async def write(self, call: Call) -> Response:
+        """Write a number once, repeating the request during a failover as clients do."""
+        wanted = await call.document(ProofWrite, _BODY_BYTES_MAX, '{"session": 7, "number": 1}')
+        session, number = wanted.session, wanted.number
+        key = _key(session, number % KEYS)
+        # With this `ack`, an earlier write whose outcome is unknown cannot overtake this one.
+        once = {"session": session, "seq": number, "ack": number - 1}
+        fields = {"key": key.encode(), "value": b"%d" % number, "bind": True, **once}
+        sent_ms = time.monotonic() * 1_000
+        reply = await result_of(self._send("set", Kind.ONCE, fields))
+        leader = reply["leader"]["id"] if reply.get("leader") else reply["node"]
+        times = sent_ms, time.monotonic() * 1_000
+        return responses.document(
+            ProofWritten(key, reply["mod_rev"], leader, reply["term"], *times)
+        )
+
+    async def read(self, call: Call) -> Response:
+        """Read all keys from the leader. The renewal afterwards proves that none had expired."""
+        session = await _session_of(call)
+        page = await result_of(self._client().range(_prefix(session)), is_read=True)
+        if not await result_of(self._tell("session_keepalive", session), is_read=True):
+            ended = ProofRead([0] * KEYS, page.at_rev, False, await self._cluster_id())
+            return responses.document(ended)
+        values = {item.key: item.value for item in page.items}
+        numbers = [_number(values.get(_key(session, n).encode(), b"")) for n in range(KEYS)]
+        return responses.document(ProofRead(numbers, page.at_rev, is_open=True))
+
+    async def close(self, call: Call) -> Response:
+        """End a session, unless it has ended."""
+        session = await _session_of(call)
+        await result_of(self._tell("session_close", session), is_read=True)
+        return responses.document(ProofSession(session))
+
+    async def _tell(self, op: str, session: int) -> bool:
+        """Send a request about a session, which is safe to repeat; return whether it existed."""
+        with contextlib.suppress(SessionExpired):
+            await self._send(op, Kind.READ, {"session": session})
+            return True
+        return False
+
+    async def _send(self, op: str, kind: Kind, fields: dict[str, Any]) -> Mapping[str, Any]:
+        # The methods of a client use only its own session, which would end with the gateway.
+        spec: RequestSpec[Mapping[str, Any]] = RequestSpec(op, fields, kind, dict)
+        return await self._client()._perform(spec, None)  # noqa: SLF001
+
+    async def _cluster_id(self) -> str:
+        status = await result_of(self._client().status(), is_read=True)
+        return str(status.get("cluster_id") or "")
+
+
+async def _session_of(call: Call) -> int:
+    return (await call.document(ProofSession, _BODY_BYTES_MAX, '{"session": 7}')).session
+
+
+def _prefix(session: int) -> str:
+    return f"live-page/{session:x}/"
+
+
+def _key(session: int, position: int) -> str:
+    return f"{_prefix(session)}{position:02}"
+
+
+def _number(value: bytes) -> int:
+    return int(value) if value.isdigit() and len(value) <= len(str(SESSION_NUMBER_MAX)) else 0
