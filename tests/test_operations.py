@@ -87,7 +87,10 @@ def in_batch(row):
     return row.in_batch
 
 
-RANGES = {"range", "delete_range"}
+PROTOCOL_ONLY = {"set_deadline", "mark", "stat", "group"}
+"""The Redis gateway sends these itself."""
+NOT_IN_CLIENT_BATCHES = {"range", "delete_range", *PROTOCOL_ONLY}
+EDITS = {"incr_float", "append", "copy"}
 LAYERS = [
     Layer("raftcache/protocol/operations.py", of_store, lambda row: row.request in BUILDERS),
     Layer("raftcache/store/commands.py", executed, is_in_log_format),
@@ -101,19 +104,20 @@ LAYERS = [
         "raftcache/client/requests/records.py",
         in_batch,
         lambda row: row.name in CLIENT_OPERATIONS,
-        RANGES,
+        NOT_IN_CLIENT_BATCHES,
     ),
-    Layer("raftcache/client/__init__.py", in_batch, is_in_client_batches, RANGES),
+    Layer("raftcache/client/__init__.py", in_batch, is_in_client_batches, NOT_IN_CLIENT_BATCHES),
     Layer(
         "raftcache/client/commands.py",
         of_clients,
         lambda row: hasattr(client.Client, row.name) and hasattr(client.AsyncClient, row.name),
+        PROTOCOL_ONLY,
     ),
     Layer(
         "raftcache/client/pipeline.py",
         in_batch,
         lambda row: hasattr(client.Pipeline, row.name),
-        RANGES,
+        NOT_IN_CLIENT_BATCHES,
     ),
     Layer(
         "raftcache/gateway/api/operations.py",
@@ -121,13 +125,19 @@ LAYERS = [
         lambda row: (
             row.name in GATEWAY_OPERATIONS and row.result in {"", *gateway.Result.__struct_fields__}
         ),
-        RANGES,
+        NOT_IN_CLIENT_BATCHES | EDITS,
     ),
-    Layer("orchestrator/cli/registry.py", in_batch, lambda row: row.name in ENTRIES, RANGES),
+    Layer(
+        "orchestrator/cli/registry.py",
+        in_batch,
+        lambda row: row.name in ENTRIES,
+        NOT_IN_CLIENT_BATCHES | EDITS,
+    ),
     Layer(
         "orchestrator/verification/checker/history.py",
         lambda row: row.writes and row.role == "write",
         lambda row: row.name in get_args(get_type_hints(history.Operation)["op"]),
+        PROTOCOL_ONLY | EDITS,
     ),
     Layer(
         "docs/protocol.md",

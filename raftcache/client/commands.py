@@ -24,11 +24,14 @@ from .pipeline import AsyncPipeline, Pipeline
 from .public_names import renamed
 from .requests import codec, comparisons, pages, specs
 from .requests.records import (
+    Append,
     Compare,
+    Copy,
     Delete,
     Expire,
     Fence,
     Incr,
+    IncrFloat,
     Item,
     Member,
     Operation,
@@ -223,6 +226,56 @@ class Commands(Generic[V]):
             OutOfRange: The sum does not fit in a signed 64-bit integer.
         """
         return self._write(Incr(key, by, ttl, fence), codec.result_reader("incr"), timeout)
+
+    def incr_float(
+        self, key: Text, by: float, *, fence: Fence | None = None, timeout: Seconds | None = None
+    ) -> float:
+        """Add ``by`` to the decimal number in a key and return the sum. A missing key counts as 0.
+
+        The key keeps its TTL. The sum is stored as text with up to 17 decimals.
+
+        Raises:
+            WrongType: The value is not a number.
+            OutOfRange: The sum is not finite.
+        """
+        return self._write(IncrFloat(key, by, fence), codec.result_reader("incr_float"), timeout)
+
+    def append(
+        self,
+        key: Text,
+        value: Text,
+        *,
+        offset: int | None = None,
+        fence: Fence | None = None,
+        timeout: Seconds | None = None,
+    ) -> int:
+        """Write bytes or text at the end of a key's value; return its new length in bytes.
+
+        A missing key counts as empty, and an existing one keeps its TTL. The codec is not applied.
+        With ``offset``, the bytes replace those from there on; a gap is filled with zero bytes.
+
+        Raises:
+            TooLarge: The value would exceed the cluster's ``limits.value``.
+        """
+        operation = Append(key, value, offset, fence)
+        return self._write(operation, codec.result_reader("append"), timeout)
+
+    def copy(
+        self,
+        source: Text,
+        target: Text,
+        *,
+        move: bool = False,
+        replace: bool = True,
+        fence: Fence | None = None,
+        timeout: Seconds | None = None,
+    ) -> bool:
+        """Give ``target`` the value and the TTL of ``source``; with ``move``, delete ``source``.
+
+        Return False if ``source`` does not exist, or if ``target`` does and ``replace`` is false.
+        """
+        operation = Copy(source, target, move, replace, fence)
+        return self._write(operation, codec.result_reader("copy"), timeout)
 
     def expire(
         self,
@@ -509,6 +562,9 @@ class AsyncCommands(Generic[V]):
     delete = as_coroutine(Commands[V].delete)
     delete_range = as_coroutine(Commands[V].delete_range)
     incr = as_coroutine(Commands[V].incr)
+    incr_float = as_coroutine(Commands[V].incr_float)
+    append = as_coroutine(Commands[V].append)
+    copy = as_coroutine(Commands[V].copy)
     expire = as_coroutine(Commands[V].expire)
     batch = as_coroutine(Commands[V].batch)
     txn = as_coroutine(Commands[V].txn)

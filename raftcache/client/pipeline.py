@@ -16,12 +16,15 @@ from typing import Any, Final, Generic, Self, TypeVar, overload
 from ..errors import Conflict, DefiniteError, RequestError, TooLarge
 from .public_names import public
 from .requests.records import (
+    Append,
+    Copy,
     Delete,
     Expire,
     Fence,
     Get,
     GetStored,
     Incr,
+    IncrFloat,
     Operation,
     Outcome,
     Record,
@@ -147,6 +150,28 @@ class _Collected(Generic[V]):
     ) -> Deferred[int]:
         """Add ``by`` to the integer in a key. The result is the sum."""
         return self._add(Incr(key, by, ttl, fence))
+
+    def incr_float(self, key: Text, by: float, *, fence: Fence | None = None) -> Deferred[float]:
+        """Add ``by`` to the decimal number in a key. The result is the sum."""
+        return self._add(IncrFloat(key, by, fence))
+
+    def append(
+        self, key: Text, value: Text, *, offset: int | None = None, fence: Fence | None = None
+    ) -> Deferred[int]:
+        """Write bytes at the end of a value, or at ``offset``. The result is its new length."""
+        return self._add(Append(key, value, offset, fence))
+
+    def copy(
+        self,
+        source: Text,
+        target: Text,
+        *,
+        move: bool = False,
+        replace: bool = True,
+        fence: Fence | None = None,
+    ) -> Deferred[bool]:
+        """Copy or move a key with its TTL. The result says whether it did."""
+        return self._add(Copy(source, target, move, replace, fence))
 
     def expire(
         self, key: Text, ttl: Seconds | None, *, fence: Fence | None = None

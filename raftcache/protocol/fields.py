@@ -5,7 +5,8 @@ Fields that were decoded leniently are still ``Raw`` here (see ``schema``). Each
 """
 
 from base64 import b64decode
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import cache
 from typing import Annotated, Any, Final
 
 import msgspec
@@ -77,41 +78,45 @@ def decode_field(raw: msgspec.Raw, *kinds: Any, json: bool) -> Any:
     return None
 
 
-def operations_of(raw: msgspec.Raw, *, json: bool, name: str = "ops") -> Sequence[msgspec.Raw]:
+def operations_of(
+    raw: msgspec.Raw, *, json: bool, name: str = "ops", most: int = BATCH_OPS_MAX
+) -> Sequence[msgspec.Raw]:
     """Return the operations of a batch, or another list, without decoding the elements."""
     try:
-        if not json:
-            return _ops_from_msgpack(raw)
-        if len(raw) <= _FEW_OPS_BYTES:
-            return _ops_from_json(raw)
-        return [op for op in msgspec.structs.astuple(_many_ops_from_json(raw)) if op is not None]
+        if not json or len(raw) <= _FEW_OPS_BYTES:
+            return _list_decoder(most, json=json)(raw)
+        return [
+            op for op in msgspec.structs.astuple(_long_json_decoder(most)(raw)) if op is not None
+        ]
     except RecursionError:
         raise FieldError("bad_request", f"`{name}` is nested too deeply") from None
     except UNDECODABLE:
         if memoryview(raw)[0] in (_JSON_ARRAYS if json else _MSGPACK_ARRAYS):
-            raise FieldError(
-                "too_large", f"`{name}` may have {BATCH_OPS_MAX} operations at most"
-            ) from None
+            raise FieldError("too_large", f"`{name}` may have {most} operations at most") from None
         raise FieldError("bad_request", f"`{name}` must be an array of operations") from None
 
 
 _FEW_OPS_BYTES: Final = 64 * 1024
 _JSON_ARRAYS: Final = frozenset(b"[")
 _MSGPACK_ARRAYS: Final = frozenset({*range(0x90, 0xA0), 0xDC, 0xDD})
-_Ops = Annotated[list[msgspec.Raw], msgspec.Meta(max_length=BATCH_OPS_MAX)]
-_ops_from_msgpack = msgspec.msgpack.Decoder(_Ops).decode
-_ops_from_json = msgspec.json.Decoder(_Ops).decode
 
-# A JSON array does not start with its length. So a list of two million zeros would be built before
-# its length is checked (0.2 s). An array-like Struct stops at the first field that is too many. But
-# it takes 10 us, so it is not used for small batches.
-_ManyOps = msgspec.defstruct(
-    "_ManyOps",
-    [(f"op{position}", msgspec.Raw, None) for position in range(BATCH_OPS_MAX)],
-    array_like=True,
-    forbid_unknown_fields=True,
-)
-_many_ops_from_json = msgspec.json.Decoder(_ManyOps).decode
+
+@cache
+def _list_decoder(most: int, *, json: bool) -> Callable[[msgspec.Raw], Sequence[msgspec.Raw]]:
+    kind = Annotated[list[msgspec.Raw], msgspec.Meta(max_length=most)]
+    return (msgspec.json.Decoder(kind) if json else msgspec.msgpack.Decoder(kind)).decode
+
+
+@cache
+def _long_json_decoder(most: int) -> Callable[[msgspec.Raw], msgspec.Struct]:
+    """Return a decoder that stops at the first element that is too many.
+
+    A JSON array does not start with its length. So a list of two million zeros would be built
+    before its length is checked (0.2 s). This takes 10 us, so it is not used for small batches.
+    """
+    fields = [(f"op{position}", msgspec.Raw, None) for position in range(most)]
+    kind = msgspec.defstruct("_ManyOps", fields, array_like=True, forbid_unknown_fields=True)
+    return msgspec.json.Decoder(kind).decode
 
 
 def revision_of(raw: Any, *, json: bool, name: str) -> int | None:

@@ -19,6 +19,7 @@ from ..store.commands import (
     READS,
     Batch,
     Fenced,
+    Group,
     IdempotentBatch,
     IdempotentCommand,
     Mutation,
@@ -28,7 +29,7 @@ from ..store.commands import (
 )
 from .limits import FieldError
 
-_WHOLES = frozenset({Batch, IdempotentBatch, Txn})
+_WHOLES = frozenset({Batch, IdempotentBatch, Txn, Group})
 _encode = msgspec.msgpack.Encoder().encode
 
 

@@ -10,7 +10,7 @@ from typing import Any, Final, Union
 import msgspec
 from msgspec import Raw
 
-from ..operations import OPERATIONS, AnyWire, Base64, Scalar
+from ..operations import OPERATIONS, AnyWire, Base64, GroupWire, Scalar
 
 REQUEST_WIRES: Final = {name: row.request for name, row in OPERATIONS.items()}
 """All requests, by name."""
@@ -18,13 +18,16 @@ REQUEST_WIRES: Final = {name: row.request for name, row in OPERATIONS.items()}
 OPERATION_WIRES: Final = {name: row.request for name, row in OPERATIONS.items() if row.in_batch}
 """Operations that can be part of a batch, by name."""
 
+NESTED_WIRES: Final = {**OPERATION_WIRES, "group": GroupWire}
+"""The same for a group."""
+
 
 def _union(wires: dict[str, type[AnyWire]], identity: Any, text: Any) -> Any:
     return Union[tuple(wire[identity, text] for wire in wires.values())]  # type: ignore[index] # noqa: UP007 - made of a tuple
 
 
 class Decoders(msgspec.Struct, frozen=True):
-    """The decoders of requests and of batch operations, for one encoding."""
+    """The decoders of requests and of the operations in them, for one encoding."""
 
     request: Any
     request_leniently: Any
@@ -36,8 +39,8 @@ def _decoders(decoder: Any, text: Any) -> Decoders:
     return Decoders(
         request=decoder(_union(REQUEST_WIRES, Scalar, text)).decode,
         request_leniently=decoder(_union(REQUEST_WIRES, Raw, Raw)).decode,
-        operation=decoder(_union(OPERATION_WIRES, Scalar, text)).decode,
-        operation_leniently=decoder(_union(OPERATION_WIRES, Raw, Raw)).decode,
+        operation=decoder(_union(NESTED_WIRES, Scalar, text)).decode,
+        operation_leniently=decoder(_union(NESTED_WIRES, Raw, Raw)).decode,
     )
 
 

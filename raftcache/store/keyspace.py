@@ -20,6 +20,7 @@ from typing import Any, Final, Protocol, TypeGuard
 from .changed_keys import ChangedKeys
 from .commands import Set, SetExpiring
 from .history import ChangeBatch, History
+from .marks import Marks
 from .packed import unpack
 from .records import (
     DELETE,
@@ -72,6 +73,7 @@ class Keyspace:
         self.time_ms = 0
         self.command_version = 1
         self.sessions = Sessions()
+        self.marks = Marks()
         self._table = RecordTable(self.sessions)
         self._ordered = self._table.ordered
         self.deadlines = self._table.deadlines
@@ -148,7 +150,7 @@ class Keyspace:
 
     def digest(self) -> int:
         """Return 64 bits that are equal for equal states and, except by chance, only for these."""
-        digest_sum = self._table.digest_sum + self.sessions.digest()
+        digest_sum = self._table.digest_sum + self.sessions.digest() + self.marks.digest()
         digest_sum += version_digest(self.command_version)
         return state_digest(digest_sum, self.store_rev, self.time_ms)
 
@@ -255,10 +257,15 @@ class Keyspace:
         self._record_change(self._open_rev or self.store_rev + 1, key, None, kind)
 
     def touch(self, key: bytes, before: Record, deadline_ms: int, ttl_ms: int = 0) -> None:
-        """Change the deadline of ``key``, whose record is ``before`` (0: none), and nothing else.
+        """Change the deadline of ``key``, whose record is ``before`` (0: none), and end its mark.
 
         ``ttl_ms`` is how far reads extend it from now on; 0: they don't.
         """
+        self.marks.remove([key])
+        self.extend(key, before, deadline_ms, ttl_ms)
+
+    def extend(self, key: bytes, before: Record, deadline_ms: int, ttl_ms: int) -> None:
+        """Like :meth:`touch`, after a read: the key keeps its mark."""
         if self._watcher is not None:
             self._watcher.on_touch(key, before)
         self._table.put(key, with_lifetime(before, deadline_ms, ttl_ms, before.session))
@@ -271,6 +278,8 @@ class Keyspace:
             for key, before in zip(keys, replaced.records, strict=True):
                 if before is not None:
                     self._watcher.on_change(key, unpack(before))
+        if self.marks.numbers:
+            self.marks.remove(keys)
         first_rev, ends = self.store_rev + 1, array("Q", accumulate(replaced.sizes))
         batch = ChangeBatch(first_rev, tuple(keys), tuple(replaced.records), ends, kind)
         self.store_rev += len(keys)
@@ -283,6 +292,8 @@ class Keyspace:
     def _record_change(self, rev: int, key: bytes, before: Record | None, kind: int) -> None:
         if self._watcher is not None and before is not None:
             self._watcher.on_change(key, before)
+        if key in self.marks.numbers:
+            self.marks.remove([key])
         self.store_rev = rev
         change = Change(rev, key, before, kind)
         self._history.append(change)

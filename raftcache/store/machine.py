@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from ..errors import RaftCacheError
 from ..operations import PINNED_SUFFIX
-from . import reads, session_commands, transactions, writes
+from . import edits, reads, session_commands, transactions, writes
 from .commands import (
     COMMAND_VERSION,
     READS,
@@ -23,6 +23,7 @@ from .commands import (
     CheckDigest,
     Compact,
     Evict,
+    Group,
     Query,
     RaiseVersion,
     RejectedOperation,
@@ -232,7 +233,7 @@ class StateMachine:
             reply_bytes = context.limits.reply_bytes
             for command in commands:
                 context.reply_budget, context.largest_bytes = reply_bytes, 0
-                context.delete_budget = DELETED_MAX
+                context.delete_budget, context.filled_bytes = DELETED_MAX, 0
                 results.append(handlers[type(command)](context, command))
         self._advance(index)
         return results
@@ -256,7 +257,7 @@ class StateMachine:
         """
         context = self._context
         context.now_ms = max(self._keyspace.time_ms, self.latest_time_ms)
-        if type(query) is Batch:
+        if type(query) is Batch or type(query) is Group:
             assert not query.changes(), "a batch that changes something goes through the log"
         else:
             assert type(query) in READS, "a command that changes something goes through the log"
@@ -356,6 +357,7 @@ def _reject(_context: ExecutionContext, op: RejectedOperation) -> Failure:
 _HANDLERS: Final[Mapping[type, Handler]] = {
     **reads.HANDLERS,
     **writes.HANDLERS,
+    **edits.HANDLERS,
     **transactions.HANDLERS,
     **session_commands.HANDLERS,
     RaiseVersion: _raise_version,

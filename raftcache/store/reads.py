@@ -7,10 +7,18 @@ block a server nor fill its memory.
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from .commands import Get, Range, ReverseRange
+from .commands import Get, Range, ReverseRange, Stat
 from .context import ITEM_OVERHEAD_BYTES, ExecutionContext, Handler
 from .records import Record, Span
-from .results import Failure, GetResult, Item, ItemWithLifetime, RangeResult, SingleResult
+from .results import (
+    Failure,
+    GetResult,
+    Item,
+    ItemWithLifetime,
+    RangeResult,
+    SingleResult,
+    StatResult,
+)
 
 _UNDO_BYTES: Final = 32  # the cost of undoing one change of the history, in bytes of the budget
 
@@ -39,6 +47,16 @@ def get(context: ExecutionContext, query: Get) -> SingleResult:
         ttl_ms,
         record.session or None,
     )
+
+
+def stat(context: ExecutionContext, query: Stat) -> SingleResult:
+    """Read the size and the deadline of a key. That does not count as a use of the key."""
+    record = context.view.get(query.key)
+    if record is None:
+        return StatResult()
+    deadline_ms = record.deadline_ms
+    ttl_ms = max(0, deadline_ms - context.now_ms) if deadline_ms else None
+    return StatResult(True, len(record.value), record.mod_rev, ttl_ms, deadline_ms, record.unix_ms)
 
 
 def get_range(context: ExecutionContext, query: Range, *, reverse: bool = False) -> SingleResult:
@@ -118,6 +136,7 @@ def _too_large(what: str) -> Failure:
 
 HANDLERS: Final[Mapping[type, Handler]] = {
     Get: get,
+    Stat: stat,
     Range: get_range,
     ReverseRange: get_reverse_range,
 }

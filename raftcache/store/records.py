@@ -15,6 +15,8 @@ import msgspec
 
 NEVER: Final = 2**63
 """Later than any deadline."""
+UNIX_TIME: Final = 2**63
+"""From this value on, ``ttl_ms`` of a record is this plus a Unix time. Since version 5."""
 
 UNKNOWN_KIND: Final = 0
 """The kind of a change from a snapshot of a version that does not have it."""
@@ -75,9 +77,21 @@ class Record(msgspec.Struct, frozen=True, gc=False):
     deadline_ms: ClassVar[int] = 0
     """The cluster time at which the key expires; 0: never."""
     ttl_ms: ClassVar[int] = 0
-    """How far a read extends the deadline; 0: it doesn't. Since version 3."""
+    """How far a read extends the deadline; 0: it doesn't. Since version 3.
+
+    A key whose deadline was given as a Unix time does not slide, and has :attr:`unix_ms` here."""
     session: ClassVar[int] = 0
     """The session that the key is bound to; 0: none. Since version 3."""
+
+    @property
+    def is_sliding(self) -> bool:
+        """Whether a read extends the deadline."""
+        return 0 < self.ttl_ms < UNIX_TIME
+
+    @property
+    def unix_ms(self) -> int | None:
+        """The deadline as the Unix time that a client gave for it; None: it gave none."""
+        return self.ttl_ms - UNIX_TIME if self.ttl_ms >= UNIX_TIME else None
 
 
 class ExpiringRecord(Record, frozen=True, gc=False):

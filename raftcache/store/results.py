@@ -101,6 +101,53 @@ class DeleteRangeResult(msgspec.Struct, frozen=True, array_like=True, gc=False, 
     deleted: int
 
 
+class IncrFloatResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=14):
+    """The number after the addition, as it is stored."""
+
+    value: bytes
+    mod_rev: int
+
+
+class AppendResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=15):
+    """The length of the whole value."""
+
+    size: int
+
+
+class CopyResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=16):
+    """Whether the key was copied, and whether it existed."""
+
+    copied: bool
+    found: bool
+
+
+class DeadlineResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=17):
+    """Whether the key existed and the conditions held."""
+
+    changed: bool
+
+
+class StatResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=18):
+    """The length of a value, and the end of its key.
+
+    ``deadline_ms`` is in cluster time; 0: there is none. ``unix_ms`` is the Unix time that was
+    given with it; None: there was none.
+    """
+
+    found: bool = False
+    size: int = 0
+    mod_rev: int = 0
+    ttl_ms: int | None = None
+    deadline_ms: int = 0
+    unix_ms: int | None = None
+
+
+class MarkResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=19):
+    """The mark of a key."""
+
+    mark: int
+
+
 class Failure(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=6):
     """The operation was refused and has changed nothing.
 
@@ -137,11 +184,10 @@ class CompactResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=
 
 
 class TxnResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=10):
-    """The result of a transaction.
+    """The result of a transaction or a group.
 
-    The branch ``then`` was executed if ``succeeded``, else the other.
-
-    ``results`` has one result for each operation of that branch. None of them is a failure.
+    ``succeeded``: the conditions held. ``results`` has one result for each operation that was
+    executed. Only those of a group may be failures.
     """
 
     succeeded: bool
@@ -156,6 +202,12 @@ SingleResult: TypeAlias = (
     | RangeResult
     | ExpireResult
     | DeleteRangeResult
+    | IncrFloatResult
+    | AppendResult
+    | CopyResult
+    | DeadlineResult
+    | StatResult
+    | MarkResult
     | TxnResult
     | SessionResult
     | ReplyNotKept

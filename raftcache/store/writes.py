@@ -13,6 +13,7 @@ from .commands import (
     Expire,
     Incr,
     IncrExpiring,
+    IncrStrictly,
     Set,
     SetExpiring,
     SetFully,
@@ -25,6 +26,7 @@ from .results import DeleteResult, ExpireResult, Failure, IncrResult, SetResult,
 
 INTEGER_MIN: Final = -(2**63)
 INTEGER_MAX: Final = 2**63 - 1
+_INTEGERS: Final = range(INTEGER_MIN, INTEGER_MAX + 1)
 _INTEGER_DIGITS_MAX: Final = 20  # a sign and 19 digits
 _EVICTED: Final = ExpireResult(found=True)
 _NOT_EVICTED: Final = ExpireResult(found=False)
@@ -128,26 +130,31 @@ def _conflict(
 
 
 def increment(
-    context: ExecutionContext, command: Incr | IncrExpiring, deadline_ms: int = 0
+    context: ExecutionContext, command: Incr | IncrExpiring | IncrStrictly, deadline_ms: int = 0
 ) -> SingleResult:
     """Add to the integer under a key; a key that this creates gets the deadline."""
-    key, put = command.key, context.view.put
+    key = command.key
     before = context.view.get(key)
     number = 0 if before is None else parse_integer(before.value)
-    if number is None:
+    if number is None or (type(command) is IncrStrictly and number not in _INTEGERS):
         return Failure(
             "wrong_type", "`incr` needs a value that is a decimal integer, such as 0 or -17"
         )
     number += command.by
-    if not INTEGER_MIN <= number <= INTEGER_MAX:
+    if number not in _INTEGERS:
         return Failure("out_of_range", "the sum does not fit in a signed 64-bit integer")
-    value = b"%d" % number
-    if before is None:
-        record = put(key, value, None, deadline_ms)
-    else:
-        ttl_ms, session = before.ttl_ms, before.session
-        record = put(key, value, before, before.deadline_ms, ttl_ms=ttl_ms, session=session)
+    record = replace_value(context, key, b"%d" % number, before, deadline_ms)
     return IncrResult(number, record.mod_rev)
+
+
+def replace_value(
+    context: ExecutionContext, key: bytes, value: bytes, before: Record | None, deadline_ms: int = 0
+) -> Record:
+    """Store a value without changing when the key ends; a new key gets the deadline."""
+    put = context.view.put
+    if before is None:
+        return put(key, value, None, deadline_ms)
+    return put(key, value, before, before.deadline_ms, ttl_ms=before.ttl_ms, session=before.session)
 
 
 def increment_expiring(context: ExecutionContext, command: IncrExpiring) -> SingleResult:
@@ -163,18 +170,18 @@ def expire(context: ExecutionContext, command: Expire) -> SingleResult:
     ttl_ms = command.ttl_ms
     deadline_ms = 0 if ttl_ms is None else context.view.time_ms + ttl_ms
     # A sliding key stays sliding, with its new time to live.
-    sliding_ttl_ms = ttl_ms if ttl_ms is not None and before.ttl_ms else 0
+    sliding_ttl_ms = ttl_ms if ttl_ms is not None and before.is_sliding else 0
     context.view.touch(command.key, before, deadline_ms, sliding_ttl_ms)
     return ExpireResult(found=True)
 
 
 def touch(context: ExecutionContext, command: Touch) -> SingleResult:
     """Extend the deadline of a sliding key that was read, unless the key has changed since."""
-    record, view = context.view.get(command.key), context.view
-    if record is None or record.mod_rev != command.mod_rev or not record.ttl_ms:
+    record, view = context.keyspace.get(command.key), context.keyspace
+    if record is None or record.mod_rev != command.mod_rev or not record.is_sliding:
         return ExpireResult(found=False)
     deadline_ms = max(record.deadline_ms, view.time_ms + record.ttl_ms)
-    view.touch(command.key, record, deadline_ms, record.ttl_ms)
+    view.extend(command.key, record, deadline_ms, record.ttl_ms)
     return ExpireResult(found=True)
 
 
@@ -225,6 +232,7 @@ HANDLERS: Final[Mapping[type, Handler]] = {
     Delete: delete,
     Incr: increment,
     IncrExpiring: increment_expiring,
+    IncrStrictly: increment,
     Expire: expire,
     Touch: touch,
     Evict: evict,

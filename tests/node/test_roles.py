@@ -14,8 +14,9 @@ from tests.protocol.page import examples
 
 from .builders import elected
 
-READING = {"get", "range", "watch", "ping", "status", "members", "hash"}
-WRITING = {"set", "delete", "delete_range", "incr", "expire", "batch", "txn"}
+READING = {"get", "stat", "range", "watch", "ping", "status", "members", "hash"}
+WRITING = {"set", "delete", "delete_range", "incr", "expire", "batch", "txn", "group"}
+WRITING |= {"incr_float", "append", "copy", "set_deadline", "mark"}
 SESSIONS = {"session_open", "session_keepalive", "session_close"}
 ALLOWED = {
     None: set(),
@@ -28,6 +29,7 @@ ENCODINGS = [msgspec.json.encode, msgspec.msgpack.encode]
 REQUESTS = {
     **{one.op: one.request for one in reversed(examples()) if not one.reply.get("error")},
     "batch": {"op": "batch", "ops": [{"op": "set", "key": "k", "value": "v"}]},
+    "group": {"op": "group", "do": [{"op": "group", "do": [{"op": "delete", "key": "k"}]}]},
     "watch": {"op": "watch", "key": "k", "wait_ms": 0},
 }
 """A valid request for each operation."""

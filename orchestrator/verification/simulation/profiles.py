@@ -46,7 +46,7 @@ _MIXES = (
     ("batch", "batch", "range", "delete", "set", "range_at_rev"),
 )
 _TRACKED_WRITES = (
-    *(kind for kind in SESSION_KEYS if kind != "untracked"),
+    *(kind for kind in SESSION_KEYS if kind not in {"untracked", "edit"}),
     *("lock", "fenced", "txn") * 2,
 )
 """All operations of clients with sessions. Locks need `fenced` operations to be of use."""

@@ -15,7 +15,15 @@ from typing import Any, Final
 
 import msgspec
 
-from ...errors import OutcomeUnknown, OverQuota, RequestError, Timeout, TooLarge, Unreachable
+from ...errors import (
+    OutcomeUnknown,
+    OverQuota,
+    RequestError,
+    Timeout,
+    TooLarge,
+    Unreachable,
+    Unsupported,
+)
 from ..requests import clock, codec
 from ..requests.codec import Fields
 from ..requests.routing import Kind
@@ -195,7 +203,7 @@ class BatchQueue:
                 spec = RequestSpec("batch", {"ops": ops}, self._kind, _RESULTS)
                 results = spec.read(await self._send_request(spec, deadline_ms))
         except BaseException as error:  # noqa: BLE001 - the callers must receive any error
-            if isinstance(error, TooLarge | OverQuota) and len(batch) > 1:
+            if isinstance(error, TooLarge | OverQuota | Unsupported) and len(batch) > 1:
                 await self._send_halves(batch, error)
                 return
             for entry in batch:

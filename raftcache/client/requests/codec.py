@@ -4,6 +4,7 @@ Decoding is lenient: unknown fields are ignored, unknown error codes are classif
 and bytes that are not a reply give None instead of an exception.
 """
 
+import re
 from collections.abc import Callable, Iterable
 from operator import itemgetter
 from typing import Any, Final, TypeAlias, TypeVar
@@ -20,6 +21,7 @@ from ...errors import (
     StaleSeq,
     TooLarge,
     Undecodable,
+    Unsupported,
 )
 from ...operations import FRAME_BYTES_MAX, OPERATIONS, WRITE_OPS
 from .recipe_keys import is_skipped
@@ -50,6 +52,10 @@ _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder()
 
 _HEADER = frozenset({"ok", "id", "node", "term", "leader", "store_rev", "error", "message"})
+_UNKNOWN_OP: Final = re.compile(
+    "unknown `op` (`(?:incr_float|append|copy|set_deadline|mark|stat|group)`)"
+)
+"""How a node of an earlier release refuses the operations that it lacks."""
 
 
 def encode_request(op: str, fields: Fields, *, request_id: int, timeout_ms: int) -> bytes:
@@ -97,6 +103,9 @@ def error_of(reply: Fields) -> RequestError:
         if isinstance(name, str) and name not in _HEADER and name != "applied"
     }
     known = ERRORS_BY_CODE.get(code) if isinstance(code, str) else None
+    if code == "bad_request" and (lacking := _UNKNOWN_OP.search(message)):
+        known = Unsupported
+        message = f"unsupported: {lacking[1]} needs a newer release: upgrade all nodes"
     if known is None:
         known = DefiniteError if applied == "no" else IndefiniteError
     return known(message, applied=applied, node=node if isinstance(node, str) else None, **extra)
@@ -131,12 +140,12 @@ def decoded(codec: Codec[V], key: bytes, stored: bytes) -> V:
 
 def result_of(
     operation: Operation, reply: Fields, codec: Codec[V]
-) -> Record[V] | int | bool | None:
+) -> Record[V] | int | float | bool | None:
     """Return the result of an operation, from its reply or from its part of a batch reply."""
     if isinstance(operation, Get):
         used: Codec[Any] = BYTES if isinstance(operation, GetStored) else codec
         return record_of(as_bytes(operation.key), reply, used)
-    result: int | bool = _READERS[operation.op](reply)
+    result: int | float | bool = _READERS[operation.op](reply)
     return result
 
 
@@ -148,6 +157,7 @@ def deleted_of(reply: Fields) -> bool:
 _READERS: Final[dict[str, Callable[[Fields], Any]]] = {
     **{name: itemgetter(row.result) for name, row in OPERATIONS.items() if row.result},
     "delete": deleted_of,
+    "incr_float": lambda reply: float(reply["value"]),
 }
 mod_rev_of: Final[Callable[[Fields], int]] = _READERS["set"]
 

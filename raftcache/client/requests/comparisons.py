@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from ...errors import Conflict, RequestError, TooLarge
 from .codec import Fields, mod_rev_of, record_of
-from .records import Compare, Delete, Fence, Get, Operation, Outcome, Record, Set, TxnResult
+from .records import Compare, Copy, Delete, Fence, Get, Operation, Outcome, Record, Set, TxnResult
 from .specs import OPERATIONS_MAX, RequestBuilder, operations_of
 from .steps import REQUESTS, Steps
 from .values import BYTES, STR, Codec, Stored, as_bytes, encoded
@@ -258,4 +258,6 @@ def _exact(codec: Codec[Any], operations: Sequence[Operation], found: _Found) ->
             exact.append(operation)
         if not isinstance(operation, Get):
             changed.add(key)
+        if isinstance(operation, Copy):
+            changed.add(as_bytes(operation.target))
     return exact

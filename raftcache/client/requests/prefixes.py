@@ -10,7 +10,7 @@ from .specs import RequestSpec
 
 T = TypeVar("T")
 
-_KEYS: Final = frozenset({"key", "prefix", "start", "end", "after"})
+_KEYS: Final = frozenset({"key", "target", "prefix", "start", "end", "after"})
 _LISTS: Final = frozenset({"ops", "compare", "then", "else"})
 
 

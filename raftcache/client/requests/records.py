@@ -232,10 +232,65 @@ class Expire(msgspec.Struct, frozen=True):
         return with_fence({"op": self.op, "key": key, "ttl_ms": ttl_ms}, self.fence)
 
 
-Operation: TypeAlias = Get | Set | Delete | Incr | Expire
+class IncrFloat(msgspec.Struct, frozen=True):
+    """Add ``by`` to a decimal number. The result is the sum."""
+
+    op: ClassVar = "incr_float"
+    key: Text
+    by: float
+    fence: Fence | None = None
+
+    def fields(self, _codec: Codec[Any]) -> dict[str, Any]:
+        """Return the fields of the request."""
+        if not isinstance(self.by, int | float):
+            raise TypeError(f"by is {self.by!r}: it must be a number")
+        fields = {"op": self.op, "key": as_bytes(self.key), "by": b"%r" % float(self.by)}
+        return with_fence(fields, self.fence)
+
+
+class Append(msgspec.Struct, frozen=True):
+    """Write bytes at the end of a value, or at ``offset``. The result is its new length."""
+
+    op: ClassVar = "append"
+    key: Text
+    value: Text
+    """Bytes or text. The codec is not applied."""
+    offset: int | None = None
+    fence: Fence | None = None
+
+    def fields(self, _codec: Codec[Any]) -> dict[str, Any]:
+        """Return the fields of the request."""
+        fields: dict[str, Any] = {
+            "op": self.op,
+            "key": as_bytes(self.key),
+            "value": as_bytes(self.value),
+        }
+        if self.offset is not None:
+            fields["offset"] = require_int("offset", self.offset)
+        return with_fence(fields, self.fence)
+
+
+class Copy(msgspec.Struct, frozen=True):
+    """Copy or move a key with its TTL to ``target``. The result says whether it did."""
+
+    op: ClassVar = "copy"
+    key: Text
+    target: Text
+    move: bool = False
+    replace: bool = True
+    fence: Fence | None = None
+
+    def fields(self, _codec: Codec[Any]) -> dict[str, Any]:
+        """Return the fields of the request."""
+        keys = {"key": as_bytes(self.key), "target": as_bytes(self.target)}
+        options = {"move": bool(self.move), "replace": bool(self.replace)}
+        return with_fence({"op": self.op, **keys, **options}, self.fence)
+
+
+Operation: TypeAlias = Get | Set | Delete | Incr | Expire | IncrFloat | Append | Copy
 """An operation in a batch, a pipeline or a transaction. ``op`` is its name in the protocol."""
 
-Outcome: TypeAlias = Record[Any] | int | bool | RequestError | None
+Outcome: TypeAlias = Record[Any] | int | float | bool | RequestError | None
 """The outcome of one operation in :meth:`Client.batch`: its result, or the error object."""
 
 Cmp: TypeAlias = Literal["=", "==", "!=", "<", ">"]
@@ -259,7 +314,7 @@ class TxnResult(msgspec.Struct, frozen=True):
     """The result of a transaction: whether its conditions held, and a result for each operation."""
 
     succeeded: bool
-    results: tuple[Record[Any] | int | bool | None, ...]
+    results: tuple[Record[Any] | int | float | bool | None, ...]
 
 
 NO_VALUE: Final = b""

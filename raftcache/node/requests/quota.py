@@ -14,7 +14,16 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from ...raft.types import Index, Term
-from ...store.commands import Evict, Fenced, KeepAlive, OpenSession, Set, SetFully, keys_of
+from ...store.commands import (
+    Evict,
+    Fenced,
+    KeepAlive,
+    OpenSession,
+    Set,
+    SetFully,
+    keys_of,
+    may_fill,
+)
 from ...store.machine import StateMachine
 from ..context import NodeContext
 from ..messages.pending import Pending
@@ -23,7 +32,8 @@ from .eviction import Evictor
 EVICTING_VERSION: Final = 3
 """The first version of commands that can evict keys."""
 GROWTH_MAX: Final = 20
-"""A request adds less than this multiple of its own length, even with the shortest keys."""
+"""A request adds less than this multiple of its own length, even with the shortest keys, unless
+it copies a key or writes at an offset."""
 RESERVE_BYTES_MAX: Final = 8 * 1024 * 1024
 LOCK_VALUE_BYTES_MAX: Final = 1024
 """A bound key with a longer value is data, and no lock."""
@@ -90,9 +100,11 @@ class Quota:
         """
         self._entry = Plan()
         # Before version 3 there are neither evictions nor a limit.
-        if self._node.store.command_version < EVICTING_VERSION or self._fit_easily(requests):
+        if self._node.store.command_version < EVICTING_VERSION:
             return [], requests
         commands: list[Any] = [pending.request.command for pending in requests]
+        if self._fit_easily(requests, commands):
+            return [], requests
         # No key of the entry is evicted: a condition on it must not fail because of that. If only
         # such keys are left, the first write gets the entry for itself.
         sharing = 1 if self._is_stuck else len(commands)
@@ -122,7 +134,7 @@ class Quota:
         self._evictor.begin_turn()
         return waiting
 
-    def _fit_easily(self, requests: list[Pending]) -> bool:
+    def _fit_easily(self, requests: list[Pending], commands: list[Any]) -> bool:
         """Return whether half of the cache stays free, so that commands need not be examined."""
         self._forget_applied()
         cache_bytes = self._node.limits.cache_bytes
@@ -131,7 +143,7 @@ class Quota:
         if self._left >= 0:
             self._credit = 0
         most = GROWTH_MAX * sum([len(pending.frame) for pending in requests])
-        if self._waiting or (self._left - most) * 2 < cache_bytes:
+        if self._waiting or (self._left - most) * 2 < cache_bytes or may_fill(commands):
             return False
         self._entry.added = most
         return True

@@ -5,6 +5,7 @@ they know, such as a session, a revision or a fence, may get another meaning in 
 """
 
 from ..keyspace import Keyspace
+from ..marks import MARKS_VERSION, Marks
 from ..records import DELETE
 from .writer import SESSIONS_VERSION
 
@@ -26,7 +27,10 @@ def advance_time(keyspace: Keyspace, time_ms: int) -> None:
 
 
 def skip_revisions(keyspace: Keyspace, store_rev: int) -> None:
-    """Continue at ``store_rev``, without a history: all earlier revisions are compacted."""
+    """Continue at ``store_rev``, without a history or marks. New marks begin there too."""
     assert store_rev >= keyspace.store_rev, "revisions never fall"
     keyspace.forget(keyspace.store_rev)
     keyspace.store_rev = keyspace.oldest_rev = store_rev
+    if keyspace.command_version >= MARKS_VERSION:
+        last, keyspace.marks = keyspace.marks.last, Marks()
+        keyspace.marks.last = max(last, store_rev)

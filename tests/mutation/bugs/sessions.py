@@ -208,6 +208,6 @@ SESSION_BUGS = (
     bug(
         "lets `incr` take a key's session away",
         "`incr` changes the number and nothing else",
-        Edit("raftcache.store.writes:increment", "before.session", "0"),
+        Edit("raftcache.store.writes:replace_value", "before.session", "0"),
     ),
 )

@@ -40,7 +40,7 @@ STORE_BUGS = (
     bug(
         "lets sums wrap around at 64 bits",
         "a sum out of range is refused",
-        Edit(f"{_WRITES}:increment", "if not INTEGER_MIN <= number <= INTEGER_MAX:", "if False:"),
+        Edit(f"{_WRITES}:increment", "if number not in _INTEGERS:", "if False:"),
     ),
     bug(
         "lets a batch's reads miss its own writes",

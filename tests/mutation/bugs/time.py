@@ -76,12 +76,12 @@ TIME_BUGS = (
     bug(
         "does not tell a snapshot that a deadline moves",
         "§7: a snapshot is of one index",
-        Edit(f"{_KEYSPACE}:Keyspace.touch", "if self._watcher is not None:", "if False:"),
+        Edit(f"{_KEYSPACE}:Keyspace.extend", "if self._watcher is not None:", "if False:"),
     ),
     bug(
         "lets `incr` take a key's deadline away",
         "`incr` keeps the time that a key has left",
-        Edit("raftcache.store.writes:increment", "before.deadline_ms", "0"),
+        Edit("raftcache.store.writes:replace_value", "before.deadline_ms", "0"),
     ),
     bug(
         "lets nothing go while nobody writes",

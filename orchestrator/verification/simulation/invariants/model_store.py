@@ -5,6 +5,7 @@ committed entry to dicts, and a node that has applied the same entries must have
 shares the format of commands with the product, and none of its algorithms.
 """
 
+import math
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -23,6 +24,8 @@ from raftcache.store.sessions import Sessions
 WINDOW: Final = 1024
 """How far a sequence number may be above ``ack``, according to the protocol."""
 DELETED_MAX: Final = 10_000
+MARKS_MAX: Final = 10_000
+UNIX_TIME: Final = 2**63
 NUMBERS: Final = range(-(2**63), 2**63)
 _NUMBER: Final = re.compile(rb"0|-?[1-9][0-9]*")
 _SIGNS: Final[dict[str, Callable[[Any, Any], bool]]] = {"=": eq, "!=": ne, "<": lt, ">": gt}
@@ -40,7 +43,8 @@ class ModelValue(NamedTuple):
     key_version: int
     deadline_ms: int = 0
     ttl_ms: int = 0
-    """The TTL that each read renews; 0: reads don't renew it."""
+    """The TTL that each read renews; 0: reads don't renew it. Or ``UNIX_TIME`` plus the
+    deadline as a Unix time."""
     session: int = 0
 
 
@@ -73,6 +77,8 @@ class ModelStore:
         self.sessions: dict[int, ModelSession] = {}
         self.events: list[Event] = []
         """All changes since the start, in order."""
+        self.marks: dict[bytes, int] = {}
+        self._last_mark = 0
         self._limits = Sessions().limits
         self._last_id = 0
         self._floor_ms = 0
@@ -85,11 +91,17 @@ class ModelStore:
         revision is open."""
         self._handlers: dict[type, Callable[[Any], None]] = {
             **dict.fromkeys(
-                (c.Get, c.Range, c.RaiseVersion, c.CheckDigest, c.Compact, c.ResizeHistory),
+                (c.Get, c.Range, c.Stat, c.RaiseVersion, c.CheckDigest, c.Compact, c.ResizeHistory),
                 lambda _: None,
             ),
             **dict.fromkeys((c.Set, c.SetExpiring, c.SetFully, c.SetKeepingTtl), self._set),
-            **dict.fromkeys((c.Incr, c.IncrExpiring), self._incr),
+            **dict.fromkeys((c.Incr, c.IncrExpiring, c.IncrStrictly), self._incr),
+            c.IncrFloat: self._incr_float,
+            c.Append: self._append,
+            c.Copy: self._copy,
+            c.SetDeadline: self._set_deadline,
+            c.Mark: self._mark,
+            c.Group: self._group,
             c.Delete: self._delete,
             c.Expire: self._expire,
             c.Touch: self._touch,
@@ -126,6 +138,8 @@ class ModelStore:
         for key in sorted({*self.keys, *held}):
             mine, its = self.keys.get(key), held.get(key)
             assert mine == its, f"{where}: under {key!r} {mine}, not {its}"
+        marks = keyspace.marks.numbers
+        assert [*self.marks.items()] == [*marks.items()], f"{where}: {self.marks}, not {marks}"
         mine_too, its_too = dict(self._session_states()), dict(_sessions_of(keyspace.sessions))
         assert mine_too == its_too, f"{where}: the sessions {mine_too}, not {its_too}"
 
@@ -207,7 +221,11 @@ class ModelStore:
         finally:
             self._fences -= 1
 
-    def _batch(self, command: c.Batch) -> None:
+    def _group(self, command: c.Group) -> None:
+        if all(map(self._holds, command.compares)):
+            self._batch(command)
+
+    def _batch(self, command: c.Batch | c.Group) -> None:
         for op in command.ops:
             self._try(op)
 
@@ -254,9 +272,8 @@ class ModelStore:
         has_fence = self._fences or not command.key.startswith(b"fenced-")
         assert has_fence, f"the log lacks the fence of this request: {command}"
         self._check_condition(command)
-        old = self.keys.get(command.key)
-        if old is not None and isinstance(command, c.SetKeepingTtl):
-            self._put(command.key, command.value, old.deadline_ms, old.ttl_ms, old.session)
+        if isinstance(command, c.SetKeepingTtl):
+            self._replace(command.key, command.value)
             return
         ttl_ms = getattr(command, "ttl_ms", None)
         slides = ttl_ms if ttl_ms is not None and getattr(command, "sliding", False) else 0
@@ -267,30 +284,94 @@ class ModelStore:
         bound = {key} | {key for key, record in self.keys.items() if record.session == session}
         return session in self.sessions and len(bound) <= self._limits.bound_keys
 
-    def _incr(self, command: c.Incr | c.IncrExpiring) -> None:
+    def _incr(self, command: c.Incr | c.IncrExpiring | c.IncrStrictly) -> None:
         key, by = command.key, command.by
         record = self.keys.get(key)
         value = b"0" if record is None else record.value
         if not _NUMBER.fullmatch(value) or int(value) + by not in NUMBERS:
             raise RefusedError
-        now = b"%d" % (int(value) + by)
-        if record is None:
-            ttl_ms = command.ttl_ms if isinstance(command, c.IncrExpiring) else None
-            self._put(key, now, 0 if ttl_ms is None else self.time_ms + ttl_ms)
+        if isinstance(command, c.IncrStrictly) and int(value) not in NUMBERS:
+            raise RefusedError
+        deadline_ms = self.time_ms + command.ttl_ms if isinstance(command, c.IncrExpiring) else 0
+        self._replace(key, b"%d" % (int(value) + by), deadline_ms)
+
+    def _incr_float(self, command: c.IncrFloat) -> None:
+        """Add numbers that every binary type represents exactly; the workload has no others."""
+        record = self.keys.get(command.key)
+        try:
+            total = float(b"0" if record is None else record.value) + float(command.by)
+        except ValueError:
+            raise RefusedError from None
+        self._replace(command.key, repr(total).removesuffix(".0").encode())
+
+    def _append(self, command: c.Append) -> None:
+        record = self.keys.get(command.key)
+        value = bytearray(b"" if record is None else record.value)
+        if command.offset is not None and not command.value:
+            return
+        start = len(value) if command.offset is None else command.offset
+        end = start + len(command.value)
+        if end > command.size_max:
+            raise RefusedError
+        value += bytes(max(0, end - len(value)))
+        value[start:end] = command.value
+        self._replace(command.key, bytes(value))
+
+    def _replace(self, key: bytes, value: bytes, deadline_ms: int = 0) -> None:
+        """Store a value. The key ends as before, or at the deadline if it is new."""
+        if record := self.keys.get(key):
+            self._put(key, value, record.deadline_ms, record.ttl_ms, record.session)
         else:
-            self._put(key, now, record.deadline_ms, record.ttl_ms, record.session)
+            self._put(key, value, deadline_ms)
+
+    def _copy(self, command: c.Copy) -> None:
+        record, target = self.keys.get(command.key), command.target
+        if record and target != command.key and (command.replace or target not in self.keys):
+            self._put(target, record.value, record.deadline_ms, record.ttl_ms)
+            if command.move:
+                self._remove(command.key)
+
+    def _set_deadline(self, command: c.SetDeadline) -> None:
+        key, ttl_ms, unix_ms = command.key, command.ttl_ms, command.unix_ms
+        record = self.keys.get(key)
+        if record is None or command.if_ttl is (not record.deadline_ms):
+            return
+        new = math.inf if ttl_ms is None else self.time_ms + ttl_ms
+        old = record.deadline_ms or math.inf
+        if unix_ms and record.ttl_ms >= UNIX_TIME:
+            new, old = unix_ms, record.ttl_ms - UNIX_TIME
+        if not {None: True, "later": new > old, "earlier": new < old}[command.only]:
+            return
+        if ttl_ms is not None and ttl_ms <= 0:
+            self._remove(key)
+            return
+        self._expire(c.Expire(key, ttl_ms))
+        if unix_ms:
+            self.keys[key] = self.keys[key]._replace(ttl_ms=UNIX_TIME + unix_ms)
+
+    def _mark(self, command: c.Mark) -> None:
+        if command.key not in self.marks:
+            self._last_mark += 1
+        self.marks[command.key] = self.marks.pop(command.key, self._last_mark)
+        if len(self.marks) > MARKS_MAX:
+            del self.marks[next(iter(self.marks))]
 
     def _expire(self, command: c.Expire) -> None:
         key, ttl_ms = command.key, command.ttl_ms
         record = self.keys.get(key)
         if record is not None:
             deadline_ms = 0 if ttl_ms is None else self.time_ms + ttl_ms
-            slides = ttl_ms if ttl_ms is not None and record.ttl_ms else 0
+            slides = ttl_ms if ttl_ms is not None and 0 < record.ttl_ms < UNIX_TIME else 0
+            self.marks.pop(key, None)
             self.keys[key] = record._replace(deadline_ms=deadline_ms, ttl_ms=slides)
 
     def _touch(self, command: c.Touch) -> None:
         record = self.keys.get(command.key)
-        if record is not None and record.mod_rev == command.mod_rev and record.ttl_ms:
+        if (
+            record is not None
+            and record.mod_rev == command.mod_rev
+            and 0 < record.ttl_ms < UNIX_TIME
+        ):
             deadline_ms = max(record.deadline_ms, self.time_ms + record.ttl_ms)
             self.keys[command.key] = record._replace(deadline_ms=deadline_ms)
 
@@ -306,18 +387,20 @@ class ModelStore:
 
     def _txn(self, command: c.Txn) -> None:
         branch = command.then if all(map(self._holds, command.compares)) else command.otherwise
-        saved = (self.rev, dict(self.keys), len(self.events))
+        saved = (self.rev, dict(self.keys), dict(self.marks), len(self.events))
         try:
             with self._one_revision():
                 for op in branch:
                     self._do(op)
         except RefusedError:
-            self.rev, self.keys, count = saved
+            self.rev, self.keys, self.marks, count = saved
             del self.events[count:]
             raise
 
     def _holds(self, compare: c.Compare) -> bool:
         record = self.keys.get(compare.key)
+        if compare.field == "mark":
+            return _SIGNS[compare.sign](self.marks.get(compare.key, 0), compare.to)
         if compare.field == "exists":
             return _SIGNS[compare.sign](record is not None, compare.to)
         if record is None:
@@ -344,6 +427,7 @@ class ModelStore:
     def _add_event(
         self, kind: str, key: bytes, value: bytes | None, before: ModelValue | None
     ) -> None:
+        self.marks.pop(key, None)
         event = (kind, self.rev, key, value, None if before is None else before.value)
         if self._changed is not None and key in self._changed:
             # The last change of a key at one revision counts.
@@ -372,11 +456,16 @@ def _check_not_evicted(command: Any, going: set[bytes]) -> None:
             guard = getattr(command, "key", None)
             assert guard not in going, f"{guard!r} goes to make room for what it guards: {command}"
             _check_not_evicted(command.op, going)
-        case c.Batch() | c.IdempotentBatch():
+        case c.Batch() | c.IdempotentBatch() | c.Group():
             for op in command.ops:
                 _check_not_evicted(op, going)
         case (
-            c.Set(key=key) | c.SetExpiring(key=key) | c.SetFully(key=key) | c.SetKeepingTtl(key=key)
+            c.Set(key=key)
+            | c.SetExpiring(key=key)
+            | c.SetFully(key=key)
+            | c.SetKeepingTtl(key=key)
+            | c.Append(key=key)
+            | c.Copy(target=key)
         ):
             assert key not in going, f"{key!r} goes to make room for its own write: {command}"
         case _:

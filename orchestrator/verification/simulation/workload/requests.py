@@ -5,6 +5,7 @@ from random import Random
 from typing import Any, Final
 
 from ...generator import Fields, Request, RequestGenerator
+from .edits import draw_edit
 
 REGISTERS = tuple(f"register-{number}" for number in range(3))
 """Keys with sets and gets, with and without conditions. Every value is new."""
@@ -62,6 +63,7 @@ SESSION_KEYS: Final = {
     "txn": MIXED,
     "delete_range": MIXED,
     "untracked": UNTRACKED,
+    "edit": UNTRACKED,
 }
 """The same for clients with a session."""
 SESSION_READS = (*BOUND, LOCK, LOCK, LOCK, *FENCED, *WITH_TTL, COUNTED_WITH_TTL)
@@ -118,6 +120,8 @@ class SimulatedRequests(RequestGenerator):
         random = self.random
         if kind == "untracked":
             return self._untracked()
+        if kind == "edit":
+            return draw_edit(random, UNTRACKED, self._untracked_write)
         if kind == "fenced" and not self.lock_rev:
             kind = "lock"
         key, value = random.choice(SESSION_KEYS[kind]), new_value()

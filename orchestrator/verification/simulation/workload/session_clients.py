@@ -261,8 +261,8 @@ class _SessionClient(Client):
 
     def _send_all(self, mutations: list[_Numbered]) -> None:
         """Send one mutation, or a batch in which each has its own number."""
-        # A transaction is sent alone. The others stay unanswered and follow later.
-        alone = [one for one in mutations if one.operation.op == "txn"]
+        # A transaction or a group is sent alone. The others stay unanswered and follow later.
+        alone = [one for one in mutations if one.operation.op in {"txn", "group"}]
         if alone or len(mutations) == 1:
             numbered = (alone or mutations)[0]
             numbered.operation.node = self._send(
@@ -351,5 +351,6 @@ class _SessionClient(Client):
 
 def _is_untracked(request: dict[str, Any]) -> bool:
     """Return whether an operation uses keys without a history."""
-    first = request.get("key") or request.get("prefix") or request["then"][0]["key"]
-    return str(first).startswith("loose-")
+    if first := request.get("key") or request.get("prefix"):
+        return str(first).startswith("loose-")
+    return _is_untracked((request.get("do") or request["then"])[0])
