@@ -3,12 +3,13 @@
 import time
 from typing import Any
 
+from raftcache.health.load import LoadMeter
+
 from ..admin.access import ClusterAccess
 from ..admin.cluster import ClusterInfo, endpoints
 from ..admin.observe.probe import Prober
 from ..admin.observe.view import ClusterView
 from ..display import counted
-from .top.rates import rates
 
 
 class Activity:
@@ -17,8 +18,8 @@ class Activity:
     def __init__(self) -> None:
         self._endpoints: dict[str, str] = {}
         self._prober: Prober | None = None
-        self._view: ClusterView | None = None
-        self._taken = 0.0
+        self._meter = LoadMeter()
+        self._is_first = True
         self._answering: set[str] = set()
         self._has_lost = False
         """Whether a node does not answer any more: credentials may have been replaced."""
@@ -29,7 +30,7 @@ class Activity:
         if self._prober is None or found != self._endpoints or self._has_lost:
             self.close()
             self._endpoints, self._prober = found, cluster.prober(state)
-            self._view = None
+            self._meter, self._is_first = LoadMeter(), True
         return self._prober
 
     def close(self) -> None:
@@ -43,20 +44,18 @@ class Activity:
         The last two are None for the first view: there is nothing to compare it with, and the nodes
         may not have counted the connections of this program yet, which are left out.
         """
-        now = time.monotonic()
-        before, seconds = self._view, now - self._taken
-        self._view, self._taken = view, now
-        answering = {node.name for node in view.nodes if node.status}
+        load = self._meter.measure(view.statuses, view.assess())
+        is_first, self._is_first = self._is_first, False
+        answering = {*view.statuses}
         self._has_lost = not answering or not self._answering <= answering
         self._answering = answering
-        speed = connections = None
-        if before is not None:
-            speed = sum(rate.operations for rate in rates(before, view, seconds).values())
+        connections = None
+        if not is_first:
             counts = [node.status["clients"] for node in view.nodes if node.status]
             connections = sum(max(0, count - 1) for count in counts)
         return {
             "time": time.strftime("%Y-%m-%dT%H:%M:%S%z"),
-            "operations_per_second": None if speed is None else round(speed, 1),
+            "operations_per_second": load.operations,
             "connections": connections,
         }
 
@@ -64,7 +63,7 @@ class Activity:
 def activity_in_short(measured: dict[str, Any]) -> str:
     """Return what :meth:`Activity.measure` has found as a line of text."""
     clock = measured["time"][11:19]
-    if measured["connections"] is None:
+    if measured["operations_per_second"] is None:
         return f"{clock}"
     connections = counted(measured["connections"], "client connection")
     return f"{clock}   {measured['operations_per_second']:,.0f} operations/s   {connections}"

@@ -4,44 +4,34 @@ from typing import Any
 
 import msgspec
 
+from raftcache.health.model import NodeHealth
+
 from ..admin.observe.view import ClusterView, NodeView
 from ..display import counted
 from ..hosting.supervision.gateway import GatewayView
 from ..units import format_size
 from .console import Console
 
-_STATE_COLOURS = {
-    "ready": "green",
-    "behind": "yellow",
-    "removed": "yellow",
-    "starting": "yellow",
-    "paused": "yellow",
-    "silent": "red",
-    "unreachable": "red",
-    "other cluster": "red",
-    "killed": "red",
-    "stopped": "dim",
-    "crashed": "red",
-    "down": "red",
-}
+_COLOURS = {"ready": "green", "down": "red", "cut off": "red"}
+"""By the condition of a node; the others are yellow."""
 
 
 def print_nodes(console: Console, view: ClusterView) -> None:
     """Print a line for each node, within 80 columns."""
     head = ["node", "role", "term", "commit", "applied", "state", "clients", "pid", "memory"]
-    rows = [_row(node) for node in view.nodes]
+    rows = [_row(view.node(node.id), node) for node in view.assess().nodes]
     console.table(head, rows, "llrrrllrr")
 
 
-def _row(node: NodeView) -> list[str]:
-    role = (node.role or "-").replace("_", "-")
+def _row(node: NodeView, health: NodeHealth) -> list[str]:
+    role = (health.role or "-").replace("_", "-")
     return [
         node.name,
         f"(bold){role}" if role == "leader" else role,
         _number(node.term),
         _number(node.commit),
         _number(node.applied),
-        f"({_STATE_COLOURS[node.state]}){node.state}",
+        f"({_COLOURS.get(health.condition, 'yellow')}){health.word}",
         node.client.removeprefix("tcp://"),
         _number(node.pid),
         "-" if node.resident_bytes is None else format_size(node.resident_bytes),

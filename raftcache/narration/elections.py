@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from .names import join_names
+from .names import in_order, join_names
 
 
 class Election(msgspec.Struct, frozen=True, kw_only=True):
@@ -72,13 +72,13 @@ class Elections:
         return None
 
     def _won(self, event: Mapping[str, Any], node: str, at_ms: float) -> Election:
-        votes = [str(name) for name in event.get("votes") or ()]
+        votes = in_order(str(name) for name in event.get("votes") or ())
         refused = {
             voter: reason
             for voter, reason in self._refusals.get(node, {}).items()
             if voter not in votes
         }
-        late = sorted(self._granted.get(node, set()) - set(votes) - {node})
+        late = in_order(self._granted.get(node, set()) - set(votes) - {node})
         election = Election(
             began_ms=min(self._signs_ms.values(), default=at_ms),
             won_ms=at_ms,
@@ -89,7 +89,7 @@ class Elections:
             votes=votes,
             late=late,
             refusals={voter: why for voter, why in refused.items() if voter not in late},
-            rivals=sorted(self._rivals - {node}),
+            rivals=in_order(self._rivals - {node}),
         )
         self.leader = node
         self._begin()
@@ -116,7 +116,9 @@ def explain(election: Election, nodes: Sequence[str] = ()) -> list[str]:
         lines.append("it needs no vote but its own")
     if election.late:
         lines.append(f"{join_names(election.late)} did too, when a majority was there already")
-    lines += [f"{voter} did not: {why}" for voter, why in sorted(election.refusals.items())]
+    lines += [
+        f"{voter} did not: {election.refusals[voter]}" for voter in in_order(election.refusals)
+    ]
     silent = set(nodes) - {leader, *election.votes, *election.late, *election.refusals}
     if silent and election.votes:
         lines.append(f"{join_names(silent)}: no vote was heard, and none was needed")

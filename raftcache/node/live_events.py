@@ -7,6 +7,7 @@ subscribers, a tick costs one check, and nothing is sampled.
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
+from ..narration.names import in_order
 from ..raft.messages import (
     AppendEntries,
     AppendEntriesResponse,
@@ -19,6 +20,8 @@ from ..raft.messages import (
 from ..raft.state import RaftState
 from .admin import rules_in_force
 from .context import NodeContext
+from .leadership.readiness import ReadinessTracker
+from .membership.changes import membership_fields
 from .monitoring.events import EventSink, name_of
 
 STATE_MS = 100
@@ -104,11 +107,16 @@ class LiveEvents:
     """Publishes ``state``, ``messages``, and the fields that ``status`` returns."""
 
     def __init__(
-        self, node: NodeContext, topic: LiveTopic, status: Callable[[], dict[str, Any]]
+        self,
+        node: NodeContext,
+        topic: LiveTopic,
+        status: Callable[[], dict[str, Any]],
+        readiness: ReadinessTracker,
     ) -> None:
         self._node = node
         self._publish, self._is_wanted, self._now_us = topic
         self._status = status
+        self._readiness = readiness
         self._state_ms = self._status_ms = 0
 
     def on_tick(self) -> None:
@@ -124,7 +132,8 @@ class LiveEvents:
         now_ms = self._node.now_ms
         if now_ms >= self._state_ms + STATE_MS:
             self._state_ms = now_ms
-            self._publish("state", _state_fields(self._node))
+            caught_up = self._readiness.has_caught_up
+            self._publish("state", {**_state_fields(self._node), "caught_up": caught_up})
         if now_ms >= self._status_ms + STATUS_MS:
             self._status_ms = now_ms
             self._publish("status", {"term": self._node.raft.current_term, **self._status()})
@@ -138,8 +147,8 @@ def _state_fields(node: NodeContext) -> dict[str, Any]:
         "role": state.role.value,
         "leader": name_of(state.leader_id) if state.leader_id else None,
         "voted_for": name_of(state.voted_for) if state.voted_for else None,
-        "votes": sorted(name_of(voter) for voter, granted in state.votes.items() if granted),
-        "voters": sorted(name_of(voter) for voter in state.configuration.voters),
+        "votes": in_order(name_of(voter) for voter, granted in state.votes.items() if granted),
+        **membership_fields(state),
         "commit": state.commit_index,
         "applied": node.store.last_applied,
         "last_index": state.log.last_index,

@@ -186,7 +186,7 @@ class Server(NodeContext):
         self.operations = NodeOperations(self, self.snapshots, self.status)
         self._idle = IdleTicks(self, self._waiting_ms)
         self.idle_ticks = self._idle.count
-        self.live = None if setup.live is None else LiveEvents(self, setup.live, self.status)
+        self.live = setup.live and LiveEvents(self, setup.live, self.status, self.readiness)
 
     def status(self) -> dict[str, Any]:
         """Return the fields of the reply to ``status``."""

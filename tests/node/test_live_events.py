@@ -23,7 +23,7 @@ class Audience:
                 is_wanted=lambda: self.is_there,
                 now_us=lambda server=server: server.now_ms * 1_000,
             )
-            server.live = LiveEvents(server, topic, server.status)
+            server.live = LiveEvents(server, topic, server.status, server.readiness)
 
     def of(self, kind: str) -> list[dict[str, Any]]:
         return [event for event in self.events if event["kind"] == kind]

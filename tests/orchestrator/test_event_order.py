@@ -28,8 +28,8 @@ COMMANDS = [
     ["remove", "--by-name", "n4"],
     ["stop", "leader"],
 ]
-REGULAR = {"state", "status", "messages", "log", "commit", "slow_turn", "election"}
-"""An `election` also tells of the past."""
+REGULAR = {"state", "status", "messages", "log", "commit", "slow_turn", "election", "history"}
+"""An `election` also tells of the past, and so does `history`."""
 EXPECTED = {"leader_gone", "leader_lost", "fault_set", "transfer", "member_change"}
 
 

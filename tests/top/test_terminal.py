@@ -21,7 +21,7 @@ pytestmark = pytest.mark.processes
 ROOT = Path(__file__).parents[2]
 
 
-def test_key_k_kills_the_selected_node_and_q_quits(raft_cluster: RaftCluster) -> None:
+def test_keys_show_the_help_kill_the_selected_node_and_quit(raft_cluster: RaftCluster) -> None:
     """The leader is chosen at first."""
     terminal, inside = pty.openpty()
     fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", 40, 120, 0, 0))
@@ -43,7 +43,9 @@ def test_key_k_kills_the_selected_node_and_q_quits(raft_cluster: RaftCluster) ->
         return text.encode() in shown
 
     wait_until(lambda: shows("make leader"), "the screen is there")
-    os.write(terminal, b"k")
+    os.write(terminal, b"?")
+    wait_until(lambda: shows("SIGKILL"), "the help is there")
+    os.write(terminal, b"kk")  # The first key only closes the help.
     wait_until(lambda: shows("done"), "the leader is killed")  # Only changes are drawn.
     assert raft_cluster.status().node(leader).state == "killed"
     os.write(terminal, b"q")

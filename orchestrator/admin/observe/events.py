@@ -11,7 +11,7 @@ from raftcache.narration.order import order_of
 
 from ..cluster import ClusterInfo
 
-TOPIC = b"raft"
+TOPICS = (b"raft",)
 HOLD_MS = 200.0
 """Delay of events, so that earlier ones of other nodes can be sorted before them."""
 LOST_SECONDS = 2.0
@@ -96,6 +96,8 @@ def subscribe(
     key: str = "",
     note: Callable[[str], None] = lambda _: None,
     explain: Callable[[], str] = str,
+    *,
+    topics: Sequence[bytes] = TOPICS,
 ) -> Iterator[dict[str, Any] | None]:
     """Yield events, and None if there was none for ``poll_ms``.
 
@@ -105,7 +107,7 @@ def subscribe(
     """
     began_s = connected_s = explained_s = time.monotonic()
     reason: str | None = None
-    subscription = EventSubscription((TOPIC,), key)
+    subscription = EventSubscription(topics, key)
     try:
         while seconds is None or time.monotonic() < began_s + seconds:
             subscription.connect(endpoints)

@@ -9,6 +9,16 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from raftcache.health.model import Health
+from raftcache.health.observations import (
+    Leader,
+    Observation,
+    alarms_of,
+    differing_keys,
+    latest_leader,
+    state_of,
+)
+from raftcache.health.verdict import assess
 from raftcache.program import PROGRAM
 
 from ...errors import UsageError
@@ -22,12 +32,8 @@ if TYPE_CHECKING:
 ASK_SECONDS = 0.5
 ANSWER_SECONDS = 2.0
 """How long to wait for a node on another host. With encryption, a reply takes five round trips."""
-UNREACHABLE = "unreachable"
 OTHER_CLUSTER = "other cluster"
 """The state of a node that answers, but belongs to another cluster."""
-_KEYS_DIFFER = (
-    "trusted_keys_differ: they are not those of {others}. Copy the newest trusted.json to all nodes"
-)
 
 
 class ProcessView(msgspec.Struct, frozen=True):
@@ -65,6 +71,11 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
         """Whether there is a process, which may be paused."""
         return self.pid is not None
 
+    @property
+    def observation(self) -> Observation:
+        """The same for :mod:`raftcache.health`."""
+        return Observation(self.name, self.state, self.status, self.voter)
+
 
 class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
     """The state of all nodes, and of the cluster."""
@@ -96,49 +107,35 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
         """The number of voters that answer."""
         return sum(node.status is not None for node in self.nodes if node.voter)
 
+    def assess(self, *, has_problem: bool = False) -> Health:
+        """Return the judgement. ``has_problem``: something besides the nodes is wrong."""
+        return assess(
+            [node.observation for node in self.nodes],
+            None if self.leader is None else Leader(self.leader, self.term or 0),
+            is_local=self.supervisor_running is not None,
+            has_problem=has_problem or self.supervisor_running is False,
+        )
+
     @property
     def health(self) -> str:
         """``ok``, ``degraded`` (it works, with a problem), ``no quorum`` or ``down``."""
-        if not any(node.has_process or node.status is not None for node in self.nodes):
-            return "down"
-        # A leader that has lost its majority steps down only after an election timeout. But nodes
-        # on other hosts may have a quorum, even if this host reaches fewer of them.
-        is_local = self.supervisor_running is not None
-        if self.leader is None or (is_local and self.answering < self.quorum):
-            return "no quorum"
-        lost_supervisor = is_local and not self.supervisor_running
-        well = self.ready and not (lost_supervisor or self.alarms or self.faults)
-        return "ok" if well else "degraded"
+        return self.assess().health
 
     @property
     def alarms(self) -> list[tuple[str, str]]:
         """All alarms, as (node, alarm)."""
-        reported = [
-            (node.name, alarm)
-            for node in self.nodes
-            for alarm in (node.status or {}).get("alarms", [])
-        ]
-        return reported + [
-            (name, _KEYS_DIFFER.format(others=", ".join(others)))
-            for name, others in self.differing_keys.items()
-        ]
+        found = alarms_of([node.observation for node in self.nodes])
+        return [(name, alarm) for name, alarms in found.items() for alarm in alarms]
 
     @property
     def differing_keys(self) -> dict[str, list[str]]:
-        """The nodes that trust other credentials than a majority, and from whose they differ.
+        """The nodes that trust other credentials than a majority, and from whose they differ."""
+        return differing_keys([node.observation for node in self.nodes])
 
-        Only nodes that report their trusted credentials are compared.
-        """
-        digests = {
-            node.name: digest
-            for node in self.nodes
-            if (digest := (node.status or {}).get("trusted_keys"))
-        }
-        others = {
-            name: [other for other in digests if digests[other] != digest]
-            for name, digest in digests.items()
-        }
-        return {name: found for name, found in others.items() if 2 * len(found) >= len(digests)}
+    @property
+    def statuses(self) -> dict[str, Reply]:
+        """The status of each node that answers."""
+        return {node.name: node.status for node in self.nodes if node.status is not None}
 
     @property
     def faults(self) -> dict[str, list[Any]]:
@@ -187,11 +184,8 @@ def view_of(
     nodes = [
         _node_view(node, processes[node.name], statuses.get(node.name)) for node in state.nodes
     ]
-    if supervisor_running is None:  # the leader may be out of reach, so followers count, too
-        claims = [(one["leader"]["id"], one["term"]) for one in statuses.values() if one["leader"]]
-    else:
-        claims = [(node.name, node.term) for node in nodes if node.role == "leader"]
-    leader, term = max(claims, key=lambda claim: claim[1] or 0, default=(None, None))
+    observed = [node.observation for node in nodes]
+    leader, term = latest_leader(observed, is_local=supervisor_running is not None) or (None, None)
     return ClusterView(
         cluster=state.cluster,
         nodes=nodes,
@@ -208,7 +202,7 @@ def _node_view(node: NodeRecord, process: ProcessView, status: Reply | None) -> 
     metrics = (told.get("metrics") or {}).get("process") or {}
     return NodeView(
         name=node.name,
-        state=process.state if status is None else _state_of(status),
+        state=process.state if status is None else state_of(status),
         role="learner" if role == "follower" and not node.voter else role,
         term=told.get("term"),
         commit=told.get("commit"),
@@ -220,9 +214,3 @@ def _node_view(node: NodeRecord, process: ProcessView, status: Reply | None) -> 
         status=status,
         voter=node.voter and role != "removed",
     )
-
-
-def _state_of(status: Reply) -> str:
-    if status.get("role") == "removed":
-        return "removed"
-    return "ready" if status.get("caught_up") and status.get("leader") else "behind"

@@ -6,6 +6,7 @@ from typing import Any
 
 from raftcache.client.client_key import ClientKey
 from raftcache.errors import KeyFileError
+from raftcache.health.observations import UNREACHABLE
 from raftcache.narration.event_times import EventTimes
 from raftcache.program import PROGRAM
 
@@ -20,7 +21,6 @@ from ..observe.view import (
     ANSWER_SECONDS,
     ASK_SECONDS,
     OTHER_CLUSTER,
-    UNREACHABLE,
     ClusterView,
     ProcessView,
     view_of,

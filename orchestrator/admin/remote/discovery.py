@@ -11,6 +11,7 @@ import zmq
 
 from raftcache.client.client_key import ClientKey
 from raftcache.client.connections.blocking_connection import Connection
+from raftcache.narration.names import in_order
 
 from ...errors import NoCluster, UsageError
 from ..addresses import parse_address, shown
@@ -115,7 +116,7 @@ def _records(members: Sequence[Mapping[str, Any]], working: Mapping[str, str]) -
         votes = member["role"] == "voter" or (name in records and records[name].voter)
         records[name] = _record(name, int(member["incarnation"]), client, str(member["peer"]))
         records[name].voter = votes
-    return [records[name] for name in dict.fromkeys(str(member["id"]) for member in members)]
+    return [records[name] for name in in_order(records)]
 
 
 def _joining(statuses: Mapping[str, Reply]) -> list[NodeRecord]:

@@ -2,30 +2,46 @@
 
 import time
 from collections import deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
+from textwrap import wrap
 
 import msgspec
 
-from ...admin.observe.view import ClusterView, NodeView
+from raftcache.health.load import Figures, Load
+from raftcache.health.model import Health, NodeHealth
+
 from ...units import format_size
-from .rates import NodeRates, quantile
 
 HISTORY = 120
 """How many past rates are drawn."""
 KEYS = (
-    ("k", "kill"),
-    ("s", "start"),
-    ("p", "pause"),
-    ("r", "resume"),
-    ("i", "isolate"),
-    ("h", "heal"),
-    ("t", "make leader"),
-    ("l", "log"),
-    ("q", "quit"),
+    ("k", "kill", "kill the chosen node with SIGKILL"),
+    ("s", "start", "start it again"),
+    ("p", "pause", "pause its process"),
+    ("r", "resume", "let it continue"),
+    ("i", "isolate", "cut its links to all other nodes"),
+    ("h", "heal", "remove the faults of all links"),
+    ("t", "make leader", "transfer the leadership to it"),
+    ("l", "log", "show its log instead of the events, or the events again"),
+)
+"""Each key with its name in the last line, where there is room, and with its help."""
+_LAST_KEYS = "? help  q quit"
+_HELP = (
+    "↑ ↓  choose a node",
+    *(f"{key}    {text}" for key, _, text in KEYS),
+    "?    show this help; any key but q closes it",
+    "q    quit",
+    "",
+    "behind   committed log entries that the node lacks",
+    "ops/s    operations that it executes; those of a batch count one by one",
+    "p99      99 % of its requests were answered within this time",
+    "-        not known",
 )
 _BARS = " ▁▂▃▄▅▆▇█"
-_GOOD, _BAD = "good", "bad"
-_STYLES = {"ready": "", "paused": "bad", "behind": "warning", "starting": "warning"}
+_VERDICT_STYLES = {"ok": "good", "degraded": "warning", "unknown": "warning"}
+_NODE_STYLES = {"ready": "", "down": "bad", "cut off": "bad"}
+_EVENT_LINES_MIN = 3
+"""The table of nodes scrolls rather than leaving less room."""
 
 
 class Part(msgspec.Struct, frozen=True):
@@ -38,98 +54,121 @@ class Part(msgspec.Struct, frozen=True):
 class Screen(msgspec.Struct, kw_only=True):
     """What the screen shows."""
 
-    view: ClusterView
-    rates: Mapping[str, NodeRates]
+    cluster: str
+    health: Health
+    load: Load
     history: deque[float]
     """Operations per second of the last moments."""
     chosen: str
     """The node that keys apply to."""
-    events: Sequence[str]
+    events: Sequence[str] = ()
     log: Sequence[str] | None = None
     """Lines of the chosen node's log; None: the events are shown."""
     message: str = ""
     """The outcome of the last key."""
+    shows_help: bool = False
 
     def lines(self, width: int, height: int) -> list[Part]:
         """Return at most ``height`` lines, each at most ``width`` long."""
-        top = [*self._summary(width), Part(""), *self._nodes(), Part("")]
-        keys = "  ".join(f"{key} {what}" for key, what in KEYS)
-        bottom = [Part(self.message, "bold"), Part(f"↑↓ {self.chosen}:  {keys}", "dim")]
-        room = max(0, height - len(top) - len(bottom) - 1)
+        bottom = [Part(self.message, "bold"), Part(_keys(width), "dim")]
+        room = max(0, height - len(bottom))
+        if self.shows_help:
+            top = [Part("help", "bold"), *map(Part, _HELP)][:room]
+        else:
+            top = self._content(width, room)[:room]
+        lines = [*top, *[Part("")] * (room - len(top)), *bottom][-height:]
+        return [Part(one.text[:width], one.style) for one in lines]
+
+    def _content(self, width: int, height: int) -> list[Part]:
+        summary = self._summary(width)
+        table = self._nodes(width, max(3, height - len(summary) - _EVENT_LINES_MIN - 2))
         if self.log is None:
             title, texts = "events", self.events
         else:
             title, texts = f"log of {self.chosen}", self.log
-        shown = [Part(text) for text in texts[-room:]] if room else []
-        middle = [Part(title, "bold"), *shown, *[Part("")] * (room - len(shown))]
-        return [Part(one.text[:width], one.style) for one in (top + middle + bottom)[:height]]
+        top = [*summary, *table, Part(""), Part(title, "bold")]
+        room = height - len(top)
+        if room <= 0:
+            return top
+        wrapped = [
+            line for text in texts[-room:] for line in wrap(text, width, subsequent_indent=" " * 2)
+        ]
+        return [*top, *map(Part, wrapped[-room:])]
 
     def _summary(self, width: int) -> list[Part]:
-        view = self.view
-        leader = f"{view.leader} leads in term {view.term}" if view.leader else "no leader"
-        clock = time.strftime("%H:%M:%S")
-        health = {"ok": _GOOD, "degraded": "warning"}.get(view.health, _BAD)
-        durations = [sum(counts) for counts in zip(*self._durations(), strict=True)]
-        speed = sum(rate.operations for rate in self.rates.values())
-        sizes = [node.status["sizes"] for node in view.nodes if node.status]
-        keys = max((size["keys"] for size in sizes), default=0)
-        figures = (
-            f"{speed:,.0f} operations/s   latency p50 {_time(durations, 0.5)}, "
-            f"p99 {_time(durations, 0.99)}   {keys:,} keys"
+        health, load = self.health, self.load
+        style = _VERDICT_STYLES.get(health.verdict, "bad")
+        verdict = wrap(f"{self.cluster}: {health.verdict}, {health.summary}", width)
+        rates = (
+            f"{_number(load.operations)} operations/s ({_number(load.reads)} reads, "
+            f"{_number(load.writes)} writes)"
         )
+        latency = f"latency p50 {_time(load.p50_ms)}, p99 {_time(load.p99_ms)}"
         return [
-            Part(f"{view.cluster}: {view.health}, {leader}   {clock}", health),
-            Part(figures),
+            *(Part(line, style) for line in verdict),
+            Part(health.tolerance, style),
+            Part(f"{time.strftime('%H:%M:%S')}   {rates}"),
+            Part(f"{_number(load.keys)} keys   {latency}"),
             Part(_sparkline(self.history, width), "good"),
         ]
 
-    def _durations(self) -> list[tuple[int, ...]]:
-        return [rate.durations for rate in self.rates.values()]
-
-    def _nodes(self) -> list[Part]:
+    def _nodes(self, width: int, height: int) -> list[Part]:
+        """Return the table. If it is too long, return the part around the chosen node."""
+        nodes = self.health.nodes
         heads = ("node", "state", "role", "term", "behind", "ops/s", "p99", "CPU", "memory")
-        rows = [heads, *(self._row(node) for node in self.view.nodes)]
+        rows = [heads, *(self._row(node) for node in nodes)]
         widths = [max(len(row[column]) for row in rows) for column in range(len(heads))]
-        texts = [
-            "  ".join(
-                cell.ljust(width) if column < 3 else cell.rjust(width)
-                for column, (cell, width) in enumerate(zip(row, widths, strict=True))
+        gap = "  " if sum(widths) + 2 * len(widths) <= width else " "
+        head, *texts = [
+            gap.join(
+                cell.ljust(size) if column < 3 else cell.rjust(size)
+                for column, (cell, size) in enumerate(zip(row, widths, strict=True))
             )
             for row in rows
         ]
-        parts = [Part(f"  {texts[0]}", "dim")]
-        for node, text in zip(self.view.nodes, texts[1:], strict=True):
-            is_chosen = node.name == self.chosen
-            style = "chosen" if is_chosen else _STYLES.get(node.state, _BAD)
-            parts.append(Part(f"{'>' if is_chosen else ' '} {text}", style))
-        return parts
+        parts = [
+            Part(f"> {text}", "chosen")
+            if node.id == self.chosen
+            else Part(f"  {text}", _NODE_STYLES.get(node.condition, "warning"))
+            for node, text in zip(nodes, texts, strict=True)
+        ]
+        if len(parts) >= height:
+            count = height - 2
+            chosen = next((place for place, one in enumerate(parts) if one.style == "chosen"), 0)
+            first = max(0, min(chosen - count // 2, len(parts) - count))
+            more = Part(f"  {len(parts) - count} more nodes: ↑ ↓", "dim")
+            parts = [*parts[first : first + count], more]
+        return [Part(f"  {head}", "dim"), *parts]
 
-    def _row(self, node: NodeView) -> tuple[str, ...]:
-        rate = self.rates.get(node.name, NodeRates())
-        last = max((one.commit or 0 for one in self.view.nodes), default=0)
-        behind = "" if node.applied is None else f"{max(0, last - node.applied):,}"
-        memory = "" if node.resident_bytes is None else format_size(node.resident_bytes)
+    def _row(self, node: NodeHealth) -> tuple[str, ...]:
+        load = self.load.nodes.get(node.id, Figures())
         return (
-            node.name,
-            node.state,
-            node.role or "",
-            str(node.term or ""),
-            behind,
-            f"{rate.operations:,.0f}",
-            _time(rate.durations, 0.99),
-            f"{rate.cpu:.0%}",
-            memory,
+            node.id,
+            node.word,
+            (node.role or "-").replace("_", "-"),
+            _number(node.term),
+            _number(node.lag),
+            _number(load.operations),
+            _time(load.p99_ms),
+            "-" if load.cpu_percent is None else f"{load.cpu_percent:.0f}%",
+            "-" if load.memory_bytes is None else format_size(load.memory_bytes),
         )
 
 
-def _time(durations: Sequence[int], share: float) -> str:
-    """Return a quantile as text. The buckets give upper bounds only."""
-    bound = quantile(durations, share)
-    if bound is None:
-        return "-"
-    if bound == float("inf"):
-        return "> 5 s"
-    return f"< {bound * 1_000:g} ms"
+def _keys(width: int) -> str:
+    """Return as many keys as fit, and always those for help and for the end."""
+    names = [f"{key} {name}" for key, name, _ in KEYS]
+    while names and len("  ".join([*names, _LAST_KEYS])) > width:
+        names.pop()
+    return "  ".join([*names, _LAST_KEYS])
+
+
+def _number(value: float | None) -> str:
+    return "-" if value is None else f"{value:,.0f}"
+
+
+def _time(ms: float | None) -> str:
+    return "-" if ms is None else f"{ms:.{1 if ms < 10 else 0}f} ms"
 
 
 def _sparkline(history: Sequence[float], width: int) -> str:

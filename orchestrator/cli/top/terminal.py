@@ -11,18 +11,20 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import TYPE_CHECKING
 
+from raftcache.health.history import History
+from raftcache.health.load import Load, LoadMeter
+from raftcache.health.model import Health
 from raftcache.narration.elections import Elections, explain
-from raftcache.narration.sentences import narrate
 
 from ...admin.cluster import endpoints
-from ...admin.observe.events import listen_in_order
+from ...admin.observe.events import HOLD_MS, EventQueue, subscribe
 from ...admin.observe.probe import Prober
 from ...errors import OrchestratorError
 from ...hosting.access import observe
 from ...hosting.cluster import Cluster
 from ...hosting.folder.logs import last_lines, log_path
 from ...hosting.membership.commands import begin
-from .rates import rates
+from ...hosting.supervision.gateway import read_status
 from .screen import HISTORY, Screen
 
 if TYPE_CHECKING:
@@ -30,6 +32,7 @@ if TYPE_CHECKING:
 
 _REFRESH_SECONDS = 0.5
 _KEY_MS = 50
+_ESCAPE = 27
 _EVENTS_KEPT = 200
 _LOG_LINES = 100
 _STYLES = {
@@ -46,43 +49,69 @@ class Monitor:
         self._cluster = cluster
         self._state = cluster.state
         self._prober = Prober(endpoints(self._state))
-        self._events: deque[str] = deque(maxlen=_EVENTS_KEPT)
-        self._taken = time.monotonic()
-        view = observe(cluster.paths, self._state, self._prober)
+        self._events: deque[tuple[float, str]] = deque(maxlen=_EVENTS_KEPT)
+        """Sentences with their times on the monotonic clock, in milliseconds."""
+        self._history = History()
+        self._meter = LoadMeter()
+        self._asked_ms = time.monotonic() * 1_000
+        health, load = self._assess()
         self.screen = Screen(
-            view=view,
-            rates={},
+            cluster=self._state.cluster,
+            health=health,
+            load=load,
             history=deque(maxlen=HISTORY),
-            chosen=view.leader or view.nodes[0].name,
-            events=(),
+            chosen=health.leader or health.nodes[0].id,
         )
         self._shows_log = False
+        self._is_closed = False
         threading.Thread(target=self._listen, daemon=True).start()
 
     def close(self) -> None:
         """Close the connections to the nodes."""
+        self._is_closed = True
         self._prober.close()
 
     def refresh(self) -> None:
         """Ask the nodes again."""
-        screen, now = self.screen, time.monotonic()
+        screen, before = self.screen, endpoints(self._state)
         self._state = self._cluster.state
-        view = observe(self._cluster.paths, self._state, self._prober)
-        screen.rates = rates(screen.view, view, now - self._taken)
-        screen.history.append(sum(rate.operations for rate in screen.rates.values()))
-        screen.view, self._taken = view, now
-        screen.events = [*self._events]
+        if endpoints(self._state) != before:
+            self._prober.close()
+            self._prober = Prober(endpoints(self._state))
+        screen.health, screen.load = self._assess()
+        screen.history.append(screen.load.operations or 0.0)
+        self.move(0)
+        offset_s = time.time() - time.monotonic()
+        screen.events = [
+            f"{time.strftime('%H:%M:%S', time.localtime(offset_s + at_ms / 1_000))}  {text}"
+            for at_ms, text in sorted(self._events.copy(), key=lambda event: event[0])
+        ]
         path = log_path(self._cluster.paths, screen.chosen)
         screen.log = last_lines(path, _LOG_LINES) if self._shows_log else None
 
+    def _assess(self) -> tuple[Health, Load]:
+        paths, state = self._cluster.paths, self._state
+        # A change gets the earliest time at which it can have happened, so that it is listed
+        # before the election that it has caused.
+        since_ms, self._asked_ms = self._asked_ms, time.monotonic() * 1_000
+        view = observe(paths, state, self._prober)
+        gateway = read_status(paths, state)
+        health = view.assess(has_problem=gateway is not None and gateway.state != "ready")
+        self._history.add(since_ms, health)
+        self._events += [(line.t_ms, line.text) for line in self._history.take(since_ms)]
+        return health, self._meter.measure(view.statuses, health)
+
     def move(self, by: int) -> None:
         """Choose another node."""
-        names = [node.name for node in self.screen.view.nodes]
+        names = [node.id for node in self.screen.health.nodes]
         at = names.index(self.screen.chosen) if self.screen.chosen in names else 0
         self.screen.chosen = names[(at + by) % len(names)]
 
     def press(self, key: str) -> None:
         """Carry out a key for the chosen node."""
+        if key == "?" or self.screen.shows_help:
+            self.screen.shows_help = not self.screen.shows_help  # Any key closes it.
+            return
         if key == "l":
             self._shows_log = not self._shows_log
             return
@@ -113,15 +142,19 @@ class Monitor:
             self.screen.message = f"{words}: done"
 
     def _listen(self) -> None:
-        """Collect events as sentences, with the time of day."""
-        elections = Elections()
-        names = [node.name for node in self._state.nodes]
-        for event in listen_in_order(self._state):
-            election = elections.add(event)
-            line = narrate(event)
-            texts = explain(election, names)[:2] if election else [line.text] if line else []
-            for text in texts:
-                self._events.append(f"{time.strftime('%H:%M:%S')}  {text}")
+        """Collect the elections as sentences."""
+        elections, queue = Elections(), EventQueue()
+        while not self._is_closed:
+            nodes = self._state.nodes
+            names, ports = [node.name for node in nodes], [node.events for node in nodes]
+            for event in subscribe(ports, _KEY_MS):
+                if event is not None:
+                    queue.add(event)
+                for due in queue.take(time.monotonic() * 1_000 - HOLD_MS):
+                    if won := elections.add(due):
+                        self._events += [(won.won_ms, text) for text in explain(won, names)[:2]]
+                if self._is_closed or ports != [node.events for node in self._state.nodes]:
+                    break
 
 
 def run(cluster: Cluster) -> None:
@@ -137,7 +170,7 @@ def _loop(window: "Window", monitor: Monitor) -> None:
     due = 0.0
     while True:
         key = window.getch()
-        if key in {ord("q"), 27}:
+        if key == ord("q") or (key == _ESCAPE and not monitor.screen.shows_help):
             return
         if key in {curses.KEY_UP, curses.KEY_DOWN}:
             monitor.move(-1 if key == curses.KEY_UP else 1)

@@ -1,7 +1,8 @@
 """Records the events of a run: those of the nodes, and the faults that were injected.
 
 Each line is written at once, so that an interrupted run leaves its events. Events that arrive very
-late, on a busy host, are sorted in at the end.
+late, on a busy host, are sorted in at the end. The first events of a node that starts may be
+missed, so the state that it publishes regularly is recorded, too, whenever it changes.
 """
 
 import threading
@@ -11,12 +12,14 @@ from typing import Any, BinaryIO
 
 import msgspec
 
+from raftcache.health.tracker import DECISIVE
 from raftcache.narration.elections import Election, Elections
 from raftcache.narration.order import order_of, time_of
 
 from ...admin.observe.events import HOLD_MS, EventQueue, subscribe
 
 _POLL_MS = 10
+_TOPICS = (b"raft", b"live")
 
 
 class EventLog:
@@ -40,6 +43,8 @@ class EventLog:
         self._collected = Elections()
         self._lock = threading.Lock()
         self._queue = EventQueue()
+        self._recorded: dict[tuple[str, str], dict[str, Any]] = {}
+        """The fields of the last regular event, by node and kind."""
         self._zero_ms = time.monotonic() * 1_000
         self._end = threading.Event()
         self._ready = threading.Event()
@@ -73,16 +78,31 @@ class EventLog:
 
     def _run(self) -> None:
         try:
-            for event in subscribe(self._endpoints, _POLL_MS):
+            for event in subscribe(self._endpoints, _POLL_MS, topics=_TOPICS):
                 self._ready.set()
                 if event is not None and isinstance(event.get("t_ms"), int | float):
-                    with self._lock:
-                        self._queue.add(event)
+                    self._receive(event)
                 self._write(time.monotonic() * 1_000 - HOLD_MS)
                 if self._end.is_set():
                     return
         finally:
             self._ready.set()
+
+    def _receive(self, event: dict[str, Any]) -> None:
+        kind, node = event["kind"], event["node"]
+        if kind == "messages":
+            return
+        if kind in DECISIVE:
+            fields = {name: event[name] for name in DECISIVE[kind] if name in event}
+            if fields == self._recorded.get((node, kind)):
+                return
+            self._recorded[node, kind] = fields
+            if kind == "status":  # It may be a new process, in the state of the previous one.
+                self._recorded.pop((node, "state"), None)
+            head = ("t_ms", "t_us", "node", "kind")
+            event = {name: event[name] for name in head if name in event} | fields
+        with self._lock:
+            self._queue.add(event)
 
     def _write(self, until_ms: float) -> None:
         with self._lock:

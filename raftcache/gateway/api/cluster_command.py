@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from ...program import PROGRAM
 from ..http.responses import HttpError
 
 SECONDS_MAX = 120.0
@@ -48,7 +49,7 @@ class ClusterCommand:
                 await asyncio.wait_for(reported.wait(), SECONDS_MAX)
                 reported.clear()
         except TimeoutError:
-            message = "the change is still running: check it with `bin/cluster status`"
+            message = f"the change is still running: check it with `{PROGRAM} status`"
             raise HttpError(HTTPStatus.GATEWAY_TIMEOUT, message) from None
         code, out = task.result()
         document = _document(out)

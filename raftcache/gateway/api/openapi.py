@@ -9,6 +9,7 @@ from typing import Any, Final
 import msgspec
 from aiohttp.web_response import Response
 
+from ...program import PROGRAM
 from ..access.roles import Role
 from ..http import responses
 from ..http.call import Call
@@ -191,7 +192,7 @@ class ApiDescription:
                     "token": {
                         "type": "http",
                         "scheme": "bearer",
-                        "description": "A token, as `bin/cluster up` explains.",
+                        "description": f"A token, as `{PROGRAM} up` explains.",
                     }
                 },
             },

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple, TypeAlias
 import msgspec
 
 from ...client.connections.event_subscription import EventSubscription
+from ...health.tracker import HealthTracker
 from ...narration.event_times import EventTimes, now_us
 from ...narration.order import order_of, time_of
 from ...narration.stream import Narrator
@@ -33,7 +34,7 @@ FIRST_HOLD_MS = 3_000.0
 LATE_MS = 1_000.0
 """So long at most are events delayed by a node that runs and publishes nothing."""
 ASK_SECONDS = 1.0
-"""How often to compare the clocks of other hosts with that of this one."""
+"""How often to ask nodes that publish nothing, and to compare the clocks of other hosts."""
 FIRST_REQUESTS = 5
 """How often to do that with a new node. The first request also connects."""
 MEMBERS_MS = 1_000
@@ -93,7 +94,7 @@ class _History:
 
 
 class LiveEvents:
-    """The events of all nodes of a cluster. ``ask`` compares the clocks of their hosts."""
+    """The events of all nodes of a cluster. ``ask`` is for what events do not tell."""
 
     def __init__(self, settings: Settings, ask: Ask) -> None:
         self._ask = ask
@@ -141,7 +142,7 @@ class LiveEvents:
         """Make frames until nobody has followed them for a while."""
         collector = self._collector
         collector.connect(self._nodes)
-        comparing = asyncio.create_task(self._compare_clocks())
+        asking = asyncio.create_task(self._ask_nodes())
         try:
             last_needed = time.monotonic()
             while self._followers or time.monotonic() < last_needed + LINGER_SECONDS:
@@ -159,23 +160,28 @@ class LiveEvents:
                     async with self._news:
                         self._news.notify_all()
         finally:
-            comparing.cancel()
+            asking.cancel()
             collector.disconnect()
             self._task = None
 
-    async def _compare_clocks(self) -> None:
-        """Compare the clocks again and again, because they diverge."""
-        while self._times is not None:
-            await asyncio.gather(*(self._compare_clock(node, self._times) for node in self._nodes))
+    async def _ask_nodes(self) -> None:
+        """Ask again and again: clocks diverge, and not every node publishes its state."""
+        while True:
+            await asyncio.gather(*map(self._ask_node, self._nodes))
             await asyncio.sleep(ASK_SECONDS)
 
-    async def _compare_clock(self, node: NodeAddress, times: EventTimes) -> None:
-        for _ in range(1 if times.knows(node.id) else FIRST_REQUESTS):
+    async def _ask_node(self, node: NodeAddress) -> None:
+        times, collector = self._times, self._collector
+        if times is None and not collector.is_quiet(node.id, time.monotonic() * 1_000):
+            return
+        for _ in range(1 if times is None or times.knows(node.id) else FIRST_REQUESTS):
             asked_us = now_us()
             status = await self._ask(node)
             if status is None:
                 return
-            times.on_reply(node.id, asked_us, status)
+            collector.on_status(node.id, status, time.monotonic() * 1_000)
+            if times is not None:
+                times.on_reply(node.id, asked_us, status)
 
 
 class _Collector:
@@ -189,6 +195,9 @@ class _Collector:
         self._subscription = EventSubscription(TOPICS, settings.key)
         self._logs: list[LogFollower] = []
         self._narrator = Narrator()
+        self._tracker = HealthTracker(is_local=times is None)
+        self._state_ms: dict[str, float] = {}
+        """When the last state of each node has arrived."""
         self._held: list[dict[str, Any]] = []
         self._heard: dict[str, dict[str, Any]] = {}
         """The last event of each node."""
@@ -212,19 +221,35 @@ class _Collector:
     def disconnect(self) -> None:
         """Close the connections. Nothing is received until :meth:`connect`."""
         self._subscription.close()
+        # Nodes are not silent, and have no load, just because nobody has listened.
+        self._held, self._tracker = [], HealthTracker(is_local=self._times is None)
+
+    def is_quiet(self, node: str, now_ms: float) -> bool:
+        """Return whether a node may run, but publishes no state: it may be asking to join."""
+        may_run = self._times is not None or self._shown.get(node, UNKNOWN).state == "running"
+        return may_run and now_ms > self._state_ms.get(node, 0.0) + LATE_MS
+
+    def on_status(self, node: str, status: Mapping[str, Any], now_ms: float) -> None:
+        """Use the reply of a node, unless its events tell the same."""
+        if self.is_quiet(node, now_ms) and status.get("node") == node:
+            self._tracker.on_reply(node, status, now_ms)
 
     def take(self, now_ms: float) -> list[dict[str, Any]]:
         """Return the events that are due, in order."""
         for event in self._subscription.receive(EVENTS_PER_FRAME_MAX):
             if isinstance(event.get("t_ms"), int | float):
                 self._held.append(event)
-                self._note(event)
+                self._note(event, now_ms)
         self._held += [event for log in self._logs for event in log.new_events()]
         until_ms = self._add_process_changes(now_ms, self._complete_until(now_ms))
         if not self._changes and now_ms >= self._members_ms + MEMBERS_MS:
             self._held.append(self._members(now_ms, now_ms))
         due = sorted(self._take_due(now_ms, until_ms), key=order_of)
-        return [told for event in due for told in self._narrator.add(event)]
+        return [
+            told
+            for event in due
+            for told in (*self._narrator.add(event), *self._tracker.add(event))
+        ]
 
     def _take_due(self, now_ms: float, until_ms: float) -> list[dict[str, Any]]:
         """Remove the events that are old enough; return them with the times of this host."""
@@ -258,7 +283,9 @@ class _Collector:
         hold_ms = HOLD_MS if self._times is None else REMOTE_HOLD_MS
         return min([at_ms for at_ms in heard if at_ms > now_ms - LATE_MS] + [now_ms - hold_ms])
 
-    def _note(self, event: dict[str, Any]) -> None:
+    def _note(self, event: dict[str, Any], now_ms: float) -> None:
+        if event.get("kind") == "state":
+            self._state_ms[str(event.get("node"))] = now_ms
         self._heard[str(event.get("node"))] = event
         if self._times is None:
             self._processes.on_event(event)

@@ -9,6 +9,8 @@ from ...narration.order import time_of
 
 _STOPPED = frozenset("Tt")
 _ENDED = frozenset("ZXx")
+_EXISTS = frozenset({"running", "paused"})
+_NO_PROCESS = 0
 
 
 class ProcessState(NamedTuple):
@@ -34,6 +36,33 @@ def process_state(pid: int) -> ProcessState:
         return ENDED
     memory = int(fields[21]) * os.sysconf("SC_PAGE_SIZE")
     return ProcessState("paused" if fields[0] in _STOPPED else "running", memory)
+
+
+def supervised_nodes() -> dict[str, int] | None:
+    """Return the processes of the nodes that the supervisord of this gateway runs, by name.
+
+    None: the gateway was started otherwise, or the kernel does not tell.
+    """
+    parent = os.getppid()
+    if not any(word.endswith(".supervisord") for word in _arguments(parent)):
+        return None
+    try:
+        children = Path(f"/proc/{parent}/task/{parent}/children").read_text().split()
+    except OSError:
+        return None
+    commands = {int(child): _arguments(int(child)) for child in children}
+    return {
+        words[-1].removesuffix(".json"): pid
+        for pid, words in commands.items()
+        if "raftcache.node" in words
+    }
+
+
+def _arguments(pid: int) -> list[str]:
+    try:
+        return Path(f"/proc/{pid}/cmdline").read_text(errors="replace").split("\0")[:-1]
+    except OSError:
+        return []
 
 
 class ProcessChange(NamedTuple):
@@ -89,6 +118,7 @@ class ProcessWatch:
 
     def look(self, nodes: Sequence[str], now_ms: float) -> list[ProcessChange]:
         """Read the present states; return the changes."""
+        self._find_processes(nodes)
         found = {node: self._state_of(node, now_ms) for node in nodes}
         changes = [
             ProcessChange(
@@ -103,6 +133,16 @@ class ProcessWatch:
         self.states, self._looked_ms = found, now_ms
         return changes
 
+    def _find_processes(self, nodes: Sequence[str]) -> None:
+        """Look for processes that have not told their number: they start, or are paused."""
+        lost = [one for one in nodes if self.states.get(one, UNKNOWN).state not in _EXISTS]
+        if not lost or (running := supervised_nodes()) is None:
+            return
+        for node in lost:
+            if node in running:
+                self._is_stopping.discard(node)
+            self._pids[node] = running.get(node, _NO_PROCESS)
+
     def _state_of(self, node: str, now_ms: float) -> ProcessState:
         pid = self._pids.get(node)
         if pid is None:
@@ -114,7 +154,7 @@ class ProcessWatch:
             return found
         down_ms = self._down_ms.setdefault(node, now_ms)
         if found.state == "ended":
-            if self._heard_ms[node] > down_ms:
+            if self._heard_ms.get(node, 0.0) > down_ms:
                 return ProcessState("running", 0)  # A new one, whose number is not known yet.
             if node in self._is_stopping:
                 return ProcessState("stopped", 0)

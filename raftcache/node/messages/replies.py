@@ -10,7 +10,7 @@ from typing import Any
 from ...protocol.limits import Refused
 from ...protocol.peer import Answer
 from ...protocol.replies import ReplyHeader, encode_error, encode_refused, encode_reply
-from ...store.results import Failure, Result, WatchResult
+from ...store.results import BatchResult, Failure, Result, TxnResult, WatchResult
 from ..monitoring.metrics import FORWARDED, OK, NodeMetrics, Reply
 from .outbox import Outbox
 from .pending import ClientOrigin, Origin, Pending
@@ -51,7 +51,11 @@ class ReplySender:
         age_ms: int | None = None,
     ) -> None:
         """Reply with a result of the store, which may be an error, or with other fields."""
-        code = result.error if type(result) is Failure else OK
+        code = OK
+        if type(result) is Failure:
+            code = result.error
+        elif type(result) is BatchResult or type(result) is TxnResult:
+            self.metrics.on_batch(result.results, is_mutation=pending.request.is_mutation)
         self._count(pending, code)
         self.raw(pending.origin, encode_reply(pending.request, self.header, result, age_ms=age_ms))
 

@@ -5,7 +5,7 @@ Everything counts from the start of the process. Nothing here affects what the n
 
 import resource
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
@@ -17,6 +17,7 @@ from ...raft.messages import (
     Message,
 )
 from ...raft.types import ServerId
+from ...store.results import GetResult, RangeResult, SingleResult
 
 OK = "ok"
 FORWARDED = "forwarded"
@@ -42,6 +43,8 @@ class NodeMetrics:
         self._clock = clock
         self.requests: Counter[tuple[str, str]] = Counter()
         """Answered requests by operation and result: ``ok`` or the error code."""
+        self.batched = {"reads": 0, "writes": 0}
+        """The operations in batches and transactions, each of which is one request."""
         self.latency = Histogram()
         """From the arrival of a request for data to its reply; without watches."""
         self.append = Histogram()
@@ -66,6 +69,15 @@ class NodeMetrics:
             if now_s is not None and op in _MEASURED_OPS:
                 self.latency.observe(max(0.0, now_s - arrival_ms / 1_000), times)
 
+    def on_batch(self, results: Sequence[SingleResult], *, is_mutation: bool) -> None:
+        """Count the operations of a batch or of a transaction."""
+        reads = len(results)
+        if is_mutation:
+            kinds = [*map(type, results)]
+            reads = kinds.count(GetResult) + kinds.count(RangeResult)
+        self.batched["reads"] += reads
+        self.batched["writes"] += len(results) - reads
+
     def on_sent(self, messages: Iterable[Message]) -> None:
         """Start to measure the time of one message to each follower."""
         if self._clock is None:
@@ -86,6 +98,7 @@ class NodeMetrics:
         """Return everything as it is shown in ``status``."""
         return {
             "requests": [[*kind, count] for kind, count in sorted(self.requests.items())],
+            "batched": {**self.batched},
             "latency": self.latency.fields(),
             "append": self.append.fields(),
             "sync": self.sync.fields(),

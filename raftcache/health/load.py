@@ -1,0 +1,165 @@
+"""Computes operations per second and latencies from successive replies to ``status``."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final, NamedTuple, TypeAlias
+
+import msgspec
+
+from ..histogram import BOUNDS_SECONDS
+from ..operations import BACKGROUND_OPS, OPERATIONS
+from .model import Health
+
+Status: TypeAlias = Mapping[str, Any]
+
+_EXECUTED: Final = frozenset({"ok", "conflict"})
+"""The results of requests that this node has executed. It has refused or forwarded the others."""
+_COMPOUND: Final = frozenset({"batch", "txn"})
+_ON_KEYS: Final = {
+    name: row.writes
+    for name, row in OPERATIONS.items()
+    if row.scope == "keys" and name not in BACKGROUND_OPS | _COMPOUND
+}
+"""Single operations on keys, and whether they write."""
+
+
+class Figures(msgspec.Struct, frozen=True, kw_only=True):
+    """The load of a node, or of all. None: unknown."""
+
+    operations: float | None = None
+    """Per second. Those of batches and transactions count one by one."""
+    reads: float | None = None
+    writes: float | None = None
+    p50_ms: float | None = None
+    p99_ms: float | None = None
+    cpu_percent: float | None = None
+    memory_bytes: int | None = None
+    keys: int | None = None
+    lag: int | None = None
+
+
+class Load(Figures, frozen=True, kw_only=True):
+    """The load of a cluster: the sums of the operations, and the maxima of the last four fields."""
+
+    nodes: dict[str, Figures] = {}
+    """Those that answer."""
+
+
+class _Rates(NamedTuple):
+    """What a node has done between two replies."""
+
+    operations: float
+    reads: float | None
+    writes: float | None
+    cpu_percent: float
+    durations: Sequence[int]
+    """Requests by duration, in the buckets of :mod:`raftcache.histogram`."""
+
+
+class LoadMeter:
+    """Compares the status of each node with the one before."""
+
+    def __init__(self) -> None:
+        self._last: dict[str, tuple[Status, _Rates | None]] = {}
+
+    def measure(self, statuses: Mapping[str, Status], health: Health) -> Load:
+        """Return the load since the last call. ``statuses``: those of the nodes that answer."""
+        self._last = {name: (one, self._rates(name, one)) for name, one in statuses.items()}
+        known = [rates for _, rates in self._last.values() if rates is not None]
+        nodes = {
+            name: Figures(
+                **_rate_fields([] if rates is None else [rates]),
+                memory_bytes=status.get("metrics", {}).get("process", {}).get("memory_bytes"),
+                keys=status.get("sizes", {}).get("keys"),
+                lag=health.node(name).lag,
+            )
+            for name, (status, rates) in self._last.items()
+        }
+        return Load(
+            **_rate_fields(known),
+            memory_bytes=_highest(node.memory_bytes for node in nodes.values()),
+            keys=_highest(node.keys for node in nodes.values()),
+            lag=_highest(node.lag for node in nodes.values()),
+            nodes=nodes,
+        )
+
+    def _rates(self, name: str, new: Status) -> _Rates | None:
+        old, rates = self._last.get(name, ({}, None))
+        if not old.get("metrics") or not new.get("metrics") or old["pid"] != new["pid"]:
+            return None
+        seconds = (new["uptime_ms"] - old["uptime_ms"]) / 1_000
+        if seconds == 0:
+            return rates
+        # In a container, a new process has the number of the previous one.
+        return _between(old["metrics"], new["metrics"], seconds) if seconds > 0 else None
+
+
+def _between(old: Status, new: Status, seconds: float) -> _Rates | None:
+    counts = [late - early for late, early in zip(_counts(new), _counts(old), strict=True)]
+    if min(counts) < 0:
+        return None
+    reads, writes, opaque, *durations = counts
+    cpu = new["process"].get("cpu_seconds", 0.0) - old["process"].get("cpu_seconds", 0.0)
+    return _Rates(
+        (reads + writes + opaque) / seconds,
+        None if opaque else reads / seconds,
+        None if opaque else writes / seconds,
+        100 * cpu / seconds,
+        durations,
+    )
+
+
+def _counts(metrics: Status) -> list[int]:
+    """Return reads, writes, batches with unknown contents, and the buckets of the latency.
+
+    Nodes of earlier releases do not count the operations in batches.
+    """
+    batched = metrics.get("batched")
+    reads, writes = (batched["reads"], batched["writes"]) if batched else (0, 0)
+    opaque = 0
+    for name, result, count in metrics["requests"]:
+        if result not in _EXECUTED:
+            continue
+        if name in _COMPOUND:
+            opaque += 0 if batched else count
+        elif _ON_KEYS.get(name):
+            writes += count
+        elif name in _ON_KEYS:
+            reads += count
+    return [reads, writes, opaque, *metrics["latency"]["counts"]]
+
+
+def _rate_fields(rates: Sequence[_Rates]) -> dict[str, Any]:
+    """Return the figures of these nodes together."""
+    if not rates:
+        return {}
+    durations = [sum(counts) for counts in zip(*(one.durations for one in rates), strict=True)]
+    return {
+        "operations": _total([one.operations for one in rates]),
+        "reads": _total([one.reads for one in rates]),
+        "writes": _total([one.writes for one in rates]),
+        "p50_ms": quantile_ms(durations, 0.5),
+        "p99_ms": quantile_ms(durations, 0.99),
+        "cpu_percent": round(max(one.cpu_percent for one in rates), 1),
+    }
+
+
+def _total(values: Sequence[float | None]) -> float | None:
+    return None if None in values else round(sum(value or 0.0 for value in values), 1)
+
+
+def _highest(values: Iterable[int | None]) -> int | None:
+    return max((value for value in values if value is not None), default=None)
+
+
+def quantile_ms(durations: Sequence[int], share: float) -> float | None:
+    """Return a quantile, interpolated within its bucket; None if there are no durations.
+
+    For the last bucket, which has no upper bound, it is the lower one.
+    """
+    left = share * sum(durations)
+    lows, highs = (0.0, *BOUNDS_SECONDS), (*BOUNDS_SECONDS, BOUNDS_SECONDS[-1])
+    for low, high, count in zip(lows, highs, durations, strict=True):
+        if count and left <= count:
+            return round(1_000 * (low + (high - low) * left / count), 3)
+        left -= count
+    return None

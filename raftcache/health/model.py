@@ -1,0 +1,76 @@
+"""The judgement of a cluster at one moment. None always means that something is not known."""
+
+from typing import Literal, TypeAlias
+
+import msgspec
+
+Verdict: TypeAlias = Literal["ok", "degraded", "no leader", "no quorum", "down", "unknown"]
+Condition: TypeAlias = Literal[
+    "ready", "behind", "cut off", "starting", "paused", "down", "removed", "unknown"
+]
+
+
+class NodeHealth(msgspec.Struct, frozen=True, kw_only=True):
+    """The judgement of one node."""
+
+    id: str
+    condition: Condition
+    state: str
+    """What the node says of itself, or why it does not answer: the word that `status` shows."""
+    label: str
+    """The condition for people; empty if the node is ready."""
+    role: str | None
+    term: int | None
+    voter: bool
+    lag: int | None
+    """How many committed entries it lacks."""
+    alarms: tuple[str, ...]
+    client_faults: str
+    """The injected faults between it and its clients, in words; empty if there are none."""
+
+    @property
+    def word(self) -> str:
+        """The condition for a table: more exactly if the node is down, or does not answer."""
+        return self.state if self.condition in {"down", "unknown"} else self.condition
+
+
+class Group(msgspec.Struct, frozen=True):
+    """One side of a partition, or the whole cluster."""
+
+    nodes: tuple[str, ...]
+    has_quorum: bool
+
+
+class Link(msgspec.Struct, frozen=True, rename={"source": "from", "target": "to"}):
+    """One direction of a link with an injected fault."""
+
+    source: str
+    target: str
+    is_cut: bool
+    text: str
+
+
+class Health(msgspec.Struct, frozen=True, kw_only=True):
+    """The judgement of a cluster."""
+
+    verdict: Verdict
+    health: str
+    """The verdict for scripts: ``ok``, ``degraded``, ``no quorum`` or ``down``."""
+    summary: str
+    tolerance: str
+    """``may_fail`` in words; empty without a leader."""
+    leader: str | None
+    """The leader, unless it can't reach a majority."""
+    term: int | None
+    may_fail: int | None
+    """Writes continue after the failure of any so many further nodes."""
+    voters: int
+    quorum: int
+    joint: bool
+    groups: tuple[Group, ...]
+    links: tuple[Link, ...]
+    nodes: tuple[NodeHealth, ...]
+
+    def node(self, name: str) -> NodeHealth:
+        """Return the judgement of one node."""
+        return next(node for node in self.nodes if node.id == name)
