@@ -27,7 +27,7 @@ from .cluster import Cluster
 from .config import FILE_NAME
 from .config.cluster_file import parse_spec
 from .folder.paths import FILE_VARIABLE
-from .folder.state import new_state, port_offsets
+from .folder.state import new_record, new_state, port_offsets
 from .lifecycle.cleanup import CleanupStack
 from .processes.ports import PortReservation, reserve_ports
 from .processes.watchdog import Watchdog
@@ -101,6 +101,13 @@ class TemporaryCluster:
         """Event endpoints of the nodes, available before the cluster is up."""
         return [record.events for record in self.records]
 
+    def events_up_to(self, last_node: int) -> list[str]:
+        """Return the same, and those of the nodes up to this number that may be added."""
+        assert self._claim is not None, "the ports were reserved at the start"
+        host, base = self._host, self._claim.base
+        later = range(len(self.records) + 1, last_node + 1)
+        return [*self.events, *(new_record("", host, base + k).events for k in later)]
+
     def up(self) -> None:
         """Start all nodes and wait until they are ready.
 
@@ -170,6 +177,7 @@ class TemporaryCluster:
             f"cluster: throwaway\nnodes: {nodes}\nlimits: {{clients: {clients}}}\n{_CHAOS}{shape}"
         )
         spec = parse_spec(text.encode()).spec
+        self._host = spec.host
         start = zlib.crc32(bytes(self._folder))
         self._claim = reserve_ports(spec.host, port_offsets(nodes), start=start)
         if self._claim is None:

@@ -1,4 +1,4 @@
-"""Fault injection between nodes: frames are lost, delayed, duplicated, reordered or slowed down.
+"""Fault injection into links: frames are lost, delayed, duplicated, reordered or slowed down.
 
 Rules of this file:
 
@@ -19,7 +19,7 @@ from typing import NamedTuple
 import msgspec
 
 from ..errors import MalformedFrames
-from ..protocol.fault_rules import FRAME_ITEMS, FaultRule
+from ..protocol.fault_rules import CLIENTS, FRAME_ITEMS, PROBE, FaultRule
 from ..protocol.join import JoinAnswer, decode_join_frame, is_join_frame
 from ..protocol.peer import PeerFrame, decode_peer_frame, encode_peer_frame
 from ..raft.types import ServerId
@@ -68,6 +68,7 @@ class LinkFaults:
         self._by_direction: dict[tuple[str, bool], tuple[FaultRule, ...]] = {}
         self._held: list[tuple[float, int, DelayedFrame]] = []
         self._held_bytes = 0
+        self._due_of_clients: list[DelayedFrame] = []
         self._numbers = itertools.count()
         self._last_ms: dict[_Direction, float] = {}
         self._free_ms: dict[_Direction, float] = {}
@@ -117,14 +118,27 @@ class LinkFaults:
             return [frame]  # The node rejects it.
         return self._pass(decoded.source, frame, incoming=True, bulk=bool(decoded.chunks))
 
+    def passes_at_once(self, message: list[bytes], *, incoming: bool) -> bool:
+        """Apply the rules to a request or a reply, with its envelope."""
+        if (CLIENTS, incoming) not in self._by_direction or PROBE in message[1:-1]:
+            return True
+        frame = msgspec.msgpack.encode(message)
+        return bool(self._pass(CLIENTS, frame, incoming=incoming, bulk=False))
+
+    def due_of_clients(self) -> list[tuple[bool, list[bytes]]]:
+        """Return the requests (True) and replies (False) that :meth:`due` has found, in order."""
+        found, self._due_of_clients = self._due_of_clients, []
+        self._update_active()
+        return [(held.incoming, msgspec.msgpack.decode(held.frame)) for held in found]
+
     def due(self) -> list[DelayedFrame]:
-        """Return the delayed frames that are due, in order."""
+        """Return the delayed frames of peers that are due, in order."""
         found: list[DelayedFrame] = []
         now_ms = self._now_ms()
         while self._held and self._held[0][0] <= now_ms:
             _, _, held = heapq.heappop(self._held)
             self._held_bytes -= len(held.frame)
-            found.append(held)
+            (self._due_of_clients if held.peer == CLIENTS else found).append(held)
         if found:
             self._update_active()
         return found
@@ -201,7 +215,7 @@ class LinkFaults:
         return False
 
     def _update_active(self) -> None:
-        self.active = bool(self.rules) or bool(self._held)
+        self.active = bool(self.rules or self._held or self._due_of_clients)
 
 
 def _pieces(frame: bytes, rules: tuple[FaultRule, ...]) -> list[tuple[FaultRule | None, bytes]]:

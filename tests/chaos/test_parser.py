@@ -58,6 +58,7 @@ def test_every_setting_is_parsed() -> None:
         seed=7,
         duration_ms=20_000,
         nodes=5,
+        last_node=5,
         shape="raft: {heartbeat: 20ms, election_timeout: 100ms-200ms}\nstorage: {durability: os}\n",
         load=Load(
             clients=3,
@@ -81,7 +82,7 @@ def test_every_setting_is_parsed() -> None:
 def test_omitted_settings_have_defaults_and_the_name_comes_from_the_file() -> None:
     found = parse_scenario(b"steps: []", "some where.yaml")
 
-    assert found == Scenario(name="some-where")
+    assert found == Scenario(name="some-where", last_node=3)
     assert found.load == Load()
 
 
@@ -105,11 +106,13 @@ def test_these_scenarios_are_shipped() -> None:
         "leader-isolated-over-and-over",
         "leader-killed-over-and-over",
         "lossy-links",
+        "lost-replies",
         "near-cache",
         "partitions-and-deaths",
         "paused-leader",
         "reads-under-lease",
         "reads-without-lease",
+        "replace-every-node",
         "storm",
     ]
 

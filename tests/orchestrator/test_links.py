@@ -324,7 +324,7 @@ def test_undoing_a_link_change_keeps_unrelated_faults() -> None:
 def test_a_link_is_disturbed_in_the_ways_that_were_asked_for(one_way: bool) -> None:  # noqa: FBT001
     state = new_state(Spec(), 3, 7400)
 
-    change = plan_link(VIEW, state, ("n1", "n2,n3"), LOSSY, one_way=one_way)
+    change = plan_link(VIEW.candidates(state), ("n1", "n2,n3"), LOSSY, one_way=one_way)
 
     there = {("n1", "n2"), ("n1", "n3")}
     back = set() if one_way else {("n2", "n1"), ("n3", "n1")}

@@ -7,7 +7,15 @@ from typing import Any
 import msgspec
 import pytest
 
-from raftcache.protocol.fault_rules import KINDS, RULES_MAX, FaultRule, kind_named, rules_of
+from raftcache.protocol.fault_rules import (
+    CLIENTS,
+    KINDS,
+    PROBE,
+    RULES_MAX,
+    FaultRule,
+    kind_named,
+    rules_of,
+)
 from raftcache.protocol.join import JoinAnswer, JoinRequest, encode_join_frame
 from raftcache.protocol.limits import FieldError
 from raftcache.protocol.peer import (
@@ -452,3 +460,41 @@ def test_is_cut_is_true_only_for_total_loss_on_the_link() -> None:
     assert not World(rule(drop=0.5)).faults.is_cut(PEER)
     assert not World(rule(drop=1.0, types=("AppendEntries",))).faults.is_cut(PEER)
     assert not World(rule(drop=1.0)).faults.is_cut(OTHER)
+
+
+REQUEST = [b"client", b"", b"body"]
+
+
+@pytest.mark.parametrize("incoming", [True, False])
+def test_rule_for_clients_applies_to_one_direction_and_not_to_probes(incoming) -> None:
+    faults = World(FaultRule(peer=CLIENTS, direction="in" if incoming else "out", drop=1)).faults
+
+    assert not faults.passes_at_once(REQUEST, incoming=incoming)
+    assert faults.passes_at_once(REQUEST, incoming=not incoming)
+    assert faults.passes_at_once([b"client", PROBE, b"", b"body"], incoming=incoming)
+    assert not faults.passes_at_once([b"client", b"", PROBE], incoming=incoming)
+    assert faults.outgoing(PEER, b"frame", bulk=False) == [b"frame"]
+
+
+def test_delayed_messages_of_clients_are_released_when_due_or_healed() -> None:
+    world = World(FaultRule(peer=CLIENTS, direction="in", delay_ms=50))
+    faults, later = world.faults, [b"client", b"", b"later"]
+    assert not faults.passes_at_once(REQUEST, incoming=True)
+    world.now_ms += 49
+    assert not faults.passes_at_once(later, incoming=True)
+    assert (faults.due(), faults.due_of_clients()) == ([], [])
+
+    world.now_ms += 1
+    assert (faults.due(), faults.due_of_clients()) == ([], [(True, REQUEST)])
+
+    faults.replace(())
+    assert (faults.due(), faults.active) == ([], True)
+    assert (faults.due_of_clients(), faults.active) == ([(True, later)], False)
+
+
+@pytest.mark.parametrize("fault", [{"duplicate": 0.1}, {"reorder": 0.1}, {"types": ["PreVote"]}])
+def test_rule_for_clients_is_refused_if_tcp_could_not_cause_it(fault: dict[str, Any]) -> None:
+    rules = msgspec.json.encode([{"peer": CLIENTS, "direction": "in", **fault}])
+
+    with pytest.raises(FieldError, match="the connections of clients"):
+        rules_of(msgspec.Raw(rules), json=True)

@@ -5,7 +5,7 @@ from itertools import combinations
 
 import msgspec
 
-from raftcache.protocol.fault_rules import FaultRule
+from raftcache.protocol.fault_rules import CLIENTS, FaultRule
 
 from .state import LinkState, Pair, cuts_between
 
@@ -13,6 +13,9 @@ from .state import LinkState, Pair, cuts_between
 def describe_cuts(links: LinkState, nodes: Sequence[str]) -> list[str]:
     """Describe the cut links as a partition if possible, else by node, else one by one."""
     cuts = links.cuts
+    if of_clients := {pair for pair in cuts if CLIENTS in pair}:
+        rest = describe_cuts(LinkState(cuts - of_clients), nodes)
+        return [*rest, *_by_link(of_clients, [CLIENTS, *nodes])]
     if not cuts:
         return []
     if all((target, source) in cuts for source, target in cuts):

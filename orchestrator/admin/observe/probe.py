@@ -16,6 +16,7 @@ import zmq
 from raftcache.client.connections.connector import Connector
 from raftcache.key_files import ClientKeys, encrypt
 from raftcache.lost_hosts import limit_silence
+from raftcache.protocol.fault_rules import PROBE
 
 Reply = dict[str, Any]
 
@@ -156,7 +157,7 @@ def is_listening(endpoint: str) -> bool:
 
 def _send(to: "zmq.Socket[bytes]", body: bytes) -> bool:
     try:
-        to.send_multipart([b"", body], zmq.NOBLOCK)
+        to.send_multipart([PROBE, b"", body], zmq.NOBLOCK)
     except zmq.Again:
         return False
     return True

@@ -22,11 +22,11 @@ _REPEATS_MAX = 1_000
 @command(
     argument(
         "what",
-        choices=["run", "list"],
-        metavar="run|list",
-        help="run a scenario, or list those that are included",
+        choices=["run", "list", "show"],
+        metavar="run|list|show",
+        help="run a scenario, list those that are included, or print one",
     ),
-    argument("scenario", nargs="?", metavar="FILE|NAME", help="scenario to run"),
+    argument("scenario", nargs="?", metavar="FILE|NAME", help="scenario to run or print"),
     argument(
         "--seed",
         type=number(0, 2**32 - 1),
@@ -48,13 +48,14 @@ def run_chaos(call: Call) -> int:
     Afterwards all faults are undone, and the recorded operations are checked: no acknowledged write
     may be lost, and all operations must be linearizable. The results are kept in runs/. However it
     ends, all faults are undone and the cluster is stopped. Exit codes: 0 no guarantee was violated;
-    1 one was violated, or the cluster did not recover; 2 undecided; 64 there is no such scenario;
-    78 the file has mistakes.
+    1 one was violated, the cluster did not recover, or an expectation of the scenario was missed;
+    2 undecided; 64 there is no such scenario; 78 the file has mistakes.
 
     Examples:
         bin/cluster chaos list
         bin/cluster chaos run leader-killed-over-and-over
         bin/cluster chaos run storm --seed 7 --repeat 5
+        bin/cluster chaos show storm > mine.yaml    # a start for your own
         bin/cluster chaos run mine.yaml --dry-run   # only print the timeline
         bin/cluster chaos run mine.yaml --json
     """
@@ -67,6 +68,8 @@ def run_chaos(call: Call) -> int:
         raise UsageError("which scenario?", hint=f"{PROGRAM} chaos list   lists them")
     file = find(options.scenario)
     scenario = read_scenario(file)
+    if options.what == "show":
+        return _show(call, file, scenario)
     seed = options.seed if options.seed is not None else scenario.seed
     if seed is None:
         seed = secrets.randbelow(1_000_000)
@@ -100,6 +103,13 @@ def _list(call: Call) -> int:
             for scenario in scenarios
         ]
     )
+    return EXIT_OK
+
+
+def _show(call: Call, file: Path, scenario: Scenario) -> int:
+    text = file.read_text(encoding="utf-8-sig", errors="replace")
+    call.console.say(text.rstrip("\n"))
+    call.console.document(name=scenario.name, file=str(file), text=text)
     return EXIT_OK
 
 
@@ -166,6 +176,8 @@ def _summarise(call: Call, done: list[Results]) -> None:
         if word in verdicts
     )
     longest = sorted(results.longest_gap_ms for results in done)
+    missed = sum(bool(results.missed) for results in done)
+    counts += f"; {missed} missed an expectation" if missed else ""
     call.console.say(f"{len(done)} runs: {counts}")
     call.console.say(
         f"longest time without an acknowledged write: median {longest[len(longest) // 2]:,.0f} ms, "
@@ -173,7 +185,9 @@ def _summarise(call: Call, done: list[Results]) -> None:
     )
     for results in done:
         if results.exit_code != EXIT_OK:
-            call.console.say(f"  seed {results.seed}: {results.judgement.sentence}")
+            call.console.say(
+                " ".join([f"  seed {results.seed}:", *results.missed, results.judgement.sentence])
+            )
 
 
 @command(

@@ -139,13 +139,15 @@ def run_link(call: Call) -> int:
 
     This applies to both directions, unless --one-way is given. For the same link, a later command
     replaces an earlier one. Without arguments, list all faults. KIND is a message type such as
-    AppendEntries or RequestVote; an unknown one is answered with a list of all.
+    AppendEntries or RequestVote; an unknown one is answered with a list of all. One end can be
+    `clients`: then requests and replies are lost, delayed or slowed down.
 
     Examples:
         bin/cluster link n1 n2 --drop 0.1
         bin/cluster link leader followers --delay 20ms --jitter 5ms --for 30s
         bin/cluster link all all --drop 5% --duplicate 5% --reorder 5%
         bin/cluster link n1 n2 --one-way --drop 1 --type AppendEntries
+        bin/cluster link leader clients --one-way --drop 10%   # replies are lost
     """
     options = call.options
     given = {name: it for name in _RULE_FIELDS if (it := getattr(options, name)) is not None}
@@ -164,7 +166,9 @@ def run_link(call: Call) -> int:
             hint=f"{PROGRAM} link {shlex.join(options.ends)} --drop 0.1",
         )
     seen = control.read_links(call.paths, "link")
-    change = control.plan_link(seen.view, seen.state, options.ends, rule, one_way=options.one_way)
+    change = control.plan_link(
+        seen.view.candidates(seen.state), options.ends, rule, one_way=options.one_way
+    )
     return _inject(call, "link", change)
 
 

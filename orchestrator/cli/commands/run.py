@@ -7,12 +7,19 @@ import sys
 import time
 from collections.abc import Mapping
 from contextlib import AbstractContextManager, nullcontext
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from raftcache.program import PROGRAM
 
 from ...display import counted, from_here
-from ...errors import EXIT_OK, BadConfiguration, NoCluster, OrchestratorError, UsageError
+from ...errors import (
+    EXIT_CHECK_FAILED,
+    EXIT_OK,
+    BadConfiguration,
+    NoCluster,
+    OrchestratorError,
+    UsageError,
+)
 from ...hosting.config.spec import NODES_MAX
 from ...hosting.folder.state import load_existing
 from ...hosting.processes.job import Job, NotExecutable
@@ -49,8 +56,9 @@ def run_run(call: Call) -> int:
     The cluster uses free ports. RAFTCACHE_ENDPOINTS tells the command the endpoints, separated by
     commas; bin/cluster and Client.local() use this cluster there, too. The exit code is that of the
     command. With --chaos, the faults of a scenario are injected meanwhile, without its load, and a
-    page in `runs/` shows them with the elections. Ctrl-C is left to the command. Any other signal
-    that would end `run` ends the command first, with all processes that it has started.
+    page in `runs/` shows them with the elections and the command's output; a missed expectation of
+    the scenario turns exit code 0 into 1. Ctrl-C is left to the command. Any other signal that
+    would end `run` ends the command first, with all processes that it has started.
 
     Examples:
         bin/cluster run -- pytest tests/
@@ -69,7 +77,7 @@ def run_run(call: Call) -> int:
     size = scenario.nodes if scenario else options.nodes or NODES
     shape = scenario.shape if scenario else ""
     began = time.monotonic()
-    report = None
+    chaos: dict[str, Any] = {"report": None}
     with (
         TemporaryCluster(size, prefix="raftcache-run-", shape=shape) as site,
         _faults(console, site, scenario) as faults,
@@ -77,17 +85,23 @@ def run_run(call: Call) -> int:
         site.up()
         nodes = f"{counted(size, 'node')} {'is' if size == 1 else 'are'}"
         console.note(f"{nodes} up for {shlex.join(command)[:60]}")
-        code = _perform(console, site, command, faults)
-        if faults is not None:
-            report = _report(call, faults, command, code)
+        # The fence of an outer `lock` belongs to another cluster, which would refuse it.
+        environment = {**site.environment, FENCE_KEY: None, FENCE_CREATE_REV: None}
+        if faults is None:
+            with start_command(console, command, environment) as job:
+                code = _exit_code(job)
+        else:
+            code, chaos = _perform_with_faults(call, command, environment, faults)
     console.note(f"it ended with {code}; the cluster is gone, nothing is left")
+    if code == EXIT_OK and faults is not None and not all(one.met for one in faults.expectations):
+        code = EXIT_CHECK_FAILED
     console.document(
         ok=code == EXIT_OK,
         command=command,
         exit_code=code,
         endpoints=[*site.endpoints.values()],
         seconds=round(time.monotonic() - began, 3),
-        report=report,
+        **chaos,
     )
     return code
 
@@ -125,26 +139,43 @@ def _faults(
     return CommandFaults(site, scenario, console.note)
 
 
-def _perform(
-    console: Console, site: "TemporaryCluster", command: list[str], faults: "CommandFaults | None"
-) -> int:
-    """Run the command; return the exit code that a shell would return."""
-    # The fence of an outer `lock` belongs to another cluster, which would refuse it.
-    environment = {**site.environment, FENCE_KEY: None, FENCE_CREATE_REV: None}
-    with start_command(console, command, environment) as job:
-        if faults is not None:
-            faults.inject(job.goes_on)
-        while (code := job.wait()) is None:
-            pass
+def _exit_code(job: Job) -> int:
+    while (code := job.wait()) is None:
+        pass
     return code
 
 
-def _report(call: Call, faults: "CommandFaults", command: list[str], code: int) -> str | None:
+def _perform_with_faults(
+    call: Call, command: list[str], environment: Mapping[str, str | None], faults: "CommandFaults"
+) -> tuple[int, dict[str, Any]]:
+    """Run the command; return its exit code, and the fields about the faults for ``--json``."""
+    import msgspec
+
+    from ...hosting.processes.output import CopiedOutput
+
+    stdout = sys.stderr if call.console.as_json else sys.stdout
+    with (
+        CopiedOutput(stdout.fileno(), sys.stderr.fileno()) as output,
+        Job(command, environment, stdout=output.stdout, stderr=output.stderr) as job,
+    ):
+        faults.inject(job.goes_on, job.is_cancelled)
+        code = _exit_code(job)
+    faults.judge()
+    return code, {
+        "report": _report(call, faults, command, code, output.text),
+        "faults": faults.injected,
+        "expectations": msgspec.to_builtins(faults.expectations),
+    }
+
+
+def _report(
+    call: Call, faults: "CommandFaults", command: list[str], code: int, output: str
+) -> str | None:
     """Write the report of the faults; return its path. A full disk changes no exit code."""
     from ...verification.chaos.results import runs_beside
 
     try:
-        path = faults.write_report(runs_beside(call.paths_if_any), command, code)
+        path = faults.write_report(runs_beside(call.paths_if_any), command, code, output)
     except (BadConfiguration, OSError) as error:
         call.console.note(f"no report was written: {error}")
         return None

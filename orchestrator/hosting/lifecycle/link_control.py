@@ -15,7 +15,7 @@ from contextlib import closing, contextmanager
 import msgspec
 
 from raftcache.program import PROGRAM
-from raftcache.protocol.fault_rules import FaultRule
+from raftcache.protocol.fault_rules import CLIENTS, FaultRule, wrong_for_clients
 
 from ...admin.cluster import endpoints
 from ...admin.links.state import (
@@ -32,7 +32,7 @@ from ...admin.links.state import (
 from ...admin.observe.failover import WAIT_SECONDS, Failover, await_new_leader
 from ...admin.observe.probe import Prober, Reply
 from ...admin.observe.view import ASK_SECONDS, ClusterView
-from ...admin.selectors import resolve
+from ...admin.selectors import Candidates, resolve
 from ...errors import BadConfiguration, CheckFailed, TryAgain, UsageError
 from ..access import observe, require_running
 from ..folder.paths import Paths
@@ -124,7 +124,7 @@ class Network:
     @property
     def links(self) -> LinkState:
         """The present faults of all links."""
-        return links_from_rules(self.rules).among(self.nodes)
+        return links_from_rules(self.rules).among([*self.nodes, CLIENTS])
 
     @property
     def unreached(self) -> dict[str, str]:
@@ -134,7 +134,7 @@ class Network:
     def impose(self, links: LinkState) -> None:
         """Send each reachable node its rules."""
         reached = list(self.rules)
-        links = links.among(self.nodes)
+        links = links.among([*self.nodes, CLIENTS])
         for name in reached:
             rules = rules_for(links, name, reached)
             if rules == self.rules[name]:
@@ -210,7 +210,7 @@ def plan_isolation(
     rng: random.Random | None = None,
 ) -> LinkPlan:
     """Plan to cut all links of nodes, or only one direction of them."""
-    names = _chosen(view, state, texts, rng)
+    names = _chosen(view.candidates(state), texts, rng)
     nodes = [node.name for node in view.nodes]
     cuts = cuts_around(names, nodes, inward=inward, outward=outward)
     if not cuts:
@@ -219,21 +219,29 @@ def plan_isolation(
 
 
 def plan_link(
-    view: ClusterView,
-    state: ClusterState,
+    candidates: Candidates,
     ends: tuple[str, str],
     rule: FaultRule,
     *,
     one_way: bool = False,
     rng: random.Random | None = None,
 ) -> LinkPlan:
-    """Plan to apply ``rule`` to the links between two sets of nodes."""
-    first, second = (_chosen(view, state, [text], rng) for text in ends)
+    """Plan to apply ``rule`` to the links between two sets of nodes, or nodes and `clients`."""
+    first, second = (
+        [CLIENTS]
+        if text == "clients" and text not in candidates.names
+        else _chosen(candidates, [text], rng)
+        for text in ends
+    )
+    if CLIENTS in {*first, *second} and (complaint := wrong_for_clients(rule)):
+        raise UsageError(complaint)
     pairs = {(a, b) for a in first for b in second if a != b}
     if not one_way:
         pairs |= {(b, a) for a, b in pairs}
     if not pairs:
-        raise UsageError("a link has two different ends", hint=f"{PROGRAM} link n1 n2 --drop 0.1")
+        raise UsageError(
+            "the two ends must be different nodes", hint=f"{PROGRAM} link n1 n2 --drop 0.1"
+        )
     if rule.is_cut:
         return LinkPlan(cuts=frozenset(pairs))
     faults = [
@@ -318,7 +326,7 @@ def heal(paths: Paths, texts: Sequence[str] = (), *, wait: bool = True) -> HealR
     def healed(network: Network, links: LinkState) -> LinkState:
         if not texts:
             return LinkState()
-        return links.without(_chosen(network.view, network.state, texts, None))
+        return links.without(_chosen(network.view.candidates(network.state), texts, None))
 
     return _remove_faults(paths, "heal", healed, wait=wait)
 
@@ -359,10 +367,8 @@ def _await_caught_up(paths: Paths, network: Network) -> ClusterView:
         time.sleep(_POLL_SECONDS)
 
 
-def _chosen(
-    view: ClusterView, state: ClusterState, texts: Sequence[str], rng: random.Random | None
-) -> list[str]:
-    names = resolve(texts, view.candidates(state), rng)
+def _chosen(candidates: Candidates, texts: Sequence[str], rng: random.Random | None) -> list[str]:
+    names = resolve(texts, candidates, rng)
     if not names:
         raise UsageError(f"no node is {', '.join(texts)} now", hint=f"{PROGRAM} status")
     return names

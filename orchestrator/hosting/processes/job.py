@@ -11,7 +11,7 @@ import sys
 import time
 from collections.abc import Mapping
 from types import TracebackType
-from typing import IO, Self
+from typing import IO, Any, Self
 
 from ...errors import OrchestratorError
 from .job_cleanup import GRACE_SECONDS, POLL_SECONDS, Member, end, find, send_if_allowed
@@ -40,7 +40,8 @@ class Job:
         command: list[str],
         environment: Mapping[str, str | None],
         *,
-        stdout: IO[str] | None = None,
+        stdout: IO[str] | int | None = None,
+        stderr: int | None = None,
     ) -> None:
         """Start the command; ``environment`` adds variables to ours, or removes them (None)."""
         self._id = secrets.token_hex(8)
@@ -55,9 +56,8 @@ class Job:
         told = {**os.environ, **environment, JOB_VARIABLE: f"{outer} {self._id}".strip()}
         _adopt_orphans()
         try:
-            self._child = _start(
-                command, {name: text for name, text in told.items() if text is not None}, stdout
-            )
+            variables = {name: text for name, text in told.items() if text is not None}
+            self._child = _start(command, env=variables, stdout=stdout, stderr=stderr)
         except BaseException:
             self._received.close()
             raise
@@ -85,6 +85,11 @@ class Job:
         """Return whether the command runs, and no signal has requested its end."""
         self._handle_signals()
         return not self._to_end and self._child.poll() is None
+
+    def is_cancelled(self) -> bool:
+        """Return whether a signal has interrupted the command, or requested its end."""
+        self._handle_signals()
+        return self._to_end or self._interrupted
 
     def wait(self, seconds: float = POLL_SECONDS) -> int | None:
         """Return the exit code as a shell reports it; None if it still runs after ``seconds``.
@@ -177,17 +182,13 @@ class Job:
         return has_ended
 
 
-def _start(
-    command: list[str], environment: Mapping[str, str], stdout: IO[str] | None
-) -> "subprocess.Popen[bytes]":
+def _start(command: list[str], **options: Any) -> "subprocess.Popen[bytes]":
     try:
-        return subprocess.Popen(command, env=environment, stdout=stdout)
+        return subprocess.Popen(command, **options)
     except OSError as error:
         if error.errno == errno.ENOEXEC:  # a script without a first line that names its shell
             script = shutil.which(command[0]) or command[0]
-            return subprocess.Popen(
-                ["/bin/sh", script, *command[1:]], env=environment, stdout=stdout
-            )
+            return subprocess.Popen(["/bin/sh", script, *command[1:]], **options)
         raise NotExecutable(f"{command[0]}: can't be executed: {error.strerror}") from error
 
 

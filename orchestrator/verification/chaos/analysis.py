@@ -14,6 +14,7 @@ from raftcache.client import Client, RequestError
 from raftcache.narration.elections import Election
 from raftcache.narration.names import join_names
 
+from ...hosting.config.validation import shorten
 from ..checker.check import Judgement as Verified
 from ..checker.history import UNCHANGING, Operation
 from ..checker.linearizability import Verdict
@@ -141,7 +142,11 @@ def describe(fault: Fault) -> str:
     """Return a fault in words: the action, the nodes, and which of them was the leader."""
     if fault.skipped:
         return f"{fault.action} {fault.selector}: skipped, {fault.skipped}"
+    if fault.action == "run":
+        return f"run {shorten(fault.selector)}"
     targets = ", ".join(fault.targets) or "no node"
+    if fault.action == "transfer":
+        return f"transfer from {fault.leader} to {targets}"
     role = ""
     if fault.leader in fault.targets:
         leader = "the leader" if len(fault.targets) == 1 else f"{fault.leader} was the leader"

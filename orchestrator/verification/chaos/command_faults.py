@@ -13,13 +13,15 @@ import msgspec
 
 from ...hosting.lifecycle.cleanup import CleanupStack
 from ...hosting.temporary import TemporaryCluster
-from ..report.report import Run, write_report
+from ..report.report import Expectation, Run, write_report
 from .analysis import describe, describe_end
 from .event_log import EventLog
+from .expectations import compare, describe_expectation
 from .faults import Fault, FaultInjector, drive
 from .html_report import REPORT, faults_of_report
 from .results import make_folder
 from .scenario import Scenario, chance_of_targets, plan
+from .step_commands import StepCommands
 
 
 class CommandFaults:
@@ -36,9 +38,11 @@ class CommandFaults:
         self._say = say
         self._seed = secrets.randbelow(1_000_000) if scenario.seed is None else scenario.seed
         self._file = tempfile.TemporaryFile()  # noqa: SIM115 - closed by __exit__
-        self._log = EventLog(site.events, self._file)
+        self._log = EventLog(site.events_up_to(scenario.last_node), self._file)
+        self._commands = StepCommands(site.environment)
         self._began_ms = 0.0
         self._faults: list[Fault] = []
+        self.expectations: list[Expectation] = []
 
     def __enter__(self) -> Self:
         """Begin to record events."""
@@ -55,15 +59,24 @@ class CommandFaults:
         self._log.stop()
         self._file.close()
 
-    def inject(self, goes_on: Callable[[], bool]) -> None:
+    @property
+    def injected(self) -> int:
+        """How many faults were injected."""
+        return sum(not fault.skipped for fault in self._faults)
+
+    def inject(self, goes_on: Callable[[], bool], is_cancelled: Callable[[], bool]) -> None:
         """Carry out the steps of the scenario while the command runs, and undo them."""
         self._began_ms = time.monotonic() * 1_000
         self._say(f"{self._scenario.name}, seed {self._seed}")
         faults = FaultInjector(
-            self._site.cluster, chance_of_targets(self._seed), self._tell_of_fault
+            self._site.cluster,
+            chance_of_targets(self._seed),
+            self._tell_of_fault,
+            run=self._commands.start,
         )
         self._faults = faults.faults
         with CleanupStack(signals=False) as undoing:
+            undoing.callback(self._commands.close)
             undoing.callback(faults.undo_all)
             drive(
                 faults,
@@ -72,6 +85,31 @@ class CommandFaults:
                 end_ms=self._scenario.duration_ms,
                 go_on=lambda _now_ms: goes_on(),
             )
+            faults.undo_all()
+            self._commands.wait(lambda: not is_cancelled())
+
+    def judge(self) -> None:
+        """End the recording, and say whether the run has tested what the scenario asks for."""
+        self._log.stop()
+        limits = self._scenario.expect
+        elections = sum(one.won_ms >= self._began_ms for one in self._log.elections)
+        self.expectations = [*compare(limits, elections=elections), *self._commands.expectations]
+        for one in self.expectations:
+            self._say(describe_expectation(one))
+        if limits.max_unavailable_ms is not None or limits.max_failed_requests is not None:
+            self._say(
+                "warning: max_unavailable and max_failed_requests were not checked, because the "
+                "requests of the command are not recorded"
+            )
+        if not self.injected:
+            self._say(f"warning: {self._without_faults()}")
+
+    def _without_faults(self) -> str:
+        planned = plan(self._scenario, self._seed)
+        why = "all steps were skipped" if self._faults else "the scenario has no steps"
+        if planned and not self._faults:
+            why = f"the command ended before the first step, at {planned[0].at_ms / 1_000:g} s"
+        return f"no fault was injected: {why}"
 
     def _tell_of_fault(self, fault: Fault) -> None:
         now_s = time.monotonic() - self._began_ms / 1_000
@@ -80,7 +118,7 @@ class CommandFaults:
         else:
             self._say(f"{now_s:7.2f} s  {describe(fault)}")
 
-    def write_report(self, runs: Path, command: Sequence[str], code: int) -> Path:
+    def write_report(self, runs: Path, command: Sequence[str], code: int, output: str) -> Path:
         """Write the report into a new folder in ``runs``; return its path.
 
         Raises:
@@ -88,27 +126,36 @@ class CommandFaults:
             OSError: the report can't be written.
         """
         ended_ms = time.monotonic() * 1_000
-        self._log.stop()
         self._file.seek(0)
         events = [*map(msgspec.json.decode, self._file.readlines())]
         path = make_folder(runs, self._scenario.name) / REPORT
-        write_report(path, self._run(events, command, code, ended_ms))
+        write_report(path, self._run(events, command, code, output, ended_ms))
         return path
 
     def _run(
-        self, events: Sequence[dict[str, Any]], command: Sequence[str], code: int, ended_ms: float
+        self,
+        events: Sequence[dict[str, Any]],
+        command: Sequence[str],
+        code: int,
+        output: str,
+        ended_ms: float,
     ) -> Run:
         facts: Iterable[tuple[str, str]] = (
-            ("faults", str(sum(not fault.skipped for fault in self._faults))),
+            ("faults", str(self.injected)),
             ("duration", f"{(ended_ms - self._began_ms) / 1_000:.1f} s"),
             ("command", shlex.join(command)),
         )
+        warning = "" if self.injected else f", but {self._without_faults()}"
+        nodes = [*self._site.endpoints, *(event["node"] for event in events if "node" in event)]
         return Run(
             title=f"{self._scenario.name}, seed {self._seed}",
-            state="violated" if code else "ok",
-            sentence=f"The command ended with exit code {code}.",
+            state="violated" if code else "ok" if self.injected else "unknown",
+            sentence=f"The command ended with exit code {code}{warning}.",
+            about=self._scenario.about,
+            expectations=self.expectations,
+            output=output + self._commands.output,
             facts=[*facts],
-            nodes=[*self._site.endpoints],
+            nodes=[*dict.fromkeys(nodes)],
             began_ms=self._began_ms,
             ended_ms=ended_ms,
             operations=(),

@@ -21,8 +21,10 @@ from ...hosting.access import observe
 from ...hosting.cluster import Cluster
 from ...hosting.lifecycle import process_control
 from ...hosting.lifecycle.link_control import LinkPlan
+from ...hosting.membership.commands import try_resolve_interrupted
+from .administration import administer
 from .link_faults import Links, plan, words_of
-from .scenario import BREAKING, CUTTING, LASTING, Planned, Step
+from .scenario import ADMINISTERING, BREAKING, CUTTING, LASTING, Planned, Step
 
 LEADER_SECONDS_MAX = 1.0
 """How long a step on the leader waits for an election."""
@@ -61,7 +63,7 @@ class FaultInjector:
     """Injects faults into one cluster, and undoes them.
 
     ``before`` is called before each fault, so that an interrupted one leaves a trace; ``after``
-    when it was injected, and again when it was undone.
+    when it was injected, and again when it was undone. ``run`` starts the command of a step.
     """
 
     def __init__(
@@ -70,7 +72,9 @@ class FaultInjector:
         rng: random.Random,
         after: Callable[[Fault], None] = lambda _: None,
         before: Callable[[Fault], None] = lambda _: None,
+        run: Callable[[str], None] = lambda _: None,
     ) -> None:
+        self._run = run
         self.faults: list[Fault] = []
         self._cluster = cluster
         self._paths = cluster.paths
@@ -99,7 +103,9 @@ class FaultInjector:
         fault = self._record(planned)
         with closing(Prober(endpoints(self._cluster.state))) as prober:
             self._resolve(fault, step, prober)
-        if not fault.skipped:
+        if not fault.skipped and step.action in ADMINISTERING:
+            self._administer(fault)
+        elif not fault.skipped:
             if step.action in LASTING or step.action == "restart":
                 self._due_ms[fault.number] = float("inf")
                 if step.action not in CUTTING:
@@ -157,6 +163,7 @@ class FaultInjector:
         self._links.resend()
         try:
             self._cluster.start(seconds=seconds)
+            try_resolve_interrupted(self._paths, lambda _: None, seconds=seconds)
             return self._cluster.wait("ready", seconds=seconds)
         except TryAgain as error:
             raise CheckFailed(
@@ -182,6 +189,8 @@ class FaultInjector:
         while True:
             view = observe(self._paths, state, prober, _LOOK_SECONDS)
             fault.leader, fault.term = view.leader, view.term
+            if step.action in {"add", "run"}:
+                return
             try:
                 if step.action in CUTTING:
                     self._change, fault.targets = plan(step, view, state, self._rng)
@@ -202,6 +211,18 @@ class FaultInjector:
             states = ", ".join(f"{name} is {view.node(name).state}" for name in names)
             fault.skipped = states or f"no node is {fault.selector} now"
 
+    def _administer(self, fault: Fault) -> None:
+        """Change the members or the leader. The nodes are only known afterwards."""
+        fault.at_ms = time.monotonic() * 1_000
+        try:
+            fault.targets = administer(self._paths, fault.action, fault.selector, fault.targets)
+        except OrchestratorError as error:
+            fault.skipped = " ".join(error.message.split())
+            return
+        self._before(fault)
+        if fault.action == "remove":
+            self._release(fault.targets, time.monotonic() * 1_000)
+
     def _inject(self, fault: Fault) -> None:
         targets = fault.targets
         match fault.action:
@@ -218,6 +239,8 @@ class FaultInjector:
             case "resume":
                 process_control.resume(self._paths, targets)
                 self._links.resend()
+            case "run":
+                self._run(fault.selector)
             case "heal":
                 fault.at_ms = self._links.heal(targets)
             case _:
@@ -295,6 +318,8 @@ def drive(
 def _fits(action: str, view: ClusterView, name: str) -> bool:
     """Whether an action applies to a node in its present state."""
     node = view.node(name)
+    if action == "remove":
+        return True
     if action == "start":
         return not node.has_process
     if action == "resume":

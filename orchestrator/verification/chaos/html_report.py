@@ -23,6 +23,7 @@ def write_chaos_report(
     *,
     about: str = "",
     expectations: Sequence[Expectation] = (),
+    output: str = "",
 ) -> Path:
     """Write the report of the run in ``folder``; return its path.
 
@@ -43,6 +44,7 @@ def write_chaos_report(
         violations=results["violations"] if len(results["violations"]) > 1 else (),
         about=about,
         expectations=expectations,
+        output=output,
         blamed=blamed,
         facts=_facts(results),
         nodes=nodes,

@@ -97,7 +97,9 @@ def plan(
     else:
         assert step.rule is not None, "the grammar gives every link its rule"
         ends = ends_of(step.selector)
-        change = control.plan_link(view, state, ends, step.rule, one_way=step.one_way, rng=rng)
+        change = control.plan_link(
+            view.candidates(state), ends, step.rule, one_way=step.one_way, rng=rng
+        )
         about = {name for way in (*change.cuts, *(c.pair for c in change.faults)) for name in way}
     return change, [name for name in everybody if name in about]
 

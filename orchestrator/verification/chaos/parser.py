@@ -14,7 +14,7 @@ from ...admin.links.state import cuts_between, parse_groups
 from ...admin.selectors import Candidates, resolve
 from ...errors import BadConfiguration, OrchestratorError, UsageError
 from ...hosting.config.cluster_file import read_scenario_cluster
-from ...hosting.config.spec import Spec
+from ...hosting.config.spec import NODES_MAX, Spec
 from ...hosting.config.validation import (
     Entry,
     SpecReader,
@@ -36,8 +36,20 @@ from ...hosting.config.yaml_tree import (
     Scalar,
     Sequence,
 )
+from ...hosting.lifecycle.link_control import plan_link
 from ...units import format_size, parse_duration_ms, parse_size_bytes
-from .scenario import ACTIONS, CUTTING, LASTING, MENDING, MIX, OPERATIONS, Load, Scenario, Step
+from .scenario import (
+    ACTIONS,
+    CUTTING,
+    LASTING,
+    MENDING,
+    MIX,
+    OPERATIONS,
+    Limits,
+    Load,
+    Scenario,
+    Step,
+)
 
 EFFECTS = ("drop", "delay", "jitter", "duplicate", "reorder", "bandwidth")
 """The settings of a `link` that describe its fault."""
@@ -90,7 +102,10 @@ class _Reading:
         self.nodes = nodes or self.spec.nodes
         self._check_load()
         self.duration_ms: int = self.walk.values.get("duration_ms", Scenario(name="").duration_ms)
+        self._selectors: list[tuple[Mark, Step]] = []
         self.steps = self._read_steps(tree.mark, parts["steps"])
+        self.last_node = _last_node(self.nodes, self.steps, self.duration_ms)
+        self._check_selectors()
         self.problems += self.walk.problems
 
     def scenario(self, fallback: str) -> Scenario:
@@ -101,11 +116,14 @@ class _Reading:
         load = {name: values.pop(name) for name in Load.__struct_fields__ if name in values}
         if any(mix.values()):
             load["mix"] = mix
+        limits = Limits(**{name: values.pop(name, None) for name in Limits.__struct_fields__})
         return Scenario(
             name=values.pop("name", fallback),
             nodes=self.nodes,
             shape=self.shape,
-            load=Load(**load),
+            load=Load(**load, repeats_writes=limits.max_failed_requests is not None),
+            expect=limits,
+            last_node=self.last_node,
             steps=tuple(self.steps),
             **values,
         )
@@ -179,19 +197,23 @@ class _Reading:
             return None
         action = actions[0]
         selector = walk.values.pop(action)
-        problem = _selector_problem(action, selector, [f"n{k}" for k in range(1, self.nodes + 1)])
-        if problem:
-            self._problem(walk.marks[action], f"{action}: {problem}")
-        if walk.problems:
-            return None
         rule = _take_rule(walk.values)
-        return Step(
+        step = Step(
             line=item.mark.line,
             action=action,
             selector=selector,
             rule=rule if action == "link" else None,
             **walk.values,
         )
+        self._selectors.append((walk.marks[action], step))
+        return None if walk.problems else step
+
+    def _check_selectors(self) -> None:
+        """Check them with all nodes that can exist, including those that steps add."""
+        names = [f"n{k}" for k in range(1, self.last_node + 1)]
+        for mark, step in self._selectors:
+            if problem := _selector_problem(step, names):
+                self._problem(mark, f"{step.action}: {problem}")
 
     def _problem(self, mark: Mark, message: str) -> None:
         self.problems.append(Problem(mark, message))
@@ -235,18 +257,27 @@ def ends_of(selector: str) -> tuple[str, str]:
     return ends[0], ends[1]
 
 
-def _selector_problem(action: str, selector: str, names: list[str]) -> str:
+def _last_node(nodes: int, steps: list[Step], duration_ms: int) -> int:
+    additions = [step for step in steps if step.action == "add"]
+    named = [int(step.selector[1:]) for step in additions if not step.selector.isdigit()]
+    counts = [
+        _firings(step, duration_ms) * (int(step.selector) if step.selector.isdigit() else 1)
+        for step in additions
+    ]
+    return min(NODES_MAX, max([nodes + sum(counts), *named]))
+
+
+def _selector_problem(step: Step, names: list[str]) -> str:
     """Return what is wrong with the selector of a step, if all nodes run; empty: nothing."""
+    action, selector = step.action, step.selector
     all_nodes = Candidates(names, names, [] if action in CUTTING else names, names[0], names[0])
     try:
         if action == "partition":
             if not cuts_between(parse_groups([selector], all_nodes)):
                 return "these groups have the same nodes, so nothing would be cut"
-        elif action == "link":
-            first, second = (resolve([end], all_nodes) for end in ends_of(selector))
-            if not any(a != b for a in first for b in second):
-                return "the two ends must be different nodes"
-        else:
+        elif step.rule is not None:
+            plan_link(all_nodes, ends_of(selector), step.rule)
+        elif action not in {"add", "run"}:
             resolve([selector], all_nodes)
             if action == "isolate" and len(names) == 1:
                 return "a cluster of one node has no links"
@@ -354,8 +385,12 @@ def _about(value: Scalar) -> str:
 def _selector(action: str) -> Any:
     def check(value: Scalar) -> str:
         text = value.text.strip()
-        if not text and action in MENDING:
-            return MENDING[action]
+        if text.lower() in {"", "true", "yes"} and action in _DEFAULT_SELECTORS:
+            return _DEFAULT_SELECTORS[action]
+        if action == "add":
+            return _new_nodes(text)
+        if action == "run" and (not text or "\0" in text):
+            raise ValueError("expected a command for the shell, such as `run: ./check.sh`")
         if not text:
             raise ValueError(
                 "no nodes given; use a name, or leader, followers, one, minority, all ..."
@@ -363,6 +398,15 @@ def _selector(action: str) -> Any:
         return text
 
     return check
+
+
+def _new_nodes(text: str) -> str:
+    found = re.fullmatch(r"n?([1-9][0-9]?)", text)
+    if found is None or int(found[1]) > NODES_MAX:
+        raise ValueError(
+            f"'{shorten(text)}' is not allowed; use a number of nodes, or a name up to n{NODES_MAX}"
+        )
+    return text
 
 
 def _chance(value: Scalar) -> float:
@@ -376,6 +420,8 @@ def _chance(value: Scalar) -> float:
 def _kinds(value: Scalar) -> tuple[str, ...]:
     return tuple(kind_named(part) for part in value.text.split(","))
 
+
+_DEFAULT_SELECTORS = {**MENDING, "add": "1", "transfer": "followers"}
 
 _LATE = quantity(parse_duration_ms, 0, 60_000, "use 0ms to 1m")
 
@@ -410,6 +456,11 @@ _TOP: dict[str, Entry] = {
         "near_cache": (_duration(10, 60_000, "use 10ms to 1m"), ("near_cache_ms",)),
     },
     "steps": {},
+    "expect": {
+        "max_unavailable": (_duration(1, 3_600_000, "use 1ms to 1h"), ("max_unavailable_ms",)),
+        "max_elections": (integer(0, 1_000_000), ("max_elections",)),
+        "max_failed_requests": (integer(0, 1_000_000), ("max_failed_requests",)),
+    },
 }
 
 _STEP: dict[str, Entry] = {

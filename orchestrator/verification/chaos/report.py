@@ -15,6 +15,7 @@ from raftcache.narration.names import join_names
 
 from ...display import counted, from_here
 from .analysis import Judgement, describe, describe_end
+from .expectations import describe_expectation
 from .faults import Fault
 from .html_report import REPORT
 from .recording import HistoryRecorder
@@ -80,7 +81,10 @@ class Printer(RunObserver):
             self._line(fault.at_ms, describe(fault))
             return
         self._fault = fault
-        is_plain = fault.selector in {",".join(fault.targets), fault.words}
+        is_plain = fault.action in {"add", "run"} or fault.selector in {
+            ",".join(fault.targets),
+            fault.words,
+        }
         selector = "" if is_plain else f"  [{fault.selector}]"
         self._line(fault.at_ms, describe(fault) + selector, "bold")
 
@@ -126,6 +130,9 @@ class Printer(RunObserver):
             rows += summary_row("picture", "", from_here(results.folder / REPORT))
         self._print(["", *rows, ""])
         self._print(self._verdict(results.judgement))
+        for one in results.expectations:
+            lines = textwrap.wrap(describe_expectation(one), WIDTH - 2)
+            self._print([f"  {self._paint(line, 'green' if one.met else 'red')}" for line in lines])
 
     def _verdict(self, judgement: Judgement) -> list[str]:
         colour = {"ok": "green", "violated": "red"}.get(judgement.verdict, "yellow")

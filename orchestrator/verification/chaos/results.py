@@ -20,7 +20,9 @@ from ...display import shell_word
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN, BadConfiguration
 from ...hosting.folder.paths import Paths
 from ..checker.summary import Writes
+from ..report.report import Expectation
 from .analysis import Judgement, Window, describe
+from .expectations import describe_expectation
 from .faults import Fault
 
 SCHEMA = 1
@@ -56,11 +58,17 @@ class Results(msgspec.Struct, frozen=True, kw_only=True):
     faults: list[Fault]
     healed_s: float | None
     """How long the cluster took to recover after the last step; None: it did not."""
+    expectations: Sequence[Expectation] = ()
+
+    @property
+    def missed(self) -> list[str]:
+        """The expectations that were missed, in words."""
+        return [describe_expectation(one) for one in self.expectations if not one.met]
 
     @property
     def exit_code(self) -> int:
-        """0; 1 for a violation; 2 if the verdict is unknown."""
-        return _EXIT_CODES[self.judgement.verdict]
+        """0; 1 for a violation or a missed expectation; 2 if the verdict is unknown."""
+        return EXIT_CHECK_FAILED if self.missed else _EXIT_CODES[self.judgement.verdict]
 
     def as_json(self) -> dict[str, Any]:
         """Return the document for results.json."""
@@ -78,6 +86,7 @@ class Results(msgspec.Struct, frozen=True, kw_only=True):
             "elections": [self._election(one) for one in self.elections],
             "faults": [self._fault(fault) for fault in self.faults],
             "healed_s": self.healed_s,
+            "expectations": msgspec.to_builtins(self.expectations),
             "exit_code": self.exit_code,
             "folder": str(self.folder),
         }
@@ -186,6 +195,8 @@ def summary_rows(results: Results, windows_max: int | None = None) -> list[str]:
     if not results.windows:
         longest = f"{results.longest_gap_ms:,.0f} ms"
         rows += summary_row("unavailable", longest, "at most, between two acknowledged writes")
+    if skipped := sum(bool(fault.skipped) for fault in results.faults):
+        rows += summary_row("skipped", f"{skipped:,}", f"of {len(results.faults):,} steps")
     healed = "no" if results.healed_s is None else f"{results.healed_s:.1f} s"
     rows += summary_row("healed in", healed, "until all nodes had caught up, after the last step")
     return rows + summary_row("states", "", results.judgement.states.note)
@@ -216,6 +227,7 @@ def _summary(results: Results) -> list[str]:
         "",
         f"**{results.judgement.sentence}**",
         "",
+        *(f"{describe_expectation(one)}\n" for one in results.expectations),
         "```text",
         *summary_rows(results),
         "```",

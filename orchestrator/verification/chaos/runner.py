@@ -14,6 +14,7 @@ import msgspec
 
 from raftcache.narration.elections import Election
 
+from ...admin.cluster import endpoints as endpoints_of
 from ...errors import CheckFailed, OrchestratorError
 from ...hosting.lifecycle.cleanup import CleanupStack
 from ...hosting.temporary import TemporaryCluster
@@ -28,6 +29,7 @@ from .analysis import (
     longest_gap_ms,
 )
 from .event_log import EventLog
+from .expectations import compare, count_failed
 from .faults import Fault, FaultInjector, drive
 from .html_report import write_chaos_report
 from .near_load import NearLoad, NearVerdict
@@ -38,6 +40,7 @@ from .scenario import (
     chance_of_targets,
     plan,
 )
+from .step_commands import StepCommands
 from .workload import Workload, read_back
 
 AFTER_HEAL_SECONDS = 1.0
@@ -124,12 +127,14 @@ class _Run:
         with TemporaryCluster(
             scenario.nodes, prefix="raftcache-chaos-", shape=scenario.shape
         ) as site:
-            log = EventLog(site.events, events, self.observer.event, self.observer.election)
+            sources = site.events_up_to(scenario.last_node)
+            log = EventLog(sources, events, self.observer.event, self.observer.election)
+            commands = StepCommands(site.environment)
             try:
                 self.observer.begin(scenario, self.seed)
                 log.start()
                 site.up()
-                results = self._run_load(site, log, history)
+                results = self._run_load(site, log, history, commands)
             finally:
                 log.stop()
                 shutil.copytree(
@@ -137,10 +142,20 @@ class _Run:
                 )
             files.write(results)
             history.flush()
-            write_chaos_report(self.folder, self._blamed)
+            write_chaos_report(
+                self.folder,
+                self._blamed,
+                about=scenario.about,
+                expectations=results.expectations,
+                output=commands.output,
+            )
+            if commands.output:
+                (self.folder / files.LOGS / "commands.log").write_text(commands.output)
         return results
 
-    def _run_load(self, site: TemporaryCluster, log: EventLog, history: BinaryIO) -> Results:
+    def _run_load(
+        self, site: TemporaryCluster, log: EventLog, history: BinaryIO, commands: StepCommands
+    ) -> Results:
         """Run the load while the steps fire, heal the cluster, and judge the history."""
         began_ns = time.monotonic_ns()
         began_ms = began_ns / 1_000_000
@@ -158,11 +173,13 @@ class _Run:
         def before(fault: Fault) -> None:
             log.add(fault.at_ms, "fault", fault=msgspec.to_builtins(fault))
 
-        faults = FaultInjector(site.cluster, chance_of_targets(self.seed), after, before)
+        chance = chance_of_targets(self.seed)
+        faults = FaultInjector(site.cluster, chance, after, before, commands.start)
         with CleanupStack() as undoing:
             undoing.callback(load.stop)
             undoing.callback(near.stop)
             undoing.callback(faults.undo_all)
+            undoing.callback(commands.close)
             log.count_from(began_ms)
             self.observer.load_started(began_ms)
             load.start()
@@ -177,12 +194,21 @@ class _Run:
             healing_ms = time.monotonic() * 1_000
             failure = self._heal(faults)
             healed_ms = time.monotonic() * 1_000
+            commands.wait()
             time.sleep(AFTER_HEAL_SECONDS)
             near.end()
         load.check()
         self._near = near.verdict()
         healed_s = None if failure else round((healed_ms - healing_ms) / 1_000, 3)
-        return self._judge(site, log, recorder, faults.faults, healed_s, failure)
+        failed = count_failed(recorder.operations)
+        results = self._judge(site, log, recorder, faults.faults, healed_s, failure)
+        compared = compare(
+            self.scenario.expect,
+            elections=len(results.elections),
+            unavailable_ms=results.longest_gap_ms,
+            failed_requests=failed,
+        )
+        return msgspec.structs.replace(results, expectations=[*compared, *commands.expectations])
 
     def _go_on(self, load: Workload, recorder: HistoryRecorder, now_ms: float) -> bool:
         load.check()
@@ -210,8 +236,9 @@ class _Run:
     ) -> Results:
         began_ms, ended_ms = (recorder.header.started_ns or 0) / 1e6, time.monotonic() * 1_000
         self.observer.say("the load has ended; every key is read once more")
-        read_back(list(site.endpoints.values()), recorder, READ_BACK_SECONDS_MAX)
-        states = compare_states(site.endpoints)
+        members = endpoints_of(site.cluster.state)
+        read_back(list(members.values()), recorder, READ_BACK_SECONDS_MAX)
+        states = compare_states(members)
         log.stop()
         self.observer.say(f"{len(recorder.operations):,} operations are checked")
         history = History(recorder.header, tuple(recorder.operations))

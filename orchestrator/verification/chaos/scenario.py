@@ -21,7 +21,9 @@ LASTING = (*BREAKING, *CUTTING)
 """What may therefore last ``for`` a while."""
 MENDING = {"start": "down", "resume": "paused", "heal": "all"}
 """Actions that put things right, with the nodes that they mean where none are named."""
-ACTIONS = (*BREAKING, "restart", *CUTTING, *MENDING)
+ADMINISTERING = ("add", "remove", "transfer")
+"""Changes of the members or of the leader. They are not undone."""
+ACTIONS = (*BREAKING, "restart", *CUTTING, *MENDING, *ADMINISTERING, "run")
 MIX = {"get": 4, "set": 3, "cas": 1, "incr": 2, "delete": 0}
 MIXED = ("ttl", "sliding", "bind", "expire", "delete_range", "txn", "fence")
 """Operations, and fields of a set, as they are called on the wire; on keys of their own."""
@@ -44,6 +46,8 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     """The deadline of each operation."""
     near_cache_ms: int | None = None
     """The ``max_age`` of further clients with near caches. None: there are none."""
+    repeats_writes: bool = False
+    """Whether clients repeat unanswered writes in a session, as those of programs do."""
 
     @property
     def mixed(self) -> bool:
@@ -58,6 +62,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
     """Where it stands in the file."""
     action: str
     selector: str
+    """The nodes; for ``add`` a name or a number of them; for ``run`` the command."""
     at_ms: int | None = None
     """When it fires first, counted from the beginning of the load."""
     every_ms: int | None = None
@@ -82,6 +87,14 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
         return when
 
 
+class Limits(msgspec.Struct, frozen=True, kw_only=True):
+    """What a run must stay within, besides the guarantees. None: no limit."""
+
+    max_unavailable_ms: int | None = None
+    max_elections: int | None = None
+    max_failed_requests: int | None = None
+
+
 class Scenario(msgspec.Struct, frozen=True, kw_only=True):
     """A whole scenario, checked."""
 
@@ -95,6 +108,9 @@ class Scenario(msgspec.Struct, frozen=True, kw_only=True):
     """What else it says of its cluster, as lines of a cluster.yaml."""
     load: Load = Load()
     steps: tuple[Step, ...] = ()
+    expect: Limits = Limits()
+    last_node: int = 0
+    """The highest number that a node can get from the steps."""
 
 
 def find(text: str) -> Path:

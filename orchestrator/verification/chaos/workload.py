@@ -73,7 +73,7 @@ class Workload:
         client = Client(
             self._endpoints,
             timeout=load.timeout_ms / 1_000,
-            exactly_once=load.mixed,
+            exactly_once=load.mixed or load.repeats_writes,
             key=self._key_file,
         )
         try:

@@ -1,0 +1,65 @@
+"""Runs the commands of a scenario's `run` steps in the background."""
+
+import os
+import signal
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import IO
+
+from ...hosting.config.validation import shorten
+from ...hosting.processes.output import KEPT_BYTES, as_text
+from ..report.report import Expectation
+
+END_SECONDS_MAX = 60.0
+"""How long the commands may go on after the last step."""
+_POLL_SECONDS = 0.02
+
+
+class StepCommands:
+    """The commands of one run. Each is expected to end with exit code 0."""
+
+    def __init__(self, environment: Mapping[str, str]) -> None:
+        self.expectations: list[Expectation] = []
+        self.output = ""
+        """The end of what they have printed; complete after :meth:`close`."""
+        self._environment = {**os.environ, **environment}
+        self._running: list[tuple[str, subprocess.Popen[bytes], IO[bytes]]] = []
+
+    def start(self, command: str) -> None:
+        """Start a command in a shell."""
+        file = tempfile.TemporaryFile()  # noqa: SIM115 - closed by `close`
+        process = subprocess.Popen(
+            ["/bin/sh", "-c", command],
+            env=self._environment,
+            stdin=subprocess.DEVNULL,
+            stdout=file,
+            stderr=file,
+            start_new_session=True,
+        )
+        self._running.append((command, process, file))
+
+    def wait(self, go_on: Callable[[], bool] = lambda: True) -> None:
+        """Wait until all commands have ended, their time is over, or ``go_on`` returns False."""
+        deadline = time.monotonic() + END_SECONDS_MAX
+        while any(process.poll() is None for _, process, _ in self._running):
+            if time.monotonic() > deadline or not go_on():
+                return
+            time.sleep(_POLL_SECONDS)
+
+    def close(self) -> None:
+        """Kill what is left of the commands, and collect their results."""
+        running, self._running = self._running, []
+        for command, process, file in running:
+            code = process.poll()
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+            with file:
+                file.seek(max(0, os.fstat(file.fileno()).st_size - KEPT_BYTES))
+                self.output = f"{self.output}$ {command}\n{as_text(file.read())}"[-KEPT_BYTES:]
+            measured = "none, as it did not end" if code is None else str(code)
+            name = f"the exit code of `{shorten(command)}`"
+            self.expectations.append(Expectation(name, "0", measured, code == 0))
