@@ -132,8 +132,8 @@ ELECTION_BUGS = (
         "§5.1: who is behind learns the term from every answer",
         Edit(
             f"{_ELECTION}:handle_pre_vote",
-            "PreVoteResponse",
-            "lambda term, **fields: PreVoteResponse(term=min(term, message.term), **fields)",
+            "state.header(message.source)",
+            "(*state.header(message.source)[:2], min(state.current_term, message.term))",
         ),
     ),
     bug(
