@@ -70,11 +70,14 @@ chaos:
   # Allow the commands that disturb the links between nodes.
   enabled: true
 
-# HTTP gateway. There is none unless `http` is set.
+# Gateway for HTTP and for Redis' protocol. It serves those that have an address.
 gateway:
   # Address of the HTTP gateway. `auto` is base_port + 80, or a free port with `base_port: auto`. An
   # address that other hosts can reach needs `gateway.tls`.
   http: 127.0.0.1:7480
+  # Address for clients of Redis. `auto` is base_port + 79. An address that other hosts can reach
+  # needs `gateway.tls`.
+  redis: auto
   # Adding and removing nodes over HTTP. `token`: needs the token that `up` prints. `open`: needs no
   # token. `off`: disabled.
   node_routes: token

@@ -25,12 +25,14 @@ from ..admin.cluster import NodeRecord
 from ..errors import BadConfiguration, CheckFailed, NoCluster, OrchestratorError
 from .cluster import Cluster
 from .config import FILE_NAME
-from .config.cluster_file import parse_spec
+from .config.cluster_file import parse_spec, read_spec
+from .config.spec import REDIS_OFFSET
 from .folder.paths import FILE_VARIABLE
-from .folder.state import new_record, new_state, port_offsets
+from .folder.state import locked, new_record, new_state, port_offsets, save
 from .lifecycle.cleanup import CleanupStack
 from .processes.ports import PortReservation, reserve_ports
 from .processes.watchdog import Watchdog
+from .supervision import gateway
 
 NODES = 3
 UP_SECONDS_MAX = 60.0
@@ -116,6 +118,24 @@ class TemporaryCluster:
         """
         self.cluster.up(seconds=UP_SECONDS_MAX)
 
+    def serve_redis(self) -> str:
+        """Return the URL of the Redis gateway. Start one if ``shape`` has no section `gateway`.
+
+        Raises:
+            OrchestratorError: it could not be started.
+        """
+        paths, file = self.cluster.paths, self._folder / FILE_NAME
+        with locked(paths, "up"):
+            state = self.cluster.state
+            if not state.redis:
+                file.write_text(f"{file.read_text()}gateway: {{redis: auto}}\n")
+            spec = read_spec(file).spec
+            state.redis = gateway.redis_address(spec, state.base_port)
+            save(paths, state)
+            gateway.apply_settings(paths, state, spec)
+        gateway.await_ready(paths, state)
+        return state.redis_url
+
     def kill(self, node: str) -> None:
         """Send SIGKILL to a node, which stays down; don't wait for an election."""
         self.cluster.kill(node, wait=False)
@@ -179,7 +199,7 @@ class TemporaryCluster:
         spec = parse_spec(text.encode()).spec
         self._host = spec.host
         start = zlib.crc32(bytes(self._folder))
-        self._claim = reserve_ports(spec.host, port_offsets(nodes), start=start)
+        self._claim = reserve_ports(spec.host, [*port_offsets(nodes), REDIS_OFFSET], start=start)
         if self._claim is None:
             raise BadConfiguration("found no free range of ports on this host")
         base_port = self._claim.base

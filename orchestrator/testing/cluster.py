@@ -84,6 +84,11 @@ class RaftCluster:
         """
         return {**os.environ, **self._site.environment}
 
+    @property
+    def redis_url(self) -> str:
+        """The URL for clients of Redis. The first use starts a gateway."""
+        return self._site.serve_redis()
+
     def endpoint(self, node: str) -> str:
         """Return the client endpoint of a node."""
         if node not in self._endpoints:

@@ -6,5 +6,5 @@ It stores nothing: every read and write of a key goes to the cluster's leader.
 
 ``http.server`` limits connections and explains requests that cannot be parsed. ``request_handler``
 checks a request and passes it to the handler that ``api.route_table`` names for its method and
-path. ``app`` creates and connects all parts.
+path. ``redis`` serves Redis' protocol at another port. ``app`` creates and connects all parts.
 """

@@ -1,4 +1,4 @@
-"""`gateway`: runs an HTTP gateway in the foreground, for nodes on any hosts."""
+"""`gateway`: runs a gateway in the foreground, for nodes on any hosts."""
 
 import logging
 import os
@@ -19,7 +19,7 @@ from ..command import Call, argument, command
     ),
 )
 def run_gateway(call: Call) -> int:
-    """Run an HTTP gateway in the foreground, for nodes on other hosts.
+    """Run a gateway for HTTP and Redis' protocol in the foreground, for nodes on other hosts.
 
     It serves data and the live page, and can transfer the leadership and add and remove nodes. The
     nodes at --endpoints tell it about all others. Each option is also an environment variable, such
@@ -27,6 +27,7 @@ def run_gateway(call: Call) -> int:
 
     Examples:
         bin/cluster gateway --endpoints n1.example,n2.example --key client-web.json
+        bin/cluster gateway --endpoints n1.example,n2.example --redis 127.0.0.1:7479
     """
     require_extra()
     from raftcache.gateway.access.token_file import create_tokens

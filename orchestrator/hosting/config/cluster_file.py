@@ -11,7 +11,14 @@ import msgspec
 from ...errors import BadConfiguration
 from ...units import format_size
 from . import FILE_NAME
-from .spec import GATEWAY_OFFSET, NODES_MAX, PORT_BAND, PORTS_REFUSED_BY_BROWSERS, Spec
+from .spec import (
+    GATEWAY_OFFSET,
+    NODES_MAX,
+    PORT_BAND,
+    PORTS_REFUSED_BY_BROWSERS,
+    REDIS_OFFSET,
+    Spec,
+)
 from .table import TREE
 from .validation import SpecReader, configuration_error, format_problem, problem_with
 from .yaml_tree import MalformedText, Mapping, Mark, Problem, Scalar
@@ -122,23 +129,34 @@ def _check_gateway(spec: Spec, walk: SpecReader) -> None:
     """Check conditions between the values of the section `gateway` and others."""
     _check_tls(spec, walk)
     _check_browsers(spec, walk)
-    port = spec.gateway_port
+    _check_address(spec, walk, "gateway.http", "gateway", GATEWAY_OFFSET)
+    _check_address(spec, walk, "gateway.redis", "redis", REDIS_OFFSET)
+    if spec.gateway_host and spec.redis_host and spec.base_port is not None:
+        port = spec.redis_port or spec.base_port + REDIS_OFFSET
+        if port == (spec.gateway_port or spec.base_port + GATEWAY_OFFSET):
+            message = f"gateway.redis: {port} is also the port of gateway.http; use another one"
+            walk.problems.append(Problem(walk.marks["redis_host"], message))
+
+
+def _check_address(spec: Spec, walk: SpecReader, name: str, field: str, offset: int) -> None:
+    """Check the address of one protocol, whose fields begin with ``field``."""
+    host, port = getattr(spec, f"{field}_host"), getattr(spec, f"{field}_port")
     if port is None:
         return
-    mark = walk.marks["gateway_port"]
-    is_remote = not ipaddress.IPv4Address(spec.gateway_host).is_loopback
+    mark = walk.marks[f"{field}_port"]
+    is_remote = not ipaddress.IPv4Address(host).is_loopback
     if is_remote and not (spec.gateway_certificate or spec.gateway_key):
         message = (
-            f"gateway.http: {spec.gateway_host} is not a loopback address, so it needs "
+            f"{name}: {host} is not a loopback address, so it needs "
             f"`gateway.tls` with `certificate` and `key`; or use {spec.host}:{port}"
         )
         walk.problems.append(Problem(mark, message))
-    elif not is_remote and spec.gateway_host != spec.host:
-        message = f"gateway.http: the cluster lives at {spec.host}; use {spec.host}:{port}"
+    elif not is_remote and host != spec.host:
+        message = f"{name}: the cluster lives at {spec.host}; use {spec.host}:{port}"
         walk.problems.append(Problem(mark, message))
     elif spec.base_port is None:
         message = (
-            f"gateway.http: with `base_port: auto` a free port is chosen for it too, and {port} is"
+            f"{name}: with `base_port: auto` a free port is chosen for it too, and {port} is"
             " not used; write auto here as well"
         )
         walk.warnings.append(Problem(mark, message))
@@ -146,8 +164,7 @@ def _check_gateway(spec: Spec, walk: SpecReader) -> None:
         band, k = divmod(port - spec.base_port, PORT_BAND)
         if 0 <= band <= 2 and 1 <= k <= NODES_MAX:
             message = (
-                f"gateway.http: {port} is among the ports of the nodes; "
-                f"{spec.base_port + GATEWAY_OFFSET} is not"
+                f"{name}: {port} is among the ports of the nodes; {spec.base_port + offset} is not"
             )
             walk.problems.append(Problem(mark, message))
 

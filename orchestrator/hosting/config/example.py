@@ -22,7 +22,9 @@ def example() -> str:
     default = Spec()
     assert default.base_port is not None
     port = default.base_port + GATEWAY_OFFSET
-    spec = Spec(gateway_host=default.host, gateway_port=port, chaos_enabled=True)
+    spec = Spec(
+        gateway_host=default.host, gateway_port=port, redis_host=default.host, chaos_enabled=True
+    )
     text, section = _HEAD, ""
     for name, row in SETTINGS.items():
         if row.value(spec) is None or name in _SELDOM_NEEDED:

@@ -13,9 +13,11 @@ NODES_MAX = 25
 PORT_BAND = 100
 """Distance between the client, peer and event ports of a node."""
 GATEWAY = "gateway"
-"""Name of the HTTP gateway in supervisord and in file names."""
+"""Name of the gateway in supervisord and in file names."""
 GATEWAY_OFFSET = 80
 """Default port of the gateway relative to ``base_port``, above all client ports."""
+REDIS_OFFSET = 79
+"""Likewise for Redis' protocol."""
 PORTS_REFUSED_BY_BROWSERS = frozenset(
     {
         *(1719, 1720, 1723, 2049, 3659, 4045, 4190, 5060, 5061, 6000, 6566),
@@ -27,8 +29,8 @@ port"). Ports below 1024 are not listed."""
 
 SECTIONS = {
     **SHARED_SECTIONS,
-    "gateway": "HTTP gateway. There is none unless `http` is set.",
-    "gateway.tls": "HTTPS. Then every request needs a token; `up` prints where the tokens are.",
+    "gateway": "Gateway for HTTP and for Redis' protocol. It serves those that have an address.",
+    "gateway.tls": "TLS for both protocols. Then clients need a token; `up` prints where they are.",
 }
 """The sections of cluster.yaml with their descriptions."""
 
@@ -36,6 +38,11 @@ _GATEWAY_HTTP = Setting(
     "gateway.http",
     "Address of the HTTP gateway. `auto` is base_port + 80, or a free port with `base_port: auto`. "
     "An address that other hosts can reach needs `gateway.tls`.",
+)
+_GATEWAY_REDIS = Setting(
+    "gateway.redis",
+    "Address for clients of Redis. `auto` is base_port + 79. An address that other hosts can reach "
+    "needs `gateway.tls`.",
 )
 
 
@@ -84,9 +91,13 @@ class Spec(SharedSettings, frozen=True, kw_only=True):
         ),
     ] = "on-crash"
     gateway_host: Annotated[str, _GATEWAY_HTTP] = ""
-    """Empty if there is no gateway."""
+    """Empty if there is no HTTP gateway."""
     gateway_port: Annotated[int | None, _GATEWAY_HTTP] = None
     """None: ``base_port`` + :data:`GATEWAY_OFFSET`."""
+    redis_host: Annotated[str, _GATEWAY_REDIS] = ""
+    """Empty if there is no Redis gateway."""
+    redis_port: Annotated[int | None, _GATEWAY_REDIS] = None
+    """None: ``base_port`` + :data:`REDIS_OFFSET`."""
     gateway_certificate: Annotated[
         str,
         Setting(
@@ -103,7 +114,7 @@ class Spec(SharedSettings, frozen=True, kw_only=True):
         Setting(
             "gateway.names",
             "Names and addresses by which clients reach the gateway, besides that of "
-            "`gateway.http`. Requests to other names are refused.",
+            "`gateway.http`. Requests to other names are refused. `SENTINEL` names the first.",
         ),
     ] = ()
     node_routes: Annotated[

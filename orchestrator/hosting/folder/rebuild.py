@@ -33,7 +33,7 @@ def rebuild(paths: Paths) -> Fields | None:
     host, port, number = _first_port(fields["nodes"])
     fields |= {"format": 1, "bootstrapped": True, "host": host, "base_port_auto": False}
     fields["base_port"] = port - number
-    fields["gateway"], fields["gateway_name"] = _gateway(paths)
+    fields |= _gateway(paths)
     fields["run_id"] = run.run_id if run else ""
     fields["supervisor"] = msgspec.to_builtins(run.supervisor) if run else None
     return fields
@@ -153,13 +153,17 @@ def _first_port(nodes: list[Fields]) -> tuple[str, int, int]:
     return host, int(port), 1
 
 
-def _gateway(paths: Paths) -> tuple[str, str]:
-    """Return the address of the gateway, and its name if it has a certificate."""
+def _gateway(paths: Paths) -> Fields:
+    """Return the addresses of the gateway, and its name if it has a certificate."""
     settings = _read(paths.settings(GATEWAY))
     if "port" not in settings:
-        return "", ""
+        return {}
     name = next(iter(settings.get("names", [])), settings["host"]) if "tls" in settings else ""
-    return f"{settings['host']}:{settings['port']}", name
+    return {
+        "gateway": "" if settings["port"] is None else "{host}:{port}".format(**settings),
+        "gateway_name": name,
+        "redis": "{host}:{port}".format(**settings["redis"]) if "redis" in settings else "",
+    }
 
 
 def _read(path: Path) -> Fields:

@@ -55,6 +55,8 @@ class ClusterState(ClusterInfo, kw_only=True):
     """Address of the HTTP gateway at the last `up` as ``host:port``; empty if there is none."""
     gateway_name: str = ""
     """The name by which clients reach a gateway with TLS; empty if it has none."""
+    redis: str = ""
+    """Address of the Redis gateway, like ``gateway``. One process serves both."""
 
     def ports(self) -> list[tuple[str, str, int]]:
         """Return every port of the cluster as (node or gateway, purpose, port)."""
@@ -67,7 +69,24 @@ class ClusterState(ClusterInfo, kw_only=True):
                 ("events", record.events),
             )
         ]
-        return [*nodes, (GATEWAY, "HTTP", self.gateway_port)] if self.gateway else nodes
+        served = {"HTTP": self.gateway, "Redis": self.redis}
+        return nodes + [
+            (GATEWAY, what, int(address.rpartition(":")[2]))
+            for what, address in served.items()
+            if address
+        ]
+
+    @property
+    def has_gateway(self) -> bool:
+        """Whether the process of the gateway has a protocol to serve."""
+        return bool(self.gateway or self.redis)
+
+    @property
+    def redis_url(self) -> str:
+        """The URL for clients of Redis; empty if there is no such gateway."""
+        if self.redis and self.gateway_name:
+            return f"rediss://{self.gateway_name}:{self.redis.rpartition(':')[2]}"
+        return f"redis://{self.redis}" if self.redis else ""
 
     @property
     def gateway_url(self) -> str:

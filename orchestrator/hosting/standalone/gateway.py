@@ -10,7 +10,14 @@ from typing import Final
 
 from raftcache.errors import RaftCacheError
 from raftcache.gateway.http.listener import split_address
-from raftcache.gateway.settings import SETTINGS_FORMAT, NodeRoutes, Settings, Tls, is_loopback
+from raftcache.gateway.settings import (
+    SETTINGS_FORMAT,
+    Address,
+    NodeRoutes,
+    Settings,
+    Tls,
+    is_loopback,
+)
 
 from ...admin.addresses import parse_endpoints
 from ...errors import BadConfiguration, UsageError
@@ -21,7 +28,12 @@ VARIABLES: Final = "RAFTCACHE_GATEWAY_"
 LISTEN: Final = "127.0.0.1:7480"
 FLAGS: Final = {
     "listen": ("HOST:PORT", f"where to serve HTTP (default: {LISTEN})"),
-    "tls-certificate": ("FILE", "certificate for HTTPS in PEM format; required outside loopback"),
+    "redis": ("HOST:PORT", "where to serve Redis' protocol (default: nowhere)"),
+    "redis-advertise": (
+        "HOST:PORT",
+        "what SENTINEL tells clients (default: the first of --names, or the address they reached)",
+    ),
+    "tls-certificate": ("FILE", "certificate for TLS in PEM format; required outside loopback"),
     "tls-key": ("FILE", "key of the certificate"),
     "tokens": ("FILE", "tokens that requests need; created if missing, required outside loopback"),
     "names": ("A,B,C", "host names by which clients reach the gateway, besides its address"),
@@ -61,11 +73,19 @@ def read_gateway_settings(
         )
     try:
         host, port = split_address(values["listen"] or LISTEN)
+        redis, advertised = (
+            Address(*split_address(values[flag])) if values[flag] else None
+            for flag in ("redis", "redis-advertise")
+        )
         seeds = parse_endpoints(values["endpoints"])
         names = parse_names(values["names"]) if values["names"] else ()
     except (RaftCacheError, ValueError) as error:
         raise BadConfiguration(str(error)) from error
     _require_protection(host, values)
+    if redis is not None:
+        _require_protection(redis.host, values)
+    elif advertised is not None:
+        raise BadConfiguration("--redis is missing: --redis-advertise needs it")
     key = str(Path(values["key"]).absolute()) if values["key"] else ""
     files = Tls(values["tls-certificate"], values["tls-key"])
     return Settings(
@@ -74,6 +94,8 @@ def read_gateway_settings(
         host=host,
         port=port,
         nodes=[],
+        redis=redis,
+        redis_advertised=advertised,
         seeds=[*seeds],
         key=key,
         tls=files if files.certificate else None,

@@ -9,9 +9,8 @@ import contextlib
 import logging
 import socket
 import ssl
+from collections.abc import Callable
 from typing import Final
-
-from aiohttp.web_server import Server
 
 HANDSHAKES_MAX: Final = 64
 """The maximum number of unfinished handshakes. A further one ends the oldest."""
@@ -24,7 +23,12 @@ _log = logging.getLogger("raftcache.gateway")
 class TlsListener:
     """Passes connections to a server when their handshakes are complete."""
 
-    def __init__(self, listener: socket.socket, server: Server, context: ssl.SSLContext) -> None:
+    def __init__(
+        self,
+        listener: socket.socket,
+        server: Callable[[], asyncio.BaseProtocol],
+        context: ssl.SSLContext,
+    ) -> None:
         self._listener = listener
         self._server = server
         self._context = context

@@ -68,6 +68,28 @@ _GAUGES: Final[Sequence[tuple[str, str, tuple[str, ...]]]] = (
 )
 """Name, description, and where ``status`` has the value."""
 
+_REDIS: Final[Mapping[str, tuple[type[CounterMetricFamily | GaugeMetricFamily], str, str]]] = {
+    "open_connections": (GaugeMetricFamily, "raftcache_redis_connections", "Open connections."),
+    "held_bytes": (
+        GaugeMetricFamily,
+        "raftcache_redis_buffer_bytes",
+        "Memory for the commands and replies of all connections.",
+    ),
+    "connections": (CounterMetricFamily, "raftcache_redis_opened_connections", "New connections."),
+    "refused_connections": (
+        CounterMetricFamily,
+        "raftcache_redis_refused_connections",
+        "Connections refused because there were too many.",
+    ),
+    "dropped_connections": (
+        CounterMetricFamily,
+        "raftcache_redis_dropped_connections",
+        "Connections closed because of a limit or of malformed input.",
+    ),
+    "commands": (CounterMetricFamily, "raftcache_redis_commands", "Answered commands."),
+    "errors": (CounterMetricFamily, "raftcache_redis_errors", "Commands answered with an error."),
+}
+
 _COUNTERS: Final = (
     (
         "raftcache_elections",
@@ -211,10 +233,29 @@ class NodesCollector(Collector):
         return lag, contact
 
 
-def exposition(nodes: Mapping[str, Status | None], *, is_gateway: bool = False) -> bytes:
+class RedisCollector(Collector):
+    """Shows what the Redis gateway of this process has counted."""
+
+    def __init__(self, counts: Mapping[str, int]) -> None:
+        self._counts = counts
+
+    def collect(self) -> Iterator[Metric]:
+        """Yield the metrics."""
+        for field, value in self._counts.items():
+            family, name, text = _REDIS[field]
+            yield family(name, text, value=value)
+
+
+def exposition(
+    nodes: Mapping[str, Status | None],
+    *,
+    is_gateway: bool = False,
+    redis: Mapping[str, int] | None = None,
+) -> bytes:
     """Return the metrics of these nodes and of this process in the text format of Prometheus."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(NodesCollector(nodes))
+    registry.register(RedisCollector(redis or {}))
     ProcessCollector(registry=registry)
     if is_gateway:
         Info(

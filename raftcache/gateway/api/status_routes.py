@@ -2,7 +2,7 @@
 
 import asyncio
 import importlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from aiohttp.web_response import Response
@@ -26,6 +26,8 @@ class StatusRoutes:
         self._cluster = cluster
         self._nodes = nodes
         self._seconds = seconds
+        self.redis_metrics: Callable[[], Mapping[str, int]] = dict
+        """Returns what the Redis gateway has counted; nothing if there is none."""
 
     def use(self, client: AsyncClient, nodes: Sequence[NodeAddress]) -> None:
         """Use this client and these nodes for new requests."""
@@ -51,7 +53,8 @@ class StatusRoutes:
         # Loading the library takes 0.1 s, which only users of Prometheus should pay for.
         module = await asyncio.to_thread(importlib.import_module, "raftcache.gateway.api.metrics")
         names = [node.id for node in self._nodes]
-        body = module.exposition(dict(zip(names, statuses, strict=True)), is_gateway=True)
+        nodes = dict(zip(names, statuses, strict=True))
+        body = module.exposition(nodes, is_gateway=True, redis=self.redis_metrics())
         return responses.text(
             body, {"Cache-Control": "no-store", "Content-Type": module.CONTENT_TYPE}
         )

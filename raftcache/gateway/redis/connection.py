@@ -1,0 +1,254 @@
+"""One connection: reads commands, writes replies, and stops reading when it holds too much."""
+
+import asyncio
+import socket
+from collections.abc import Callable
+from typing import Final, cast
+
+from ..access.roles import Role
+from .backend import OPERATIONS_MAX
+from .data.plans import constant
+from .data.session import Session
+from .parser import Limits, OtherProtocolError, Parser, ProtocolError
+from .pipeline import Pipeline, Step, report_defect
+from .replies import Reply, ReplyError, encode
+from .server_commands import NOT_AUTHENTICATED, SERVER_COMMANDS, begin
+from .state import Client, ServerState
+
+MIB: Final = 1024 * 1024
+COMMAND_BYTES_MAX: Final = 16 * MIB
+READ_AHEAD_BYTES: Final = MIB
+UNREAD_BYTES_MAX: Final = 16 * MIB
+"""With that many unread replies, no command is executed. As many bytes of commands are still
+received, because most clients send a whole pipeline before they read."""
+LIMITS_WITHOUT_TOKEN: Final = Limits(4_096, 8_192)
+FLUSH_BYTES: Final = 64 * 1024
+LINGER_SECONDS: Final = 1.0
+"""How long input is discarded after the last reply. Closing a connection with unread data resets
+it, and the client could not read that reply."""
+
+
+class Connection(asyncio.Protocol):
+    """The protocol of one connection.
+
+    ``admit`` and ``forget`` are called at its start and end, and ``count`` with the size of what
+    it has received or sent.
+    """
+
+    def __init__(
+        self,
+        server: ServerState,
+        admit: Callable[["Connection"], bool],
+        forget: Callable[["Connection"], None],
+        count: Callable[[int], None],
+    ) -> None:
+        self.has_used_data = False
+        self._server = server
+        self._admit, self._forget, self._count = admit, forget, count
+        largest = max(server.settings.value_bytes, MIB)
+        self._limits = Limits(largest, max(COMMAND_BYTES_MAX, largest + MIB))
+        self._parser = Parser(self._limits)
+        self._pipeline = Pipeline(server.backend, self._reply, self._advance)
+        self._output: list[bytes] = []
+        self._output_bytes = 0
+        self._replies = 0
+        self._is_blocked = self._is_paused = self._is_yielding = False
+        self._is_ending = self._has_ended = False
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Begin to serve, unless there are too many connections."""
+        self._transport = cast("asyncio.Transport", transport)
+        self._transport.set_write_buffer_limits(UNREAD_BYTES_MAX, UNREAD_BYTES_MAX // 2)
+        server, about = self._server, transport.get_extra_info
+        server.counters.connections += 1
+        remote, local = ((about(name) or ("", 0))[:2] for name in ("peername", "sockname"))
+        self.client = Client(
+            server, server.counters.connections, Session(server.data), remote, local
+        )
+        if server.role_of is None:
+            self.client.check_token()
+        if self._admit(self):
+            about("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        else:
+            self._has_ended = self._is_ending = True
+            self._transport.write(b"-ERR max number of clients reached\r\n")
+            self._transport.close()
+
+    def connection_lost(self, _error: Exception | None) -> None:
+        """Drop the commands that were not sent."""
+        self._has_ended = True
+        self._pipeline.close()
+        self._parser = Parser(self._limits)
+        self._forget(self)
+
+    def data_received(self, data: bytes) -> None:
+        """Execute the commands that are complete."""
+        if not self._is_ending:
+            self._parser.feed(data)
+            self._advance()
+            self._count(len(data))
+
+    def eof_received(self) -> bool:
+        """Answer what has arrived, if the connection can stay half open."""
+        self.finish()
+        return not self._has_ended and self._transport.can_write_eof()
+
+    def pause_writing(self) -> None:
+        """Execute no more commands, because the client does not read."""
+        self._is_blocked = True
+
+    def resume_writing(self) -> None:
+        """Go on."""
+        self._is_blocked = False
+        self._yield()
+
+    @property
+    def held_bytes(self) -> int:
+        """The memory of its commands and replies."""
+        held = self._parser.held_bytes + self._pipeline.held_bytes + self.client.session.held_bytes
+        return held + self._transport.get_write_buffer_size()
+
+    @property
+    def progress(self) -> tuple[int, int] | None:
+        """What changes when the client does what is awaited from it; None if nothing is."""
+        if self.client.role is Role.NONE:
+            return (0, 0)
+        is_awaited = self._parser.has_input or self._is_blocked or self._is_ending
+        if self._pipeline.is_waiting or not is_awaited:
+            return None
+        return (self._replies, self._transport.get_write_buffer_size())
+
+    def finish(self) -> None:
+        """Answer the commands that have arrived, and then close."""
+        self._is_ending = True
+        self._advance()
+
+    def drop(self) -> None:
+        """Close at once."""
+        self._has_ended = self._is_ending = True
+        self._transport.abort()
+        self._forget(self)
+
+    def _advance(self) -> None:
+        """Execute commands until one must wait, and send the replies."""
+        pipeline, parser, left = self._pipeline, self._parser, OPERATIONS_MAX
+        while not (pipeline.is_waiting or self._is_blocked or self._has_ended or self._is_yielding):
+            if not pipeline.steps and not (parser.has_input and self._begin_commands()):
+                pipeline.is_failing = False
+                if self._is_ending or self.client.has_quit:
+                    self._end()
+                break
+            pipeline.run()
+            left -= 1
+            if not left:
+                self._yield()
+        if self._output:
+            self._flush()
+        if self._is_paused or parser.held_bytes > READ_AHEAD_BYTES:
+            self._control_reading()
+
+    def _yield(self) -> None:
+        """Let other connections have their turn."""
+        self._is_yielding = True
+        asyncio.get_running_loop().call_soon(self._go_on)
+
+    def _go_on(self) -> None:
+        self._is_yielding = False
+        self._advance()
+
+    def _control_reading(self) -> None:
+        is_busy = self._pipeline.is_waiting or self._is_yielding or self._is_blocked
+        limit = UNREAD_BYTES_MAX if self._is_blocked else READ_AHEAD_BYTES
+        is_full = is_busy and not self._has_ended and self._parser.held_bytes > limit
+        if is_full != self._is_paused and not self._transport.is_closing():
+            self._is_paused = is_full
+            (self._transport.pause_reading if is_full else self._transport.resume_reading)()
+
+    def _begin_commands(self) -> bool:
+        """Pass commands to the pipeline while it takes them; return whether there was one."""
+        client, parser, pipeline = self.client, self._parser, self._pipeline
+        refusal = None if self._server.role_of is None else self._check_token()
+        while not client.has_quit:
+            step: Step
+            command = None
+            try:
+                arguments = parser.next_command()
+                if arguments is None:
+                    break
+                command = SERVER_COMMANDS.get(arguments[0].upper())
+                if refusal is not None and (command is None or command.needs_token):
+                    step = self._refuse(refusal)
+                elif command is None:
+                    step = self._begin_with_data(arguments)
+                else:
+                    step = begin(command, client, arguments)
+            except OtherProtocolError:
+                self._server.counters.dropped_connections += 1
+                client.has_quit = True
+                break
+            except Exception as error:  # noqa: BLE001 - each kind has its reply
+                step = self._refuse(error)
+            # A command of the server may change how the next one is checked or answered.
+            if not (pipeline.add(step) and command is None and parser.has_input):
+                break
+        return bool(pipeline.steps)
+
+    def _begin_with_data(self, arguments: list[bytes]) -> Step:
+        self.has_used_data = True
+        try:
+            return self.client.session.begin(arguments)
+        except ReplyError as error:  # The session decides whether it aborts a transaction.
+            return constant(ReplyError(error.text))
+
+    def _check_token(self) -> ReplyError | None:
+        """Return the error for commands that need a token, unless there is a valid one."""
+        try:
+            self.client.check_token()
+        except ReplyError as error:
+            return error
+        has_none = self.client.role is Role.NONE
+        self._parser.limits = LIMITS_WITHOUT_TOKEN if has_none else self._limits
+        return ReplyError(NOT_AUTHENTICATED) if has_none else None
+
+    def _refuse(self, error: Exception) -> Step:
+        """Return the step that answers a command which cannot begin."""
+        self.client.session.abort()
+        if isinstance(error, ProtocolError):
+            self._server.counters.dropped_connections += 1
+            self.client.has_quit = True
+            return constant(ReplyError(f"ERR Protocol error: {error}"))
+        # A new error, because the traceback of the raised one holds the arguments.
+        return constant(
+            ReplyError(error.text) if isinstance(error, ReplyError) else report_defect()
+        )
+
+    def _reply(self, reply: Reply) -> None:
+        counters = self._server.counters
+        counters.commands += 1
+        counters.errors += type(reply) is ReplyError
+        self._replies += 1
+        data = encode(reply, self.client.protocol)
+        self._output.append(data)
+        self._output_bytes += len(data)
+        if self._output_bytes > FLUSH_BYTES:
+            self._flush()
+
+    def _flush(self) -> None:
+        data = b"".join(self._output)
+        self._output, self._output_bytes = [], 0
+        if self._transport.is_closing():
+            self._has_ended = True
+        elif not self._has_ended:
+            self._transport.write(data)
+            self._count(len(data))
+
+    def _end(self) -> None:
+        self._flush()
+        self._has_ended = self._is_ending = True
+        if self._transport.can_write_eof():
+            try:
+                self._transport.write_eof()
+            except OSError:  # The client is gone.
+                self._transport.abort()
+        linger = LINGER_SECONDS if self._transport.can_write_eof() else 0
+        asyncio.get_running_loop().call_later(linger, self._transport.close)

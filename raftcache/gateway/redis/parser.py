@@ -1,0 +1,220 @@
+"""Splits the bytes of a connection into commands: arrays of bulk strings, or lines of words.
+
+hiredis is not used: it parses replies, so it accepts any nesting, and has no limit for a length.
+"""
+
+import re
+from collections import deque
+from typing import Final, NamedTuple
+
+from .replies import ReplyError, shown
+
+LINE_BYTES_MAX: Final = 64 * 1024
+ARGUMENT_OVERHEAD_BYTES: Final = 64
+"""About the memory that an argument takes besides its bytes."""
+
+_ARGUMENTS_MAX: Final = 2**31 - 1
+_BULK_BYTES_MAX: Final = 512 * 1024 * 1024
+_NUMBER: Final = re.compile(rb"0|-?[1-9][0-9]{0,17}")
+_SHORT_BYTES: Final = 2_048
+_COUNTS: Final = {b"*%d" % count: count for count in range(1, 17)}
+_HEADERS: Final = [b"$%d" % length for length in range(_SHORT_BYTES)]
+_OTHER_PROTOCOL: Final = re.compile(rb"\x16\x03|(?i:post\s|host:)|\S++ (/|\*|\w+://)\S* HTTP/\d")
+_WORD: Final = re.compile(
+    rb"""\s*+([^\s"']*+)(?:"((?:\\.|[^"\\])*+)"|'((?:\\'|[^'])*+)')?(?=\s|\Z)""", re.DOTALL
+)
+_ESCAPE: Final = re.compile(rb"\\(x[0-9a-fA-F]{2}|.)", re.DOTALL)
+_ESCAPED: Final = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"a": b"\a"}
+
+
+class ProtocolError(Exception):
+    """The input is malformed, so the start of the next command is unknown."""
+
+
+class OtherProtocolError(ProtocolError):
+    """The input is HTTP or TLS, with which a web page could send commands to this host."""
+
+
+class Limits(NamedTuple):
+    """The largest argument, and the largest command with the overhead of its arguments.
+
+    Both are at least 4 KiB.
+    """
+
+    argument_bytes: int
+    command_bytes: int
+
+
+class Parser:
+    """The parser of one connection. Its ``limits`` can be changed between commands."""
+
+    def __init__(self, limits: Limits) -> None:
+        self.limits = limits
+        self._data = b""
+        self._position = 0
+        self._chunks: deque[bytes | bytearray] = deque()
+        """What was received after ``_data``."""
+        self._chunk_bytes = 0
+        self._arguments: list[bytes] | None = []
+        """Those of the current command; None if it was refused."""
+        self._missing = 0
+        """How many arguments the current command lacks."""
+        self._size = 0
+        self._length = -1
+        """The length of the argument whose header was read; of a refused one, what is left."""
+
+    @property
+    def held_bytes(self) -> int:
+        """The memory of the input that was not yet returned."""
+        return len(self._data) + self._chunk_bytes + self._size
+
+    @property
+    def has_input(self) -> bool:
+        """Whether a command, or a part of one, is left."""
+        return bool(self._data or self._chunks or self._missing)
+
+    def feed(self, data: bytes) -> None:
+        """Add received bytes."""
+        if not self._data and not self._chunks:
+            self._data = data
+            return
+        self._chunk_bytes += len(data)
+        if self._chunks and len(self._chunks[-1]) < LINE_BYTES_MAX:
+            self._chunks[-1] += data  # Many small chunks would take more memory than is counted.
+        else:
+            self._chunks.append(bytearray(data))
+
+    def next_command(self) -> list[bytes] | None:
+        """Return the next command; None if it is incomplete.
+
+        Raises:
+            ReplyError: Its header shows that it is too large. The rest of it will be skipped.
+            ProtocolError: The input cannot be parsed any further.
+        """
+        if 0 < len(self._data) < _SHORT_BYTES and not (self._position or self._missing):
+            # Most input is one short command. If all lengths are right, no argument has a CRLF.
+            lines = self._data.split(b"\r\n")
+            if len(lines) == 2 * _COUNTS.get(lines[0], -1) + 2 and not lines[-1]:
+                arguments = lines[2::2]
+                if [_HEADERS[len(one)] for one in arguments] == lines[1:-1:2]:
+                    self._data = b""
+                    return arguments
+        while True:
+            command = self._parse() if self._data else None
+            if command is None and not self._extend():
+                return None
+            if command:
+                if self._position == len(self._data):
+                    self._data, self._position = b"", 0
+                return command
+
+    def _extend(self) -> bool:
+        """Drop what was parsed, and go on with the next chunks; False if these are too few."""
+        parts: list[bytes | bytearray] = [self._data[self._position :]]
+        is_awaited = self._length >= 0 and self._arguments is not None
+        wanted = self._length + 2 - len(parts[0]) if is_awaited else 1
+        if wanted <= self._chunk_bytes:
+            while wanted > 0:
+                parts.append(self._chunks.popleft())
+                wanted -= len(parts[-1])
+                self._chunk_bytes -= len(parts[-1])
+        self._data, self._position = b"".join(parts), 0
+        return len(parts) > 1
+
+    def _parse(self) -> list[bytes] | None:
+        """Parse a command from ``_data``. It is empty if there is nothing to execute."""
+        if not self._missing:
+            if self._data[self._position : self._position + 1] != b"*":
+                return self._parse_line()
+            count = self._header("multibulk", -_ARGUMENTS_MAX, _ARGUMENTS_MAX)
+            if count is None or count <= 0:
+                return None if count is None else []
+            self._missing, self._arguments = count, []
+            self._add(count * ARGUMENT_OVERHEAD_BYTES)
+        while self._missing:
+            if not (self._length >= 0 or self._begin_argument()) or not self._end_argument():
+                return None
+            self._missing, self._length = self._missing - 1, -1
+        command, self._arguments, self._size = self._arguments or [], [], 0
+        return command
+
+    def _begin_argument(self) -> bool:
+        first = self._data[self._position : self._position + 1]
+        if first not in b"$":
+            raise ProtocolError(f"expected '$', got '{shown(first)}'")
+        length = self._header("bulk", 0, _BULK_BYTES_MAX)
+        if length is None:
+            return False
+        self._length = length
+        if self._arguments is not None:
+            if length > self.limits.argument_bytes:
+                raise self._refusal("an argument", self.limits.argument_bytes)
+            self._add(length)
+        return True
+
+    def _end_argument(self) -> bool:
+        data, end = self._data, self._position + self._length
+        if end + 2 > len(data):
+            if self._arguments is None:
+                self._position = min(end, len(data))
+                self._length = end - self._position
+            return False
+        if data[end : end + 2] != b"\r\n":
+            raise ProtocolError("a bulk string is longer than its header says")
+        if self._arguments is not None:
+            self._arguments.append(data[self._position : end])
+        self._position = end + 2
+        return True
+
+    def _add(self, size: int) -> None:
+        self._size += size
+        if self._size > self.limits.command_bytes:
+            raise self._refusal("the command", self.limits.command_bytes)
+
+    def _refusal(self, what: str, limit: int) -> ReplyError:
+        self._arguments, self._size = None, 0
+        return ReplyError(f"ERR {what} is too large: the limit is {limit} bytes; nothing was done")
+
+    def _header(self, name: str, low: int, high: int) -> int | None:
+        """Read a line with a type and a length; return the length."""
+        end = self._data.find(b"\r\n", self._position, self._position + 32)
+        if end < 0 and len(self._data) < self._position + 32:
+            return None
+        digits = self._data[self._position + 1 : max(end, 0)]
+        number = int(digits) if _NUMBER.fullmatch(digits) else low - 1
+        if not low <= number <= high:
+            raise ProtocolError(f"invalid {name} length")
+        self._position = end + 2
+        return number
+
+    def _parse_line(self) -> list[bytes] | None:
+        data, start = self._data, self._position
+        if _OTHER_PROTOCOL.match(data, start, start + LINE_BYTES_MAX):
+            raise OtherProtocolError
+        end = data.find(b"\n", start, start + LINE_BYTES_MAX + 1)
+        if end < 0:
+            if len(data) - start > LINE_BYTES_MAX:
+                raise ProtocolError("too big inline request")
+            return None
+        self._position = end + 1
+        return _words(data[start:end].strip())
+
+
+def _words(line: bytes) -> list[bytes]:
+    """Split an inline command, in which words can be quoted as in redis-cli."""
+    if b'"' not in line and b"'" not in line:
+        return line.split()
+    words, position = [], 0
+    while position < len(line):
+        found = _WORD.match(line, position)
+        if found is None:
+            raise ProtocolError("unbalanced quotes in request")
+        plain, double, single = found.groups(b"")
+        words.append(plain + _ESCAPE.sub(_unescaped, double) + single.replace(b"\\'", b"'"))
+        position = found.end()
+    return words
+
+
+def _unescaped(found: re.Match[bytes]) -> bytes:
+    code = found[1]
+    return bytes([int(code[1:], 16)]) if len(code) == 3 else _ESCAPED.get(code, code)

@@ -1,0 +1,170 @@
+"""Executes the commands of one connection, so that they take effect in the order of their arrival.
+
+Consecutive reads share a request, and so do consecutive writes. A read never shares one with a
+later write, because it may have to be repeated.
+"""
+
+import logging
+from collections import deque
+from collections.abc import Callable, Coroutine
+from itertools import islice
+from typing import Any, Final, TypeAlias
+
+import msgspec
+
+from ...client.requests.codec import Fields
+from ...errors import RequestError, Unreachable
+from .backend import (
+    BYTES_MAX,
+    OPERATIONS_MAX,
+    PARTIAL_REFUSALS,
+    Backend,
+    Lane,
+    Outcome,
+    is_cut_short,
+    lane_of,
+)
+from .data.failures import reply_of
+from .data.plans import Plan
+from .replies import Reply, ReplyError
+
+Work: TypeAlias = Coroutine[Any, Any, Reply]
+Step: TypeAlias = Plan | Work
+
+_SKIPPED: Final = Unreachable("it was not sent, because an earlier command got no answer")
+_DEFECT: Final = "ERR an error in the gateway: see its log; a write may have taken effect"
+_encode: Final = msgspec.msgpack.Encoder().encode
+
+_log = logging.getLogger("raftcache.gateway")
+
+
+def report_defect() -> ReplyError:
+    """Log the current exception, and return the reply to the command that has caused it."""
+    _log.exception("an error in the Redis gateway")
+    return ReplyError(_DEFECT)
+
+
+class Pipeline:
+    """The commands of a connection that have begun and are not answered.
+
+    ``reply`` gets the replies in order. ``resume`` is called when ``is_waiting`` has become false.
+    """
+
+    def __init__(
+        self, backend: Backend, reply: Callable[[Reply], None], resume: Callable[[], None]
+    ) -> None:
+        self.steps: deque[tuple[Step, Lane | None, int]] = deque()
+        """Each with its size in bytes. It has no lane if it has no operations."""
+        self.held_bytes = 0
+        self.is_waiting = False
+        self.is_failing = False
+        """Whether no majority has answered. Then commands that have already arrived fail at once,
+        so that their timeouts do not add up."""
+        self._backend = backend
+        self._reply = reply
+        self._resume = resume
+        self._sent = 0
+        self._singly = 0
+        """How many plans are sent one by one, because they were refused together."""
+        self._outages = 0
+
+    def add(self, step: Step) -> bool:
+        """Add a command; return whether the next one may begin before this one is answered."""
+        if not isinstance(step, Plan) or not step.operations:
+            self.steps.append((step, None, 0))
+            return isinstance(step, Plan) and len(self.steps) < OPERATIONS_MAX
+        size = len(_encode(step.operations))
+        self.held_bytes += size
+        self.steps.append((step, lane_of(step.operations), size))
+        return self.held_bytes < BYTES_MAX and len(self.steps) < OPERATIONS_MAX
+
+    def run(self) -> None:
+        """Answer the first command, or send it with those that can follow it at once."""
+        step, lane, size = self.steps[0]
+        self._outages = self._backend.outages
+        if not isinstance(step, Plan):
+            self.is_waiting = True
+            self._backend.start(self._await(step))
+        elif lane is None:
+            self._answer(step, [])
+        elif self.is_failing:
+            self._answer(step, _SKIPPED)
+        else:
+            self.is_waiting, self._sent = True, 1
+            operations = step.operations
+            if len(self.steps) > 1 and lane is not Lane.ALONE and not self._singly:
+                operations, size = self._with_following([*operations], lane, size)
+            self._backend.submit(operations, lane, size, self._on_outcome)
+
+    def close(self) -> None:
+        """Drop the commands that were not sent."""
+        for step, _, _ in islice(self.steps, int(self.is_waiting), None):
+            if not isinstance(step, Plan):
+                step.close()
+
+    def _with_following(
+        self, operations: list[Fields], lane: Lane, size: int
+    ) -> tuple[list[Fields], int]:
+        for step, its_lane, its_size in islice(self.steps, 1, None):
+            if not isinstance(step, Plan) or its_lane not in {lane, None}:
+                break
+            if len(operations) + len(step.operations) > OPERATIONS_MAX:
+                break
+            operations += step.operations
+            size += its_size
+            self._sent += 1
+        return operations, size
+
+    def _on_outcome(self, outcome: Outcome) -> None:
+        if isinstance(outcome, PARTIAL_REFUSALS) and self._sent > 1:
+            self._singly = self._sent
+        else:
+            failed, end = isinstance(outcome, RequestError), 0
+            self.is_failing = failed and self._backend.outages != self._outages
+            for _ in range(self._sent):
+                plan, lane, _ = self.steps[0]
+                assert isinstance(plan, Plan), "only plans are sent"
+                if isinstance(outcome, RequestError):
+                    self._answer(plan, outcome if plan.operations else [])
+                    continue
+                start, end = end, end + len(plan.operations)
+                results = outcome[start:end]
+                if start and lane is Lane.READS and is_cut_short(results):
+                    break
+                self._answer(plan, results)
+        self.is_waiting = False
+        self._resume()
+
+    def _answer(self, plan: Plan, outcome: Outcome) -> None:
+        self.held_bytes -= self.steps.popleft()[2]
+        if self._singly:
+            self._singly -= 1
+        reply: Reply
+        try:
+            if isinstance(outcome, RequestError):
+                reply = reply_of(outcome, writes=plan.writes)
+            else:
+                reply = plan.answer(outcome)
+        except ReplyError as error:
+            reply = error
+        except Exception:  # noqa: BLE001 - other commands must not fail with it
+            reply = report_defect()
+        self._reply(reply)
+
+    async def _await(self, work: Work) -> None:
+        reply: Reply
+        try:
+            if self.is_failing:
+                work.close()
+                reply = reply_of(_SKIPPED, writes=True)
+            else:
+                reply = await work
+        except ReplyError as error:
+            reply = error
+        except Exception:  # noqa: BLE001 - as above
+            reply = report_defect()
+        self.is_failing |= isinstance(reply, ReplyError) and self._backend.outages != self._outages
+        self.steps.popleft()
+        self._reply(reply)
+        self.is_waiting = False
+        self._resume()

@@ -1,0 +1,170 @@
+"""Accepts connections, and limits their number, their memory and how long they may stall."""
+
+import asyncio
+import dataclasses
+import logging
+import socket
+import ssl
+from functools import partial
+from typing import Final
+
+from ...client import AsyncClient
+from ..access.roles import Role
+from ..access.tls_listener import TlsListener
+from ..access.token_file import TokenFile
+from ..settings import Settings, SettingsError
+from .backend import Backend
+from .connection import MIB, Connection
+from .data.session import Data
+from .majority import Majority
+from .replies import ReplyError
+from .state import ServerState
+
+MEMORY_BYTES_MAX: Final = 256 * MIB
+"""The limit for the commands and replies of all connections. The largest ones are closed."""
+TRAFFIC_BYTES: Final = 4 * MIB
+"""The memory is added up whenever that much was received or sent."""
+
+_log = logging.getLogger("raftcache.gateway")
+
+
+class RedisServer:
+    """Serves Redis' protocol at a socket, in the current event loop. It closes its client."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        listener: socket.socket,
+        client: AsyncClient,
+        tokens: TokenFile | None,
+    ) -> None:
+        self._listener = listener
+        self._problem = ""
+        """The last problem with the file of the tokens, which is logged once."""
+        backend = Backend(client, settings.timeout_ms / 1_000, settings.value_bytes)
+        seconds = max(settings.ready_timeout_ms, settings.timeout_ms * 0.4) / 1_000
+        self._state = ServerState(
+            settings,
+            listener.getsockname()[1],
+            backend,
+            Data(backend),
+            Majority(backend, seconds, settings.cluster, self._send_clients_away),
+            None if tokens is None else partial(self._role_of, tokens),
+            len(settings.nodes),
+        )
+        self._connections: dict[Connection, None] = {}
+        """In the order of their start."""
+        self._is_empty = asyncio.Event()
+        self._traffic_bytes = 0
+        self._accepting: asyncio.Server | TlsListener
+
+    async def start(self, context: ssl.SSLContext | None, backlog: int) -> None:
+        """Begin to accept connections; with a context, only those with TLS."""
+        if context is None:
+            self._accepting = await asyncio.get_running_loop().create_server(
+                self._connect, sock=self._listener, backlog=backlog
+            )
+        else:
+            self._accepting = TlsListener(self._listener, self._connect, context)
+            self._accepting.start(backlog)
+        self._state.backend.start(self._drop_stalled())
+
+    def use(self, client: AsyncClient, nodes: int) -> AsyncClient:
+        """Use this client of so many nodes for new requests; return the former one."""
+        backend, self._state.nodes = self._state.backend, nodes
+        former, backend.client = backend.client, client
+        return former
+
+    async def close(self) -> None:
+        """Accept no more connections, answer the commands that have arrived, and close."""
+        if isinstance(self._accepting, TlsListener):
+            await self._accepting.close()
+        else:
+            self._accepting.close()
+        for connection in [*self._connections]:
+            connection.finish()
+        if self._connections:
+            waiting = asyncio.create_task(self._is_empty.wait())
+            await asyncio.wait([waiting], timeout=self._state.settings.stop_ms / 1_000)
+            waiting.cancel()
+        for connection in [*self._connections]:
+            connection.drop()
+        await self._state.backend.close()
+        await self._state.data.close()
+        await self._state.backend.client.close()
+
+    def metrics(self) -> dict[str, int]:
+        """Return the counters, and the number and the memory of the connections."""
+        return {
+            **dataclasses.asdict(self._state.counters),
+            "open_connections": len(self._connections),
+            "held_bytes": sum(connection.held_bytes for connection in self._connections),
+        }
+
+    def _connect(self) -> Connection:
+        return Connection(self._state, self._admit, self._forget, self._count)
+
+    def _admit(self, connection: Connection) -> bool:
+        """Add a connection. At the limit, it replaces the oldest one without a token."""
+        if len(self._connections) >= self._state.settings.connections:
+            unknown = (one for one in self._connections if one.client.role is Role.NONE)
+            if (oldest := next(unknown, None)) is None:
+                self._state.counters.refused_connections += 1
+                return False
+            self._drop(oldest)
+        self._connections[connection] = None
+        self._state.clients[connection.client.id] = connection.client
+        self._is_empty.clear()
+        return True
+
+    def _forget(self, connection: Connection) -> None:
+        self._connections.pop(connection, None)
+        self._state.clients.pop(connection.client.id, None)
+        if not self._connections:
+            self._is_empty.set()
+
+    def _drop(self, connection: Connection, reason: str = "") -> None:
+        if reason:
+            _log.warning("closed the connection of %s:%d: %s", *connection.client.address, reason)
+        self._state.counters.dropped_connections += 1
+        connection.drop()
+
+    def _count(self, size: int) -> None:
+        self._traffic_bytes += size
+        if self._traffic_bytes < TRAFFIC_BYTES:
+            return
+        self._traffic_bytes = 0
+        held = {connection: connection.held_bytes for connection in self._connections}
+        total = sum(held.values())
+        while total > MEMORY_BYTES_MAX:
+            largest = max(held, key=held.__getitem__)
+            total -= held.pop(largest)
+            self._drop(largest, f"commands and replies take more than {MEMORY_BYTES_MAX} bytes")
+
+    async def _drop_stalled(self) -> None:
+        """Close connections that do not send a token or the rest of a command, or do not read."""
+        seconds = self._state.settings.body_timeout_ms / 1_000
+        before: dict[Connection, tuple[int, int] | None] = {}
+        while True:
+            await asyncio.sleep(seconds)
+            now = {connection: connection.progress for connection in self._connections}
+            for connection, progress in now.items():
+                if progress is not None and progress == before.get(connection):
+                    is_known = connection.client.role is not Role.NONE
+                    self._drop(connection, f"it has stalled for {seconds:g} s" if is_known else "")
+            before = now
+
+    def _send_clients_away(self) -> None:
+        """Close the connections that use keys, because only then clients ask for a new primary."""
+        for connection in [*self._connections]:
+            if connection.has_used_data:
+                connection.finish()
+
+    def _role_of(self, tokens: TokenFile, token: bytes) -> Role:
+        try:
+            return tokens.role_of(token)
+        except SettingsError as error:
+            if str(error) != self._problem:
+                self._problem = str(error)
+                _log.error("no client is admitted: %s", error)
+            raise ReplyError("ERR the gateway cannot read its tokens: see its log") from None

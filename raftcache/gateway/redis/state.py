@@ -1,0 +1,72 @@
+"""What the commands about connections and the server can see and change."""
+
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from ..access.roles import Role
+from ..settings import Settings
+from .backend import Backend
+from .data.session import Data, Session
+from .majority import Majority
+
+
+@dataclass(slots=True)
+class Counters:
+    """What a gateway has counted since its start."""
+
+    connections: int = 0
+    refused_connections: int = 0
+    dropped_connections: int = 0
+    """Those that were closed because of a limit, or of input that is not Redis' protocol."""
+    commands: int = 0
+    errors: int = 0
+
+
+@dataclass(slots=True)
+class ServerState:
+    """What all connections of a gateway share."""
+
+    settings: Settings
+    port: int
+    backend: Backend
+    data: Data
+    majority: Majority
+    role_of: Callable[[bytes], Role] | None
+    """Returns the role of a token, or raises a ``ReplyError``. None: no token is needed."""
+    nodes: int
+    clients: dict[int, "Client"] = field(default_factory=dict)
+    counters: Counters = field(default_factory=Counters)
+    started: float = field(default_factory=time.monotonic)
+
+
+@dataclass(slots=True)
+class Client:
+    """The state of one connection."""
+
+    server: ServerState
+    id: int
+    session: Session
+    address: tuple[str, int]
+    local_address: tuple[str, int]
+    protocol: int = 2
+    token: bytes = b""
+    role: Role = Role.NONE
+    has_quit: bool = False
+    labels: dict[bytes, bytes] = field(default_factory=dict)
+    """``name``, ``lib-name`` and ``lib-ver``."""
+    started: float = field(default_factory=time.monotonic)
+
+    def check_token(self) -> None:
+        """Find the role that the token has now.
+
+        Raises:
+            ReplyError: The tokens cannot be read.
+        """
+        role_of, before, self.role = self.server.role_of, self.role, Role.NONE
+        try:
+            self.role = Role.WRITE if role_of is None else role_of(self.token)
+        finally:
+            self.session.may_write = self.role >= Role.WRITE
+            if self.role < before:
+                self.session.abort()  # It may have queued what it may no longer do.
