@@ -3,15 +3,14 @@
 from collections.abc import Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from itertools import combinations, permutations
-from typing import Any, Final, TypeAlias
+from typing import Any, TypeAlias
 
+from ..narration.names import CLIENTS
 from .model import Link
 from .observations import Observation
 
 Pair: TypeAlias = tuple[str, str]
 """Sender and receiver."""
-CLIENTS: Final = "all clients"
-"""The peer in rules for the path between a node and its clients."""
 
 
 def links_of(nodes: Sequence[Observation]) -> tuple[Link, ...]:
@@ -79,6 +78,8 @@ def cuts_between(groups: Sequence[Sequence[str]]) -> frozenset[Pair]:
 
 def describe_cuts(cuts: AbstractSet[Pair], nodes: Sequence[str]) -> list[str]:
     """Describe the cut links as a partition if possible, else by node, else one by one."""
+    if of_clients := {pair for pair in cuts if CLIENTS in pair}:
+        return [*describe_cuts(cuts - of_clients, nodes), *_by_link(of_clients, [CLIENTS, *nodes])]
     if not cuts:
         return []
     if all((target, source) in cuts for source, target in cuts):

@@ -2,6 +2,10 @@
 
 import re
 from collections.abc import Iterable
+from typing import Final
+
+CLIENTS: Final = "all clients"
+"""The ``peer`` of a fault rule for requests (``in``) and replies (``out``); no name of a node."""
 
 
 def natural_key(name: str) -> tuple[list[str | int], str]:

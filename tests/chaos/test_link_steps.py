@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from orchestrator.admin.links.state import LinkFault, LinkState, cuts_around, cuts_between
+from orchestrator.admin.links.state import LinkFault, LinkState, cuts_around
 from orchestrator.admin.selectors import Candidates
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.lifecycle.link_control import LinkPlan
@@ -16,6 +16,7 @@ from orchestrator.verification.chaos.faults import Fault
 from orchestrator.verification.chaos.link_faults import Links, plan, words_of
 from orchestrator.verification.chaos.parser import parse_scenario
 from orchestrator.verification.chaos.scenario import Step
+from raftcache.health.links import cuts_between
 from raftcache.protocol.fault_rules import FaultRule
 
 NAMES = ["n1", "n2", "n3"]

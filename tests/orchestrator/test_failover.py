@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestrator.admin.links.state import LinkState, cuts_between
+from orchestrator.admin.links.state import LinkState
 from orchestrator.admin.observe import failover, view
 from orchestrator.admin.observe.failover import Failover, await_new_leader
 from orchestrator.admin.observe.probe import Prober
@@ -18,6 +18,7 @@ from orchestrator.hosting import access
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import new_state
 from orchestrator.hosting.supervision.supervisor import Child
+from raftcache.health.links import cuts_between
 
 
 class Answers(Prober):

@@ -6,18 +6,15 @@ from itertools import permutations, product
 import msgspec
 import pytest
 
-from orchestrator.admin.links.description import describe_cuts, describe_faults, describe_order
+from orchestrator.admin.links.description import describe_faults, describe_order
 from orchestrator.admin.links.state import (
     LinkFault,
     LinkState,
-    Pair,
     as_json,
     cuts_around,
-    cuts_between,
     links_from_rules,
     parse_groups,
     parse_rules,
-    reachable_peers,
     rules_for,
 )
 from orchestrator.admin.selectors import Candidates
@@ -26,6 +23,7 @@ from orchestrator.errors import UsageError
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import new_state
 from orchestrator.hosting.lifecycle.link_control import LinkPlan, plan_link
+from raftcache.health.links import Pair, cuts_between, describe_cuts, reachable_peers
 from raftcache.protocol.fault_rules import FaultRule
 
 from .test_failover import BEFORE as VIEW
@@ -198,8 +196,12 @@ def test_a_node_that_has_left_is_left_out() -> None:
 def test_reachable_peers_need_links_in_both_directions() -> None:
     deaf = LinkState(cuts_around(["n1"], THREE, outward=False))
 
-    assert reachable_peers(deaf, THREE) == {"n1": ["n1"], "n2": ["n2", "n3"], "n3": ["n2", "n3"]}
-    assert reachable_peers(LinkState(), ["n1", "n3"]) == {"n1": ["n1", "n3"], "n3": ["n1", "n3"]}
+    assert reachable_peers(deaf.cuts, THREE) == {
+        "n1": ["n1"],
+        "n2": ["n2", "n3"],
+        "n3": ["n2", "n3"],
+    }
+    assert reachable_peers(set(), ["n1", "n3"]) == {"n1": ["n1", "n3"], "n3": ["n1", "n3"]}
 
 
 @pytest.mark.parametrize(
@@ -219,14 +221,14 @@ def test_reachable_peers_need_links_in_both_directions() -> None:
     ],
 )
 def test_cuts_are_described_in_their_shortest_form(cuts: frozenset[Pair], words: list[str]) -> None:
-    assert describe_cuts(LinkState(cuts), THREE) == words
+    assert describe_cuts(cuts, THREE) == words
 
 
 def test_ring_is_described_link_by_link() -> None:
     ring = {("n1", "n2"), ("n2", "n3"), ("n3", "n4"), ("n4", "n5"), ("n5", "n1")}
     cuts = frozenset(pair for pair in permutations(FIVE, 2) if not {pair, pair[::-1]} & ring)
 
-    assert describe_cuts(LinkState(cuts), FIVE) == [
+    assert describe_cuts(cuts, FIVE) == [
         "cut: n1 | n3", "cut: n1 | n4", "cut: n2 | n4", "cut: n2 | n5", "cut: n3 | n5",
     ]  # fmt: skip
 

@@ -8,19 +8,18 @@ have a rule at the sender only, because they would happen twice otherwise.
 import random
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import permutations
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
+from raftcache.health.links import Pair
+from raftcache.narration.names import in_order
 from raftcache.program import PROGRAM
 from raftcache.protocol.fault_rules import FaultRule
 
 from ...display import shell_word
 from ...errors import UsageError
 from ..selectors import Candidates, resolve, split_selectors
-
-Pair: TypeAlias = tuple[str, str]
-"""Sender and receiver."""
 
 
 class LinkFault(msgspec.Struct, frozen=True):
@@ -74,7 +73,7 @@ def links_from_rules(rules: Mapping[str, Sequence[FaultRule]]) -> LinkState:
     """Return the faults that result from the rules of all nodes."""
     cuts: set[Pair] = set()
     faults: list[LinkFault] = []
-    for name in sorted(rules):
+    for name in in_order(rules):
         for rule in rules[name]:
             outward = rule.direction == "out"
             source, target = (name, rule.peer) if outward else (rule.peer, name)
@@ -169,13 +168,6 @@ def _group(
     return [name for name in candidates.names if name in meant]
 
 
-def cuts_between(groups: Sequence[Sequence[str]]) -> frozenset[Pair]:
-    """Return the pairs between nodes that have no group in common."""
-    named = sorted({name for group in groups for name in group})
-    together = {pair for group in groups for pair in permutations(group, 2)}
-    return frozenset(pair for pair in permutations(named, 2) if pair not in together)
-
-
 def cuts_around(
     names: Iterable[str], nodes: Iterable[str], *, inward: bool = True, outward: bool = True
 ) -> frozenset[Pair]:
@@ -186,18 +178,6 @@ def cuts_around(
         for source, target in permutations(nodes, 2)
         if (outward and source in isolated) or (inward and target in isolated)
     )
-
-
-def reachable_peers(links: LinkState, alive: Sequence[str]) -> dict[str, list[str]]:
-    """Return for each node those with which it can exchange messages, itself included."""
-    return {
-        name: [
-            other
-            for other in alive
-            if other == name or not {(name, other), (other, name)} & links.cuts
-        ]
-        for name in alive
-    }
 
 
 def as_json(links: LinkState) -> dict[str, Any]:

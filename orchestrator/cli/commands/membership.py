@@ -7,6 +7,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from raftcache.narration.names import natural_key
 from raftcache.program import PROGRAM
 
 from ...admin.addresses import is_ip_address, parse_address, parse_endpoint, shown
@@ -240,7 +241,7 @@ def _print_outcome(console: Console, outcome: Outcome) -> None:
         place = member.client.removeprefix("tcp://") if member is not None else "-"
         rows.append([name, was, now, place])
     console.table(["node", "was", "is", "clients"], rows, "llll")
-    for name, path in sorted(outcome.kept.items()):
+    for name, path in sorted(outcome.kept.items(), key=lambda kept: natural_key(kept[0])):
         console.say(f"{name}'s old directory is kept; delete it when you no longer need it:")
         console.say(f"  {from_here(path)}")
 

@@ -3,10 +3,11 @@
 import re
 import shlex
 
+from raftcache.health.links import describe_cuts, describe_groups
 from raftcache.program import PROGRAM
 from raftcache.protocol.fault_rules import BANDWIDTH_MAX, DELAY_MS_MAX, FaultRule, kind_named
 
-from ...admin.links.description import describe_cuts, describe_faults, describe_groups
+from ...admin.links.description import describe_faults
 from ...admin.links.state import LinkState, as_json
 from ...admin.selectors import HELP
 from ...errors import EXIT_OK, UsageError
@@ -298,4 +299,4 @@ def run_faults(call: Call) -> int:
 
 
 def _in_force(links: LinkState, nodes: list[str]) -> list[str]:
-    return [*describe_cuts(links, nodes), *describe_faults(links)]
+    return [*describe_cuts(links.cuts, nodes), *describe_faults(links)]

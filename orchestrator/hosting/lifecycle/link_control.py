@@ -14,6 +14,7 @@ from contextlib import closing, contextmanager
 
 import msgspec
 
+from raftcache.health.links import cuts_between, reachable_peers
 from raftcache.program import PROGRAM
 from raftcache.protocol.fault_rules import CLIENTS, FaultRule, wrong_for_clients
 
@@ -22,11 +23,9 @@ from ...admin.links.state import (
     LinkFault,
     LinkState,
     cuts_around,
-    cuts_between,
     links_from_rules,
     parse_groups,
     parse_rules,
-    reachable_peers,
     rules_for,
 )
 from ...admin.observe.failover import WAIT_SECONDS, Failover, await_new_leader
@@ -275,7 +274,7 @@ def apply_change(paths: Paths, change: LinkPlan, verb: str, *, wait: bool = True
         network.impose(links)
         view = network.view
         voters = [name for name in network.alive if view.node(name).voter]
-        talk = reachable_peers(links, voters)
+        talk = reachable_peers(links.cuts, voters)
         able = [name for name in voters if len(talk[name]) >= view.quorum]
         failover = await_new_leader(
             network.state,

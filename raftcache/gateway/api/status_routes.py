@@ -11,6 +11,7 @@ from ...client import (
     AsyncClient,
     RequestError,
 )
+from ...narration.names import natural_key
 from ..http import responses
 from ..http.call import Call
 from ..settings import NodeAddress
@@ -35,7 +36,8 @@ class StatusRoutes:
 
     async def cluster(self, _: Call) -> Response:
         """Return the status of every node, as the node itself reports it."""
-        nodes = await asyncio.gather(*(self._node(node) for node in self._nodes))
+        ordered = sorted(self._nodes, key=lambda node: natural_key(node.id))
+        nodes = await asyncio.gather(*map(self._node, ordered))
         leaders = [node for node in nodes if node.get("role") == "leader"]
         leader = max(leaders, key=lambda node: node["term"], default=None)
         return responses.document(

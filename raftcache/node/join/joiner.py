@@ -8,6 +8,7 @@ the reason why it waits. It never creates a cluster.
 from random import Random
 from typing import NamedTuple
 
+from ...narration.names import in_order
 from ...protocol.join import JoinAnswer, JoinRequest, encode_join_frame, is_join_frame
 from ...protocol.limits import Limits
 from ...raft.configuration import Configuration, server_id_of
@@ -177,7 +178,7 @@ class Joiner(NodeWithoutState):
             lost = lost_voters(configuration, without_state)
             alarm = data_is_gone(lost, len(configuration.voters)) if lost else ""
         elif 2 * len(without_state) > self._first_peers + 1:
-            alarm = data_is_gone(sorted(without_state), self._first_peers + 1)
+            alarm = data_is_gone(in_order(without_state), self._first_peers + 1)
         if alarm and alarm != self._alarm:
             self._events.publish("data_is_gone", 0, reason=alarm.partition(": ")[2])
         self._alarm = alarm

@@ -20,6 +20,7 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from ...errors import MalformedFrames, WrongDirectory
+from ...narration.names import in_order
 from ...protocol.join import (
     DiscoveryAnswer,
     DiscoveryRequest,
@@ -442,7 +443,7 @@ def lost_voters(
         for member in configuration.members
         if configuration.is_voter(member.server_id)
     }
-    lost = sorted(voters & {*without_state})
+    lost = in_order(voters & {*without_state})
     return lost if len(voters) - len(lost) <= len(voters) // 2 else []
 
 
