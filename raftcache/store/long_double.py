@@ -4,18 +4,20 @@ That type has a significand of 64 bits. It is calculated with exact fractions he
 servers get the same digits on any processor.
 """
 
-import math
 import re
 from decimal import Decimal
-from fractions import Fraction
-from typing import Final
+from typing import Final, TypeAlias
+
+Ratio: TypeAlias = tuple[int, int]
+"""A numerator and a denominator, which is 0 for infinity. ``Fraction`` is several times slower."""
 
 TEXT_BYTES_MAX: Final = 5 * 1024 - 1
 DECIMALS: Final = 17
 _SIGNIFICAND_BITS: Final = 64
 _UNIT_EXPONENT_MIN: Final = -16_445
 """The smallest positive number is 2 to the power of this."""
-_OVERFLOW: Final = 2**16_384
+_BITS_MAX: Final = 16_384
+"""The bits of the largest number."""
 _EXPONENT_MAX: Final = 40_000
 """With a larger exponent, any number of digits is out of range."""
 
@@ -26,8 +28,8 @@ _HEXADECIMAL: Final = re.compile(
 )
 
 
-def parse(text: bytes) -> Fraction | float | None:
-    """Return the number that ``strtold`` reads, or ``math.inf`` for both infinities.
+def parse(text: bytes) -> Ratio | None:
+    """Return the number that ``strtold`` reads.
 
     None: the text is no number, or one that is too large or too small for the type.
     """
@@ -40,21 +42,22 @@ def parse(text: bytes) -> Fraction | float | None:
         sign, whole, fraction, exponent = match.groups(b"")
         digits, base, shift = int(whole + fraction, 16), 2, 4 * len(fraction)
     else:
-        return math.inf if _INFINITY.fullmatch(text) else None
+        return (1, 0) if _INFINITY.fullmatch(text) else None
     power = _integer(exponent or b"0") - shift
     if not digits or abs(power) > _EXPONENT_MAX:
-        return None if digits else Fraction(0)
-    return _rounded((-digits if sign == b"-" else digits) * Fraction(base) ** power) or None
+        return None if digits else (0, 1)
+    digits = -digits if sign == b"-" else digits
+    number = _rounded(digits * base ** max(0, power), base ** max(0, -power))
+    return number if number and number[0] else None
 
 
-def add(one: Fraction | float, other: Fraction | float) -> bytes | None:
+def add(one: Ratio, other: Ratio) -> bytes | None:
     """Return the sum with up to 17 decimals and no exponent; None: it is not finite."""
-    if isinstance(one, float) or isinstance(other, float):
-        return None
-    total = _rounded(one + other)
+    denominator = one[1] * other[1]
+    total = _rounded(one[0] * other[1] + other[0] * one[1], denominator) if denominator else None
     if total is None:
         return None
-    scaled = round(total * 10**DECIMALS)
+    scaled = _nearest(total[0] * 10**DECIMALS, total[1])
     digits = f"{Decimal(abs(scaled)):f}".zfill(DECIMALS + 1)
     text = f"{'-' if scaled < 0 else ''}{digits[:-DECIMALS]}.{digits[-DECIMALS:]}"
     return text.rstrip("0").rstrip(".").encode()
@@ -65,11 +68,18 @@ def _integer(digits: bytes) -> int:
     return int(Decimal(digits.decode()))
 
 
-def _rounded(exact: Fraction) -> Fraction | None:
-    """Return the nearest number of the type, or the even one of two; None: it is too large."""
-    exponent = exact.numerator.bit_length() - exact.denominator.bit_length()
-    if abs(exact) >= Fraction(2) ** exponent:
-        exponent += 1
-    unit = Fraction(2) ** max(exponent - _SIGNIFICAND_BITS, _UNIT_EXPONENT_MIN)
-    nearest = round(exact / unit) * unit
-    return nearest if abs(nearest) < _OVERFLOW else None
+def _rounded(numerator: int, denominator: int) -> Ratio | None:
+    """Return the nearest number of the type; None: it is too large."""
+    bits = numerator.bit_length() - denominator.bit_length()
+    if abs(numerator) << max(0, -bits) >= denominator << max(0, bits):
+        bits += 1
+    unit = max(bits - _SIGNIFICAND_BITS, _UNIT_EXPONENT_MIN)
+    up, down = max(0, unit), max(0, -unit)
+    significand = _nearest(numerator << down, denominator << up)
+    return None if significand.bit_length() + unit > _BITS_MAX else (significand << up, 1 << down)
+
+
+def _nearest(numerator: int, denominator: int) -> int:
+    """Return the integer that is nearest to the quotient, or the even one of two."""
+    quotient, rest = divmod(numerator, denominator)
+    return quotient + (2 * rest + quotient % 2 > denominator)
