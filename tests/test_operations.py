@@ -125,7 +125,7 @@ LAYERS = [
         lambda row: (
             row.name in GATEWAY_OPERATIONS and row.result in {"", *gateway.Result.__struct_fields__}
         ),
-        NOT_IN_CLIENT_BATCHES | EDITS,
+        NOT_IN_CLIENT_BATCHES,
     ),
     Layer(
         "orchestrator/cli/registry.py",
@@ -137,7 +137,7 @@ LAYERS = [
         "orchestrator/verification/checker/history.py",
         lambda row: row.writes and row.role == "write",
         lambda row: row.name in get_args(get_type_hints(history.Operation)["op"]),
-        PROTOCOL_ONLY | EDITS,
+        PROTOCOL_ONLY | EDITS,  # No history has them; the model of the simulator checks them.
     ),
     Layer(
         "docs/protocol.md",
@@ -189,11 +189,14 @@ def test_every_class_of_requests_has_a_row():
 @pytest.mark.parametrize("kind", get_args(gateway.AnyOperation))
 def test_every_field_of_an_operation_over_http_reaches_the_protocol(kind):
     examples = {"key": "k", "value": "v", "if_value": "old", "if_mod_rev": 3, "by": 2, "ttl_ms": 7}
+    examples |= {"offset": 4, "target": "t", "move": True, "replace": False}
     fields = {name: examples[name] for name in kind.__struct_fields__}
 
     sent = kind(**fields).for_client().fields(BYTES)
 
     assert sent.pop("op") == kind.__struct_config__.tag
+    if kind is gateway.IncrFloatKey:
+        fields["by"] = "2.0"
     assert sent == {name: one.encode() if type(one) is str else one for name, one in fields.items()}
 
 

@@ -18,7 +18,7 @@ REQUEST_WIRES: Final = {name: row.request for name, row in OPERATIONS.items()}
 OPERATION_WIRES: Final = {name: row.request for name, row in OPERATIONS.items() if row.in_batch}
 """Operations that can be part of a batch, by name."""
 
-NESTED_WIRES: Final = {**OPERATION_WIRES, "group": GroupWire}
+NESTED_WIRES: Final[dict[str, type[AnyWire]]] = {**OPERATION_WIRES, "group": GroupWire}
 """The same for a group."""
 
 

@@ -14,6 +14,7 @@ from raftcache.client import (
     OutcomeUnknown,
     OverQuota,
     Timeout,
+    Unsupported,
 )
 from raftcache.client.requests.specs import OPERATIONS_MAX
 
@@ -306,10 +307,13 @@ def test_each_call_is_one_request_if_batching_is_off(store: FakeStore) -> None:
     assert store.ops() == ["set"] * 10
 
 
-def test_a_write_that_fits_a_full_cache_is_not_refused_with_its_batch(store: FakeStore) -> None:
+@pytest.mark.parametrize("error", [OverQuota, Unsupported])
+def test_a_write_is_not_refused_because_of_another_one_in_its_batch(
+    store: FakeStore, error: Any
+) -> None:
     def refuse(request: Request) -> Fields | None:
         keys = [op.get("key") for op in request.get("ops", [request])]
-        return refusal("over_quota") if b"large" in keys else None
+        return refusal(error.code) if b"large" in keys else None
 
     async def main(client: AsyncClient) -> list[Any]:
         writes = [client.set(key, "1") for key in ("a", "large", "b", "c")]
@@ -317,4 +321,4 @@ def test_a_write_that_fits_a_full_cache_is_not_refused_with_its_batch(store: Fak
 
     store.refuse = refuse
 
-    assert [type(outcome) for outcome in together(store, main)] == [int, OverQuota, int, int]
+    assert [type(outcome) for outcome in together(store, main)] == [int, error, int, int]

@@ -12,22 +12,29 @@ import pytest
 
 from raftcache import AsyncClient, Client
 from raftcache.client import (
+    Append,
     AsyncNearCache,
+    BadRequest,
     Compare,
     Conflict,
+    Copy,
     Delete,
     Expire,
     Fence,
     Fenced,
     Get,
     Incr,
+    IncrFloat,
     NearCache,
     OutcomeUnknown,
     Set,
     TooLarge,
     Undecodable,
+    Unsupported,
+    WrongType,
 )
 from raftcache.client.recipes import Election, Semaphore, async_cached, cached
+from raftcache.client.requests.codec import error_of
 
 from .both import Face
 
@@ -110,6 +117,50 @@ def test_add_writes_only_a_missing_key(cache) -> None:
     assert (cache.add("k", 1, ttl=HOUR), cache.add("k", 2)) == (True, False)
     assert cache.get("k") == 1
     assert cache.ttl("k") <= 3_600
+
+
+def test_append_incr_float_and_copy_return_their_results_and_keep_the_ttl(cache) -> None:
+    cache.set("k", 1, ttl=HOUR)
+
+    assert cache.append("k", "0.25") == 5
+    assert cache.append("k", b"2", offset=0) == 5
+    assert cache.incr_float("k", 0.5) == 20.75
+    assert cache.copy("k", "copy") is True
+    assert cache.copy("k", "copy", replace=False) is False
+    assert cache.copy("copy", "moved", move=True) is True
+
+    assert cache.get_many(["k", "copy", "moved"]) == {"k": 20.75, "moved": 20.75}
+    assert 0 < cache.ttl("moved") <= 3_600
+    with pytest.raises(WrongType):
+        cache.incr_float("k", math.nan)
+
+
+def test_append_incr_float_and_copy_work_in_transactions_and_obey_fences(cache) -> None:
+    fence = Fence(b"lock", cache.set("lock", 1))
+    operations = [Append("k", "1"), IncrFloat("k", 0.5), Copy("k", "lock")]
+    assert cache.txn(then=operations, fence=fence).results == (1, 1.5, True)
+    cache.delete("lock")
+
+    for call, argument in (("append", "1"), ("incr_float", 1), ("copy", "other")):
+        with pytest.raises(Fenced):
+            getattr(cache, call)("k", argument, fence=fence)
+    assert cache.get_many(["k", "other"]) == {"k": 1.5}
+
+
+def test_watches_pipelines_and_near_caches_see_appends_and_copies(client) -> None:
+    with NearCache(client, "", max_age=HOUR) as near, client.watch(prefix="") as watch:
+        assert near.get("a") is near.get("b") is None
+        near.append("a", "1")
+        assert near.incr_float("a", 0.5) == near.get("a") == 1.5
+        near.copy("a", "b", move=True)
+        assert (near.get("a"), near.get("b")) == (None, 1.5)
+        events = [watch.next(CALL_S) for _ in range(4)]
+    with client.pipeline() as pipe:
+        results = [pipe.append("b", "5"), pipe.incr_float("b", 1), pipe.copy("b", "c", move=True)]
+
+    changes = [(event.key, event.value) for event in events]
+    assert changes == [(b"a", 1), (b"a", 1.5), (b"b", 1.5), (b"a", None)]
+    assert [one.result() for one in results] == [4, 2.55, True]
 
 
 def test_keep_ttl_keeps_the_deadline_and_the_session(cache) -> None:
@@ -410,3 +461,13 @@ def test_near_cache_of_a_namespace_has_its_keys(root, shop) -> None:
         near.until(lambda: near.get("f/a") == 4)
         with pytest.raises(ValueError, match="b'g' does not begin with b'f/'"):
             near.get("g")
+
+
+@pytest.mark.parametrize("where", ["", "`then[0]`: "])
+def test_an_operation_that_an_earlier_release_lacks_is_unsupported(where) -> None:
+    def refusal(op):
+        return error_of({"error": "bad_request", "message": f"{where}unknown `op` `{op}`"})
+
+    assert type(refusal("append")) is Unsupported
+    assert "`append` needs a newer release" in str(refusal("append"))
+    assert type(refusal("apend")) is BadRequest

@@ -69,6 +69,8 @@ def session_of(cluster: SimulatedCluster, node: str) -> dict[str, Any]:
         {"op": "set", "key": b"large", "value": b"v" * 100_000},
         {"op": "batch", "ops": sets(b"large", 10, 10_000)},
         {"op": "txn", "then": sets(b"large", 10, 10_000)},
+        {"op": "group", "do": sets(b"large", 10, 10_000)},
+        {"op": "append", "key": b"large", "value": b"v", "offset": 100_000},
     ],
     ids=lambda write: write["op"],
 )
@@ -84,6 +86,18 @@ def test_a_large_write_evicts_small_keys_in_several_entries(policy: Eviction, wr
     assert max(sum(type(one) is Evict for one in entry) for entry in entries) < 60
     assert not has_alarm(cluster, leader)
     assert not has_alarm(cluster, follower)
+
+
+def test_a_short_request_does_not_overfill_an_empty_cache_by_offsets_or_copies() -> None:
+    cluster, leader, _ = ready()
+    limit(cluster, "none", 100_000)
+    gap = {"op": "append", "key": b"k", "value": b"v"}
+    copies = [{"op": "copy", "key": b"k", "target": b"%d" % number} for number in range(3)]
+
+    assert cluster.ask(leader, **gap, offset=100_000)["error"] == "over_quota"
+    assert cluster.ask(leader, **gap, offset=30_000)["ok"]
+    assert cluster.ask(leader, "group", do=copies)["error"] == "over_quota"
+    assert cluster.ask(leader, "group", do=copies[:2])["ok"]
 
 
 def test_writes_keep_their_order_while_sessions_are_renewed_at_once() -> None:

@@ -212,3 +212,32 @@ def test_fatal_error_logs_advice_and_exits_with_a_no_restart_code(
     assert main.main(["settings.json"], ParentWatch()) == code
     assert code in NEVER_RESTARTED
     assert advice in caplog.text
+
+
+@pytest.mark.parametrize(
+    "request_",
+    [
+        {"op": "append", "key": b"k", "value": b"1"},
+        {"op": "incr", "key": b"k", "strict": True},
+        {"op": "incr_float", "key": b"k", "by": b"1"},
+        {"op": "copy", "key": b"k", "target": b"other"},
+        {"op": "set_deadline", "key": b"k", "ttl_ms": 1},
+        {"op": "mark", "key": b"k"},
+        {"op": "group", "do": [{"op": "delete", "key": b"k"}]},
+        {"op": "txn", "then": [{"op": "stat", "key": b"k"}]},
+    ],
+    ids=lambda request: request["op"],
+)
+def test_operations_of_version_5_wait_for_all_members(request_: dict[str, object]) -> None:
+    cluster = SimulatedCluster(1).up()
+    cluster.process("n1").server.maintenance.versions.own = 4
+    leader = cluster.elect()
+    cluster.run_until(lambda: versions(cluster) == {4})
+
+    reply = cluster.ask(leader, **request_)
+
+    assert (reply["error"], reply["applied"]) == ("unsupported", "no")
+    assert "n1" in reply["message"]
+    cluster.process("n1").server.maintenance.versions.own = COMMAND_VERSION
+    cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
+    assert cluster.ask(leader, **request_)["ok"]

@@ -78,7 +78,32 @@ class ExpireKey(_Operation, frozen=True, tag="expire"):
     ttl_ms: TimeToLive | None
 
 
-AnyOperation: TypeAlias = GetKey | SetKey | DeleteKey | IncrKey | ExpireKey
+class IncrFloatKey(_Operation, frozen=True, tag="incr_float"):
+    """Add ``by`` to a decimal number. A missing key counts as 0."""
+
+    by: float
+
+
+class AppendKey(_Operation, frozen=True, tag="append"):
+    """Write bytes at the end of a value, or at an offset. A missing key counts as empty."""
+
+    value: Text
+    offset: Annotated[int, Meta(ge=0, le=INT64_MAX)] | None = None
+
+
+class CopyKey(_Operation, frozen=True, tag="copy"):
+    """Give the target the value and the time to live of a key."""
+
+    target: Key
+    move: bool = False
+    """Delete the key afterwards."""
+    replace: bool = True
+    """false: only if the target does not exist."""
+
+
+AnyOperation: TypeAlias = (
+    GetKey | SetKey | DeleteKey | IncrKey | ExpireKey | IncrFloatKey | AppendKey | CopyKey
+)
 
 
 class _Comparison(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_field="field"):
@@ -135,8 +160,12 @@ class Result(msgspec.Struct, frozen=True, omit_defaults=True):
     """Whether the operation succeeded. If not, it had no effect."""
     found: bool | UnsetType = UNSET
     """`get`, `expire`: whether the key exists."""
-    value: Text | int | UnsetType | None = UNSET
-    """`get`: the value; `incr`: the sum."""
+    value: Text | int | float | UnsetType | None = UNSET
+    """`get`: the value; `incr`, `incr_float`: the sum."""
+    size: int | UnsetType = UNSET
+    """`append`: the length of the value in bytes."""
+    copied: bool | UnsetType = UNSET
+    """`copy`: whether the key existed, and the target could be written."""
     deleted: bool | UnsetType = UNSET
     """`delete`: whether the key existed."""
     mod_rev: int | UnsetType = UNSET
