@@ -11,7 +11,6 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
-from typing import Any
 
 from raftcache.client import (
     Client,
@@ -227,7 +226,7 @@ def _client_operation(part: Part) -> ClientOperation:
     return Get(key) if part.op == "get" else Delete(key)
 
 
-def _result(part: Part, result: Record[Any] | int | bool | None) -> Result:  # noqa: FBT001 - an answer
+def _result(part: Part, result: object) -> Result:
     if part.op == "get":
         if not isinstance(result, Record):
             return Result(found=False)
