@@ -103,25 +103,118 @@ def test_an_operation_that_contradicts_the_others_has_no_effect_time() -> None:
     }
 
 
-def test_roles_follow_the_events_and_a_killed_node_is_down_until_it_is_ready() -> None:
+def event(at_ms: float, node: str, kind: str, **fields: Any) -> dict[str, Any]:
+    return {"t_ms": at_ms, "node": node, "kind": kind, **fields}
+
+
+def leads(at_ms: float, node: str, term: int) -> list[dict[str, Any]]:
+    """Return the events of an election in which n3 votes."""
+    return [
+        event(at_ms, node, "role", role="leader", term=term, votes=[node, "n3"]),
+        event(at_ms, "n3", "leader", leader=node, term=term),
+    ]
+
+
+BEFORE = [*leads(900, "n1", 1), event(900, "n2", "leader", leader="n1", term=1)]
+
+
+def lane(data: dict[str, Any], node: str) -> list[tuple[str, str, float]]:
+    spans = [one for one in data["roles"] if one["node"] == node]
+    return [(one["role"], one["condition"], one["from"]) for one in spans]
+
+
+@pytest.mark.parametrize(("action", "state"), [("kill", "down"), ("pause", "paused")])
+def test_a_fault_shows_in_the_lane_until_it_is_undone_even_if_no_event_follows(
+    action: str, state: str
+) -> None:
+    fault = {"number": 1, "action": action, "targets": ["n1"]}
     events = [
-        {"t_ms": 900, "node": "n1", "kind": "role", "role": "leader", "term": 1},
-        {"t_ms": 1_501, "node": "n1", "kind": "commit", "term": 1},
-        {"t_ms": 1_600, "node": "n2", "kind": "role", "role": "pre_candidate", "term": 1},
-        {"t_ms": 1_700, "node": "n2", "kind": "role", "role": "leader", "term": 2},
-        {"t_ms": 2_000, "node": "n1", "kind": "ready", "term": 2},
+        *BEFORE,
+        {"t_ms": 1_500, "kind": "fault", "fault": fault},
+        *leads(1_700, "n2", 2),
+        {"t_ms": 2_000, "kind": "undone", "fault": fault},
     ]
-    kill = Fault(1_500, 1_900, "kill n1", ("n1",))
 
-    data = page_data(run([], events=events, faults=[kill], nodes=["n1", "n2"]))
+    before, during, after = lane(page_data(run([], events=events)), "n1")
 
-    assert [(one["node"], one["role"], one["from"], one["to"]) for one in data["roles"]] == [
-        ("n1", "leader", 0, 500),
-        ("n1", "down", 500, 1_000),
-        ("n1", "follower", 1_000, 2_000),
-        ("n2", "candidate", 600, 700),
-        ("n2", "leader", 700, 2_000),
+    assert (before, during) == (("leader", "ready", 0), (state, state, 500))
+    assert after[0] not in {state, "leader"}
+    assert after[2] == 1_000
+
+
+def test_a_leader_that_is_cut_off_is_never_drawn_beside_its_successor() -> None:
+    rules = [{"peer": peer, "direction": "out", "drop": 1.0} for peer in ("n2", "n3")]
+    events = [*BEFORE, event(1_500, "n1", "fault_set", rules=rules), *leads(1_700, "n2", 2)]
+
+    data = page_data(run([], events=events))
+
+    assert lane(data, "n1") == [
+        ("leader", "ready", 0),
+        ("leader", "cut off", 500),
+        ("former leader", "cut off", 700),
     ]
+    assert lane(data, "n2")[-1] == ("leader", "ready", 700)
+
+
+def test_a_node_without_events_is_unknown_and_an_added_node_gets_a_lane() -> None:
+    events = [*leads(900, "n1", 1), event(2_000, "n10", "joining")]
+
+    data = page_data(run([], events=events))
+
+    assert data["nodes"] == ["n1", "n2", "n3", "n10"]
+    assert lane(data, "n2") == [("unknown", "unknown", 0)]
+    assert lane(data, "n10")[0][2] == 1_000
+
+
+@pytest.mark.parametrize(
+    ("changes", "summary"),
+    [
+        ({}, "3 nodes ran for 2.0 s with no fault. No new leader was elected."),
+        (
+            {
+                "faults": [Fault(1_500, 1_900, "kill n1", "kill")],
+                "events": leads(1_700, "n2", 2),
+                "longest_gap_ms": 1_210.4,
+            },
+            (
+                "3 nodes ran for 2.0 s with 1 fault: kill n1 at 0.5 s. n2 was elected in term 2; "
+                "the longest time without a write was 1,210 ms."
+            ),
+        ),
+        (
+            {
+                "faults": [Fault(1_500, 1_900, "", action) for action in ("pause", *["kill"] * 3)],
+                "events": [one for term in range(2, 6) for one in leads(1_700, "n2", term)],
+            },
+            (
+                "3 nodes ran for 2.0 s with 4 faults: kill (3), pause (1). 4 elections were won, "
+                "the last by n2 in term 5."
+            ),
+        ),
+    ],
+)
+def test_the_summary_has_two_sentences(changes: dict[str, Any], summary: str) -> None:
+    assert page_data(run([], **changes))["summary"] == summary
+
+
+def test_only_the_first_election_after_a_fault_is_timed_from_it() -> None:
+    events = [*BEFORE, *leads(1_700, "n2", 2), *leads(1_900, "n1", 3)]
+    faults = [Fault(1_500, 2_000, "isolate n1", "isolate")]
+
+    elections = page_data(run([], events=events, faults=faults))["elections"]
+
+    assert [one["lines"][0] for one in elections] == [
+        "n2 leads in term 2, 200 ms after the isolation",
+        "n1 leads in term 3",
+    ]
+
+
+def test_output_is_shown_without_colour_codes() -> None:
+    assert page_data(run([], output="\x1b[1;31mfailed\x1b[0m"))["output"] == "failed"
+
+
+def test_a_title_that_names_a_part_of_the_template_stays_the_title() -> None:
+    assert "<title>SCRIPT</title>" in render(run([], title="SCRIPT"))
 
 
 def test_an_election_has_its_messages() -> None:

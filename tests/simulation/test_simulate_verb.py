@@ -34,10 +34,10 @@ def test_single_seed_prints_its_profile_and_trace_hash(capsys: Captured) -> None
     assert main(["simulate", "--seed", "5", "--profile", "no_faults", "--nodes", "1"]) == 0
 
     lines = capsys.readouterr().out.splitlines()
-    assert lines[0] == "seed 5, profile no_faults: nodes=1"
+    assert lines[0] == "seed 5, profile no_faults: 1 node"
     outcome = run_seed(5, Options(profile="no_faults", changes={"nodes": 1}))
     assert lines[1].endswith(f"trace {outcome.trace_hash}")
-    assert lines[-1] == "all promises were kept"
+    assert lines[-1] == "all guarantees were kept"
     assert lines[-2] == "picture: runs/seed-5.html"
     assert "All guarantees were kept." in Path("runs", "seed-5.html").read_text()
 
@@ -161,7 +161,7 @@ def test_ctrl_c_prints_the_tally_and_exits_130(
 
     told = capsys.readouterr().out
     assert "interrupted: 1 seeds in " in told
-    assert told.endswith("all promises were kept\n")
+    assert told.endswith("all guarantees were kept\n")
 
 
 def test_lost_worker_fails_the_run(capsys: Captured, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""`chaos` and `demo`: run scenarios of faults on temporary clusters."""
+"""`chaos`: runs scenarios of faults on temporary clusters."""
 
 import secrets
 from pathlib import Path
@@ -13,7 +13,6 @@ from ...verification.chaos.report import Printer, timeline
 from ...verification.chaos.results import Results, runs_beside
 from ...verification.chaos.runner import run_scenario
 from ...verification.chaos.scenario import SHIPPED, Scenario, find, plan, shipped
-from ...verification.demo import demo
 from ..command import Call, argument, command, number
 
 _REPEATS_MAX = 1_000
@@ -188,33 +187,3 @@ def _summarise(call: Call, done: list[Results]) -> None:
             call.console.say(
                 " ".join([f"  seed {results.seed}:", *results.missed, results.judgement.sentence])
             )
-
-
-@command(
-    argument("--explain", action="store_true", help="print the rule of the Raft paper at each line")
-)
-def run_demo(call: Call) -> int:
-    """Show a failover.
-
-    Start three nodes in a temporary folder, let clients write, kill the leader with SIGKILL, print
-    the election as it happens, start the old leader again, and report how many writes were
-    acknowledged, lost or unknown, and for how long none succeeded. Takes about 10 s and touches no
-    other cluster. Exit code 1 if an acknowledged write is lost or another check fails.
-
-    Examples:
-        bin/cluster demo
-        bin/cluster demo --explain   # with the rule of the Raft paper at each line
-        bin/cluster demo --json      # the report, for programs
-    """
-    console = call.console
-    printer = demo.DemoPrinter(
-        console.paint, lines=not console.as_json, explain=call.options.explain
-    )
-    results = demo.run_demo(printer)
-    printer.report(results)
-    code = EXIT_OK if results.exit_code == EXIT_OK else EXIT_CHECK_FAILED
-    lines = [
-        {"at_ms": line.at_ms, "text": line.text, "rule": line.rule} for line in printer.printed
-    ]
-    console.document(ok=code == EXIT_OK, **demo.as_json(results), lines=lines)
-    return code

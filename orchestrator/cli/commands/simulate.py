@@ -10,7 +10,7 @@ import msgspec
 
 from raftcache.program import PROGRAM
 
-from ...display import from_here
+from ...display import counted, from_here
 from ...documentation import find_page
 from ...errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, EXIT_OK, UsageError
 from ...verification.chaos.results import create_runs, runs_beside
@@ -73,7 +73,9 @@ ENOUGH_SEEDS = 500
         default=0,
         help="vary the course of events for the same seed",
     ),
-    argument("--trace", action="store_true", help="print all messages and events of one seed"),
+    argument(
+        "--trace", action="store_true", help="print the settings, messages and events of one seed"
+    ),
     argument("--keep-going", action="store_true", help="continue after a seed that fails"),
     argument("--no-shrink", action="store_true", help="do not reduce a failing seed"),
 )
@@ -149,7 +151,10 @@ def _check_names(world: Profile) -> None:
 def _one(call: Call, seed: int, options: Options) -> int:
     console = call.console
     began = time.process_time()
-    console.say(f"seed {seed}, profile {options.profile}: {world_in_words(options, seed)}")
+    nodes = counted(options.world(seed).nodes, "node")
+    console.say(f"seed {seed}, profile {options.profile}: {nodes}")
+    if options.verbose:
+        console.say(f"settings: {world_in_words(options, seed)}")
     runs = runs_beside(call.paths_if_any)
     create_runs(runs)
     picture = runs / f"seed-{seed}.html"
@@ -166,7 +171,7 @@ def _one(call: Call, seed: int, options: Options) -> int:
     _say_counts(console, "points", outcome.points)
     console.say(f"picture: {from_here(picture)}")
     found = None if outcome.ok else _report_failure(call, outcome, options)
-    console.say(console.paint("all promises were kept" if outcome.ok else "FAILED", "bold"))
+    console.say(console.paint("all guarantees were kept" if outcome.ok else "FAILED", "bold"))
     console.document(
         ok=outcome.ok,
         shrunk=found and as_json(found.outcome, found.options),
@@ -337,7 +342,7 @@ def _say_verdict(console: Console, tally: Tally, *, interrupted: bool) -> None:
     )
     failed = sorted([one.seed for one in tally.failed] + [lost.seed for lost in tally.lost])
     verdict = f"FAILED: {len(failed)}, seeds {', '.join(map(str, failed[:10]))}"
-    console.say(console.paint("all promises were kept" if tally.ok else verdict, "bold"))
+    console.say(console.paint("all guarantees were kept" if tally.ok else verdict, "bold"))
 
 
 def _document(

@@ -146,7 +146,6 @@ class CommandFaults:
             ("command", shlex.join(command)),
         )
         warning = "" if self.injected else f", but {self._without_faults()}"
-        nodes = [*self._site.endpoints, *(event["node"] for event in events if "node" in event)]
         return Run(
             title=f"{self._scenario.name}, seed {self._seed}",
             state="violated" if code else "ok" if self.injected else "unknown",
@@ -155,7 +154,7 @@ class CommandFaults:
             expectations=self.expectations,
             output=output + self._commands.output,
             facts=[*facts],
-            nodes=[*dict.fromkeys(nodes)],
+            nodes=[f"n{number}" for number in range(1, self._scenario.nodes + 1)],
             began_ms=self._began_ms,
             ended_ms=ended_ms,
             operations=(),

@@ -11,10 +11,9 @@ from ..report.report import Expectation, Fault, Run, write_report
 from . import results as files
 from .analysis import describe
 from .faults import Fault as InjectedFault
+from .scenario import LASTING
 
 REPORT = "report.html"
-_ENDING = frozenset({"kill", "stop", "restart", "crash"})
-"""Faults after which the process of a node is gone."""
 
 
 def write_chaos_report(
@@ -35,7 +34,6 @@ def write_chaos_report(
     began_ms = history.start_ns / 1e6
     last_ns = max((one.return_ns or 0 for one in history.operations), default=0)
     ended_ms = max(began_ms + results["seconds"] * 1_000, last_ns / 1e6)
-    nodes = sorted({event["node"] for event in events if "node" in event})
     path = folder / REPORT
     run = Run(
         title=f"{results['name']}, seed {results['seed']}",
@@ -47,12 +45,13 @@ def write_chaos_report(
         output=output,
         blamed=blamed,
         facts=_facts(results),
-        nodes=nodes,
+        nodes=[f"n{number}" for number in range(1, results["nodes"] + 1)],
         began_ms=began_ms,
         ended_ms=ended_ms,
         operations=history.operations,
         events=events,
-        faults=[*faults_of_report(_injected(events), ended_ms)],
+        faults=[*faults_of_report(_injected(events, results, began_ms), ended_ms)],
+        longest_gap_ms=results["longest_gap_ms"],
         gaps=[
             (
                 began_ms + gap["begin_s"] * 1_000,
@@ -65,13 +64,21 @@ def write_chaos_report(
     return path
 
 
-def _injected(events: Sequence[Mapping[str, Any]]) -> Iterable[InjectedFault]:
-    """Return the faults with their ends, which are recorded as events of their own."""
+def _injected(
+    events: Sequence[Mapping[str, Any]], results: Mapping[str, Any], began_ms: float
+) -> Iterable[InjectedFault]:
+    """Return the faults with their ends. Only the results know of those that another step ended."""
     injected: dict[int, InjectedFault] = {}
     for event in events:
         if event["kind"] in {"fault", "undone"}:
             fault = msgspec.convert(event["fault"], InjectedFault)
             injected[fault.number] = fault
+    for one in results["faults"]:
+        known = injected.get(one["number"])
+        if known is not None and known.undone_ms is None:
+            known.at_ms = began_ms + one["at_s"] * 1_000
+            if one["undone_s"] is not None:
+                known.undone_ms = began_ms + one["undone_s"] * 1_000
     return injected.values()
 
 
@@ -79,9 +86,8 @@ def faults_of_report(faults: Iterable[InjectedFault], ended_ms: float) -> Iterab
     """Yield the faults that were injected, as the report shows them."""
     for fault in faults:
         if not fault.skipped:
-            end_ms = ended_ms if fault.undone_ms is None else fault.undone_ms
-            down = tuple(fault.targets) if fault.action in _ENDING else ()
-            yield Fault(fault.at_ms, end_ms, describe(fault), down)
+            end_ms = fault.undone_ms or (ended_ms if fault.action in LASTING else fault.at_ms)
+            yield Fault(fault.at_ms, end_ms, describe(fault), fault.action)
 
 
 def _facts(results: Mapping[str, Any]) -> list[tuple[str, str]]:

@@ -14,6 +14,7 @@ from raftcache.narration.elections import Election
 from raftcache.narration.names import join_names
 
 from ...display import counted, from_here
+from ..report.elections import after_fault
 from .analysis import Judgement, describe, describe_end
 from .expectations import describe_expectation
 from .faults import Fault
@@ -25,9 +26,6 @@ from .scenario import LASTING, Planned, Scenario
 
 WINDOWS_SHOWN = 15
 _INDENT = 11
-_AFTER_FAULT_MS_MAX = 5_000
-"""An election that is won later than this after a fault has another cause."""
-_NOUNS = {"isolate": "isolation", "link": "link fault"}
 _PROGRESS_SECONDS_TERMINAL = 0.2
 _PROGRESS_SECONDS_FILE = 5.0
 _CLEAR_LINE = "\r\x1b[K"
@@ -92,13 +90,9 @@ class Printer(RunObserver):
         """Print who was elected, and how long after a fault."""
         if election.won_ms < self._zero_ms:
             return
-        after = ""
-        if self._fault is not None:
-            after_ms = election.won_ms - self._fault.at_ms
-            if 0 <= after_ms < _AFTER_FAULT_MS_MAX:
-                action = _NOUNS.get(self._fault.action, self._fault.action)
-                after = f", {after_ms:.0f} ms after the {action}"
-                self._fault = None  # a second election has another cause
+        after = after_fault(election, self._fault.at_ms, self._fault.action) if self._fault else ""
+        if after:
+            self._fault = None  # a second election has another cause
         votes = f", by the votes of {join_names(election.votes)}" if election.votes else ""
         self._line(
             election.won_ms, f"{election.leader} leads in term {election.term}{votes}{after}"

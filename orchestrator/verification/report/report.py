@@ -5,68 +5,30 @@ columns, so that 100,000 of them fit into a few megabytes.
 """
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
+import re
+from collections.abc import Sequence
 from importlib.resources import files
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
-from raftcache.narration.elections import Election, Elections, explain
+from raftcache.narration.names import in_order
 
 from ..checker.explain import show
 from ..checker.history import UNCHANGING, Operation, Text
+from .elections import describe_elections, elections_of
+from .lanes import lanes_of
+from .run import Expectation, Fault, Run
+from .summary import summarize
+
+__all__ = ["Expectation", "Fault", "Run", "write_report"]
 
 _OUTCOMES: Final = {"ok": 0, "failed": 1, "unknown": 2}
-_STARTED: Final = frozenset({"ready", "leader", "joining"})
-"""What a node that was started again publishes first. Others may arrive late."""
+_SCRIPTS: Final = ("common.js", "chart.js", "elections.js", "steps.js", "report.js")
+_TERMINAL_CODES: Final = re.compile(r"\x1b\[[0-?]*[ -/]*[@-~]")
 _TEXT_MAX: Final = 24
 """The length of a value. It is shortened where many are shown."""
-
-
-class Fault(msgspec.Struct, frozen=True):
-    """A fault in words, with its time. ``node``: the node whose process ended, if one did."""
-
-    from_ms: float
-    to_ms: float
-    text: str
-    down: tuple[str, ...] = ()
-
-
-class Expectation(msgspec.Struct, frozen=True):
-    """A limit that a scenario sets, and what was measured; both as text, with their units."""
-
-    name: str
-    limit: str
-    measured: str
-    met: bool
-
-
-class Run(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything that a report shows. Times are those of the operations' clock, in milliseconds."""
-
-    title: str
-    state: str
-    """``ok``, ``violated`` or ``unknown``."""
-    sentence: str
-    violations: Sequence[str] = ()
-    blamed: Sequence[Operation] = ()
-    """The operations that contradict each other."""
-    facts: Sequence[tuple[str, str]] = ()
-    nodes: Sequence[str]
-    began_ms: float
-    ended_ms: float
-    operations: Sequence[Operation]
-    events: Sequence[Mapping[str, Any]]
-    faults: Sequence[Fault] = ()
-    gaps: Sequence[tuple[float, float]] = ()
-    """Periods without an acknowledged write."""
-    about: str = ""
-    """The description of the scenario."""
-    expectations: Sequence[Expectation] = ()
-    """One that was missed makes the verdict red, whatever ``state`` is."""
-    output: str = ""
-    """What a program printed."""
 
 
 def write_report(path: Path, run: Run) -> None:
@@ -77,48 +39,52 @@ def write_report(path: Path, run: Run) -> None:
 def render(run: Run) -> str:
     """Return the page."""
     page = files(__package__).joinpath("page")
-    template = page.joinpath("report.html").read_text(encoding="utf-8")
-    style = page.joinpath("report.css").read_text(encoding="utf-8")
-    script = page.joinpath("report.js").read_text(encoding="utf-8")
-    # Neither a key nor a value can end the element that contains the data.
-    data = json.dumps(page_data(run), separators=(",", ":")).replace("<", "\\u003c")
-    title = run.title.replace("&", "&amp;").replace("<", "&lt;")
-    parts = {"TITLE": title, "STYLE": style, "SCRIPT": script, "DATA": data}
-    for name, text in parts.items():
-        before, _, after = template.partition(f">{name}<")
-        template = f"{before}>{text}<{after}"
-    return template
+
+    def read(name: str) -> str:
+        return page.joinpath(name).read_text(encoding="utf-8")
+
+    parts = {
+        "TITLE": run.title.replace("&", "&amp;").replace("<", "&lt;"),
+        "STYLE": read("report.css"),
+        "SCRIPT": "\n".join(map(read, _SCRIPTS)),
+        # Neither a key nor a value can end the element that contains the data.
+        "DATA": json.dumps(page_data(run), separators=(",", ":")).replace("<", "\\u003c"),
+    }
+    return re.sub(f"(?<=>)({'|'.join(parts)})(?=<)", lambda it: parts[it[0]], read("report.html"))
 
 
 def page_data(run: Run) -> dict[str, Any]:
     """Return the data that the page draws."""
     operations = sorted(run.operations, key=lambda operation: operation.call_ns)
     positions = {(one.client, one.call_ns): number for number, one in enumerate(operations)}
-    clients = sorted({operation.client for operation in operations})
+    clients = in_order({operation.client for operation in operations})
     keys = [*dict.fromkeys(show(operation.key) for operation in operations)]
     kinds = sorted({operation.op for operation in operations})
+    lanes, elections = lanes_of(run), elections_of(run)
     return {
         "title": run.title,
+        "summary": run.summary or summarize(run, elections),
         "about": run.about,
         "verdict": _verdict(run),
         "expectations": msgspec.to_builtins(run.expectations),
-        "output": run.output,
+        "output": _TERMINAL_CODES.sub("", run.output),
         "facts": [[name, value] for name, value in run.facts],
         "end_ms": round(run.ended_ms - run.began_ms, 3),
-        "nodes": [*run.nodes],
+        "nodes": in_order({*run.nodes, *(span["node"] for span in lanes)}),
         "clients": clients,
         "keys": keys,
         "kinds": kinds,
         "reads": [number for number, kind in enumerate(kinds) if kind in UNCHANGING],
         "operations": _columns(run, operations, clients, keys, kinds),
         "blamed": [positions[one.client, one.call_ns] for one in run.blamed],
-        "roles": [*_roles(run)],
-        "elections": [_election(run, election) for election in _elections(run)],
+        "roles": lanes,
+        "elections": [*describe_elections(run, elections, lanes)],
         "faults": [
-            {"from": _since(run, one.from_ms), "to": _since(run, one.to_ms), "text": one.text}
+            {"from": run.since(one.from_ms), "to": run.since(one.to_ms), "text": one.text}
             for one in run.faults
         ],
-        "gaps": [{"from": _since(run, one), "to": _since(run, other)} for one, other in run.gaps],
+        "gaps": [{"from": run.since(one), "to": run.since(other)} for one, other in run.gaps],
+        "steps": msgspec.to_builtins(run.steps),
     }
 
 
@@ -133,10 +99,6 @@ def _verdict(run: Run) -> dict[str, Any]:
         "sentence": " ".join([*missed, run.sentence]),
         "violations": [*run.violations],
     }
-
-
-def _since(run: Run, at_ms: float) -> float:
-    return round(at_ms - run.began_ms, 3)
 
 
 def _columns(
@@ -194,80 +156,6 @@ def _text(operation: Operation) -> str:
     if operation.outcome != "ok" and operation.error:
         return f"{text} ({operation.error})".strip()
     return text
-
-
-def _roles(run: Run) -> Iterable[dict[str, Any]]:
-    """Yield which role each node had from when to when."""
-    for node in run.nodes:
-        changes = _role_changes(run, node)
-        ends = [at_ms for at_ms, _, _ in changes[1:]] + [run.ended_ms]
-        for (at_ms, role, term), end_ms in zip(changes, ends, strict=True):
-            if end_ms > max(at_ms, run.began_ms):
-                yield {
-                    "node": node,
-                    "role": role,
-                    "term": term,
-                    "from": max(0.0, _since(run, at_ms)),
-                    "to": _since(run, end_ms),
-                }
-
-
-def _role_changes(run: Run, node: str) -> list[tuple[float, str, int]]:
-    """Return the roles of a node with their times and terms.
-
-    A killed node is down until it publishes something again.
-    """
-    ends = [(fault.from_ms, {"kind": "down"}) for fault in run.faults if node in fault.down]
-    events = [(float(one["t_ms"]), one) for one in run.events if one.get("node") == node]
-    changes = [(run.began_ms if not events else events[0][0], "follower", 0)]
-    for at_ms, event in sorted([*ends, *events], key=lambda one: one[0]):
-        kind, role, term = event["kind"], changes[-1][1], int(event.get("term") or 0)
-        if kind == "down":
-            changes.append((at_ms, "down", 0))
-        elif kind == "role":
-            shown = str(event["role"]).removeprefix("pre_")
-            changes.append((at_ms, shown, term))
-        elif role == "down" and kind in _STARTED:
-            changes.append((at_ms, "follower", term))
-    return changes
-
-
-def _elections(run: Run) -> Iterable[Election]:
-    """Yield the elections that were won during the load."""
-    elections = Elections()
-    for event in run.events:
-        election = elections.add(event)
-        if election is not None and election.won_ms >= run.began_ms:
-            yield election
-
-
-def _election(run: Run, election: Election) -> dict[str, Any]:
-    """Return an election in sentences and with its messages."""
-    return {
-        "began": _since(run, election.began_ms),
-        "won": _since(run, election.won_ms),
-        "lines": explain(election, run.nodes),
-        "messages": [*_messages(run, election)],
-    }
-
-
-def _messages(run: Run, election: Election) -> Iterable[dict[str, Any]]:
-    for event in run.events:
-        at_ms, kind, node = event.get("t_ms"), event.get("kind"), str(event.get("node"))
-        if not isinstance(at_ms, int | float) or node not in run.nodes:
-            continue
-        if not election.began_ms <= at_ms <= election.won_ms:
-            continue
-        message = {"at": _since(run, at_ms), "from": node, "to": node}
-        vote = "pre-vote" if event.get("pre_vote") else "vote"
-        if kind == "election_started":
-            is_pre = event.get("stage") == "pre_vote"
-            text = "asks for pre-votes" if is_pre else f"asks for votes in term {event['term']}"
-            yield {**message, "text": text, "granted": None}
-        elif kind in {"vote_granted", "vote_refused"} and event.get("candidate") in run.nodes:
-            is_granted = kind == "vote_granted"
-            text = vote if is_granted else f"no {vote}"
-            yield {**message, "to": event["candidate"], "text": text, "granted": is_granted}
 
 
 def effect_times(operations: Sequence[Operation]) -> dict[int, int]:

@@ -62,6 +62,7 @@ class SimulatedCluster:
         self.network = Network(
             self.scheduler, f"{seed}/network", profile, self.record, self._deliver_to_peer
         )
+        self.network.on_cuts = self._keep_cuts
         self.calls: dict[int, Call] = {}
         self.published: Counter[tuple[str, str]] = Counter()
         """How many events of each kind each node has published."""
@@ -133,12 +134,17 @@ class SimulatedCluster:
         assert not host.is_running, f"{name} runs already"
         host.lives += 1
         random = Random(f"{self.seed}/{name}/{host.lives}")
+        self._keep_process(name, "running")
         try:
             host.process = Process(self, host.environment(), random, self.profile)
         except Killed:
             host.disk.kill_process()
             self.note(f"{name} died while it started")
             raise
+        finally:
+            if not host.is_running:
+                self._keep_process(name, "ended")
+        self._keep_cuts()
         return host.process
 
     def kill(self, name: str, *, power: bool = False) -> None:
@@ -163,12 +169,15 @@ class SimulatedCluster:
     def pause(self, name: str) -> None:
         """Send SIGSTOP."""
         self.note(f"{name} is paused")
+        self._keep_process(name, "paused")
         self.process(name).pause()
 
     def resume(self, name: str) -> None:
         """Send SIGCONT."""
         self.note(f"{name} goes on")
+        self._keep_process(name, "running")
         self.process(name).resume()
+        self._keep_cuts()
 
     def isolate(self, name: str) -> None:
         """Cut a node off from all others; its clients still reach it."""
@@ -304,6 +313,23 @@ class SimulatedCluster:
         if self.events is not None:
             self.events.append({"t_ms": self.scheduler.now_us / 1_000, "kind": kind, **fields})
 
+    def _keep_process(self, name: str, state: str) -> None:
+        """Keep a change of a process. Its end or pause comes after the events of its last turn."""
+        at_us = self.scheduler.now_us + (0 if state == "running" else 0.5)
+        self.keep_event("process", node=name, state=state, t_us=at_us)
+
+    def _keep_cuts(self) -> None:
+        """Keep the events with which the nodes of a real cluster would report their cut links."""
+        for process in self.alive if self.events is not None else ():
+            rules = [
+                {"peer": peer, "direction": direction, "drop": 1.0}
+                for source, target in sorted(self.network.cuts)
+                for own, peer, direction in ((source, target, "out"), (target, source, "in"))
+                if own == process.name
+            ]
+            if not process.paused:
+                self.keep_event("fault_set", node=process.name, rules=rules)
+
     def on_durable(self, name: str, batches: list[Batch]) -> None:
         """Record what a node's disk has now."""
         self.checks.durable[name].add(batches)
@@ -368,6 +394,7 @@ class SimulatedCluster:
         self.checks.on_death(process)
         host.disk.kill_process()
         self.note(f"{process.name} is gone: exit {process.exit_code}")
+        self._keep_process(process.name, "ended")
         if process.crashes_host and process.exit_code is None:
             self.cut_power(process.name)
         if process.is_open:

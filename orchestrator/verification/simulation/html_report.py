@@ -1,16 +1,14 @@
 """Makes the report of a simulated run. Its times are virtual."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 from ..report.report import Fault, Run, write_report
 from .cluster import SimulatedCluster
+from .nemesis.injector import INJECTED
+from .nemesis.labels import label_of
 from .workload.history import RunHistory
-
-_DOWN = "gone"
-_MOMENT_MS = 1.0
-"""How long faults are drawn: when their effects end is not recorded."""
 
 
 def write_simulation_report(
@@ -30,23 +28,19 @@ def write_simulation_report(
             ("unknown outcome", f"{unknown:,}"),
             ("virtual time", f"{ended_ms / 1_000:.1f} s"),
         ],
-        nodes=sorted({event["node"] for event in events if "node" in event}),
+        nodes=[*cluster.hosts][: cluster.profile.nodes],
         began_ms=0.0,
         ended_ms=ended_ms,
         operations=operations,
-        events=[event for event in events if event["kind"] != _DOWN],
-        faults=[*_faults(events, ended_ms)],
+        events=events,
+        faults=[_fault(event) for event in events if event["kind"] == INJECTED],
     )
     write_report(path, run)
 
 
-def _faults(events: Sequence[Mapping[str, Any]], ended_ms: float) -> Iterable[Fault]:
-    """Yield the injected faults, and each time in which a node did not run."""
-    for position, event in enumerate(events):
-        at_ms = event["t_ms"]
-        if event["kind"] == "fault":
-            yield Fault(at_ms, at_ms + _MOMENT_MS, event["text"])
-        elif event["kind"] == _DOWN:
-            name = event["node"]
-            back = (one["t_ms"] for one in events[position + 1 :] if one.get("node") == name)
-            yield Fault(at_ms, next(back, ended_ms), f"{name} is down", (name,))
+def _fault(event: Mapping[str, Any]) -> Fault:
+    """Return an injected fault. The lanes of the nodes show how long its effects last."""
+    text = label_of(event["action"], event["target"])
+    if "point" in event:
+        text += f" at the point {event['point']}"
+    return Fault(event["t_ms"], event["t_ms"], text, kind=label_of(event["action"]))

@@ -32,7 +32,7 @@ from ..aliases import alias_of
 from ..world.calls import peer_frame
 from ..world.network import isolated
 from ..world.process import Killed, Process
-from .injector import FaultInjector
+from .injector import INJECTED, FaultInjector
 
 FORCED_MAX = 3
 """How often one crash point is used in a run."""
@@ -312,6 +312,7 @@ def _force(faults: FaultInjector, process: Process, point: str, random: Random) 
     effect = random.choice(faults.cluster.profile.point_effects)
     name = process.name
     faults.cluster.note(f"{name}: {effect} {point}")
+    faults.cluster.keep_event(INJECTED, action=effect, target=name, point=point)
     if process.is_open and effect == "pause":
         faults.pause(random, name)
     elif process.is_open and effect == "isolate":

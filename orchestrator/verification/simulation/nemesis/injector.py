@@ -20,6 +20,8 @@ from ..world.network import Links
 from ..world.process import Killed
 from ..world.scheduler import NORMAL_RATE
 
+INJECTED = "injected"
+"""The kind of the events that record faults for a report."""
 AGAIN_US = 50_000
 """How long an operator waits before starting a node again that refused to start."""
 
@@ -59,6 +61,8 @@ class FaultInjector:
         """The state of nodes when they lost it: incarnation, and files by name."""
         self.member_call: Call | None = None
         """The last membership change that was requested."""
+        self.target = ""
+        """The node that was chosen for the last fault, if one was."""
         self._seed = seed
         self._kinds = kinds
         self._next = 0
@@ -139,9 +143,11 @@ class FaultInjector:
         """Return a running node, more often the leader than others; None: no node runs."""
         names = [process.name for process in self.cluster.running if not process.paused]
         leader = self.cluster.leader()
-        if leader in names and random.random() < 0.4:
-            return leader
-        return random.choice(names) if names else None
+        if leader is not None and leader in names and random.random() < 0.4:
+            self.target = leader
+        else:
+            self.target = random.choice(names) if names else ""
+        return self.target or None
 
     def cut(self, random: Random, links: Links) -> None:
         """Cut these links for a while."""
@@ -173,15 +179,15 @@ class FaultInjector:
             kind = random.choice(profile.faults)
             self.cluster.note(f"fault {number}: {kind}")
             self.cluster.record.event(b"strike")
+            self.target = ""
             if self._kinds[kind](self, random) is not False:
                 self.injected.append((number, kind))
-                self.cluster.keep_event("fault", text=kind.replace("_", " "))
+                self.cluster.keep_event(INJECTED, action=kind, target=self.target)
                 self.cluster.record.faults[kind] += 1
         self._wait()
 
     def _on_gone(self, name: str) -> None:
         """Schedule a node's restart."""
-        self.cluster.keep_event("gone", node=name)
         lives = self.cluster.hosts[name].lives
         random = Random(f"{self._seed}/operator/{name}/{lives}")
         due_us = self.cluster.scheduler.now_us + random.randint(*self.cluster.profile.away_us)

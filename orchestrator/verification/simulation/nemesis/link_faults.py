@@ -77,6 +77,7 @@ def partition(shape: str, faults: FaultInjector, random: Random) -> bool:
     if leader is not None and random.random() < 0.4:
         names.remove(leader)
         names.insert(0, leader)
+    faults.target = names[0]
     links = PARTITIONS[shape](names)
     faults.cut(random, links)
     return bool(links)

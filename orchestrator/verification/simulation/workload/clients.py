@@ -10,7 +10,7 @@ from typing import Any
 
 from ..cluster import SimulatedCluster
 from ..world.calls import Call
-from .history import OpenRequest, RunHistory
+from .history import FINAL, OpenRequest, RunHistory
 from .requests import KEYS, SimulatedRequests
 
 PATIENCE_MS = 300
@@ -41,7 +41,7 @@ class Workload:
         names = [process.name for process in self._cluster.running]
         for number, key in enumerate(KEYS):
             node = names[number % len(names)]
-            operation = self.invoke(-1, node, "get", {"key": key})
+            operation = self.invoke(FINAL, node, "get", {"key": key})
             reply = self._cluster.ask(node, "get", key=key.encode())
             self.settle(operation, reply)
             assert reply["ok"], f"a final read failed: {reply}"

@@ -19,6 +19,8 @@ from ...generator import Fields, arguments_of
 from ..profile import Profile
 from .requests import COUNTERS, KEYS, REGISTERS
 
+FINAL = -1
+"""The number of the client that reads all keys at the end."""
 RATE_MAX = 2_000
 """The fastest rate of a clock, in thousandths."""
 _RESULTS = {
@@ -104,7 +106,7 @@ class RunHistory:
         for op, fields, result in _parts(request, reply):
             outcome = _outcome(result)
             operation = Operation(
-                client=f"c{request.client}",
+                client="final" if request.client == FINAL else f"c{request.client}",
                 op=op,  # type: ignore[arg-type]  # the protocol has the same names
                 key=fields.get("key", ""),
                 args=arguments_of(fields, clock_rate=self._clock_rate),

@@ -42,6 +42,8 @@ class Network:
         """Selects frames (source, target, data) to lose."""
         self.delays: Callable[[str, bytes], int] | None = None
         """Returns an additional delay of a frame (target, data), in microseconds."""
+        self.on_cuts: Callable[[], None] = lambda: None
+        """Called when links were cut or restored."""
         self._scheduler = scheduler
         self._record = record
         self._seed = seed
@@ -88,15 +90,17 @@ class Network:
         """Cut these links; return those that were not cut. Frames on their way are lost too."""
         new = links - self.cuts
         self.cuts |= new
+        self.on_cuts()
         return new
 
     def restore(self, links: Links) -> None:
         """Restore these links."""
         self.cuts -= links
+        self.on_cuts()
 
     def heal(self) -> None:
         """Restore all links."""
-        self.cuts.clear()
+        self.restore(set(self.cuts))
         self.blocks = self.delays = None
 
     def _arrive(self, delay_us: int, source: str, target: str, data: bytes) -> None:

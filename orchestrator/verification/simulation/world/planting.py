@@ -86,13 +86,6 @@ class Planted:
             self._originals.append((function, function.__code__))
             function.__code__ = changed
 
-    def __enter__(self) -> None:
-        """Keep the bug for the duration of a block."""
-
-    def __exit__(self, *_: object) -> None:
-        """Remove the bug."""
-        self.remove()
-
     def remove(self) -> None:
         """Restore the original code."""
         while self._originals:

@@ -1,0 +1,104 @@
+"""The lessons, and the rules that can be switched off in them."""
+
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from ...simulation.profile import Profile
+from ...simulation.world import broken_rules
+from ...simulation.world.planting import Bug
+from . import failover, figure_8, minority, overwritten_entry, split_vote
+from .script import PROFILE, Script
+
+
+class Rule(NamedTuple):
+    """A rule of Raft that a lesson depends on."""
+
+    name: str
+    about: str
+    bugs: tuple[Bug, ...]
+    """The changes of the code that switch it off."""
+    summary: str
+    """What happens in the lesson without it, in two sentences."""
+
+
+class Lesson(NamedTuple):
+    """A scripted run."""
+
+    name: str
+    about: str
+    summary: str
+    """What happens, in two sentences."""
+    play: Callable[[Script], None]
+    profile: Profile
+    rule: Rule | None = None
+
+
+_FIVE_NODES: Final = replace(PROFILE, nodes=5)
+LESSONS: Final = (
+    Lesson(
+        "failover",
+        "The leader dies just after it has acknowledged a write.",
+        "n1 acknowledged x=2 and was killed before n3 had the entry. n2 was elected with it, and "
+        "the write survived.",
+        failover.play,
+        PROFILE,
+    ),
+    Lesson(
+        "split-vote",
+        "Two candidates share the votes, and nobody wins.",
+        "After the leader was killed, n1 and n3 got two votes each in term 2. With new random "
+        "timeouts, n3 won term 3.",
+        split_vote.play,
+        _FIVE_NODES,
+    ),
+    Lesson(
+        "minority-leader",
+        "A leader in the minority of a partition can neither write nor read.",
+        "A partition left the leader n1 with one follower, and the other three nodes elected n3. "
+        "n1 acknowledged no write and answered no read, and followed n3 afterwards.",
+        minority.play,
+        _FIVE_NODES,
+        Rule(
+            "read-quorum",
+            "A majority confirms the leader before it answers a read (§8).",
+            (broken_rules.READS_WITHOUT_MAJORITY,),
+            "A partition left the leader n1 with one follower, and the others elected n3, which "
+            "acknowledged x=3. Then n1 answered a read with x=1: a stale read.",
+        ),
+    ),
+    Lesson(
+        "overwritten-entry",
+        "A new leader overwrites an entry that was never committed.",
+        "n1 appended x=2 while it was cut off, and the others committed y=1. n1 could not be "
+        "elected with that log, and n3 overwrote its entry.",
+        overwritten_entry.play,
+        PROFILE,
+        Rule(
+            "election-restriction",
+            "No node votes for a log that is behind its own (§5.4.1).",
+            (broken_rules.VOTES_FOR_ANY_LOG,),
+            "n1 was cut off while the others committed and acknowledged y=1. Then it was elected "
+            "without that entry, and overwrote it: a lost write.",
+        ),
+    ),
+    Lesson(
+        "figure-8",
+        "Figure 8 of the Raft paper: an entry on a majority is overwritten.",
+        "x=2 reached three of five nodes, but only in a later term, so the leader did not commit "
+        "it. The next leader overwrote it before any client had seen it.",
+        figure_8.play,
+        replace(_FIVE_NODES, append_bytes=1),
+        Rule(
+            "commit-own-term",
+            "A leader relies only on a committed entry of its own term (§5.4.2).",
+            # Reads wait for such an entry too, which would hide the wrong commit from clients.
+            (broken_rules.COMMITS_OLDER_TERMS, broken_rules.READS_BEFORE_OWN_COMMIT),
+            "n1 committed x=2, an entry of an earlier term, by counting its copies, and a client "
+            "read it. The next leader overwrote it: a lost write.",
+        ),
+    ),
+)
+BY_NAME: Final = {lesson.name: lesson for lesson in LESSONS}
+BY_RULE: Final = {lesson.rule.name: lesson for lesson in LESSONS if lesson.rule}

@@ -1,0 +1,102 @@
+"""What a report shows. Times are those of the operations' clock, in milliseconds."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from ..checker.history import Operation
+
+
+class Fault(msgspec.Struct, frozen=True):
+    """A fault in words, with its time."""
+
+    from_ms: float
+    to_ms: float
+    """The same as ``from_ms`` if it is over at once, or if its end is not recorded."""
+    text: str
+    action: str = "fault"
+    """Its kind as one word, such as ``kill``."""
+    kind: str = ""
+    """Its kind in several words, if one is not enough."""
+
+
+class Expectation(msgspec.Struct, frozen=True):
+    """A limit that a scenario sets, and what was measured; both as text, with their units."""
+
+    name: str
+    limit: str
+    measured: str
+    met: bool
+
+
+class LogEntry(msgspec.Struct, frozen=True):
+    """An entry in the log of one node."""
+
+    index: int
+    term: int
+    text: str
+    is_committed: bool
+    """Whether this node knows that it is."""
+
+
+class NodeState(msgspec.Struct, frozen=True, kw_only=True):
+    """A node at one step of a lesson."""
+
+    name: str
+    role: str
+    condition: str
+    term: int
+    voted_for: str
+    log: Sequence[LogEntry]
+
+
+class Step(msgspec.Struct, frozen=True, kw_only=True):
+    """One step of a lesson."""
+
+    at_ms: float | None
+    """None: it belongs to another run."""
+    title: str
+    text: str
+    rule: str
+    is_wrong: bool
+    """Whether it breaks that rule."""
+    nodes: Sequence[NodeState]
+    requests: Sequence[str]
+    """The requests of clients since the last step, with their results."""
+
+
+class Run(msgspec.Struct, frozen=True, kw_only=True):
+    """A recorded run."""
+
+    title: str
+    about: str = ""
+    """The description of the scenario."""
+    summary: str = ""
+    """What happened, in two sentences; by default they are made from the faults and elections."""
+    state: str
+    """``ok``, ``violated`` or ``unknown``."""
+    sentence: str
+    violations: Sequence[str] = ()
+    blamed: Sequence[Operation] = ()
+    """The operations that contradict each other."""
+    facts: Sequence[tuple[str, str]] = ()
+    nodes: Sequence[str]
+    """The members at the start."""
+    began_ms: float
+    ended_ms: float
+    operations: Sequence[Operation]
+    events: Sequence[Mapping[str, Any]]
+    faults: Sequence[Fault] = ()
+    gaps: Sequence[tuple[float, float]] = ()
+    """Periods without an acknowledged write."""
+    longest_gap_ms: float | None = None
+    expectations: Sequence[Expectation] = ()
+    """One that was missed makes the verdict red, whatever ``state`` is."""
+    output: str = ""
+    """What a program printed."""
+    steps: Sequence[Step] = ()
+
+    def since(self, at_ms: float) -> float:
+        """Return a time as milliseconds since the start."""
+        return round(at_ms - self.began_ms, 3)
