@@ -5,6 +5,7 @@ from typing import Any, Final, TypeAlias
 
 from ....client.requests.codec import Fields
 from ....errors import Compacted, DefiniteError, RequestError, TooLarge
+from ....operations import GROUP_OPS_MAX
 from ..backend import Backend
 from ..replies import OK, Reply, ReplyError
 from .databases import Database
@@ -12,7 +13,6 @@ from .listing import names_in
 from .patterns import Pattern
 from .plans import Arguments, Plan, Results, size_of
 
-GROUP_OPS_MAX: Final = 10_000
 REPLY_BYTES_MAX: Final = 64 * 1024 * 1024
 """The maximum of the keys or values that one command collects."""
 SMALL_OPERATIONS: Final = 100

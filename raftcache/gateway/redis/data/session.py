@@ -5,6 +5,7 @@ from typing import Any, Final, TypeAlias
 
 from ....client.requests.codec import Fields
 from ....errors import RequestError
+from ....operations import GROUP_OPS_MAX
 from ..backend import Backend
 from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status
 from . import large
@@ -15,7 +16,7 @@ from .table import Command, command_of
 
 QUEUE_BYTES_MAX: Final = 8 * 1024 * 1024
 """The memory for the commands of a transaction, besides one value of the maximum size."""
-WATCHED_MAX: Final = large.GROUP_OPS_MAX // 2
+WATCHED_MAX: Final = GROUP_OPS_MAX // 2
 
 Work: TypeAlias = Plan | Coroutine[Any, Any, Reply]
 """A coroutine must run when the earlier commands of its connection are answered, and alone."""

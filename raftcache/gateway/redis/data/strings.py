@@ -24,6 +24,7 @@ from .plans import (
 _REDIS_VALUE_BYTES_MAX: Final = 512 * 1024 * 1024
 _LIFETIMES: Final = {*UNITS, b"KEEPTTL", b"PERSIST"}
 _SET_FLAGS: Final = (b"NX", b"XX", b"GET", b"KEEPTTL")
+_SIZE_ERRORS: Final = {"too_large": "ERR string exceeds maximum allowed size (limits.value)"}
 _INTEGER_ERRORS: Final = {
     "wrong_type": NOT_AN_INTEGER,
     "out_of_range": "ERR increment or decrement would overflow",
@@ -178,7 +179,9 @@ def msetnx(database: Database, arguments: Arguments) -> Plan:
 
 def append(database: Database, arguments: Arguments) -> Plan:
     """``APPEND key value``."""
-    return Plan([{**_set(database, arguments[1], arguments[2]), "op": "append"}], _size)
+    return Plan(
+        [{**_set(database, arguments[1], arguments[2]), "op": "append"}], _size, _SIZE_ERRORS
+    )
 
 
 def setrange(database: Database, arguments: Arguments) -> Plan:
@@ -190,7 +193,8 @@ def setrange(database: Database, arguments: Arguments) -> Plan:
         return strlen(database, arguments)
     if offset + len(value) > _REDIS_VALUE_BYTES_MAX:
         raise ReplyError("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
-    return Plan([{**_set(database, arguments[1], value), "op": "append", "offset": offset}], _size)
+    operation = {**_set(database, arguments[1], value), "op": "append", "offset": offset}
+    return Plan([operation], _size, _SIZE_ERRORS)
 
 
 def incr(sign: int, database: Database, arguments: Arguments) -> Plan:
