@@ -1,6 +1,6 @@
 """Judges a cluster from its events: those that arrive live, or those of a recording."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -70,12 +70,14 @@ class _Node:
         """Process an event of this node; return whether that may change the judgement."""
         kind, pid = event["kind"], event.get("pid", self._pid)
         is_restarted = kind in {"ready", "joining"} or self._pid not in {pid, None}
-        if self.fault is not None and not is_restarted:
-            return False  # The time of a fault is taken before its process gets the signal.
         is_new = bool(self.process) or not self.fields
         before = self.fields or {"role": "follower", "caught_up": True}
-        self.process, self.fault, self._pid = "", None, pid
-        self.fields = {**before, **_fields_of(event, before)}
+        fields = {**before, **_fields_of(event, before)}
+        if self.fault is not None and not is_restarted:
+            # The time of a fault is taken before its process gets the signal.
+            self.fields = fields if self.process == "paused" else {}
+            return False
+        self.fields, self.process, self.fault, self._pid = fields, "", None, pid
         if kind not in DECISIVE:
             return is_new or self.fields != before
         return is_new or any(self.fields.get(name) != before.get(name) for name in DECISIVE[kind])
@@ -160,7 +162,7 @@ class _Cluster:
         return assess(nodes, leader, is_local=self._is_local)
 
 
-def timeline(events: Iterable[Event], nodes: Sequence[str]) -> list[tuple[float, Health]]:
+def timeline(events: Sequence[Event], nodes: Sequence[str]) -> list[tuple[float, Health]]:
     """Return each change of the judgement in a recording of one host, with its time.
 
     ``nodes`` are the members at its beginning.
@@ -168,7 +170,7 @@ def timeline(events: Iterable[Event], nodes: Sequence[str]) -> list[tuple[float,
     cluster = _Cluster(nodes, is_local=True)
     found: list[tuple[float, Health]] = []
     voters: set[str] = set()
-    for event in sorted(events, key=order_of):
+    for event in sorted(_with_exact_times(events), key=order_of):
         if "node" in event and event["node"] not in cluster.nodes:
             cluster.nodes[event["node"]] = _Node()
         if cluster.add(event):
@@ -182,6 +184,15 @@ def timeline(events: Iterable[Event], nodes: Sequence[str]) -> list[tuple[float,
             if not found or health != found[-1][1]:
                 found.append((time_of(event), health))
     return found
+
+
+def _with_exact_times(events: Sequence[Event]) -> Iterator[Event]:
+    """Correct the times of faults. They are recorded in advance, and again with their ends."""
+    ended = [event["fault"] for event in events if event["kind"] == "undone"]
+    times = {fault["number"]: fault["at_ms"] for fault in ended if "at_ms" in fault}
+    for event in events:
+        number = event.get("fault", {}).get("number") if event["kind"] == "fault" else None
+        yield {**event, "t_ms": times[number]} if number in times else event
 
 
 class HealthTracker:

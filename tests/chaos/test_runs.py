@@ -289,6 +289,7 @@ def test_steps_fire_while_a_command_runs(shell: Shell) -> None:
     assert [fault["text"].partition(" (")[0] for fault in shown["faults"]] == ["kill n1"]
     assert {role["node"] for role in shown["roles"]} == {"n1", "n2", "n3"}
     assert any(role["role"] == "leader" for role in shown["roles"])
+    assert [role["node"] for role in shown["roles"] if role["role"] == "down"] == ["n1"]
 
 
 def test_a_report_that_can_not_be_written_changes_no_exit_code(shell: Shell) -> None:

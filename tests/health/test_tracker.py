@@ -98,6 +98,21 @@ def test_a_restarted_node_runs_although_its_first_events_were_missed():
     assert lane("n2", *events) == [(10, "down"), (20, "starting"), (90, "ready")]
 
 
+def test_a_node_is_down_from_the_time_of_the_signal():
+    undone = fault(50, "kill", "n2", "undone")
+    undone["fault"]["at_ms"] = 30
+
+    assert lane("n2", fault(10, "kill", "n2"), undone) == [(30, "down"), (50, "starting")]
+
+
+def test_what_a_node_says_just_before_a_pause_holds_after_it():
+    events = [fault(10, "pause", "n2"), event(11, "n2", "leader_lost", leader="n1")]
+
+    found = lane("n2", *events, fault(30, "pause", "n2", "undone"))
+
+    assert found == [(10, "paused"), (30, "behind")]
+
+
 def test_the_last_events_of_a_stopping_node_do_not_start_it_again():
     events = [fault(10, "restart", "n2"), event(11, "n2", "stopping"), *reports(12, "n2")]
     events += [*reports(80, "n2", pid=2), *reports(90, "n2", pid=2)]

@@ -107,7 +107,6 @@ ALLOWED_IMPORTS = {
     "itertools",
     "msgspec",
     "operator",
-    "re",
     "sortedcontainers",
     "struct",
     "typing",

@@ -72,6 +72,7 @@ class CommandFaults:
             self._site.cluster,
             chance_of_targets(self._seed),
             self._tell_of_fault,
+            self._log.add_fault,
             run=self._commands.start,
         )
         self._faults = faults.faults
@@ -114,6 +115,7 @@ class CommandFaults:
     def _tell_of_fault(self, fault: Fault) -> None:
         now_s = time.monotonic() - self._began_ms / 1_000
         if fault.undone_ms is not None:
+            self._log.add_fault(fault)
             self._say(f"{now_s:7.2f} s  {describe_end(fault)}")
         else:
             self._say(f"{now_s:7.2f} s  {describe(fault)}")

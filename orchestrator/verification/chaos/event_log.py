@@ -17,6 +17,7 @@ from raftcache.narration.elections import Election, Elections
 from raftcache.narration.order import order_of, time_of
 
 from ...admin.observe.events import HOLD_MS, EventQueue, subscribe
+from .faults import Fault
 
 _POLL_MS = 10
 _TOPICS = (b"raft", b"live")
@@ -75,6 +76,12 @@ class EventLog:
         """Add an event of the run itself."""
         with self._lock:
             self._queue.add({"t_ms": round(at_ms, 3), "kind": kind, **fields})
+
+    def add_fault(self, fault: Fault) -> None:
+        """Add a fault, or its end if it has one."""
+        ended_ms = fault.undone_ms
+        at_ms, kind = (fault.at_ms, "fault") if ended_ms is None else (ended_ms, "undone")
+        self.add(at_ms, kind, fault=msgspec.to_builtins(fault))
 
     def _run(self) -> None:
         try:

@@ -167,14 +167,11 @@ class _Run:
 
         def after(fault: Fault) -> None:
             if fault.undone_ms is not None:
-                log.add(fault.undone_ms, "undone", fault=msgspec.to_builtins(fault))
+                log.add_fault(fault)
             self.observer.fault(fault)
 
-        def before(fault: Fault) -> None:
-            log.add(fault.at_ms, "fault", fault=msgspec.to_builtins(fault))
-
         chance = chance_of_targets(self.seed)
-        faults = FaultInjector(site.cluster, chance, after, before, commands.start)
+        faults = FaultInjector(site.cluster, chance, after, log.add_fault, commands.start)
         with CleanupStack() as undoing:
             undoing.callback(load.stop)
             undoing.callback(near.stop)

@@ -9,9 +9,9 @@ from math import inf
 from typing import Any
 
 import msgspec
+
 from raftcache.health.model import NodeHealth
 from raftcache.health.tracker import timeline
-
 from raftcache.raft.messages import Message
 from raftcache.raft.state import RaftState
 from raftcache.raft.types import Entry, EntryKind, Role

@@ -3,7 +3,6 @@
    EventSource can't send a token, so the stream is read with `fetch`. */
 
 const RETRY_MS = 1000;
-const SILENCE_MS = 10000; // a gateway that works sends something every second
 
 export class Connection {
   /* `access` sends requests. `onEvents` takes lists of events. `onState` takes "connecting",
@@ -17,16 +16,16 @@ export class Connection {
     this.prefix = null;
     this.stream = null;
     this.timer = null;
-    document.addEventListener("visibilitychange", () => (document.hidden ? this.suspend() : this.open()));
-    window.addEventListener("pagehide", () => this.suspend());
+    document.addEventListener("visibilitychange", () => (document.hidden ? this.close() : this.open()));
+    window.addEventListener("pagehide", () => this.close());
     window.addEventListener("pageshow", () => this.open());
-    access.listeners.push(() => this.token !== access.token && this.reopen());
+    this.open();
   }
 
   open() {
     if (this.stream || document.hidden || this.isOff) return;
     clearTimeout(this.timer);
-    this.token = this.access.token;
+    this.onState(this.last ? "lost" : "connecting");
     this.stream = new AbortController();
     this.follow(this.stream);
   }
@@ -37,10 +36,13 @@ export class Connection {
     try {
       const query = new URLSearchParams({ after: this.last });
       if (this.prefix !== null) query.set("watch", this.prefix);
-      this.expectData(stream);
       const response = await this.access.request("GET", `${this.url}?${query}`, undefined, stream.signal);
-      if (response.ok) await this.read(response.body, stream);
-      else if ([401, 403].includes(response.status)) state = "refused";
+      if (response.ok) {
+        if (this.stream === stream) this.onState("connected");
+        await this.read(response.body, stream);
+      } else if (response.status === 401) {
+        state = "refused";
+      }
     } catch {
       // The connection was lost, or closed here.
     }
@@ -61,24 +63,15 @@ export class Connection {
       rest = messages.pop();
       for (const message of messages) {
         if (this.stream !== stream) return;
-        this.expectData(stream);
         this.take(message);
       }
     }
   }
 
-  /* Gives a stream up if it stays silent, as that of a gateway that hangs. */
-  expectData(stream) {
-    clearTimeout(this.timer);
-    this.timer = setTimeout(() => stream.abort(), SILENCE_MS);
-  }
-
   take(message) {
     const fields = new Map(message.split("\n").map((line) => line.split(/: (.*)/s, 2)));
     if (fields.has("id")) this.last = Number(fields.get("id"));
-    if (!fields.has("data")) return;
-    this.onEvents(JSON.parse(fields.get("data")));
-    this.onState("connected");
+    if (fields.has("data")) this.onEvents(JSON.parse(fields.get("data")));
   }
 
   close() {
@@ -92,20 +85,11 @@ export class Connection {
   watch(prefix) {
     if (prefix === this.prefix) return;
     this.prefix = prefix;
-    this.reopen();
-  }
-
-  reopen() {
     this.close();
     this.open();
   }
 
-  suspend() {
-    this.close();
-    if (!this.isOff) this.onState("connecting");
-  }
-
-  /* Ends the connection, to show a recorded run. */
+  /* Ends the connection for good, for example to show a recorded run. */
   end() {
     this.isOff = true;
     this.close();
