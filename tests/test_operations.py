@@ -131,7 +131,7 @@ LAYERS = [
         "orchestrator/cli/registry.py",
         in_batch,
         lambda row: row.name in ENTRIES,
-        NOT_IN_CLIENT_BATCHES | EDITS,
+        NOT_IN_CLIENT_BATCHES | {"incr_float"},
     ),
     Layer(
         "orchestrator/verification/checker/history.py",

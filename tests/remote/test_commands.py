@@ -39,6 +39,13 @@ def test_data_is_read_and_written(run: Run) -> None:
         *("1", "set", "greeting", "hello")
     ]
     assert run("lock", "job", "--", "sh", "-c", "exit 3")[0] == 3
+    assert run("append", "greeting", "!")[:2] == (0, "6\n")
+    assert run("copy", "greeting", "hits", "--if-absent")[0] == 1
+    assert run("copy", "greeting", "other", "--move")[:2] == (0, "moved\n")
+    assert run("copy", "greeting", "other")[0] == 1
+    assert run("copy", "other", "greeting", "--if-absent")[:2] == (0, "copied\n")
+    assert run("get", "greeting")[1] == "hello!\n"
+    assert run("delete", "other")[0] == 0
     assert run("delete", "greeting")[0] == 0
     assert run("get", "greeting")[0] == 1
 

@@ -11,7 +11,9 @@ from raftcache.store.sessions import SessionLimits
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize("kind", ["small_limits", "full_cache", "reconfiguration", "read_lease"])
+@pytest.mark.parametrize(
+    "kind", ["small_limits", "full_cache", "edits", "reconfiguration", "read_lease"]
+)
 def test_invariants_hold_in_each_special_profile(kind: str) -> None:
     """Where bounds are narrow, where there is no room, where members change all the time."""
     for seed in (1, 2):

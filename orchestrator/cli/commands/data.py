@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import Any
 
-from raftcache.client import Incr, Record
+from raftcache.client import Copy, Incr, Record
 from raftcache.client.requests.steps import REQUESTS
 from raftcache.client.watch import Cursor
 from raftcache.operations import TTL_MS_MAX
@@ -51,6 +51,7 @@ def _ttl_or_never(text: str) -> int | None:
 
 
 _KEY = argument("key", metavar="KEY")
+_VALUE = argument("value", metavar="VALUE", help="- reads it from standard input")
 _IF_REV = argument(
     "--if-rev",
     type=_integer(0, "from 0"),
@@ -131,7 +132,7 @@ def run_get(call: Call) -> int:
 
 @command(
     _KEY,
-    argument("value", metavar="VALUE", help="- reads it from standard input"),
+    _VALUE,
     exclusive(
         _IF_REV,
         argument(
@@ -167,7 +168,7 @@ def run_set(call: Call) -> int:
         bin/cluster set -- -key -value         # words that begin with a dash
     """
     options = call.options
-    value = _stdin() if options.value == "-" else os.fsencode(options.value)
+    value = _value(call)
     key, ttl = _non_empty(options.key), _ttl_seconds(call)
     with _client(call) as client:
         written = client.write(
@@ -176,6 +177,10 @@ def run_set(call: Call) -> int:
     call.console.say(f"{'created' if written.created else 'changed'} at revision {written.mod_rev}")
     call.console.document(created=written.created, mod_rev=written.mod_rev)
     return EXIT_OK
+
+
+def _value(call: Call) -> bytes:
+    return _stdin() if call.options.value == "-" else os.fsencode(call.options.value)
 
 
 def _stdin() -> bytes:
@@ -312,6 +317,53 @@ def run_incr(call: Call) -> int:
         reply = client.send(REQUESTS.write(operation, dict))  # `incr` does not return the revision
     call.console.say(str(reply["value"]))
     call.console.document(value=reply["value"], mod_rev=reply["mod_rev"])
+    return EXIT_OK
+
+
+@command(_KEY, _VALUE, _TIMEOUT)
+def run_append(call: Call) -> int:
+    """Write bytes at the end of a value, and print its new length.
+
+    A missing key counts as empty. An existing one keeps its time to live.
+
+    Examples:
+        bin/cluster append greeting ', world'
+        bin/cluster append journal - < today.txt
+    """
+    key, value = _non_empty(call.options.key), _value(call)
+    with _client(call) as client:
+        size = client.append(key, value)
+    call.console.say(str(size))
+    call.console.document(size=size)
+    return EXIT_OK
+
+
+@command(
+    _KEY,
+    argument("target", metavar="TARGET"),
+    argument("--move", action="store_true", help="delete KEY in the same step"),
+    argument("--if-absent", action="store_true", help="only if TARGET does not exist"),
+    _TIMEOUT,
+)
+def run_copy(call: Call) -> int:
+    """Give another key the value and the time to live of a key.
+
+    Exit code 1 if there is no such key, or the condition does not hold.
+
+    Examples:
+        bin/cluster copy config config.old
+        bin/cluster copy config.new config --move   # renames it
+    """
+    options = call.options
+    keys = _non_empty(options.key), _non_empty(options.target)
+    operation = Copy(*keys, options.move, replace=not options.if_absent)
+    with _client(call) as client:
+        reply = client.send(REQUESTS.write(operation, dict))  # `copy` does not return the reason
+    call.console.document(copied=reply["copied"], found=reply["found"])
+    if not reply["copied"]:
+        call.console.note("the target exists" if reply["found"] else "there is no such key")
+        return EXIT_CHECK_FAILED
+    call.console.say("moved" if options.move else "copied")
     return EXIT_OK
 
 

@@ -287,6 +287,15 @@ PROFILES: Final[dict[str, Draw]] = {
             "none", "none", "volatile-lru", "allkeys-lru", "volatile-lfu", "allkeys-lfu"
         ),
     ),
+    "edits": _variant(
+        draw_sessions,
+        clients=0,
+        sessions=one_of(4, 8),
+        watchers=2,
+        deeds=("edit", "edit", "untracked"),
+        cache_bytes=lambda random, profile: random.choice((profile.cache_bytes, 2_200)),
+        eviction=one_of("none", "allkeys-lru"),
+    ),
     # Many changes of leader and membership, with late messages. Changes are requested in pairs; the
     # second one must wait.
     "reconfiguration": _variant(
