@@ -100,8 +100,8 @@ def test_every_fault_has_a_label_and_no_two_overlap(
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 def test_one_colour_has_one_meaning(browser: "Browser", tmp_path: Path, scheme: str) -> None:
-    names = "good bad unsure fault gap leader follower candidate cut-off paused down starting"
-    names += " unknown read write failed unanswered term-1 term-2 term-3 term-4 term-5"
+    names = "good bad unsure fault step gap leader follower candidate cut-off paused down"
+    names += " starting unknown read write failed unanswered term-1 term-2 term-3 term-4 term-5"
 
     with opened(browser, tmp_path, recorded([])) as tab:
         tab.emulate_media(color_scheme=scheme)

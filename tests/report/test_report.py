@@ -169,7 +169,14 @@ def test_a_node_without_events_is_unknown_and_an_added_node_gets_a_lane() -> Non
 @pytest.mark.parametrize(
     ("changes", "summary"),
     [
-        ({}, "3 nodes ran for 2.0 s with no fault. No new leader was elected."),
+        ({}, "3 nodes ran with no fault. No new leader was elected."),
+        (
+            {"faults": [Fault(1_500, 1_500, "add n4", "add", is_harmless=True)]},
+            (
+                "3 nodes ran with no fault and 1 other step: add n4 at 0.5 s. "
+                "No new leader was elected."
+            ),
+        ),
         (
             {
                 "faults": [Fault(1_500, 1_900, "kill n1", "kill")],
@@ -177,7 +184,7 @@ def test_a_node_without_events_is_unknown_and_an_added_node_gets_a_lane() -> Non
                 "longest_gap_ms": 1_210.4,
             },
             (
-                "3 nodes ran for 2.0 s with 1 fault: kill n1 at 0.5 s. n2 was elected in term 2; "
+                "3 nodes ran with 1 fault: kill n1 at 0.5 s. n2 was elected in term 2; "
                 "the longest time without a write was 1,210 ms."
             ),
         ),
@@ -187,7 +194,7 @@ def test_a_node_without_events_is_unknown_and_an_added_node_gets_a_lane() -> Non
                 "events": [one for term in range(2, 6) for one in leads(1_700, "n2", term)],
             },
             (
-                "3 nodes ran for 2.0 s with 4 faults: kill (3), pause (1). 4 elections were won, "
+                "3 nodes ran with 4 faults: kill (3 times), pause. 4 elections were won, "
                 "the last by n2 in term 5."
             ),
         ),

@@ -55,7 +55,7 @@ def write_chaos_report(
         gaps=[
             (
                 began_ms + gap["begin_s"] * 1_000,
-                ended_ms if gap["end_s"] is None else began_ms + gap["end_s"] * 1_000,
+                began_ms + gap["begin_s"] * 1_000 + gap["ms"],
             )
             for gap in results["unavailable"]
         ],
@@ -87,7 +87,8 @@ def faults_of_report(faults: Iterable[InjectedFault], ended_ms: float) -> Iterab
     for fault in faults:
         if not fault.skipped:
             end_ms = fault.undone_ms or (ended_ms if fault.action in LASTING else fault.at_ms)
-            yield Fault(fault.at_ms, end_ms, describe(fault), fault.action)
+            is_harmless = fault.action not in {*LASTING, "restart"}
+            yield Fault(fault.at_ms, end_ms, describe(fault), fault.action, is_harmless=is_harmless)
 
 
 def _facts(results: Mapping[str, Any]) -> list[tuple[str, str]]:

@@ -80,7 +80,12 @@ def page_data(run: Run) -> dict[str, Any]:
         "roles": lanes,
         "elections": [*describe_elections(run, elections, lanes)],
         "faults": [
-            {"from": run.since(one.from_ms), "to": run.since(one.to_ms), "text": one.text}
+            {
+                "from": run.since(one.from_ms),
+                "to": run.since(one.to_ms),
+                "text": one.text,
+                "is_harmless": one.is_harmless,
+            }
             for one in run.faults
         ],
         "gaps": [{"from": run.since(one), "to": run.since(other)} for one, other in run.gaps],

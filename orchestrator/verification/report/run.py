@@ -19,6 +19,8 @@ class Fault(msgspec.Struct, frozen=True):
     """Its kind as one word, such as ``kill``."""
     kind: str = ""
     """Its kind in several words, if one is not enough."""
+    is_harmless: bool = False
+    """It is another step of a scenario, such as a repair."""
 
 
 class Expectation(msgspec.Struct, frozen=True):

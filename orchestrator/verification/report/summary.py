@@ -1,7 +1,7 @@
 """Says what happened in a run, in two sentences: the faults, and how the cluster took them."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from raftcache.narration.elections import Election
@@ -11,28 +11,41 @@ from .run import Run
 
 _NAMED_MAX: Final = 3
 """More faults or elections than this are only counted."""
+_KINDS_CHARACTERS_MAX: Final = 70
 
 
 def summarize(run: Run, elections: Sequence[Election]) -> str:
     """Return the two sentences."""
-    nodes, seconds = counted(len(run.nodes), "node"), run.since(run.ended_ms) / 1_000
     writes = ""
     if run.longest_gap_ms is not None:
         writes = f"; the longest time without a write was {run.longest_gap_ms:,.0f} ms"
-    return f"{nodes} ran for {seconds:.1f} s with {_faults(run)}. {_elections(elections)}{writes}."
+    nodes = counted(len(run.nodes), "node")
+    return f"{nodes} ran with {_faults(run)}. {_elections(elections)}{writes}."
 
 
 def _faults(run: Run) -> str:
-    if not run.faults:
-        return "no fault"
+    others = sum(one.is_harmless for one in run.faults)
+    faults = len(run.faults) - others
+    counts = counted(faults, "fault") if faults else "no fault"
+    if others:
+        counts += f" and {counted(others, 'other step')}"
     if len(run.faults) <= _NAMED_MAX:
         parts = [f"{one.text} at {run.since(one.from_ms) / 1_000:.1f} s" for one in run.faults]
     else:
-        kinds = Counter(one.kind or one.action for one in run.faults).most_common()
-        parts = [f"{action} ({count})" for action, count in kinds[:_NAMED_MAX]]
-        parts += ["and others"] * (len(kinds) > len(parts))
+        parts = [*_kinds(run)]
     separator = "; " if any("," in part for part in parts) else ", "
-    return f"{counted(len(run.faults), 'fault')}: {separator.join(parts)}"
+    return f"{counts}: {separator.join(parts)}" if parts else counts
+
+
+def _kinds(run: Run) -> Iterable[str]:
+    """Yield the most frequent kinds of faults."""
+    characters = 0
+    for kind, count in Counter(one.kind or one.action for one in run.faults).most_common():
+        characters += len(kind)
+        if characters > _KINDS_CHARACTERS_MAX:
+            yield "and others"
+            return
+        yield kind if count == 1 else f"{kind} ({count} times)"
 
 
 def _elections(elections: Sequence[Election]) -> str:

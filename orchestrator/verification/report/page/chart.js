@@ -75,11 +75,11 @@ const timeAt = (px) => view.from + ((px - GUTTER) / width()) * (view.to - view.f
 function layOut() {
   pen.font = FONT;
   const steps = run.steps.flatMap(({ at_ms: at, title }, index) => (
-    at === null ? [] : [{ from: at, to: at, number: index + 1, text: title }]));
+    at === null ? [] : [{ from: at, to: at, number: index + 1, text: title, is_harmless: true }]));
   const faults = run.faults.map((fault, index) => ({ ...fault, number: index + 1 }));
   const list = [];
-  if (steps.length) list.push(rowOfMarks("steps", steps, "text", [byNumber]));
-  if (faults.length) list.push(rowOfMarks("faults", faults, "fault", [byText, byFirstWords, byNumber]));
+  if (steps.length) list.push(rowOfMarks("steps", steps, [byNumber]));
+  if (faults.length) list.push(rowOfMarks("faults", faults, [byText, byFirstWords, byNumber]));
   for (const node of run.nodes) {
     const spans = run.roles.filter((role) => role.node === node);
     list.push({
@@ -125,7 +125,7 @@ function place(marks, labelOf, toX = x) {
 const linesOf = (placed) => placed.reduce((most, one) => Math.max(most, one.line + 1), 1);
 
 /* The row keeps its height while zooming. It shows the longest labels for which there is room. */
-function rowOfMarks(label, marks, name, labels) {
+function rowOfMarks(label, marks, labels) {
   const whole = (ms) => GUTTER + (ms / run.end_ms) * width();
   const needs = labels.map((labelOf) => linesOf(place(marks, labelOf, whole)));
   const lines = needs.find((count) => count <= MARK_ROWS_MAX) ?? MARK_ROWS_MAX;
@@ -138,7 +138,7 @@ function rowOfMarks(label, marks, name, labels) {
     pen.textBaseline = "top";
     for (const one of placed) {
       const top = y + (one.line % lines) * ROW.mark;
-      pen.fillStyle = colour(name);
+      pen.fillStyle = colour(one.mark.is_harmless ? "step" : "fault");
       pen.fillRect(x(one.mark.from), top + 14, Math.max(4, x(one.mark.to) - x(one.mark.from)), 6);
       pen.fillStyle = colour("text");
       if (one.label) pen.fillText(one.label, one.left + 1, top + 1, one.needed);

@@ -13,14 +13,15 @@ function shape(name, attributes, parent, text = "") {
 /* Messages of an election: time runs down, and each node has a line. */
 function diagram(election, parent) {
   const names = run.nodes;
-  const step = 420 / names.length;
+  const step = Math.max(30, 420 / names.length);
+  const whole = 80 + step * names.length;
   const column = (node) => 70 + step * (names.indexOf(node) + 0.5);
   const height = 46 + 24 * election.messages.length;
   const side = (at) => {
-    if (at > 420) return { x: 500, "text-anchor": "end" };
+    if (at > whole - 80) return { x: whole, "text-anchor": "end" };
     return at < 150 ? { x: 96, "text-anchor": "start" } : { x: at, "text-anchor": "middle" };
   };
-  const svg = shape("svg", { viewBox: `0 0 500 ${height}`, role: "img", "aria-label": "messages of the election" }, parent);
+  const svg = shape("svg", { viewBox: `0 0 ${whole} ${height}`, role: "img", "aria-label": "messages of the election" }, parent);
   for (const name of names) {
     shape("text", { x: column(name), y: 14, "text-anchor": "middle" }, svg, name);
     shape("line", { x1: column(name), y1: 20, x2: column(name), y2: height, stroke: "var(--line)" }, svg);
@@ -52,7 +53,7 @@ function writeElections() {
     if (!election.messages.length) continue;
     const details = element("details", "", figure);
     details.open = election.messages.length <= OPEN_MESSAGES_MAX;
-    element("summary", "Requests and votes", details);
+    element("summary", `Requests and votes of the last ${milliseconds(election.won - election.began)}`, details);
     diagram(election, details);
   }
 }

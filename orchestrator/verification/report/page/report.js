@@ -29,7 +29,11 @@ function legend() {
     ["point", "the earliest moment at which the operation can have taken effect", point.some((at) => at >= 0)],
     ["blamed", "answers that contradict each other", run.blamed.length],
   ].filter(([, , has]) => has);
-  const ofRun = [["fault", "injected fault", run.faults.length], ["gap", "no write was acknowledged", run.gaps.length]];
+  const ofRun = [
+    ["fault", "injected fault", run.faults.some((one) => !one.is_harmless)],
+    ["step", "step that is no fault", run.faults.some((one) => one.is_harmless)],
+    ["gap", "no write was acknowledged", run.gaps.length],
+  ];
   return { run: ofRun.filter(([, , has]) => has), nodes: ofNodes, clients: ofClients };
 }
 
@@ -70,7 +74,7 @@ function writeHead() {
 }
 
 function writeFaults() {
-  byId("no-faults").hidden = run.faults.length > 0;
+  byId("no-faults").hidden = run.faults.some((one) => !one.is_harmless);
   for (const fault of run.faults) {
     const item = element("li", "", byId("faults"));
     goTo(item, seconds(fault.from), fault.from, 200, Math.max(600, fault.to - fault.from + 600));

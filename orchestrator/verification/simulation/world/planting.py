@@ -120,12 +120,12 @@ class _Replacement(ast.NodeTransformer):
     def __init__(self, old: str, new: str) -> None:
         self.count = 0
         (self._old,), self._is_head = _parse(old)
-        self._new, _ = _parse(new)
+        self._new: Any = _parse(new)[0]
         if isinstance(self._old, ast.Expr) and isinstance(self._new[0], ast.Expr):
             self._old, self._new = self._old.value, self._new[0].value
         self._wanted = self._shape(self._old)
 
-    def visit(self, node: ast.AST) -> Any:
+    def visit(self, node: Any) -> Any:
         """Return a node, or its replacement."""
         self.generic_visit(node)
         if type(node) is not type(self._old) or self._shape(node) != self._wanted:
