@@ -1,6 +1,7 @@
 """The state of one connection that concerns data: its database, its transaction and its watches."""
 
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from functools import partial
 from typing import Any, Final, TypeAlias
 
 from ....client.requests.codec import Fields
@@ -8,6 +9,7 @@ from ....errors import RequestError
 from ....operations import GROUP_OPS_MAX
 from ..backend import Backend
 from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status
+from ..scripts.commands import ScriptCommand, Scripts
 from . import large
 from .databases import Database, Shared
 from .failures import reply_of
@@ -33,9 +35,11 @@ class Data:
     def __init__(self, backend: Backend) -> None:
         self.backend = backend
         self.first_database = Database(0, Shared(backend.value_bytes))
+        self.scripts = Scripts(backend, self.first_database.shared)
 
     async def close(self) -> None:
         """Release what the sessions have started."""
+        await self.scripts.close()
 
 
 class Session:
@@ -85,6 +89,8 @@ class Session:
         if self.in_multi and command.name not in _NOT_QUEUED:
             self._enqueue((command, arguments), arguments)
             return _QUEUED
+        if command.is_for_scripts:
+            return self._data.scripts.run(ScriptCommand(self.database, arguments, self.may_write))
         if command.plan is None:
             return self._control(command.name, arguments)
         plan = command.plan(self.database, arguments)
@@ -181,30 +187,36 @@ class Session:
             raise ReplyError("EXECABORT Transaction discarded because of previous errors.")
         if has_failed_watch:
             return constant(NULL_ARRAY)
-        plans, database = _plans_of(queue, self.database)
+        steps, database = _steps_of(queue, self.database, may_write=self.may_write)
+        plans = [step for step in steps if isinstance(step, Plan)]
+        if len(plans) < len(steps):
+            return self._commit(partial(self._data.scripts.run_all, steps, conditions), database)
         plan = transaction(conditions, plans)
         if database is self.database and size_of(plan.operations) <= large.SMALL_OPERATIONS:
             return plan
-        return self._commit(plan, database)
+        return self._commit(partial(self._run, large.at_once, plan, database, []), database)
 
-    async def _commit(self, plan: Plan, database: Database) -> Reply:
+    async def _commit(self, run: Callable[[], Awaitable[Reply]], database: Database) -> Reply:
         """Execute a transaction. Only if it runs, its ``SELECT`` takes effect."""
-        reply = await self._run(large.at_once, plan, database, [])
+        reply = await run()
         if isinstance(reply, list):
             self.database = database
         return reply
 
 
-def _plans_of(
-    queue: list[tuple[Command, Arguments] | Plan], database: Database
-) -> tuple[list[Plan], Database]:
-    """Return the plans of a transaction, and the database that is selected at its end."""
-    plans: list[Plan] = []
+def _steps_of(
+    queue: list[tuple[Command, Arguments] | Plan], database: Database, *, may_write: bool
+) -> tuple[list[Plan | ScriptCommand], Database]:
+    """Return the plans and scripts of a transaction, and the database at its end."""
+    plans: list[Plan | ScriptCommand] = []
     for step in queue:
         if isinstance(step, Plan):
             plans.append(step)
             continue
         command, arguments = step
+        if command.is_for_scripts:
+            plans.append(ScriptCommand(database, arguments, may_write))
+            continue
         try:
             if command.name == "select":
                 database = numbered(database, arguments[1])

@@ -31,10 +31,16 @@ class Command(msgspec.Struct, frozen=True):
         """Whether it needs the role write."""
         return "write" in self.flags
 
+    @property
+    def is_for_scripts(self) -> bool:
+        """Whether it runs or manages scripts."""
+        return self.flags is _SCRIPTS
+
 
 _READ: Final = ("readonly",)
 _WRITE: Final = ("write",)
 _SESSION: Final = ("noscript",)
+_SCRIPTS: Final = ("noscript", "movablekeys")
 _NONE: Final = (0, 0, 0)
 _ONE: Final = (1, 1, 1)
 _TWO: Final = (1, 2, 1)
@@ -94,6 +100,11 @@ _TABLE: Final = (
     Command("multi", 1, _SESSION, *_NONE),
     Command("unwatch", 1, _SESSION, *_NONE),
     Command("watch", -2, _SESSION, *_ALL),
+    Command("eval", -3, _SCRIPTS, *_NONE),
+    Command("eval_ro", -3, _SCRIPTS, *_NONE),
+    Command("evalsha", -3, _SCRIPTS, *_NONE),
+    Command("evalsha_ro", -3, _SCRIPTS, *_NONE),
+    Command("script", -2, _SCRIPTS, *_NONE),
 )
 
 COMMANDS: Final = {command.name.upper().encode(): command for command in _TABLE}

@@ -1,0 +1,253 @@
+"""``EVAL``, ``EVALSHA``, their read-only forms, ``SCRIPT``, and the commands that scripts call."""
+
+import asyncio
+import contextlib
+import hashlib
+import time
+from collections import OrderedDict
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from ....client.requests.codec import Fields
+from ..backend import Backend
+from ..data.databases import Database, Shared
+from ..data.plans import Arguments, Plan, constant, integer, name_of, numbered
+from ..data.refusals import refusal
+from ..data.table import COMMANDS, command_of
+from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status, shown
+from .scratch import Scratch, keys_of
+from .transactions import TOO_LATE, Step, Transactions
+from .workers import Workers
+
+SCRIPTS_MAX: Final = 5_000
+CACHE_BYTES_MAX: Final = 16 << 20
+"""Beyond these limits, the script that was unused for the longest time is forgotten."""
+
+_NO_SCRIPT: Final = "NOSCRIPT No matching script. Please use EVAL."
+_FLAGS: Final = {
+    b"no-writes",
+    b"allow-oom",
+    b"allow-stale",
+    b"no-cluster",
+    b"allow-cross-slot-keys",
+}
+_HELP: Final = (
+    b"SCRIPT LOAD <script>: keep a script in this gateway, and return its SHA-1 digest.",
+    b"SCRIPT EXISTS <digest> [<digest> ...]: tell which scripts this gateway has.",
+    b"SCRIPT FLUSH [ASYNC|SYNC]: forget all scripts.",
+    b"SCRIPT KILL: stop the scripts that are running. They change nothing.",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class ScriptCommand:
+    """One of the commands for scripts, with the state of its connection."""
+
+    database: Database
+    arguments: Arguments
+    may_write: bool
+
+
+class Scripts:
+    """The scripts of one gateway."""
+
+    def __init__(self, backend: Backend, shared: Shared) -> None:
+        self._seconds = backend.seconds
+        self._transactions = Transactions(backend, shared)
+        self._workers = Workers()
+        self._sources: OrderedDict[bytes, bytes] = OrderedDict()
+        self._bytes = 0
+
+    async def close(self) -> None:
+        """End the processes that interpret Lua."""
+        await self._workers.close()
+
+    async def run(self, command: ScriptCommand) -> Reply:
+        """Execute a command outside a transaction.
+
+        Raises:
+            ReplyError: It has failed.
+        """
+        if name_of(command.arguments) == "script":
+            return await self._script(command)
+        step, keys = await self._evaluation(command)
+        replies = await self._transactions.execute([step], frozenset(keys), [])
+        assert replies is not None, "there are no conditions"
+        return replies[0]
+
+    async def run_all(
+        self, commands: list[Plan | ScriptCommand], conditions: list[Fields]
+    ) -> Reply:
+        """Execute the commands of a transaction if the conditions hold; return the reply of EXEC.
+
+        Raises:
+            ReplyError: The transaction has failed as a whole.
+        """
+        steps: list[Step] = []
+        keys: set[bytes] = set()
+        for command in commands:
+            try:
+                if isinstance(command, Plan):
+                    step, own = _step_of(command)
+                elif name_of(command.arguments) == "script":
+                    step, own = _step_of(constant(await self._script(command)))
+                else:
+                    step, own = await self._evaluation(command)
+            except ReplyError as error:
+                step, own = _step_of(constant(error))
+            steps.append(step)
+            keys.update(own)
+        replies = await self._transactions.execute(steps, frozenset(keys), conditions)
+        return NULL_ARRAY if replies is None else replies
+
+    async def _evaluation(self, command: ScriptCommand) -> tuple[Step, list[bytes]]:
+        """Return the step that runs a script, and the keys that it declares."""
+        name, (_, script, count, *rest) = name_of(command.arguments), command.arguments
+        if name.startswith("evalsha") and len(script) != 40:
+            raise ReplyError(_NO_SCRIPT)
+        if (number := integer(count)) > len(rest):
+            raise ReplyError("ERR Number of keys can't be greater than number of args")
+        if number < 0:
+            raise ReplyError("ERR Number of keys can't be negative")
+        digest = script.lower() if name.startswith("evalsha") else await self._load(script)
+        if (source := self._sources.get(digest)) is None:
+            raise ReplyError(_NO_SCRIPT)
+        self._sources.move_to_end(digest)
+        is_read_only = _is_read_only(source, name.endswith("_ro"))
+        if name.endswith("_ro") and not is_read_only:
+            raise ReplyError("ERR Can not execute a script with write flag using *_ro command.")
+
+        async def step(scratch: Scratch) -> Reply:
+            calls = _Calls(scratch, command.database, command.may_write, is_read_only)
+            return await self._workers.run(source, rest[:number], rest[number:], calls.execute)
+
+        keys = []
+        for key in rest[:number]:
+            with contextlib.suppress(ReplyError):  # It is too long, which matters if it is used.
+                keys.append(command.database.key(key))
+        return step, keys
+
+    async def _load(self, source: bytes) -> bytes:
+        """Keep a script if it can be compiled, and return its digest."""
+        digest = hashlib.sha1(source, usedforsecurity=False).hexdigest().encode()
+        if digest not in self._sources:
+            _is_read_only(source, False)
+            try:
+                async with asyncio.timeout(self._seconds):
+                    error = await self._workers.compile(source)
+            except TimeoutError:
+                raise ReplyError(TOO_LATE) from None
+            if isinstance(error, ReplyError):
+                raise error
+        self._bytes += len(source) - len(self._sources.pop(digest, b""))
+        while self._sources and (
+            len(self._sources) >= SCRIPTS_MAX or self._bytes > CACHE_BYTES_MAX
+        ):
+            self._bytes -= len(self._sources.popitem(last=False)[1])
+        self._sources[digest] = source
+        return digest
+
+    async def _script(self, command: ScriptCommand) -> Reply:
+        name, rest = shown(command.arguments[1]).lower(), command.arguments[2:]
+        if name in ("flush", "kill") and not command.may_write:
+            raise ReplyError(
+                f"NOPERM this user has no permissions to run the 'script|{name}' command"
+            )
+        match name, rest:
+            case "load", [source]:
+                return await self._load(source)
+            case "exists", [_, *_]:
+                return [int(digest.lower() in self._sources) for digest in rest]
+            case "flush", _:
+                if [option.upper() for option in rest] not in ([], [b"SYNC"], [b"ASYNC"]):
+                    raise ReplyError("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
+                self._sources.clear()
+                self._bytes = 0
+                return OK
+            case "kill", []:
+                if not self._workers.kill_busy():
+                    raise ReplyError("NOTBUSY No scripts in execution right now.")
+                return OK
+            case "help", []:
+                return [*map(Status, _HELP)]
+            case (("load" | "exists" | "kill" | "help"), _):
+                raise ReplyError(f"ERR wrong number of arguments for 'script|{name}' command")
+            case _:
+                given = shown(command.arguments[1])
+                raise ReplyError(f"ERR unknown subcommand '{given}'. Try SCRIPT HELP.")
+
+
+def _step_of(plan: Plan) -> tuple[Step, list[bytes]]:
+    return partial(Scratch.run, plan=plan), [*keys_of(plan.operations)]
+
+
+def _is_read_only(source: bytes, default: bool) -> bool:  # noqa: FBT001
+    """Return whether a first line such as ``#!lua flags=no-writes`` forbids writes."""
+    if not source.startswith(b"#!"):
+        return default
+    line, newline, _ = source.partition(b"\n")
+    if not newline:
+        raise ReplyError("ERR Invalid script shebang")
+    engine, *options = line.split()
+    if engine != b"#!lua":
+        raise ReplyError(f"ERR Unexpected engine in script shebang: {shown(engine)}")
+    flags: list[bytes] = []
+    for option in options:
+        if not option.startswith(b"flags="):
+            raise ReplyError(f"ERR Unknown lua shebang option: {shown(option)}")
+        flags += filter(None, option.removeprefix(b"flags=").split(b","))
+    if unknown := [flag for flag in flags if flag not in _FLAGS]:
+        raise ReplyError(f"ERR Unexpected flag in script shebang: {shown(unknown[0])}")
+    return b"no-writes" in flags
+
+
+@dataclass(slots=True)
+class _Calls:
+    """Executes the commands of one run of a script."""
+
+    scratch: Scratch
+    database: Database
+    may_write: bool
+    is_read_only: bool
+
+    async def execute(self, arguments: Arguments) -> Reply:
+        try:
+            plan = self._plan(arguments)
+        except ReplyError as error:
+            return error
+        return await self.scratch.run(plan)
+
+    def _plan(self, arguments: Arguments) -> Plan:
+        match arguments[0].upper(), arguments[1:]:
+            case b"TIME", []:
+                return constant([b"%d" % part for part in divmod(time.time_ns() // 1_000, 10**6)])
+            case b"PING", []:
+                return constant(Status(b"PONG"))
+            case ((b"PING" | b"ECHO"), [text]):
+                return constant(text)
+            case b"SELECT", [number]:
+                self.database = numbered(self.database, number)
+                return constant(OK)
+            case _:
+                return self._data_plan(arguments)
+
+    def _data_plan(self, arguments: Arguments) -> Plan:
+        if arguments[0].upper() not in COMMANDS:
+            error = refusal(arguments)
+            if error.text.startswith(b"ERR unknown"):
+                raise ReplyError("ERR Unknown Redis command called from script")
+            raise error
+        try:
+            command = command_of(arguments, may_write=True)
+        except ReplyError:
+            raise ReplyError("ERR Wrong number of args calling Redis command from script") from None
+        if command.plan is None:
+            raise ReplyError("ERR This Redis command is not allowed from script")
+        if command.writes and not self.may_write:
+            raise ReplyError(
+                "ERR The user executing the script can't run this command or subcommand"
+            )
+        if command.writes and self.is_read_only:
+            raise ReplyError("ERR Write commands are not allowed from read-only scripts.")
+        return command.plan(self.database, arguments)

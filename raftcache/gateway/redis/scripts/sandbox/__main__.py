@@ -1,0 +1,166 @@
+"""Runs the scripts that arrive on the standard input, one after the other, until it is closed."""
+
+import hashlib
+import os
+import random
+import resource
+import signal
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final, NoReturn
+
+import msgspec
+from lupa.lua51 import LuaMemoryError, LuaRuntime
+
+from . import CPU_SECONDS, EXIT_NO_MEMORY, LENGTH_BYTES, MEMORY_BYTES, framed, libraries
+from .values import ReplyBuilder, ScriptError, arguments_of, to_lua
+
+_PROCESS_BYTES: Final = 4 * MEMORY_BYTES
+_GARBAGE_BYTES: Final = 4 << 20
+_LOG_LINES: Final = 10
+_TEXT_BYTES: Final = 4_096
+_NO_MEMORY: Final = b"not enough memory"
+
+
+class Interpreter:
+    """Lua with the environment of scripts.
+
+    Its memory is limited only while Lua itself runs: an allocation that failed in a call from
+    Python would jump out of the frames of Python.
+    """
+
+    def __init__(self) -> None:
+        self._lua = LuaRuntime(
+            encoding=None,
+            register_eval=False,
+            register_builtins=False,
+            attribute_filter=_refuse_attribute,
+            max_memory=0,
+        )
+        names = to_lua(self._lua, [*libraries.functions(None)])
+        source = Path(__file__).with_name("environment.lua").read_bytes()
+        self._run, null, self._collect = self._lua.execute(source, self._host, names)
+        self._functions: dict[str, Callable[..., list[Any]]] = {
+            **libraries.functions(null),
+            "call": _call,
+            "log": self._log,
+        }
+        self._log_lines = 0
+
+    def reply_to(self, source: bytes, keys: list[bytes] | None, arguments: list[bytes]) -> Any:
+        """Run a script, and return its reply."""
+        lua, self._log_lines = self._lua, 0
+        if lua.get_memory_used() > _GARBAGE_BYTES:
+            self._collect()
+        # The first line may have flags, which the gateway has read.
+        text = b"--" + source if source.startswith(b"#!") else source
+        tables = to_lua(lua, keys), to_lua(lua, arguments)
+        lua.set_max_memory(MEMORY_BYTES)
+        outcome, value, *protocol = self._run(text, *tables, random.getrandbits(31))
+        lua.set_max_memory(0)
+        if outcome == b"returned":
+            try:
+                return ReplyBuilder(*protocol).build(value)
+            except ScriptError as error:
+                return _error(error)
+        if value == _NO_MEMORY:
+            raise MemoryError
+        if outcome == b"invalid":
+            return {b"err": b"ERR Error compiling script (new function): " + value[:_TEXT_BYTES]}
+        message, line = (b"ERR " + value, 1) if isinstance(value, bytes) else (value[1], value[2])
+        digest = hashlib.sha1(source, usedforsecurity=False).hexdigest()
+        place = f" script: {digest}, on @user_script:{line}."
+        return {b"err": message[:_TEXT_BYTES] + place.encode()}
+
+    def _host(self, name: bytes, *arguments: Any) -> Any:
+        """Call a function for Lua. It returns a table, so that no exception gets there."""
+        lua = self._lua
+        lua.set_max_memory(0)
+        try:
+            results = self._functions[name.decode()](*arguments)
+            outcome = to_lua(lua, {"count": len(results), **dict(enumerate(results, 1))})
+        except MemoryError:
+            os._exit(EXIT_NO_MEMORY)
+        except ScriptError as error:
+            outcome = to_lua(lua, {"failure": str(error)})
+        except Exception:  # noqa: BLE001 - the functions do not check the types of arguments
+            outcome = to_lua(lua, {"failure": b"bad arguments to '%b'" % name})
+        if lua.get_memory_used() > MEMORY_BYTES:
+            os._exit(EXIT_NO_MEMORY)
+        lua.set_max_memory(MEMORY_BYTES)
+        return outcome
+
+    def _log(self, text: bytes) -> list[Any]:
+        self._log_lines += 1
+        if self._log_lines <= _LOG_LINES:
+            _send("log", text[:_TEXT_BYTES])
+        return []
+
+
+def _refuse_attribute(*_: Any) -> NoReturn:
+    raise AttributeError
+
+
+def _error(error: ScriptError) -> dict[bytes, bytes]:
+    return {b"err": f"ERR {error}".encode()}
+
+
+def _call(protocol: int, *values: Any) -> list[Any]:
+    """Have the gateway execute a command."""
+    try:
+        _send("call", arguments_of(values))
+    except ScriptError as error:
+        return [_error(error)]
+    [reply] = _receive()
+    null = False if protocol == 2 else None
+    if isinstance(reply, list):
+        return [[null if item is None else item for item in reply]]
+    return [null if reply is None else reply]
+
+
+def _send(*message: Any) -> None:
+    try:
+        sys.stdout.buffer.write(framed(*message))
+        sys.stdout.buffer.flush()
+    except OSError:  # The gateway has ended.
+        os._exit(0)
+
+
+def _receive() -> Any:
+    size = int.from_bytes(sys.stdin.buffer.read(LENGTH_BYTES))
+    data = sys.stdin.buffer.read(size)
+    if not size or len(data) < size:  # The gateway has ended.
+        os._exit(0)
+    return msgspec.msgpack.decode(data)
+
+
+def _limit_process() -> None:
+    """Limit the memory, and forbid new files, sockets and core dumps."""
+    limits = {
+        resource.RLIMIT_DATA: _PROCESS_BYTES,
+        resource.RLIMIT_NOFILE: 0,
+        resource.RLIMIT_CORE: 0,
+    }
+    for kind, most in limits.items():
+        soft, _ = resource.getrlimit(kind)
+        if soft == resource.RLIM_INFINITY or soft > most:
+            resource.setrlimit(kind, (most, most))
+
+
+def main() -> NoReturn:
+    """Serve the gateway."""
+    interpreter = Interpreter()
+    _limit_process()
+    signal.signal(signal.SIGPROF, signal.SIG_DFL)  # The kernel ends the process, whatever it does.
+    try:
+        while True:
+            request = _receive()
+            signal.setitimer(signal.ITIMER_PROF, CPU_SECONDS)
+            _send("done", interpreter.reply_to(*request))
+    except (MemoryError, LuaMemoryError):
+        os._exit(EXIT_NO_MEMORY)
+
+
+if __name__ == "__main__":
+    main()

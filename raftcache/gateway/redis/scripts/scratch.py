@@ -1,0 +1,184 @@
+"""A private copy of the keys that scripts use, with the writes that are not committed yet.
+
+The copy is a state machine like that of a node, so an operation means the same here as there. Its
+clock is the Unix time at which it was made, and stands still.
+"""
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+import msgspec
+
+from ....client.requests.codec import Fields, error_of
+from ....errors import TooLarge
+from ....operations import GROUP_OPS_MAX, WRITE_OPS
+from ....protocol.limits import Limits, Refused
+from ....protocol.replies import ReplyHeader, encode_refused, encode_reply
+from ....protocol.requests import decode_request
+from ....store.commands import COMMAND_VERSION, RaiseVersion, encode_commands
+from ....store.machine import StateMachine
+from ..backend import Backend
+from ..data.databases import Shared, unix_ms
+from ..data.plans import Plan, Results, condition
+from ..replies import Reply, ReplyError
+from .workers import StoppedError
+
+KEYS_MAX: Final = 3_000
+BYTES_MAX: Final = 32 << 20
+"""The limits of the copy. With a write for each key, the commit still fits in a request."""
+FETCH_KEYS: Final = 200
+
+_HEADER: Final = ReplyHeader("", 0, None, 0)
+_DECIDED: Final = ("only", "prev")
+"""Fields that a commit leaves out: a comparison with the time could have another result there."""
+
+
+class Scratch:
+    """Executes plans on the copy, and fetches the keys that it lacks."""
+
+    def __init__(self, backend: Backend, shared: Shared) -> None:
+        self.writes: list[Fields] = []
+        """The operations that have changed the copy."""
+        self.written_bytes = 0
+        self.requests = 0
+        """How often the cluster was read."""
+        self._backend = backend
+        self._shared = shared
+        self._limits = Limits(value_bytes=backend.value_bytes, request_bytes=BYTES_MAX)
+        self._fetched: dict[bytes, Fields] = {}
+        """The result of ``stat`` for each key of the copy."""
+        self._used: set[bytes] = set()
+        self._machine = StateMachine()
+        self._machine.apply(1, encode_commands([RaiseVersion(COMMAND_VERSION)], unix_ms()))
+
+    def conditions(self) -> list[Fields]:
+        """Return the conditions that the keys which plans have used are as they were fetched."""
+        return [
+            condition(key, field, self._fetched[key].get(field) or 0)
+            for key in self._used
+            for field in (
+                ("mod_rev", "deadline_ms") if self._fetched[key]["found"] else ("mod_rev",)
+            )
+        ]
+
+    async def fetch(self, keys: Iterable[bytes]) -> None:
+        """Add the first of these keys to the copy: as many as fit in one reply.
+
+        Raises:
+            RequestError: The cluster could not be read.
+        """
+        wanted = [*keys][:FETCH_KEYS]
+        if not wanted:
+            return
+        self.requests += 1
+        results = await self._backend.execute(
+            [{"op": op, "key": key} for key in wanted for op in ("stat", "get")]
+        )
+        for key, stat, got in zip(wanted, results[::2], results[1::2], strict=True):
+            if failure := next((one for one in (stat, got) if not one["ok"]), None):
+                if failure["error"] == TooLarge.code and key != wanted[0]:
+                    return
+                raise error_of(failure)
+            self._fetched[key] = stat
+            if stat["found"]:
+                self._execute({"op": "set", "key": key, "value": got["value"]})
+            if (ttl_ms := stat.get("ttl_ms")) is not None:
+                at = stat["unix_ms"] or self._shared.to_unix_ms(stat["deadline_ms"], ttl_ms)
+                self._execute(
+                    {"op": "set_deadline", "key": key, "ttl_ms": max(1, ttl_ms), "unix_ms": at}
+                )
+
+    async def run(self, plan: Plan) -> Reply:
+        """Execute a plan, and return its reply.
+
+        Raises:
+            StoppedError: The copy or the writes have become too large.
+            RequestError: The cluster could not be read.
+        """
+        if any(operation["op"] == "delete_range" for operation in plan.operations):
+            return ReplyError("ERR a database can't be flushed by a script, or in its transaction")
+        keys = {*keys_of(plan.operations)}
+        self._used |= keys
+        self._check_size()
+        while missing := keys - self._fetched.keys():
+            await self.fetch(missing)
+            self._check_size()
+        if plan.operations and plan.operations[0]["op"] == "range":
+            results = [await self._list(operation) for operation in plan.operations]
+        else:
+            whole = self._execute({"op": "group", "do": plan.operations})
+            if not whole["ok"]:
+                return ReplyError(f"ERR {error_of(whole)}")
+            results = whole["results"]
+            self._record(plan.operations, results)
+            self._check_size()
+        try:
+            return plan.answer(results)
+        except ReplyError as error:
+            return error
+
+    def _execute(self, operation: Fields) -> Fields:
+        machine = self._machine
+        try:
+            request = decode_request(msgspec.msgpack.encode(operation), self._limits)
+        except Refused as refused:
+            frame = encode_refused(refused, _HEADER)
+        else:
+            if request.query is not None:
+                result = machine.read(request.query)
+            else:
+                assert request.command is not None
+                entry = encode_commands([request.command], machine.time_ms)
+                [result] = machine.apply(machine.last_applied + 1, entry)
+            frame = encode_reply(request, _HEADER, result)
+        return msgspec.msgpack.decode(frame, type=Fields)
+
+    def _record(self, operations: list[Fields], results: Results) -> None:
+        """Note the writes that have succeeded, and mark deadlines as being in Unix time."""
+        for operation, result in zip(operations, results, strict=False):
+            name = operation["op"]
+            if not result["ok"] or not result.get("changed", True):
+                continue
+            if name == "group":
+                self._record(operation["do"], result["results"])
+            elif name == "stat" and result.get("ttl_ms") is not None:
+                result["unix_ms"] = result["unix_ms"] or result["deadline_ms"]
+            elif name in WRITE_OPS and result.get("deleted", 1):
+                self.writes.append({k: v for k, v in operation.items() if k not in _DECIDED})
+                self.written_bytes += len(msgspec.msgpack.encode(operation))
+
+    def _check_size(self) -> None:
+        if len(self._used) > KEYS_MAX:
+            raise StoppedError(f"it uses more than {KEYS_MAX} keys")
+        if len(self.writes) > GROUP_OPS_MAX:
+            raise StoppedError(f"it has more than {GROUP_OPS_MAX} writes")
+        if self._machine.data_bytes + self.written_bytes > BYTES_MAX:
+            raise StoppedError(f"its keys and writes have more than {BYTES_MAX >> 20} MiB")
+
+    async def _list(self, operation: Fields) -> Fields:
+        """List or count the keys of the cluster, as the writes so far have changed them."""
+        self.requests += 1
+        [page] = await self._backend.execute([operation])
+        if not page["ok"]:
+            return page
+        listed = [item["key"] for item in page["items"]]
+        known = {
+            key
+            for key in self._fetched
+            if key.startswith(operation["prefix"])
+            and key > operation.get("after", b"")
+            and not (page["more"] and key > listed[-1])
+        }
+        present = {key for key in known if self._machine.find(key) is not None}
+        keys = sorted({*listed} - known | present)
+        if page["more"] and not keys:
+            return await self._list({**operation, "after": listed[-1]})
+        added = len(present) - sum(self._fetched[key]["found"] for key in known)
+        return {**page, "items": [{"key": key} for key in keys], "count": page["count"] + added}
+
+
+def keys_of(operations: list[Fields]) -> Iterator[bytes]:
+    """Yield the keys that operations or conditions name."""
+    for operation in operations:
+        yield from (operation[field] for field in ("key", "target") if field in operation)
+        yield from keys_of([*operation.get("compare", ()), *operation.get("do", ())])

@@ -1,0 +1,261 @@
+"""A script reaches only its keys, leaves nothing behind, and is stopped at its limits."""
+
+import asyncio
+import contextlib
+import subprocess
+import sys
+
+import psutil
+import pytest
+
+from raftcache.gateway.redis.scripts import sandbox, scratch
+
+from .harness import RedisGateway, command, wait_until
+
+STOPPED = b"-ERR the script was stopped, and has changed nothing: "
+WAITING = "while not redis.call('get', 'never') do end"
+
+
+@pytest.fixture
+def wire(gateway):
+    with gateway.wire() as connection:
+        connection.ask("FLUSHALL")
+        yield connection
+
+
+def interpreters():
+    found = []
+    for child in psutil.Process().children():
+        with contextlib.suppress(psutil.Error):
+            found += [child] * (sandbox.__name__ in child.cmdline())
+    return found
+
+
+def test_scripts_see_only_the_documented_globals(wire):
+    names = "python io os package require module debug dofile loadfile load getfenv setfenv"
+    names += " newproxy print host"
+    script = """
+        for _, name in pairs(ARGV) do
+            if pcall(function() return _G[name] end) then return name end
+            if pcall(loadstring('return ' .. name)) then return name end
+            local thread = coroutine.create(loadstring('return ' .. name))
+            if coroutine.resume(thread) then return name end
+        end
+        return {string.dump, ('').dump}
+    """
+
+    assert wire.ask("EVAL", script, 0, *names.split()) == b"*0\r\n"
+
+
+def test_no_function_gives_a_script_an_object_of_python(wire):
+    script = r"""
+        local function check(value)
+            assert(type(value) ~= 'userdata' or value == cjson.null)
+            if type(value) == 'table' then for k, v in pairs(value) do check(k) check(v) end end
+        end
+        local functions = {redis.call, redis.pcall, redis.sha1hex, redis.log, bit.band, bit.tohex,
+            cjson.encode, cjson.decode, cmsgpack.pack, cmsgpack.unpack}
+        local values = {false, 0/0, 2^70, check, coroutine.create(check), cjson.null, {[{}] = 1},
+            '\129\192\1', '\145\192', '\129\144\1', '\207' .. ('\255'):rep(8), '[null]', 'null',
+            '"\\ud800"', ('['):rep(9000), ('\145'):rep(9000)}
+        for _, f in pairs(functions) do
+            for n = 0, #values do
+                check({xpcall(function() return f(values[n]) end, function(e) return e end)})
+            end
+        end
+        return 1
+    """
+
+    assert wire.ask("EVAL", script, 0) == b":1\r\n"
+
+
+def test_compiled_code_is_not_loaded(wire):
+    lua = pytest.importorskip("lupa.lua51").LuaRuntime(encoding=None)
+    compiled = lua.eval("string.dump(function() return 1 end)")
+
+    for arguments in (
+        ["EVAL", compiled, 0],
+        ["SCRIPT", "LOAD", compiled],
+        ["EVAL", "return assert(loadstring(ARGV[1]))()", 0, compiled],
+    ):
+        assert b"only source text is loaded" in wire.ask(*arguments)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "rawset(_G, 'left', 1)",
+        "rawset(string, 'len', type) rawset(redis, 'call', 1) table.insert(math, 1)",
+        "getmetatable('').__index.len = nil",
+        "getmetatable(_G).__index.left = 1",
+        "setmetatable(_G, nil) left = 1",
+        "loadstring('left = 1')()",
+        "getmetatable(cjson.null).__index = {}",
+        "redis.setresp(3)",
+        "math.randomseed(1)",
+    ],
+)
+def test_a_script_leaves_nothing_for_the_next(wire, change):
+    state = """
+        local next_random = math.random()
+        math.randomseed(1)
+        return {pcall(function() return left end) and 1 or 0, ('a'):len(), string.len('a'), #math,
+            type(redis.call('get', 'a')), next_random == math.random()}
+    """
+    before = wire.ask("EVAL", state, 0)
+
+    wire.ask("EVAL", change, 0)
+
+    assert before.startswith(b"*6")
+    assert wire.ask("EVAL", state, 0) == before
+
+
+@pytest.mark.parametrize(
+    "loop",
+    [
+        "while true do pcall(function() while true do end end) end",
+        "coroutine.wrap(function() xpcall(error, function() while true do end end) end)()",
+        "string.find(('a'):rep(200), ('a*'):rep(30) .. 'b')",
+    ],
+)
+def test_a_script_is_stopped_at_the_limit_of_time(wire, loop):
+    reply = wire.ask("EVAL", f"redis.call('set', 'a', 1) {loop}", 0)
+
+    assert reply == STOPPED + b"it has used more than 1 s of processor time\r\n"
+    assert wire.ask("EVAL", "return redis.call('exists', 'a')", 0) == b":0\r\n"
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "local s = 'x' while true do s = s .. s end",
+        "return #(('x'):rep(2^16)):rep(2^14)",
+        "local t, s = {}, ('x'):rep(2^20) for n = 1, 999 do t[n] = cmsgpack.pack(n, s) end",
+        "local t, s = {}, ('x'):rep(2^20) for n = 1, 999 do t[n] = s end return cmsgpack.pack(t)",
+    ],
+)
+def test_a_script_is_stopped_at_the_limit_of_memory(wire, script):
+    reply = wire.ask("EVAL", f"redis.call('set', 'a', 1) {script}", 0)
+
+    # On a slow host, filling the memory may take all of the time.
+    assert reply.startswith(STOPPED + b"it has used more than ")
+    assert wire.ask("EVAL", "return redis.call('exists', 'a')", 0) == b":0\r\n"
+
+
+def test_pcall_does_not_lift_the_limit_of_memory(wire):
+    script = (
+        "local s = ('x'):rep(2^20) return {pcall(function() for n = 1, 7 do s = s .. s end end)}"
+    )
+
+    assert wire.ask("EVAL", script, 0) == b"*2\r\n$-1\r\n$17\r\nnot enough memory\r\n"
+
+
+@pytest.mark.parametrize(
+    ("limit", "script", "reason"),
+    [
+        ("GROUP_OPS_MAX", "while true do redis.call('incr', 'a') end", b"more than 50 writes"),
+        (None, "for n = 1, 99 do redis.call('setrange', n, 1e6, 'x') end", b"more than 32 MiB"),
+    ],
+)
+def test_a_script_is_stopped_when_it_writes_too_much(wire, monkeypatch, limit, script, reason):
+    if limit:
+        monkeypatch.setattr(scratch, limit, 50)
+
+    reply = wire.ask("EVAL", script, 0)
+
+    assert reply.startswith(STOPPED)
+    assert reason in reply
+    assert wire.ask("DBSIZE") == b":0\r\n"
+
+
+@pytest.mark.parametrize(
+    ("script", "message"),
+    [
+        ("local t = {} t[1] = t return t", b"its reply has more than"),
+        ("local s = ('x'):rep(2^20) return {s, s, s, s, s, s, s, s, 'x'}", b"its reply has more"),
+        ("local function f() return 1 + f() end return f()", b"stack overflow"),
+        ("local function f() string.gsub('a', 'a', f) end f()", b"C stack overflow"),
+        ("error(setmetatable({err = 1}, {__tostring = error}))", b"-ERR"),
+        ("coroutine.yield()", b"attempt to yield"),
+    ],
+)
+def test_endless_values_and_recursion_are_errors(wire, script, message):
+    reply = wire.ask("EVAL", script, 0)
+
+    assert reply.startswith(b"-ERR")
+    assert message in reply
+    assert wire.ask("EVAL", "return 1", 0) == b":1\r\n"
+
+
+def test_a_stopped_script_in_a_transaction_undoes_only_its_own_writes(wire):
+    script = "redis.call('incr', 'a') local s = 'x' while true do s = s .. s end"
+
+    replies = wire.ask_all([["MULTI"], ["INCR", "a"], ["EVAL", script, 0], ["INCR", "a"], ["EXEC"]])
+
+    assert replies[-1].startswith(b"*3\r\n:1\r\n" + STOPPED)
+    assert replies[-1].endswith(b"\r\n:2\r\n")
+
+
+@pytest.fixture
+def held(monkeypatch):
+    """Make a script that reads the key `never` wait without end; return a list of those that do."""
+    waiting = []
+    run = scratch.Scratch.run
+
+    async def slow_run(self, plan):
+        if b"redis/0/never" in scratch.keys_of(plan.operations):
+            waiting.append(plan)
+            await asyncio.sleep(0.05)
+        return await run(self, plan)
+
+    monkeypatch.setattr(scratch.Scratch, "run", slow_run)
+    return waiting
+
+
+def test_other_connections_work_while_a_script_loops_and_can_kill_it(gateway, wire, held):
+    with gateway.wire() as looping:
+        looping.send(command("EVAL", f"redis.call('set', 'a', 1) {WAITING}", 1, "a"))
+        wait_until(lambda: held)
+
+        assert wire.ask("GET", "a") == b"$-1\r\n"
+        assert wire.ask("EVAL", "return redis.call('incr', KEYS[1])", 1, "b") == b":1\r\n"
+        assert wire.ask("SCRIPT", "KILL") == b"+OK\r\n"
+        assert looping.read() == STOPPED + b"it was killed\r\n"
+    assert wire.ask("EXISTS", "a") == b":0\r\n"
+
+
+def test_a_script_ends_at_the_timeout_of_the_gateway(endpoints, wire, held):
+    with RedisGateway(endpoints, timeout_ms=500) as impatient, impatient.wire() as other:
+        reply = other.ask("EVAL", f"redis.call('set', 'a', 1) {WAITING}", 0)
+
+    assert reply.startswith(b"-UNAVAILABLE the script was not applied in time")
+    assert wire.ask("EXISTS", "a") == b":0\r\n"
+
+
+def test_processes_start_with_the_first_script_and_end_with_the_gateway(endpoints, held):
+    others = {*interpreters()}
+    with RedisGateway(endpoints) as gateway, gateway.wire() as wire:
+        wire.ask("GET", "a")
+        assert {*interpreters()} <= others
+        wire.send(command("EVAL", WAITING, 0))
+        wait_until(lambda: held)
+        [process] = {*interpreters()} - others
+        assert process.rlimit(psutil.RLIMIT_NOFILE) == (0, 0)
+
+    assert not process.is_running()
+
+
+def test_an_idle_process_that_has_ended_is_replaced(wire):
+    wire.ask("EVAL", "return 1", 0)
+    for process in interpreters():
+        process.kill()
+        wait_until(lambda: not process.is_running())  # noqa: B023
+
+    assert wire.ask_all([["GET", "a"], ["EVAL", "return 1", 0]])[1] == b":1\r\n"
+
+
+@pytest.mark.processes
+def test_the_gateway_does_not_import_lupa():
+    program = "import sys, raftcache.gateway.main; sys.exit('lupa' in sys.modules)"
+
+    assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
