@@ -2,7 +2,8 @@
 
     python run_django_tests.py FOLDER ENDPOINTS
 
-FOLDER is the folder ``tests`` of Django's source distribution.
+FOLDER is the folder ``tests`` of Django's source distribution. If ENDPOINTS is a ``redis://`` URL,
+it runs the tests of Django's own backend for Redis instead.
 """
 
 import sys
@@ -13,7 +14,12 @@ from django.conf import settings
 from django.test.utils import get_runner
 
 FOLDER, ENDPOINTS = sys.argv[1:]
-BACKEND = "raftcache.integrations.django.RaftCache"
+IS_REDIS = ENDPOINTS.startswith("redis://")
+BACKEND = (
+    "django.core.cache.backends.redis.RedisCache"
+    if IS_REDIS
+    else "raftcache.integrations.django.RaftCache"
+)
 UNSUPPORTED = {
     "test_cull": "the cluster limits memory, not the number of keys",
     "test_zero_cull": "as above",
@@ -32,7 +38,7 @@ settings.configure(
 )
 django.setup()
 
-from cache.tests import BaseCacheTests, caches_setting_for_tests  # noqa: E402
+from cache.tests import BaseCacheTests, RedisCacheTests, caches_setting_for_tests  # noqa: E402
 from django.test import TestCase, override_settings  # noqa: E402
 
 
@@ -54,7 +60,9 @@ class RaftCacheTests(BaseCacheTests, TestCase):  # type: ignore[misc]
 def main() -> int:
     """Run the tests; return 1 if one has failed."""
     runner: Any = get_runner(settings)(verbosity=1)
-    suite = runner.test_loader.loadTestsFromTestCase(RaftCacheTests)
+    suite = runner.test_loader.loadTestsFromTestCase(
+        RedisCacheTests if IS_REDIS else RaftCacheTests
+    )
     runner.setup_databases()
     return 0 if runner.run_suite(suite).wasSuccessful() else 1
 

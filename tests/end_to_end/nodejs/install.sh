@@ -1,5 +1,5 @@
 #!/bin/sh
-# Puts the npm packages that ask.js needs into the folder .node of this checkout.
+# Puts the npm packages that tests need into the folder .node of this checkout.
 set -eu
 cd "$(dirname "$0")/../../.."
 wanted=tests/end_to_end/nodejs/package.json
