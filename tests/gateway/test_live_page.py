@@ -16,6 +16,7 @@ import zmq
 from raftcache.gateway.live.events import _History
 from raftcache.gateway.live.logs import LogFollower
 from raftcache.gateway.live.processes import process_state
+from raftcache.gateway.live.recordings import NODES_MAX
 from raftcache.gateway.settings import NodeAddress, NodeRoutes
 from tests.client.fake_node import FakeNode
 from tests.end_to_end.nodes import wait_until
@@ -24,6 +25,7 @@ from .harness import Running, Store
 from .test_node_routes import BEARER, asked, routes
 
 COMMAND = "/api/v1/command"
+JUDGE = "/api/v1/events/judge"
 
 
 @pytest.fixture
@@ -46,21 +48,6 @@ def test_the_page_may_only_load_from_its_gateway_and_cannot_be_framed(gateway: R
     assert "default-src 'none'" in policy
     assert "frame-ancestors 'none'" in policy
     assert b"http" not in page.body, "it names no other server"
-
-
-def test_the_page_gets_the_kinds_of_operations_from_the_table(gateway: Running) -> None:
-    script = gateway.ask("GET", "/static/constants.js")
-    writes, background, _ = script.body.decode().splitlines()
-
-    assert script.headers["content-type"].startswith("text/javascript")
-    assert [op for op in ("get", "set", "session_open", "members") if f'"{op}"' in writes] == [
-        "set",
-        "session_open",
-    ]
-    assert [op for op in ("get", "watch", "members") if f'"{op}"' in background] == [
-        "watch",
-        "members",
-    ]
 
 
 def test_an_unchanged_file_is_not_sent_again(gateway: Running) -> None:
@@ -87,6 +74,18 @@ def test_a_command_gets_the_names_of_present_nodes(running: Running, tmp_path: P
     assert json.loads(done.body) == {"command": "bin/cluster kill n2"}
     assert json.loads(split.body) == {"command": "bin/cluster partition 'n2|n1'"}
     assert asked(tmp_path) == [["--json", "kill", "n2"], ["--json", "partition", "n2|n1"]]
+
+
+def test_slow_and_lossy_apply_to_all_links_of_one_node_or_to_those_between_several(
+    running: Running, tmp_path: Path
+) -> None:
+    running.ask("POST", f"{COMMAND}/slow", b'{"nodes": ["n2"]}', **BEARER)
+    running.ask("POST", f"{COMMAND}/lossy", b'{"nodes": ["n1", "n2"]}', **BEARER)
+
+    assert asked(tmp_path) == [
+        ["--json", "link", "n2", "n1", "--delay", "50ms"],
+        ["--json", "link", "n1,n2", "n1,n2", "--drop", "20%"],
+    ]
 
 
 @pytest.mark.parametrize(
@@ -154,6 +153,42 @@ def test_an_event_of_another_form_does_not_end_the_stream(caplog: pytest.LogCapt
                 for frame in wire.events():
                     if any(event["kind"] == "ready" for event in frame.data):
                         break
+
+
+def test_a_recording_of_node_events_gets_verdicts_history_and_elections(gateway: Running) -> None:
+    def role(t_ms: int, node: str, role: str, term: int, **fields: object) -> dict:
+        return {"t_ms": t_ms, "kind": "role", "node": node, "role": role, "term": term, **fields}
+
+    events = [
+        role(1, "n1", "leader", 1, votes=["n1", "n2"]),
+        role(2, "n2", "follower", 1, leader="n1"),
+        role(3, "n3", "follower", 1, leader="n1"),
+        {"t_ms": 5_000, "kind": "process", "node": "n1", "state": "ended"},
+        role(5_010, "n2", "leader", 2, votes=["n2", "n3"]),
+        role(5_011, "n3", "follower", 2, leader="n2"),
+    ]
+
+    told = json.loads(gateway.ask("POST", JUDGE, json.dumps(events[::-1]).encode()).body)
+
+    verdicts = {one["t_ms"]: one["verdict"] for one in told if one["kind"] == "health"}
+    assert [verdicts[at] for at in (3, 5_000, 5_011)] == ["ok", "no leader", "degraded"]
+    assert [one["nodes"] for one in told if one.get("what") == "down"] == [["n1"]]
+    assert [one["node"] for one in told if one["kind"] == "election"] == ["n1", "n2"]
+
+
+@pytest.mark.parametrize(
+    "events",
+    [
+        {},
+        [{}],
+        [{"t_ms": "soon", "kind": "role"}],
+        [{"t_ms": 1, "kind": "members", "nodes": 3}],
+        [{"t_ms": 1, "kind": "ready", "node": f"n{number}"} for number in range(NODES_MAX + 1)],
+    ],
+    ids=["no list", "no fields", "no time", "no members", "too many nodes"],
+)
+def test_what_is_no_recording_is_refused(gateway: Running, events: object) -> None:
+    assert gateway.ask("POST", JUDGE, json.dumps(events).encode()).status == 400
 
 
 def test_log_lines_are_read_once_also_after_a_rotation(tmp_path: Path) -> None:

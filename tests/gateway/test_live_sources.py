@@ -17,6 +17,7 @@ from .test_node_routes import BEARER, asked, routes
 NODE_COUNTS = {
     **dict.fromkeys(("kill", "stop", "pause", "isolate", "partition", "remove"), (1, 2)),
     **dict.fromkeys(("start", "resume", "heal"), (0, 1, 2)),
+    **dict.fromkeys(("slow", "lossy"), (1, 2)),
     "transfer": (0, 1),
     "add": (0,),
 }

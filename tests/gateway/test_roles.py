@@ -19,6 +19,7 @@ READING = {
     "GET /api/v1/keys",
     "GET /api/v1/watch",
     "GET /api/v1/events",
+    "POST /api/v1/events/judge",
     "GET /api/v1/cluster",
     "GET /metrics",
     "GET /openapi.json",

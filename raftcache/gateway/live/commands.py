@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 import msgspec
 from aiohttp.web_response import Response
 
+from ...program import PROGRAM
 from ..access.roles import Role
 from ..api.cluster_command import ClusterCommand
 from ..api.routes import (
@@ -39,6 +40,8 @@ VERBS: Final = {
     "resume": _Verb(0, _ANY),
     "isolate": _Verb(1, _ANY),
     "partition": _Verb(1, _ANY),
+    "slow": _Verb(1, _ANY),
+    "lossy": _Verb(1, _ANY),
     "heal": _Verb(0, _ANY),
     "transfer": _Verb(0, 1),
     "add": _Verb(0, 0),
@@ -46,6 +49,8 @@ VERBS: Final = {
 }
 """The commands, and how many nodes each takes."""
 
+LINK_FAULTS: Final = {"slow": ("--delay", "50ms"), "lossy": ("--drop", "20%")}
+"""The commands that are `link` with these options."""
 
 REMOTE: Final = ("transfer", "remove")
 """The commands that need no processes on this host."""
@@ -55,7 +60,8 @@ class Selection(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The body of a request."""
 
     nodes: list[str] = []
-    """The nodes that the command is about; for `partition`, those on one side."""
+    """The nodes that the command is about; for `partition`, those on one side. `slow` and `lossy`
+    apply to all links of one node, or to the links between several."""
 
 
 class Names(msgspec.Struct, frozen=True):
@@ -106,7 +112,7 @@ class Commands:
                     HTTPStatus.OK: Content(
                         "The command as it is typed in a terminal.",
                         type=Done,
-                        example={"command": "bin/cluster kill n1"},
+                        example={"command": f"{PROGRAM} kill n1"},
                     )
                 },
             ),
@@ -124,12 +130,12 @@ class Commands:
             known = ", ".join(self._verbs)
             raise HttpError(HTTPStatus.NOT_FOUND, f"there is no such command: use {known}")
         wanted = await call.document(Selection, BODY_BYTES_MAX, '{"nodes": ["n1"]}')
-        arguments = [name, *self._selection(name, verb, wanted.nodes)]
+        arguments = self._arguments(name, verb, wanted.nodes)
         await self._command.run(arguments)
-        return responses.document(Done(shlex.join(["bin/cluster", *arguments])))
+        return responses.document(Done(shlex.join([PROGRAM, *arguments])))
 
-    def _selection(self, name: str, verb: _Verb, chosen: Sequence[str]) -> list[str]:
-        """Return the arguments that name these nodes."""
+    def _arguments(self, name: str, verb: _Verb, chosen: Sequence[str]) -> list[str]:
+        """Return the arguments of a command for these nodes."""
         present = [node.id for node in self._nodes]
         unknown = [node for node in chosen if node not in present]
         if unknown:
@@ -137,10 +143,16 @@ class Commands:
         if not verb.nodes_min <= len(chosen) <= verb.nodes_max:
             limits = f"{verb.nodes_min} to {verb.nodes_max}"
             raise HttpError(HTTPStatus.BAD_REQUEST, f"`{name}` takes {limits} nodes")
+        named = ",".join(chosen)
+        rest = ",".join(node for node in present if node not in chosen)
         if name == "partition":
-            rest = [node for node in present if node not in chosen]
             if not rest:
                 raise HttpError(HTTPStatus.BAD_REQUEST, "a partition needs nodes on both sides")
-            return [f"{','.join(chosen)}|{','.join(rest)}"]
+            return [name, f"{named}|{rest}"]
+        if name in LINK_FAULTS:
+            others = named if len(set(chosen)) > 1 else rest
+            if not others:
+                raise HttpError(HTTPStatus.BAD_REQUEST, "the only node has no links")
+            return ["link", named, others, *LINK_FAULTS[name]]
         by_name = ["--by-name"] if name == "remove" else []
-        return [*by_name, ",".join(chosen)] if chosen else []
+        return [name, *by_name, named] if chosen else [name]

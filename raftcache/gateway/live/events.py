@@ -323,9 +323,10 @@ class _Collector:
         self._shown.update({name: one for name, one in states.items() if name not in changing})
         nodes = [
             {"id": node.id, "process": process.state, "memory_bytes": process.memory_bytes}
+            | {"address": node.client}
             for node in self._nodes
             for process in [self._shown.get(node.id, UNKNOWN)]
         ]
         wall_ms = round(time.time() * 1_000 - (now_ms - at_ms))
         shown = {"t_ms": at_ms, "kind": "members", "cluster": self._cluster, "nodes": nodes}
-        return {**shown, "wall_ms": wall_ms}
+        return {**shown, "wall_ms": wall_ms, "has_logs": bool(self._logs)}

@@ -3,7 +3,6 @@
 The page loads nothing from other servers, and its policy forbids browsers to do so.
 """
 
-import json
 from hashlib import sha256
 from http import HTTPStatus
 from pathlib import Path
@@ -11,8 +10,6 @@ from typing import Final, NamedTuple
 
 from aiohttp.web_response import Response
 
-from ...histogram import BOUNDS_SECONDS
-from ...operations import BACKGROUND_OPS, WRITE_OPS
 from ..http import responses
 from ..http.call import Call
 from ..http.header_fields import elements
@@ -30,12 +27,6 @@ _TYPES: Final = {
     ".js": "text/javascript; charset=utf-8",
     ".svg": "image/svg+xml",
 }
-_CONSTANTS: Final = f"""\
-export const WRITES = new Set({json.dumps(sorted(WRITE_OPS))});
-export const BACKGROUND = new Set({json.dumps(sorted(BACKGROUND_OPS))});
-export const BOUNDS = {json.dumps(BOUNDS_SECONDS)};
-"""
-"""A script with the kinds of operations, and the upper bounds of the latency histogram."""
 
 
 class _File(NamedTuple):
@@ -49,7 +40,6 @@ class LivePage:
     def __init__(self) -> None:
         paths = [path for path in FOLDER.iterdir() if path.suffix in _TYPES]
         self._files = {path.name: _file(path.read_bytes(), path.suffix) for path in paths}
-        self._files["constants.js"] = _file(_CONSTANTS.encode(), ".js")
 
     async def index(self, call: Call) -> Response:
         """Return the page."""

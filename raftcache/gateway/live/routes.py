@@ -33,6 +33,7 @@ from ..settings import NodeAddress, Settings
 from .commands import Commands
 from .events import Ask, LiveEvents
 from .page import LivePage
+from .recordings import Recordings
 
 OK: Final = HTTPStatus.OK
 FILE_TYPES: Final = ("text/javascript", "text/css", "text/html", "image/svg+xml")
@@ -107,6 +108,7 @@ class Live:
                 headers=("Last-Event-ID",),
                 responses={OK: Content("Arrays of events.", ("text/event-stream",))},
             ),
+            Recordings().route(),
             *self._commands.routes(),
         ]
 

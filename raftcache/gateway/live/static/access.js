@@ -1,42 +1,61 @@
 /* The token that allows changes, and requests that use it. */
 
 const NAME = "raftcache-token";
-
-/* Takes the token out of the address, so that it does not stay in the history of the browser. */
-function takeToken() {
-  const found = /^#token=([!-~]+)$/.exec(location.hash);
-  if (found) {
-    sessionStorage.setItem(NAME, found[1]);
-    history.replaceState(null, "", location.pathname + location.search);
-  }
-  return sessionStorage.getItem(NAME);
-}
+const COMMANDS = "api/v1/command";
 
 export class Access {
   constructor() {
-    this.token = takeToken();
+    this.token = sessionStorage.getItem(NAME);
     this.isAllowed = false;
     this.commands = null; // the names of those that the gateway offers, once it has told them
-    this.reason = "";
+    this.reason = "Connecting to the gateway.";
     this.listeners = [];
+    this.takeFromAddress();
+    window.addEventListener("hashchange", () => this.takeFromAddress() && this.check());
+  }
+
+  /* Takes the token out of the address, so that it does not stay in the history of the browser. */
+  takeFromAddress() {
+    const found = /^#token=([!-~]+)$/.exec(location.hash);
+    if (!found) return false;
+    history.replaceState(null, "", location.pathname + location.search);
+    this.keep(found[1]);
+    return true;
+  }
+
+  /* Uses a token from now on; null: none. */
+  keep(token) {
+    this.token = token;
+    if (token === null) sessionStorage.removeItem(NAME);
+    else sessionStorage.setItem(NAME, token);
+  }
+
+  /* Tells whether the gateway knows a token, with any role. */
+  async knows(token) {
+    if (!/^[!-~]+$/.test(token)) return false;
+    const response = await this.request("GET", COMMANDS, undefined, undefined, { Authorization: `Bearer ${token}` });
+    return response.status !== 401;
   }
 
   /* Asks the gateway whether this page may change the cluster. */
   async check() {
-    try {
-      const response = await this.request("GET", "api/v1/command");
-      const answer = await response.json();
-      this.isAllowed = response.ok;
-      this.commands = response.ok ? answer.commands : null;
-      this.reason = response.ok ? "" : answer.message;
-      if (response.status === 401) {
-        this.reason = "Read-only. To control the cluster, open the address with a token that `bin/cluster up` prints.";
-      }
-    } catch {
-      this.isAllowed = false;
-      this.reason = "The gateway does not answer.";
-    }
+    const token = this.token;
+    const found = await this.ask();
+    if (token !== this.token) return;
+    Object.assign(this, found);
     for (const listener of this.listeners) listener();
+  }
+
+  async ask() {
+    const refused = (reason) => ({ isAllowed: false, commands: null, reason });
+    try {
+      const response = await this.request("GET", COMMANDS);
+      if (response.ok) return { isAllowed: true, commands: (await response.json()).commands, reason: "" };
+      if (response.status !== 401) return refused(`Read-only: ${await messageOf(response)}`);
+      return refused(`Read-only: ${this.token ? "the gateway does not accept the token. Enter another one" : "enter a token"} to make changes.`);
+    } catch {
+      return refused("The gateway does not answer.");
+    }
   }
 
   /* Tells whether the gateway offers a command. */
@@ -45,9 +64,9 @@ export class Access {
   }
 
   /* Sends a request with the token, if there is one. */
-  request(method, path, body = undefined, signal = undefined) {
-    const headers = this.token ? { Authorization: `Bearer ${this.token}` } : {};
-    return fetch(path, { method, headers, body, signal, cache: "no-store" });
+  request(method, path, body = undefined, signal = undefined, headers = {}) {
+    const credential = this.token ? { Authorization: `Bearer ${this.token}` } : {};
+    return fetch(path, { method, headers: { ...credential, ...headers }, body, signal, cache: "no-store" });
   }
 }
 

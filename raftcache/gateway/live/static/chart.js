@@ -1,79 +1,139 @@
-/* Draws a line chart of values over time. */
+/* A line chart of values over time, with a legend and the values under the pointer. */
 
 import { colours, prepare } from "./canvas.js";
+import { element, reconcile, set, write } from "./dom.js";
+import { VALID_MS } from "./recording.js";
+import { drawMark } from "./time_axis.js";
 
-const HEIGHT = 120;
-const BOTTOM = 18;
-const GAP_MS = 5000;
-const DASHES = [[], [5, 3]];
+const [LEFT, RIGHT, TOP, BOTTOM] = [58, 6, 10, 20];
+const TIME_STEPS_MS = [10e3, 15e3, 30e3, 60e3, 120e3, 300e3, 600e3];
+const TOOLTIP_LINES = 8;
 
-/* Draws series, each `{ name, of }`, where `of` returns the value of a point or null.
-
-   `marks` are times of faults, `gaps` are times without writes. */
-export function drawChart(canvas, { points, series, from, to, format, marks = [], gaps = [] }) {
-  const size = prepare(canvas, HEIGHT);
-  if (!size) return;
-  const { pen, width } = size;
-  const colour = colours();
-  const x = (t) => ((t - from) / (to - from)) * width;
-  const top = ceiling(Math.max(0, ...points.flatMap((point) => series.map((one) => one.of(point) ?? 0))));
-  const y = (value) => HEIGHT - BOTTOM - (value / top) * (HEIGHT - BOTTOM - 18);
-  pen.fillStyle = colour("gap");
-  for (const gap of gaps) pen.fillRect(x(gap.from), 16, Math.max(2, x(gap.to) - x(gap.from)), HEIGHT - BOTTOM - 16);
-  drawScale(pen, { colour, width, y, top, format, from, to });
-  pen.fillStyle = colour("fault");
-  pen.textAlign = "center";
-  for (const mark of marks) if (mark >= from) pen.fillText("▼", x(mark), 26);
-  series.forEach((one, index) => drawLine(pen, points, one.of, { x, y, colour: colour(`series-${index}`), dash: DASHES[index] }));
-}
-
-function drawScale(pen, { colour, width, y, top, format, from, to }) {
-  pen.strokeStyle = colour("line");
-  pen.lineWidth = 1;
-  for (const value of [0, top / 2, top]) {
-    pen.beginPath();
-    pen.moveTo(0, Math.round(y(value)) + 0.5);
-    pen.lineTo(width, Math.round(y(value)) + 0.5);
-    pen.stroke();
+export class Chart {
+  /* `format` returns a value as text. `unit` returns the size of the unit in which a value is written. */
+  constructor(place, { title, format, unit = () => 1 }) {
+    Object.assign(this, { title, format, unit });
+    this.pointer = null; // a share of the width
+    this.canvas = element("canvas", { role: "img", tabindex: 0 });
+    this.legend = element("p", { class: "values" });
+    this.tooltip = element("div", { class: "tooltip", hidden: "" });
+    place.append(element("figure", { class: "panel" }, element("figcaption", {}, title), this.legend, this.canvas, this.tooltip));
+    this.canvas.addEventListener("pointermove", (event) => this.point((event.offsetX - LEFT) / (this.canvas.clientWidth - LEFT - RIGHT)));
+    for (const kind of ["pointerleave", "blur"]) this.canvas.addEventListener(kind, () => this.point(null));
+    this.canvas.addEventListener("keydown", (event) => {
+      const step = { ArrowLeft: -0.02, ArrowRight: 0.02 }[event.key];
+      if (step) this.point((this.pointer ?? 1) + step);
+    });
   }
-  pen.fillStyle = colour("soft");
-  pen.textAlign = "left";
-  pen.fillText(format(top), 2, y(top) - 4);
-  pen.fillText(ago(to - from), 2, HEIGHT - 4);
-  pen.textAlign = "right";
-  pen.fillText("now", width - 2, HEIGHT - 4);
+
+  point(share) {
+    this.pointer = share === null ? null : Math.max(0, Math.min(1, share));
+    if (this.data) this.draw(this.data);
+  }
+
+  /* Draws `series`, each `{ name, colour, of }`, where `of` returns the value of a point or null. Those
+     without a colour are grey, and not in the legend. `marks` are times of faults, `gaps` times without writes. */
+  draw(data) {
+    this.data = data;
+    const { points, series, from, to, marks, gaps, latest } = data;
+    const named = series.filter((one) => one.colour);
+    this.list(this.legend, named, latest, series.length - named.length);
+    set(this.canvas, { "aria-label": `${this.title}: ${this.legend.textContent}` });
+    const size = prepare(this.canvas);
+    if (!size) return;
+    const { pen, width, height } = size;
+    const colour = colours();
+    const highest = series.reduce((most, { of }) => Math.max(most, ...points.map((point) => of(point) ?? 0)), 0);
+    const ticks = roundTicks(highest, this.unit(highest));
+    const x = (t) => LEFT + ((Math.max(from, Math.min(to, t)) - from) / (to - from)) * (width - LEFT - RIGHT);
+    const y = (value) => height - BOTTOM - (value / ticks.at(-1)) * (height - BOTTOM - TOP);
+    const frame = { pen, colour, width, height, x, y };
+    pen.fillStyle = colour("bad-back");
+    for (const gap of gaps) pen.fillRect(x(gap.from), TOP, Math.max(2, x(gap.to) - x(gap.from)), height - BOTTOM - TOP);
+    this.drawValueAxis(frame, ticks);
+    drawTimeTicks(frame, data);
+    pen.fillStyle = colour("bad");
+    for (const mark of marks) drawMark(pen, x(mark), TOP - 1);
+    for (const one of [...series.filter((other) => !other.colour), ...named]) drawLine(frame, points, one);
+    this.drawPointer(frame, data);
+  }
+
+  drawValueAxis({ pen, colour, width, y }, ticks) {
+    pen.textAlign = "right";
+    for (const value of ticks) {
+      pen.fillStyle = colour("line");
+      pen.fillRect(LEFT, Math.round(y(value)), width - LEFT - RIGHT, 1);
+      pen.fillStyle = colour("soft");
+      pen.fillText(value ? this.format(value) : "0", LEFT - 6, y(value), LEFT - 6);
+    }
+  }
+
+  drawPointer({ pen, colour, width, height, x, y }, { points, series, from, to, recording }) {
+    const distance = (point) => Math.abs(point.t_ms - from - this.pointer * (to - from));
+    const point = this.pointer === null ? null : points.reduce((best, one) => (distance(one) < distance(best) ? one : best), points[0]);
+    this.tooltip.hidden = !point;
+    if (!point) return;
+    const at = x(point.t_ms);
+    pen.fillStyle = colour("edge");
+    pen.fillRect(Math.round(at), TOP, 1, height - BOTTOM - TOP);
+    const shown = [...series].sort((a, b) => (b.of(point) ?? -1) - (a.of(point) ?? -1)).slice(0, TOOLTIP_LINES);
+    for (const one of shown.filter(({ of }) => of(point) !== null)) {
+      pen.fillStyle = colour(one.colour ?? "edge");
+      pen.fill(new Path2D(`M${at - 3.5} ${y(one.of(point))}a3.5 3.5 0 1 0 0 -.01z`));
+    }
+    this.tooltip.replaceChildren(element("b", {}, recording.clock(point.t_ms, 0)), ...shown.map((one) => this.fill(entry(), one, point)));
+    this.tooltip.style.left = `${at > width / 2 ? at - this.tooltip.offsetWidth : at + 24}px`;
+  }
+
+  list(place, series, point, others) {
+    const wanted = new Map(series.map((one) => [one.name, one]));
+    if (others) wanted.set(null, { name: `${others} more` });
+    reconcile(place, wanted, entry, (item, one) => this.fill(item, one, point));
+  }
+
+  fill(item, { name, colour, of }, point) {
+    const [swatch, label, value] = item.children;
+    swatch.style.background = `var(--${colour ?? "edge"})`;
+    write(label, `${name} `);
+    write(value, of ? this.format(point && of(point)) : "");
+    return item;
+  }
 }
 
-function drawLine(pen, points, of, { x, y, colour, dash }) {
-  pen.strokeStyle = colour;
-  pen.lineWidth = 2;
-  pen.lineJoin = "round";
-  pen.setLineDash(dash);
+function entry() {
+  return element("span", {}, element("span", { class: "swatch" }), element("span"), element("b"), element("span", { class: "visually-hidden" }, " · "));
+}
+
+/* Returns the values of an axis from 0 to at least `highest`, in steps of 1, 2 or 5 times a power of ten. */
+export function roundTicks(highest, unit = 1) {
+  if (highest <= 0) return [0, 1];
+  const power = 10 ** Math.floor(Math.log10(highest / unit / 4)) * unit;
+  const step = [1, 2, 5, 10].find((factor) => 4 * factor * power >= highest) * power;
+  return Array.from({ length: Math.ceil(highest / step) + 1 }, (_, n) => n * step);
+}
+
+function drawTimeTicks({ pen, colour, width, height, x }, { from, to, recording }) {
+  const step = TIME_STEPS_MS.find((one) => x(from + one) - x(from) > 70) ?? TIME_STEPS_MS.at(-1);
+  const offset = recording.wallOffset_ms ?? -recording.first_ms;
+  pen.textAlign = "center";
+  pen.fillStyle = colour("soft");
+  for (let t = Math.ceil((from + offset) / step) * step - offset; t <= to; t += step) {
+    pen.fillRect(Math.round(x(t)), height - BOTTOM, 1, 4);
+    if (x(t) < width - 26) pen.fillText(recording.clock(t + 0.5, 0), x(t), height - 7);
+  }
+}
+
+function drawLine({ pen, colour, x, y }, points, one) {
+  pen.strokeStyle = colour(one.colour ?? "edge");
+  pen.lineWidth = one.colour ? 2 : 0.7;
+  pen.lineJoin = pen.lineCap = "round";
   pen.beginPath();
-  let before = null;
+  let before = -Infinity;
   for (const point of points) {
-    const value = of(point);
-    if (value === null) {
-      before = null;
-      continue;
-    }
-    const follows = before !== null && point.t_ms - before < GAP_MS;
-    if (follows) pen.lineTo(x(point.t_ms), y(value));
-    else pen.moveTo(x(point.t_ms), y(value));
-    before = point.t_ms;
+    const value = one.of(point);
+    if (value !== null && point.t_ms - before >= VALID_MS) pen.moveTo(x(point.t_ms) - 0.1, y(value));
+    if (value !== null) pen.lineTo(x(point.t_ms), y(value));
+    before = value === null ? -Infinity : point.t_ms;
   }
   pen.stroke();
-  pen.setLineDash([]);
-}
-
-function ago(ms) {
-  const seconds = Math.round(ms / 1000);
-  return seconds < 120 ? `${seconds} s ago` : `${Math.round(seconds / 60)} min ago`;
-}
-
-/* Returns the next of 1, 2, 5, 10, 20, ... */
-function ceiling(value) {
-  if (value <= 0) return 1;
-  const power = 10 ** Math.floor(Math.log10(value));
-  return [1, 2, 5, 10].find((step) => step * power >= value) * power;
 }

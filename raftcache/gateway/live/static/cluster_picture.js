@@ -1,226 +1,175 @@
-/* Draws a cluster: nodes in a ring, their links, and messages on the way.
+/* Draws a cluster: the groups of a partition, nodes, their links, and messages on the way.
 
-   It knows nothing of where the data comes from: `draw` takes what `Recording.at` returns, and the
-   messages of `Messages.at`. */
+   `draw` takes what `Recording.at` returns, and the messages of `Messages.at`. */
 
-import { element, set, shape, write } from "./dom.js";
+import { onPress, reconcile, set, shape, write } from "./dom.js";
+import { Labels } from "./labels.js";
+import { layOut } from "./layout.js";
 import { describeMessage } from "./messages.js";
+import { drawNode, newNode, reachOf } from "./node_shape.js";
+import { signOfCondition } from "./signs.js";
 
-const SYMBOLS = { ended: "✕", stopped: "■", paused: "❚❚", unknown: "?", silent: "?", isolated: "⊘", behind: "…" };
-const ROLES = { leader: "leader", follower: "follower", candidate: "candidate", pre_candidate: "pre-vote", joining: "joining", removed: "removed" };
+const MOVE_MS = 600;
+const FEW_NODES = 7; // with more, only the links of the leader and faulty ones are drawn
+const FEW_LINKS = 48;
+const SAME_NOTES = 4; // a note that more nodes have is left to their colours and signs
+const [RIGHT, DOWN, LEFT, UP] = [0, Math.PI / 2, Math.PI, -Math.PI / 2];
 const KINDS = {
   PreVote: "vote", RequestVote: "vote", TimeoutNow: "vote",
   PreVoteResponse: "answer", RequestVoteResponse: "answer", AppendEntriesResponse: "stored",
 };
+const stillness = matchMedia("(prefers-reduced-motion: reduce)");
 
 export class ClusterPicture {
-  /* `onChoose` is called with the name of a node that was clicked. */
-  constructor(svg, onChoose = null) {
+  constructor(svg, selection) {
     this.svg = svg;
-    this.onChoose = onChoose;
-    this.nodes = new Map();
-    this.links = new Map();
-    this.dots = [];
-    this.layers = ["links", "messages", "nodes"].map((name) => shape("g", { class: name }));
-    svg.append(...this.layers);
+    this.selection = selection;
+    this.layers = Object.fromEntries(["groups", "links", "messages", "nodes", "labels"].map((name) => [name, shape("g")]));
+    this.places = new Map();
+    this.isMoving = false;
+    svg.append(...Object.values(this.layers));
+    svg.addEventListener("click", (event) => event.target === svg && !selection.message && selection.select([]));
   }
 
-  /* Draws a view of the cluster. `chosen` are the names of the nodes that are marked. */
-  draw(view, messages = [], chosen = new Set()) {
-    const width = this.svg.clientWidth || 600;
-    const places = placesOf(view.nodes, width);
-    const height = places.height;
-    set(this.svg, { viewBox: `0 0 ${width} ${height}`, height });
-    this.drawLinks(view, places);
-    this.drawNodes(view, places, chosen);
-    this.drawMessages(messages, places);
+  /* `isSlow`: there is time to read what each message says. `isStill`: the time stands. */
+  draw(view, flights, { isSlow, isStill }) {
+    const { clientWidth: width, clientHeight: height } = this.svg;
+    const groups = view.groups.length ? view.groups.map((group) => group.nodes) : [view.nodes.map((node) => node.id)];
+    this.move(groups, width || 600, height || 400); // it has no size while another tab is shown
+    const labels = new Labels(width, height, [...this.places.values()], reachOf(this.radius));
+    this.drawGroups(view, labels);
+    this.drawNodes(view, labels);
+    this.drawLinks(view, labels);
+    this.drawMessages(view, flights, labels, { isSlow, isStill });
+    reconcile(this.layers.labels, this.isMoving ? new Map() : labels.placed, () => shape("text"), (text, { x, y, style, text: words }) => {
+      write(set(text, { class: `label ${style}`, x: x.toFixed(1), y: y.toFixed(1) }), words);
+    });
+    set(this.svg, { class: view.links.length > FEW_LINKS || view.nodes.length > 12 ? "crowded" : null, "aria-busy": String(this.isMoving) });
   }
 
-  drawLinks(view, places) {
-    const wanted = new Map();
-    const ids = view.nodes.map((node) => node.id);
-    for (const [n, a] of ids.entries()) {
-      for (const b of ids.slice(n + 1)) {
-        const faults = view.links.filter((one) => (one.from === a && one.to === b) || (one.from === b && one.to === a));
-        const concernsLeader = view.leader && [a, b].includes(view.leader.id);
-        if (ids.length <= 7 || concernsLeader || faults.length) wanted.set(`${a} ${b}`, { a, b, faults });
+  /* Moves the nodes towards their places. */
+  move(groups, width, height) {
+    const [size, shown] = [`${width} ${height}`, JSON.stringify(groups)];
+    if (size !== this.size || shown !== this.shown) {
+      const isGradual = size === this.size && this.places.size > 0 && !stillness.matches;
+      this.start = { places: this.places, radius: this.radius, at: isGradual ? performance.now() : -Infinity };
+      this.layout = layOut(groups, width, height);
+      this.groupOf = new Map(groups.flatMap((names, index) => names.map((name) => [name, index])));
+      Object.assign(this, { size, shown });
+    }
+    const share = Math.min(1, (performance.now() - this.start.at) / MOVE_MS);
+    const between = (from, to) => to + ((from ?? to) - to) * (1 - share) ** 3;
+    this.isMoving = share < 1;
+    this.radius = between(this.start.radius, this.layout.radius);
+    this.places = new Map([...this.layout.places].map(([id, to]) => {
+      const from = this.start.places.get(id);
+      return [id, { x: between(from?.x, to.x), y: between(from?.y, to.y) }];
+    }));
+  }
+
+  drawGroups(view, labels) {
+    const groups = view.groups.length > 1 ? view.groups : [];
+    reconcile(this.layers.groups, new Map(groups.map((_, index) => [index, index])), () => shape("rect", { rx: 12 }), (frame, index) => {
+      const area = this.layout.areas[index];
+      const [tone, text] = groups[index].has_quorum ? ["good", "has a quorum"] : ["bad", "no quorum"];
+      set(frame, { class: `group ${tone}`, ...area });
+      labels.put(`group ${index}`, text, `strong ${tone}`, area.x + area.width / 2, area.y + 15, area);
+    });
+  }
+
+  drawNodes(view, labels) {
+    const create = ({ id }) => onPress(newNode(), (event) => this.selection.chooseNode(id, event.shiftKey || event.ctrlKey || event.metaKey));
+    reconcile(this.layers.nodes, new Map(view.nodes.map((node) => [node.id, node])), create, (group, node) => {
+      drawNode(group, node, { place: this.places.get(node.id), radius: this.radius, leads: node === view.leader, isChosen: this.selection.names.has(node.id) });
+    });
+    const notes = view.nodes.map((node) => ({ id: node.id, ...noteOf(node, view) })).filter((note) => note.text);
+    const isCommon = ({ text }) => view.nodes.length > FEW_NODES && notes.filter((note) => note.text === text).length > SAME_NOTES;
+    for (const { id, text, style } of notes.filter((note) => !isCommon(note)).sort((a, b) => a.rank - b.rank)) {
+      const [place, area] = [this.places.get(id), this.layout.areas[this.groupOf.get(id)]];
+      const outward = Math.atan2(place.y - area.y - area.height / 2, place.x - area.x - area.width / 2);
+      const vertical = outward < -0.3 && outward > 0.3 - Math.PI ? [UP, DOWN] : [DOWN, UP];
+      const directions = view.nodes.length > 9 ? [outward, outward + Math.PI, ...vertical] : [...vertical, outward, outward + Math.PI];
+      labels.putNear(`node ${id}`, text, `note ${style}`, place, reachOf(this.radius) + 2, directions, area);
+    }
+  }
+
+  drawLinks(view, labels) {
+    const said = new Set();
+    reconcile(this.layers.links, this.linksOf(view), () => shape("line"), (line, { a, b, faults }) => {
+      const [from, to] = [this.places.get(a.id), this.places.get(b.id)];
+      const cuts = faults.filter((fault) => fault.is_cut);
+      const state = cuts.length ? "cut" : faults.length ? "disturbed" : a.isUp && b.isUp ? "sound" : "unused";
+      set(line, { class: `link ${state}`, x1: from.x, y1: from.y, x2: to.x, y2: to.y });
+      const text = cuts.length === 1 ? `cut: ${cuts[0].from} → ${cuts[0].to}` : (cuts[0] ?? faults[0])?.text;
+      if (!text || (said.has(text) && view.nodes.length > 3)) return;
+      const put = (share) => labels.put(`link ${a.id} ${b.id}`, text, `strong ${cuts.length ? "bad" : "warn"}`, from.x + (to.x - from.x) * share, from.y + (to.y - from.y) * share);
+      if ([0.5, 0.35, 0.65].some(put)) said.add(text);
+    });
+  }
+
+  /* Returns the links to draw. There are none between the groups of a partition. */
+  linksOf(view) {
+    const faultOf = new Map(view.links.map((link) => [`${link.from} ${link.to}`, link]));
+    const found = new Map();
+    for (const [n, a] of view.nodes.entries()) {
+      for (const b of view.nodes.slice(n + 1)) {
+        const group = this.groupOf.get(a.id);
+        if (group !== this.groupOf.get(b.id)) continue;
+        const faults = [faultOf.get(`${a.id} ${b.id}`), faultOf.get(`${b.id} ${a.id}`)].filter(Boolean);
+        const isSmall = (view.groups[group]?.nodes ?? view.nodes).length <= FEW_NODES;
+        if (isSmall || faults.length || [a.role, b.role].includes("leader")) found.set(`${a.id} ${b.id}`, { a, b, faults });
       }
     }
-    keep(this.links, wanted, (link) => link.group.remove());
-    for (const [key, { a, b, faults }] of wanted) this.drawLink(this.link(key), places.at(a), places.at(b), { a, b, faults, view });
+    return found;
   }
 
-  link(key) {
-    if (!this.links.has(key)) {
-      const line = shape("line");
-      const label = shape("text", { class: "fault", "text-anchor": "middle" });
-      const group = shape("g", {}, line, label);
-      this.layers[0].append(group);
-      this.links.set(key, { group, line, label });
-    }
-    return this.links.get(key);
-  }
-
-  drawLink(link, from, to, { a, b, faults, view }) {
-    const cuts = faults.filter((one) => one.isCut);
-    const state = cuts.length ? "cut" : faults.length ? "lossy" : "sound";
-    const ends = view.nodes.filter((node) => [a, b].includes(node.id));
-    const isIdle = ends.some((node) => !node.isUp);
-    set(link.group, { class: `link ${state}${isIdle ? " idle" : ""}` });
-    set(link.line, { x1: from.x, y1: from.y, x2: to.x, y2: to.y });
-    set(link.label, { x: (from.x + to.x) / 2, y: (from.y + to.y) / 2 + 5 });
-    write(link.label, cuts.length === 1 ? `✕ ${cuts[0].from} → ${cuts[0].to}` : cuts.length ? "✕ cut" : faults[0]?.text ?? "");
-  }
-
-  drawNodes(view, places, chosen) {
-    const wanted = new Map(view.nodes.map((node) => [node.id, node]));
-    keep(this.nodes, wanted, (node) => node.group.remove());
-    for (const node of view.nodes) this.drawNode(this.node(node.id), node, places, view, chosen.has(node.id));
-  }
-
-  node(id) {
-    if (!this.nodes.has(id)) {
-      const parts = {
-        halo: shape("circle", { class: "halo" }),
-        disc: shape("circle", { class: "disc" }),
-        timer: shape("circle", { class: "timer" }),
-        name: shape("text", { class: "name", "text-anchor": "middle" }, id),
-        role: shape("text", { class: "role", "text-anchor": "middle" }),
-        note: shape("text", { class: "note", "text-anchor": "middle" }),
-        symbol: shape("text", { class: "symbol", "text-anchor": "middle" }),
-      };
-      const group = shape("g", {}, ...Object.values(parts));
-      if (this.onChoose) this.makeButton(group, id);
-      this.layers[2].append(group);
-      this.nodes.set(id, { group, ...parts });
-    }
-    return this.nodes.get(id);
-  }
-
-  makeButton(group, id) {
-    set(group, { role: "button", tabindex: 0 });
-    group.addEventListener("click", () => this.onChoose(id));
-    group.addEventListener("keydown", (event) => {
-      if (event.key !== "Enter" && event.key !== " ") return;
-      event.preventDefault();
-      this.onChoose(id);
-    });
-  }
-
-  drawNode(parts, node, places, view, isChosen) {
-    const { x, y } = places.at(node.id);
-    const r = places.radius;
-    const isLeader = node.isUp && node.role === "leader";
-    const role = node.isUp ? ROLES[node.role] ?? "" : "";
-    set(parts.group, {
-      class: `node ${node.isUp ? node.role ?? "" : "off"} ${node.condition}${isChosen ? " chosen" : ""}`,
-      "aria-label": `${node.id}: ${[role, node.label, node.term && `term ${node.term}`].filter(Boolean).join(", ")}`,
-      "aria-pressed": this.onChoose ? String(isChosen) : null,
-    });
-    for (const [name, radius] of [["halo", r + 11], ["disc", r], ["timer", r + 5]]) set(parts[name], { cx: x, cy: y, r: radius });
-    drawTimer(parts.timer, node, r + 5);
-    set(parts.name, { x, y: role ? y - 1 : y + 5 });
-    set(parts.role, { x, y: y + r * 0.42 });
-    write(parts.role, isLeader ? "★ leader" : role);
-    set(parts.symbol, { x: x + r * 0.8, y: y - r * 0.65 });
-    write(parts.symbol, SYMBOLS[node.condition] ?? "");
-    set(parts.note, { x, y: y + r + 25 });
-    write(parts.note, noteOf(node, view));
-  }
-
-  drawMessages(messages, places) {
-    while (this.dots.length < messages.length) this.dots.push(newDot(this.layers[1]));
+  /* What a node says to several others is written once. */
+  drawMessages(view, flights, labels, { isSlow, isStill }) {
     const said = new Set();
-    this.dots.forEach((dot, index) => {
-      const message = messages[index];
-      const isKnown = message && places.has(message.from) && places.has(message.to);
-      set(dot.group, { visibility: isKnown ? null : "hidden" });
-      if (isKnown) drawDot(dot, message, places, said);
+    const known = flights.filter(({ message }) => this.places.has(message.from) && this.places.has(message.to));
+    reconcile(this.layers.messages, new Map(known.map((flight) => [flight.message, flight])), ({ message }) => this.newDot(message), (dot, { message, progress }) => {
+      const kind = KINDS[message.type] ?? (message.isHeartbeat ? "heartbeat" : "entries");
+      const isLost = message.received_ms === null && isObstructed(message, view);
+      const place = this.placeOf(message, isLost ? progress / 2 : progress);
+      set(dot, {
+        class: `message ${kind}${isLost ? " lost" : ""}${message === this.selection.message ? " chosen" : ""}`,
+        transform: `translate(${place.x.toFixed(1)} ${place.y.toFixed(1)})`,
+        tabindex: isStill ? 0 : null,
+      });
+      const key = `${view.nodes.length > 5 ? "" : message.from} ${describeMessage(message)}`;
+      if (!isSlow || kind === "heartbeat" || said.has(key)) return;
+      if (labels.putNear(key, describeMessage(message), "strong", place, 9, [UP, DOWN, RIGHT, LEFT])) said.add(key);
     });
   }
+
+  newDot(message) {
+    const dot = shape("g", { "aria-label": `${message.from} to ${message.to}: ${describeMessage(message)}` },
+      shape("circle", { class: "reach", r: 11 }), shape("circle", { class: "dot", r: this.radius > 24 ? 6 : 4 }));
+    return onPress(dot, () => this.selection.chooseMessage(message), "pointerdown"); // it has moved on before a click ends
+  }
+
+  /* Two messages that cross on a link keep to their right. */
+  placeOf(message, progress) {
+    const [from, to] = [this.places.get(message.from), this.places.get(message.to)];
+    const length = Math.hypot(to.x - from.x, to.y - from.y) || 1;
+    const [dx, dy] = [(to.x - from.x) / length, (to.y - from.y) / length];
+    const gap = Math.min(length / 2, reachOf(this.radius) + 4);
+    const way = gap + progress * (length - 2 * gap);
+    return { x: from.x + dx * way - dy * 6, y: from.y + dy * way + dx * 6 };
+  }
 }
 
+/* Under load, nodes record only some arrivals. So a message is drawn as lost only if there is a cause. */
+function isObstructed({ from, to }, view) {
+  return view.links.some((link) => link.from === from && link.to === to) || !view.nodes.find((node) => node.id === to).isUp;
+}
+
+/* Returns the note beside a node. Those with a low rank get their places first. */
 function noteOf(node, view) {
-  if (node.label) return node.label;
-  if (node.role === "leader") return `term ${node.term}`;
-  if (node.role === "candidate" || node.role === "pre_candidate") {
-    return `term ${node.term} · ${node.votes.length} of ${view.quorum} votes`;
-  }
-  return node.term === undefined ? "" : `term ${node.term}`;
-}
-
-/* The ring around a follower empties until it starts an election; each heartbeat fills it. */
-function drawTimer(ring, node, radius) {
-  const length = 2 * Math.PI * radius;
-  const isWaiting = node.isUp && node.role !== "leader" && node.election_timeout_ms > 0;
-  const left = isWaiting ? Math.max(0, 1 - node.election_ms / node.election_timeout_ms) : 0;
-  set(ring, {
-    visibility: isWaiting ? null : "hidden",
-    "stroke-dasharray": `${(left * length).toFixed(1)} ${length.toFixed(1)}`,
-    transform: `rotate(-90 ${ring.getAttribute("cx")} ${ring.getAttribute("cy")})`,
-  });
-}
-
-function newDot(layer) {
-  const mark = shape("circle", { r: 6 });
-  const label = shape("text", { "text-anchor": "middle" });
-  const group = shape("g", {}, mark, label);
-  layer.append(group);
-  return { group, mark, label };
-}
-
-/* Two messages that cross on a link keep to their right. What a node says to several others is
-   written once: `said` has the texts that are there already. */
-function drawDot(dot, message, places, said) {
-  const from = places.at(message.from);
-  const to = places.at(message.to);
-  const length = Math.hypot(to.x - from.x, to.y - from.y) || 1;
-  const [dx, dy] = [(to.x - from.x) / length, (to.y - from.y) / length];
-  const gap = places.radius + 6;
-  const way = gap + message.progress * Math.max(0, length - 2 * gap);
-  const x = from.x + dx * way - dy * 7;
-  const y = from.y + dy * way + dx * 7;
-  const kind = KINDS[message.type] ?? (message.isHeartbeat ? "heartbeat" : "entries");
-  set(dot.group, { class: `message ${kind}${message.isLost ? " lost" : ""}`, transform: `translate(${x.toFixed(1)} ${y.toFixed(1)})` });
-  set(dot.label, { y: -10 });
-  const text = message.isLost && message.progress > 0.4 ? "lost" : kind === "heartbeat" || kind === "stored" ? "" : describeMessage(message);
-  const key = `${message.from} ${text}`;
-  write(dot.label, said.has(key) ? "" : text);
-  said.add(key);
-}
-
-/* Places the nodes on an ellipse, the first one on top. */
-function placesOf(nodes, width) {
-  const count = nodes.length;
-  const radius = Math.max(17, Math.min(44, width / 11, 300 / Math.max(count, 1) + 8));
-  const height = Math.round(Math.min(Math.max(width * 0.62, 300), 430) + (count > 9 ? 90 : 0));
-  const rx = Math.min(width / 2 - radius - 34, height * 0.72);
-  const ry = height / 2 - radius - 32;
-  const angles = nodes.map((_, index) => (2 * Math.PI * index) / count - Math.PI / 2);
-  const lowest = count === 1 ? -1 : Math.max(...angles.map(Math.sin)); // 3 nodes leave the bottom free
-  const scale = (2 * ry) / (1 + lowest || 1);
-  const top = count === 1 ? height / 2 : radius + 20;
-  const places = new Map(nodes.map((node, index) => [node.id, {
-    x: width / 2 + (count === 1 ? 0 : rx * Math.cos(angles[index])),
-    y: top + (count === 1 ? 0 : scale * (1 + Math.sin(angles[index]))),
-  }]));
-  return { radius, height, at: (id) => places.get(id), has: (id) => places.has(id) };
-}
-
-/* Removes what is not wanted any more. */
-function keep(shown, wanted, remove) {
-  for (const [key, parts] of shown) {
-    if (wanted.has(key)) continue;
-    remove(parts);
-    shown.delete(key);
-  }
-}
-
-/* Returns a list that explains the signs of the picture. */
-export function pictureLegend() {
-  const entry = (kind, text) => element("li", {}, shape("svg", { width: 16, height: 16, viewBox: "-8 -8 16 16", "aria-hidden": "true" },
-    shape("g", { class: `message ${kind}` }, shape("circle", { r: 6 }))), ` ${text}`);
-  return element("ul", { class: "legend" },
-    entry("heartbeat", "heartbeat of the leader"), entry("entries", "log entries"), entry("stored", "answer of a follower"),
-    entry("vote", "request for a vote"), entry("answer", "vote"));
+  const votes = `${node.votes.length} of ${view.quorum} votes`;
+  if (node.votes.length && node.condition !== "cut off") return { rank: 0, text: votes, style: "strong" };
+  if (node.label) return { rank: node.role === "leader" ? 0 : 1, text: node.label, style: `strong ${signOfCondition(node.condition).tone}` };
+  if (node.client_faults) return { rank: 1, text: `clients: ${node.client_faults}`, style: "strong warn" };
+  if (node === view.leader) return { rank: 0, text: view.nodes.length > FEW_NODES ? "leader" : `term ${node.term}`, style: "strong" };
+  return { rank: 2, text: node.isUp && view.nodes.length <= FEW_NODES ? `term ${node.term}` : "", style: "" };
 }

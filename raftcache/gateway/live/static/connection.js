@@ -3,6 +3,7 @@
    EventSource can't send a token, so the stream is read with `fetch`. */
 
 const RETRY_MS = 1000;
+const SILENCE_MS = 10000; // a gateway that works sends something every second
 
 export class Connection {
   /* `access` sends requests. `onEvents` takes lists of events. `onState` takes "connecting",
@@ -16,16 +17,16 @@ export class Connection {
     this.prefix = null;
     this.stream = null;
     this.timer = null;
-    document.addEventListener("visibilitychange", () => (document.hidden ? this.close() : this.open()));
-    window.addEventListener("pagehide", () => this.close());
+    document.addEventListener("visibilitychange", () => (document.hidden ? this.suspend() : this.open()));
+    window.addEventListener("pagehide", () => this.suspend());
     window.addEventListener("pageshow", () => this.open());
-    this.open();
+    access.listeners.push(() => this.token !== access.token && this.reopen());
   }
 
   open() {
     if (this.stream || document.hidden || this.isOff) return;
     clearTimeout(this.timer);
-    this.onState(this.last ? "lost" : "connecting");
+    this.token = this.access.token;
     this.stream = new AbortController();
     this.follow(this.stream);
   }
@@ -36,13 +37,10 @@ export class Connection {
     try {
       const query = new URLSearchParams({ after: this.last });
       if (this.prefix !== null) query.set("watch", this.prefix);
+      this.expectData(stream);
       const response = await this.access.request("GET", `${this.url}?${query}`, undefined, stream.signal);
-      if (response.ok) {
-        if (this.stream === stream) this.onState("connected");
-        await this.read(response.body, stream);
-      } else if (response.status === 401) {
-        state = "refused";
-      }
+      if (response.ok) await this.read(response.body, stream);
+      else if ([401, 403].includes(response.status)) state = "refused";
     } catch {
       // The connection was lost, or closed here.
     }
@@ -63,15 +61,24 @@ export class Connection {
       rest = messages.pop();
       for (const message of messages) {
         if (this.stream !== stream) return;
+        this.expectData(stream);
         this.take(message);
       }
     }
   }
 
+  /* Gives a stream up if it stays silent, as that of a gateway that hangs. */
+  expectData(stream) {
+    clearTimeout(this.timer);
+    this.timer = setTimeout(() => stream.abort(), SILENCE_MS);
+  }
+
   take(message) {
     const fields = new Map(message.split("\n").map((line) => line.split(/: (.*)/s, 2)));
     if (fields.has("id")) this.last = Number(fields.get("id"));
-    if (fields.has("data")) this.onEvents(JSON.parse(fields.get("data")));
+    if (!fields.has("data")) return;
+    this.onEvents(JSON.parse(fields.get("data")));
+    this.onState("connected");
   }
 
   close() {
@@ -85,11 +92,20 @@ export class Connection {
   watch(prefix) {
     if (prefix === this.prefix) return;
     this.prefix = prefix;
+    this.reopen();
+  }
+
+  reopen() {
     this.close();
     this.open();
   }
 
-  /* Ends the connection for good, for example to show a recorded run. */
+  suspend() {
+    this.close();
+    if (!this.isOff) this.onState("connecting");
+  }
+
+  /* Ends the connection, to show a recorded run. */
   end() {
     this.isOff = true;
     this.close();

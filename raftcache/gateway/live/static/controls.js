@@ -1,161 +1,143 @@
 /* The buttons that change the cluster. Each runs a command, and shows it. */
 
-import { Access, messageOf } from "./access.js";
-import { byId, element, write } from "./dom.js";
+import { messageOf } from "./access.js";
+import { byId, element, prose, set } from "./dom.js";
 
-/* `needs`: how many nodes a command takes; `0` also works without a choice. */
-const COMMANDS = [
-  { verb: "kill", label: "Kill", needs: 1, tip: "End the process at once, as a crash does" },
-  { verb: "stop", label: "Stop", needs: 1, tip: "End the process in order; a leader hands over first" },
-  { verb: "start", label: "Start", needs: 0, tip: "Start nodes that are down" },
-  { verb: "pause", label: "Pause", needs: 1, tip: "Suspend the process, as on a host that hangs" },
-  { verb: "resume", label: "Resume", needs: 0, tip: "Continue paused nodes" },
-  { verb: "isolate", label: "Isolate", needs: 1, tip: "Cut the links to all other nodes" },
-  { verb: "partition", label: "Partition", needs: 1, tip: "Cut the links between the chosen nodes and the rest" },
-  { verb: "heal", label: "Heal links", needs: 0, tip: "Remove all faults of links" },
-  { verb: "transfer", label: "Make leader", needs: 1, most: 1, tip: "Transfer the leadership to this node" },
-  { verb: "add", label: "Add a node", needs: 0, takesNone: true, tip: "Start a new node, which copies the data" },
-  { verb: "remove", label: "Remove", needs: 1, tip: "Remove nodes permanently", isFinal: true },
-];
+const runs = (node) => node.condition !== "down";
+const may = (condition) => (node) => [condition, "unknown"].includes(node.condition);
+
+/* The actions on selected nodes. `fits` tells to which nodes one applies; `done` is its report. */
+const GROUPS = {
+  Process: [
+    { verb: "kill", label: "Kill", done: "Killed %", fits: runs, tip: "End the process at once, as a crash does" },
+    { verb: "stop", label: "Stop", done: "Stopped %", fits: runs, tip: "End the process in order; a leader hands over first" },
+    { verb: "start", label: "Start", done: "Started %", fits: may("down"), tip: "Start the process again" },
+    { verb: "pause", label: "Pause", done: "Paused %", fits: (node) => runs(node) && node.condition !== "paused", tip: "Suspend the process, as on a host that hangs" },
+    { verb: "resume", label: "Resume", done: "Resumed %", fits: may("paused"), tip: "Continue the paused process" },
+  ],
+  Links: [
+    { verb: "isolate", label: "Isolate", done: "Isolated %", tip: "Cut the links to all other nodes" },
+    { verb: "partition", label: "Partition", done: "Separated % from the rest", tip: "Cut the links between the selected nodes and the rest" },
+    { verb: "slow", label: "Slow", done: "Slowed down the links of %", tip: "Delay the messages on all links of one node, or on those between several" },
+    { verb: "lossy", label: "Lossy", done: "The links of % lose messages", tip: "Lose messages on all links of one node, or on those between several" },
+    { verb: "heal", label: "Heal", done: "Healed the links of %", tip: "Remove the faults of these links" },
+  ],
+  Membership: [
+    { verb: "transfer", label: "Make leader", done: "Transferred the leadership to %", most: 1, fits: (node) => node.isUp && node.role !== "leader", tip: "Transfer the leadership to this node" },
+    { verb: "remove", label: "Remove…", done: "Removed %", isFinal: true, tip: "Remove from the cluster permanently" },
+  ],
+};
+const KILL = GROUPS.Process[0];
+const ADD = { verb: "add", label: "Add a node", done: "Added a node" };
+const INVITATION = "Break the cluster, and watch what it does. Select a node for more actions.";
+const REMOTE = "The nodes run on other hosts, so their processes and links can't be controlled here.";
 
 export class Controls {
-  constructor(panel) {
-    this.panel = panel;
-    this.access = new Access();
-    this.access.listeners.push(() => this.update());
-    this.chosen = new Set();
-    this.view = null;
-    this.running = "";
-    this.chips = new Map();
-    this.build(byId("buttons"));
-    this.access.check();
+  /* `selection` has the names of the selected nodes. */
+  constructor(page, selection) {
+    this.page = page;
+    this.selection = selection;
+    this.isRunning = false;
+    this.report = null; // of the last command: its state, a sentence, and the command line
+    this.killLeader = this.button({ class: "primary" }, "Kill the leader", () => this.perform(KILL, [this.presentLeader()]));
+    this.repair = this.button({}, "Repair everything", () => this.repairAll());
+    this.add = this.button({ "data-verb": "add" }, ADD.label, () => this.perform(ADD, []));
+    byId("controls").append(this.killLeader, this.repair, this.add);
+    this.groups = Object.entries(GROUPS).map(([title, actions]) => this.group(title, actions));
   }
 
-  build(place) {
-    this.killLeader = element("button", { type: "button", class: "primary" }, "Kill the leader");
-    this.killLeader.addEventListener("click", () => this.run("kill", [this.view.leader.id]));
-    this.repair = element("button", { type: "button" }, "Repair everything");
-    this.repair.addEventListener("click", () => this.repairAll());
-    this.list = element("div", { class: "chips", role: "group", "aria-label": "Chosen nodes" });
-    this.buttons = COMMANDS.map((command) => {
-      const button = element("button", { type: "button", title: command.tip, "data-verb": command.verb }, command.label);
-      button.addEventListener("click", () => this.press(command));
-      for (const kind of ["pointerenter", "focus"]) button.addEventListener(kind, () => this.preview(command));
-      for (const kind of ["pointerleave", "blur"]) button.addEventListener(kind, () => write(byId("preview"), ""));
-      return { command, button };
+  button(attributes, label, action) {
+    const button = element("button", { type: "button", disabled: "", ...attributes }, label);
+    button.addEventListener("click", async () => {
+      if (this.page.refusal() || this.isRunning) return;
+      await action();
+      if (document.activeElement === document.body) button.focus({ preventScroll: true }); // lost while it was disabled
     });
-    place.append(
-      element("div", { class: "buttons" }, this.killLeader, this.repair),
-      element("p", { class: "hint" }, "Or choose nodes, here or in the picture:"),
-      this.list,
-      element("div", { class: "buttons verbs" }, ...this.buttons.map(({ button }) => button)),
-    );
+    return button;
   }
 
-  /* Chooses a node, or ends that. */
-  choose(id) {
-    if (!this.chosen.delete(id)) this.chosen.add(id);
-    this.update();
-  }
-
-  show(view) {
-    const ids = view.nodes.map((node) => node.id);
-    const before = this.view?.nodes.map((node) => node.id).join(" ");
-    const hadLeader = Boolean(this.view?.leader);
-    this.view = view;
-    for (const id of this.chosen) if (!ids.includes(id)) this.chosen.delete(id);
-    if (before !== ids.join(" ")) this.drawChips(ids);
-    if (before !== ids.join(" ") || hadLeader !== Boolean(view.leader)) this.update();
-  }
-
-  drawChips(ids) {
-    this.chips = new Map(ids.map((id) => {
-      const chip = element("button", { type: "button", class: "chip" }, id);
-      chip.addEventListener("click", () => this.choose(id));
-      return [id, chip];
+  group(title, actions) {
+    const buttons = new Map(actions.map((action) => {
+      const attributes = { title: action.tip, "data-verb": action.verb, class: action.isFinal ? "danger" : null };
+      return [action, this.button(attributes, action.label, () => this.press(action))];
     }));
-    this.list.replaceChildren(...this.chips.values());
+    const parts = [element("h3", {}, title), element("div", { class: "buttons", role: "group", "aria-label": title }, ...buttons.values())];
+    byId("actions").append(...parts);
+    return { parts, buttons };
   }
 
-  update() {
-    const isReady = this.access.isAllowed && !this.running && this.view !== null;
-    write(byId("access"), this.access.isAllowed ? this.introduction() : this.access.reason);
-    this.killLeader.hidden = this.repair.hidden = !this.access.offers("kill");
-    this.killLeader.disabled = !isReady || !this.view.leader;
-    this.repair.disabled = !isReady;
-    for (const [id, chip] of this.chips) chip.setAttribute("aria-pressed", String(this.chosen.has(id)));
-    for (const { command, button } of this.buttons) {
-      button.hidden = !this.access.offers(command.verb);
-      const isTooMany = this.chosen.size > (command.most ?? Infinity);
-      button.disabled = !isReady || this.chosen.size < command.needs || isTooMany;
+  /* The picture is a moment behind the last event. */
+  presentLeader() {
+    return this.page.recording.healths.at(-1)?.leader ?? null;
+  }
+
+  draw(view = this.page.view()) {
+    const { access } = this.page;
+    const refusal = this.page.refusal();
+    const isReady = !refusal && !this.isRunning;
+    const chosen = this.selection.nodesIn(view);
+    this.killLeader.hidden = this.repair.hidden = !access.offers("kill");
+    this.add.hidden = !access.offers("add");
+    this.killLeader.disabled = !isReady || !view.leader || !this.presentLeader();
+    this.repair.disabled = this.add.disabled = !isReady;
+    for (const { parts, buttons } of this.groups) {
+      for (const [{ verb, most = Infinity, fits = () => true }, button] of buttons) {
+        button.hidden = !access.offers(verb);
+        button.disabled = !isReady || chosen.length > most || !chosen.some(fits);
+      }
+      for (const part of parts) part.hidden = [...buttons.values()].every((button) => button.hidden);
     }
+    this.say(refusal ? { text: refusal } : this.report ?? { text: access.offers("kill") ? INVITATION : REMOTE });
   }
 
-  introduction() {
-    if (this.access.offers("kill")) return "Break the cluster, and watch what it does. No acknowledged write is lost.";
-    return "The nodes run on other hosts, so their processes can't be controlled here.";
+  say({ state = "", text, command = "" }) {
+    const line = byId("command");
+    const said = command ? `${text} \`${command}\`` : text;
+    if (this.said !== said) line.replaceChildren(...prose(said));
+    this.said = said;
+    set(line, { "data-state": state });
   }
 
-  disable(reason) {
-    this.access.isAllowed = false;
-    this.access.reason = reason;
-    this.update();
+  async press(action) {
+    const names = this.selection.nodesIn(this.page.view()).filter(action.fits ?? (() => true)).map((node) => node.id);
+    const text = "A removed node leaves the cluster for good and can't be started again. The other nodes keep all data.";
+    if (action.isFinal && !(await this.page.confirm({ title: `Remove ${names.join(", ")}?`, text, action: "Remove" }))) return;
+    await this.perform(action, names);
   }
 
-  onEvents() {
-    if (!this.access.isAllowed && this.access.reason === "The gateway does not answer.") this.access.check();
+  perform({ verb, label, done }, names) {
+    const doing = `${label.replace("…", "")}${names.length ? ` (${names.join(", ")})` : ""}`;
+    return this.show(doing, done.replace("%", () => names.join(", ")), () => this.send(verb, names));
   }
 
-  nodesFor(command) {
-    return command.takesNone ? [] : [...this.chosen].sort();
+  repairAll() {
+    const hasFaultyLinks = this.page.view().links.length > 0;
+    return this.show("Repair everything", "Resumed and started all nodes, and healed all links", async () => {
+      await this.send("resume", []);
+      // A cluster that allows no faults of links refuses `heal`.
+      await this.send("heal", []).catch((error) => (hasFaultyLinks ? Promise.reject(error) : null));
+      await this.send("start", []);
+    });
   }
 
-  preview(command) {
-    write(byId("preview"), `$ ${commandLine(command.verb, this.nodesFor(command), this.view)}`);
-  }
-
-  press(command) {
-    const nodes = this.nodesFor(command);
-    const question = `Remove ${nodes.join(", ")} permanently?`;
-    if (command.isFinal && !window.confirm(question)) return;
-    this.run(command.verb, nodes);
-  }
-
-  async repairAll() {
-    for (const verb of ["resume", "heal", "start"]) if (!(await this.run(verb, []))) return;
-  }
-
-  /* Runs a command; returns whether it has succeeded. */
-  async run(verb, nodes) {
-    const line = commandLine(verb, nodes, this.view);
-    this.running = line;
-    this.update();
-    write(byId("command"), `${line}   …`);
-    let failure = "";
-    let done = line;
+  /* Reports on work while it runs, and on its end. */
+  async show(doing, done, work) {
+    this.isRunning = true;
+    this.report = { state: "running", text: `${doing}: running…` };
+    this.draw();
     try {
-      const response = await this.access.request("POST", `api/v1/command/${verb}`, JSON.stringify({ nodes }));
-      if (response.ok) done = (await response.json()).command;
-      else failure = await messageOf(response);
-    } catch {
-      failure = "the connection was lost: the command may have taken effect";
+      this.report = { state: "done", text: `${done}.`, command: await work() };
+    } catch (error) {
+      this.report = { state: "failed", text: `${doing} failed: ${error.message}` };
     }
-    this.running = "";
-    this.panel.classList.toggle("failed", Boolean(failure));
-    write(byId("command"), failure ? `${line}   failed: ${failure}` : `${done}   done`);
-    this.update();
-    return !failure;
+    this.isRunning = false;
+    this.draw();
   }
-}
 
-/* Returns the equivalent command for a terminal. */
-function commandLine(verb, nodes, view) {
-  const words = ["bin/cluster", verb];
-  if (verb === "partition") {
-    const rest = view.nodes.map((node) => node.id).filter((id) => !nodes.includes(id));
-    words.push(`'${nodes.join(",")}|${rest.join(",")}'`);
-  } else if (nodes.length) {
-    words.push(nodes.join(","));
+  /* Runs a command; returns it as it is typed in a terminal. */
+  async send(verb, nodes) {
+    const response = await this.page.access.request("POST", `api/v1/command/${verb}`, JSON.stringify({ nodes })).catch(() => null);
+    if (response?.ok) return (await response.json()).command;
+    throw new Error(response ? await messageOf(response) : "the connection was lost, so it may have taken effect");
   }
-  return words.join(" ");
 }

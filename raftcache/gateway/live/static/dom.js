@@ -48,3 +48,38 @@ export function once(draw) {
     });
   };
 }
+
+/* Returns the children for a text in which `backticks` mark code. */
+export function prose(text) {
+  return text.split("`").map((part, index) => (index % 2 ? element("code", {}, part) : part));
+}
+
+/* Gives a parent one child for each key of a map, in that order. A child stays as long as its key,
+   and keeps the focus. `create` takes value and key; `update` takes the child and the value. */
+export function reconcile(parent, wanted, create, update) {
+  const shown = (parent.childrenByKey ??= new Map());
+  for (const [key, child] of shown) {
+    if (wanted.has(key)) continue;
+    child.remove();
+    shown.delete(key);
+  }
+  let next = parent.firstChild;
+  for (const [key, value] of wanted) {
+    if (!shown.has(key)) shown.set(key, create(value, key));
+    const child = shown.get(key);
+    if (child === next) next = next.nextSibling;
+    else parent.insertBefore(child, next);
+    update(child, value);
+  }
+}
+
+/* Calls a function when an element that is no HTML button is pressed, by pointer or keyboard. */
+export function onPress(target, action, pointerEvent = "click") {
+  target.addEventListener(pointerEvent, action);
+  target.addEventListener("keydown", (event) => {
+    if (event.key !== "Enter" && event.key !== " ") return;
+    event.preventDefault();
+    action(event);
+  });
+  return set(target, { role: "button" });
+}

@@ -1,70 +1,65 @@
 /* The list of what has happened, with an explanation of each election. */
 
-import { element, write } from "./dom.js";
+import { element, reconcile, write } from "./dom.js";
+import { countUntil } from "./search.js";
+import { icon } from "./signs.js";
 
-const SHOWN = 40;
+const SHOWN = 60;
+const STEP_SECONDS = 1.8;
+const BEFORE_MS = 2;
 
 export class Feed {
-  /* `onReplay` takes an event that the viewer wants to see again. */
-  constructor(list, onReplay) {
+  constructor(list, page) {
     this.list = list;
-    this.onReplay = onReplay;
-    this.items = new Map();
+    this.page = page;
   }
 
-  /* Draws the last events of a recording up to a time. */
-  draw(recording, t, clock) {
-    const events = recording.feed.filter((event) => event.t_ms <= t).slice(-SHOWN).reverse();
-    const wanted = new Set(events);
-    for (const [event, item] of this.items) {
-      if (wanted.has(event)) continue;
-      item.remove();
-      this.items.delete(event);
-    }
-    events.forEach((event, place) => {
-      if (!this.items.has(event)) this.items.set(event, this.item(event));
-      const item = this.items.get(event);
-      write(item.firstChild, clock(event.t_ms)); // the time of day may become known later
-      if (this.list.children[place] !== item) this.list.insertBefore(item, this.list.children[place] ?? null);
+  /* Draws the last events up to a time. A replay keeps all in place, with the button that began it. */
+  draw(t) {
+    const { recording, player } = this.page;
+    const until = player.script ? Infinity : t;
+    const events = recording.feed.slice(0, countUntil(recording.feed, until)).slice(-SHOWN).reverse();
+    reconcile(this.list, new Map(events.map((event) => [event, event])), (event) => this.item(event), (item, event) => {
+      write(item.querySelector("time"), recording.clock(event.t_ms));
     });
   }
 
   item(event) {
-    const time = element("time", {});
-    const text = element("p", {}, describe(event));
-    if (event.kind !== "election") return element("li", { class: isFault(event) ? `${event.kind} fault` : event.kind }, time, text);
+    const more = element("div", { class: "more" }, element("time"));
+    const [tone, sign] = event.kind !== "history" ? ["", "star"] : event.is_fault ? ["bad", "alert"] : ["good", "check"];
+    const text = event.text ?? `${event.node} transfers the leadership to ${event.target}`;
+    const item = element("li", { class: `${event.kind} ${tone}`, "data-what": event.what ?? event.kind }, icon(sign), element("p", {}, text), more);
+    if (event.kind === "election") this.explain(event, item, more);
+    return item;
+  }
+
+  explain(election, item, more) {
+    const reasons = element("ul", { hidden: "" }, ...election.details.map((line) => element("li", {}, line)));
+    const why = element("button", { type: "button", class: "quiet", "aria-expanded": "false" }, "Why?");
+    why.addEventListener("click", () => why.setAttribute("aria-expanded", String(!reasons.toggleAttribute("hidden"))));
     const replay = element("button", { type: "button", class: "quiet" }, "Replay slowly");
-    replay.addEventListener("click", () => this.onReplay(event));
-    const reasons = element("ul", {}, ...event.details.map((line) => element("li", {}, line)));
-    const details = element("details", {}, element("summary", {}, "Why?"), reasons);
-    return element("li", { class: "election" }, time, text, element("div", { class: "more" }, details, replay));
+    replay.addEventListener("click", () => this.page.replay(scriptOf(election, this.page.recording)));
+    if (election.details.length) more.append(why);
+    if (election.began_ms >= this.page.recording.first_ms) more.append(replay);
+    item.append(reasons);
   }
 }
 
-/* Tells whether an event of the feed is a fault: not the end of one, and no election. */
-export function isFault(event) {
-  return ["fault", "fault_set"].includes(event.kind) || (event.kind === "process" && event.state !== "running");
-}
-
-/* Returns the sentence of an event. */
-export function describe(event) {
-  if (event.text) return event.text;
-  switch (event.kind) {
-    case "fault_set": return `${event.node}: ${describeRules(event.rules)}`;
-    case "fault_cleared": return `${event.node}: the faults of its links are removed`;
-    case "transfer": return `${event.node} transfers the leadership to ${event.target}`;
-    case "fault": return `${event.fault.action} ${event.fault.targets.join(", ")}`;
-    case "undone": return `${event.fault.action} ${event.fault.targets.join(", ")} : undone`;
-    default: return `${event.node ?? ""} ${event.kind}`;
+/* Returns the replay of an election. Its captions are the sentences of its events, the first of each sort. */
+function scriptOf(election, { events }) {
+  const span = events.slice(countUntil(events, election.began_ms - BEFORE_MS), countUntil(events, election.t_ms));
+  const first = new Map();
+  for (const event of span) {
+    const isOfWinner = (event.candidate ?? event.node) === election.node;
+    const sort = `${event.kind} ${event.role} ${event.pre_vote}`;
+    if (event.text && event.kind !== "election" && (isOfWinner || event.is_fault) && !first.has(sort)) first.set(sort, event);
   }
+  const captions = [...first.values()];
+  const seconds = STEP_SECONDS * (captions.length + 1);
+  return { from_ms: election.began_ms - BEFORE_MS, to_ms: election.t_ms + BEFORE_MS, seconds, captions, only: (message) => !isRoutine(message, election) };
 }
 
-function describeRules(rules) {
-  const peers = (list) => [...new Set(list.map((rule) => rule.peer))].join(", ");
-  const cuts = rules.filter((rule) => rule.drop === 1);
-  const others = rules.filter((rule) => rule.drop !== 1);
-  const parts = [];
-  if (cuts.length) parts.push(`its links to ${peers(cuts)} are cut`);
-  if (others.length) parts.push(`its links to ${peers(others)} are disturbed`);
-  return parts.join(", ");
+/* Tells whether a message only continues the replication of the former leader. */
+function isRoutine({ type, term }, election) {
+  return type.startsWith("AppendEntries") && term < election.term;
 }

@@ -7,6 +7,8 @@ const REPLICATION = new Set(["AppendEntries", "AppendEntriesResponse"]);
 const SAMPLE_MS = 1000;
 const OPEN_KEYS = 5000;
 const USUAL_MS = 20; // more than a message takes, and less than the time between two heartbeats
+const SHOWN_MS = 450; // how long a message is on the screen at least
+const SLOWEST_MS = 1000; // messages that take longer are not drawn to their end
 
 const sentAt = (message) => message.sent_ms;
 
@@ -77,20 +79,17 @@ export class Messages {
 
   /* Returns the messages to draw at a time, each with the share of its way that it has covered.
 
-     A message is drawn for at least `shown_ms`, because on one host it takes a fraction of a
-     millisecond. `onlySamples` leaves out most of the log's replication. A message that never
-     arrived fades half-way. */
-  at(t, shown_ms, onlySamples) {
+     `onScreen` converts a time of the cluster to one of the screen. A message is drawn for a minimum
+     time, because on one host it takes a fraction of a millisecond. */
+  at(t, onScreen, isWanted) {
     const found = [];
-    const longest = Math.max(shown_ms, 100);
-    for (let n = countUntil(this.all, t, sentAt) - 1; n >= 0; n -= 1) {
+    const now = onScreen(t);
+    for (let n = countUntil(this.all, t, sentAt) - 1; n >= 0 && this.all[n].sent_ms > t - SLOWEST_MS; n -= 1) {
       const message = this.all[n];
-      if (message.sent_ms < t - longest) break;
-      if (onlySamples && !message.isSample) continue;
-      const isLost = message.received_ms === null;
-      const took = isLost ? shown_ms : Math.max(message.received_ms - message.sent_ms, shown_ms);
-      const progress = (t - message.sent_ms) / took;
-      if (progress <= 1) found.push({ ...message, isLost, progress: isLost ? progress / 2 : progress });
+      if (!isWanted(message)) continue;
+      const sent = onScreen(message.sent_ms);
+      const progress = (now - sent) / Math.max(onScreen(message.received_ms ?? message.sent_ms) - sent, SHOWN_MS);
+      if (progress <= 1) found.push({ message, progress });
     }
     return found;
   }
@@ -115,4 +114,19 @@ export function describeMessage({ type, details, isHeartbeat }) {
     case "TimeoutNow": return "start an election now";
     default: return type;
   }
+}
+
+const LAST_ENTRY = ["last log index", "last log term"];
+const DETAILS = {
+  AppendEntries: ["previous index", "entries", "leader's commit", "read round"],
+  AppendEntriesResponse: ["success", "match index", "read round"],
+  PreVote: LAST_ENTRY,
+  RequestVote: LAST_ENTRY,
+  PreVoteResponse: ["vote granted"],
+  RequestVoteResponse: ["vote granted"],
+};
+
+/* Returns the names and values of the details of a message. */
+export function detailsOf({ type, details }) {
+  return details.map((value, index) => [DETAILS[type]?.[index] ?? `field ${index + 1}`, value]);
 }

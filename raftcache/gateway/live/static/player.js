@@ -1,7 +1,31 @@
-/* The clock of what is shown: live, or any moment of the recording at any speed. */
+/* The clock of what is shown: live, any moment of the recording at any speed, or a replay in steps. */
+
+import { countUntil } from "./search.js";
 
 const DELAY_MS = 250; // so that all events of the shown moment have arrived
-const LIVE_SPEED = 1;
+const LINGER_MS = 2000; // how long the end of a replay stays on the screen
+
+/* A pace converts times of the cluster to times of the screen, and back. */
+function steady(speed) {
+  return { speed, toScreen: (t) => t / speed, toCluster: (shown) => shown * speed };
+}
+
+/* Returns the pace at which each span between two of these times takes `step_ms`. */
+function stepwise(times, step_ms) {
+  const span = (index) => Math.max(0, Math.min(times.length - 2, index));
+  const length = (index) => times[index + 1] - times[index];
+  return {
+    speed: null,
+    toScreen(t) {
+      const index = span(countUntil(times, t, (time) => time) - 1);
+      return (index + (t - times[index]) / length(index)) * step_ms;
+    },
+    toCluster(shown) {
+      const index = span(Math.floor(shown / step_ms));
+      return times[index] + (shown / step_ms - index) * length(index);
+    },
+  };
+}
 
 export class Player {
   /* `onChange` is called when something other than the passing of time has changed. */
@@ -9,9 +33,10 @@ export class Player {
     this.onChange = onChange;
     this.isLive = true;
     this.isPlaying = true;
-    this.speed = LIVE_SPEED;
+    this.pace = steady(1);
     this.offset_ms = null;
-    this.base = { t: 0, now: 0 };
+    this.base = { shown: 0, now: 0 };
+    this.script = null; // the replay that is shown
   }
 
   /* Compares the clock of the cluster with that of the browser, when events have just arrived. */
@@ -24,28 +49,51 @@ export class Player {
   /* Returns the time that is shown. */
   time(now = performance.now()) {
     if (this.isLive) return this.offset_ms === null ? 0 : now - this.offset_ms - DELAY_MS;
-    return this.isPlaying ? this.base.t + (now - this.base.now) * this.speed : this.base.t;
+    return this.pace.toCluster(this.position(now));
+  }
+
+  position(now = performance.now()) {
+    return this.base.shown + (this.isPlaying ? now - this.base.now : 0);
   }
 
   goLive() {
-    this.isLive = this.isPlaying = true;
-    this.speed = LIVE_SPEED;
+    this.change({ isLive: true, isPlaying: true, pace: steady(1) }, 0);
+  }
+
+  seek(t, { play = false, speed = this.pace.speed ?? 0.01 } = {}) {
+    this.change({ isLive: false, isPlaying: play, pace: steady(speed) }, t);
+  }
+
+  /* Pauses or continues; a replay keeps its steps. */
+  play(isPlaying) {
+    this.change({ isLive: false, isPlaying, script: this.script }, this.time());
+  }
+
+  /* Plays a span of time in steps, one for each caption. Resolves when something else is shown. */
+  replay({ from_ms, to_ms, seconds = 8, captions = [], only = null }) {
+    const end_ms = Math.max(to_ms, from_ms + 0.001);
+    const inner = captions.map((caption) => caption.t_ms).filter((t) => t > from_ms && t < end_ms);
+    const times = [...new Set([from_ms, ...inner, end_ms])].sort((a, b) => a - b);
+    const pace = stepwise(times, (1000 * seconds) / (times.length - 1));
+    return new Promise((onEnd) => {
+      const script = { captions, only, onEnd, end: 1000 * seconds + LINGER_MS };
+      this.change({ isLive: false, isPlaying: true, pace, script }, from_ms);
+    });
+  }
+
+  get hasReplayed() {
+    return this.script !== null && this.position() >= this.script.end;
+  }
+
+  /* Returns the caption of the present step of a replay, or "". */
+  caption(t) {
+    return this.script?.captions.findLast((caption) => caption.t_ms <= t)?.text ?? "";
+  }
+
+  change(state, t) {
+    if (this.script && state.script !== this.script) this.script.onEnd();
+    Object.assign(this, { script: null }, state);
+    this.base = { shown: this.pace.toScreen(t), now: performance.now() };
     this.onChange();
-  }
-
-  seek(t, { play = this.isPlaying && !this.isLive, speed = this.speed } = {}) {
-    this.base = { t, now: performance.now() };
-    this.isLive = false;
-    this.isPlaying = play;
-    this.speed = speed;
-    this.onChange();
-  }
-
-  toggle() {
-    this.seek(this.time(), { play: this.isLive ? false : !this.isPlaying });
-  }
-
-  setSpeed(speed) {
-    this.seek(this.time(), { play: true, speed });
   }
 }

@@ -1,49 +1,48 @@
-/* The charts of the page. */
+/* The charts of the page. Their points are the events `load` of the gateway. */
 
-import { drawChart } from "./chart.js";
-import { element, write } from "./dom.js";
-import { isFault } from "./feed.js";
-import { interruptions, measure } from "./measures.js";
+import { Chart } from "./chart.js";
+import { byteUnit, bytes, count, milliseconds, percent } from "./format.js";
+import { VALID_MS } from "./recording.js";
+import { countUntil } from "./search.js";
+import { signOfVerdict } from "./signs.js";
 
 const SPAN_MS = 10 * 60 * 1000;
 const SPAN_MS_MIN = 60 * 1000;
+const COLOURS = 6;
 
-const number = new Intl.NumberFormat("en", { maximumFractionDigits: 1, signDisplay: "negative" });
-const bytes = (value) => (value >= 2 ** 20 ? `${number.format(value / 2 ** 20)} MiB` : `${number.format(value / 1024)} KiB`);
-const ms = (value) => `${number.format(value)} ms`;
-const count = (value) => number.format(value);
-
+/* A chart has lines for `fields` of the whole cluster, or a line for a field `ofNodes`. */
 const CHARTS = [
-  { title: "Operations per second", format: count, series: [{ name: "reads", of: (p) => p.reads }, { name: "writes", of: (p) => p.writes }] },
-  { title: "Latency of requests", format: ms, series: [{ name: "median", of: (p) => p.p50 }, { name: "99 %", of: (p) => p.p99 }] },
-  { title: "Entries not yet on every node", format: count, series: [{ name: "largest lag", of: (p) => p.lag }] },
-  { title: "Keys", format: count, series: [{ name: "keys", of: (p) => p.keys }] },
-  { title: "Processor time of a node", format: (value) => `${number.format(value)} %`, series: [{ name: "largest", of: (p) => p.cpu }] },
-  { title: "Memory of a node", format: bytes, series: [{ name: "largest", of: (p) => p.memory }] },
+  { title: "Operations per second", format: count, fields: { reads: "reads", writes: "writes" } },
+  { title: "Latency of requests", format: milliseconds, fields: { median: "p50_ms", "99th percentile": "p99_ms" } },
+  { title: "Lag: committed entries not yet applied", format: count, ofNodes: "lag" },
+  { title: "Keys", format: count, fields: { keys: "keys" } },
+  { title: "Processor time", format: percent, ofNodes: "cpu_percent" },
+  { title: "Memory", format: bytes, unit: byteUnit, ofNodes: "memory_bytes" },
 ];
 
 export class Plots {
-  constructor(place) {
-    this.charts = CHARTS.map((chart) => {
-      const canvas = element("canvas", { role: "img" });
-      const value = element("p", { class: "values" });
-      place.append(element("figure", { class: "panel" }, element("figcaption", {}, chart.title), value, canvas));
-      return { ...chart, canvas, value };
-    });
-    place.append(element("p", { class: "hint" }, "▼ marks faults. Coloured areas are times without a leader: no writes were possible."));
+  constructor(place, selection) {
+    this.selection = selection;
+    this.charts = CHARTS.map((kind) => ({ kind, chart: new Chart(place, kind) }));
   }
 
-  draw(recording, t) {
-    const points = measure(recording).filter((point) => point.t_ms <= t && point.t_ms > t - SPAN_MS);
-    const from = Math.min(points[0]?.t_ms ?? t, t - SPAN_MS_MIN);
-    const marks = recording.feed.filter((event) => isFault(event) && event.t_ms <= t).map((event) => event.t_ms);
-    const gaps = interruptions(recording).filter((gap) => gap.to > from && gap.from < t);
-    for (const chart of this.charts) {
-      drawChart(chart.canvas, { ...chart, points, from, to: t, marks, gaps });
-      const last = points[points.length - 1];
-      const texts = chart.series.map(({ name, of }) => `${name} ${last && of(last) !== null ? chart.format(of(last)) : "–"}`);
-      write(chart.value, texts.join(" · "));
-      chart.canvas.setAttribute("aria-label", `${chart.title}: ${texts.join(", ")}`);
-    }
+  draw(recording, view) {
+    const { loads, feed } = recording;
+    const to = view.t;
+    const points = loads.slice(countUntil(loads, to - SPAN_MS), countUntil(loads, to));
+    const from = Math.min(points[0]?.t_ms ?? to, to - SPAN_MS_MIN);
+    const marks = feed.filter((event) => event.is_fault && event.t_ms >= from && event.t_ms <= to).map((event) => event.t_ms);
+    const gaps = recording.periods().filter((one) => signOfVerdict(one.verdict).tone === "bad" && one.to > from && one.from < to);
+    const latest = view.summary && to - points.at(-1)?.t_ms < VALID_MS ? points.at(-1) : null;
+    for (const { kind, chart } of this.charts) chart.draw({ recording, points, from, to, marks, gaps, latest, series: this.seriesOf(kind, view) });
+  }
+
+  /* There are fewer colours than a cluster may have nodes: the selected nodes get theirs first. */
+  seriesOf({ fields, ofNodes }, view) {
+    if (fields) return Object.entries(fields).map(([name, field], n) => ({ name, colour: `series-${n}`, of: (point) => point[field] ?? null }));
+    const first = view.nodes.length > COLOURS ? this.selection.nodesIn(view) : [];
+    return [...new Set([...first, ...view.nodes])].map(({ id }, n) => (
+      { name: id, colour: n < COLOURS ? `series-${n}` : null, of: (point) => point.nodes[id]?.[ofNodes] ?? null }
+    ));
   }
 }

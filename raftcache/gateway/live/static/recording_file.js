@@ -1,7 +1,11 @@
 /* Saves and opens recorded runs: one event per line, as `bin/cluster events --all --json` prints them. */
 
+import { messageOf } from "./access.js";
 import { element } from "./dom.js";
 import { Recording } from "./recording.js";
+
+const NOT_JUDGED = new Set(["messages", "log"]);
+const STATE_MS = 500;
 
 /* Offers a recording as a file. */
 export function saveRecording(recording) {
@@ -12,29 +16,34 @@ export function saveRecording(recording) {
   URL.revokeObjectURL(link.href);
 }
 
-/* Returns the recording in a file; null if it is none. */
-export async function readRecording(file) {
-  const events = [];
-  for (const line of (await file.text()).split("\n")) {
-    if (!line.trim()) continue;
-    try {
-      events.push(JSON.parse(line));
-    } catch {
-      return null;
-    }
-  }
-  const isExplained = events.some((event) => event.kind === "election");
+/* Returns the recording in a file, or throws an error that says why not. */
+export async function readRecording(file, access) {
   const recording = new Recording();
-  recording.addAll(isExplained ? events : [...events, ...electionsOf(events)]);
-  return recording.first_ms === null ? null : recording;
+  try {
+    recording.addAll((await file.text()).split("\n").filter((line) => line.trim()).map((line) => JSON.parse(line)));
+  } catch {
+    recording.first_ms = null;
+  }
+  if (recording.first_ms === null) throw new Error('It is not a recorded run: expected lines of JSON with "t_ms" and "kind".');
+  if (!recording.healths.length) recording.addAll(await judge(recording.events, access));
+  return recording;
 }
 
-/* Events of `bin/cluster events` and of chaos runs tell who leads; the gateway adds explanations. */
-function electionsOf(events) {
-  return events
-    .filter((event) => event.kind === "role" && event.role === "leader")
-    .map(({ t_ms, node, term, votes = [], reason }) => {
-      const text = `${node} leads in term ${term}${votes.length ? `, by the votes of ${votes.join(", ")}` : ""}`;
-      return { t_ms, kind: "election", node, term, before: null, text, details: reason ? [reason] : [] };
-    });
+/* Files that the page has not saved only have what the nodes have published. The gateway judges them. */
+async function judge(events, access) {
+  const body = JSON.stringify(essentials(events));
+  const response = await access.request("POST", "api/v1/events/judge", body).catch(() => null);
+  if (response?.ok) return response.json();
+  throw new Error(`The gateway has to evaluate this file, but ${response ? `it answers: ${await messageOf(response)}` : "it does not answer."}`);
+}
+
+/* Returns the events that a judgement needs. Changes of roles have events of their own, so few states suffice. */
+function essentials(events) {
+  const last = new Map();
+  return events.filter(({ kind, node, t_ms }) => {
+    if (kind !== "state") return !NOT_JUDGED.has(kind);
+    const isDue = t_ms >= (last.get(node) ?? -Infinity) + STATE_MS;
+    if (isDue) last.set(node, t_ms);
+    return isDue;
+  });
 }

@@ -1,63 +1,36 @@
-/* Draws who led when, and what happened, on one time axis. */
+/* Draws the verdict, the leader and the faults of the whole recording on one time axis. */
 
 import { colours, prepare } from "./canvas.js";
-import { isFault } from "./feed.js";
-import { countUntil } from "./search.js";
+import { signOfVerdict } from "./signs.js";
 
-const ROW = 13;
-const MARKS = 16;
-const MERGE_MS = 1500;
+const TOP = 12;
+const BAND = 20;
 
-/* Draws the rows of all nodes from one time to another. */
-export function drawTimeAxis(canvas, recording, nodes, from, to) {
-  const size = prepare(canvas, MARKS + nodes.length * (ROW + 3) + 2);
-  if (!size || to <= from) return;
+export function drawTimeAxis(canvas, recording) {
+  const size = prepare(canvas);
+  if (!size) return;
   const { pen, width } = size;
   const colour = colours();
-  const x = (t) => ((t - from) / (to - from)) * width;
-  nodes.forEach((node, row) => {
-    const y = MARKS + row * (ROW + 3);
-    for (const span of roleSpans(recording.node(node.id), from, to)) {
-      const isLeader = span.role === "leader";
-      pen.fillStyle = colour(isLeader ? "leader" : span.role === "follower" ? "follower" : "candidate");
-      pen.fillRect(x(span.from), isLeader ? y : y + 3, Math.max(1, x(span.to) - x(span.from)), isLeader ? ROW : ROW - 6);
-    }
-  });
-  drawNames(pen, nodes, colour);
-  pen.textAlign = "center";
-  for (const event of recording.feed.slice(countUntil(recording.feed, from))) {
-    const isElection = event.kind === "election";
-    if (!isElection && !isFault(event)) continue;
-    pen.fillStyle = colour(isElection ? "leader" : "fault");
-    pen.fillText(isElection ? "★" : "▼", Math.min(width - 5, Math.max(5, x(event.t_ms))), 11);
+  const { first_ms, last_ms } = recording;
+  const x = (t) => ((t - first_ms) / Math.max(1, last_ms - first_ms)) * width;
+  pen.fillStyle = colour("idle-back");
+  pen.fillRect(0, TOP, width, BAND);
+  for (const { verdict, leader, from, to } of recording.periods()) {
+    const { tone } = signOfVerdict(verdict);
+    if (tone === "idle") continue;
+    const [left, length] = [Math.max(0, x(from)), Math.max(2, x(to) - Math.max(0, x(from)))];
+    pen.fillStyle = colour(`${tone}-back`);
+    pen.fillRect(left, TOP, length, BAND);
+    pen.fillStyle = colour(tone);
+    pen.fillRect(left, TOP + BAND, length, 3);
+    const texts = leader ? [`${leader} leads, ${verdict}`, leader] : [verdict];
+    pen.fillText(texts.find((text) => pen.measureText(text).width + 12 < length) ?? "", left + 6, TOP + BAND / 2 + 1);
   }
+  pen.fillStyle = colour("bad");
+  for (const event of recording.feed) if (event.is_fault && event.t_ms >= first_ms) drawMark(pen, x(event.t_ms), TOP - 1);
 }
 
-function drawNames(pen, nodes, colour) {
-  pen.textAlign = "left";
-  nodes.forEach((node, row) => {
-    const y = MARKS + row * (ROW + 3);
-    pen.fillStyle = colour("panel");
-    pen.fillRect(0, y, pen.measureText(node.id).width + 6, ROW);
-    pen.fillStyle = colour("text");
-    pen.fillText(node.id, 0, y + 10);
-  });
-}
-
-/* Returns the times in which a node had one role. A gap is a time without events of the node. */
-function roleSpans(node, from, to) {
-  const spans = [];
-  const states = node.states.length ? node.states : node.roles;
-  const merge = node.states.length ? MERGE_MS : Infinity;
-  for (const state of states.slice(Math.max(0, countUntil(states, from) - 1))) {
-    if (state.t_ms > to) break;
-    const last = spans[spans.length - 1];
-    const follows = last && state.t_ms - last.to < merge;
-    if (follows) last.to = state.t_ms;
-    if (!follows || last.role !== state.role) {
-      spans.push({ role: state.role, from: Math.max(from, state.t_ms), to: state.t_ms });
-    }
-  }
-  if (merge === Infinity && spans.length) spans[spans.length - 1].to = to;
-  return spans;
+/* Draws the sign of a fault, with its tip at a point. */
+export function drawMark(pen, x, y) {
+  pen.fill(new Path2D(`M${x} ${y}l-4 -7h8z`));
 }

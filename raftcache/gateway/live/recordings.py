@@ -1,0 +1,85 @@
+"""Judges recordings that the page has not saved itself: they only have the events of the nodes."""
+
+import asyncio
+import sys
+from collections.abc import Iterator, Sequence
+from http import HTTPStatus
+from typing import Any, Final
+
+import msgspec
+from aiohttp.web_response import Response
+
+from ...health.history import History, Line
+from ...health.tracker import HealthTracker, timeline
+from ...narration.names import in_order
+from ...narration.order import order_of
+from ...narration.stream import Narrator
+from ..access.roles import Role
+from ..api.routes import Content, Route
+from ..http import responses
+from ..http.call import Call
+from ..http.responses import HttpError
+
+BODY_BYTES_MAX: Final = 32 * 1024 * 1024
+NODES_MAX: Final = 100
+"""More than a cluster has at once, because nodes are added and removed."""
+_EXAMPLE: Final = [{"t_ms": 1, "node": "n1", "kind": "role", "role": "leader", "term": 1}]
+
+Event = dict[str, Any]
+
+
+class Recordings:
+    """The route that judges a recording. It takes one at a time, to limit the memory."""
+
+    def __init__(self) -> None:
+        self._turn = asyncio.Lock()
+
+    def route(self) -> Route:
+        """Return the route."""
+        added = "The events `health`, `load`, `history` and `election` that follow from them."
+        return Route(
+            "POST",
+            "/api/v1/events/judge",
+            self._judge,
+            "Judge recorded events",
+            role=Role.READ,
+            body=Content("The events.", type=list[Event], example=_EXAMPLE),
+            responses={HTTPStatus.OK: Content(added, type=list[Event])},
+        )
+
+    async def _judge(self, call: Call) -> Response:
+        async with self._turn:
+            example = msgspec.json.encode(_EXAMPLE).decode()
+            events = await call.document(list[Event], BODY_BYTES_MAX, example)
+            try:
+                return responses.document(await asyncio.to_thread(judge, events))
+            except (LookupError, TypeError, ValueError, AttributeError, ArithmeticError) as error:
+                message = f"these are not the events of a cluster: {type(error).__name__} {error}"
+                raise HttpError(HTTPStatus.BAD_REQUEST, message) from None
+
+
+def judge(events: Sequence[Event]) -> list[Event]:
+    """Return the events that the gateway would have added to these."""
+    events = sorted(events, key=order_of)
+    members = [one for event in events if event["kind"] == "members" for one in event["nodes"]]
+    names = {one["id"] for one in members} | {event["node"] for event in events if "node" in event}
+    if len(names) > NODES_MAX:
+        raise ValueError(f"they name more than {NODES_MAX} nodes")
+    if members:  # saved by the page of an earlier release
+        tracker = HealthTracker()
+        return [derived for event in events for derived in tracker.add(event)]
+    narrator = Narrator()
+    told = [one for event in events for one in narrator.add(event) if one["kind"] == "election"]
+    return [*_changes(events, in_order(names)), *told]
+
+
+def _changes(events: Sequence[Event], names: Sequence[str]) -> Iterator[Event]:
+    """Yield the judgements and the history of events that do not list the members."""
+    history = History()
+    lines: list[Line] = []
+    for at_ms, health in timeline(events, names):
+        lines += history.take(at_ms)
+        history.add(at_ms, health)
+        yield {"t_ms": at_ms, "kind": "health", **msgspec.to_builtins(health)}
+    for line in lines + history.take(sys.float_info.max):
+        yield {"kind": "history", **msgspec.to_builtins(line)}

@@ -1,0 +1,37 @@
+/* The top of the page: the verdict of the gateway, and the state of the connection to it. */
+
+import { byId, set, write } from "./dom.js";
+import { icon, signOfVerdict } from "./signs.js";
+
+const CONNECTION = {
+  connecting: ["idle", "connecting"],
+  connected: ["good", "live"],
+  lost: ["bad", "connection lost"],
+  refused: ["warn", "token needed"],
+  closed: ["warn", "a recorded run"],
+  past: ["warn", "showing the past"],
+};
+
+export function drawHeader(page, view) {
+  const [tone, text] = CONNECTION[page.isPast && !page.isRecording ? "past" : page.connectionState];
+  write(set(byId("connection"), { class: `badge ${tone}` }), text);
+  write(byId("name"), page.recording.cluster);
+  const needsToken = page.connectionState === "refused" || page.access.reason.startsWith("Read-only");
+  set(byId("token-button"), { class: needsToken ? "primary" : null });
+  drawVerdict(view, sentenceOf(page, view));
+}
+
+function sentenceOf(page, { summary, tolerance }) {
+  if (summary) return `${[summary, tolerance].filter(Boolean).join("; ")}.`;
+  if (page.isPast) return "The state of the cluster at this time was not recorded.";
+  return page.outage || "Waiting for the gateway to report the state of the cluster.";
+}
+
+function drawVerdict({ verdict, leader, may_fail }, sentence) {
+  const sign = signOfVerdict(verdict);
+  const banner = byId("verdict");
+  if (banner.dataset.verdict !== verdict || !byId("verdict-icon").firstChild) byId("verdict-icon").replaceChildren(icon(sign.icon));
+  set(banner, { class: sign.tone, title: sentence, "data-verdict": verdict, "data-leader": leader?.id ?? "", "data-may-fail": may_fail ?? "" });
+  write(byId("verdict-word"), verdict === "ok" ? "OK" : verdict[0].toUpperCase() + verdict.slice(1));
+  write(byId("summary"), sentence);
+}

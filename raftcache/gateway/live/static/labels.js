@@ -1,0 +1,40 @@
+/* Finds free places for the labels of a picture. A label that finds none is left out. */
+
+import { widthOf } from "./canvas.js";
+
+const HEIGHT = 16;
+const PADDING = 3;
+
+export class Labels {
+  /* `discs` are the centres of the nodes, which no label may cover. */
+  constructor(width, height, discs, radius) {
+    Object.assign(this, { width, height, discs, radius });
+    this.placed = new Map();
+  }
+
+  /* Puts a label on a point, if that is free. Returns whether it is. */
+  put(key, text, style, x, y, area = { x: 0, y: 0, width: this.width, height: this.height }) {
+    const half = widthOf(text) / 2 + PADDING;
+    const label = { text, style, half, x: Math.max(area.x + half, Math.min(area.x + area.width - half, x)), y };
+    const isInside = 2 * half <= area.width && y - HEIGHT / 2 >= area.y && y + HEIGHT / 2 <= area.y + area.height;
+    if (!isInside || this.covers(label)) return false;
+    this.placed.set(key, label);
+    return true;
+  }
+
+  /* Puts a label at a distance from a point, in the first of these directions (angles) that is free. */
+  putNear(key, text, style, { x, y }, distance, directions, area = undefined) {
+    const half = widthOf(text) / 2 + PADDING;
+    return directions.some((angle) => {
+      const [dx, dy] = [Math.cos(angle), Math.sin(angle)];
+      const side = (share) => Math.max(-1, Math.min(1, 2 * share));
+      return this.put(key, text, style, x + dx * distance + side(dx) * half, y + dy * distance + (side(dy) * HEIGHT) / 2, area);
+    });
+  }
+
+  covers({ x, y, half }) {
+    const reaches = (disc) => Math.hypot(Math.max(0, Math.abs(disc.x - x) - half), Math.max(0, Math.abs(disc.y - y) - HEIGHT / 2)) < this.radius;
+    const meets = (other) => Math.abs(other.x - x) < other.half + half && Math.abs(other.y - y) < HEIGHT;
+    return this.discs.some(reaches) || [...this.placed.values()].some(meets);
+  }
+}

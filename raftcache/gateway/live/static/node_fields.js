@@ -1,0 +1,27 @@
+/* The fields of a node, as the table of nodes and the selection show them. */
+
+import { UNKNOWN, bytes, count, duration, percent } from "./format.js";
+import { roleName } from "./signs.js";
+
+/* What a node has said about itself only holds while it answers. */
+const whileUp = (field) => (node) => (node.isUp ? field(node) : UNKNOWN);
+
+export const NODE_FIELDS = {
+  state: (node) => node.label || node.condition,
+  role: (node) => roleName(node.role) || UNKNOWN,
+  term: whileUp((node) => count(node.term)),
+  follows: whileUp((node) => node.leader ?? "nobody"),
+  "voted for": whileUp((node) => node.voted_for ?? "nobody"),
+  "last index": whileUp((node) => count(node.last_index)),
+  committed: whileUp((node) => count(node.commit)),
+  applied: whileUp((node) => count(node.applied)),
+  lag: (node) => count(node.lag),
+  keys: (node) => count(node.load.keys),
+  memory: (node) => bytes(node.load.memory_bytes),
+  CPU: (node) => percent(node.load.cpu_percent),
+  uptime: whileUp((node) => duration(node.status?.uptime_ms)),
+  version: (node) => node.status?.build ?? UNKNOWN,
+  address: (node) => node.address ?? UNKNOWN,
+  alarms: whileUp((node) => node.alarms.join("\n") || "none"),
+  clients: whileUp((node) => node.client_faults || "no injected faults"),
+};

@@ -1,0 +1,46 @@
+/* The colour and the icon of each verdict and condition that the gateway reports. */
+
+import { shape } from "./dom.js";
+
+/* Paths in a square of 16 pixels. */
+export const ICONS = {
+  check: "M3.5 8.5l3 3 6-7",
+  cross: "M4.5 4.5l7 7m0-7l-7 7",
+  alert: "M8 3.5v5.5m0 3.4v.1",
+  question: "M5.5 5.8a2.5 2.5 0 1 1 3.8 2.1c-.9.5-1.3.9-1.3 1.7m0 3v.1",
+  cut: "M2.5 8h2.5m6 0h2.5M9.5 3.5l-3 9",
+  dots: "M3.5 8h.1m4.4 0h.1m4.4 0h.1",
+  star: "M8 2.5l1.7 3.6 3.8.5-2.8 2.7.7 3.9L8 11.3l-3.4 1.9.7-3.9-2.8-2.7 3.8-.5z",
+  pause: "M5.5 4v8m5-8v8",
+  play: "M5 3.5v9l7.5-4.5z",
+  back: "M4 3.5v9m8-9v9L6 8z",
+  next: "M12 3.5v9m-8-9v9L10 8z",
+  save: "M8 2.5v8m-3-3l3 3 3-3M3 13.5h10",
+  open: "M2 4v9h12V5.5H8L6.5 3H2z",
+};
+
+const UNKNOWN = { tone: "idle", icon: "question" };
+const VERDICTS = {
+  ok: { tone: "good", icon: "check" },
+  degraded: { tone: "warn", icon: "alert" },
+  "no leader": { tone: "bad", icon: "dots" },
+  "no quorum": { tone: "bad", icon: "cross" },
+  down: { tone: "bad", icon: "cross" },
+};
+const CONDITIONS = {
+  ready: { tone: "good", icon: null },
+  behind: { tone: "warn", icon: "dots" },
+  starting: { tone: "warn", icon: "dots" },
+  "cut off": { tone: "warn", icon: "cut" },
+  paused: { tone: "bad", icon: "pause" },
+  down: { tone: "bad", icon: "cross" },
+  removed: { tone: "idle", icon: "cross" },
+};
+
+export const signOfVerdict = (verdict) => VERDICTS[verdict] ?? UNKNOWN;
+export const signOfCondition = (condition) => CONDITIONS[condition] ?? UNKNOWN;
+export const roleName = (role) => (role === "pre_candidate" ? "pre-vote" : role ?? "");
+
+export function icon(name) {
+  return shape("svg", { class: "icon", viewBox: "0 0 16 16", "aria-hidden": "true" }, shape("path", { d: ICONS[name] }));
+}
