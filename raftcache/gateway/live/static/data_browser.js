@@ -1,183 +1,201 @@
-/* Reads and changes keys. Keys and values are only ever shown as text. */
+/* Lists keys as folders, searches them and deletes folders. Keys and values are only shown as text. */
 
-import { messageOf } from "./access.js";
-import { element, write } from "./dom.js";
+import { decode, encode, equal, escaped, fromJson, NOTHING, unescaped } from "./bytes.js";
+import { element, set, write } from "./dom.js";
+import { count } from "./format.js";
+import { KeyEditor } from "./key_editor.js";
+import { KeyTable } from "./key_table.js";
+import { ask, Failure, Poll } from "./requests.js";
+import { button, counted } from "./widgets.js";
 
-const PAGE = 50;
+const SEPARATORS = encode("/:");
+const ROWS = 100; // a page of a search is full with so many
+const TYPING_MS = 200;
 const CHANGES = 30;
 const PREVIEW = 80;
 
 export class DataBrowser {
-  /* `onWatch` takes the prefix of the keys whose changes are wanted, or null. */
-  constructor(place, access, onWatch) {
-    this.access = access;
-    this.onWatch = onWatch;
-    this.rows = [];
+  constructor(place, page) {
+    this.page = page;
+    this.table = new KeyTable(page.access, (row) => (row.isFolder ? this.enter(row.name) : this.editor.open(row.name)));
+    this.editor = new KeyEditor(page, () => this.poll.now());
+    this.poll = new Poll((isCurrent) => this.refresh(isCurrent), () => page.tab === "data" && !page.isRecording);
+    this.isDeleting = false;
     this.build(place);
-    access.listeners.push(() => this.update());
-    this.update();
+    this.enter(NOTHING);
+    page.onChange(() => this.onPageChange());
+    page.onEvents((events) => this.onEvents(events));
   }
 
   build(place) {
-    this.prefix = input("search", "Keys that begin with", "all keys");
-    this.watch = element("input", { type: "checkbox" });
-    const search = element("form", { class: "buttons" }, label(this.prefix), element("button", {}, "List"),
-      element("label", {}, this.watch, " Watch changes"));
-    search.addEventListener("submit", (event) => this.submit(event, () => this.list()));
+    this.path = element("nav", { class: "path mono", "aria-label": "Folder" });
+    this.search = element("input", { type: "search", "aria-label": "Search keys", placeholder: "Search this folder; * is any text", maxlength: 64, spellcheck: "false" });
+    this.search.addEventListener("input", () => {
+      clearTimeout(this.typing);
+      this.typing = setTimeout(() => this.turnTo([NOTHING]), TYPING_MS);
+    });
+    this.watch = element("input", { type: "checkbox", role: "switch" });
     this.watch.addEventListener("change", () => this.startWatch());
-
-    this.body = element("tbody");
-    this.table = element("table", { hidden: true }, element("thead", {}, row("th", "Key", "Value", "Revision")), this.body);
-    this.more = element("button", { type: "button", hidden: true }, "More");
-    this.more.addEventListener("click", () => this.list(this.rows[this.rows.length - 1].key));
-
-    this.key = input("text", "Key", "greeting");
-    this.value = element("textarea", { rows: 2, "aria-label": "Value", placeholder: "hello" });
-    this.ttl = input("text", "Expires after", "never, or 30s, 5m");
-    this.set = element("button", { class: "primary" }, "Set");
-    this.remove = element("button", { type: "button" }, "Delete");
-    const editor = element("form", { class: "editor" }, label(this.key), element("label", {}, "Value", this.value), label(this.ttl),
-      element("div", { class: "buttons" }, this.set, this.remove));
-    editor.addEventListener("submit", (event) => this.submit(event, () => this.put()));
-    this.remove.addEventListener("click", () => this.delete());
-
-    this.result = element("p", { class: "hint", role: "status" });
-    this.changes = element("ol", { class: "changes", "aria-label": "Changes, latest first", hidden: true });
-    place.append(element("div", { class: "columns" }, element("div", {}, search, element("div", { class: "keys" }, this.table, this.more)), element("div", {}, editor, this.result, this.changes)));
+    this.creator = button("New key", () => this.editor.create(this.prefix), { class: "primary" });
+    this.remover = button("Delete folder", () => this.deleteFolder(), { class: "danger" });
+    this.back = button("Previous", () => this.turnTo(this.starts.slice(0, -1)));
+    this.more = button("Next", () => this.turnTo([...this.starts, this.next]));
+    this.total = element("span", { class: "hint total" });
+    this.empty = element("p", { class: "empty" });
+    this.note = element("p", { class: "hint refusal" });
+    this.result = element("p", { class: "result", role: "status" });
+    this.changes = element("ol", { class: "changes mono", "aria-label": "Changes, latest first", hidden: true });
+    this.list = element("div", { class: "keys scroll" }, this.table.element, this.empty);
+    this.content = element("div", { class: "columns" },
+      element("div", { class: "listing" },
+        element("div", { class: "buttons" }, this.search, this.creator, this.remover),
+        this.list,
+        element("div", { class: "buttons" }, this.total, element("label", { class: "switch" }, this.watch, "Watch changes"), this.back, this.more),
+        this.result, this.changes),
+      this.editor.element);
+    place.append(element("div", { class: "heading" }, this.path, this.note), this.content);
   }
 
-  submit(event, action) {
-    event.preventDefault();
-    action();
+  onPageChange() {
+    const { page } = this;
+    const shown = `${page.tab === "data"} ${page.access.token}`;
+    if (this.shown !== undefined && shown !== this.shown) {
+      this.poll.now();
+      this.startWatch();
+    }
+    this.shown = shown;
+    this.content.hidden = this.path.hidden = page.isRecording;
+    write(this.note, page.isRecording ? "A recording has no keys." : page.refusal());
+    this.drawButtons();
   }
 
-  update() {
-    this.set.disabled = this.remove.disabled = !this.access.isAllowed;
+  drawButtons() {
+    const refusal = this.page.refusal();
+    set(this.creator, { disabled: Boolean(refusal) });
+    set(this.remover, { disabled: Boolean(refusal) || this.isDeleting || !this.count, hidden: !this.prefix.length || Boolean(this.search.value) });
+    this.back.disabled = this.starts.length === 1;
+    this.more.disabled = !this.next;
+    this.back.hidden = this.more.hidden = this.back.disabled && this.more.disabled;
+  }
+
+  /* Shows a folder. */
+  enter(prefix) {
+    this.prefix = prefix;
+    this.search.value = "";
+    const ends = [...prefix.keys()].filter((n) => SEPARATORS.includes(prefix[n])).map((n) => n + 1);
+    this.path.replaceChildren(...[0, ...ends].map((end, n, all) =>
+      button(n ? escaped(prefix.subarray(all[n - 1], end)) : "All keys", () => this.enter(prefix.subarray(0, end)),
+        { class: "quiet", "aria-current": end === prefix.length && "location" })));
+    this.startWatch();
+    this.turnTo([NOTHING]);
+  }
+
+  /* Shows the page behind the last of `starts`; the others lead back. */
+  turnTo(starts) {
+    this.starts = starts;
+    this.next = this.count = null;
+    this.table.clear();
+    this.list.scrollTop = 0;
+    this.showEmpty("Loading…");
+    write(this.result, "");
+    write(this.total, "");
+    this.drawButtons();
+    this.poll.now();
+  }
+
+  showEmpty(text) {
+    write(this.empty, text).hidden = !text;
+  }
+
+  async refresh(isCurrent) {
+    try {
+      const search = unescaped(this.search.value);
+      const found = await this.fetchPage(search, isCurrent);
+      if (!isCurrent()) return true;
+      this.count = found.count;
+      this.next = found.next && fromJson(found.next);
+      this.table.show(found.entries, search.length ? 0 : this.prefix.length);
+      const chosen = this.table.choose(this.editor.key);
+      if (chosen) this.editor.compare(chosen.entry);
+      this.showEmpty(found.entries.length ? "" : `There are no ${search.length ? "such keys" : "keys here"}.`);
+      const parts = [search.length && `${count(found.entries.length)}${this.next ? " and more" : ""} of`, counted(found.count, "key")];
+      const pageNumber = this.next || this.starts.length > 1 ? `, page ${this.starts.length}` : "";
+      set(write(this.total, parts.filter(Boolean).join(" ") + pageNumber), { class: "hint total" });
+      this.drawButtons();
+      if (this.page.tab === "data") await this.table.measure(isCurrent);
+      return true;
+    } catch (error) {
+      if (!(error instanceof Failure)) throw error;
+      if (!isCurrent()) return false;
+      this.showEmpty("");
+      set(write(this.total, `The keys can't be read: ${error.message}.`), { class: "total result bad" });
+      return false;
+    }
+  }
+
+  /* Returns one page. A search needs a request for every 20,000 keys. */
+  async fetchPage(search, isCurrent) {
+    const entries = [];
+    for (let after = this.starts.at(-1); ;) {
+      const found = await ask(this.page.access, "GET", "browser/folder", { query: { prefix: this.prefix, after, search } });
+      entries.push(...found.entries);
+      if (found.next === null || entries.length >= ROWS || !isCurrent()) return { ...found, entries };
+      after = fromJson(found.next);
+      if (this.count === null) {
+        this.table.show(entries, 0);
+        this.showEmpty(`Searching ${counted(found.count, "key")}…`);
+      }
+    }
+  }
+
+  async deleteFolder() {
+    const { prefix, count: expected } = this;
+    const text = `All keys that begin with ${escaped(prefix)} will be deleted, at present ${count(expected)}. This can't be undone.`;
+    if (!(await this.page.confirm({ title: "Delete this folder?", text, action: "Delete" })) || this.page.refusal()) return;
+    const say = (words, kind) => set(write(this.result, words), { class: `result ${kind}` });
+    let deleted = 0;
+    this.isDeleting = true;
+    this.drawButtons();
+    try {
+      // Another client may write faster than this deletes.
+      let more = true;
+      while (more && deleted <= 2 * expected) {
+        say(`Deleting: ${count(deleted)} of ${counted(expected, "key")}…`, "");
+        const part = await ask(this.page.access, "DELETE", "browser/folder", { query: { prefix } });
+        deleted += part.deleted;
+        more = part.more;
+      }
+      if (!more && this.editor.key && startsWith(this.editor.key, prefix)) this.editor.show(null, null);
+      if (!more && this.prefix === prefix) this.enter(prefix.subarray(0, prefix.subarray(0, -1).findLastIndex((byte) => SEPARATORS.includes(byte)) + 1));
+      say(`Deleted ${counted(deleted, "key")} of ${escaped(prefix)}${more ? ", but other clients have written more" : ""}.`, "good");
+    } catch (error) {
+      if (!(error instanceof Failure)) throw error;
+      say(`Stopped after ${error.isUnknown ? "at least " : ""}${counted(deleted, "key")}: ${error.message}.`, "bad");
+    }
+    this.isDeleting = false;
+    this.poll.now();
   }
 
   startWatch() {
-    this.onWatch(this.watch.checked ? this.prefix.value : null);
     this.changes.hidden = !this.watch.checked;
-    if (this.watch.checked) this.list();
-  }
-
-  /* Lists the keys after one, or from the first on. */
-  async list(after = null) {
-    const query = new URLSearchParams({ prefix: this.prefix.value, limit: PAGE, values: "true" });
-    const last = after === null ? "" : `&after=${encodeKey(after)}`;
-    const found = await this.ask("GET", `api/v1/keys?${query}${last}`);
-    if (found === null) return;
-    const page = await found.json();
-    this.rows = after === null ? page.keys : [...this.rows, ...page.keys];
-    this.more.hidden = !page.more;
-    this.draw();
-    write(this.result, this.rows.length ? "" : "There are no such keys.");
-    if (this.watch.checked && after === null) this.onWatch(this.prefix.value);
-  }
-
-  draw() {
-    this.table.hidden = !this.rows.length;
-    this.body.replaceChildren(...this.rows.map((item) => {
-      const button = element("button", { type: "button", class: "quiet" }, textOf(item.key));
-      button.addEventListener("click", () => this.edit(item));
-      const made = row("td", button, shorten(textOf(item.value)), String(item.mod_rev));
-      if (item.isNew) made.className = "new";
-      return made;
-    }));
-  }
-
-  edit(item) {
-    this.chosen = item.key;
-    this.key.value = textOf(item.key);
-    this.value.value = textOf(item.value);
-    this.ttl.value = "";
-    this.value.focus();
-  }
-
-  /* Returns the key in the form; one that is not text can only come from the list. */
-  wantedKey() {
-    const typed = this.key.value;
-    return this.chosen !== undefined && textOf(this.chosen) === typed ? this.chosen : typed;
-  }
-
-  async put() {
-    const ttl = this.ttl.value.trim() ? `?ttl=${encodeURIComponent(this.ttl.value.trim())}` : "";
-    const done = await this.ask("PUT", `api/v1/key/${encodeKey(this.wantedKey())}${ttl}`, this.value.value);
-    if (done) await this.report(`${this.key.value} is set.`);
-  }
-
-  async delete() {
-    const done = await this.ask("DELETE", `api/v1/key/${encodeKey(this.wantedKey())}`);
-    if (done) await this.report(`${this.key.value} is deleted.`);
-  }
-
-  async report(text) {
-    if (!this.watch.checked) await this.list();
-    write(this.result, text);
-  }
-
-  /* Sends a request. Returns null, and shows why, if it fails. */
-  async ask(method, path, body) {
-    try {
-      const response = await this.access.request(method, path, body);
-      if (response.ok) return response;
-      write(this.result, await messageOf(response));
-    } catch {
-      write(this.result, method === "GET" ? "The gateway does not answer." : "The connection was lost: read the key before you write it again.");
-    }
-    return null;
+    this.changes.replaceChildren();
+    const prefix = this.watch.checked && this.page.tab === "data" ? decode(this.prefix) ?? "" : null;
+    if (prefix !== (this.watched ?? null)) this.page.watch(prefix);
+    this.watched = prefix;
   }
 
   /* Shows changes that the gateway has sent. */
   onEvents(events) {
-    const changes = events.filter((event) => event.kind === "change");
-    for (const { change } of changes) {
-      this.changes.prepend(element("li", {}, describeChange(change)));
-      this.apply(change);
-    }
+    const changes = events.filter((event) => event.kind === "change" && startsWith(fromJson(event.change.key), this.prefix));
+    for (const { change } of changes.slice(-CHANGES)) this.changes.prepend(element("li", {}, describeChange(change)));
     while (this.changes.children.length > CHANGES) this.changes.lastChild.remove();
-    if (changes.length) this.draw();
-  }
-
-  apply(change) {
-    const name = textOf(change.key);
-    const index = this.rows.findIndex((item) => textOf(item.key) >= name);
-    const isKnown = index >= 0 && textOf(this.rows[index].key) === name;
-    const item = { key: change.key, value: change.value, mod_rev: change.rev, isNew: true };
-    if (change.kind !== "set") this.rows.splice(index, isKnown ? 1 : 0);
-    else if (isKnown) this.rows[index] = item;
-    else if (index >= 0 || this.more.hidden) this.rows.splice(index < 0 ? this.rows.length : index, 0, item);
   }
 }
+
+const startsWith = (key, prefix) => equal(key.subarray(0, prefix.length), prefix);
 
 function describeChange({ kind, key, value, rev }) {
-  const words = { set: `= ${shorten(textOf(value))}`, delete: "deleted", expire: "expired", evict: "evicted" };
-  return `${textOf(key)} ${words[kind] ?? kind} (revision ${rev})`;
-}
-
-/* Returns a key or value as text. Other bytes come as base64. */
-function textOf(value) {
-  if (value === null || value === undefined) return "";
-  return typeof value === "string" ? value : `base64:${value.b64}`;
-}
-
-function encodeKey(key) {
-  if (typeof key === "string") return encodeURIComponent(key);
-  return Array.from(atob(key.b64), (char) => `%${char.charCodeAt(0).toString(16).padStart(2, "0")}`).join("");
-}
-
-function shorten(text) {
-  return text.length > PREVIEW ? `${text.slice(0, PREVIEW)}…` : text;
-}
-
-function input(type, name, placeholder) {
-  return element("input", { type, placeholder, "data-name": name, autocomplete: "off", spellcheck: "false" });
-}
-
-function label(field) {
-  return element("label", {}, field.dataset.name, field);
-}
-
-function row(cell, ...contents) {
-  return element("tr", {}, ...contents.map((content) => element(cell, {}, content)));
+  const preview = typeof value === "string" ? value.slice(0, PREVIEW) + (value.length > PREVIEW ? "…" : "") : "(binary)";
+  const words = { set: `= ${preview}`, delete: "deleted", expire: "expired", evict: "evicted" };
+  return `${escaped(fromJson(key))} ${words[kind] ?? kind} (revision ${rev})`;
 }

@@ -1,9 +1,12 @@
-/* Mounts the parts of the page that work with the data of the cluster. */
+/* The parts of the page that read and write keys. */
 
 import { DataBrowser } from "./data_browser.js";
 import { byId } from "./dom.js";
+import { LockList } from "./lock_list.js";
+import { Proof } from "./proof.js";
 
 export function mount(page) {
-  const browser = new DataBrowser(byId("browser"), page.access, (prefix) => page.watch(prefix));
-  page.onEvents((events) => browser.onEvents(events));
+  new DataBrowser(byId("browser"), page);
+  new LockList(byId("lock-list"), page);
+  new Proof(byId("proof"), page);
 }

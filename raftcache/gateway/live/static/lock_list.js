@@ -1,0 +1,111 @@
+/* Lists locks, semaphores and elections with their holders and waiters. */
+
+import { escaped, fromJson, NOTHING } from "./bytes.js";
+import { element, set, write } from "./dom.js";
+import { count } from "./format.js";
+import { ask, Failure, Poll } from "./requests.js";
+import { counted, table } from "./widgets.js";
+
+const QUEUES_SHOWN = 200;
+const WAITERS_SHOWN = 10;
+const SCAN_IDLE_SHARE = 20;
+
+export class LockList {
+  constructor(place, page) {
+    this.page = page;
+    this.namespaces = new Map(); // besides the empty one, by their readable names
+    this.queues = [];
+    const isShown = () => page.tab === "locks" && !page.isRecording;
+    this.poll = new Poll((isCurrent) => this.refresh(isCurrent), isShown);
+    this.scan = new Poll((isCurrent) => this.findNamespaces(isCurrent), isShown, SCAN_IDLE_SHARE);
+    this.filter = element("input", { type: "search", "aria-label": "Search locks", placeholder: "Search names and clients" });
+    this.filter.addEventListener("input", () => this.draw());
+    this.body = element("tbody");
+    this.table = table(this.body, ["Name"], ["Kind", "kind"], ["Holder"], ["Waiters, in order"]);
+    this.empty = element("p", { class: "empty" }, "Loading…");
+    this.total = element("p", { class: "hint" });
+    this.content = element("div", {}, element("div", { class: "scroll" }, this.table), this.empty, this.total);
+    this.note = element("p", { class: "empty", hidden: true }, "A recording has no locks.");
+    place.append(element("div", { class: "heading" }, element("h2", {}, "Locks, semaphores and elections"), this.filter), this.content, this.note);
+    page.onChange(() => {
+      const shown = isShown() && `${page.access.token}`;
+      if (shown && shown !== this.shown) for (const poll of [this.poll, this.scan]) poll.now();
+      this.shown = shown;
+      this.content.hidden = page.isRecording;
+      this.note.hidden = !page.isRecording;
+    });
+  }
+
+  /* Locks of a namespace can be anywhere, so this reads the names of all keys. */
+  async findNamespaces(isCurrent) {
+    try {
+      for (let next = ""; next !== null && isCurrent() && this.shown;) {
+        const found = await ask(this.page.access, "GET", "browser/namespaces", { query: { after: fromJson(next) } });
+        const added = found.namespaces.map(fromJson).filter((one) => one.length && !this.namespaces.has(escaped(one)));
+        for (const one of added) this.namespaces.set(escaped(one), one);
+        if (added.length) this.poll.now();
+        next = found.next;
+      }
+      return true;
+    } catch (error) {
+      if (!(error instanceof Failure)) throw error;
+      return false; // the list reports what is wrong
+    }
+  }
+
+  async refresh(isCurrent) {
+    const queues = [];
+    let more = false;
+    try {
+      for (const [namespace, prefix] of [["", NOTHING], ...this.namespaces]) {
+        const found = await ask(this.page.access, "GET", "browser/locks", { query: { prefix } });
+        if (!isCurrent()) return true;
+        for (const queue of found.queues) queues.push(readable(queue, namespace));
+        more ||= found.more;
+      }
+    } catch (error) {
+      if (!(error instanceof Failure)) throw error;
+      if (isCurrent()) set(write(this.total, `The locks can't be read, so this list may be outdated: ${error.message}.`), { class: "result bad" });
+      return false;
+    }
+    Object.assign(this, { queues, more });
+    this.draw();
+    return true;
+  }
+
+  draw() {
+    const wanted = this.filter.value.toLowerCase();
+    const found = this.queues.filter(({ namespace, name, contenders }) =>
+      [namespace + name, ...contenders.map((one) => one.label)].some((text) => text.toLowerCase().includes(wanted)));
+    const shown = found.slice(0, QUEUES_SHOWN);
+    const state = JSON.stringify(shown);
+    if (state !== this.drawn) this.body.replaceChildren(...shown.map(row));
+    this.drawn = state;
+    this.table.hidden = !shown.length;
+    this.empty.hidden = shown.length > 0;
+    write(this.empty, wanted ? "There are no such locks." : 'Nobody holds a lock. A program takes one with cache.lock("name").');
+    const notes = [
+      shown.length && `${counted(found.length, "name")} in use${shown.length < found.length ? `; the first ${count(shown.length)} are shown` : ""}.`,
+      this.more && "There are more than can be read at once.",
+      shown.some((queue) => queue.kind === "semaphore") && "Only the clients of a semaphore know how many places it has, so its next clients may be holders, too.",
+    ];
+    set(write(this.total, notes.filter(Boolean).join(" ")), { class: "hint" });
+  }
+}
+
+function readable({ kind, name, contenders }, namespace) {
+  const named = contenders.map((one) => ({ ...one, label: escaped(fromJson(one.label)) || "(no name)" }));
+  return { kind, namespace, name: escaped(fromJson(name)), contenders: named };
+}
+
+function row({ kind, namespace, name, contenders: [holder, ...waiters] }) {
+  const badge = (one, style) => element("span", { class: `badge mono ${style}`, title: `session ${one.session}, asked at revision ${one.create_rev}` }, one.label);
+  const rest = waiters.length - WAITERS_SHOWN;
+  const queue = element("ol", {}, ...waiters.slice(0, WAITERS_SHOWN).map((one) => element("li", {}, badge(one, ""))));
+  const remarks = [rest > 0 && `and ${count(rest)} more`, !waiters.length && "none", kind === "semaphore" && waiters.length > 0 && "holding or waiting"];
+  return element("tr", {},
+    element("td", { class: "mono" }, element("span", { class: "hint" }, namespace), name),
+    element("td", {}, kind),
+    element("td", { class: "holder" }, badge(holder, "good"), element("span", { class: "hint" }, ` fence ${holder.create_rev}`)),
+    element("td", { class: "waiters" }, queue, element("span", { class: "hint" }, remarks.filter(Boolean).join("; "))));
+}

@@ -1,0 +1,57 @@
+/* Requests for JSON documents, and their repetition while a tab is shown. */
+
+import { messageOf } from "./access.js";
+import { percentEncoded } from "./bytes.js";
+
+const TIMEOUT_MS = 60000;
+const POLL_MS = 2000;
+
+/* A failed request. `isUnknown`: if it was a write, it may have taken effect. */
+export class Failure extends Error {
+  constructor(message, status = 0) {
+    super(message);
+    this.status = status;
+    this.isUnknown = [0, 500, 502, 504].includes(status);
+  }
+}
+
+/* Returns the document of a response, or throws a Failure. `query` has bytes, numbers or booleans. */
+export async function ask(access, method, path, { query = {}, body } = {}) {
+  const parameters = Object.entries(query).map(([name, value]) => `${name}=${value instanceof Uint8Array ? percentEncoded(value) : value}`).join("&");
+  const address = `api/v1/${path}${parameters && "?"}${parameters}`;
+  let response;
+  try {
+    response = await access.request(method, address, body && JSON.stringify(body), AbortSignal.timeout(TIMEOUT_MS));
+    if (response.ok) return await response.json();
+  } catch {
+    throw new Failure("the gateway does not answer");
+  }
+  throw new Failure(await messageOf(response), response.status);
+}
+
+export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+
+/* Runs `work` again and again while `isWanted()`. It waits at least `idleShare` times as
+   long as the work has taken.
+
+   `work` gets a function that tells whether its result is still needed. It returns false if it
+   has failed. */
+export class Poll {
+  constructor(work, isWanted, idleShare = 2) {
+    this.idleShare = idleShare;
+    this.work = work;
+    this.isWanted = isWanted;
+    this.round = 0;
+  }
+
+  /* Runs it at once, instead of a run that is under way. */
+  async now() {
+    const round = ++this.round;
+    const isCurrent = () => round === this.round;
+    const began = performance.now();
+    const hasFailed = (await this.work(isCurrent)) === false;
+    await sleep(hasFailed ? POLL_MS : Math.max(POLL_MS, this.idleShare * (performance.now() - began)));
+    while (isCurrent() && (document.hidden || !this.isWanted())) await sleep(POLL_MS);
+    if (isCurrent()) this.now();
+  }
+}
