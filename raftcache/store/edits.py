@@ -1,6 +1,5 @@
 """Executes the commands that derive a value or a deadline from the present record of a key."""
 
-import math
 from collections.abc import Mapping
 from typing import Final
 
@@ -20,6 +19,8 @@ from .writes import replace_value
 
 _TTL_MS_MAX: Final = 2**62
 """A longer time to live is shortened to this, so that its deadline fits in a record."""
+_NO_DEADLINE: Final = 2**64
+"""Later than any time that a command can ask for."""
 _FILLED_TOO_MUCH: Final = Failure(
     "too_large",
     f"one request adds at most {FILLED_BYTES_MAX} bytes by copies and offsets: this operation "
@@ -98,8 +99,8 @@ def set_deadline(context: ExecutionContext, command: SetDeadline) -> SingleResul
 def _may_set_deadline(command: SetDeadline, before: Record, time_ms: int) -> bool:
     if command.if_ttl not in {None, bool(before.deadline_ms)}:
         return False
-    old: float = before.deadline_ms or math.inf
-    new = math.inf if command.ttl_ms is None else time_ms + command.ttl_ms
+    old = before.deadline_ms or _NO_DEADLINE
+    new = _NO_DEADLINE if command.ttl_ms is None else time_ms + command.ttl_ms
     if before.unix_ms is not None and command.unix_ms is not None:
         old, new = before.unix_ms, command.unix_ms
     return command.only is None or (new > old if command.only == "later" else new < old)

@@ -5,7 +5,6 @@ servers get the same digits on any processor.
 """
 
 import re
-from decimal import Decimal
 from typing import Final, TypeAlias
 
 Ratio: TypeAlias = tuple[int, int]
@@ -20,6 +19,9 @@ _BITS_MAX: Final = 16_384
 """The bits of the largest number."""
 _EXPONENT_MAX: Final = 40_000
 """With a larger exponent, any number of digits is out of range."""
+_DIGITS_AT_ONCE: Final = 600
+"""A setting of the process limits the digits that ``int`` converts, but to no less than 640."""
+_ONE_PART: Final[int] = 10**_DIGITS_AT_ONCE
 
 _INFINITY: Final = re.compile(rb"[+-]?inf(inity)?", re.IGNORECASE)
 _DECIMAL: Final = re.compile(rb"([+-]?)(?=\.?\d)(\d*)(?:\.(\d*))?(?:e([+-]?\d+))?", re.IGNORECASE)
@@ -43,7 +45,7 @@ def parse(text: bytes) -> Ratio | None:
         digits, base, shift = int(whole + fraction, 16), 2, 4 * len(fraction)
     else:
         return (1, 0) if _INFINITY.fullmatch(text) else None
-    power = _integer(exponent or b"0") - shift
+    power = _integer(exponent.lstrip(b"+-")) * (-1 if exponent.startswith(b"-") else 1) - shift
     if not digits or abs(power) > _EXPONENT_MAX:
         return None if digits else (0, 1)
     digits = -digits if sign == b"-" else digits
@@ -58,14 +60,19 @@ def add(one: Ratio, other: Ratio) -> bytes | None:
     if total is None:
         return None
     scaled = _nearest(total[0] * 10**DECIMALS, total[1])
-    digits = f"{Decimal(abs(scaled)):f}".zfill(DECIMALS + 1)
+    digits = _digits(abs(scaled)).zfill(DECIMALS + 1)
     text = f"{'-' if scaled < 0 else ''}{digits[:-DECIMALS]}.{digits[-DECIMALS:]}"
     return text.rstrip("0").rstrip(".").encode()
 
 
 def _integer(digits: bytes) -> int:
-    """Convert any number of digits. The limit of ``int`` for text is a setting of the process."""
-    return int(Decimal(digits.decode()))
+    high, low = digits[:-_DIGITS_AT_ONCE], digits[-_DIGITS_AT_ONCE:]
+    return (_integer(high) * _ONE_PART if high else 0) + int(low or b"0")
+
+
+def _digits(number: int) -> str:
+    high, low = divmod(number, _ONE_PART)
+    return _digits(high) + str(low).zfill(_DIGITS_AT_ONCE) if high else str(low)
 
 
 def _rounded(numerator: int, denominator: int) -> Ratio | None:

@@ -107,6 +107,7 @@ ALLOWED_IMPORTS = {
     "itertools",
     "msgspec",
     "operator",
+    "re",
     "sortedcontainers",
     "struct",
     "typing",
