@@ -18,10 +18,13 @@ from raftcache.gateway.settings import (
     Tls,
     is_loopback,
 )
+from raftcache.settings import DEFAULTS
 
 from ...admin.addresses import parse_endpoints
 from ...errors import BadConfiguration, UsageError
 from ..config.syntax import parse_names
+from ..config.table import SETTINGS
+from ..config.yaml_tree import Mark, Scalar
 from .variables import setting_variables
 
 VARIABLES: Final = "RAFTCACHE_GATEWAY_"
@@ -37,6 +40,7 @@ FLAGS: Final = {
     "tls-key": ("FILE", "key of the certificate"),
     "tokens": ("FILE", "tokens that requests need; created if missing, required outside loopback"),
     "names": ("A,B,C", "host names by which clients reach the gateway, besides its address"),
+    "limits-value": ("SIZE", "largest value, as the nodes have it (default: 1MiB)"),
 }
 """The flags that only this command has, with their placeholders and meanings."""
 _GENERAL: Final = {"endpoints": "RAFTCACHE_ENDPOINTS", "key": "RAFTCACHE_KEY"}
@@ -77,6 +81,7 @@ def read_gateway_settings(
             Address(*split_address(values[flag])) if values[flag] else None
             for flag in ("redis", "redis-advertise")
         )
+        value_bytes = _value_bytes(values["limits-value"])
         seeds = parse_endpoints(values["endpoints"])
         names = parse_names(values["names"]) if values["names"] else ()
     except (RaftCacheError, ValueError) as error:
@@ -94,6 +99,7 @@ def read_gateway_settings(
         host=host,
         port=port,
         nodes=[],
+        value_bytes=value_bytes,
         redis=redis,
         redis_advertised=advertised,
         seeds=[*seeds],
@@ -107,6 +113,16 @@ def read_gateway_settings(
             reason="changes of the cluster need a token: start the gateway with --tokens",
         ),
     )
+
+
+def _value_bytes(text: str) -> int:
+    if not text:
+        return DEFAULTS.value_bytes
+    try:
+        size: int = SETTINGS["limits.value"].rule(Scalar(Mark(), text, quoted=False))
+    except ValueError as error:
+        raise ValueError(f"--limits-value: {error}") from None
+    return size
 
 
 def _require_protection(host: str, values: Mapping[str, str]) -> None:

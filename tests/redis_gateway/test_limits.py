@@ -1,0 +1,123 @@
+"""The limits for connections, their input and their memory."""
+
+import contextlib
+import logging
+import random
+
+from raftcache.gateway.redis import connection, server
+from raftcache.gateway.redis.data.table import COMMANDS
+from raftcache.gateway.redis.server_commands import SERVER_COMMANDS
+
+from .harness import RedisGateway, command, wait_until
+
+MIB = 1024 * 1024
+OK, PONG = b"+OK\r\n", b"+PONG\r\n"
+LARGE = b"$%d\r\n%b\r\n" % (MIB, bytes(MIB))
+
+
+def metric(gateway, name):
+    lines = gateway.ask("GET", "/metrics").body.decode().splitlines()
+    return float(dict(line.rsplit(" ", 1) for line in lines)[f"raftcache_redis_{name}"])
+
+
+def test_a_value_above_the_limit_is_refused_before_it_is_sent(gateway):
+    with gateway.wire() as wire:
+        assert wire.ask("SET", "large", bytes(MIB)) == OK
+        wire.send(b"*3\r\n$3\r\nSET\r\n$5\r\nlarge\r\n$%d\r\n" % (MIB + 1))
+        assert wire.read().startswith(b"-ERR an argument is too large: the limit is 1048576 bytes")
+        wire.send(bytes(MIB + 1) + b"\r\n")
+        assert wire.ask("GET", "large") == LARGE
+
+
+def test_a_value_above_the_limit_discards_its_transaction(gateway):
+    steps = [("MULTI",), ("SET", "part", 1), ("SET", "b", bytes(2 * MIB)), ("EXEC",)]
+    with gateway.wire() as wire:
+        assert wire.ask_all(steps)[-1].startswith(b"-EXECABORT")
+        assert wire.ask("GET", "part") == b"$-1\r\n"
+
+
+def test_connections_beyond_the_limit_are_refused(endpoints):
+    with RedisGateway(endpoints, connections=2) as gateway, gateway.wire() as first:
+        with gateway.wire() as second:
+            assert first.ask("PING") == second.ask("PING") == PONG
+            with gateway.wire() as third:
+                assert third.read() == b"-ERR max number of clients reached\r\n"
+        wait_until(lambda: b"connected_clients:1\r\n" in first.ask("INFO"))
+        with gateway.wire() as fourth:
+            assert fourth.ask("PING") == PONG
+
+
+def test_a_client_that_does_not_read_holds_little_memory_and_gets_all_replies_later(endpoints):
+    with RedisGateway(endpoints) as gateway, gateway.wire() as slow, gateway.wire() as other:
+        slow.send(command("SET", "large", bytes(MIB)) + command("GET", "large") * 80)
+        slow.send(command("SET", "done", 1))
+        wait_until(lambda: metric(gateway, "buffer_bytes") > connection.UNREAD_BYTES_MAX // 2)
+        for _ in range(30):  # Each takes its turn with a request of the other connection.
+            assert other.ask("GET", "done") == b"$-1\r\n"
+        assert metric(gateway, "buffer_bytes") < connection.UNREAD_BYTES_MAX + 6 * MIB
+        assert slow.read() == OK
+        assert all(slow.read() == LARGE for _ in range(80))
+        assert slow.read() == OK
+
+
+def test_a_pipeline_larger_than_the_buffers_of_tcp_can_be_sent_before_reading(gateway):
+    with gateway.wire() as wire:
+        assert wire.ask_all([("ECHO", bytes(MIB))] * 28).count(LARGE) == 28
+
+
+def test_input_is_not_read_while_too_many_replies_are_unread(endpoints, monkeypatch):
+    monkeypatch.setattr(connection, "UNREAD_BYTES_MAX", MIB)
+    with RedisGateway(endpoints) as gateway, gateway.wire() as wire:
+        wire.socket.settimeout(0.5)
+        with contextlib.suppress(TimeoutError):
+            for _ in range(200):
+                wire.send(command("ECHO", bytes(MIB)))
+        assert metric(gateway, "buffer_bytes") < 6 * MIB
+
+
+def test_the_largest_connection_is_closed_when_all_hold_too_much(endpoints, monkeypatch):
+    monkeypatch.setattr(server, "MEMORY_BYTES_MAX", 3 * MIB)
+    monkeypatch.setattr(server, "TRAFFIC_BYTES", 1)
+    with RedisGateway(endpoints) as gateway, gateway.wire() as small, gateway.wire() as large:
+        small.ask_all([("MULTI",), ("SET", "a", bytes(MIB))])
+        with contextlib.suppress(ConnectionError):
+            large.send(b"*9\r\n" + LARGE * 3)
+        assert large.is_closed()
+        assert small.ask("EXEC") == b"*1\r\n" + OK
+
+
+def test_stalled_connections_are_closed_and_idle_ones_are_not(endpoints):
+    with (
+        RedisGateway(endpoints, body_timeout_ms=200) as gateway,
+        gateway.wire() as idle,
+        gateway.wire() as incomplete,
+        gateway.wire() as unread,
+    ):
+        assert idle.ask("SETRANGE", "large", MIB - 1, "x") == b":%d\r\n" % MIB
+        incomplete.send(b"*2\r\n$3\r\nGET\r\n")
+        unread.send(command("GET", "large") * 100)
+        wait_until(lambda: metric(gateway, "dropped_connections_total") == 2)
+        assert incomplete.is_closed()
+        assert idle.ask("PING") == PONG
+
+
+def test_damaged_commands_cause_no_error_in_the_gateway(gateway, caplog):
+    chance = random.Random(1)
+    names = sorted({*COMMANDS, *SERVER_COMMANDS})
+    words = [b"", b"a", b"0", b"-1", b"3", b"9" * 30, b"\xff\0", b"[", b"*", b"AUTH", *names]
+    words += [name for row in SERVER_COMMANDS.values() for name in row.subcommands] * 5
+    for _ in range(150):
+        commands = [
+            command(chance.choice(names), *chance.choices(words, k=chance.randrange(5)))
+            for _ in range(20)
+        ]
+        data = bytearray(b"".join(commands))
+        data[chance.randrange(len(data))] = chance.randrange(256)
+        with gateway.wire() as wire:
+            wire.send(data)
+            wire.socket.shutdown(1)
+            while wire.socket.recv(MIB):
+                pass
+    assert [record for record in caplog.records if record.levelno >= logging.ERROR] == []
+    with gateway.wire() as wire:
+        assert wire.ask("PING") == PONG

@@ -1,0 +1,112 @@
+"""The setting `gateway.redis`, the flags of `raftcache gateway`, `up`, and the fixture."""
+
+import json
+import re
+import socket
+
+import pytest
+
+from orchestrator.cli import main
+from orchestrator.errors import BadConfiguration
+from orchestrator.hosting.config.cluster_file import parse_spec
+from orchestrator.hosting.config.example import example
+from orchestrator.hosting.standalone.gateway import read_gateway_settings
+from orchestrator.hosting.supervision.gateway import redis_address
+from orchestrator.hosting.temporary import TemporaryCluster
+from raftcache.gateway.settings import Address
+
+from .harness import Wire
+
+pytest_plugins = ["orchestrator.testing"]
+
+
+@pytest.mark.parametrize(
+    ("text", "address"),
+    [
+        ("gateway: {http: auto}", ""),
+        ("gateway: {redis: auto}", "127.0.0.1:9079"),
+        ("host: 127.0.0.2\ngateway: {redis: auto}", "127.0.0.2:9079"),
+        ("gateway: {redis: 'localhost:6379'}", "127.0.0.1:6379"),
+        ("gateway: {redis: '0.0.0.0:6379', tls: {certificate: a, key: b}}", "0.0.0.0:6379"),
+        ("base_port: auto\ngateway: {redis: 'localhost:6379'}", "127.0.0.1:9079"),
+        (example(), "127.0.0.1:9079"),
+    ],
+    ids=range(7),
+)
+def test_the_setting_gives_the_address(text, address):
+    assert redis_address(parse_spec(text.encode()).spec, 9000) == address
+
+
+@pytest.mark.parametrize(
+    ("section", "problem"),
+    [
+        ("redis: 6379", "is no address and port; use 127.0.0.1:7479 or auto"),
+        ("redis: '0.0.0.0:6379'", "is not a loopback address, so it needs `gateway.tls`"),
+        ("redis: 'localhost:7501'", "7501 is among the ports of the nodes; 7479 is not"),
+        ("redis: auto, http: 'localhost:7479'", "7479 is also the port of gateway.http"),
+    ],
+)
+def test_an_address_that_cannot_work_is_refused(section, problem):
+    with pytest.raises(BadConfiguration, match=f"gateway.redis: .*{re.escape(problem)}"):
+        parse_spec(f"gateway: {{{section}}}".encode())
+
+
+def test_the_flags_are_also_variables():
+    environment = {"RAFTCACHE_GATEWAY_REDIS_ADVERTISE": "cache.example:1"}
+    settings = read_gateway_settings({"endpoints": "n1", "redis": "[::1]:6379"}, environment)
+    assert settings.redis == Address("::1", 6379)
+    assert settings.redis_advertised == Address("cache.example", 1)
+    assert read_gateway_settings({"endpoints": "n1"}, {}).redis is None
+
+
+@pytest.mark.parametrize(
+    ("flags", "problem"),
+    [
+        ({"redis": "6379"}, "write HOST:PORT"),
+        ({"redis": "192.0.2.1:6379"}, "--tls-certificate, --tls-key, --tokens are missing"),
+        ({"redis-advertise": "cache.example:6379"}, "--redis is missing"),
+        ({"limits-value": "large"}, "--limits-value: "),
+    ],
+)
+def test_flags_that_cannot_work_are_refused(flags, problem):
+    with pytest.raises(BadConfiguration, match=problem):
+        read_gateway_settings({"endpoints": "n1", **flags}, {})
+
+
+@pytest.mark.processes
+def test_up_follows_the_setting_of_a_running_cluster(capsys):
+    with TemporaryCluster(1, signals=False) as site:
+        file = site.folder / "cluster.yaml"
+        text = file.read_text()
+
+        def run(section, *words, code=0):
+            file.write_text(f"{text}gateway: {{{section}}}\n")
+            assert main(["--file", str(file), *words]) == code
+            return "".join(capsys.readouterr())
+
+        site.up()
+        port = site.cluster.state.base_port + 79
+        with socket.create_server(("127.0.0.1", port)):
+            assert f"port {port} (gateway, Redis) is in use" in run("redis: auto", "up", code=78)
+        printed = run("redis: auto", "up")
+        assert f"redis   redis-cli -p {port} " in printed
+        assert "http" not in printed
+        assert f"Redis at redis://127.0.0.1:{port}" in run("redis: auto", "status")
+        site.cluster.paths.cluster_json.unlink()
+        assert (site.cluster.state.redis, site.cluster.state.gateway) == (f"127.0.0.1:{port}", "")
+        document = json.loads(run("redis: auto, http: auto", "up", "--json"))
+        assert document["redis"] == f"redis://127.0.0.1:{port}"
+        with Wire(port) as wire:
+            assert wire.ask("PING") == b"+PONG\r\n"
+            assert "redis" not in run("http: auto", "up")
+            assert wire.is_closed()
+
+
+@pytest.mark.processes
+@pytest.mark.raft_cluster(nodes=1, fresh=True)
+def test_the_fixture_gives_a_url_for_its_keys(raft_cluster):
+    url = raft_cluster.redis_url
+    with Wire(int(url.removeprefix("redis://127.0.0.1:"))) as wire:
+        raft_cluster.client(timeout=60).set("redis/0/a", "1")
+        assert raft_cluster.redis_url == url
+        assert wire.ask("GET", "a") == b"$1\r\n1\r\n"
