@@ -13,6 +13,7 @@ from raftcache.gateway.redis.parser import (
     OtherProtocolError,
     Parser,
     ProtocolError,
+    short_command,
 )
 from raftcache.gateway.redis.replies import ReplyError
 
@@ -52,7 +53,8 @@ def test_commands_are_parsed_however_they_are_cut(commands, cuts):
     parser, encoded = Parser(LIMITS), [command(*one) for one in commands]
     assert parse(b"".join(encoded), cuts, parser) == commands
     assert (parser.has_input, parser.held_bytes) == (False, 0)
-    assert [parse(one) for one in encoded] == [[one] for one in commands]
+    for one, data in zip(commands, encoded, strict=True):
+        assert short_command(data) == (None if b"\r\n" in b" ".join(one) else one)
 
 
 @given(COMMANDS, st.lists(st.tuples(st.integers(0, 200), st.integers(0, 3), PIECES)), CUTS)
@@ -62,6 +64,7 @@ def test_damaged_input_has_the_same_outcome_however_it_is_cut(commands, damages,
         start = position % (len(data) + 1)
         data = data[:start] + piece + data[start + length :]
     assert parse(data, cuts) == parse(data)
+    assert (short := short_command(data)) is None or [short] == parse(data)
 
 
 @given(st.lists(PIECES | st.binary(max_size=3), min_size=20).map(b"".join), CUTS)

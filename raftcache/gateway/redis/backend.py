@@ -8,6 +8,7 @@ take as much time as the rest of its work.
 import asyncio
 import enum
 import logging
+import time
 from collections import deque
 from collections.abc import Callable, Coroutine, Iterator
 from operator import itemgetter
@@ -35,6 +36,9 @@ from ...operations import BATCH_OPS_MAX, WRITE_OPS
 OPERATIONS_MAX: Final = 500
 BYTES_MAX: Final = 256 * 1024
 """With that many operations or bytes, nothing more is merged into a request."""
+BUSY_CONNECTIONS: Final = 8
+COLLECT_SECONDS: Final = 0.002
+"""While so many connections are busy, a request waits that long at most for further commands."""
 PARTIAL_REFUSALS: Final = (BadRequest, OverQuota, TooLarge, Unsupported)
 """Errors of a whole request that only some of its operations may have caused."""
 
@@ -58,17 +62,18 @@ class Lane(enum.Enum):
     """A request has limits for what it reads and deletes, which others must not use up."""
 
 
+COMMON_LANES: Final = {"get": Lane.READS, "set": Lane.WRITES, "incr": Lane.WRITES}
+_READS, _ALONE = Lane.READS, Lane.ALONE  # Members of an enum are slow to look up.
+
+
 def lane_of(operations: list[Fields]) -> Lane:
     """Return with which others these operations can share a request."""
-    if len(operations) == 1 and (lane := _COMMON_LANES.get(operations[0]["op"])):
+    if len(operations) == 1 and (lane := COMMON_LANES.get(operations[0]["op"])):
         return lane
     names = {*_names(operations)}
     if not has_writes(operations):
         return Lane.ALONE if "group" in names else Lane.READS
     return Lane.WRITES if names.isdisjoint(_WITH_BUDGET) else Lane.ALONE
-
-
-_COMMON_LANES: Final = {"get": Lane.READS, "set": Lane.WRITES, "incr": Lane.WRITES}
 
 
 def has_writes(operations: list[Fields]) -> bool:
@@ -96,6 +101,11 @@ class _Entry(msgspec.Struct, gc=False):
     deliver: Callable[[Outcome], None]
 
 
+class _Queue(msgspec.Struct):
+    entries: deque[_Entry]
+    is_served: bool = False
+
+
 class Backend:
     """The cluster, as the commands of one gateway use it.
 
@@ -109,28 +119,29 @@ class Backend:
         self.value_bytes = value_bytes
         self.outages = 0
         self._loop = asyncio.get_running_loop()
-        self._reads: deque[_Entry] = deque()
-        self._writes: deque[_Entry] = deque()
-        self._is_reading = self._is_writing = False
+        self._reads, self._writes = _Queue(deque()), _Queue(deque())
+        self._awaited = 0
+        """How many more entries are expected before the next request."""
+        self._has_arrived = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
 
     def submit(
         self, operations: list[Fields], lane: Lane, size: int, deliver: Callable[[Outcome], None]
     ) -> None:
         """Execute operations of ``size`` bytes in order and atomically; deliver the outcome."""
-        entry = _Entry(operations, size, self._loop.time() + self.seconds, deliver)
-        if lane is Lane.READS:
-            self._reads.append(entry)
-            if not self._is_reading:
-                self._is_reading = True
-                self.start(self._send_reads())
-        elif lane is Lane.WRITES:
-            self._writes.append(entry)
-            if not self._is_writing:
-                self._is_writing = True
-                self.start(self._send_writes())
-        else:
+        entry = _Entry(operations, size, time.monotonic() + self.seconds, deliver)
+        if self._awaited:
+            self._awaited -= 1
+            if not self._awaited:
+                self._has_arrived.set()
+        if lane is _ALONE:
             self.start(self._send([entry], writes=has_writes(operations)))
+            return
+        queue = self._reads if lane is _READS else self._writes
+        queue.entries.append(entry)
+        if not queue.is_served:
+            queue.is_served = True
+            self.start(self._send_all(queue, writes=queue is self._writes))
 
     async def execute(self, operations: list[Fields]) -> list[Fields]:
         """Execute operations in order and atomically; return their results.
@@ -178,19 +189,28 @@ class Backend:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
-    async def _send_reads(self) -> None:
+    async def _send_all(self, queue: _Queue, *, writes: bool) -> None:
         try:
-            while self._reads:
-                await self._send(self._take(self._reads), writes=False)
+            while queue.entries:
+                entries, start = self._take(queue.entries), self._loop.time()
+                await self._send(entries, writes=writes)
+                if len(entries) + len(queue.entries) >= BUSY_CONNECTIONS:
+                    seconds = min(COLLECT_SECONDS, self._loop.time() - start)
+                    await self._collect(len(entries), seconds)
         finally:
-            self._is_reading = False
+            queue.is_served = False
 
-    async def _send_writes(self) -> None:
-        try:
-            while self._writes:
-                await self._send(self._take(self._writes), writes=True)
-        finally:
-            self._is_writing = False
+    async def _collect(self, count: int, seconds: float) -> None:
+        """Wait briefly for the next commands of the connections that were just answered.
+
+        Otherwise busy connections form two groups that take turns, with twice as many requests.
+        """
+        self._awaited += count
+        self._has_arrived.clear()
+        timer = self._loop.call_later(seconds, self._has_arrived.set)
+        await self._has_arrived.wait()
+        timer.cancel()
+        self._awaited = 0
 
     def _take(self, queue: deque[_Entry]) -> list[_Entry]:
         """Remove the entries for one request, which have about the same deadline."""
@@ -228,10 +248,10 @@ class Backend:
                 again.append(entry)
             else:
                 entry.deliver(results[start:end])
-        self._reads.extendleft(reversed(again))
+        self._reads.entries.extendleft(reversed(again))
 
     async def _outcome(self, operations: list[Fields], deadline: float, *, writes: bool) -> Outcome:
-        seconds = deadline - self._loop.time()
+        seconds = deadline - time.monotonic()
         if seconds <= 0:
             self.outages += 1
             return Unreachable("it was not sent, because earlier commands are unanswered")

@@ -6,10 +6,10 @@ from collections.abc import Callable
 from typing import Final, cast
 
 from ..access.roles import Role
-from .backend import OPERATIONS_MAX
-from .data.plans import constant
+from .backend import COMMON_LANES, OPERATIONS_MAX, Outcome
+from .data.plans import Plan, constant
 from .data.session import Session
-from .parser import Limits, OtherProtocolError, Parser, ProtocolError
+from .parser import Limits, OtherProtocolError, Parser, ProtocolError, short_command
 from .pipeline import Pipeline, Step, report_defect
 from .replies import Reply, ReplyError, encode
 from .server_commands import NOT_AUTHENTICATED, SERVER_COMMANDS, begin
@@ -22,6 +22,7 @@ UNREAD_BYTES_MAX: Final = 16 * MIB
 """With that many unread replies, no command is executed. As many bytes of commands are still
 received, because most clients send a whole pipeline before they read."""
 LIMITS_WITHOUT_TOKEN: Final = Limits(4_096, 8_192)
+READ_BYTES: Final = 64 * 1024
 FLUSH_BYTES: Final = 64 * 1024
 LINGER_SECONDS: Final = 1.0
 """How long input is discarded after the last reply. Closing a connection with unread data resets
@@ -54,11 +55,16 @@ class Connection(asyncio.Protocol):
         self._replies = 0
         self._is_blocked = self._is_paused = self._is_yielding = False
         self._is_ending = self._has_ended = False
+        self._is_idle = False
+        """Whether it has no commands, and would execute one at once."""
+        self._outages = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Begin to serve, unless there are too many connections."""
         self._transport = cast("asyncio.Transport", transport)
         self._transport.set_write_buffer_limits(UNREAD_BYTES_MAX, UNREAD_BYTES_MAX // 2)
+        if hasattr(transport, "max_size"):  # malloc may map the default size anew for each read.
+            transport.max_size = READ_BYTES
         server, about = self._server, transport.get_extra_info
         server.counters.connections += 1
         remote, local = ((about(name) or ("", 0))[:2] for name in ("peername", "sockname"))
@@ -67,6 +73,7 @@ class Connection(asyncio.Protocol):
         )
         if server.role_of is None:
             self.client.check_token()
+            self._is_idle = True
         if self._admit(self):
             about("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         else:
@@ -76,17 +83,20 @@ class Connection(asyncio.Protocol):
 
     def connection_lost(self, _error: Exception | None) -> None:
         """Drop the commands that were not sent."""
-        self._has_ended = True
+        self._has_ended = self._is_ending = True
         self._pipeline.close()
         self._parser = Parser(self._limits)
         self._forget(self)
 
     def data_received(self, data: bytes) -> None:
         """Execute the commands that are complete."""
-        if not self._is_ending:
-            self._parser.feed(data)
-            self._advance()
-            self._count(len(data))
+        if self._is_ending:
+            return
+        if self._is_idle and self._send(data):
+            return
+        self._parser.feed(data)
+        self._advance()
+        self._count(len(data))
 
     def eof_received(self) -> bool:
         """Answer what has arrived, if the connection can stay half open."""
@@ -95,7 +105,7 @@ class Connection(asyncio.Protocol):
 
     def pause_writing(self) -> None:
         """Execute no more commands, because the client does not read."""
-        self._is_blocked = True
+        self._is_blocked, self._is_idle = True, False
 
     def resume_writing(self) -> None:
         """Go on."""
@@ -129,12 +139,51 @@ class Connection(asyncio.Protocol):
         self._transport.abort()
         self._forget(self)
 
+    def _send(self, data: bytes) -> bool:
+        """Begin the only command of an idle connection; False if it needs the general path.
+
+        A plain read or write bypasses the pipeline, which would take a third of its time.
+        """
+        arguments = short_command(data)
+        if not arguments or arguments[0].upper() in SERVER_COMMANDS or self.client.session.in_multi:
+            return False
+        if self._server.role_of is not None and self._check_token() is not None:
+            return False
+        step = self._begin_with_data(arguments)
+        if type(step) is Plan and len(operations := step.operations) == 1:
+            lane, backend = COMMON_LANES.get(operations[0]["op"]), self._server.backend
+            if lane is not None:
+                self._plan, self._outages = step, backend.outages
+                self._is_idle, self._pipeline.is_waiting = False, True
+                backend.submit(operations, lane, len(data), self._on_outcome)
+                return True
+        self._pipeline.add(step)
+        self._advance()
+        return True
+
+    def _on_outcome(self, outcome: Outcome) -> None:
+        """Answer the command that :meth:`_send` has sent."""
+        is_busy = self._is_ending or self._parser.has_input
+        if is_busy or not isinstance(outcome, list) or not outcome[0]["ok"]:
+            self._pipeline.adopt(self._plan, outcome, self._outages)
+            return
+        try:
+            data = encode(self._plan.reply(outcome), self.client.protocol)
+        except Exception:  # noqa: BLE001 - other connections wait for their results
+            data = encode(report_defect(), self.client.protocol)
+        self._is_idle, self._pipeline.is_waiting = True, False
+        self._server.counters.commands += 1
+        self._replies += 1
+        self._transport.write(data)
+        self._count(len(data))
+
     def _advance(self) -> None:
         """Execute commands until one must wait, and send the replies."""
         pipeline, parser, left = self._pipeline, self._parser, OPERATIONS_MAX
+        self._is_idle = False
         while not (pipeline.is_waiting or self._is_blocked or self._has_ended or self._is_yielding):
             if not pipeline.steps and not (parser.has_input and self._begin_commands()):
-                pipeline.is_failing = False
+                pipeline.is_failing, self._is_idle = False, not parser.has_input
                 if self._is_ending or self.client.has_quit:
                     self._end()
                 break
@@ -199,6 +248,8 @@ class Connection(asyncio.Protocol):
             return self.client.session.begin(arguments)
         except ReplyError as error:  # The session decides whether it aborts a transaction.
             return constant(ReplyError(error.text))
+        except Exception as error:  # noqa: BLE001 - a defect
+            return self._refuse(error)
 
     def _check_token(self) -> ReplyError | None:
         """Return the error for commands that need a token, unless there is a valid one."""

@@ -17,7 +17,7 @@ _ARGUMENTS_MAX: Final = 2**31 - 1
 _BULK_BYTES_MAX: Final = 512 * 1024 * 1024
 _NUMBER: Final = re.compile(rb"0|-?[1-9][0-9]{0,17}")
 _SHORT_BYTES: Final = 2_048
-_COUNTS: Final = {b"*%d" % count: count for count in range(1, 17)}
+_LINES: Final = {b"*%d" % count: 2 * count + 2 for count in range(1, 17)}
 _HEADERS: Final = [b"$%d" % length for length in range(_SHORT_BYTES)]
 _OTHER_PROTOCOL: Final = re.compile(rb"\x16\x03|(?i:post\s|host:)|\S++ (/|\*|\w+://)\S* HTTP/\d")
 _WORD: Final = re.compile(
@@ -36,13 +36,25 @@ class OtherProtocolError(ProtocolError):
 
 
 class Limits(NamedTuple):
-    """The largest argument, and the largest command with the overhead of its arguments.
-
-    Both are at least 4 KiB.
-    """
+    """The largest argument, and the largest command with the overhead of its arguments."""
 
     argument_bytes: int
     command_bytes: int
+
+
+def short_command(data: bytes) -> list[bytes] | None:
+    """Return the command if the input is exactly one short array, as it mostly is."""
+    if len(data) >= _SHORT_BYTES:
+        return None
+    lines = data.split(b"\r\n")
+    if len(lines) != _LINES.get(lines[0]) or lines[-1]:
+        return None
+    position = 1
+    for argument in (arguments := lines[2::2]):
+        if lines[position] != _HEADERS[len(argument)]:  # Also if an argument contains CRLF.
+            return None
+        position += 2
+    return arguments
 
 
 class Parser:
@@ -91,14 +103,6 @@ class Parser:
             ReplyError: Its header shows that it is too large. The rest of it will be skipped.
             ProtocolError: The input cannot be parsed any further.
         """
-        if 0 < len(self._data) < _SHORT_BYTES and not (self._position or self._missing):
-            # Most input is one short command. If all lengths are right, no argument has a CRLF.
-            lines = self._data.split(b"\r\n")
-            if len(lines) == 2 * _COUNTS.get(lines[0], -1) + 2 and not lines[-1]:
-                arguments = lines[2::2]
-                if [_HEADERS[len(one)] for one in arguments] == lines[1:-1:2]:
-                    self._data = b""
-                    return arguments
         while True:
             command = self._parse() if self._data else None
             if command is None and not self._extend():

@@ -96,6 +96,12 @@ class Pipeline:
                 operations, size = self._with_following([*operations], lane, size)
             self._backend.submit(operations, lane, size, self._on_outcome)
 
+    def adopt(self, plan: Plan, outcome: Outcome, outages: int) -> None:
+        """Answer a plan that the connection has sent by itself, after so many outages."""
+        self.steps.append((plan, None, 0))
+        self._sent, self._outages = 1, outages
+        self._on_outcome(outcome)
+
     def close(self) -> None:
         """Drop the commands that were not sent."""
         for step, _, _ in islice(self.steps, int(self.is_waiting), None):

@@ -47,7 +47,8 @@ async def sentinel(client: Client, arguments: Arguments) -> Reply:
         case b"MASTERS":
             names = dict.fromkeys([majority.cluster.encode() or USUAL_SERVICE, USUAL_SERVICE])
             return [primary(name) for name in names]
-    return []
+        case _:
+            return []
 
 
 def _advertised(client: Client) -> tuple[str, int]:

@@ -162,7 +162,8 @@ def _client(client: Client, arguments: Arguments) -> Reply:
             return _describe([client])
         case [b"LIST"] | [b"LIST", b"type", b"normal"]:
             return _describe(client.server.clients.values())
-    raise ReplyError(SYNTAX_ERROR)
+        case _:
+            raise ReplyError(SYNTAX_ERROR)
 
 
 def _label(client: Client, label: bytes, value: bytes) -> Reply:
@@ -263,7 +264,8 @@ def _command(_client: Client, arguments: Arguments) -> Reply:
             return {name.lower(): docs | {b"since": b"1.0.0"} for name in names if name in known}
         case b"GETKEYS":
             return _keys_of(arguments[2:])
-    return [_details(name) if name in known else None for name in names]
+        case _:
+            return [_details(name) if name in known else None for name in names]
 
 
 def _keys_of(arguments: Arguments) -> Reply:
