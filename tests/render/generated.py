@@ -59,7 +59,7 @@ def compose_commands(files):
     return [
         NodeCommand(name, service["command"], service["environment"])
         for name, service in services.items()
-        if name != "keys"
+        if name not in {"keys", "gateway"}
     ]
 
 

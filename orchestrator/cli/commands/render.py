@@ -57,7 +57,8 @@ def run_render(call: Call) -> int:
 
     The sections `raft`, `storage`, `cache` and `limits` of cluster.yaml apply. Each generated file
     says at its top how to use it. compose is for a trial on one host. Without the names of hosts,
-    kubernetes and compose take the number of `nodes` in cluster.yaml.
+    kubernetes and compose take the number of `nodes` in cluster.yaml. With `gateway.redis`, the
+    files also run gateways for clients of Redis.
 
     Examples:
         bin/cluster render systemd --hosts n1,n2,n3 --output files

@@ -5,6 +5,7 @@ from typing import Any
 from raftcache import __version__
 
 from ..config.spec import Spec
+from . import gateway_command as gateway
 from .node_command import client_port, kubernetes_name, node_arguments, probes_port
 from .yaml_files import MERGE, write_documents
 
@@ -21,6 +22,12 @@ A trial setup: all nodes run on this host, so the data is lost with it. For seve
 
 Programs on this host connect to {endpoints},
 with the credential from: docker compose cp n1:{keys}/client-admin.json ."""
+_GATEWAY_LINES = """
+
+Clients of Redis connect to rediss://:TOKEN@127.0.0.1:{port}:
+  docker compose cp gateway:{keys}/{certificate} .
+  docker compose exec gateway cat {keys}/{tokens}
+  redis-cli -p {port} --tls --cacert {certificate} -a TOKEN"""
 
 
 def render_compose(spec: Spec) -> dict[str, str]:
@@ -44,23 +51,53 @@ def render_compose(spec: Spec) -> dict[str, str]:
         }
         for node, outside in published.items()
     }
+    comment = _FIRST_LINES.format(endpoints=endpoints, keys=_KEYS)
+    if spec.redis_host:
+        services["gateway"] = _gateway(spec, nodes)
+        comment += _GATEWAY_LINES.format(
+            port=gateway.redis_port(spec),
+            keys=_KEYS,
+            certificate=gateway.CERTIFICATE,
+            tokens=gateway.TOKENS,
+        )
     data = {
         "name": kubernetes_name(spec.cluster),
         "x-node": shared,
-        "services": {"keys": _keys(nodes), **services},
+        "services": {"keys": _keys(spec, nodes), **services},
         "volumes": {volume: {} for volume in ("keys", *nodes)},
     }
-    comment = _FIRST_LINES.format(endpoints=endpoints, keys=_KEYS)
     return {FILE: write_documents((comment, data))}
 
 
-def _keys(nodes: list[str]) -> dict[str, Any]:
+def _keys(spec: Spec, nodes: list[str]) -> dict[str, Any]:
     """Return the service that creates the credentials at the first start."""
-    create = f"raftcache credentials create {_KEYS} --nodes {','.join(nodes)}"
+    commands = {"trusted.json": f"raftcache credentials create {_KEYS} --nodes {','.join(nodes)}"}
+    if spec.redis_host:
+        commands[gateway.CREDENTIAL] = f"raftcache credentials add {_KEYS} gateway --role write"
+        commands[gateway.CERTIFICATE] = (
+            "openssl req -x509 -newkey rsa:2048 -nodes -days 3650 -subj /CN=gateway"
+            " -addext subjectAltName=DNS:gateway,DNS:localhost,IP:127.0.0.1"
+            f" -keyout {_KEYS}/{gateway.CERTIFICATE_KEY} -out {_KEYS}/{gateway.CERTIFICATE}"
+        )
+    script = "; ".join(f"test -e {_KEYS}/{file} || {create}" for file, create in commands.items())
     return {
         "image": f"raftcache:{__version__}",
-        "entrypoint": ["sh", "-c", f"test -e {_KEYS}/trusted.json || {create}"],
+        "entrypoint": ["sh", "-ec", script],
         "healthcheck": {"disable": True},
+        "volumes": [f"keys:{_KEYS}"],
+    }
+
+
+def _gateway(spec: Spec, nodes: list[str]) -> dict[str, Any]:
+    """Return the gateway for clients of Redis. It creates its tokens at the first start."""
+    address = f"127.0.0.1:{gateway.redis_port(spec)}"
+    arguments = gateway.gateway_arguments(spec, nodes, files=_KEYS, http_host="127.0.0.1")
+    trusting = f"__import__('ssl').create_default_context(cafile='{_KEYS}/{gateway.CERTIFICATE}')"
+    url = f"https://127.0.0.1:{gateway.https_port(spec)}/readyz"
+    return {
+        "command": ["gateway", f"--redis-advertise={address}", *arguments],
+        **_service(url, f",r.HTTPSHandler(context={trusting})"),
+        "ports": [f"{address}:{gateway.redis_port(spec)}"],
         "volumes": [f"keys:{_KEYS}"],
     }
 
@@ -69,9 +106,13 @@ def _shared(spec: Spec, nodes: list[str]) -> dict[str, Any]:
     """Return what is the same for all nodes."""
     probes = f"127.0.0.1:{probes_port(spec)}"
     arguments = node_arguments(spec, nodes, data=f"{_DATA}/node", keys=_KEYS, http=probes)
+    return {"command": ["node", *arguments], **_service(f"http://{probes}/readyz")}
+
+
+def _service(url: str, handlers: str = "") -> dict[str, Any]:
+    """Return the fields of a service that is healthy when this URL answers."""
     return {
         "image": f"raftcache:{__version__}",
-        "command": ["node", *arguments],
         "restart": "unless-stopped",
         "depends_on": {"keys": {"condition": "service_completed_successfully"}},
         "healthcheck": {
@@ -83,7 +124,7 @@ def _shared(spec: Spec, nodes: list[str]) -> dict[str, Any]:
                 # Docker may set `http_proxy` in all containers, which `urlopen` would use.
                 (
                     "r=__import__('urllib.request').request;"
-                    f"r.build_opener(r.ProxyHandler({{}})).open('http://{probes}/readyz')"
+                    f"r.build_opener(r.ProxyHandler({{}}){handlers}).open('{url}')"
                 ),
             ],
             "interval": "2s",

@@ -5,9 +5,10 @@ from typing import Any
 from raftcache import __version__
 
 from ..config.spec import Spec
+from . import gateway_command as gateway
 from .node_command import client_port, kubernetes_name, node_arguments, probes_port
 from .sizes import disk_gib, memory_mib, start_seconds
-from .yaml_files import write_documents
+from .yaml_files import Document, write_documents
 
 FILE = "raftcache.yaml"
 USER_ID = 10_001
@@ -26,6 +27,7 @@ def render_kubernetes(spec: Spec) -> dict[str, str]:
             (f"Clients connect to tcp://{name}:{client_port(spec)}.", _client_service(name, spec)),
             ("A pod may be evicted only while all others are ready.", _disruption_budget(name)),
             (_SET_COMMENT, _stateful_set(name, pods, spec)),
+            *(_gateways(name, pods, spec) if spec.redis_host else ()),
         )
     }
 
@@ -142,6 +144,13 @@ def _pod(name: str, pods: list[str], spec: Spec) -> dict[str, Any]:
                 ]
             }
         },
+        **_running(_container(name, pods, spec), f"{name}-keys"),
+    }
+
+
+def _running(container: dict[str, Any], secret: str) -> dict[str, Any]:
+    """Return the fields of a pod without privileges, which has one container and one secret."""
+    return {
         "securityContext": {
             "runAsNonRoot": True,
             "runAsUser": USER_ID,
@@ -152,9 +161,9 @@ def _pod(name: str, pods: list[str], spec: Spec) -> dict[str, Any]:
         "automountServiceAccountToken": False,
         # Kubernetes would set variables such as RAFTCACHE_NODES_PORT for a cluster `raftcache`.
         "enableServiceLinks": False,
-        "containers": [_container(name, pods, spec)],
+        "containers": [container],
         "volumes": [
-            {"name": "keys", "secret": {"secretName": f"{name}-keys", "defaultMode": 0o440}},
+            {"name": "keys", "secret": {"secretName": secret, "defaultMode": 0o440}},
         ],
     }
 
@@ -182,15 +191,84 @@ def _container(name: str, pods: list[str], spec: Spec) -> dict[str, Any]:
         "readinessProbe": _probe("/readyz", seconds=2, failures=2),
         "livenessProbe": _probe("/livez", seconds=10, failures=start_seconds(spec) // 10),
         "resources": {"requests": {"cpu": "500m", **memory}, "limits": memory},
-        "securityContext": {
-            "allowPrivilegeEscalation": False,
-            "readOnlyRootFilesystem": True,
-            "capabilities": {"drop": ["ALL"]},
-        },
+        "securityContext": _without_privileges(),
         "volumeMounts": [
             {"name": "data", "mountPath": _DATA},
             {"name": "keys", "mountPath": _KEYS, "readOnly": True},
         ],
+    }
+
+
+def _without_privileges() -> dict[str, Any]:
+    return {
+        "allowPrivilegeEscalation": False,
+        "readOnlyRootFilesystem": True,
+        "capabilities": {"drop": ["ALL"]},
+    }
+
+
+def _gateways(cluster: str, pods: list[str], spec: Spec) -> list[Document]:
+    """Return two gateways, and the Service that leads to those which reach a majority."""
+    name = f"{cluster}-gateway"
+
+    def labels() -> dict[str, str]:
+        return _labels(cluster) | {"app.kubernetes.io/name": "raftcache-gateway"}
+
+    ports = {"redis": gateway.redis_port(spec), "https": gateway.https_port(spec)}
+    service = {
+        "selector": labels(),
+        "ports": [{"name": each, "port": number} for each, number in ports.items()],
+    }
+    spread = {
+        "maxSkew": 1,
+        "topologyKey": "kubernetes.io/hostname",
+        "whenUnsatisfiable": "ScheduleAnyway",
+        "labelSelector": {"matchLabels": labels()},
+    }
+    pod = _running(_gateway_container(cluster, pods, spec, ports), name)
+    deployment = {
+        "replicas": 2,
+        "selector": {"matchLabels": labels()},
+        "template": {
+            "metadata": {"labels": labels()},
+            "spec": {"topologySpreadConstraints": [spread], **pod},
+        },
+    }
+    files = [f"keys/{gateway.CREDENTIAL}", gateway.CERTIFICATE, gateway.CERTIFICATE_KEY]
+    comment = f"""
+Gateways for clients of Redis. They start when their secret exists, with a certificate for
+{name}.NAMESPACE.svc and a file of tokens. The nodes need the new trusted.json.
+  raftcache credentials add keys gateway --role write
+  kubectl create secret generic {name} --from-file={",".join([*files, gateway.TOKENS])}"""
+    url = f"rediss://:TOKEN@{name}.NAMESPACE.svc:{ports['redis']}"
+    return [
+        (f"Clients of Redis connect to {url}.", _object("Service", "v1", name, cluster, service)),
+        (comment, _object("Deployment", "apps/v1", name, cluster, deployment)),
+    ]
+
+
+def _gateway_container(
+    cluster: str, pods: list[str], spec: Spec, ports: dict[str, int]
+) -> dict[str, Any]:
+    nodes = [f"{pod}.{cluster}-nodes.$(NAMESPACE).svc" for pod in pods]
+    arguments = gateway.gateway_arguments(spec, nodes, files=_KEYS, http_host="0.0.0.0")  # noqa: S104
+    service = f"{cluster}-gateway.$(NAMESPACE).svc"
+
+    def probe(path: str, seconds: int) -> dict[str, Any]:
+        request = {"path": path, "port": "https", "scheme": "HTTPS"}
+        return _probe(path, seconds=seconds, failures=3) | {"httpGet": request}
+
+    return {
+        "name": "gateway",
+        "image": f"raftcache:{__version__}",
+        "args": ["gateway", f"--names={service}", *arguments],
+        "env": [_from_field("NAMESPACE", "namespace")],
+        "ports": [{"name": each, "containerPort": number} for each, number in ports.items()],
+        "readinessProbe": probe("/readyz", 2),
+        "livenessProbe": probe("/healthz", 10),
+        "resources": {"requests": {"cpu": "250m", "memory": "512Mi"}, "limits": {"memory": "2Gi"}},
+        "securityContext": _without_privileges(),
+        "volumeMounts": [{"name": "keys", "mountPath": _KEYS, "readOnly": True}],
     }
 
 

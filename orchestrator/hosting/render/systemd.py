@@ -3,10 +3,14 @@
 from ...errors import EXIT_USAGE, BadConfiguration
 from ..config.spec import Spec
 from ..supervision.supervisor import NEVER_RESTARTED
+from . import gateway_command as gateway
 from .node_command import client_port, label_of, names_of, node_arguments, probes_port
 from .sizes import start_seconds
 
 UNIT = "raftcache.service"
+GATEWAY_UNIT = "raftcache-gateway.service"
+_GATEWAY_FILES = "/etc/raftcache/gateway"
+_FINAL_CODES = " ".join(str(code) for code in (EXIT_USAGE, *NEVER_RESTARTED) if code)
 
 _UNIT = """\
 # A node of Raft Cache. This file is the same on all hosts:
@@ -55,6 +59,40 @@ UMask=0077
 LimitNOFILE=1048576
 
 # The node writes to its state directory only, and needs no privileges.
+{confinement}"""
+
+_GATEWAY_UNIT = """\
+# A gateway for clients of Redis, beside each node. This file is the same on all hosts:
+#   /etc/systemd/system/{unit}
+# {files} has its credential {credential}, from
+#   raftcache credentials add keys gateway --role write
+# the certificate of the host {certificate} with its key {key}, and the file {tokens}.
+# docs/deployment.md describes all steps.
+
+[Unit]
+Description=Gateway of Raft Cache
+Wants=network-online.target
+After=network-online.target
+StartLimitIntervalSec=0
+
+[Service]
+Type=exec
+Restart=always
+RestartSec=1s
+RestartPreventExitStatus={final_codes}
+
+EnvironmentFile=/etc/raftcache/node.env
+ExecStart=/opt/raftcache/bin/raftcache gateway \\
+    {arguments}
+
+User=raftcache
+Group=raftcache
+LimitNOFILE=65536
+
+# The gateway writes no files, and needs no privileges.
+{confinement}"""
+
+_CONFINEMENT = """\
 NoNewPrivileges=yes
 CapabilityBoundingSet=
 ProtectSystem=strict
@@ -107,18 +145,38 @@ def render_systemd(spec: Spec) -> dict[str, str]:
         names=",".join(names),
         arguments=" \\\n    ".join(arguments),
         start_seconds=start_seconds(spec),
-        final_codes=" ".join(str(code) for code in (EXIT_USAGE, *NEVER_RESTARTED) if code),
+        final_codes=_FINAL_CODES,
+        confinement=_CONFINEMENT,
     )
-    port = client_port(spec)
-    return {UNIT: unit} | {
-        f"{host}.env": _environment(host, port, name)
+    units = {UNIT: unit} | ({GATEWAY_UNIT: _gateway_unit(spec)} if spec.redis_host else {})
+    return units | {
+        f"{host}.env": _environment(spec, host, name)
         for host, name in zip(spec.hosts, names, strict=True)
     }
 
 
-def _environment(host: str, port: int, name: str) -> str:
+def _gateway_unit(spec: Spec) -> str:
+    arguments = gateway.gateway_arguments(
+        spec, spec.hosts, files=_GATEWAY_FILES, http_host="127.0.0.1"
+    )
+    return _GATEWAY_UNIT.format(
+        unit=GATEWAY_UNIT,
+        files=_GATEWAY_FILES,
+        credential=gateway.CREDENTIAL,
+        certificate=gateway.CERTIFICATE,
+        key=gateway.CERTIFICATE_KEY,
+        tokens=gateway.TOKENS,
+        arguments=" \\\n    ".join(arguments),
+        final_codes=_FINAL_CODES,
+        confinement=_CONFINEMENT,
+    )
+
+
+def _environment(spec: Spec, host: str, name: str) -> str:
     text = (
         f"# /etc/raftcache/node.env on {host}: the address at which clients and nodes reach it.\n"
-        f"RAFTCACHE_NODE_ADVERTISE={host}:{port}\n"
+        f"RAFTCACHE_NODE_ADVERTISE={host}:{client_port(spec)}\n"
     )
+    if spec.redis_host:
+        text += f"RAFTCACHE_GATEWAY_REDIS_ADVERTISE={host}:{gateway.redis_port(spec)}\n"
     return text if name == label_of(host) else f"{text}RAFTCACHE_NODE_NAME={name}\n"
