@@ -184,8 +184,8 @@ def test_a_node_without_events_is_unknown_and_an_added_node_gets_a_lane() -> Non
                 "longest_gap_ms": 1_210.4,
             },
             (
-                "3 nodes ran with 1 fault: kill n1 at 0.5 s. n2 was elected in term 2; "
-                "the longest time without a write was 1,210 ms."
+                "3 nodes ran with 1 fault: kill n1 at 0.5 s. The cluster elected n2 in "
+                "term 2; the longest time without a write was 1,210 ms."
             ),
         ),
         (

@@ -56,4 +56,4 @@ def _elections(elections: Sequence[Election]) -> str:
         last = later[-1]
         return f"{len(elections)} elections were won, the last by {last.leader} in term {last.term}"
     then = "".join(f", then {one.leader} in term {one.term}" for one in later)
-    return f"{first.leader} was elected in term {first.term}{then}"
+    return f"The cluster elected {first.leader} in term {first.term}{then}"
