@@ -5,7 +5,7 @@ from typing import Any, Final, TypeAlias
 
 from ....client.requests.codec import Fields
 from ....errors import Compacted, DefiniteError, RequestError, TooLarge
-from ....operations import GROUP_OPS_MAX
+from ....operations import BATCH_OPS_MAX, GROUP_OPS_MAX
 from ..backend import Backend
 from ..replies import OK, Reply, ReplyError
 from .databases import Database
@@ -22,7 +22,6 @@ Runner: TypeAlias = Callable[[Backend, Plan, Database, Arguments], Coroutine[Any
 
 _SMALL_VALUE_BYTES: Final = 16 * 1024
 _ITEM_BYTES: Final = 48
-_FLUSH_KEYS: Final = 5_000
 
 
 def is_small(plan: Plan) -> bool:
@@ -56,7 +55,9 @@ async def at_once(backend: Backend, plan: Plan, _database: Database, _: Argument
 async def in_parts(backend: Backend, plan: Plan, _database: Database, _: Arguments) -> Reply:
     """Execute a plan with an independent operation for each key."""
     results: Results = []
-    most, read_bytes = GROUP_OPS_MAX, 0
+    # If it can't be atomic anyway, small parts delay other clients less.
+    most = GROUP_OPS_MAX if len(plan.operations) <= GROUP_OPS_MAX else BATCH_OPS_MAX
+    read_bytes = 0
     while part := plan.operations[len(results) : len(results) + most]:
         try:
             done = await execute(backend, Plan(part, plan.reply))
@@ -125,7 +126,7 @@ async def _delete_in_parts(backend: Backend, prefix: bytes) -> None:
     start, end = prefix, prefix[:-1] + bytes([prefix[-1] + 1])
     while start < end:
         listed = {"op": "range", "start": start, "end": end, "keys_only": True}
-        result = await _alone(backend, {**listed, "limit": _FLUSH_KEYS})
+        result = await _alone(backend, {**listed, "limit": BATCH_OPS_MAX})
         stop = result["items"][-1]["key"] if result["more"] else end
         try:
             await _alone(backend, {"op": "delete_range", "start": start, "end": stop}, writes=True)
