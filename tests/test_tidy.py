@@ -196,7 +196,7 @@ def has_text_outside_docstrings(source: str, text: str) -> bool:
 
 
 def test_messages_take_the_name_of_the_command_from_one_constant() -> None:
-    folders = ("orchestrator/", "raftcache/node/", "raftcache/storage/")
+    folders = ("orchestrator/", "raftcache/gateway/", "raftcache/node/", "raftcache/storage/")
     sources = {name: source for name, source in python_files() if name.startswith(folders)}
 
     found = {name for name in sources if has_text_outside_docstrings(sources[name], "bin/cluster")}

@@ -224,6 +224,33 @@ def test_events_of_hosts_with_other_clocks_are_shown_in_their_order(hosts, tmp_p
     check_messages(seen)
 
 
+@pytest.mark.processes
+def test_a_gateway_without_processes_shows_a_killed_node_as_unknown(hosts):
+    three = hosts.add(3)
+    for number, host in enumerate(three, 1):
+        host.start("--join", hosts.addresses(three), "--name", f"n{number}")
+    wait_until(lambda: all(host.status().get("caught_up") for host in three), "all are members")
+    settings = read_gateway_settings({"endpoints": three[0].address, "listen": "127.0.0.1:0"}, {})
+    with Followed(settings) as gateway, gateway.connect() as wire:
+        wire.send(wire.head("GET", "/api/v1/events"))
+        assert wire.read().status == 200
+        events = (event for frame in wire.events() for event in frame.data)
+        judged = (event for event in events if event["kind"] == "health")
+
+        def shows(*conditions):
+            health = next(judged)
+            found = tuple(node["condition"] for node in health["nodes"])
+            assert "down" not in found
+            return found == conditions and health
+
+        assert wait_until(lambda: shows("ready", "ready", "ready"), "all")["verdict"] == "ok"
+        three[2].kill()
+        health = wait_until(lambda: shows("ready", "ready", "unknown"), "n3 is missed")
+
+    assert (health["verdict"], health["nodes"][2]["state"]) == ("degraded", "unreachable")
+    assert not health["may_fail"]
+
+
 def check_votes(events):
     """Check that the votes for the last leader come after their request, and it after them."""
     elected = [event for event in events if event["kind"] == "role" and event["role"] == "leader"]
