@@ -13,7 +13,7 @@ def run_top(call: Call) -> int:
     """Show nodes, load, events and logs, and cause faults with a key.
 
     The arrow keys choose a node. The keys below the screen are commands for it, such as k for
-    `bin/cluster kill`. q ends.
+    `bin/cluster kill`. ? shows all keys, and q ends.
 
     Examples:
         bin/cluster top
