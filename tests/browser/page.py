@@ -62,31 +62,46 @@ class LivePage:
         """Return the text of an element."""
         return self.tab.locator(selector).inner_text()
 
-    def node(self, name: str) -> "Locator":
-        """Return a node in the picture."""
-        return self.tab.locator(f'#ring .node[aria-label^="{name}:"]')
+    def open_tab(self, name: str) -> None:
+        """Show one of the tabs of the page."""
+        self.tab.get_by_role("tab", name=name, exact=True).click()
+
+    def button(self, name: str) -> "Locator":
+        """Return the button with this name."""
+        return self.tab.get_by_role("button", name=name, exact=True)
+
+    def node(self, name: str, condition: str | None = None) -> "Locator":
+        """Return a node in the picture; with a condition, only while it has that."""
+        having = "" if condition is None else f'[data-condition="{condition}"]'
+        return self.tab.locator(f'#ring [data-node="{name}"]{having}')
+
+    def verdict(self, word: str) -> None:
+        """Wait for a verdict."""
+        self.tab.locator(f'#verdict[data-verdict="{word}"]').wait_for()
 
     def leader(self) -> str:
         """Return the name of the leader, when there is one."""
-        found = self.tab.locator("#ring .node.leader")
-        found.wait_for()
-        return (found.get_attribute("aria-label") or "").partition(":")[0]
+        return self.tab.locator("#ring .node.leads").get_attribute("data-node") or ""
 
     def choose(self, *names: str) -> None:
-        """Choose exactly these nodes."""
-        for chip in self.tab.locator(".chip").all():
-            is_wanted = chip.inner_text() in names
-            if (chip.get_attribute("aria-pressed") == "true") != is_wanted:
-                chip.click()
+        """Select exactly these nodes."""
+        self.tab.locator("#ring .node").first.press("Escape")
+        for name in names:
+            self.node(name).press("Shift+Enter")
 
     def press(self, verb: str, *names: str) -> None:
-        """Choose nodes, press the button of a command, and wait until it is done."""
+        """Select nodes, press the button of a command, and wait until it is done."""
         self.choose(*names)
         self.tab.locator(f'button[data-verb="{verb}"]').click()
-        self.finished(verb)
+        self.finished()
 
-    def finished(self, verb: str) -> None:
-        """Wait until a command has succeeded."""
-        result = self.tab.locator("#command", has_text=verb).filter(has_not_text="…")
-        result.wait_for()
-        assert result.inner_text().endswith("done"), result.inner_text()
+    def finished(self) -> None:
+        """Wait until the command that was begun last has succeeded."""
+        result = self.tab.locator('#command:is([data-state="done"], [data-state="failed"])')
+        assert result.get_attribute("data-state") == "done", result.inner_text()
+
+    def repair(self) -> None:
+        """Undo all faults, and wait until the page shows that."""
+        self.button("Repair everything").click()
+        self.finished()
+        self.verdict("ok")

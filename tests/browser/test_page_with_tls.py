@@ -33,13 +33,18 @@ def test_the_page_shows_the_cluster_with_a_token_and_nothing_without(
         page = brought["page"]
 
         with LivePage(browser, f"{page}#token={tokens['admin']}", ignore_https_errors=True) as own:
-            own.see("#access", "Break the cluster")
+            own.see("#command", "Break the cluster")
             own.see("#connection", "live")
 
         stranger = LivePage(browser, page, ignore_https_errors=True)
         stranger.tab.goto(page)
-        stranger.see("#connection", "open the address with a token")
-        assert stranger.text("#summary") == "Connecting to the cluster."
+        stranger.see("#connection", "token needed")
+        stranger.see("#summary", "This gateway needs a token")
+        stranger.button("Token").click()
+        stranger.tab.locator("#token").fill(tokens["read"])
+        stranger.button("Use this token").click()
+        stranger.see("#summary", "leads in term")
+        stranger.see("#command", "Read-only")
         stranger.tab.context.close()
     finally:
         shell.end()
