@@ -1,6 +1,9 @@
 """Clients with a list of gateways find one that reaches a majority."""
 
 import contextlib
+import os
+import subprocess
+from pathlib import Path
 
 import pytest
 import redis
@@ -10,7 +13,10 @@ from redis.sentinel import Sentinel
 
 from raftcache.gateway.settings import Address
 from tests.client.fake_node import FakeNode, refusal
+from tests.end_to_end.test_protocol_page import PACKAGES, node_js  # noqa: F401 - a fixture
+from tests.gateway.certificates import make_certificate
 from tests.gateway.harness import Store
+from tests.gateway.test_tls import TOKENS, write_tokens
 
 from .harness import BOUND_S, RedisGateway, command, wait_until
 
@@ -92,6 +98,32 @@ def test_redis_py_switches_when_its_gateway_loses_the_majority(unreliable, gatew
         alone.sentinels.append(redis.from_url(gateway.redis_url, socket_timeout=BOUND_S))
         script.is_cut_off = True
         wait_until(lambda: port() == gateway.redis_port)
+
+
+def test_ioredis_with_tls_leaves_a_gateway_without_a_majority(node_js, tmp_path):  # noqa: F811
+    script, spare = Minority(), Minority()
+    spare.is_cut_off = True
+    certificate = make_certificate(tmp_path, "cache.example")
+    write_tokens(tmp_path, TOKENS)
+    access = {"tls": certificate, "tokens_file": str(tmp_path / "tokens")}
+    with (
+        FakeNode(script) as node,
+        FakeNode(spare) as other,
+        RedisGateway([node.endpoint], timeout_ms=1_000, **access) as first,
+        RedisGateway([other.endpoint], timeout_ms=1_000, **access) as second,
+    ):
+        program = [node_js, Path(__file__).with_name("ioredis_sentinel.js")]
+        ports = [str(first.redis_port), str(second.redis_port)]
+        arguments = [*program, certificate.certificate, TOKENS["read"], *ports]
+        environment = {**os.environ, "NODE_PATH": str(PACKAGES)}
+        with subprocess.Popen(arguments, env=environment, stdout=subprocess.PIPE) as process:
+            try:
+                used = (line.decode().strip() for line in process.stdout)
+                assert next(used) == ports[0]
+                script.is_cut_off, spare.is_cut_off = True, False
+                assert next(used) == ports[1]
+            finally:
+                process.kill()
 
 
 def test_a_gateway_is_the_primary_only_while_it_reaches_a_majority(unreliable):
