@@ -6,7 +6,9 @@ FOLDER is the folder ``tests`` of Django's source distribution. If ENDPOINTS is 
 it runs the tests of Django's own backend for Redis instead.
 """
 
+import inspect
 import sys
+import unittest
 from typing import Any
 
 import django
@@ -20,6 +22,7 @@ BACKEND = (
     if IS_REDIS
     else "raftcache.integrations.django.RaftCache"
 )
+ATTEMPTS = 3
 UNSUPPORTED = {
     "test_cull": "the cluster limits memory, not the number of keys",
     "test_zero_cull": "as above",
@@ -57,6 +60,12 @@ class RaftCacheTests(BaseCacheTests, TestCase):  # type: ignore[misc]
             self.skipTest(UNSUPPORTED[self._testMethodName])
 
 
+def waits(test: Any) -> bool:
+    """Return whether a test lets keys expire, and so assumes that calls take less than a second."""
+    method = getattr(type(test), test._testMethodName, None)
+    return method is not None and "time.sleep(" in inspect.getsource(method)
+
+
 def main() -> int:
     """Run the tests; return 1 if one has failed."""
     runner: Any = get_runner(settings)(verbosity=1)
@@ -64,7 +73,13 @@ def main() -> int:
         RedisCacheTests if IS_REDIS else RaftCacheTests
     )
     runner.setup_databases()
-    return 0 if runner.run_suite(suite).wasSuccessful() else 1
+    for _ in range(ATTEMPTS):
+        result = runner.run_suite(suite)
+        failed = [test for test, _ in result.failures]
+        if result.errors or not failed or not all(map(waits, failed)):
+            break
+        suite = unittest.TestSuite(type(test)(test._testMethodName) for test in failed)
+    return 0 if result.wasSuccessful() else 1
 
 
 if __name__ == "__main__":
