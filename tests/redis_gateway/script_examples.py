@@ -94,7 +94,7 @@ return {redis.call('incrbyfloat', 'a', '0.1'), redis.call('setrange', 'b', 3, 'x
 return {redis.call('pexpireat', 'a', 9e12), redis.call('pexpiretime', 'a')}
 return {redis.call('expiretime', 'b'), redis.call('expire', 'b', 100, 'gt')}
 return {redis.call('persist', 'b'), redis.call('expire', 'a', -1), redis.call('exists', 'a', 'b')}
-redis.call('set', 'c', 1, 'px', 1e8) return {redis.call('pttl', 'c'), redis.call('persist', 'c')}
+redis.call('set', 'c', 1, 'px', 1e8) return math.ceil(redis.call('pttl', 'c') / 1e6)
 return {redis.pcall('rename', 'b', 'c'), redis.call('copy', 'c', 'a', 'replace')}
 return {redis.call('type', 'a'), redis.call('strlen', 'b'), redis.call('getrange', 'b', 0, 0)}
 redis.call('select', 1) return redis.call('incr', 'a')

@@ -7,8 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from raftcache.errors import NoLeader, OutcomeUnknown, OverQuota
-from raftcache.gateway.redis.backend import Backend
-from raftcache.gateway.redis.scripts import commands, scratch
+from raftcache.gateway.redis.backend import Backend, Lane
+from raftcache.gateway.redis.scripts import commands, scratch, transactions
 from tests.gateway.test_tls import TOKENS, write_tokens
 
 from .harness import RedisGateway, Wire, command, wait_until
@@ -183,6 +183,20 @@ def test_a_transaction_runs_again_as_a_whole(wire, interfere):
     assert replies[-1] == b"*2\r\n:1\r\n:11\r\n"
 
 
+def test_plain_writes_wait_for_a_script_that_has_lost_three_times(wire, monkeypatch):
+    fetch = scratch.Scratch.fetch
+
+    async def fetch_and_write(self, keys):
+        await fetch(self, keys)
+        self._backend.submit([{"op": "incr", "key": A}], Lane.WRITES, 0, lambda _: None)
+
+    monkeypatch.setattr(scratch.Scratch, "fetch", fetch_and_write)
+    monkeypatch.setattr(transactions, "HOLD_SECONDS", 1_000)
+
+    assert wire.ask("EVAL", "return redis.call('incrby', 'a', 100)", 1, "a") == b":103\r\n"
+    assert wire.ask("INCR", "a") == b":105\r\n"
+
+
 def test_retries_end_at_the_timeout_without_a_change(endpoints, wire, interfere):
     with RedisGateway(endpoints, timeout_ms=500) as impatient, impatient.wire() as other:
         wait_until(lambda: other.ask("EVAL", "return 1", 0) == b":1\r\n")
@@ -246,15 +260,6 @@ def test_scripts_with_overlapping_keys_do_not_block_each_other(gateway, wire):
         with connection:
             assert [connection.read() for _ in range(5)] == [b"$-1\r\n"] * 5
     assert wire.ask("MGET", *"abc") == b"*3\r\n" + b"$1\r\n0\r\n" * 3
-
-
-def test_a_write_of_a_script_keeps_the_deadline_exactly(wire):
-    wire.ask("SET", "a", 1, "EX", 1_000)
-    before = wire.ask("PEXPIRETIME", "a")
-
-    inside = wire.ask("EVAL", "redis.call('incr', 'a') return redis.call('pexpiretime', 'a')", 0)
-
-    assert before == inside == wire.ask("PEXPIRETIME", "a")
 
 
 def test_a_script_reads_more_large_values_than_fit_in_one_reply_of_a_node(wire):

@@ -6,11 +6,12 @@ take as much time as the rest of its work.
 """
 
 import asyncio
+import contextlib
 import enum
 import logging
 import time
 from collections import deque
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from operator import itemgetter
 from typing import Any, Final, TypeAlias
 
@@ -104,6 +105,8 @@ class _Entry(msgspec.Struct, gc=False):
 class _Queue(msgspec.Struct):
     entries: deque[_Entry]
     is_served: bool = False
+    turn: asyncio.Lock = msgspec.field(default_factory=asyncio.Lock)
+    """It is held while a request is in flight, or none may be sent."""
 
 
 class Backend:
@@ -177,6 +180,15 @@ class Backend:
             self.outages += error.applied != "yes"
             raise
 
+    @contextlib.asynccontextmanager
+    async def holding_writes(self, seconds: float) -> AsyncIterator[None]:
+        """Keep queued writes waiting during a block, but for no longer than ``seconds``."""
+        await self._writes.turn.acquire()
+        with contextlib.ExitStack() as held:
+            held.callback(self._writes.turn.release)
+            held.callback(self._loop.call_later(seconds, held.close).cancel)
+            yield
+
     def start(self, work: Coroutine[Any, Any, None]) -> None:
         """Run a coroutine until it ends or the gateway stops."""
         task = self._loop.create_task(work)
@@ -192,8 +204,9 @@ class Backend:
     async def _send_all(self, queue: _Queue, *, writes: bool) -> None:
         try:
             while queue.entries:
-                entries, start = self._take(queue.entries), self._loop.time()
-                await self._send(entries, writes=writes)
+                async with queue.turn:
+                    entries, start = self._take(queue.entries), self._loop.time()
+                    await self._send(entries, writes=writes)
                 if len(entries) + len(queue.entries) >= BUSY_CONNECTIONS:
                     seconds = min(COLLECT_SECONDS, self._loop.time() - start)
                     await self._collect(len(entries), seconds)

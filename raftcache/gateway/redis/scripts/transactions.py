@@ -10,9 +10,11 @@ commit (group commit): a hot key is not limited to one script per round trip.
 
 import asyncio
 import logging
+import math
 import random
 from collections import deque
 from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import Final, TypeAlias
@@ -31,6 +33,12 @@ GROUP_MAX: Final = 64
 GROUP_SECONDS: Final = 0.02
 GROUP_BYTES: Final = 16 * 1024
 """No further transaction joins a commit after so many of them, seconds, or bytes of writes."""
+HOLD_AFTER: Final = 3
+HOLD_SECONDS: Final = 0.1
+"""After so many conflicts, the gateway's other writes wait for one attempt, at most so long."""
+CONTENDED_SECONDS: Final = 1.0
+CONTENDED_MAX: Final = 1_000
+"""For how long, and for how many sets of keys, a conflict is remembered."""
 
 TOO_LATE: Final = (
     "UNAVAILABLE the script was not applied in time, because no majority of the nodes answers, or"
@@ -78,6 +86,8 @@ class Transactions:
         self._shared = shared
         self._last: dict[bytes, _Queue] = {}
         """The newest queue of each key."""
+        self._conflict_times: dict[int, float] = {}
+        """The last conflict, by the hash of the keys of a queue."""
 
     async def execute(
         self, steps: list[Step], keys: frozenset[bytes], conditions: list[Fields]
@@ -132,13 +142,14 @@ class Transactions:
         """Run the first transactions of a queue once. Those without an outcome stay in it."""
         group = [one for one in islice(queue.waiting, queue.group_max) if not one.outcome.done()]
         scratch, clock = Scratch(self._backend, self._shared), asyncio.get_running_loop().time
-        began = clock()
+        began, is_held = clock(), group[0].conflicts % (HOLD_AFTER + 1) == HOLD_AFTER
         try:
-            await scratch.fetch(queue.keys)
-            replies = await _run_group(group, scratch, clock() + GROUP_SECONDS)
-            if replies is None:
-                return
-            is_done = await self._commit(group, scratch, replies)
+            async with self._backend.holding_writes(HOLD_SECONDS) if is_held else nullcontext():
+                await scratch.fetch(queue.keys)
+                replies = await _run_group(group, scratch, clock() + GROUP_SECONDS)
+                if replies is None:
+                    return
+                is_done = await self._commit(group, scratch, replies, is_held=is_held)
         except RequestError as error:
             queue.group_max = 1
             _fail(group, error)
@@ -147,13 +158,26 @@ class Transactions:
             _log.exception("an error in the Redis gateway")
             _fail(group, InternalError("an error in the gateway: see its log"))
             return
-        # A shorter attempt is more likely to succeed. A pause lets other gateways succeed.
+        # A shorter attempt is more likely to succeed.
         queue.group_max = min(GROUP_MAX, queue.group_max * 4) if is_done else (len(group) + 1) // 2
-        if is_done and len(queue.waiting) > len(group):
+        if not is_done:
+            if len(self._conflict_times) >= CONTENDED_MAX:
+                self._conflict_times.clear()
+            self._conflict_times[hash(queue.keys)] = clock()
+            return
+        # A pause lets other gateways succeed.
+        if self._conflict_times.get(hash(queue.keys), -math.inf) > clock() - CONTENDED_SECONDS:
+            await asyncio.sleep(random.uniform(0, min(HOLD_SECONDS, 3 * (clock() - began))))
+        elif len(queue.waiting) > len(group):
             await asyncio.sleep(random.uniform(0, min(GROUP_SECONDS, clock() - began)))
 
     async def _commit(
-        self, group: list[_Transaction], scratch: Scratch, replies: list[list[Reply]]
+        self,
+        group: list[_Transaction],
+        scratch: Scratch,
+        replies: list[list[Reply]],
+        *,
+        is_held: bool,
     ) -> bool:
         """Commit the writes and deliver the replies; False: a key has changed meanwhile."""
         conditions = group[0].conditions  # One with conditions has a queue of its own.
@@ -165,7 +189,12 @@ class Transactions:
             plan = guarded(conditions, checked, None)
             for transaction in group:
                 transaction.is_committing = bool(scratch.writes)
-            outcome = plan.answer(await self._backend.execute(plan.operations))
+            if is_held:
+                fields = {"do": plan.operations}
+                reply = await self._backend.request("group", fields, writes=plan.writes)
+                outcome = plan.answer(reply["results"])
+            else:
+                outcome = plan.answer(await self._backend.execute(plan.operations))
         for transaction, own in zip(group, replies, strict=True):
             transaction.is_committing = False
             if outcome is _CONFLICT:

@@ -101,7 +101,7 @@ class Workers:
                         process = await self._idle.get()
                     if isinstance(process, StoppedError):
                         raise process
-                    if process.returncode is None:
+                    if process.stdout and not process.stdout.at_eof():
                         return process
                 has_waited = True
 

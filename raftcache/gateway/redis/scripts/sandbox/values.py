@@ -77,7 +77,7 @@ class ReplyBuilder:
             if isinstance(text := fields.get(name), bytes):
                 return {name: self.build(text.partition(b"\0")[0])}
         if is_number(fields.get(b"double")):
-            return self.build(None) or float(fields[b"double"])
+            return float(fields[b"double"])
         if isinstance(digits := fields.get(b"big_number"), bytes):
             return self.build(digits)
         verbatim = fields_of(fields.get(b"verbatim_string")) or {}
