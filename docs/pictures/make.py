@@ -1,19 +1,22 @@
-"""Makes the pictures of the documentation from a real run. It needs tests/browser/install.sh.
+"""Makes the pictures of the documentation from a real run.
 
+sh tests/browser/install.sh
+python3 -m pip --python .venv/bin/python install --requirement docs/pictures/requirements.txt
 .venv/bin/python docs/pictures/make.py
 """
 
+import io
 import json
 import shutil
 import subprocess
 import sys
 import tempfile
-import threading
+import time
+from itertools import pairwise
 from pathlib import Path
 
+from PIL import Image
 from playwright.sync_api import Browser, Page, sync_playwright
-
-from raftcache.client import Client
 
 HERE = Path(__file__).resolve().parent
 CLUSTER = HERE.parents[1] / "bin/cluster"
@@ -32,22 +35,21 @@ steps:
   - {at: 7s, pause: leader, for: 1s}
 """
 SIZE = {"width": 1280, "height": 945}
+PAGE_SIZE = {"width": 1280, "height": 720}
+FRAME_SECONDS = 0.1
+ANIMATION_BYTES_MAX = 1_000_000
 PATIENCE_MS = 300_000
 STOP_AT_VOTE = """async () => {
     // Step the clock of the page by hand, because a busy browser skips the moment.
     let now = performance.now();
     performance.now = () => now;
     const step = (ms) => { now += ms; return new Promise(requestAnimationFrame); };
-    const isSent = () => [...document.querySelectorAll(".message.answer:not([visibility]) text")]
+    const isSent = () => [...document.querySelectorAll("#ring .label")]
         .some((text) => text.textContent === "you have my vote");
     [...document.querySelectorAll("#feed button")]
         .find((button) => button.textContent === "Replay slowly").click();
-    do await step(100); while (!isSent());
-    while (isSent()) await step(-5);
-    const ring = document.querySelector("#ring");
-    let took = 0;
-    for (; ring.textContent.includes("1 of 2 votes"); took += 5) await step(5);
-    await step(-took / 2);
+    for (let n = 0; n < 400 && !isSent(); n += 1) await step(100);
+    await step(150);
     document.querySelector("#play").click();
     await step(0);
 }"""
@@ -65,43 +67,81 @@ def run(folder: Path, *arguments: str) -> dict[str, object]:
     return found
 
 
-def write_keys(endpoints: list[str], end: threading.Event) -> None:
-    """Write keys until the end, so that there is something to see."""
-    with Client(endpoints) as cache:
-        number = 0
-        while not end.wait(0.02):
-            number += 1
-            cache.set(f"order/{number % 40}", f"item {number}")
+class Film:
+    """Screenshots of a page, each with the time at which it was taken."""
+
+    def __init__(self, page: Page) -> None:
+        self._page = page
+        self._shots: list[tuple[float, bytes]] = []
+
+    def record(self, seconds: float, after: str = "body") -> None:
+        """Take screenshots until so many seconds after an element has appeared."""
+        while not self._page.locator(after).count():
+            self._shoot()
+        end = time.monotonic() + seconds
+        while time.monotonic() < end:
+            self._shoot()
+
+    def _shoot(self) -> None:
+        began = time.monotonic()
+        self._shots.append((began, self._page.screenshot()))
+        time.sleep(max(0, began + FRAME_SECONDS - time.monotonic()))
+
+    def save(self, path: Path) -> None:
+        """Write an animation at the real speed. With one palette, only changes take space."""
+        frames = [Image.open(io.BytesIO(shot)).convert("RGB") for _, shot in self._shots]
+        width, height = frames[0].size
+        sample = Image.new("RGB", (width, height * len(frames[::5])))
+        for number, frame in enumerate(frames[::5]):
+            sample.paste(frame, (0, number * height))
+        palette = palette_of(sample)
+        first, *rest = (one.quantize(palette=palette, dither=Image.Dither.NONE) for one in frames)
+        lengths = [round(1_000 * (b[0] - a[0])) for a, b in pairwise(self._shots)]
+        first.save(path, save_all=True, append_images=rest, duration=[*lengths, 1_500], loop=0)
+        if path.stat().st_size >= ANIMATION_BYTES_MAX:
+            sys.exit(f"{path} has {path.stat().st_size:,} bytes: record fewer seconds")
 
 
-def open_page(browser: Browser, address: str, scheme: str) -> Page:
-    """Open a page in a colour scheme."""
-    page = browser.new_context(viewport=SIZE, color_scheme=scheme).new_page()
+def palette_of(picture: Image.Image) -> Image.Image:
+    """Return a palette with the exact colours of large areas, and others for letters and signs."""
+    frequent = sorted(picture.getcolors(2**24), reverse=True)[:64]
+    others = picture.quantize(128, Image.Quantize.MAXCOVERAGE).getpalette()
+    palette = Image.new("P", (1, 1))
+    palette.putpalette([part for _, colour in frequent for part in colour] + others)
+    return palette
+
+
+def open_page(browser: Browser, address: str, size: dict[str, int]) -> Page:
+    """Open a page in a window of this size."""
+    page = browser.new_context(viewport=size).new_page()
     page.set_default_timeout(PATIENCE_MS)
     page.goto(address)
     return page
 
 
 def picture_failover(browser: Browser, folder: Path) -> None:
-    """Kill the leader on the live page, and stop the replay while votes are on their way."""
-    started = run(folder, "up")
-    end = threading.Event()
-    load = threading.Thread(target=write_keys, args=(started["endpoints"], end))
-    load.start()
+    """Film a failover under writes. Then stop its replay while a vote is on its way."""
     try:
-        page = open_page(browser, str(started["page"]), "light")
-        page.locator("#summary", has_text="leads in term").wait_for()
+        page = open_page(browser, str(run(folder, "up")["page"]), PAGE_SIZE)
+        film = Film(page)
+        page.locator('#verdict[data-verdict="ok"]').wait_for()
+        page.get_by_label("Send writes").check()
+        film.record(3)
         page.get_by_role("button", name="Kill the leader").click()
-        page.locator("#feed .election", has_text="has ended").first.wait_for()
+        film.record(3.5, after='#feed [data-what="down"]')
+        page.get_by_role("button", name="Repair everything").click()
+        film.record(2, after='#verdict[data-verdict="ok"]')
+        page.get_by_label("Send writes").uncheck()
+        page.set_viewport_size({"width": 1440, "height": 820})
+        page.get_by_text("The keys are deleted").wait_for()
         page.evaluate(STOP_AT_VOTE)
-        page.evaluate("scrollTo(0, 0)")
         page.screenshot(path=HERE / "live-page.png")
         page.emulate_media(color_scheme="dark")
         page.screenshot(path=HERE / "live-page-dark.png")
+        page.close()
     finally:
-        end.set()
-        load.join()
         run(folder, "down")
+    film.save(HERE / "failover.gif")
 
 
 def picture_report(browser: Browser, folder: Path) -> None:
@@ -109,7 +149,7 @@ def picture_report(browser: Browser, folder: Path) -> None:
     (folder / "scenario.yaml").write_text(SCENARIO)
     run(folder, "chaos", "run", "scenario.yaml", "--seed", "1")
     [report] = (folder / "runs").glob("*/report.html")
-    page = open_page(browser, report.as_uri(), "light")
+    page = open_page(browser, report.as_uri(), SIZE)
     page.screenshot(path=HERE / "report.png")
 
 

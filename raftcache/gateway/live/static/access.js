@@ -9,6 +9,7 @@ export class Access {
     this.isAllowed = false;
     this.commands = null; // the names of those that the gateway offers, once it has told them
     this.reason = "Connecting to the gateway.";
+    this.isUnanswered = false;
     this.listeners = [];
     this.takeFromAddress();
     window.addEventListener("hashchange", () => this.takeFromAddress() && this.check());
@@ -40,6 +41,7 @@ export class Access {
   /* Asks the gateway whether this page may change the cluster. */
   async check() {
     const token = this.token;
+    this.isUnanswered = false;
     const found = await this.ask();
     if (token !== this.token) return;
     Object.assign(this, found);
@@ -54,7 +56,7 @@ export class Access {
       if (response.status !== 401) return refused(`Read-only: ${await messageOf(response)}`);
       return refused(`Read-only: ${this.token ? "the gateway does not accept the token. Enter another one" : "enter a token"} to make changes.`);
     } catch {
-      return refused("The gateway does not answer.");
+      return { ...refused("The gateway does not answer."), isUnanswered: true };
     }
   }
 

@@ -20,7 +20,7 @@ export class Connection {
     document.addEventListener("visibilitychange", () => (document.hidden ? this.suspend() : this.open()));
     window.addEventListener("pagehide", () => this.suspend());
     window.addEventListener("pageshow", () => this.open());
-    access.listeners.push(() => this.token !== access.token && this.reopen());
+    access.listeners.push(() => (this.token !== access.token || !this.stream) && this.reopen());
   }
 
   open() {

@@ -5,8 +5,10 @@ import { countUntil } from "./search.js";
 import { icon } from "./signs.js";
 
 const SHOWN = 60;
-const STEP_SECONDS = 1.8;
-const BEFORE_MS = 2;
+const STEP_SECONDS = 2;
+const MARGIN_MS = 2;
+/* The messages whose ways a replay shows in full, and the end at which the winner is. */
+const BALLOTS = [["PreVote", "from"], ["PreVoteResponse", "to"], ["RequestVote", "from"], ["RequestVoteResponse", "to"]];
 
 export class Feed {
   constructor(list, page) {
@@ -46,8 +48,9 @@ export class Feed {
 }
 
 /* Returns the replay of an election. Its captions are the sentences of its events, the first of each sort. */
-function scriptOf(election, { events }) {
-  const span = events.slice(countUntil(events, election.began_ms - BEFORE_MS), countUntil(events, election.t_ms));
+function scriptOf(election, { events, messages }) {
+  const [from_ms, to_ms] = [election.began_ms - MARGIN_MS, election.t_ms + MARGIN_MS];
+  const span = events.slice(countUntil(events, from_ms), countUntil(events, election.t_ms));
   const first = new Map();
   for (const event of span) {
     const isOfWinner = (event.candidate ?? event.node) === election.node;
@@ -56,7 +59,12 @@ function scriptOf(election, { events }) {
   }
   const captions = [...first.values()];
   const seconds = STEP_SECONDS * (captions.length + 1);
-  return { from_ms: election.began_ms - BEFORE_MS, to_ms: election.t_ms + BEFORE_MS, seconds, captions, only: (message) => !isRoutine(message, election) };
+  const ballots = messages.all.filter((one) => one.sent_ms > from_ms && one.received_ms !== null && one.received_ms < to_ms);
+  const stops = BALLOTS.flatMap(([type, end]) => {
+    const message = ballots.find((one) => one.type === type && one[end] === election.node);
+    return message ? [message.sent_ms, message.received_ms] : [];
+  });
+  return { from_ms, to_ms, seconds, captions, stops, only: (message) => !isRoutine(message, election) };
 }
 
 /* Tells whether a message only continues the replication of the former leader. */

@@ -37,7 +37,7 @@ export class LogPicture {
 function rowOf(node, leader, first) {
   const match = leader && leader.id !== node.id ? leader.match[node.id] ?? null : null;
   const entries = node.log.filter(([index]) => index >= first);
-  return { id: node.id, isLeader: leader?.id === node.id, isUp: node.isUp, commit: node.commit ?? 0, match, entries };
+  return { id: node.id, isLeader: leader?.id === node.id, isUp: node.isUp, commit: node.commit ?? 0, match, entries, last: node.last_index };
 }
 
 function indexes(first, columns, last) {
@@ -61,6 +61,7 @@ function drawRow(row, y, first) {
       shape("rect", { x, y: y + 2, width: CELL - 2, height: ROW - 4, rx: 4 }),
       shape("text", { x: x + (CELL - 2) / 2, y: y + ROW / 2 }, term < 100 ? String(term) : `'${String(term).slice(-2)}`));
   });
+  if (row.last < first) cells.push(shape("text", { class: "name off", x: LABEL, y: y + ROW / 2 }, `ends at entry ${row.last}`));
   if (row.match !== null && row.match >= first) {
     const x = LABEL + (row.match - first + 1) * CELL;
     cells.push(shape("path", { class: "match", d: `M${x} ${y + 1} v${ROW - 2}` }, shape("title", {}, `the leader knows that ${row.id} has stored the log up to entry ${row.match}`)));

@@ -35,7 +35,7 @@ export class Messages {
     const message = { sent_ms, received_ms: null, from, to, type, term, details, isSample: true };
     message.isHeartbeat = type === "AppendEntries" && details[1] === 0;
     if (REPLICATION.has(type)) {
-      const lane = `${from} ${to} ${type}`;
+      const lane = `${from} ${to} ${type} ${message.isHeartbeat}`;
       const last = this.lastSample.get(lane) ?? -Infinity;
       message.isSample = sent_ms >= last + SAMPLE_MS;
       if (message.isSample) this.lastSample.set(lane, sent_ms);

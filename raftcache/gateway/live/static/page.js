@@ -15,6 +15,7 @@ import { Plots } from "./plots.js";
 import { Selection } from "./selection.js";
 import { TimeControls } from "./time_controls.js";
 
+const IDLE_FRAME_MS = 20; // heartbeats never end, so they get half the frames
 const TEXTS_MS = 100;
 const CHARTS_MS = 1000;
 const SLOWEST_WITH_SAMPLES = 0.05;
@@ -35,15 +36,17 @@ const table = new NodeTable(byId("nodes"), (id) => {
 });
 const drawn = { texts: -Infinity, charts: -Infinity, health: null };
 const requestFrame = once(drawFrame);
+let idleTimer = null;
 
 /* Draws what is due. Requests the next frame while something moves. */
 function drawFrame() {
   const { player, recording } = page;
+  clearTimeout(idleTimer);
   if (player.hasReplayed && !page.isRecording) player.goLive();
   if (page.isRecording && player.isPlaying && (player.hasReplayed || player.time() > recording.last_ms)) player.seek(page.view().t);
   const view = page.view();
   const now = performance.now();
-  const isMoving = drawPicture(view);
+  const hasMessages = drawPicture(view);
   if (now - drawn.texts >= TEXTS_MS || view.t_ms !== drawn.health) { // the verdict never lags behind the picture
     Object.assign(drawn, { texts: now, health: view.t_ms });
     drawTexts(view);
@@ -52,17 +55,18 @@ function drawFrame() {
     drawn.charts = now;
     drawCharts(view);
   }
-  if (isMoving || (page.isPast && player.isPlaying)) requestFrame();
+  if (ring.isMoving || (page.isPast && player.isPlaying)) requestFrame();
+  else if (hasMessages && player.isPlaying) idleTimer = setTimeout(requestFrame, IDLE_FRAME_MS);
 }
 
-/* Returns whether something in the picture moves. */
+/* Returns whether messages are on their way. */
 function drawPicture(view) {
   const { player, recording } = page;
-  const isSlow = player.pace.speed < SLOWEST_WITH_SAMPLES;
+  const isSlow = player.script !== null || player.pace.speed < SLOWEST_WITH_SAMPLES;
   const isWanted = player.script?.only ?? ((message) => isSlow || message.isSample);
   const flights = page.tab === "cluster" ? recording.messages.at(view.t, player.pace.toScreen, isWanted) : [];
   ring.draw(view, flights, { isSlow: isSlow || !player.isPlaying, isStill: !player.isPlaying });
-  return ring.isMoving || (player.isPlaying && flights.length > 0);
+  return flights.length > 0;
 }
 
 function drawTexts(view) {

@@ -95,6 +95,7 @@ export class PageContext {
     this.recording.addAll(events);
     this.recording.trim();
     if (this.recording.last_ms !== null) this.player.synchronize(this.recording.last_ms);
+    if (this.access.isUnanswered) this.access.check();
     for (const listener of this.eventListeners) listener(events);
   }
 

@@ -10,21 +10,23 @@ function steady(speed) {
   return { speed, toScreen: (t) => t / speed, toCluster: (shown) => shown * speed };
 }
 
-/* Returns the pace at which each span between two of these times takes `step_ms`. */
-function stepwise(times, step_ms) {
-  const span = (index) => Math.max(0, Math.min(times.length - 2, index));
-  const length = (index) => times[index + 1] - times[index];
-  return {
-    speed: null,
-    toScreen(t) {
-      const index = span(countUntil(times, t, (time) => time) - 1);
-      return (index + (t - times[index]) / length(index)) * step_ms;
-    },
-    toCluster(shown) {
-      const index = span(Math.floor(shown / step_ms));
-      return times[index] + (shown / step_ms - index) * length(index);
-    },
+/* Returns the pace at which each span between two of these times takes `step_ms`. The `stops` within
+   a span divide its time on the screen equally. */
+function stepwise(times, stops, step_ms) {
+  const points = times.flatMap((t, step) => {
+    const parts = [t, ...between(stops, t, times[step + 1] ?? t)];
+    return parts.map((part, n) => ({ t: part, shown: (step + n / parts.length) * step_ms }));
+  });
+  const convert = (from, to) => (value) => {
+    const index = Math.max(1, Math.min(points.length - 1, countUntil(points, value, (point) => point[from])));
+    const [a, b] = [points[index - 1], points[index]];
+    return a[to] + ((value - a[from]) * (b[to] - a[to])) / (b[from] - a[from]);
   };
+  return { speed: null, toScreen: convert("t", "shown"), toCluster: convert("shown", "t") };
+}
+
+function between(times, from, to) {
+  return [...new Set(times)].filter((t) => t > from && t < to).sort((a, b) => a - b);
 }
 
 export class Player {
@@ -69,12 +71,12 @@ export class Player {
     this.change({ isLive: false, isPlaying, script: this.script }, this.time());
   }
 
-  /* Plays a span of time in steps, one for each caption. Resolves when something else is shown. */
-  replay({ from_ms, to_ms, seconds = 8, captions = [], only = null }) {
+  /* Plays a span of time in steps, one for each caption; `stops` are further times that get room on the
+     screen. Resolves when something else is shown. */
+  replay({ from_ms, to_ms, seconds = 8, captions = [], stops = [], only = null }) {
     const end_ms = Math.max(to_ms, from_ms + 0.001);
-    const inner = captions.map((caption) => caption.t_ms).filter((t) => t > from_ms && t < end_ms);
-    const times = [...new Set([from_ms, ...inner, end_ms])].sort((a, b) => a - b);
-    const pace = stepwise(times, (1000 * seconds) / (times.length - 1));
+    const times = [from_ms, ...between(captions.map((caption) => caption.t_ms), from_ms, end_ms), end_ms];
+    const pace = stepwise(times, stops, (1000 * seconds) / (times.length - 1));
     return new Promise((onEnd) => {
       const script = { captions, only, onEnd, end: 1000 * seconds + LINGER_MS };
       this.change({ isLive: false, isPlaying: true, pace, script }, from_ms);

@@ -36,7 +36,7 @@ export class Recording {
     const { kind, t_ms } = event;
     if (typeof t_ms !== "number") return;
     // A gateway that has restarted tells the last election again.
-    if (kind === "election" && this.feed.some((one) => one.kind === kind && one.term === event.term && one.node === event.node)) return;
+    if (kind === "election" && this.feed.some((one) => one.kind === kind && one.term === event.term && Math.abs(one.t_ms - t_ms) < 1000)) return;
     insert(this.events, event);
     if (kind === "log") insert(this.logs, event);
     if (kind === "messages") this.messages.add(event);

@@ -76,7 +76,7 @@ function legend() {
   return [
     element("p", { class: "hint" }, "Click a node for its fields and actions, or a message for its fields."),
     element("ul", {}, node("leads", "leader: accepts the writes"), node("", "follower: keeps a copy"), node("candidate", "candidate: asks for votes"),
-      node("warn", "cut off, behind or starting"), node("off bad", "down or paused"), entry("node", "timer", 8, "time left until an election")),
+      node("warn", "cut off, behind or without a leader"), node("off bad", "down or paused"), entry("node", "timer", 8, "time left until an election")),
     element("ul", {}, message("heartbeat", "heartbeat of the leader"), message("entries", "log entries"), message("stored", "answer of a follower"),
       message("vote", "request for a vote"), message("answer", "vote")),
   ];
