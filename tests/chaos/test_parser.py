@@ -112,6 +112,7 @@ def test_these_scenarios_are_shipped() -> None:
         "paused-leader",
         "reads-under-lease",
         "reads-without-lease",
+        "redis-clients",
         "replace-every-node",
         "storm",
     ]

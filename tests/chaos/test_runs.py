@@ -335,3 +335,29 @@ def test_signal_undoes_a_timed_fault_early(shell: Shell) -> None:
     finally:
         assert shell("down")[0] == 0
     assert shell("env")[0] == 69
+
+
+def test_operations_through_the_redis_protocol_are_linearizable_across_failovers(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(faults, "LEADER_SECONDS_MAX", BOUND_S)
+    observer = EndsWith(2)
+    wanted = {"get", "set", "incr", "delete", "expire", "txn"}
+
+    def is_enough(recorder: HistoryRecorder) -> bool:
+        done = [one for one in list(recorder.operations) if one.outcome == "ok"]
+        return observer.has_come and len(done) > 300 and {one.op for one in done} >= wanted
+
+    end_when(monkeypatch, is_enough)
+
+    results = run(
+        b"duration: 4m\nload: {protocol: redis, clients: 4, keys: 3, timeout: 1m, mix: {get: 6, "
+        b"set: 2, cas: 2, incr: 3, delete: 1, ttl: 1, expire: 1, txn: 2}}\nsteps:\n"
+        b"  - {at: 1s, kill: leader, for: 200ms}\n"
+        b"  - {at: 3s, isolate: leader, for: 1s}\n",
+        tmp_path,
+        observer,
+    )
+
+    assert results.exit_code == 0, results.judgement.sentence
+    assert results.judgement.operations > 300

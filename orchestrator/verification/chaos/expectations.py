@@ -6,7 +6,7 @@ from ..checker.history import Operation
 from ..report.report import Expectation
 from .scenario import Limits
 
-_ANSWERS = frozenset({"conflict", "fenced"})
+_ANSWERS = frozenset({"conflict", "fenced", "aborted"})
 """Errors that are the answer to a condition, and no failure of the request."""
 
 

@@ -6,9 +6,10 @@ repeats unanswered writes under their number: each write is one operation, from 
 its answer.
 """
 
+import itertools
 import random
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import cache
 
@@ -68,7 +69,7 @@ class RandomOperations:
             lock=f"lock/{number % LOCKS}",
             ttls_ms=TTLS_MS,
         )
-        self._values = 0
+        self._new_value = unique_values(self._name, chance, load).__next__
         self._session = 0
         self._since_ns = time.monotonic_ns()
         """The earliest time at which the next new session may have been opened."""
@@ -105,35 +106,22 @@ class RandomOperations:
                 self._record("session_close", "", Arguments(session=self._session), close)
 
     def _draw_kind_and_key(self) -> tuple[str, str]:
-        chance, mix, generator = self._chance, self._load.mix, self._generator
-        kind = chance.choices(list(mix), list(mix.values()))[0]
+        chance, load, generator = self._chance, self._load, self._generator
+        kind, write = draw_kind(chance, load)
         if kind == "get":
-            # Keys are read in proportion to their writes.
-            writes = {write: share for write, share in mix.items() if write != "get"}
-            write = chance.choices(list(writes), list(writes.values()))[0]
-            key = self._draw_key(write)
+            key = draw_key(chance, load, write)
             if write in MIXED:
                 key = chance.choice((key, key, generator.tally, generator.lock))
             return kind, key
         if kind == "delete_range":
             return kind, chance.choice(generator.mixed[:10])
         if kind != "fence":
-            return kind, self._draw_key(kind)
+            return kind, draw_key(chance, load, kind)
         if not generator.lock_rev:
             return chance.choice(("get", "lock")), generator.lock
-        return (
-            ("lock", generator.lock) if chance.random() < 0.2 else ("fenced", self._draw_key(kind))
-        )
-
-    def _draw_key(self, write: str) -> str:
-        group = "mixed" if write in MIXED else "counter" if write == "incr" else "register"
-        return f"{group}/{self._chance.randrange(self._load.keys)}"
-
-    def _new_value(self) -> str:
-        """Return a unique value of random length."""
-        self._values += 1
-        size = self._chance.randint(self._load.value_bytes_min, self._load.value_bytes_max)
-        return f"{self._name}.{self._values}".ljust(size, "_")
+        if chance.random() < 0.2:
+            return "lock", generator.lock
+        return "fenced", draw_key(chance, load, kind)
 
     def _has_session(self) -> bool:
         """Find out the session of the next write, and record it if it is a new one."""
@@ -162,6 +150,29 @@ class RandomOperations:
         return self._recorder.record(
             self._name, op, key, args, call, lambda result: result, call_ns=call_ns
         )
+
+
+def draw_kind(chance: random.Random, load: Load) -> tuple[str, str]:
+    """Draw a kind of operation, and the kind of write whose keys it uses."""
+    kind = chance.choices(list(load.mix), list(load.mix.values()))[0]
+    if kind != "get":
+        return kind, kind
+    # Keys are read in proportion to their writes.
+    writes = {write: share for write, share in load.mix.items() if write != "get"}
+    return kind, chance.choices(list(writes), list(writes.values()))[0]
+
+
+def draw_key(chance: random.Random, load: Load, write: str) -> str:
+    """Draw a key for a kind of write."""
+    group = "mixed" if write in MIXED else "counter" if write == "incr" else "register"
+    return f"{group}/{chance.randrange(load.keys)}"
+
+
+def unique_values(client: str, chance: random.Random, load: Load) -> Iterator[str]:
+    """Yield values of random length that no other write has."""
+    for number in itertools.count(1):
+        size = chance.randint(load.value_bytes_min, load.value_bytes_max)
+        yield f"{client}.{number}".ljust(size, "_")
 
 
 @cache

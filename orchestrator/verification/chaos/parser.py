@@ -45,6 +45,7 @@ from .scenario import (
     LASTING,
     MENDING,
     MIX,
+    NATIVE_ONLY,
     OPERATIONS,
     Limits,
     Load,
@@ -150,6 +151,11 @@ class _Reading:
         if given and not any(count for word, count in given.items() if word != "get"):
             mark = marks[f"mix_{next(iter(given))}"]
             self._problem(mark, "load.mix: must include a write, such as `set: 1`")
+        if values.get("protocol") == "redis":
+            self.shape += "gateway: {redis: auto}\n"
+            for word in filter(given.get, NATIVE_ONLY):
+                what = f"load.mix.{word}: the Redis protocol has no such operation"
+                self._problem(marks[f"mix_{word}"], what)
         largest = values.get("value_bytes_max", 0)
         if largest > self.spec.value_bytes:
             limit = format_size(self.spec.value_bytes)
@@ -448,6 +454,7 @@ _TOP: dict[str, Entry] = {
     "duration": (_duration(1_000, 3_600_000, "use 1s to 1h"), ("duration_ms",)),
     "cluster": {},
     "load": {
+        "protocol": (choice("native", "redis"), ("protocol",)),
         "clients": (integer(1, 100), ("clients",)),
         "rate": (_rate, ("rate",)),
         "mix": {word: (integer(0, 1_000), (f"mix_{word}",)) for word in OPERATIONS},

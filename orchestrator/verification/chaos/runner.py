@@ -162,7 +162,9 @@ class _Run:
         header = Header(name=self.scenario.name, started_ns=began_ns, early_ms=EARLY_MS)
         recorder = HistoryRecorder(header, history)
         endpoints = list(site.endpoints.values())
-        load = Workload(self.scenario.load, endpoints, recorder, seed=self.seed)
+        is_redis = self.scenario.load.protocol == "redis"
+        servers = [site.cluster.state.redis] if is_redis else endpoints
+        load = Workload(self.scenario.load, servers, recorder, seed=self.seed)
         near = NearLoad(self.scenario.load, endpoints, seed=self.seed, began_s=began_ms / 1_000)
 
         def after(fault: Fault) -> None:

@@ -28,11 +28,15 @@ MIX = {"get": 4, "set": 3, "cas": 1, "incr": 2, "delete": 0}
 MIXED = ("ttl", "sliding", "bind", "expire", "delete_range", "txn", "fence")
 """Operations, and fields of a set, as they are called on the wire; on keys of their own."""
 OPERATIONS = (*MIX, *MIXED)
+NATIVE_ONLY = ("sliding", "bind", "delete_range", "fence")
+"""What the Redis protocol has no command for."""
 
 
 class Load(msgspec.Struct, frozen=True, kw_only=True):
     """What the recording clients do while the steps fire."""
 
+    protocol: str = "native"
+    """``redis``: through the Redis gateway."""
     clients: int = 6
     rate: float | None = 200.0
     """Operations per second of all clients together; None: each as fast as it is answered."""

@@ -7,19 +7,21 @@ recorded ends the run, for a history with a gap would make the verdict worthless
 import random
 import threading
 import time
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
 
 from raftcache.client import Client, RequestError
 
 from .operations import RandomOperations
 from .recording import HistoryRecorder, RecordingClient
+from .redis_operations import RedisConnection, RedisOperations
 from .scenario import Load
 
 
 class Workload:
     """The clients of a load, from :meth:`start` to :meth:`stop`.
 
+    ``endpoints`` are those of the nodes, or for the Redis protocol the address of its gateway.
     ``key_file`` is the credential of the clients; empty if the nodes require none.
     """
 
@@ -67,7 +69,24 @@ class Workload:
 
     def _run(self, number: int) -> None:
         chance = random.Random(f"{self._seed}: client {number}")
+        try:
+            with self._operations(number, chance) as operations:
+                while not self._stop.is_set():
+                    began = time.monotonic()
+                    operations.perform()
+                    self._pause(began, chance)
+        except BaseException as error:  # noqa: BLE001 - `check` raises it on the main thread
+            self._errors.append(error)
+
+    @contextmanager
+    def _operations(
+        self, number: int, chance: random.Random
+    ) -> Iterator[RandomOperations | RedisOperations]:
         load = self._load
+        if load.protocol == "redis":
+            with closing(RedisConnection(self._endpoints[0], load.timeout_ms / 1_000)) as redis:
+                yield RedisOperations(number, redis, self._recorder, chance, load)
+            return
         # Without a session a write is sent once, so that a fault shows as an unknown outcome and
         # the verdict is about the cluster and not about retries. Some operations need a session.
         client = Client(
@@ -76,16 +95,10 @@ class Workload:
             exactly_once=load.mixed or load.repeats_writes,
             key=self._key_file,
         )
-        try:
-            with client:
-                operations = RandomOperations(number, client, self._recorder, chance, load)
-                while not self._stop.is_set():
-                    began = time.monotonic()
-                    operations.perform()
-                    self._pause(began, chance)
-                operations.finish()
-        except BaseException as error:  # noqa: BLE001 - `check` raises it on the main thread
-            self._errors.append(error)
+        with client:
+            operations = RandomOperations(number, client, self._recorder, chance, load)
+            yield operations
+            operations.finish()
 
     def _pause(self, began: float, chance: random.Random) -> None:
         """Keep the rate. A slow operation is not followed by a burst."""

@@ -1,0 +1,135 @@
+"""Redis with Sentinel: a primary that can be cut off, two replicas and three Sentinels.
+
+A primary opens no connections itself. So replicas and Sentinels reach it through a relay, and a cut
+is a relay that passes nothing on. Clients connect to it directly.
+"""
+
+import select
+import socket
+import socketserver
+import subprocess
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, Final
+
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+from .system import System, free_ports
+
+HOST: Final = "127.0.0.1"
+WAIT_SECONDS_MAX: Final = 60.0
+_NAME: Final = "primary"
+
+
+def connect(port: int) -> Any:
+    """Return a client that repeats nothing by itself."""
+    return redis.Redis(HOST, port, retry=Retry(NoBackoff(), 0), socket_timeout=10, protocol=2)
+
+
+class _Relay(socketserver.ThreadingTCPServer):
+    """Passes connections on to a port while ``is_open`` is set."""
+
+    daemon_threads = True
+
+    def __init__(self, target: int) -> None:
+        super().__init__((HOST, 0), socketserver.BaseRequestHandler)
+        self.port = self.server_address[1]
+        self.is_open = threading.Event()
+        self.is_open.set()
+        self._target = target
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def finish_request(self, request: Any, _address: Any) -> None:
+        with suppress(OSError), socket.create_connection((HOST, self._target)) as server:
+            other = {request: server, server: request}
+            while True:
+                for source in select.select(other, (), ())[0]:
+                    data = source.recv(65_536)
+                    self.is_open.wait()
+                    if not data:
+                        return
+                    other[source].sendall(data)
+
+
+class RedisWithSentinel(System):
+    """The six processes. With ``replicas``, a primary refuses writes if so many are not current."""
+
+    def __init__(self, down_after: float, replicas: int) -> None:
+        super().__init__("redis with Sentinel", "fsync")
+        self._down_after_ms = round(down_after * 1_000)
+        self._replicas = replicas
+
+    def start(self) -> None:
+        """Start them, and wait until the replicas are current and all Sentinels know them."""
+        ports = free_ports(6)
+        self._first, *replicas = servers = ports[:3]
+        self._relay = relay = _Relay(self._first)
+        for port in servers:
+            self._start(
+                port,
+                "appendonly yes\nappendfsync always\nrepl-diskless-sync-delay 0\n"
+                f"min-replicas-to-write {self._replicas}\nmin-replicas-max-lag 1\n"
+                + (f"replicaof {HOST} {relay.port}\n" if port in replicas else ""),
+            )
+        self._wait(lambda: all(_follows(port) for port in replicas))
+        for port in ports[3:]:
+            self._start(
+                port,
+                f"sentinel monitor {_NAME} {HOST} {relay.port} 2\n"
+                f"sentinel down-after-milliseconds {_NAME} {self._down_after_ms}\n"
+                f"sentinel failover-timeout {_NAME} {self._down_after_ms * 2}\n",
+                "--sentinel",
+            )
+        self._sentinels = [*map(connect, ports[3:])]
+        self._wait(lambda: all(map(_knows_all, self._sentinels)))
+
+    def primary_port(self) -> int:
+        """Ask a Sentinel where clients shall write."""
+        port: int = self._sentinels[0].sentinel_master(_NAME)["port"]
+        return self._first if port == self._relay.port else port
+
+    def cut(self) -> None:
+        """Cut the first primary off from replicas and Sentinels."""
+        self._relay.is_open.clear()
+
+    def heal(self) -> None:
+        """End the cut. If it has been replaced, wait until the first primary is a replica."""
+        self._relay.is_open.set()
+        self._wait(lambda: self.primary_port() == self._first or _follows(self._first))
+
+    def stop(self) -> None:
+        """End the processes and the relay."""
+        super().stop()
+        self._relay.is_open.set()
+        self._relay.shutdown()
+        self._relay.server_close()
+
+    def _start(self, port: int, settings: str, *flags: str) -> None:
+        folder = self.folder / str(port)
+        folder.mkdir()
+        file = folder / "redis.conf"
+        file.write_text(f"bind {HOST}\nport {port}\ndir {folder}\n{settings}")
+        command = ["redis-server", str(file), *flags]
+        self.processes.append(subprocess.Popen(command, stdout=subprocess.DEVNULL))
+
+    def _wait(self, condition: Callable[[], bool]) -> None:
+        deadline = time.monotonic() + WAIT_SECONDS_MAX
+        while time.monotonic() < deadline:
+            with suppress(redis.RedisError):
+                if condition():
+                    return
+            time.sleep(0.05)
+        raise SystemExit(f"{self.name}: the servers do not agree after {WAIT_SECONDS_MAX:g} s")
+
+
+def _follows(port: int) -> bool:
+    return bool(connect(port).info("replication").get("master_link_status") == "up")
+
+
+def _knows_all(sentinel: Any) -> bool:
+    primary = sentinel.sentinel_master(_NAME)
+    return bool(primary["num-slaves"] == primary["num-other-sentinels"] == 2)
