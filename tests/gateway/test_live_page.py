@@ -176,6 +176,15 @@ def test_a_recording_of_node_events_gets_verdicts_history_and_elections(gateway:
     assert [one["node"] for one in told if one["kind"] == "election"] == ["n1", "n2"]
 
 
+def test_a_recording_that_names_no_leader_has_an_unknown_verdict(gateway: Running) -> None:
+    events = [{"t_ms": 1, "kind": "commit", "node": f"n{n}", "term": 1, "index": 9} for n in (1, 2)]
+
+    told = json.loads(gateway.ask("POST", JUDGE, json.dumps(events).encode()).body)
+
+    assert {one["verdict"] for one in told} == {"unknown"}
+    assert [node["condition"] for node in told[-1]["nodes"]] == ["unknown", "unknown"]
+
+
 @pytest.mark.parametrize(
     "events",
     [

@@ -8,8 +8,10 @@ from typing import Any, Final
 
 import msgspec
 from aiohttp.web_response import Response
+from msgspec.structs import replace
 
 from ...health.history import History, Line
+from ...health.model import Health
 from ...health.tracker import HealthTracker, timeline
 from ...narration.names import in_order
 from ...narration.order import order_of
@@ -43,8 +45,8 @@ class Recordings:
             self._judge,
             "Judge recorded events",
             role=Role.READ,
-            body=Content("The events.", type=list[Event], example=_EXAMPLE),
-            responses={HTTPStatus.OK: Content(added, type=list[Event])},
+            body=Content("An array of events.", example=_EXAMPLE),
+            responses={HTTPStatus.OK: Content(added)},
         )
 
     async def _judge(self, call: Call) -> Response:
@@ -77,9 +79,22 @@ def _changes(events: Sequence[Event], names: Sequence[str]) -> Iterator[Event]:
     """Yield the judgements and the history of events that do not list the members."""
     history = History()
     lines: list[Line] = []
+    knows_leader = False
     for at_ms, health in timeline(events, names):
+        knows_leader = knows_leader or health.leader is not None
         lines += history.take(at_ms)
         history.add(at_ms, health)
-        yield {"t_ms": at_ms, "kind": "health", **msgspec.to_builtins(health)}
+        shown = health if knows_leader else _as_unknown(health)
+        yield {"t_ms": at_ms, "kind": "health", **msgspec.to_builtins(shown)}
     for line in lines + history.take(sys.float_info.max):
         yield {"kind": "history", **msgspec.to_builtins(line)}
+
+
+def _as_unknown(health: Health) -> Health:
+    """Return what holds of a judgement if the recording began after the leader was elected."""
+    nodes = tuple(
+        replace(node, condition="unknown", label="", role=None) if node.role == "follower" else node
+        for node in health.nodes
+    )
+    summary = "the recording does not tell who leads at this time"
+    return replace(health, verdict="unknown", summary=summary, nodes=nodes)

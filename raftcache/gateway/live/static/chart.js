@@ -10,9 +10,10 @@ const TIME_STEPS_MS = [10e3, 15e3, 30e3, 60e3, 120e3, 300e3, 600e3];
 const TOOLTIP_LINES = 8;
 
 export class Chart {
-  /* `format` returns a value as text. `unit` returns the size of the unit in which a value is written. */
-  constructor(place, { title, format, unit = () => 1 }) {
-    Object.assign(this, { title, format, unit });
+  /* `format` returns a value as text. `unit` returns the size of the unit in which a value is written.
+     The axis reaches `least` or more. */
+  constructor(place, { title, format, unit = () => 1, least = 0 }) {
+    Object.assign(this, { title, format, unit, least });
     this.pointer = null; // a share of the width
     this.canvas = element("canvas", { role: "img", tabindex: 0 });
     this.legend = element("p", { class: "values" });
@@ -43,7 +44,7 @@ export class Chart {
     if (!size) return;
     const { pen, width, height } = size;
     const colour = colours();
-    const highest = series.reduce((most, { of }) => Math.max(most, ...points.map((point) => of(point) ?? 0)), 0);
+    const highest = series.reduce((most, { of }) => Math.max(most, ...points.map((point) => of(point) ?? 0)), this.least);
     const ticks = roundTicks(highest, this.unit(highest));
     const x = (t) => LEFT + ((Math.max(from, Math.min(to, t)) - from) / (to - from)) * (width - LEFT - RIGHT);
     const y = (value) => height - BOTTOM - (value / ticks.at(-1)) * (height - BOTTOM - TOP);

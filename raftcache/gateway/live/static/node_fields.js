@@ -5,13 +5,14 @@ import { roleName } from "./signs.js";
 
 /* What a node has said about itself only holds while it answers. */
 const whileUp = (field) => (node) => (node.isUp ? field(node) : UNKNOWN);
+const nameOf = (id) => (id === null ? "nobody" : id ?? UNKNOWN);
 
 export const NODE_FIELDS = {
   state: (node) => node.label || node.condition,
   role: (node) => roleName(node.role) || UNKNOWN,
   term: whileUp((node) => count(node.term)),
-  follows: whileUp((node) => node.leader ?? "nobody"),
-  "voted for": whileUp((node) => node.voted_for ?? "nobody"),
+  follows: whileUp((node) => nameOf(node.leader)),
+  "voted for": whileUp((node) => nameOf(node.voted_for)),
   "last index": whileUp((node) => count(node.last_index)),
   committed: whileUp((node) => count(node.commit)),
   applied: whileUp((node) => count(node.applied)),
@@ -22,6 +23,6 @@ export const NODE_FIELDS = {
   uptime: whileUp((node) => duration(node.status?.uptime_ms)),
   version: (node) => node.status?.build ?? UNKNOWN,
   address: (node) => node.address ?? UNKNOWN,
-  alarms: whileUp((node) => node.alarms.join("\n") || "none"),
+  alarms: whileUp((node) => node.alarms.join("\n") || (node.status ? "none" : UNKNOWN)),
   clients: whileUp((node) => node.client_faults || "no injected faults"),
 };

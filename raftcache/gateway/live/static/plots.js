@@ -9,13 +9,14 @@ import { signOfVerdict } from "./signs.js";
 const SPAN_MS = 10 * 60 * 1000;
 const SPAN_MS_MIN = 60 * 1000;
 const COLOURS = 6;
+const WHOLE_STEPS = 3; // an axis that is so long has no fractions
 
 /* A chart has lines for `fields` of the whole cluster, or a line for a field `ofNodes`. */
 const CHARTS = [
   { title: "Operations per second", format: count, fields: { reads: "reads", writes: "writes" } },
   { title: "Latency of requests", format: milliseconds, fields: { median: "p50_ms", "99th percentile": "p99_ms" } },
-  { title: "Lag: committed entries not yet applied", format: count, ofNodes: "lag" },
-  { title: "Keys", format: count, fields: { keys: "keys" } },
+  { title: "Lag: committed entries not yet applied", format: count, least: WHOLE_STEPS, ofNodes: "lag" },
+  { title: "Keys", format: count, least: WHOLE_STEPS, fields: { keys: "keys" } },
   { title: "Processor time", format: percent, ofNodes: "cpu_percent" },
   { title: "Memory", format: bytes, unit: byteUnit, ofNodes: "memory_bytes" },
 ];
