@@ -266,6 +266,27 @@ def test_a_batch_is_divided_if_the_nodes_take_smaller_requests_only(store: FakeS
     assert sum(count > 30 for count in sizes(store)) == 3  # 100 and twice 50, but not again
 
 
+def test_a_batch_of_appends_that_is_divided_does_not_make_later_batches_smaller() -> None:
+    counts = []
+
+    def script(_node: FakeNode, request: Request) -> Fields:
+        ops = request.get("ops", [])
+        counts.append(len(ops))
+        if len(ops) > 30 and ops[0]["op"] == "append":
+            return refusal("too_large")
+        return {"results": [{"ok": True, "size": 1, "value": 1}] * len(ops)}
+
+    async def main() -> None:
+        async with client_of(node, coalesce=True) as client:
+            await asyncio.gather(*(client.append("a", "v") for _ in range(100)))
+            await asyncio.gather(*(client.incr("n") for _ in range(100)))
+
+    with FakeNode(script) as node:
+        asyncio.run(main())
+
+    assert [*filter(None, counts)] == [100, 50, 25, 25, 50, 25, 25, 100]
+
+
 def test_close_fails_pending_calls(store: FakeStore) -> None:
     store.trouble = lambda _node, request: request["op"] in {"set", "batch"}
 

@@ -6,10 +6,10 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.gateway.api.metrics import exposition
-from raftcache.node.requests import eviction, quota
+from raftcache.node.requests import eviction, log_entries, quota
 from raftcache.raft.types import EntryKind
 from raftcache.settings import Eviction
-from raftcache.store.commands import Evict, decode_commands
+from raftcache.store.commands import Evict, decode_commands, may_fill
 
 from .test_eviction import POLICIES, keys, limit, put, weight
 from .test_transactions import ready
@@ -98,6 +98,79 @@ def test_a_short_request_does_not_overfill_an_empty_cache_by_offsets_or_copies()
     assert cluster.ask(leader, **gap, offset=30_000)["ok"]
     assert cluster.ask(leader, "group", do=copies)["error"] == "over_quota"
     assert cluster.ask(leader, "group", do=copies[:2])["ok"]
+
+
+def copies_of(key: bytes, count: int) -> list[dict[str, Any]]:
+    return [{"op": "copy", "key": key, "target": b"%d" % number} for number in range(count)]
+
+
+@pytest.mark.parametrize(
+    "first",
+    [
+        {"op": "set", "key": b"k", "value": b"v" * 20_000},
+        {"op": "append", "key": b"k", "value": b"v" * 20_000},
+        {"op": "append", "key": b"k", "value": b"v", "offset": 20_000},
+        {"op": "copy", "key": b"old", "target": b"k"},
+        {"op": "copy", "key": b"old", "target": b"k", "move": True},
+    ],
+    ids=["set", "append", "offset", "copy", "move"],
+)
+@pytest.mark.parametrize("place", ["request", "entry", "log"])
+def test_copies_of_a_value_that_is_not_applied_yet_do_not_overfill_the_cache(
+    first: Any, place: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster, leader, _ = ready()
+    limit(cluster, "none", 100_000)
+    assert cluster.ask(leader, "set", key=b"old", value=b"v" * 20_000)["ok"]
+    if place == "log":
+        monkeypatch.setattr(log_entries, "ENTRY_WORK_MAX", 1)
+
+    if place == "request":
+        reply = cluster.ask(leader, "batch", ops=[first, *copies_of(b"k", 5)])
+    else:
+        _, reply = together(cluster, leader, first, {"op": "batch", "ops": copies_of(b"k", 5)})
+
+    assert reply["error"] == "over_quota"
+    assert weight(cluster, leader) <= 100_000
+    again = [first] if place == "request" else []
+    assert cluster.ask(leader, "batch", ops=[*again, *copies_of(b"k", 1)])["ok"]
+
+
+def test_copies_of_a_moved_key_do_not_take_the_reserve_for_locks() -> None:
+    cluster, leader, _ = filled("none", sets(b"old", 1, 500), sets(b"other", 1, 50_000))
+    move = {"op": "copy", "key": b"old0000", "target": b"k", "move": True}
+
+    assert cluster.ask(leader, "group", do=[move, *copies_of(b"k", 1)])["error"] == "over_quota"
+    assert cluster.ask(leader, **move)["ok"]
+
+
+@pytest.mark.parametrize(
+    "edit",
+    [
+        {"op": "append", "key": b"k0000", "value": b""},
+        {"op": "append", "key": b"k0000", "value": b"v", "offset": 0},
+        {"op": "copy", "key": b"k0000", "target": b"other"},
+    ],
+    ids=["append", "offset", "copy"],
+)
+def test_the_bytes_that_appends_and_copies_rewrite_are_limited_per_request_and_entry(
+    edit: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(quota, "FILLED_BYTES_MAX", 10_000)
+    monkeypatch.setattr(quota, "ENTRY_REWRITTEN_BYTES_MAX", 2_000)
+    cluster, leader, _ = ready()
+    write = sets(b"k", 1, 1_000)
+
+    refusal = cluster.ask(leader, "group", do=write + [edit] * 11)
+    assert (refusal["error"], refusal["applied"]) == ("too_large", "no")
+    assert cluster.ask(leader, "group", do=write + [edit] * 10)["ok"]
+    log = cluster.process(leader).server.raft.state.log
+    before = log.last_index
+    assert all(reply["ok"] for reply in together(cluster, leader, *[edit] * 5))
+
+    entries = [log.entry(index).data for index in range(before + 1, log.last_index + 1)]
+    counts = [sum(may_fill([one]) for one in decode_commands(data)) for data in entries]
+    assert [*filter(None, counts)] == [2, 2, 1]
 
 
 def test_writes_keep_their_order_while_sessions_are_renewed_at_once() -> None:

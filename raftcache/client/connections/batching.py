@@ -40,6 +40,8 @@ smaller batches. Larger: a node that hangs delays more calls."""
 ONE_DEADLINE_MS: Final = 50
 """Calls whose deadlines differ by at most this much share the first deadline."""
 _OVERHEAD_BYTES: Final = 64
+_REWRITING: Final = frozenset({"append", "copy"})
+"""With these, a short batch can be too large: they rewrite values that it does not contain."""
 
 _RESULTS: Final[Callable[[Fields], list[Fields]]] = itemgetter("results")
 
@@ -220,7 +222,7 @@ class BatchQueue:
 
     async def _send_halves(self, batch: list[_Entry], error: RequestError) -> None:
         """Send a batch that was refused as a whole as two requests: some of its calls may fit."""
-        if isinstance(error, TooLarge):
+        if isinstance(error, TooLarge) and _REWRITING.isdisjoint(one.spec.op for one in batch):
             self._bytes_max = min(self._bytes_max, sum(entry.size for entry in batch) // 2)
         middle = len(batch) // 2
         for half in (batch[:middle], batch[middle:]):

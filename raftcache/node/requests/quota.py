@@ -7,6 +7,8 @@
   it. Reads, deletes and shorter values still work, and locks have a reserve above the limit.
 - The effect of entries that are not yet applied is estimated. The next write corrects errors of the
   estimate.
+- Copies and appends rewrite values that they do not contain (``rewrites``). That takes time and
+  memory on every node, so it is limited for each request and each entry.
 """
 
 from collections import deque
@@ -24,16 +26,20 @@ from ...store.commands import (
     keys_of,
     may_fill,
 )
+from ...store.context import FILLED_BYTES_MAX
 from ...store.machine import StateMachine
 from ..context import NodeContext
 from ..messages.pending import Pending
 from .eviction import Evictor
+from .rewrites import Lengths, Rewrites
 
 EVICTING_VERSION: Final = 3
 """The first version of commands that can evict keys."""
 GROWTH_MAX: Final = 20
 """A request adds less than this multiple of its own length, even with the shortest keys, unless
 it copies a key or writes at an offset."""
+ENTRY_REWRITTEN_BYTES_MAX: Final = 16 * 1024 * 1024
+"""What the copies and appends of an entry may rewrite. A request with more begins an entry."""
 RESERVE_BYTES_MAX: Final = 8 * 1024 * 1024
 LOCK_VALUE_BYTES_MAX: Final = 1024
 """A bound key with a longer value is data, and no lock."""
@@ -57,6 +63,8 @@ class Plan:
     added: int = 0
     freed: int = 0
     evictions: list[Evict] = field(default_factory=list)
+    rewritten: int = 0
+    lengths: Lengths = field(default_factory=Lengths)
 
 
 class Quota:
@@ -103,7 +111,9 @@ class Quota:
         if self._node.store.command_version < EVICTING_VERSION:
             return [], requests
         commands: list[Any] = [pending.request.command for pending in requests]
-        if self._fit_easily(requests, commands):
+        fills = may_fill(commands)
+        if self._fit_easily(requests, fills=fills):
+            self._entry.lengths.unexamined = commands
             return [], requests
         # No key of the entry is evicted: a condition on it must not fail because of that. If only
         # such keys are left, the first write gets the entry for itself.
@@ -115,8 +125,12 @@ class Quota:
                 admitted.append(pending)
             elif self._waiting or position >= sharing:
                 self._waiting.append(pending)
+            elif fills:
+                if self._admit_rewrites(pending, command, kept):
+                    admitted.append(pending)
             elif self._find_memory(pending, command, kept):
                 admitted.append(pending)
+                self._entry.lengths.unexamined.append(command)
         evictions = self._entry.evictions
         if kept:
             self._is_stuck = bool(self._waiting) and not (evictions or admitted or self._unapplied)
@@ -124,7 +138,7 @@ class Quota:
 
     def on_proposed(self, index: Index) -> None:
         """Record the index of the entry that was built last."""
-        if self._entry.added or self._entry.freed:
+        if self._entry.added or self._entry.freed or self._entry.rewritten:
             self._unapplied.append((index, self._entry))
 
     def end_turn(self) -> list[Pending]:
@@ -134,7 +148,7 @@ class Quota:
         self._evictor.begin_turn()
         return waiting
 
-    def _fit_easily(self, requests: list[Pending], commands: list[Any]) -> bool:
+    def _fit_easily(self, requests: list[Pending], *, fills: bool) -> bool:
         """Return whether half of the cache stays free, so that commands need not be examined."""
         self._forget_applied()
         cache_bytes = self._node.limits.cache_bytes
@@ -143,14 +157,36 @@ class Quota:
         if self._left >= 0:
             self._credit = 0
         most = GROWTH_MAX * sum([len(pending.frame) for pending in requests])
-        if self._waiting or (self._left - most) * 2 < cache_bytes or may_fill(commands):
+        if self._waiting or (self._left - most) * 2 < cache_bytes or fills:
             return False
         self._entry.added = most
         return True
 
-    def _find_memory(self, pending: Pending, command: Any, kept: set[bytes]) -> bool:
+    def _admit_rewrites(self, pending: Pending, command: Any, kept: set[bytes]) -> bool:
+        """Like :meth:`_find_memory`, in an entry with copies or appends."""
+        entry = self._entry
+        earlier = [*[plan.lengths for _, plan in self._unapplied], entry.lengths]
+        rewrites = Rewrites(command, self._node.store, earlier)
+        size = rewrites.size_bytes
+        if size > FILLED_BYTES_MAX:
+            message = (
+                f"the copies and appends of this request may rewrite {size} bytes of values, and "
+                f"the limit is {FILLED_BYTES_MAX}: nothing was changed; send fewer of them at once"
+            )
+            self._node.replies.refuse(pending, "too_large", message)
+        elif size and entry.rewritten and entry.rewritten + size > ENTRY_REWRITTEN_BYTES_MAX:
+            self._waiting.append(pending)
+        elif self._find_memory(pending, command, kept, rewrites.more_growth):
+            entry.rewritten += size
+            entry.lengths.extend(rewrites.lengths)
+            return True
+        return False
+
+    def _find_memory(
+        self, pending: Pending, command: Any, kept: set[bytes], more_growth: int = 0
+    ) -> bool:
         """Find memory for a write; False: it waits, or was refused."""
-        growth = command.growth(self._node.store)
+        growth = command.growth(self._node.store) + more_growth
         if growth > max(0, self._left):
             # A cache that is too full accepts a write that evicts as much as it adds.
             missing = growth - max(0, self._left)
@@ -161,7 +197,7 @@ class Quota:
                     self._waiting.append(pending)
                     return False
                 self._credit = max(0, self._credit - growth)
-            elif not self._fits_reserve(command, growth):
+            elif more_growth or not self._fits_reserve(command, growth):
                 if missing <= evictable + self._pending_evictable:
                     self._waiting.append(pending)
                 else:

@@ -1,0 +1,105 @@
+"""Estimates what copies and appends cost, which depends on the values that they will find.
+
+The store does not have those yet if earlier commands of the same request, of the same entry or of
+an entry that is not applied write them. So the lengths of values are followed through these
+commands. Conditions and deletions are ignored: an estimate may be too high.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+from ...store.commands import Append, Copy, Memory
+
+
+@dataclass(slots=True)
+class Lengths:
+    """What the commands of one entry do to the lengths of values."""
+
+    unexamined: list[Any] = field(default_factory=list)
+    """Commands without copies and appends. They are examined only if a later command has some."""
+    written: dict[bytes, int] = field(default_factory=dict)
+    """The longest value that each key gets."""
+    appended: dict[bytes, int] = field(default_factory=dict)
+
+    def write(self, key: bytes, length: int) -> None:
+        """Record that a key may get a value of this length."""
+        self.written[key] = max(self.written.get(key, 0), length)
+
+    def after(self, key: bytes, length: int) -> int:
+        """Return the most length of a value after the entry, from its length before."""
+        if self.unexamined:
+            commands, self.unexamined = self.unexamined, []
+            for command in commands:
+                for op in _operations(command):
+                    if hasattr(op, "value"):
+                        self.write(op.key, len(op.value))
+        return max(length, self.written.get(key, 0)) + self.appended.get(key, 0)
+
+    def extend(self, later: "Lengths") -> None:
+        """Add the effect of further commands, which are examined."""
+        for key, length in later.written.items():
+            self.write(key, length)
+        for key, length in later.appended.items():
+            self.appended[key] = self.appended.get(key, 0) + length
+
+
+class Rewrites:
+    """The cost of one command, which follows the ``earlier`` ones."""
+
+    def __init__(self, command: Any, store: Memory, earlier: list[Lengths]) -> None:
+        self.size_bytes = 0
+        """The bytes that it writes and does not contain. Its time and garbage grow with them."""
+        self.more_growth = 0
+        """The memory that its copies may need beyond the ``growth`` of the command."""
+        self.lengths = Lengths()
+        self._store, self._earlier = store, earlier
+        self._before: dict[bytes, int] = {}
+        for op in _operations(command):
+            if type(op) is Append:
+                self._append(op)
+            elif type(op) is Copy:
+                self._copy(op)
+            elif hasattr(op, "value"):
+                self.lengths.write(op.key, len(op.value))
+
+    def _append(self, op: Append) -> None:
+        if op.offset is None:
+            self.size_bytes += self._length(op.key)
+            appended = self.lengths.appended
+            appended[op.key] = appended.get(op.key, 0) + len(op.value)
+        elif op.value and (end := op.offset + len(op.value)) <= op.size_max:
+            self.size_bytes += max(self._length(op.key), op.offset)
+            self.lengths.write(op.key, end)
+
+    def _copy(self, op: Copy) -> None:
+        length = self._length(op.key)
+        self.size_bytes += length
+        self.lengths.write(op.target, length)
+        if not op.move:
+            source = self._store.find(op.key)
+            if source is not None:
+                self.more_growth += length - len(source.value)
+            elif any(op.key in one.written or op.key in one.appended for one in self._all):
+                self.more_growth += self._store.record_bytes(op.target, length, timed=True)
+
+    @property
+    def _all(self) -> list[Lengths]:
+        return [*self._earlier, self.lengths]
+
+    def _length(self, key: bytes) -> int:
+        if key not in self._before:
+            record = self._store.find(key)
+            length = 0 if record is None else len(record.value)
+            for lengths in self._earlier:
+                length = lengths.after(key, length)
+            self._before[key] = length
+        return self.lengths.after(key, self._before[key])
+
+
+def _operations(command: Any) -> Iterator[Any]:
+    if parts := command.parts():
+        for part in parts:
+            yield from _operations(part)
+    else:
+        yield command
