@@ -16,6 +16,9 @@ from orchestrator.hosting.access import LocalAccess
 from orchestrator.hosting.folder.paths import locate
 from orchestrator.progress import ProgressNotes
 from raftcache.client import Client
+from raftcache.client.requests.routing import Kind
+from raftcache.client.requests.specs import RequestSpec
+from raftcache.operations import TTL_MS_MAX
 
 from ..client.fake_node import refusal
 from .shell import BOUND_S, ROOT, Shell, run_here
@@ -94,6 +97,18 @@ def test_values_and_times_to_live_come_back_and_bound_keys_do_not(cache, target,
         *[None] * 3,
         True,
     ]
+
+
+def test_a_deadline_beyond_the_longest_time_to_live_comes_back_as_that(cache, local):
+    cache.set("k", "v")
+    fields = {"key": b"k", "ttl_ms": 2 * TTL_MS_MAX}
+    cache._perform(RequestSpec("set_deadline", fields, Kind.MUTATION, dict), None)
+
+    assert run_here(*local, "export", "keys.jsonl")[0] == 0
+    cache.delete("k")
+    assert run_here(*local, "import", "keys.jsonl")[0] == 0
+
+    assert TTL_MS_MAX / 2_000 < cache.ttl("k") <= TTL_MS_MAX / 1_000
 
 
 def test_pipes_and_prefixes_work_both_ways(cache, target):
