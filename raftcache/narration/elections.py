@@ -17,6 +17,8 @@ class Election(msgspec.Struct, frozen=True, kw_only=True):
 
     began_ms: float
     """When the first node requested votes, or lost its leader."""
+    stood_ms: float | None = None
+    """When the winner did, if that is known."""
     won_ms: float
     leader: str
     term: int
@@ -81,6 +83,7 @@ class Elections:
         late = in_order(self._granted.get(node, set()) - set(votes) - {node})
         election = Election(
             began_ms=min(self._signs_ms.values(), default=at_ms),
+            stood_ms=self._signs_ms.get(node),
             won_ms=at_ms,
             leader=node,
             term=int(event.get("term") or 0),
@@ -109,9 +112,8 @@ def explain(election: Election, nodes: Sequence[str] = ()) -> list[str]:
     if others:
         whose = "its log is not ahead" if len(others) == 1 else "their logs are not ahead"
         heard = "it hears" if len(others) == 1 else "they hear"
-        lines.append(
-            f"{join_names(others)} voted for {leader}: {whose} of {leader}'s, and {heard} no leader"
-        )
+        free = "" if election.reason.startswith("transfer") else f", and {heard} no leader"
+        lines.append(f"{join_names(others)} voted for {leader}: {whose} of {leader}'s{free}")
     elif election.votes and len(nodes) == 1:
         lines.append("it needs no vote but its own")
     if election.late:

@@ -120,6 +120,13 @@ def test_expectations_and_output_are_shown_as_text(browser: "Browser", tmp_path:
         assert tab.inner_text("#output") == markup
 
 
+def test_skipped_steps_are_listed_with_their_reasons(browser: "Browser", tmp_path: Path) -> None:
+    skipped = "remove n3: skipped, the run ended before its turn"
+
+    with opened(browser, tmp_path, recorded([], skipped=[skipped])) as tab:
+        assert tab.inner_text("#skipped") == skipped
+
+
 @pytest.mark.parametrize("width", [1400, 390])
 def test_a_lesson_shows_the_logs_and_explains_its_terms(
     browser: "Browser", tmp_path: Path, width: int

@@ -55,6 +55,18 @@ def test_outage_window_is_attributed_to_the_nearest_fault() -> None:
     assert window.cause == "kill n2 (the leader of term 4)"
 
 
+def test_outage_window_is_attributed_to_an_addition_until_that_is_complete() -> None:
+    times = [10 + k / 50 for k in range(500) if not (150 < k < 175 or 400 < k < 425)]
+    added = Fault(
+        number=1, line=1, action="add", selector="1", planned_ms=0, at_ms=10_000, targets=["n4"],
+        done_ms=15_000,
+    )  # fmt: skip
+
+    windows = find_windows(map(at, times), [added], [], began_ms=10_000, ended_ms=20_000)
+
+    assert [window.cause for window in windows] == ["during: add n4", ""]
+
+
 def test_outage_window_without_a_fault_has_no_cause() -> None:
     times = [10.0, 10.2, 10.7, 10.71, 10.72]
 

@@ -150,6 +150,14 @@ def test_heal_defaults_to_all_nodes() -> None:
             NAMES,
             "n1 <-> n2, n1 <-> n3: 9 ms late",
         ),
+        ("link: all all, delay: 9ms", frozenset(), NAMES, "among n1, n2, n3: 9 ms late"),
+        ("link: clients all, drop: 5%", frozenset(), NAMES, "all clients <-> n1, n2, n3: 5 % lost"),
+        (
+            "link: all clients, one_way: true, drop: 5%",
+            frozenset(),
+            NAMES,
+            "n1, n2, n3 -> all clients: 5 % lost",
+        ),
     ],
 )
 def test_link_step_resolves_to_cuts_nodes_and_a_description(

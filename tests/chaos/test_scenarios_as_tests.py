@@ -224,3 +224,4 @@ def test_run_exits_with_1_if_an_expectation_is_missed(shell: Shell) -> None:
 
     assert code == 1, err
     assert "MISSED: the exit code of `touch done; exit 5` was 5" in err
+    assert "warning: no fault was injected: the scenario has none" in err

@@ -171,6 +171,10 @@ def test_a_node_without_events_is_unknown_and_an_added_node_gets_a_lane() -> Non
     [
         ({}, "3 nodes ran with no fault. No new leader was elected."),
         (
+            {"skipped": ["kill leader: skipped, there is no leader"]},
+            "3 nodes ran with no fault; 1 step could not be executed. No new leader was elected.",
+        ),
+        (
             {"faults": [Fault(1_500, 1_500, "add n4", "add", is_harmless=True)]},
             (
                 "3 nodes ran with no fault and 1 other step: add n4 at 0.5 s. "
@@ -214,6 +218,29 @@ def test_only_the_first_election_after_a_fault_is_timed_from_it() -> None:
         "n2 leads in term 2, 200 ms after the isolation",
         "n1 leads in term 3",
     ]
+
+
+def test_an_election_is_timed_from_the_last_fault_before_its_winner_lost_the_leader() -> None:
+    events = [
+        *BEFORE,
+        event(1_200, "n3", "leader_lost"),
+        event(1_600, "n2", "leader_lost"),
+        *leads(9_000, "n2", 2),
+    ]
+    times = {"isolate": 1_100, "kill": 1_500, "run": 1_550, "start": 8_000}
+    faults = [Fault(at_ms, at_ms, action, action) for action, at_ms in times.items()]
+
+    (shown,) = page_data(run([], events=events, faults=faults, ended_ms=10_000))["elections"]
+
+    assert shown["lines"][0] == "n2 leads in term 2, 7500 ms after the kill"
+
+
+def test_an_election_does_not_show_a_node_that_was_added_later() -> None:
+    events = [*BEFORE, *leads(1_700, "n2", 2), event(2_000, "n4", "joining")]
+
+    (shown,) = page_data(run([], events=events))["elections"]
+
+    assert shown["nodes"] == ["n1", "n2", "n3"]
 
 
 def test_output_is_shown_without_colour_codes() -> None:

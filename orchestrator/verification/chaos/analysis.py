@@ -112,7 +112,7 @@ def _cause(
     """Return the fault that caused a gap, its time, and its description.
 
     That is the fault injected nearest to the start of the gap, else the one undone nearest to it,
-    else one that disturbed the links during the gap.
+    else one that disturbed the links or changed the members during the gap.
     """
     injected = [fault for fault in faults if not fault.skipped]
     starts = [(fault.at_ms, fault, describe(fault)) for fault in injected]
@@ -124,7 +124,8 @@ def _cause(
     lasting = [
         (begin_ms, fault, f"{_DURING}{describe(fault)}")
         for fault in injected
-        if fault.action in CUTTING and fault.at_ms < begin_ms < (fault.undone_ms or float("inf"))
+        if (fault.action in CUTTING or fault.done_ms)
+        and fault.at_ms < begin_ms < (fault.undone_ms or fault.done_ms or float("inf"))
     ]
     for moments in (starts, undos, lasting):
         near = [

@@ -18,10 +18,12 @@ from .analysis import describe, describe_end
 from .event_log import EventLog
 from .expectations import compare, describe_expectation
 from .faults import Fault, FaultInjector, drive
-from .html_report import REPORT, faults_of_report
+from .html_report import REPORT, faults_of_report, skipped_steps
 from .results import make_folder
-from .scenario import Scenario, chance_of_targets, plan
+from .scenario import MENDING, Scenario, chance_of_targets, plan
 from .step_commands import StepCommands
+
+_NO_FAULTS = {*MENDING, "run"}
 
 
 class CommandFaults:
@@ -62,7 +64,7 @@ class CommandFaults:
     @property
     def injected(self) -> int:
         """How many faults were injected."""
-        return sum(not fault.skipped for fault in self._faults)
+        return sum(not one.skipped and one.action not in _NO_FAULTS for one in self._faults)
 
     def inject(self, goes_on: Callable[[], bool], is_cancelled: Callable[[], bool]) -> None:
         """Carry out the steps of the scenario while the command runs, and undo them."""
@@ -107,9 +109,14 @@ class CommandFaults:
 
     def _without_faults(self) -> str:
         planned = plan(self._scenario, self._seed)
-        why = "all steps were skipped" if self._faults else "the scenario has no steps"
-        if planned and not self._faults:
-            why = f"the command ended before the first step, at {planned[0].at_ms / 1_000:g} s"
+        first = next((one for one in planned if one.step.action not in _NO_FAULTS), None)
+        if first is None:
+            why = "the scenario has none"
+        elif any(fault.action not in _NO_FAULTS for fault in self._faults):
+            why = "all were skipped"
+        else:
+            what = "step" if first is planned[0] else "fault"
+            why = f"the command ended before the first {what}, at {first.at_ms / 1_000:g} s"
         return f"no fault was injected: {why}"
 
     def _tell_of_fault(self, fault: Fault) -> None:
@@ -162,4 +169,5 @@ class CommandFaults:
             operations=(),
             events=events,
             faults=[*faults_of_report(self._faults, ended_ms)],
+            skipped=skipped_steps(self._faults),
         )

@@ -57,6 +57,8 @@ class Fault(msgspec.Struct, kw_only=True):
     skipped: str = ""
     """Why the step was skipped; empty: it was not."""
     undone_ms: float | None = None
+    done_ms: float | None = None
+    """When a change of the members or of the leader was complete."""
 
 
 class FaultInjector:
@@ -219,9 +221,10 @@ class FaultInjector:
         except OrchestratorError as error:
             fault.skipped = " ".join(error.message.split())
             return
+        fault.done_ms = time.monotonic() * 1_000
         self._before(fault)
         if fault.action == "remove":
-            self._release(fault.targets, time.monotonic() * 1_000)
+            self._release(fault.targets, fault.done_ms)
 
     def _inject(self, fault: Fault) -> None:
         targets = fault.targets

@@ -6,6 +6,8 @@ from typing import Any
 
 import msgspec
 
+from raftcache.narration.names import CLIENTS
+
 from ..checker.history import Operation, read_history
 from ..report.report import Expectation, Fault, Run, write_report
 from . import results as files
@@ -18,6 +20,7 @@ REPORT = "report.html"
 
 def write_chaos_report(
     folder: Path,
+    faults: Sequence[InjectedFault],
     blamed: Sequence[Operation] = (),
     *,
     about: str = "",
@@ -50,7 +53,8 @@ def write_chaos_report(
         ended_ms=ended_ms,
         operations=history.operations,
         events=events,
-        faults=[*faults_of_report(_injected(events, results, began_ms), ended_ms)],
+        faults=[*faults_of_report(faults, ended_ms)],
+        skipped=skipped_steps(faults),
         longest_gap_ms=results["longest_gap_ms"],
         gaps=[
             (
@@ -64,31 +68,34 @@ def write_chaos_report(
     return path
 
 
-def _injected(
-    events: Sequence[Mapping[str, Any]], results: Mapping[str, Any], began_ms: float
-) -> Iterable[InjectedFault]:
-    """Return the faults with their ends. Only the results know of those that another step ended."""
-    injected: dict[int, InjectedFault] = {}
-    for event in events:
-        if event["kind"] in {"fault", "undone"}:
-            fault = msgspec.convert(event["fault"], InjectedFault)
-            injected[fault.number] = fault
-    for one in results["faults"]:
-        known = injected.get(one["number"])
-        if known is not None and known.undone_ms is None:
-            known.at_ms = began_ms + one["at_s"] * 1_000
-            if one["undone_s"] is not None:
-                known.undone_ms = began_ms + one["undone_s"] * 1_000
-    return injected.values()
-
-
 def faults_of_report(faults: Iterable[InjectedFault], ended_ms: float) -> Iterable[Fault]:
     """Yield the faults that were injected, as the report shows them."""
     for fault in faults:
         if not fault.skipped:
-            end_ms = fault.undone_ms or (ended_ms if fault.action in LASTING else fault.at_ms)
-            is_harmless = fault.action not in {*LASTING, "restart"}
-            yield Fault(fault.at_ms, end_ms, describe(fault), fault.action, is_harmless=is_harmless)
+            last_ms = ended_ms if fault.action in LASTING else fault.done_ms or fault.at_ms
+            yield Fault(
+                fault.at_ms,
+                fault.undone_ms or last_ms,
+                describe(fault),
+                fault.action,
+                _kind(fault),
+                is_harmless=fault.action not in {*LASTING, "restart"},
+            )
+
+
+def skipped_steps(faults: Iterable[InjectedFault]) -> list[str]:
+    """Return the steps that were not executed, each with its reason."""
+    return [describe(fault) for fault in faults if fault.skipped]
+
+
+def _kind(fault: InjectedFault) -> str:
+    if fault.action == "link":
+        return "bad links to clients" if CLIENTS in fault.words else "bad links between nodes"
+    if fault.action in {"add", "remove"}:
+        return f"{fault.action} nodes"
+    if fault.action != "transfer" and fault.targets == [fault.leader]:
+        return f"{fault.action} the leader"
+    return ""
 
 
 def _facts(results: Mapping[str, Any]) -> list[tuple[str, str]]:

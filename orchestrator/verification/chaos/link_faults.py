@@ -5,7 +5,10 @@ same link, and a node that could not be reached gets the right rules later.
 """
 
 import random
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Sequence
+
+from raftcache.health.links import Pair
+from raftcache.narration.names import in_order
 
 from ...admin.links.description import describe_rule
 from ...admin.links.state import LinkState
@@ -16,6 +19,8 @@ from ...hosting.lifecycle import link_control as control
 from ...hosting.lifecycle.link_control import LinkPlan
 from .parser import ends_of
 from .scenario import Step
+
+_NAMED_MAX = 5
 
 
 class Links:
@@ -116,10 +121,27 @@ def words_of(step: Step, change: LinkPlan) -> str:
         return f"{names}, which {receive} nothing" if step.direction == "in" else names
     assert step.rule is not None, "the grammar gives every link its rule"
     ways = sorted({*change.cuts, *(one.pair for one in change.faults)})
+    return f"{_name_links(ways)}: {describe_rule(step.rule)}"
+
+
+def _name_links(ways: Sequence[Pair]) -> str:
+    """Name one or two links, and of more links the nodes at their ends."""
     pairs = [
         f"{a} <-> {b}" if (b, a) in ways else f"{a} -> {b}"
         for a, b in ways
         if a < b or (b, a) not in ways
     ]
-    shown = ", ".join(pairs) if len(pairs) <= 2 else f"{len(pairs)} links"
-    return f"{shown}: {describe_rule(step.rule)}"
+    if len(pairs) <= 2:
+        return ", ".join(pairs)
+    peers = {a: {b for source, b in ways if source == a} for a, _ in ways}
+    first = {a for a in peers if peers[a] == peers[ways[0][0]]}
+    second = peers[ways[0][0]]
+    forth = {(a, b) for a in first for b in second}
+    for arrow, links in (("->", forth), ("<->", forth | {(b, a) for a, b in forth})):
+        if links == set(ways):
+            return f"{_name_end(first)} {arrow} {_name_end(second)}"
+    return f"among {_name_end({name for way in ways for name in way})}"
+
+
+def _name_end(names: Collection[str]) -> str:
+    return ", ".join(in_order(names)) if len(names) <= _NAMED_MAX else f"{len(names)} nodes"

@@ -45,13 +45,14 @@ class Printer(RunObserver):
         self._zero_ms = float("inf")
         self._terminal = sys.stderr.isatty()
         self._progress_at = 0.0
-        self._fault: Fault | None = None
+        self._faults: list[tuple[float, str]] = []
+        """The times and actions of the faults since the last election."""
         self._lock = threading.Lock()
 
     def begin(self, scenario: Scenario, seed: int) -> None:
         """Print what the run consists of."""
         self._zero_ms = float("inf")  # elections before the load are not printed
-        self._fault = None
+        self._faults = []
         load = scenario.load
         rate = "as fast as they can" if load.rate is None else f"{load.rate:g} operations/s"
         head = f"{scenario.name}, seed {seed}"
@@ -78,7 +79,7 @@ class Printer(RunObserver):
         if fault.skipped:
             self._line(fault.at_ms, describe(fault))
             return
-        self._fault = fault
+        self._faults.append((fault.at_ms, fault.action))
         is_plain = fault.action in {"add", "run"} or fault.selector in {
             ",".join(fault.targets),
             fault.words,
@@ -90,9 +91,8 @@ class Printer(RunObserver):
         """Print who was elected, and how long after a fault."""
         if election.won_ms < self._zero_ms:
             return
-        after = after_fault(election, self._fault.at_ms, self._fault.action) if self._fault else ""
-        if after:
-            self._fault = None  # a second election has another cause
+        after = after_fault(election, self._faults)
+        self._faults = [one for one in self._faults if one[0] > election.won_ms]
         votes = f", by the votes of {join_names(election.votes)}" if election.votes else ""
         self._line(
             election.won_ms, f"{election.leader} leads in term {election.term}{votes}{after}"

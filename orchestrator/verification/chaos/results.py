@@ -183,7 +183,9 @@ def summary_rows(results: Results, windows_max: int | None = None) -> list[str]:
     rows += summary_row("lost", f"{writes.lost:,}", "")
     rows += summary_row("unknown", f"{writes.unknown:,}", unknown)
     if writes.refused:
-        rows += summary_row("refused", f"{writes.refused:,}", "without effect")
+        rows += summary_row(
+            "refused", f"{writes.refused:,}", "without effect; includes failed conditions"
+        )
     if writes.twice:
         rows += summary_row("twice", f"{writes.twice:,}", "applied more than once")
     for number, window in enumerate(results.windows[:windows_max]):

@@ -144,6 +144,7 @@ class _Run:
             history.flush()
             write_chaos_report(
                 self.folder,
+                results.faults,
                 self._blamed,
                 about=scenario.about,
                 expectations=results.expectations,
@@ -195,12 +196,13 @@ class _Run:
             healed_ms = time.monotonic() * 1_000
             commands.wait()
             time.sleep(AFTER_HEAL_SECONDS)
+            ended_ms = time.monotonic() * 1_000  # Stopping the clients is no unavailability.
             near.end()
         load.check()
         self._near = near.verdict()
         healed_s = None if failure else round((healed_ms - healing_ms) / 1_000, 3)
         failed = count_failed(recorder.operations)
-        results = self._judge(site, log, recorder, faults.faults, healed_s, failure)
+        results = self._judge(site, log, recorder, faults.faults, ended_ms, healed_s, failure)
         compared = compare(
             self.scenario.expect,
             elections=len(results.elections),
@@ -230,10 +232,11 @@ class _Run:
         log: EventLog,
         recorder: HistoryRecorder,
         faults: list[Fault],
+        ended_ms: float,
         healed_s: float | None,
         heal_failure: str,
     ) -> Results:
-        began_ms, ended_ms = (recorder.header.started_ns or 0) / 1e6, time.monotonic() * 1_000
+        began_ms = (recorder.header.started_ns or 0) / 1e6
         self.observer.say("the load has ended; every key is read once more")
         members = endpoints_of(site.cluster.state)
         read_back(list(members.values()), recorder, READ_BACK_SECONDS_MAX)

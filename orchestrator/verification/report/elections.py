@@ -4,20 +4,38 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from raftcache.narration.elections import Election, Elections, explain
+from raftcache.narration.names import in_order
 
-from .run import Fault, Run
+from .run import Run
 
 _AFTER_FAULT_MS_MAX: Final = 5_000
-"""An election that is won later than this after a fault has another cause."""
-_NOUNS: Final = {"isolate": "isolation", "link": "link fault"}
+"""An election that begins later than this after a fault has another cause."""
+_NOUNS: Final = {
+    "isolate": "isolation",
+    "link": "link fault",
+    "add": "addition",
+    "remove": "removal",
+    "heal": "repair",
+    "resume": "end of the pause",
+}
 
 
-def after_fault(election: Election, fault_ms: float, action: str) -> str:
-    """Say how long after a fault an election was won; nothing if the fault is not its cause."""
-    after_ms = election.won_ms - fault_ms
-    if not 0 <= after_ms < _AFTER_FAULT_MS_MAX:
+def after_fault(election: Election, faults: Iterable[tuple[float, str]]) -> str:
+    """Say how long after its cause an election was won; nothing if no fault was its cause.
+
+    ``faults`` are the times and actions since the last election. The cause is the last one before
+    the winner was without a leader.
+    """
+    stood_ms = election.stood_ms or election.won_ms
+    causes = [
+        (at_ms, action)
+        for at_ms, action in faults
+        if action != "run" and 0 <= stood_ms - at_ms < _AFTER_FAULT_MS_MAX
+    ]
+    if not causes:
         return ""
-    return f", {after_ms:.0f} ms after the {_NOUNS.get(action, action)}"
+    at_ms, action = max(causes, key=lambda cause: cause[0])
+    return f", {election.won_ms - at_ms:.0f} ms after the {_NOUNS.get(action, action)}"
 
 
 def elections_of(run: Run) -> list[Election]:
@@ -35,21 +53,23 @@ def describe_elections(
         won = run.since(election.won_ms)
         present = (one for one in lanes if one["from"] <= won and one["condition"] != "removed")
         nodes = {one["node"] for one in present if won <= one["to"]}
-        faults = [one for one in run.faults if before_ms < one.from_ms <= election.won_ms]
-        last = max(faults, key=lambda one: one.from_ms, default=None)
+        faults = [(one.from_ms, one.action) for one in run.faults if before_ms < one.from_ms]
+        messages = [*_messages(run, election)]
+        ends = {one[end] for one in messages for end in ("from", "to")}
         yield {
             "began": run.since(election.began_ms),
             "won": won,
-            "lines": _lines(election, [*nodes], last),
-            "messages": [*_messages(run, election)],
+            "nodes": in_order({*nodes, *ends}),
+            "lines": _lines(election, [*nodes], after_fault(election, faults)),
+            "messages": messages,
         }
         before_ms = election.won_ms
 
 
-def _lines(election: Election, nodes: Sequence[str], fault: Fault | None) -> list[str]:
+def _lines(election: Election, nodes: Sequence[str], after: str) -> list[str]:
     """Explain an election. Its headline counts from the fault, as the terminal does."""
     headline, *lines = explain(election, nodes)
-    if fault is not None and (after := after_fault(election, fault.from_ms, fault.action)):
+    if after:
         headline = f"{election.leader} leads in term {election.term}{after}"
     return [headline, *lines]
 

@@ -88,6 +88,7 @@ def page_data(run: Run) -> dict[str, Any]:
             }
             for one in run.faults
         ],
+        "skipped": [*run.skipped],
         "gaps": [{"from": run.since(one), "to": run.since(other)} for one, other in run.gaps],
         "steps": msgspec.to_builtins(run.steps),
     }

@@ -90,6 +90,8 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     operations: Sequence[Operation]
     events: Sequence[Mapping[str, Any]]
     faults: Sequence[Fault] = ()
+    skipped: Sequence[str] = ()
+    """The steps of the scenario that were not executed, each with its reason."""
     gaps: Sequence[tuple[float, float]] = ()
     """Periods without an acknowledged write."""
     longest_gap_ms: float | None = None

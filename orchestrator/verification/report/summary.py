@@ -20,7 +20,8 @@ def summarize(run: Run, elections: Sequence[Election]) -> str:
     if run.longest_gap_ms is not None:
         writes = f"; the longest time without a write was {run.longest_gap_ms:,.0f} ms"
     nodes = counted(len(run.nodes), "node")
-    return f"{nodes} ran with {_faults(run)}. {_elections(elections)}{writes}."
+    skipped = f"; {counted(len(run.skipped), 'step')} could not be executed" if run.skipped else ""
+    return f"{nodes} ran with {_faults(run)}{skipped}. {_elections(elections)}{writes}."
 
 
 def _faults(run: Run) -> str:

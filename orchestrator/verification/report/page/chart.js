@@ -1,7 +1,7 @@
 /* The time axis with faults, nodes and operations, on a canvas. */
 
 const operations = unpack(run.operations);
-const OUTCOMES = ["acknowledged", "failed, without effect", "unknown outcome"];
+const OUTCOMES = ["acknowledged", "without effect", "unknown outcome"];
 const GUTTER = 96;
 const FONT = "12px system-ui, sans-serif";
 const MIN_SPAN = 0.01;
@@ -79,7 +79,7 @@ function layOut() {
   const faults = run.faults.map((fault, index) => ({ ...fault, number: index + 1 }));
   const list = [];
   if (steps.length) list.push(rowOfMarks("steps", steps, [byNumber]));
-  if (faults.length) list.push(rowOfMarks("faults", faults, [byText, byFirstWords, byNumber]));
+  if (faults.length) list.push(rowOfMarks(faults.every((one) => one.is_harmless) ? "steps" : "faults", faults, [byText, byFirstWords, byNumber]));
   for (const node of run.nodes) {
     const spans = run.roles.filter((role) => role.node === node);
     list.push({

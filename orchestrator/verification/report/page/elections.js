@@ -12,7 +12,7 @@ function shape(name, attributes, parent, text = "") {
 
 /* Messages of an election: time runs down, and each node has a line. */
 function diagram(election, parent) {
-  const names = run.nodes;
+  const names = election.nodes;
   const step = Math.max(30, 420 / names.length);
   const whole = 80 + step * names.length;
   const column = (node) => 70 + step * (names.indexOf(node) + 0.5);

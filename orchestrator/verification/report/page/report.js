@@ -17,14 +17,14 @@ function legend() {
   const looks = new Set(run.roles.map((span) => lookOf(span).name));
   const { outcome, point } = run.operations;
   const ofNodes = [
-    ["leader", "leader"], ["follower", "follower"], ["candidate", "candidate: asks for votes"],
+    ["leader", "leader"], ["follower", run.roles.some((span) => span.role === "learner") ? "follower, or learner: a new node that catches up before it votes" : "follower"], ["candidate", "candidate: asks for votes"],
     ["cut-off", "cut off: can't reach a majority, so it can commit nothing"],
     ["paused", "paused: the process is suspended"], ["down", "down: no process runs"],
     ["starting", "starting"], ["unknown", "unknown: nothing was heard of the node"],
   ].filter(([name]) => looks.has(name));
   const ofClients = [
     ["read", "read", outcome.length], ["write", "write", outcome.length],
-    ["failed", "failed: refused, without effect", outcome.includes(1)],
+    ["failed", "without effect: refused, or its condition did not hold", outcome.includes(1)],
     ["unanswered", "unknown outcome: no definite answer", outcome.includes(2)],
     ["point", "the earliest moment at which the operation can have taken effect", point.some((at) => at >= 0)],
     ["blamed", "answers that contradict each other", run.blamed.length],
@@ -75,6 +75,8 @@ function writeHead() {
 
 function writeFaults() {
   byId("no-faults").hidden = run.faults.some((one) => !one.is_harmless);
+  if (run.faults.some((one) => one.is_harmless)) byId("faults-title").append(" and other steps");
+  for (const text of run.skipped) element("li", text, byId("skipped"));
   for (const fault of run.faults) {
     const item = element("li", "", byId("faults"));
     goTo(item, seconds(fault.from), fault.from, 200, Math.max(600, fault.to - fault.from + 600));
