@@ -7,11 +7,14 @@ from pathlib import Path
 
 import pytest
 import redis
+from msgspec.structs import fields
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 from redis.sentinel import Sentinel
 
-from raftcache.gateway.settings import Address
+from raftcache.errors import NoLeader
+from raftcache.gateway.redis.backend import Backend
+from raftcache.gateway.settings import Address, Settings
 from tests.client.fake_node import FakeNode, refusal
 from tests.end_to_end.test_protocol_page import PACKAGES, node_js  # noqa: F401 - a fixture
 from tests.gateway.certificates import make_certificate
@@ -147,3 +150,18 @@ def test_without_a_majority_the_timeouts_of_a_pipeline_do_not_add_up(unreliable)
         assert all(b"an earlier command got no answer" in reply for reply in replies[1:])
         script.is_cut_off = False
         wait_until(lambda: wire.ask("GET", "a") == b"$-1\r\n")
+
+
+def test_a_command_fails_before_redis_py_would_time_out_and_repeat_it(endpoints, monkeypatch):
+    limits = []
+
+    async def fail(self, *_arguments, **_options):
+        limits.append(self.seconds)
+        raise NoLeader("no leader")
+
+    monkeypatch.setattr(Backend, "request", fail)
+    default_ms = next(one.default for one in fields(Settings) if one.name == "timeout_ms")
+    with RedisGateway(endpoints, timeout_ms=default_ms) as gateway, gateway.wire() as wire:
+        wait_until(lambda: wire.ask("INCR", "a") and limits)
+
+    assert limits[0] + 1 <= redis.Redis().get_connection_kwargs()["socket_timeout"]

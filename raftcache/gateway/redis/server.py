@@ -24,6 +24,9 @@ MEMORY_BYTES_MAX: Final = 256 * MIB
 """The limit for the commands and replies of all connections. The largest ones are closed."""
 TRAFFIC_BYTES: Final = 4 * MIB
 """The memory is added up whenever that much was received or sent."""
+TIMEOUT_SHARE: Final = 0.8
+"""A command gets that much of the gateway's timeout: 4 s. After 5 s without a reply, redis-py would
+repeat it."""
 
 _log = logging.getLogger("raftcache.gateway")
 
@@ -41,7 +44,7 @@ class RedisServer:
         self._listener = listener
         self._problem = ""
         """The last problem with the file of the tokens, which is logged once."""
-        backend = Backend(client, settings.timeout_ms / 1_000, settings.value_bytes)
+        backend = Backend(client, TIMEOUT_SHARE * settings.timeout_ms / 1_000, settings.value_bytes)
         seconds = max(settings.ready_timeout_ms, settings.timeout_ms * 0.4) / 1_000
         self._state = ServerState(
             settings,
