@@ -1,7 +1,9 @@
 """Scripts behave as in Redis, and are atomic."""
 
+import asyncio
 import hashlib
 import logging
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -208,6 +210,26 @@ def test_retries_end_at_the_timeout_without_a_change(endpoints, wire, interfere)
     assert wire.ask("EXISTS", "b") == b":0\r\n"
 
 
+def test_a_commit_that_is_confirmed_at_the_timeout_is_not_denied(endpoints, wire, monkeypatch):
+    execute, commits = Backend.execute, []
+
+    async def confirm_at_the_timeout(self, operations):
+        results = await execute(self, operations)
+        if operations[0]["op"] == "group":
+            commits.append(results)
+            time.sleep(self.seconds)  # noqa: ASYNC251 - both are due in the next turn of the loop
+            await asyncio.sleep(0)
+        return results
+
+    monkeypatch.setattr(Backend, "execute", confirm_at_the_timeout)
+    with RedisGateway(endpoints, timeout_ms=1_500) as impatient, impatient.wire() as other:
+        replies = []
+        wait_until(lambda: replies.append(other.ask("EVAL", LIMITER, 1, "a", 9_000)) or commits)
+
+    count = int(wire.ask("GET", "a").split()[1])
+    assert count <= sum(not reply.startswith(b"-UNAVAILABLE") for reply in replies)
+
+
 def count_on(wires, arguments, times):
     """Send a script on all connections at once, several times; return the sorted replies."""
 
@@ -217,6 +239,20 @@ def count_on(wires, arguments, times):
 
     with ThreadPoolExecutor(len(wires)) as threads:
         return sorted(count for counts in threads.map(send, wires) for count in counts)
+
+
+def test_after_a_conflict_a_script_waits_its_turn_for_undeclared_keys(wire, interfere, monkeypatch):
+    queue_for, queues = transactions.Transactions._queue_for, []
+
+    def record(self, keys, *, is_open):
+        queues.append(keys)
+        return queue_for(self, keys, is_open=is_open)
+
+    monkeypatch.setattr(transactions.Transactions, "_queue_for", record)
+    interfere([{"op": "incr", "key": A}] * 3)
+
+    assert wire.ask("EVAL", "return redis.call('incr', 'a')", 1, "b") == b":4\r\n"
+    assert queues == [{B}, {A, B}]
 
 
 def test_50_connections_on_one_key_of_a_rate_limiter_never_conflict(gateway, wire, monkeypatch):
@@ -238,7 +274,7 @@ def test_50_connections_on_one_key_of_a_rate_limiter_never_conflict(gateway, wir
     assert 0 < int(wire.ask("TTL", "a")[1:]) <= 9_000
 
 
-@pytest.mark.parametrize(("declared", "connections"), [([1, "a"], 25), ([0], 3)])
+@pytest.mark.parametrize(("declared", "connections"), [([1, "a"], 25), ([0], 10)])
 def test_scripts_of_two_gateways_count_each_call_once(gateway, wire, declared, connections):
     script = "local n = (redis.call('get', 'a') or 0) + 1 redis.call('set', 'a', n) return n"
     with RedisGateway(gateway.endpoints) as second:

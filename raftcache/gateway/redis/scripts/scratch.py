@@ -42,12 +42,13 @@ class Scratch:
         self.written_bytes = 0
         self.requests = 0
         """How often the cluster was read."""
+        self.used: set[bytes] = set()
+        """The keys that plans have named."""
         self._backend = backend
         self._shared = shared
         self._limits = Limits(value_bytes=backend.value_bytes, request_bytes=BYTES_MAX)
         self._fetched: dict[bytes, Fields] = {}
         """The result of ``stat`` for each key of the copy."""
-        self._used: set[bytes] = set()
         self._machine = StateMachine()
         self._machine.apply(1, encode_commands([RaiseVersion(COMMAND_VERSION)], unix_ms()))
 
@@ -55,7 +56,7 @@ class Scratch:
         """Return the conditions that the keys which plans have used are as they were fetched."""
         return [
             condition(key, field, self._fetched[key].get(field) or 0)
-            for key in self._used
+            for key in self.used
             for field in (
                 ("mod_rev", "deadline_ms") if self._fetched[key]["found"] else ("mod_rev",)
             )
@@ -98,7 +99,7 @@ class Scratch:
         if any(operation["op"] == "delete_range" for operation in plan.operations):
             return ReplyError("ERR a database can't be flushed by a script, or in its transaction")
         keys = {*keys_of(plan.operations)}
-        self._used |= keys
+        self.used |= keys
         self._check_size()
         while missing := keys - self._fetched.keys():
             await self.fetch(missing)
@@ -148,7 +149,7 @@ class Scratch:
                 self.written_bytes += len(msgspec.msgpack.encode(operation))
 
     def _check_size(self) -> None:
-        if len(self._used) > KEYS_MAX:
+        if len(self.used) > KEYS_MAX:
             raise StoppedError(f"it uses more than {KEYS_MAX} keys")
         if len(self.writes) > GROUP_OPS_MAX:
             raise StoppedError(f"it has more than {GROUP_OPS_MAX} writes")

@@ -59,7 +59,6 @@ class _Transaction:
     conditions: list[Fields]
     deadline: float
     outcome: "asyncio.Future[list[Reply] | ReplyError | None]"
-    """It is cancelled at the timeout."""
     conflicts: int = 0
     is_committing: bool = False
 
@@ -103,11 +102,12 @@ class Transactions:
         deadline = loop.time() + self._backend.seconds
         transaction = _Transaction([*steps], conditions, deadline, loop.create_future())
         self._queue_for(keys, is_open=not conditions).waiting.append(transaction)
+        # The error is chosen at the deadline itself: a commit may end before this task continues.
+        timer = loop.call_at(deadline, lambda: transaction.settle(_timeout_of(transaction)))
         try:
-            async with asyncio.timeout_at(deadline):
-                outcome = await transaction.outcome
-        except TimeoutError:
-            raise _timeout_of(transaction) from None
+            outcome = await transaction.outcome
+        finally:
+            timer.cancel()
         if isinstance(outcome, ReplyError):
             raise ReplyError(outcome.text)
         return outcome
@@ -164,12 +164,20 @@ class Transactions:
             if len(self._conflict_times) >= CONTENDED_MAX:
                 self._conflict_times.clear()
             self._conflict_times[hash(queue.keys)] = clock()
+            if not scratch.used <= queue.keys:
+                self._move(group, queue, queue.keys | scratch.used)
             return
         # A pause lets other gateways succeed.
         if self._conflict_times.get(hash(queue.keys), -math.inf) > clock() - CONTENDED_SECONDS:
             await asyncio.sleep(random.uniform(0, min(HOLD_SECONDS, 3 * (clock() - began))))
         elif len(queue.waiting) > len(group):
             await asyncio.sleep(random.uniform(0, min(GROUP_SECONDS, clock() - began)))
+
+    def _move(self, group: list[_Transaction], queue: _Queue, keys: frozenset[bytes]) -> None:
+        """Let transactions wait their turn also for the keys that they did not declare."""
+        for transaction in group:
+            queue.waiting.remove(transaction)
+        self._queue_for(keys, is_open=queue.is_open).waiting.extend(group)
 
     async def _commit(
         self,
