@@ -1,5 +1,6 @@
 """Databases, scans, deadlines and limits of the commands for data."""
 
+import asyncio
 import re
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -113,6 +114,22 @@ def test_mset_and_mget_exceed_the_size_of_a_request_and_a_reply(r, monkeypatch):
         r.mget(values)
 
 
+def test_only_two_commands_at_a_time_collect_values_from_several_replies(r, monkeypatch):
+    check_size, collecting, counts = large._check_size, set(), []
+
+    def record(size, advice):
+        (collecting.add if size < 9 * MIB else collecting.discard)(asyncio.current_task())
+        counts.append(len(collecting))
+        check_size(size, advice)
+
+    monkeypatch.setattr(large, "_check_size", record)
+    r.set("a", bytes(MIB))
+
+    with ThreadPoolExecutor(6) as pool:
+        assert [*pool.map(lambda _: len(r.mget(["a"] * 9)), range(6))] == [9] * 6
+    assert max(counts) <= 2
+
+
 def test_mset_of_many_keys_is_atomic_for_readers(r):
     names = [*numbered(1_500)]
 
@@ -132,16 +149,16 @@ def test_a_transaction_is_atomic_up_to_its_limit_and_refused_beyond(wire):
         pairs = [part for pair in numbered(count).items() for part in pair]
         return wire.ask_all([["MULTI"], ["MSET", *pairs], ["EXEC"], ["DBSIZE"]])[2:]
 
-    refusal, size = transaction(GROUP_OPS_MAX)
+    refusal, size = transaction(GROUP_OPS_MAX + 1)
     assert b"at most 10000 can be atomic: nothing was done" in refusal
     assert size == b":0\r\n"
-    assert transaction(GROUP_OPS_MAX - 1) == [b"*1\r\n" + OK, b":9999\r\n"]
+    assert transaction(GROUP_OPS_MAX) == [b"*1\r\n" + OK, b":10000\r\n"]
 
 
 def test_msetnx_is_atomic_up_to_its_limit_and_refused_beyond(r):
     with pytest.raises(redis.ResponseError, match="nothing was done"):
-        r.msetnx(numbered(5_000))
-    assert r.msetnx(numbered(4_999))
+        r.msetnx(numbered(5_001))
+    assert r.msetnx(numbered(5_000))
 
 
 def test_keys_and_flushdb_of_a_large_database_fail_inside_a_transaction(r, native):

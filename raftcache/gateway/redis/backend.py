@@ -40,6 +40,8 @@ BYTES_MAX: Final = 256 * 1024
 BUSY_CONNECTIONS: Final = 8
 COLLECT_SECONDS: Final = 0.002
 """While so many connections are busy, a request waits that long at most for further commands."""
+LARGE_READS_MAX: Final = 2
+"""How many commands can collect keys or values from several replies at the same time."""
 PARTIAL_REFUSALS: Final = (BadRequest, OverQuota, TooLarge, Unsupported)
 """Errors of a whole request that only some of its operations may have caused."""
 
@@ -48,6 +50,7 @@ Outcome: TypeAlias = list[Fields] | RequestError
 _IN_BATCHES: Final = ({"get"}, {"set", "delete", "incr"})
 """Requests with only these operations are batches, which all releases of nodes know."""
 _WITH_BUDGET: Final = {"get", "range", "delete_range"}
+_NOT_SENT: Final = "it was not sent, because earlier commands are unanswered"
 _NAME: Final = itemgetter("op")
 _IS_OK: Final = itemgetter("ok")
 
@@ -126,6 +129,7 @@ class Backend:
         self._awaited = 0
         """How many more entries are expected before the next request."""
         self._has_arrived = asyncio.Event()
+        self._large_reads = asyncio.Semaphore(LARGE_READS_MAX)
         self._tasks: set[asyncio.Task[None]] = set()
 
     def submit(
@@ -187,6 +191,19 @@ class Backend:
         with contextlib.ExitStack() as held:
             held.callback(self._writes.turn.release)
             held.callback(self._loop.call_later(seconds, held.close).cancel)
+            yield
+
+    @contextlib.asynccontextmanager
+    async def large_read(self) -> AsyncIterator[None]:
+        """Wait until there is memory for a reply that is collected from several requests.
+
+        Raises:
+            Unreachable: No majority has answered meanwhile. Further timeouts would add up.
+        """
+        outages = self.outages
+        async with self._large_reads:
+            if self.outages != outages:
+                raise Unreachable(_NOT_SENT)
             yield
 
     def start(self, work: Coroutine[Any, Any, None]) -> None:
@@ -267,7 +284,7 @@ class Backend:
         seconds = deadline - time.monotonic()
         if seconds <= 0:
             self.outages += 1
-            return Unreachable("it was not sent, because earlier commands are unanswered")
+            return Unreachable(_NOT_SENT)
         is_batch = len(operations) <= BATCH_OPS_MAX and _IN_BATCHES[writes].issuperset(
             map(_NAME, operations)
         )

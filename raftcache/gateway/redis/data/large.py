@@ -1,12 +1,13 @@
 """Executes commands that may need several requests. One request is used whenever it suffices."""
 
+import contextlib
 from collections.abc import Callable, Coroutine
 from typing import Any, Final, TypeAlias
 
 from ....client.requests.codec import Fields
 from ....errors import Compacted, DefiniteError, RequestError, TooLarge
 from ....operations import BATCH_OPS_MAX, GROUP_OPS_MAX
-from ..backend import Backend
+from ..backend import Backend, is_cut_short
 from ..replies import OK, Reply, ReplyError
 from .databases import Database
 from .listing import names_in
@@ -34,15 +35,20 @@ def is_small(plan: Plan) -> bool:
 
 async def execute(backend: Backend, plan: Plan) -> Results:
     """Execute the operations of a plan in one request. Only small ones share it with others."""
-    size = size_of(plan.operations)
+    operations = plan.operations
+    size = size_of(operations)
     if size <= SMALL_OPERATIONS:
-        return await backend.execute(plan.operations) if size else []
+        return await backend.execute(operations) if size else []
+    is_group = len(operations) == 1  # Then it is the request itself, which does not count.
+    size -= is_group
     if size > GROUP_OPS_MAX:
         raise TooLarge(
             f"this needs {size} operations, and at most {GROUP_OPS_MAX} can be atomic: nothing was"
             " done; send fewer keys or commands at once, or a pipeline without MULTI"
         )
-    reply = await backend.request("group", {"do": plan.operations}, writes=plan.writes)
+    if is_group:
+        return [await _alone(backend, operations[0], writes=plan.writes)]
+    reply = await backend.request("group", {"do": operations}, writes=plan.writes)
     results: Results = reply["results"]
     return results
 
@@ -50,6 +56,17 @@ async def execute(backend: Backend, plan: Plan) -> Results:
 async def at_once(backend: Backend, plan: Plan, _database: Database, _: Arguments) -> Reply:
     """Execute a plan that must be atomic."""
     return plan.answer(await execute(backend, plan))
+
+
+async def values(backend: Backend, plan: Plan, database: Database, arguments: Arguments) -> Reply:
+    """Execute ``MGET`` or ``TOUCH``."""
+    with contextlib.suppress(TooLarge):
+        results = await execute(backend, plan)
+        if not is_cut_short(results):
+            return plan.answer(results)
+        del results  # They would take memory during the wait.
+    async with backend.large_read():
+        return await in_parts(backend, plan, database, arguments)
 
 
 async def in_parts(backend: Backend, plan: Plan, _database: Database, _: Arguments) -> Reply:
@@ -90,8 +107,19 @@ async def _alone(backend: Backend, operation: Fields, *, writes: bool = False) -
 
 
 async def keys(backend: Backend, plan: Plan, database: Database, arguments: Arguments) -> Reply:
-    """Execute ``KEYS``: all pages at the revision of the first, while the history has that."""
-    pattern, operation = Pattern(arguments[1]), dict(plan.operations[0])
+    """Execute ``KEYS``."""
+    page = await _alone(backend, plan.operations[0])
+    if not page["more"]:
+        return plan.answer([page])
+    del page
+    async with backend.large_read():
+        return await _all_keys(backend, dict(plan.operations[0]), database, Pattern(arguments[1]))
+
+
+async def _all_keys(
+    backend: Backend, operation: Fields, database: Database, pattern: Pattern
+) -> Reply:
+    """List all pages at the revision of the first, while the history has that."""
     found: list[bytes] = []
     size = 0
     while True:
