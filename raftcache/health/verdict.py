@@ -37,7 +37,7 @@ def assess(
         nodes: all of its nodes.
         leader: the result of :func:`.observations.latest_leader`.
         is_local: whether they run on this host. Elsewhere, nodes that do not answer may work.
-        has_problem: whether something else is wrong, such as the gateway.
+        has_problem: whether its gateway or its supervisor does not work.
     """
     return _Assessment(nodes, leader, is_local=is_local).result(has_problem=has_problem)
 
@@ -114,12 +114,26 @@ class _Assessment:
     ) -> tuple[Verdict, str]:
         ready = sum(node.state == "ready" and node.condition != "cut off" for node in nodes)
         count = sum(node.state != "removed" or node.role is not None for node in nodes)
-        has_faults = any(node.get("faults") for node in self._nodes.values())
         leads = f"{leader.id} leads in term {leader.term}"
-        if ready < count or has_problem or has_faults or any(self._alarms.values()):
-            return "degraded", f"{leads}, {ready} of {count} nodes are ready"
+        degraded = f"{leads}, {ready} of {count} nodes are ready"
+        if ready < count:
+            return "degraded", degraded
+        if problem := self._problem(nodes, has_problem=has_problem):
+            return "degraded", f"{degraded}, but {problem}"
         all_ready = "the only node is ready" if ready == 1 else f"all {ready} nodes are ready"
         return "ok", f"{leads}, {all_ready}"
+
+    def _problem(self, nodes: Sequence[NodeHealth], *, has_problem: bool) -> str:
+        """Return what is wrong although all nodes are ready; empty if nothing is."""
+        if alarmed := [node for node in nodes if node.alarms]:
+            who = f"{len(alarmed)} nodes report" if alarmed[1:] else f"{alarmed[0].id} reports"
+            words = dict.fromkeys(one.partition(":")[0] for node in alarmed for one in node.alarms)
+            return f"{who} {', '.join(words)}"
+        if any(node.client_faults for node in nodes):
+            return "links to clients are disturbed"
+        if any(node.get("faults") for node in self._nodes.values()):
+            return "links are cut" if self._cuts else "links are disturbed"
+        return "the gateway or the supervisor is not" if has_problem else ""
 
     def _without_leader(self) -> tuple[Verdict, str]:
         if not self._answering and len(self._unknown) == len(self._nodes):

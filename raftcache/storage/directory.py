@@ -52,9 +52,9 @@ def no_identity(files: Files, directory: str) -> WrongDirectory:
     if any(segment_number(name) or snapshot_position(name) for name in names):
         return _lost_identity(directory)
     return StateLost(
-        f"{directory} holds no state of a node: {IDENTITY_NAME} is missing. Only the first "
-        f"`{PROGRAM} up` makes it; a node that lost its state must not vote as its former "
-        f"self. Put the directory back, or begin an empty cluster with `{PROGRAM} up --wipe`"
+        f"{directory} holds no state of a node: {IDENTITY_NAME} is missing. A node that is new, or "
+        f"has lost its state, must join as a new member. If it can't, put the directory back, or "
+        f"begin an empty cluster with `{PROGRAM} up --wipe`"
     )
 
 

@@ -96,12 +96,13 @@ def test_one_write_is_replayed_in_four_steps(browser, shell):
         page.errors[:] = [error for error in page.errors if "Failed to load resource" not in error]
 
 
-STORY = """async ([messages, voters]) => {
+STORY = """async ([messages, voters, joint]) => {
     const { addStates, storyOf } = await import("./static/write_story.js");
     const state = { t_ms: 0, log: [], match: {}, last_index: 6, commit: 6 };
     const nodes = Object.fromEntries(voters.map((id) => [id, { states: [state] }]));
     const written = { key: "k", leader: "n1", term: 2, sent_ms: 10, answered_ms: 20 };
-    const story = storyOf(written, messages, voters);
+    const health = { nodes: voters.map((id) => ({ id, voter: true })), quorum: 2, joint };
+    const story = storyOf(written, messages, health);
     addStates({ node: (id) => nodes[id] }, story.progress);
     const when = (id, field) => nodes[id].states.find((one) => one[field] === 7)?.t_ms ?? null;
     return [story.captions.map((one) => [one.t_ms, one.text]),
@@ -115,7 +116,7 @@ def test_the_steps_of_a_write_have_the_times_of_its_messages(page):
         times = {"sent_ms": sent_ms, "received_ms": sent_ms + 1}
         return {**times, "from": source, "to": target, "type": kind, "term": 2, "details": details}
 
-    def story(*more, voters=("n1", "n2", "n3")):
+    def story(*more, joint=False):
         messages = [
             message(5, "n1", "n2", "AppendEntries", 5, 1),
             message(11, "n1", "n2", "AppendEntries", 6, 1),
@@ -125,7 +126,7 @@ def test_the_steps_of_a_write_have_the_times_of_its_messages(page):
             message(16, "n3", "n1", "AppendEntriesResponse", True, 7),
             message(25, "n2", "n1", "AppendEntriesResponse", True, 7),
         ]
-        return page.tab.evaluate(STORY, [messages, [*voters]])
+        return page.tab.evaluate(STORY, [messages, ["n1", "n2", "n3"], joint])
 
     captions, drawn, logs = story()
     assert [t_ms for t_ms, _ in captions] == [10, 11, 13, 16, 17, 20]
@@ -134,6 +135,8 @@ def test_the_steps_of_a_write_have_the_times_of_its_messages(page):
     assert "2 of 3 (n1 and n3), has stored entry 7" in captions[4][1]
     assert drawn == [11, 12, 16, 25]
     assert logs == [11, 25, 16, 17], "when each log has the entry, and when it is committed"
+
+    assert "Committed: a majority has stored entry 7" in story(joint=True)[0][2][1]
 
     captions, drawn, logs = story(message(14, "n1", "n2", "AppendEntries", 7, 1))
     assert ("can't be singled out" in captions[1][1], drawn) == (True, None)

@@ -115,6 +115,24 @@ def test_a_fault_on_the_path_of_clients_is_no_link_between_nodes():
     assert [node.client_faults for node in health.nodes] == ["all lost", "", ""]
 
 
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [
+        ({"faults": [{"peer": "n3", "direction": "out", "drop": 0.5}]}, "links are disturbed"),
+        ({"faults": [{"peer": "n3", "direction": "out", "drop": 1.0}]}, "links are cut"),
+        (
+            {"faults": [{"peer": "all clients", "direction": "in", "drop": 0.5}]},
+            "links to clients are disturbed",
+        ),
+        ({"alarms": ["slow_disk: a sync took 2 s"]}, "n2 reports slow_disk"),
+    ],
+)
+def test_the_summary_says_why_a_cluster_of_ready_nodes_is_degraded(changes, reason):
+    summary = judged(3, n2=changes).summary
+
+    assert summary == f"n1 leads in term 3, 3 of 3 nodes are ready, but {reason}"
+
+
 def can_elect(alive, cuts, quorum):
     return any(
         sum(not {(one, other), (other, one)} & cuts for other in alive) >= quorum for one in alive

@@ -445,6 +445,7 @@ def test_add_stays_pending_if_the_new_node_catches_up_slowly() -> None:
     change = world.read().change
     assert change is not None
     assert change.added == ["n4"]
+    assert "n4" in world.gateway
     world.members = original  # type: ignore[method-assign]
     assert come_next(world)[-1] == "`add` is finished"
     assert check(world, adding)

@@ -78,6 +78,7 @@ class LocalExecutor(ChangeExecutor):
         self, change: MembershipChange, seconds: float | None
     ) -> tuple[Members, dict[str, str]]:
         kept = self._apply(change)
+        self._effects.update_gateway()
         if change.added or change.replaced:
             self._await_votes(change, Deadline(seconds, LEARN_SECONDS))
         for name in change.removed:
@@ -87,7 +88,6 @@ class LocalExecutor(ChangeExecutor):
         self._state.change = None
         self._effects.save()
         self._on_step("done")
-        self._effects.update_gateway()
         return members, kept
 
     def discard(self) -> None:

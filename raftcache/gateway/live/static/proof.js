@@ -61,8 +61,7 @@ export class Proof {
     const until = performance.now() + EVENTS_WAIT_MS;
     while (page.recording.last_ms < written.answered_ms + EVENTS_AFTER_MS && performance.now() < until) await sleep(DRAW_MS);
     if (page.isPast) return;
-    const voters = page.recording.node(written.leader).states.at(-1)?.voters ?? page.view().nodes.map((node) => node.id);
-    const story = storyOf(written, page.recording.messages.all, voters);
+    const story = storyOf(written, page.recording.messages.all, page.recording.at(written.answered_ms));
     addStates(page.recording, story.progress);
     await page.replay(story);
   }

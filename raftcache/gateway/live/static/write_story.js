@@ -8,8 +8,9 @@ const STEP_SECONDS = 2.5;
 const names = new Intl.ListFormat("en");
 const lastIndex = ({ details }) => details[0] + details[1];
 
-/* Returns the arguments for a replay, and `progress` for `addStates`. `voters` are the names of the nodes that vote. */
-export function storyOf(written, messages, voters) {
+/* Returns the arguments for a replay, and `progress` for `addStates`. `health` is the judgement of the cluster. */
+export function storyOf(written, messages, { nodes, quorum, joint }) {
+  const voters = nodes.filter((node) => node.voter).map((node) => node.id);
   const { key, leader, term, sent_ms, answered_ms } = written;
   const later = messages.filter((one) => one.term === term && one.sent_ms >= sent_ms);
   const appends = later.filter((one) => one.type === "AppendEntries" && one.from === leader && !one.isHeartbeat);
@@ -19,7 +20,6 @@ export function storyOf(written, messages, voters) {
   const sent = firstOfEach(appends.filter((one) => one.details[0] < index && lastIndex(one) >= index), "to");
   const stored = firstOfEach(later.filter((one) =>
     one.type === "AppendEntriesResponse" && one.to === leader && one.details[0] && one.details[1] >= index), "from");
-  const quorum = Math.floor(voters.length / 2) + 1;
   const confirmed = stored
     .filter((one) => voters.includes(one.from) && (one.received_ms ?? Infinity) <= answered_ms)
     .sort((a, b) => a.received_ms - b.received_ms);
@@ -27,17 +27,18 @@ export function storyOf(written, messages, voters) {
   // Replies do not name their entry, so it is known only if the leader has sent no other meanwhile.
   const isCertain = indexes.size === 1 && during.every((one) => one.details[1] === 1);
   const entry = isCertain ? `entry ${index}` : "the entry";
-  const majority = isCertain && confirmed.length >= quorum - 1 ? confirmed.slice(0, quorum - 1) : null;
+  const isCounted = quorum !== null && !joint; // while the voters change, two majorities are needed
+  const majority = isCertain && isCounted && confirmed.length >= quorum - 1 ? confirmed.slice(0, quorum - 1) : null;
   const took = answered_ms - sent_ms;
   const appended_ms = during[0]?.sent_ms ?? sent_ms + took / 3;
   const committed_ms = majority?.at(-1)?.received_ms ?? (appended_ms + answered_ms) / 2;
   const who = majority && quorum <= 4 ? ` (${names.format([leader, ...majority.map((one) => one.from)])})` : "";
   const steps = [
     [sent_ms, `To the leader: the write of ${key} goes to ${leader}, which appends it to its log.`],
-    [appended_ms, voters.length > 1
+    [appended_ms, voters.length !== 1
       ? `To the followers' logs: ${leader} sends ${entry} to the followers. Each stores it, and confirms that.${isCertain ? "" : " With other traffic, the messages of this write can't be singled out."}`
       : `To the followers' logs: no other node votes, so ${leader} only waits for its own log.`],
-    [committed_ms, `Committed: a majority, ${quorum} of ${voters.length}${who}, has stored ${entry}. Every future leader will have it.`],
+    [committed_ms, `Committed: a majority${isCounted ? `, ${quorum} of ${voters.length}${who},` : ""} has stored ${entry}. Every future leader will have it.`],
     [answered_ms, `Answered: ${leader} has applied the write, and acknowledges it after ${milliseconds(took)}.`],
   ];
   const captions = steps.map(([t_ms, text], n) => ({ t_ms, text: `${n + 1} of 4. ${text}` }));
