@@ -219,6 +219,7 @@ def test_fatal_error_logs_advice_and_exits_with_a_no_restart_code(
     [
         {"op": "append", "key": b"k", "value": b"1"},
         {"op": "incr", "key": b"k", "strict": True},
+        {"op": "delete_range", "prefix": b"k", "keep_bound": True},
         {"op": "incr_float", "key": b"k", "by": b"1"},
         {"op": "copy", "key": b"k", "target": b"other"},
         {"op": "set_deadline", "key": b"k", "ttl_ms": 1},

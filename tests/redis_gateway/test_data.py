@@ -92,6 +92,17 @@ def test_flushing_deletes_any_number_of_keys_and_no_others(wire, native, command
     assert len(native.get_many(["redis/0/a", "redis/10/a"])) == left
 
 
+@pytest.mark.parametrize("count", [1, 12_000])
+def test_flushing_keeps_a_native_lock_inside_the_database(wire, native, count):
+    database = native.namespace("redis/0/")
+    database.set_many(numbered(count))
+
+    with database.lock("0"):
+        assert wire.ask_all([["FLUSHDB"], ["DBSIZE"]]) == [OK, b":1\r\n"]
+        assert wire.ask_all([["MULTI"], ["FLUSHALL"], ["EXEC"]])[2] == b"*1\r\n" + OK
+        assert database.lock("0").locked()
+
+
 def test_commands_for_more_keys_than_fit_into_a_request_run_in_parts(r):
     values = numbered(GROUP_OPS_MAX + 1)
 

@@ -106,7 +106,7 @@ class ModelStore:
             c.Expire: self._expire,
             c.Touch: self._touch,
             c.Evict: self._evict,
-            c.DeleteRange: self._delete_range,
+            **dict.fromkeys((c.DeleteRange, c.DeleteUnbound), self._delete_range),
             c.Fenced: self._fenced,
             c.Batch: self._batch,
             c.Txn: self._txn,
@@ -381,6 +381,8 @@ class ModelStore:
         if len(found) > self._deletable:
             raise RefusedError
         self._deletable -= len(found)
+        if isinstance(command, c.DeleteUnbound):
+            found = [key for key in found if not self.keys[key].session]
         with self._one_revision():
             for key in found:
                 self._remove(key)

@@ -10,7 +10,7 @@ from ....operations import BATCH_OPS_MAX, GROUP_OPS_MAX
 from ..backend import Backend, is_cut_short
 from ..replies import OK, Reply, ReplyError
 from .databases import Database
-from .listing import names_in
+from .listing import DELETION, names_in
 from .patterns import Pattern
 from .plans import Arguments, Plan, Results, size_of
 
@@ -157,7 +157,7 @@ async def _delete_in_parts(backend: Backend, prefix: bytes) -> None:
         result = await _alone(backend, {**listed, "limit": BATCH_OPS_MAX})
         stop = result["items"][-1]["key"] if result["more"] else end
         try:
-            await _alone(backend, {"op": "delete_range", "start": start, "end": stop}, writes=True)
+            await _alone(backend, {**DELETION, "start": start, "end": stop}, writes=True)
         except TooLarge:  # Others have added thousands of keys since the page was read.
             continue
         start = stop

@@ -11,6 +11,9 @@ from .databases import PREFIXES, Database
 from .patterns import Pattern
 from .plans import SYNTAX_ERROR, Arguments, Plan, Results, integer, name_of, ok
 
+DELETION: Final = {"op": "delete_range", "keep_bound": True}
+"""It spares the locks of native clients."""
+
 _CURSOR: Final = re.compile(rb"(?:[+-]?[0-9]{1,20})?")
 _SAMPLE_KEYS: Final = 100
 
@@ -100,7 +103,7 @@ def flush(database: Database, arguments: Arguments) -> Plan:
     if [argument.upper() for argument in arguments[1:]] not in ([], [b"SYNC"], [b"ASYNC"]):
         raise ReplyError(SYNTAX_ERROR)
     prefixes = PREFIXES if name_of(arguments) == "flushall" else [database.prefix]
-    operations = [{"op": "delete_range", "prefix": prefix} for prefix in prefixes]
+    operations = [{**DELETION, "prefix": prefix} for prefix in prefixes]
     return Plan(operations, ok, {"too_large": _too_many_keys(arguments)})
 
 
