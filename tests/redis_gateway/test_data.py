@@ -9,6 +9,7 @@ import pytest
 import redis
 
 from raftcache import Client
+from raftcache.gateway.redis.backend import Backend
 from raftcache.gateway.redis.data import large
 from raftcache.gateway.redis.data.table import COMMANDS
 from raftcache.gateway.redis.server_commands import SERVER_COMMANDS
@@ -301,3 +302,33 @@ def test_other_data_types_are_refused_at_once_and_abort_a_transaction(wire, name
     assert replies[0].startswith(b"-ERR '%b' is not supported" % name.lower().encode())
     assert replies[0].endswith(b"but not %b\r\n" % what)
     assert replies[4].startswith(b"-EXECABORT")
+
+
+def test_many_appends_to_a_large_value_work_in_a_pipeline_and_are_refused_in_one_exec(r):
+    def appends(*, transaction):
+        pipeline = r.pipeline(transaction=transaction)
+        for _ in range(70):
+            pipeline.append("a", "x")
+        return pipeline.execute()
+
+    r.set("a", b"x" * (MIB - 70))
+
+    with pytest.raises(redis.ResponseError, match="send fewer of them at once"):
+        appends(transaction=True)
+    assert appends(transaction=False) == [*range(MIB - 69, MIB + 1)]
+
+
+def test_a_write_whose_saved_result_was_dropped_says_that_it_was_applied(wire, monkeypatch):
+    """After a failover, a batch has only the results for which its session had room."""
+    request = Backend.request
+
+    async def drop_results(self, op, fields, **options):
+        reply = await request(self, op, fields, **options)
+        return {"results": [{"ok": True, "reply_dropped": True} for _ in reply["results"]]}
+
+    monkeypatch.setattr(Backend, "request", drop_results)
+    commands = [["SET", "a", 1], ["INCR", "a"], ["DEL", "a", "b"]]
+
+    for replies in (wire.ask_all(commands), [wire.ask(*command) for command in commands]):
+        assert replies[0] == OK
+        assert all(one.startswith(b"-UNCERTAIN the write was applied") for one in replies[1:])

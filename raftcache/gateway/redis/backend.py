@@ -26,6 +26,7 @@ from ...errors import (
     IndefiniteError,
     InternalError,
     NoLeader,
+    OutcomeUnknown,
     OverQuota,
     RequestError,
     TooLarge,
@@ -51,6 +52,12 @@ _IN_BATCHES: Final = ({"get"}, {"set", "delete", "incr"})
 """Requests with only these operations are batches, which all releases of nodes know."""
 _WITH_BUDGET: Final = {"get", "range", "delete_range"}
 _NOT_SENT: Final = "it was not sent, because earlier commands are unanswered"
+_RESULT_LOST: Final = {
+    "ok": False,
+    "error": OutcomeUnknown.code,
+    "applied": "yes",
+    "message": "its result is no longer stored: read the key again",
+}
 _NAME: Final = itemgetter("op")
 _IS_OK: Final = itemgetter("ok")
 
@@ -297,4 +304,8 @@ class Backend:
             _log.exception("an error in the Redis gateway")
             return InternalError("an error in the gateway: see its log")
         results: list[Fields] = reply["results"]
+        if writes and is_batch:  # After a failover, some results may be missing. `set` needs none.
+            for position, result in enumerate(results):
+                if "reply_dropped" in result and operations[position]["op"] != "set":
+                    results[position] = _RESULT_LOST
         return results
