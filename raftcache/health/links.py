@@ -33,7 +33,11 @@ def _link(pair: Pair, rules: Sequence[Mapping[str, Any]]) -> Link:
 def client_faults_of(node: Observation) -> str:
     """Describe the faults between a node and its clients."""
     rules = [rule for rule in node.get("faults") or () if rule["peer"] == CLIENTS]
-    return "; ".join(dict.fromkeys(map(describe_rule, rules)))
+    directions: dict[str, set[str]] = {}
+    for rule in rules:
+        directions.setdefault(describe_rule(rule), set()).add(rule["direction"])
+    only = {"in": " (of requests)", "out": " (of replies)"}
+    return "; ".join(text + only.get("".join(ways), "") for text, ways in directions.items())
 
 
 def cuts_of(links: Iterable[Link]) -> frozenset[Pair]:
@@ -127,7 +131,7 @@ def _by_link(left: set[Pair], nodes: Sequence[str]) -> list[str]:
         elif (a, b) in left:
             lines.append(f"cut: {b} does not hear {a}")
         elif (b, a) in left:
-            lines.append(f"cut: {a} does not hear {b}")
+            lines.append(f"cut: {a} {'do' if a == CLIENTS else 'does'} not hear {b}")
     return lines
 
 

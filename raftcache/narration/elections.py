@@ -5,11 +5,14 @@ An election consists of all events since the last one was won.
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
 from .names import in_order, join_names
+
+_BEFORE_WINNER_MS_MAX: Final = 2_000
+"""A node that has lost its leader so long before the winner was cut off: no election began then."""
 
 
 class Election(msgspec.Struct, frozen=True, kw_only=True):
@@ -81,9 +84,12 @@ class Elections:
             if voter not in votes
         }
         late = in_order(self._granted.get(node, set()) - set(votes) - {node})
+        stood_ms = self._signs_ms.get(node)
+        earliest_ms = (at_ms if stood_ms is None else stood_ms) - _BEFORE_WINNER_MS_MAX
+        signs_ms = [one for one in self._signs_ms.values() if one >= earliest_ms]
         election = Election(
-            began_ms=min(self._signs_ms.values(), default=at_ms),
-            stood_ms=self._signs_ms.get(node),
+            began_ms=min(signs_ms, default=at_ms),
+            stood_ms=stood_ms,
             won_ms=at_ms,
             leader=node,
             term=int(event.get("term") or 0),

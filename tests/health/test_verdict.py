@@ -108,11 +108,20 @@ def test_a_disturbed_link_is_no_cut(rule, text):
     assert [(one.is_cut, one.text) for one in health.links] == [(False, text)]
 
 
-def test_a_fault_on_the_path_of_clients_is_no_link_between_nodes():
-    health = judged(3, n1={"faults": [{"peer": "all clients", "direction": "in", "drop": 1.0}]})
+@pytest.mark.parametrize(
+    ("directions", "text"),
+    [
+        (["in"], "all lost (of requests)"),
+        (["out"], "all lost (of replies)"),
+        (["in", "out"], "all lost"),
+    ],
+)
+def test_a_fault_on_the_path_of_clients_is_no_link_between_nodes(directions, text):
+    rules = [{"peer": "all clients", "direction": one, "drop": 1.0} for one in directions]
+    health = judged(3, n1={"faults": rules})
 
     assert (health.verdict, health.links, health.may_fail) == ("degraded", (), 1)
-    assert [node.client_faults for node in health.nodes] == ["all lost", "", ""]
+    assert [node.client_faults for node in health.nodes] == [text, "", ""]
 
 
 @pytest.mark.parametrize(

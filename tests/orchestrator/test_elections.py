@@ -2,6 +2,8 @@
 
 from typing import Any
 
+import pytest
+
 from raftcache.narration.elections import Election, Elections, explain
 
 
@@ -69,6 +71,13 @@ def test_failed_pre_vote_of_a_returning_node_is_not_the_election_start() -> None
     found = settled(*in_vain, *FAILOVER)
 
     assert (found.began_ms, found.rivals) == (100, [])
+
+
+@pytest.mark.parametrize(("lost_ms", "began_ms"), [(-1_900, -1_900), (-1_901, 100)])
+def test_node_that_was_cut_off_long_before_is_not_the_election_start(lost_ms, began_ms) -> None:
+    found = settled(event(lost_ms, "n4", "leader_lost", 1, leader="n1"), *FAILOVER)
+
+    assert found.began_ms == began_ms
 
 
 def test_leadership_transfer_names_the_previous_leader() -> None:

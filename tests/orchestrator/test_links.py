@@ -213,6 +213,7 @@ def test_reachable_peers_need_links_in_both_directions() -> None:
         (cuts_around(["n1"], THREE, inward=False), ["cut: nobody hears n1"]),
         (cuts_around(["n1"], THREE, outward=False), ["cut: n1 hears nobody"]),
         (frozenset({("n1", "n2")}), ["cut: n2 does not hear n1"]),
+        (frozenset({("n1", "all clients")}), ["cut: all clients do not hear n1"]),
         (
             cuts_around(["n1"], THREE) | {("n2", "n3")},
             ["cut: n1 from all others", "cut: n3 does not hear n2"],

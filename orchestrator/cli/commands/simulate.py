@@ -163,7 +163,7 @@ def _one(call: Call, seed: int, options: Options) -> int:
         for line in outcome.trace:
             console.say(line)
     console.say(
-        f"{outcome.events:,} events, {outcome.operations:,} operations of clients, "
+        f"{outcome.events:,} events, {outcome.operations:,} requests of clients, "
         f"{outcome.virtual_ms / 1_000:.1f} s of virtual time, "
         f"{time.process_time() - began:.2f} s of processor time, trace {outcome.trace_hash}"
     )
