@@ -64,6 +64,22 @@ def _size_of(number: int) -> str:
     return "small"
 
 
+def test_a_call_is_replaced_by_all_new_statements() -> None:
+    edit = Edit(f"{__name__}:_numbers", "numbers.append(1)", "numbers.append(2)\nnumbers.append(3)")
+    planted = Planted(bug("a bug", "", edit))
+    assert _numbers() == [0, 2, 3]
+
+    planted.remove()
+
+    assert _numbers() == [0, 1]
+
+
+def _numbers() -> list[int]:
+    numbers = [0]
+    numbers.append(1)
+    return numbers
+
+
 @pytest.mark.parametrize(
     ("old", "new", "why"),
     [

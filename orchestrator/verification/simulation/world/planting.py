@@ -121,7 +121,7 @@ class _Replacement(ast.NodeTransformer):
         self.count = 0
         (self._old,), self._is_head = _parse(old)
         self._new: Any = _parse(new)[0]
-        if isinstance(self._old, ast.Expr) and isinstance(self._new[0], ast.Expr):
+        if len(self._new) == 1 and type(self._old) is type(self._new[0]) is ast.Expr:
             self._old, self._new = self._old.value, self._new[0].value
         self._wanted = self._shape(self._old)
 
