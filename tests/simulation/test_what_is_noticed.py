@@ -36,6 +36,7 @@ CASES: list[tuple[str, dict[str, Any], str]] = [
     ("follows nobody else once it has heard a leader", LONG_CUTS, "because of a silent leader"),
     ("claims in its answer all that it holds", {"faults": ["depose_leader"]}, "disk"),
     ("reads at an index that is too old", BAD_LINKS, "a stale read"),
+    ("lets a read join the round that is under way", BAD_LINKS, "a round that has begun"),
     ("talks to a node of another cluster", {"faults": ["other_cluster"]}, "heard another cluster"),
     (
         "opens the directory of another node",

@@ -56,6 +56,8 @@ class ProcessHistory:
     """The last membership change that it has begun."""
     contacts: dict[ServerId, int] = field(default_factory=dict)
     """The ticks since it heard each peer."""
+    read_round: tuple[tuple[Term, int], int] = ((0, 0), 0)
+    """The term and number of its last ReadIndex round, and how many reads that covers."""
     searched_index: Index = 0
     """The last entry that was searched for a new version."""
     time: tuple[tuple[Term, Index], int, int] = ((0, 0), 0, 0)
