@@ -71,17 +71,18 @@ def hunt_by_tests(bug: Bug, hint: str = "") -> str:
     """Run the unit tests with a bug planted; return the first that fails, or an empty string.
 
     ``hint`` is a test that has noticed the bug before. It runs first, alone, which takes seconds.
+    It may be marked as slow; the search after it leaves such tests out.
     """
     exists = hint and (ROOT / "tests" / hint.partition("::")[0]).exists()
     if exists and _run_tests(bug, [f"tests/{hint}"]) == hint:
         return hint
-    return _run_tests(bug, TESTS_OF[bug.area])
+    return _run_tests(bug, TESTS_OF[bug.area], "not processes and not slow")
 
 
-def _run_tests(bug: Bug, tests: Sequence[str]) -> str:
+def _run_tests(bug: Bug, tests: Sequence[str], marks: str = "not processes") -> str:
     command = [
         *(sys.executable, "-m", "pytest", "-p", "tests.mutation.pytest_plugin"),
-        *("-p", "no:cacheprovider", "--no-header", "-m", "not processes and not slow"),
+        *("-p", "no:cacheprovider", "--no-header", "-m", marks),
         *("-q", "-x", *tests),
     ]
     environment = {**os.environ, BUG_VARIABLE: bug.name, "RAFTCACHE_TEST_EFFORT": "usual"}

@@ -58,6 +58,11 @@ def test_the_tests_find_a_bug() -> None:
     assert hunt_by_tests(bug_named(MAJORITY), hint) == hint
 
 
+def test_the_test_that_noticed_a_bug_before_runs_even_if_it_is_marked_as_slow() -> None:
+    hint = "node/test_snapshots.py::test_a_newer_snapshot_is_not_received_while_one_is_loaded"
+    assert hunt_by_tests(bug_named("installs a second snapshot over the first"), hint) == hint
+
+
 def test_a_search_continues_from_its_file(tmp_path: Path) -> None:
     """Results for a bug that has changed since are not used."""
     path, bug = tmp_path / "kept.json", bug_named(MAJORITY)

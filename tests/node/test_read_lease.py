@@ -135,7 +135,9 @@ def test_the_clock_is_read_after_the_request() -> None:
     counters = cluster.process(leader).server.counters
 
     def hold_up(process: Process, _request: object) -> None:
-        process.clock.set(jump_ms=LEASE_MS)
+        if process._requests:  # An earlier turn would notice the end of the lease by itself.
+            assert process.server.raft.may_read_at_once(process.clock.now_us())
+            process.clock.set(jump_ms=LEASE_MS)
 
     cluster.watched["turn"] = [hold_up]
 

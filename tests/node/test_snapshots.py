@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from raftcache.protocol.peer import PeerFrame
+from raftcache.protocol.peer import PeerFrame, decode_peer_frame, encode_peer_frame
 from raftcache.raft.messages import AppendEntries
 
 from .builders import (
@@ -177,6 +177,21 @@ def test_a_second_snapshot_waits_for_the_first_one() -> None:
         cluster.published[behind, "snapshot_receiving"]
         == cluster.published[behind, "snapshot_installed"]
     )
+
+
+def test_a_newer_snapshot_is_not_received_while_one_is_loaded() -> None:
+    cluster, _, _, behind = left_behind(profile=SLOW_FILES)
+    sent = keep_copies(cluster, lambda _, target, frame: target == behind and bool(frame.chunks))
+    process = cluster.start(behind)
+    cluster.run_until(lambda: process.server.raft.state.apply_paused)
+    begun, replace = cluster.published[behind, "snapshot_receiving"], msgspec.structs.replace
+    frame = decode_peer_frame(sent[0][2])
+    newer = replace(frame.chunks[0], head=replace(frame.chunks[0].head, last_included_index=1_000))
+
+    process.on_peer_frame(encode_peer_frame(replace(frame, chunks=[newer])))
+    caught_up(cluster)
+
+    assert cluster.published[behind, "snapshot_receiving"] == begun
 
 
 def test_appends_and_heartbeats_do_not_begin_a_transfer_anew() -> None:

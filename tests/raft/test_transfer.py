@@ -22,6 +22,7 @@ from .builders import (
     turn,
     vote_request,
 )
+from .members import seated
 
 
 def settled() -> Raft:
@@ -172,6 +173,16 @@ def test_best_target_prefers_a_voter_that_is_not_leaving() -> None:
     raft.state.progress["n3"].ticks_since_contact = OPTIONS.election_ticks_min
 
     assert transfer.best_target(raft.state) == "n2"
+
+
+def test_best_target_is_never_a_learner() -> None:
+    """Not even if no voter answers: a learner can't be elected (thesis §3.10)."""
+    raft = seated("n1 n2", learners="n3")
+    assert transfer.best_target(raft.state) == "n2"
+
+    raft.state.progress["n2"].ticks_since_contact = OPTIONS.election_ticks_min
+
+    assert transfer.best_target(raft.state) is None
 
 
 def test_best_target_has_a_healthy_disk() -> None:

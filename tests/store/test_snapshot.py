@@ -144,6 +144,7 @@ def test_concurrent_writes_do_not_change_the_snapshot_bytes(
         pytest.param([Set(b"k00050!", b"!")], 0, id="a key is created"),
         pytest.param([Set(b"k00050!", b"!"), Delete(b"k00050!")], 0, id="it is deleted at once"),
         pytest.param([Set(b"", b"!"), Set(b"\xff", b"!")], 0, id="keys are created at both ends"),
+        pytest.param([RaiseVersion(2), Expire(b"k00099", 50)], 1, id="a deadline is set"),
         pytest.param([Delete(b"k%05d" % n) for n in range(100)], None, id="all are deleted"),
     ],
 )

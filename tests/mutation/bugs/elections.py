@@ -39,7 +39,8 @@ ELECTION_BUGS = (
         Edit(
             f"{_ELECTION}:rule_count_votes",
             "state.persisted_hard_state == state.hard_state",
-            "(state.persisted_hard_state == state.hard_state or not state.peers())",
+            "(state.persisted_hard_state == state.hard_state"
+            " or not any(map(state.configuration.is_voter, state.peers())))",
         ),
     ),
     bug(
