@@ -240,6 +240,19 @@ def test_conditional_write_never_evicts_the_key_of_its_condition() -> None:
     assert len(keys(cluster, leader)) < 4
 
 
+def test_write_of_the_least_recently_used_key_evicts_another_key() -> None:
+    cluster, leader, _ = ready()
+    for key in (b"old", b"new"):
+        put(cluster, leader, key)
+        cluster.run_ms(2_000)
+    limit(cluster, "allkeys-lru", weight(cluster, leader) + 10)
+
+    reply = cluster.ask(leader, "set", key=b"old", value=VALUE + b"v" * 50, if_mod_rev=1)
+
+    assert reply["ok"]
+    assert keys(cluster, leader) == [b"old"]
+
+
 def test_key_is_not_evicted_for_its_own_write() -> None:
     """Not even where there is nothing else: its write is refused, and not told of a conflict."""
     cluster, leader, _ = ready()
