@@ -15,7 +15,8 @@ _HEAD: Final = """\
 
 Written by `bin/test --bugs -- --write`. Each bug is a small change of the code. The simulator runs
 seeds 1, 2, 3 and so on until one fails; *seeds* is their number, with the profile if it is not the
-default one.
+default one. With `--older`, results of earlier runs are kept, so rows may stem from different
+commits, and the messages of older rows may have changed since.
 """
 
 _NAME_WIDTH: Final = 52
@@ -78,6 +79,7 @@ def page(everything: Sequence[Found]) -> str:
     ]
     for found in everything:
         seeds = f"{found.seeds:,}" if found.broken else f"over {found.seeds:,}"
+        seeds = seeds if found.seeds else "not run"
         cells = (
             found.bug.name,
             seeds if found.bug.world == SWARM else f"{seeds} {found.bug.world}",

@@ -94,6 +94,7 @@ def test_the_page_has_a_row_for_each_bug() -> None:
 
     assert "1 bugs planted, 1 noticed" in made
     assert made.endswith(f"| {BUGS[0].name} | 7 | a \\| b |  |\n")
+    assert f"| {BUGS[0].name} | not run |" in page([Found(BUGS[0], 0, "", "a.py::test_b")])
 
 
 @pytest.mark.parametrize(
