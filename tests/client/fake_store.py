@@ -34,6 +34,7 @@ class FakeStore:
         self.keepalives_answered = True
         self.trouble: Trouble = lambda _node, _request: False
         self.refuse: Callable[[Request], Fields | None] = lambda _request: None
+        self._acks: dict[int, int] = {}
         self._session_ids = itertools.count(7)
 
     def script(self, node: FakeNode, request: Request) -> Fields | None:
@@ -95,7 +96,8 @@ class FakeStore:
         recorded = self.sessions.get(session or 0)
         if recorded is None:
             return _expired()
-        if seq <= request["ack"]:
+        self._acks[session] = ack = max(self._acks.get(session, 0), request["ack"])
+        if seq <= ack:
             return refusal("stale_seq", "unknown")
         if seq not in recorded:
             recorded[seq] = self._apply(request)

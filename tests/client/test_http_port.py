@@ -7,7 +7,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer as HttpServer
 
 from raftcache import AsyncClient, Client
-from raftcache.client import Unreachable
+from raftcache.client import Timeout, Unreachable
 
 from .both import BOTH_CLIENTS
 
@@ -26,7 +26,8 @@ def test_error_says_that_the_endpoint_is_an_http_port(kind: str) -> None:
     async def message(endpoint):
         async with AsyncClient(endpoint, timeout=0.5) as client:
             call = client.get("k") if kind == "async" else asyncio.to_thread(get, endpoint)
-            with pytest.raises(Unreachable) as raised:
+            # ZeroMQ may take the response of the server for a greeting, and send the request.
+            with pytest.raises((Unreachable, Timeout)) as raised:
                 await call
         return str(raised.value)
 
