@@ -16,7 +16,7 @@ from raftcache.client import Client, Delete, RequestError
 
 from ..admin.observe.failover import Failover
 from ..admin.observe.view import ClusterView
-from ..errors import CheckFailed, OrchestratorError, TryAgain
+from ..errors import CheckFailed, NoQuorum, OrchestratorError, TryAgain
 from ..hosting.folder.logs import last_lines
 from ..hosting.lifecycle.link_control import LinkChange
 from ..hosting.temporary import TemporaryCluster
@@ -278,8 +278,7 @@ class RaftCluster:
         """Inject a fault, and wait for a new leader if there can be one."""
         if not nodes:
             raise CheckFailed(f"raft_cluster.{verb}(): which nodes? For example {verb}('leader')")
-        self._await_leader(nodes)
-        result = self._do(verb, nodes, lambda: inject(*nodes))
+        result = self._do(verb, nodes, lambda: self._with_leader(nodes, inject))
         failover = result.failover if isinstance(result, LinkChange) else result
         if failover.leader is None and failover.has_quorum:
             with suppress(TryAgain):  # perhaps no majority is connected, as intended
@@ -290,6 +289,17 @@ class RaftCluster:
                 f"after {failover.after_ms:.0f} ms: {failover.reason}"
             )
         return failover
+
+    def _with_leader(self, selectors: Sequence[str], inject: Callable[..., T]) -> T:
+        """Inject a fault. On a busy host the leader may be silent again when it is selected."""
+        deadline = time.monotonic() + READY_SECONDS_MAX
+        while True:
+            self._await_leader(selectors)
+            try:
+                return inject(*selectors)
+            except NoQuorum:
+                if time.monotonic() > deadline:
+                    raise
 
     def _await_leader(self, selectors: Sequence[str]) -> None:
         if any(word in selector for selector in selectors for word in _LEADERSHIP):

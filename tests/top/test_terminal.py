@@ -28,12 +28,13 @@ def test_keys_show_the_help_kill_the_selected_node_and_quit(raft_cluster: RaftCl
     os.set_blocking(terminal, False)
     leader = raft_cluster.leader
     command = ["-m", "orchestrator.cli", "top", "--file", str(raft_cluster.folder / "cluster.yaml")]
+    size = {"COLUMNS": "120", "LINES": "40"}  # Workers of pytest inherit others, which curses uses.
     process = subprocess.Popen(
         [sys.executable, *command],
         stdin=inside,
         stdout=inside,
         stderr=inside,
-        env={**os.environ, "TERM": "xterm", "PYTHONPATH": str(ROOT)},
+        env={**os.environ, "TERM": "xterm", "PYTHONPATH": str(ROOT), **size},
     )
     shown = bytearray()
 
