@@ -258,7 +258,7 @@ def test_changes_are_shown_as_they_happen(page, cache):
     until(is_shown, "the change is shown")
 
 
-def test_nothing_can_be_changed_while_the_past_is_shown(page, cache):
+def test_page_allows_no_writes_while_it_shows_the_past(page, cache):
     cache.set("folder/key", "1")
     button(page, "folder/").click()
     button(page, "key").click()

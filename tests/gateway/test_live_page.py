@@ -196,7 +196,7 @@ def test_a_recording_that_names_no_leader_has_an_unknown_verdict(gateway: Runnin
     ],
     ids=["no list", "no fields", "no time", "no members", "too many nodes"],
 )
-def test_what_is_no_recording_is_refused(gateway: Running, events: object) -> None:
+def test_judge_route_refuses_an_invalid_recording(gateway: Running, events: object) -> None:
     assert gateway.ask("POST", JUDGE, json.dumps(events).encode()).status == 400
 
 

@@ -20,7 +20,7 @@ def texts(*judgements, step_ms=SETTLE_MS):
     return [line.text for line in [*lines, *history.take(1e9)]]
 
 
-def test_what_was_wrong_before_the_first_judgement_is_not_listed():
+def test_history_omits_faults_from_before_the_first_judgement():
     health = judged(5, "n3", SPLIT, n1="killed")
 
     assert texts(health, health) == []

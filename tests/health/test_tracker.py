@@ -46,7 +46,7 @@ def lane(node, *events):
     return found
 
 
-def test_nothing_is_said_before_all_nodes_were_heard_or_had_the_time():
+def test_first_verdict_waits_until_all_nodes_report_or_time_out():
     heard = [members(0), *reports(10, "n1", "n2")]
 
     assert derived("health", *heard) == []
@@ -105,7 +105,7 @@ def test_a_node_is_down_from_the_time_of_the_signal():
     assert lane("n2", fault(10, "kill", "n2"), undone) == [(30, "down"), (50, "starting")]
 
 
-def test_what_a_node_says_just_before_a_pause_holds_after_it():
+def test_event_sent_just_before_a_pause_sets_the_state_after_it():
     events = [fault(10, "pause", "n2"), event(11, "n2", "leader_lost", leader="n1")]
 
     found = lane("n2", *events, fault(30, "pause", "n2", "undone"))

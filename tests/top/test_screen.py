@@ -38,7 +38,7 @@ def test_the_screen_fits_any_terminal_and_says_how_to_quit(width, height, shows_
 
 
 @pytest.mark.parametrize("shows_help", [False, True])
-def test_nothing_is_cut_off_at_80_columns(shows_help):
+def test_top_truncates_no_line_at_80_columns(shows_help):
     behind = {"role": "pre_candidate", "term": 12_345, "leader": None, "commit": 10**7}
     health = judged(9, "n1", cuts_between([names(9)[:5], names(9)[5:]]), n9=behind)
 
