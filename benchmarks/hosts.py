@@ -28,7 +28,7 @@ from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.render.timing import with_round_trip
 from raftcache.client import Client
 
-hosts: Any = import_module("tests.hosts.network")  # tests have no types
+hosts: Any = import_module("tests.system.hosts.network")  # tests have no types
 
 SETTLE_SECONDS = 1.0
 

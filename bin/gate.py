@@ -56,7 +56,7 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
         prog="bin/test",
         description="Check formatting, lint, types and import layers, and run all tests.",
         epilog="Anything else is passed on to pytest, which then runs alone:\n"
-        "  bin/test tests/raft -k election",
+        "  bin/test tests/raftcache/raft -k election",
         formatter_class=argparse.RawDescriptionHelpFormatter,
         allow_abbrev=False,
     )
@@ -127,7 +127,7 @@ def run_pytest(options: argparse.Namespace, for_pytest: list[str]) -> list[str]:
     elif options.quick:
         runs = {"tests": [*parallel, "smoke or not (processes or slow)"]}
     effort = "quick" if options.quick else "full" if options.full else "usual"
-    environment = {"RAFTCACHE_TEST_EFFORT": effort, **os.environ}  # tests/effort.py
+    environment = {"RAFTCACHE_TEST_EFFORT": effort, **os.environ}  # tests/support/effort.py
     if options.quick:
         environment["RAFTCACHE_TEST_CASES"] = "few"  # tests/conftest.py
     # Otherwise each worker would compile all tests again in each run.

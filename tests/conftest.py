@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, settings
 
 from orchestrator.hosting.lifecycle import new_cluster
 from orchestrator.hosting.processes.ports import reserve_ports
-from tests.effort import scaled
+from tests.support.effort import scaled
 
 # How long an example takes says nothing but how busy the host is.
 settings.register_profile(

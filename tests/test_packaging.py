@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).resolve().parents[1]
+from tests.support.paths import ROOT
 
-pytest_plugins = ["tests.installed"]
+pytest_plugins = ["tests.support.installed"]
 pytestmark = pytest.mark.processes
 
 

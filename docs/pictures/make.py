@@ -1,6 +1,6 @@
 """Makes the pictures of the documentation from a real run.
 
-sh tests/browser/install.sh
+tests/install.sh system python
 python3 -m pip --python .venv/bin/python install --requirement docs/pictures/requirements.txt
 .venv/bin/python docs/pictures/make.py
 """
@@ -157,7 +157,7 @@ def main() -> None:
     """Make all pictures."""
     chromium = shutil.which("chromium")
     if chromium is None:
-        sys.exit("Chromium is not installed: run `sh tests/browser/install.sh`")
+        sys.exit("Chromium is not installed: run `tests/install.sh system python`")
     with tempfile.TemporaryDirectory() as name, sync_playwright() as playwright:
         folder = Path(name)
         (folder / "cluster.yaml").write_text(YAML)

@@ -11,11 +11,11 @@ import pytest
 
 from orchestrator.hosting.config.spec import PORT_BAND
 from orchestrator.hosting.processes.ports import reserve_ports
+from tests.support.effort import scaled
+from tests.support.pages import PAGES, Block, blocks, files, steps
+from tests.support.paths import ROOT
 
-from ..effort import scaled
-from .pages import PAGES, ROOT, Block, blocks, files, steps
-
-pytest_plugins = ["tests.installed"]
+pytest_plugins = ["tests.support.installed"]
 pytestmark = pytest.mark.processes
 
 SHOWN_BASE = 7400

@@ -15,8 +15,8 @@ from raftcache.client import Client
 from raftcache.node import main
 from raftcache.node.requests import router, watches
 from raftcache.store import context, sessions
-
-from .pages import PAGES, ROOT
+from tests.support.pages import PAGES
+from tests.support.paths import ROOT
 
 TROUBLESHOOTING = (ROOT / "docs/troubleshooting.md").read_text(encoding="utf-8")
 SOURCES = [

@@ -12,8 +12,7 @@ import pytest
 from orchestrator.testing import RaftCluster
 from raftcache import client
 from raftcache.client import recipes
-
-from .pages import ROOT
+from tests.support.paths import ROOT
 
 pytest_plugins = ["orchestrator.testing"]
 pytestmark = pytest.mark.processes

@@ -11,8 +11,7 @@ from orchestrator.cli.reference import DOCS, PAGES, fill
 from orchestrator.cli.registry import ENTRIES, TAKES_COMMAND
 from raftcache import client
 from raftcache.client import recipes
-
-from . import pages
+from tests.support import pages
 
 
 @pytest.mark.parametrize("name", PAGES)

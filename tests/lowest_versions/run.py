@@ -15,12 +15,12 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 TESTS = [
-    "tests/gateway/test_framework.py",
-    "tests/gateway/test_released.py",
-    "tests/orchestrator/test_cluster_file.py",
-    "tests/orchestrator/test_processes.py",
-    "tests/probes",
-    "tests/protocol/test_refusals.py",
+    "tests/raftcache/gateway/http/test_framework.py",
+    "tests/raftcache/gateway/test_released.py",
+    "tests/orchestrator/hosting/test_cluster_file.py",
+    "tests/orchestrator/hosting/test_processes.py",
+    "tests/raftcache/probes",
+    "tests/raftcache/protocol/test_refusals.py",
     "tests/released/test_standalone.py::test_data_folder_opens_and_clients_keep_their_roles",
 ]
 SUITE = """

@@ -11,11 +11,11 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from pathlib import Path
 from types import FrameType
 from typing import NamedTuple
 
 from orchestrator.verification.simulation.world.planting import Bug, Planted
+from tests.support.paths import ROOT
 
 from .catalogue import bug_named
 from .pytest_plugin import BUG_VARIABLE
@@ -26,17 +26,16 @@ TEST_SECONDS_MAX = 300.0
 """Time after which the tests count as endless."""
 
 TESTS_OF = {
-    "raft": ("tests/raft", "tests/node"),
-    "storage": ("tests/storage", "tests/node"),
-    "store": ("tests/store", "tests/protocol", "tests/node"),
-    "node": ("tests/node", "tests/raft"),
-    "transport": ("tests/transport", "tests/node"),
-    "protocol": ("tests/protocol", "tests/node"),
-    "client": ("tests/client",),
+    "raft": ("tests/raftcache/raft", "tests/raftcache/node"),
+    "storage": ("tests/raftcache/storage", "tests/raftcache/node"),
+    "store": ("tests/raftcache/store", "tests/raftcache/protocol", "tests/raftcache/node"),
+    "node": ("tests/raftcache/node", "tests/raftcache/raft"),
+    "transport": ("tests/raftcache/transport", "tests/raftcache/node"),
+    "protocol": ("tests/raftcache/protocol", "tests/raftcache/node"),
+    "client": ("tests/raftcache/client",),
 }
 """The tests of each package, the most specific ones first."""
 
-ROOT = Path(__file__).resolve().parents[2]
 
 _FAILED = re.compile(r"^(?:FAILED|ERROR) (\S+?)(?:\[.*)?(?: - .*)?$", re.MULTILINE)
 

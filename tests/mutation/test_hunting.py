@@ -8,12 +8,13 @@ from typing import Any, cast
 import pytest
 
 from raftcache.raft import configuration
-from tests.mutation.catalogue import BUGS, bug_named
-from tests.mutation.hunt import Catch, hunt_by_seeds, hunt_by_tests
-from tests.mutation.program import by_seeds, main
-from tests.mutation.report import PAGE, Found, noted_tests, page, row, row_of_tests, verdict
-from tests.mutation.results_file import Ledger
-from tests.mutation.run_one import brief, run_one
+
+from .catalogue import BUGS, bug_named
+from .hunt import Catch, hunt_by_seeds, hunt_by_tests
+from .program import by_seeds, main
+from .report import PAGE, Found, noted_tests, page, row, row_of_tests, verdict
+from .results_file import Ledger
+from .run_one import brief, run_one
 
 pytestmark = pytest.mark.slow
 

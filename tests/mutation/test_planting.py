@@ -10,7 +10,8 @@ from orchestrator.verification.simulation.world.planting import (
     bug,
 )
 from raftcache.raft import configuration
-from tests.mutation.catalogue import BUGS, bug_named
+
+from .catalogue import BUGS, bug_named
 
 BUGS_WANTED = 60
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from ..orchestrator.shell import run_here
+from tests.support.shell import run_here
 
 FILES = {
     "cluster.yaml": """\

@@ -16,8 +16,8 @@ from pathlib import Path
 
 from raftcache.client import Client, Set
 from raftcache.gateway.access.token_file import create_tokens
+from tests.support.standalone_nodes import Hosts
 
-from ..standalone.nodes import Hosts
 from .situations import succeed
 
 SETTINGS = {"state": "cluster.yaml", "young": "young.yaml"}

@@ -7,8 +7,8 @@ import pytest
 
 from orchestrator.hosting.processes.ports import reserve_ports
 from raftcache.client import Client
+from tests.test_tidy import MACHINE_TRACES
 
-from ..test_tidy import MACHINE_TRACES
 from .moved import move_cluster
 from .releases import HERE, RELEASES, recorded, unpack
 from .situations import ask, succeed

@@ -10,8 +10,8 @@ from orchestrator.hosting import access
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import new_state, save
+from tests.support.fake_node import FakeNode
 
-from ..client.fake_node import FakeNode
 from .situations import ask
 
 

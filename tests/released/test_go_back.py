@@ -2,7 +2,8 @@
 
 import pytest
 
-from ..orchestrator.shell import Shell
+from tests.support.shell import Shell
+
 from .releases import RELEASES, check_out
 
 pytestmark = pytest.mark.processes

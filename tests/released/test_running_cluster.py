@@ -10,8 +10,9 @@ import pytest
 from orchestrator.hosting.processes.ports import PortReservation
 from orchestrator.hosting.processes.process import processes_of_run
 from raftcache.client import Client
+from tests.support.paths import ROOT
+from tests.support.shell import Shell
 
-from ..orchestrator.shell import ROOT, Shell
 from .releases import PACKAGES, RELEASES, check_out
 from .situations import succeed
 

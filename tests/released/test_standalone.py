@@ -9,9 +9,9 @@ import pytest
 from raftcache.client import Client
 from raftcache.errors import Forbidden, Unsupported
 from raftcache.gateway.access.token_file import TokenFile
+from tests.support.standalone_nodes import hosts
+from tests.support.waiting import wait_until
 
-from ..end_to_end.nodes import wait_until
-from ..standalone.nodes import hosts
 from .releases import check_out, recorded, releases_with, unpack
 from .situations import succeed
 from .stored_data import ITEMS, describe_items, write_all_kinds

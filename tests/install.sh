@@ -1,0 +1,120 @@
+#!/bin/sh
+# Installs the programs and packages that only some tests need. See --help.
+set -eu
+cd "$(dirname "$0")/.."
+PARTS="system python node django kubernetes"
+TOOLS=$PWD/.venv/tools # tests/support/programs.py
+ATTEMPTS=3
+
+usage() {
+    cat <<EOF
+usage: tests/install.sh [PART...]
+
+Installs what some tests need; without arguments, all parts:
+
+  system      Debian's packages: Redis, Prometheus, Chromium, systemd, shells, tracers; uses sudo
+  python      Playwright, schemathesis, pyright and validators of deployment files, in .venv
+  node        the npm packages of the tests in JavaScript, in .venv; needs npm
+  django      Django's own tests, in .venv
+  kubernetes  the control plane of Kubernetes from conda-forge, in .venv; needs micromamba
+
+Each part is tried $ATTEMPTS times. If it still fails, the script ends with exit code 1.
+EOF
+}
+
+install_system() {
+    packages=
+    # program:package
+    for pair in chromium:chromium fish:fish ip:iproute2 openssl:openssl promtool:prometheus \
+        redis-server:redis-server strace:strace systemd-analyze:systemd \
+        systemd-nspawn:systemd-container zsh:zsh; do
+        command -v "${pair%:*}" >/dev/null || packages="$packages ${pair#*:}"
+    done
+    [ -n "$packages" ] || return 0
+    need apt-get "install these packages in another way:$packages"
+    sudo=
+    [ "$(id -u)" = 0 ] || sudo=sudo
+    # shellcheck disable=SC2086 # split into words on purpose
+    $sudo apt-get update -qq && $sudo env DEBIAN_FRONTEND=noninteractive \
+        apt-get install -y -qq --no-install-recommends $packages >/dev/null
+}
+
+install_python() {
+    pip install -c bin/constraints.txt \
+        check-jsonschema kubernetes-validate playwright 'pyright[nodejs]' schemathesis
+}
+
+install_node() {
+    cmp -s tests/package.json "$TOOLS/node/package.json" && return
+    need npm "install Node.js"
+    # The scripts of the packages would only compile what they already contain as a binary.
+    cp tests/package.json "$new" &&
+        timeout 300 npm install --prefix "$new" --ignore-scripts --no-audit --no-fund \
+            --no-package-lock --loglevel=error && keep node
+}
+
+install_django() {
+    version=$(sed -n 's/^django==//p' bin/constraints.txt)
+    [ -d "$TOOLS/django/django-$version/tests" ] && return
+    pip download --no-deps --no-binary django -d "$new" "django==$version" &&
+        tar -xf "$new"/*.tar.gz -C "$new" && keep django
+}
+
+install_kubernetes() {
+    [ -e "$TOOLS/kubernetes/complete" ] && return
+    need micromamba "see https://mamba.readthedocs.io"
+    rm -rf "$TOOLS/kubernetes" &&
+        micromamba create --quiet --yes --prefix "$TOOLS/kubernetes" --channel conda-forge \
+            kubernetes-server=1.34 kubernetes-client=1.34 etcd &&
+        touch "$TOOLS/kubernetes/complete"
+}
+
+pip() {
+    python3 -m pip --python .venv/bin/python --quiet --disable-pip-version-check "$@"
+}
+
+# Give the folder $new its name. So an interrupted installation never looks complete.
+keep() {
+    rm -rf "${TOOLS:?}/$1" && mv "$new" "$TOOLS/$1"
+}
+
+need() {
+    command -v "$1" >/dev/null || fail "the part '$part' needs $1: $2"
+}
+
+fail() {
+    echo "tests/install.sh: $1" >&2
+    exit 1
+}
+
+# `set -e` has no effect in what this runs, so those functions join their steps with &&.
+retry() {
+    attempt=1
+    until "$@"; do
+        [ $attempt -lt $ATTEMPTS ] || fail "'$part' could not be installed; the reason is above"
+        echo "tests/install.sh: '$part' failed; trying again" >&2
+        sleep $((attempt * ${RAFTCACHE_TEST_RETRY_SECONDS:-5}))
+        attempt=$((attempt + 1))
+    done
+}
+
+install_part() {
+    new=$TOOLS/new
+    rm -rf "$new" && mkdir -p "$new" && "install_$part"
+}
+
+for part; do
+    case " $PARTS " in
+        *" $part "*) ;;
+        *)
+            usage
+            case $part in -h | --help) exit 0 ;; *) exit 2 ;; esac
+            ;;
+    esac
+done
+part=.venv
+retry bin/test --help >/dev/null # creates it
+for part in ${*:-$PARTS}; do
+    echo "tests/install.sh: $part"
+    retry install_part
+done

@@ -1,0 +1,53 @@
+"""Single requests to nodes of other hosts: what is sent once, and how often nodes are looked up."""
+
+from collections.abc import Iterator
+from contextlib import closing
+
+import pytest
+
+from orchestrator.admin.remote.access import RemoteAccess
+from orchestrator.errors import OutcomeUnknown
+from tests.support.fake_node import FakeNode, Fields, Request, found
+
+SECONDS = 3_600.0
+"""Longer than a test may take: one that waits for it is found out."""
+
+
+def answer(node: FakeNode, request: Request) -> Fields | None:
+    """Answer as the only node of a cluster, which dies of a write."""
+    header = {"node": "n1", "term": 1, "leader": {"id": "n1", "client": node.endpoint}}
+    match request["op"]:
+        case "status":
+            return {**header, "cluster": "c", "cluster_id": "0" * 32}
+        case "members":
+            only = {"id": "n1", "incarnation": 1, "role": "voter"}
+            member = {**only, "client": node.endpoint, "peer": node.endpoint}
+            return {**header, "members": [member], "configuration_index": 1}
+        case "get":
+            return {**header, **found(b"value")}
+    node.die()
+    return None
+
+
+@pytest.fixture
+def alone() -> Iterator[FakeNode]:
+    with FakeNode(answer) as node:
+        yield node
+
+
+def test_write_is_unknown_if_its_node_dies(alone: FakeNode) -> None:
+    with (
+        closing(RemoteAccess([alone.endpoint], "").client(SECONDS)) as client,
+        pytest.raises(OutcomeUnknown, match="n1 received the write but did not answer"),
+    ):
+        client.set(b"k", b"v")
+
+
+def test_nodes_that_answer_are_not_looked_up_again(alone: FakeNode) -> None:
+    """A listing of many keys sends many requests."""
+    with closing(RemoteAccess([alone.endpoint], "").client(SECONDS)) as client:
+        for _ in range(3):
+            assert client.get(b"k") == b"value"
+
+    asked = [request["op"] for request in alone.requests]
+    assert (asked.count("get"), asked.count("members")) == (3, 1)

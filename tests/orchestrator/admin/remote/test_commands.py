@@ -1,0 +1,185 @@
+"""Commands for nodes that run elsewhere do what they do for a cluster of this host."""
+
+import json
+import subprocess
+import sys
+import threading
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from orchestrator.hosting.config.spec import PORT_BAND
+from raftcache.node.snapshots.download import PART_BYTES
+from raftcache.storage.snapshot_export import read_export
+from raftcache.store.snapshots.reader import Restorer
+from tests.support.nodes import Nodes
+from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
+from tests.system.nodes.test_members import new_node
+
+from .conftest import Run
+
+pytestmark = pytest.mark.processes
+
+
+def document(run: Run, *arguments: str, code: int = 0) -> dict[str, Any]:
+    found, said, error = run(*arguments, "--json")
+    assert found == code, (said, error)
+    shown: dict[str, Any] = json.loads(said)
+    return shown
+
+
+def test_data_is_read_and_written(run: Run) -> None:
+    assert run("set", "greeting", "hello")[:2] == (0, "created at revision 1\n")
+    assert run("get", "greeting")[1] == "hello\n"
+    assert run("incr", "hits", "3")[1] == "3\n"
+    assert run("expire", "greeting", "1h")[0] == 0
+    assert 3_590 < float(run("ttl", "greeting")[1]) <= 3_600
+    assert run("keys", "--values")[1] == "greeting  hello\nhits  3\n"
+    assert run("watch", "greeting", "--from-rev", "1", "-n", "1")[1].split() == [
+        *("1", "set", "greeting", "hello")
+    ]
+    assert run("lock", "job", "--", "sh", "-c", "exit 3")[0] == 3
+    assert run("append", "greeting", "!")[:2] == (0, "6\n")
+    assert run("copy", "greeting", "hits", "--if-absent")[0] == 1
+    assert run("copy", "greeting", "other", "--move")[:2] == (0, "moved\n")
+    assert run("copy", "greeting", "other")[0] == 1
+    assert run("copy", "other", "greeting", "--if-absent")[:2] == (0, "copied\n")
+    assert run("get", "greeting")[1] == "hello!\n"
+    assert run("delete", "other")[0] == 0
+    assert run("delete", "greeting")[0] == 0
+    assert run("get", "greeting")[0] == 1
+
+
+def test_status_and_wait_report_unreachable_nodes(run: Run, nodes: Nodes) -> None:
+    assert run("wait")[0] == 0
+    healthy = document(run, "status")
+    lost = nodes.followers()[0]
+    nodes[lost].kill()
+
+    degraded = document(run, "status", code=1)
+    address = nodes[lost].client_endpoint.removeprefix("tcp://")
+
+    assert (healthy["health"], healthy["supervisor_running"]) == ("ok", None)
+    assert all(node["memory_bytes"] > 0 for node in healthy["nodes"])
+    assert (degraded["health"], degraded["leader"]) == ("degraded", healthy["leader"])
+    states = {node["name"]: node["state"] for node in degraded["nodes"]}
+    assert states == {name: "unreachable" if name == lost else "ready" for name in nodes.by_name}
+    assert f"{address}: Connection refused" in run("status")[1]
+    assert run("wait", "--for", "caught-up")[0] == 0
+    code, _, said = run("wait", "--timeout", "100ms")
+    assert code == 75
+    assert f"{lost} unreachable" in said
+
+
+def test_without_a_majority_the_exit_codes_are_those_of_a_local_cluster(
+    run: Run, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("RAFTCACHE_ENDPOINTS", ",".join(nodes.endpoints))
+    assert run("set", "greeting", "hello")[0] == 0
+    for name in nodes.followers():
+        nodes[name].kill()
+    (left,) = [node.name for node in nodes if node.is_running()]
+    wait_until(lambda: (nodes.status(left) or {"leader": 1})["leader"] is None, "it steps down")
+
+    assert document(run, "status", code=69)["health"] == "no quorum"
+    assert run("set", "k", "v")[0] == 69
+    assert run("get", "greeting", "--local")[1] == "hello\n"
+    assert "hello" in run("watch", "greeting", "--from-rev", "1", "-n", "1")[1]
+    nodes[left].kill()
+    code, _, said = run("status")
+    assert code == 69
+    assert "no node answers at the addresses in RAFTCACHE_ENDPOINTS" in said
+
+
+def test_a_node_is_admitted_runs_leads_and_is_removed(run: Run, nodes: Nodes) -> None:
+    newcomer = new_node(nodes, 9)
+    address = newcomer.client_endpoint.removeprefix("tcp://")
+
+    added = document(run, "add", "n9", "--address", address)
+    assert not document(run, "add", "n9", "--address", address)["changes"], "it is a member"
+    taken = run("add", "n9", "--address", nodes["n1"].client_endpoint)
+    newcomer.start()
+    wait_until(lambda: run("status")[0] == 0, "all nodes are ready")
+    wait_until(lambda: run("transfer", "n9")[0] == 0, "n9 leads")
+    removed = document(run, "remove", "n9")
+
+    (change,) = added["changes"]
+    (member,) = [one for one in change["members"] if one["id"] == "n9"]
+    port = int(address.rpartition(":")[2])
+    assert (member["role"], member["peer"]) == ("learner", f"tcp://127.0.0.1:{port + PORT_BAND}")
+    assert taken[0] == 1
+    assert "n9 is a member already" in taken[2]
+    assert [one["removed"] for one in removed["changes"]] == [["n9"]]
+    assert {node["name"] for node in removed["nodes"]} == {"n1", "n2", "n3"}
+    assert run("remove", "n9")[0] == 64
+
+
+def test_a_node_that_never_joined_is_removed_as_a_learner(run: Run) -> None:
+    assert run("add", "n9", "--address", "127.0.0.1:9")[0] == 0
+
+    code, said, _ = run("remove", "n9")
+
+    assert code == 0
+    assert "learner, incarnation" in said
+    assert "voter, incarnation" not in said
+
+
+def test_a_restarted_node_without_a_leader_saves_nothing(run: Run, nodes: Nodes) -> None:
+    assert run("set", "greeting", "hello")[0] == 0
+    for node in nodes:
+        node.kill()
+    nodes["n1"].start()
+    wait_until(lambda: nodes.status("n1"), "it answers")
+
+    code, _, said = run("snapshot", "save", "saved", "--from", "n1")
+
+    assert code == 1
+    assert "does not know which of its" in said
+    assert "raftcache node --restore DIR" in said
+
+
+def test_a_snapshot_is_copied_to_this_host(run: Run, nodes: Nodes, tmp_path: Path) -> None:
+    """One that takes several replies; it has all that was written before."""
+    for number in range(20):
+        nodes.done("n1", "set", key=b"key-%d" % number, value=bytes(100_000))
+
+    saved = document(run, "snapshot", "save", "saved")
+
+    assert saved["keys"] == 20
+    assert saved["bytes"] > PART_BYTES
+    reader = read_export(str(tmp_path / "saved"))
+    restorer = Restorer()
+    for piece in reader.slices():
+        restorer.feed(piece)
+    reader.close()
+    assert restorer.finish().key_count == 20
+    assert run("snapshot", "save", "saved")[0] == 64, "it exists"
+    follower = nodes.followers()[0]
+    again = document(run, "snapshot", "save", "saved", "--force", "--from", follower)
+    assert again["node"] == follower
+
+
+def test_events_are_followed(nodes: Nodes) -> None:
+    """Elections go on until the subscription has begun, and one was told."""
+    command = [sys.executable, "-m", "orchestrator.cli", "events", "--follow", "--json"]
+    told = threading.Event()
+
+    def elect() -> None:
+        while not told.is_set():
+            nodes.ask("n1", "leader_transfer")
+
+    with subprocess.Popen(
+        [*command, "--endpoints", nodes.endpoints[0]], cwd=ROOT, stdout=subprocess.PIPE, text=True
+    ) as listening:
+        electing = threading.Thread(target=elect)
+        electing.start()
+        try:
+            assert listening.stdout is not None
+            kinds = (json.loads(line)["kind"] for line in listening.stdout)
+            assert "leader" in kinds
+        finally:
+            told.set()
+            listening.kill()
+            electing.join()

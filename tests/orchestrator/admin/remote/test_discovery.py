@@ -1,0 +1,148 @@
+"""All nodes are found from some of them, and the reason is told if none answers."""
+
+import socket
+from collections.abc import Iterator
+from contextlib import ExitStack, closing
+
+import pytest
+
+from orchestrator.admin.remote.access import RemoteAccess
+from orchestrator.errors import NoCluster, NoQuorum, UsageError
+from tests.support.fake_node import FakeNode, Fields, Request
+
+CLUSTER_ID = "0123456789abcdef0123456789abcdef"
+
+
+@pytest.fixture
+def stack() -> Iterator[ExitStack]:
+    with ExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture
+def refused(stack: ExitStack) -> str:
+    """Return an endpoint that refuses connections."""
+    held = stack.enter_context(closing(socket.socket()))
+    held.bind(("127.0.0.1", 0))
+    return f"tcp://127.0.0.1:{held.getsockname()[1]}"
+
+
+def member(name: str, client: str, incarnation: int = 1, role: str = "voter") -> Fields:
+    peer = "tcp://127.0.0.1:7500"
+    return {"id": name, "incarnation": incarnation, "peer": peer, "client": client, "role": role}
+
+
+def node(
+    stack: ExitStack,
+    name: str,
+    members: list[Fields],
+    *,
+    index: int = 1,
+    cluster_id: str = CLUSTER_ID,
+    leader: str | None = "n1",
+) -> str:
+    """Start a node that knows these members; return its endpoint."""
+
+    def answer(_node: FakeNode, request: Request) -> Fields:
+        known = None if leader is None else {"id": leader, "client": "tcp://n1.example:7400"}
+        fields = {"node": name, "term": 3, "leader": known}
+        if request["op"] == "status":
+            told = {"role": "follower", "caught_up": True, "alarms": []}
+            return {**fields, "cluster": "c", "cluster_id": cluster_id, **told}
+        return {**fields, "members": members, "configuration_index": index}
+
+    return stack.enter_context(FakeNode(answer)).endpoint
+
+
+def test_one_node_is_enough_and_keeps_the_address_at_which_it_answers(stack: ExitStack) -> None:
+    """Its advertised address may only be reachable for other nodes."""
+    advertised = [member("n1", "tcp://n1.example:7400"), member("n2", "tcp://n2.example:7400")]
+    place = node(stack, "n2", advertised)
+
+    state = RemoteAccess([place], "--endpoints").load()
+
+    assert {one.name: one.client for one in state.nodes} == {
+        "n1": "tcp://n1.example:7400",
+        "n2": place,
+    }
+    assert (state.cluster, state.cluster_id, state.quorum()) == ("c", CLUSTER_ID, 2)
+    assert state.leader is not None
+    assert state.leader.node == "n1"
+
+
+def test_the_newest_configuration_counts(stack: ExitStack) -> None:
+    old = node(stack, "n1", [member("n1", "tcp://a:1")], index=4)
+    new = node(stack, "n2", [member("n2", "tcp://b:1"), member("n3", "tcp://c:1")], index=9)
+
+    assert [one.name for one in RemoteAccess([old, new], "").load().nodes] == ["n2", "n3"]
+
+
+def test_a_node_that_is_being_replaced_is_listed_once(stack: ExitStack) -> None:
+    members = [member("n1", "tcp://a:1"), member("n1", "tcp://a:1", 4, "learner")]
+
+    (only,) = RemoteAccess([node(stack, "n2", members)], "").load().nodes
+
+    assert (only.name, only.incarnation, only.voter) == ("n1", 4, True)
+
+
+def test_nodes_of_two_clusters_are_not_mixed(stack: ExitStack) -> None:
+    one, other = node(stack, "n1", []), node(stack, "n1", [], cluster_id="f" * 32)
+
+    with pytest.raises(UsageError, match="belong to different clusters"):
+        RemoteAccess([one, other], "").load()
+
+
+def test_a_node_that_looks_for_its_cluster_may_be_named_too(stack: ExitStack) -> None:
+    searching = node(stack, "n2", [], index=0, cluster_id="")
+    places = [node(stack, "n1", [member("n1", "tcp://a:1")]), searching]
+
+    assert RemoteAccess(places, "").load().cluster_id == CLUSTER_ID
+    assert RemoteAccess(places[::-1], "").load().cluster_id == CLUSTER_ID
+
+
+def test_a_member_whose_address_another_cluster_has_is_not_called_unreachable(
+    stack: ExitStack, refused: str
+) -> None:
+    elsewhere = node(stack, "n2", [], cluster_id="f" * 32)
+    members = [member("n1", refused), member("n2", elsewhere), member("n3", refused)]
+    access = RemoteAccess([node(stack, "n1", members, leader=None)], "")
+    state = access.load()
+
+    with closing(access.prober(state)) as prober:
+        view = access.observe(state, prober)
+
+    assert {one.name: one.state for one in view.nodes} == {
+        "n1": "behind",
+        "n2": "other cluster",
+        "n3": "unreachable",
+    }
+
+
+def test_each_address_has_its_reason_if_no_node_answers(stack: ExitStack, refused: str) -> None:
+    silent = stack.enter_context(closing(socket.create_server(("127.0.0.1", 0))))
+    place = f"tcp://127.0.0.1:{silent.getsockname()[1]}"
+
+    with pytest.raises(NoCluster) as caught:
+        RemoteAccess([refused, place], "RAFTCACHE_ENDPOINTS").load()
+
+    first, refuses, listens = caught.value.message.splitlines()
+    assert first.endswith("RAFTCACHE_ENDPOINTS")
+    assert refuses == f"{refused.removeprefix('tcp://')}: Connection refused"
+    assert listens.startswith(f"{place.removeprefix('tcp://')}: accepts connections, but does not")
+
+
+def test_a_cluster_that_was_found_once_is_not_forgotten(stack: ExitStack) -> None:
+    with ExitStack() as first:
+        cluster = RemoteAccess([node(first, "n1", [member("n1", "tcp://a:1")])], "")
+        known = cluster.load()
+        known.nodes[0].client = cluster.seeds[0]
+
+    assert cluster.load() is known
+
+
+def test_without_a_quorum_nothing_is_sent(stack: ExitStack, refused: str) -> None:
+    members = [member(name, refused) for name in ("n1", "n2", "n3")]
+
+    client = RemoteAccess([node(stack, "n1", members, leader=None)], "").client(1.0)
+    with closing(client), pytest.raises(NoQuorum, match="1 of 3 nodes answer, and 2 must agree"):
+        client.get(b"k")

@@ -1,0 +1,146 @@
+"""Commands for nodes that require a key."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from orchestrator.admin.observe.view import ClusterView, NodeView
+from orchestrator.hosting.credentials.folder import CredentialFolder
+from raftcache.key_files import Trusted, TrustedClient
+from tests.support.nodes import Nodes, write_settings
+from tests.support.shell import run_here
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.processes
+
+
+def test_commands_use_a_key_also_while_that_of_the_cluster_is_replaced(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Then some nodes have the old one and others the new one."""
+    monkeypatch.chdir(tmp_path)
+    folder = CredentialFolder.create(tmp_path / "keys", ["n1", "n2", "n3"])
+    reader = str(folder.add_client("reader", "read"))
+    admin = str(tmp_path / "keys" / "client-admin.json")
+    with Nodes(tmp_path) as nodes:
+        places = ",".join(nodes.endpoints)
+        for node in nodes:
+            node.values["keys"] = str(folder.path)
+            write_settings(node)
+        nodes["n1"].start()
+        nodes["n2"].start()
+        monkeypatch.setenv("RAFTCACHE_KEY", admin)
+        monkeypatch.setenv("RAFTCACHE_ENDPOINTS", places)
+        wait_until(lambda: run_here("wait", "--for", "caught-up")[0] == 0, "two nodes are ready")
+        folder.replace("cluster", proceed=False)
+        folder.replace("cluster", proceed=True)
+        nodes["n3"].start()
+
+        assert run_here("wait")[0] == 0
+        assert run_here("set", "k", "v")[0] == 0
+        for name in ("n1", "n3"):
+            wait_until(lambda name=name: run_here("transfer", name)[0] == 0, f"{name} leads")
+            assert run_here("get", "k")[1] == "v\n"
+            assert run_here("snapshot", "save", name)[0] == 0
+        assert run_here("lock", "l", "--", "sh", "-c", f'[ "$RAFTCACHE_KEY" = {admin} ]')[0] == 0
+
+        monkeypatch.setenv("RAFTCACHE_KEY", "")
+        assert run_here("get", "k", "--key", reader)[1] == "v\n"
+        for refused in (
+            ["set", "k", "w"],
+            ["transfer"],
+            ["remove", "n1"],
+            ["snapshot", "save", "s"],
+        ):
+            assert run_here(*refused, "--key", reader)[0] == 64, refused
+        code, said, _ = run_here("status", "--json")
+        assert code == 69
+        assert "require a credential" in json.loads(said)["message"]
+
+
+def test_status_reports_a_node_that_still_trusts_a_revoked_key(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    folder = CredentialFolder.create(tmp_path / "keys", ["n1", "n2", "n3"])
+    folder.add_client("web", "write")
+    shutil.copytree(folder.path, tmp_path / "copy")
+
+    def status(health, differing):
+        code, said, _ = run_here("status", "--json")
+        found = json.loads(said)
+        return (found.get("health"), found.get("trusted_keys_differ")) == (health, differing) and [
+            code
+        ]
+
+    with Nodes(tmp_path) as nodes:
+        for node in nodes:
+            node.values["keys"] = str(tmp_path / ("copy" if node.name == "n3" else "keys"))
+            write_settings(node)
+            node.start()
+        monkeypatch.setenv("RAFTCACHE_KEY", str(folder.path / "client-admin.json"))
+        monkeypatch.setenv("RAFTCACHE_ENDPOINTS", ",".join(nodes.endpoints))
+        assert wait_until(lambda: status("ok", []), "all is well") == [0]
+
+        folder.revoke("web")
+
+        assert wait_until(lambda: status("degraded", ["n3"]), "n3 differs") == [1]
+        line = "n3: trusted_keys_differ: they are not those of n1, n2. Copy the newest"
+        wait_until(lambda: line in run_here("status")[1], "the alarm is printed")
+        shutil.copy(folder.path / "trusted.json", tmp_path / "copy")
+        wait_until(lambda: status("ok", []), "the alarm has ended")
+
+
+@pytest.mark.parametrize(
+    ("digests", "differing"),
+    [
+        ("aaa", ""),
+        ("aba", "1"),
+        ("ab", "01"),
+        ("abc", "012"),
+        ("aabb", "0123"),
+        ("aabba", "23"),
+        ("a--", ""),
+        ("a-b", "02"),
+        ("---", ""),
+    ],
+)
+def test_nodes_outside_the_majority_of_those_that_report_their_trusted_keys_differ(
+    digests, differing
+):
+    """``-`` is a node of a release that does not report them."""
+    unknown = dict.fromkeys(["role", "term", "commit", "applied", "pid", "resident_bytes"])
+    nodes = [
+        NodeView(
+            **unknown,
+            name=str(place),
+            state="ready",
+            client="",
+            supervisor=None,
+            status={} if digest == "-" else {"trusted_keys": digest},
+        )
+        for place, digest in enumerate(digests)
+    ]
+    view = ClusterView(
+        cluster="", nodes=nodes, leader="0", term=1, quorum=2, supervisor_running=None
+    )
+
+    assert "".join(view.differing_keys) == differing
+    assert view.health == ("degraded" if differing else "ok")
+
+
+def test_the_digest_of_trusted_keys_depends_on_all_but_their_order():
+    def digest(cluster="ab", nodes=(("n1", "cd"), ("n2", "e")), client=("web", "read", "fg")):
+        name, role, keys = client
+        clients = {name: TrustedClient(role, [*keys])}
+        return Trusted(1, [*cluster], {name: [*keys] for name, keys in nodes}, clients).digest()
+
+    assert digest("ba", (("n2", "e"), ("n1", "dc")), ("web", "read", "gf")) == digest()
+    changed = [
+        digest(cluster="a"),
+        digest(nodes=(("n1", "cd"),)),
+        digest(nodes=(("n1", "c"), ("n2", "e"))),
+        digest(client=("web", "write", "fg")),
+        digest(client=("web", "read", "f")),
+    ]
+    assert len({digest(), *changed}) == len(changed) + 1

@@ -1,0 +1,175 @@
+"""Which cluster a command is for: that of the folder, or the one at given endpoints."""
+
+import argparse
+from collections.abc import Callable
+from contextlib import nullcontext
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from orchestrator.admin.remote.access import RemoteAccess
+from orchestrator.cli.command import Call
+from orchestrator.cli.console import Console
+from orchestrator.cli.dispatch import build_parser, find_command, run
+from orchestrator.cli.registry import ENTRIES, WITH_ENDPOINTS
+from orchestrator.cli.target import hint_for, require_remote_command
+from orchestrator.errors import UsageError
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.folder.paths import locate
+from orchestrator.hosting.folder.state import new_state, save
+from tests.support.shell import run_here
+
+OTHER = "tcp://n1.example:7400"
+
+
+@pytest.fixture
+def call(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., Call]:
+    """Return the call of ``get`` with these options, in an empty folder."""
+    monkeypatch.chdir(tmp_path)
+
+    def call(*options: str) -> Call:
+        parser = build_parser("get", find_command("get"))
+        return Call(parser.parse_args(["key", *options]), Console("get", as_json=False))
+
+    return call
+
+
+@pytest.fixture
+def local(tmp_path: Path) -> str:
+    """Make a cluster in the folder; return the endpoint of a node."""
+    (tmp_path / "cluster.yaml").write_text("nodes: 1\n")
+    paths = locate(str(tmp_path / "cluster.yaml"), None)
+    paths.make()
+    state = new_state(Spec(), 1, 7400)
+    state.bootstrapped = True
+    save(paths, state)
+    return state.nodes[0].client
+
+
+def seeds(call: Call) -> object:
+    return None if call.remote is None else call.remote.seeds
+
+
+def test_endpoints_option_always_takes_precedence(call: Callable[..., Call], local: str) -> None:
+    assert seeds(call("--endpoints", "n1.example")) == (OTHER,)
+
+
+def test_the_variable_counts_only_without_a_cluster_here(
+    call: Callable[..., Call], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("RAFTCACHE_ENDPOINTS", OTHER)
+    elsewhere = tmp_path / "elsewhere.yaml"
+    elsewhere.touch()
+
+    assert seeds(call()) == (OTHER,)
+    assert seeds(call("--file", str(elsewhere))) is None
+    assert seeds(call("--state", str(tmp_path))) is None
+    monkeypatch.setenv("RAFTCACHE_FILE", str(elsewhere))
+    assert seeds(call()) is None
+    monkeypatch.delenv("RAFTCACHE_FILE")
+    (tmp_path / "cluster.yaml").touch()
+    assert seeds(call()) is None
+
+
+def test_warning_names_the_cluster_used_if_the_variable_names_another(
+    call: Callable[..., Call],
+    local: str,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    monkeypatch.setenv("RAFTCACHE_ENDPOINTS", f"{local},{OTHER}")
+    assert call().remote is None
+    assert capsys.readouterr().err == ""
+
+    monkeypatch.setenv("RAFTCACHE_ENDPOINTS", OTHER)
+    assert call().remote is None
+    assert "cluster.yaml, not that of RAFTCACHE_ENDPOINTS" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("verb", sorted({*ENTRIES} - WITH_ENDPOINTS))
+def test_other_commands_say_that_they_are_for_this_host(verb: str) -> None:
+    options = argparse.Namespace(endpoints=(OTHER,), file=None, state=None)
+
+    with pytest.raises(UsageError, match=f"`{verb}` is not for --endpoints"):
+        require_remote_command(options, verb)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        (["kill", "n1", "--endpoints", "a"], "`kill` is not for --endpoints"),
+        (["get", "k", "--key", "x", "--state", "x"], "--key is for --endpoints"),
+        (["get", "k", "--key", "no-file", "--endpoints", "a"], "no-file does not exist"),
+        (["get", "k", "--endpoints", "a:b"], "'a:b' is no address"),
+        (["--endpoints", "a", "get", "k", "--file", "cluster.yaml"], "name two clusters"),
+        (["snapshot", "restore", "x", "--endpoints", "a"], "raftcache node --restore FILE"),
+        (["add", "n4", "--endpoints", "a"], "a NAME and its --address are needed"),
+        (["add", "n4", "--name", "n5", "--endpoints", "a"], "NAME and --name differ"),
+    ],
+)
+def test_invalid_arguments_are_refused(arguments: list[str], message: str) -> None:
+    code, _, said = run_here(*arguments)
+
+    assert code in {64, 78}
+    assert message in said
+
+
+def test_a_wrong_variable_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("RAFTCACHE_ENDPOINTS", "http://n1")
+
+    code, _, said = run_here("get", "k")
+
+    assert code == 64
+    assert "RAFTCACHE_ENDPOINTS: 'http://n1' is no address" in said
+
+
+def test_advice_is_for_the_cluster_at_the_endpoints() -> None:
+    hint = "bin/cluster start   starts it\nbin/cluster status   shows more\ncheck the disk"
+
+    by_option = hint_for(RemoteAccess([OTHER], "--endpoints"), hint)
+    by_variable = hint_for(RemoteAccess([OTHER], "RAFTCACHE_ENDPOINTS"), hint)
+
+    shown = "bin/cluster status --endpoints n1.example:7400   shows more\ncheck the disk"
+    assert by_option == shown
+    assert by_variable == "bin/cluster status   shows more\ncheck the disk"
+
+
+@pytest.mark.parametrize("verb", ["kill", "restart", "logs"])
+def test_a_command_for_processes_is_not_for_the_variable(
+    verb: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("RAFTCACHE_ENDPOINTS", OTHER)
+
+    assert run([verb, "n1"]) == 69
+
+    printed = capsys.readouterr().err
+    assert f"`{verb}` is not for RAFTCACHE_ENDPOINTS" in printed
+    assert "init" not in printed
+
+
+def test_bench_says_that_it_measures_another_cluster(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site = SimpleNamespace(own=True, pids=[], durability="fsync")
+    monkeypatch.setattr("orchestrator.cli.commands.bench.site", lambda _: nullcontext(site))
+    monkeypatch.setattr("orchestrator.cli.commands.bench.run_suite", lambda *_, **__: [])
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("RAFTCACHE_ENDPOINTS", OTHER)
+
+    assert "measured, not that of RAFTCACHE_ENDPOINTS" in run_here("bench", "--mix", "set")[2]
+
+
+def test_without_any_cluster_the_option_for_other_hosts_is_named(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("RAFTCACHE_ENDPOINTS", raising=False)
+
+    assert "bin/cluster get --endpoints HOST" in run_here("get", "k")[2]
+    assert "--endpoints" not in run_here("kill", "n1")[2]

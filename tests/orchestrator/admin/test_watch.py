@@ -1,0 +1,252 @@
+"""Watching for the command line: over the deaths of nodes, and what its screen shows."""
+
+import copy
+import itertools
+from collections.abc import Iterator
+from contextlib import ExitStack
+from typing import Any
+
+import pytest
+
+from orchestrator.admin.data.client import OneShotClient
+from orchestrator.admin.data.watch import WatchStream
+from orchestrator.cli.commands.data import ChangePrinter
+from orchestrator.cli.console import Console
+from orchestrator.errors import CheckFailed, NoCluster, TryAgain, UsageError
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.folder.state import ClusterState, new_state
+from raftcache.client.requests.values import BYTES
+from raftcache.client.watch import Cursor
+from tests.support.fake_node import FakeNode, Fields, Request, Script, refusal
+
+from .test_data import CLUSTER_ID, FOREVER_SECONDS, GONE, nodes_of
+
+LEADER = {"id": "n1", "client": GONE}
+NEW_CLUSTER_ID = "f" * 32
+
+
+@pytest.fixture
+def stack() -> Iterator[ExitStack]:
+    with ExitStack() as stack:
+        yield stack
+
+
+def event(rev: int) -> dict[str, Any]:
+    return {"kind": "set", "rev": rev, "key": b"k", "value": b"%d" % rev}
+
+
+def tells_one(leader: Any = LEADER) -> Script:
+    """Return a node that tells one change in each answer."""
+
+    def answer(_node: FakeNode, request: Request) -> Fields:
+        rev = request.get("from_rev", 7)
+        if not request["wait_ms"]:
+            return {"events": [], "next_rev": rev, "leader": leader}
+        return {"events": [event(rev)], "next_rev": rev + 1, "leader": leader}
+
+    return answer
+
+
+def watching(
+    stack: ExitStack,
+    nodes: list[FakeNode | str],
+    *,
+    from_rev: int | None = 1,
+    seconds: float = FOREVER_SECONDS,
+    loaded_id: str = CLUSTER_ID,
+) -> tuple[WatchStream, list[str]]:
+    """Return what watches n1, n2, … and the notes that it makes."""
+    state: ClusterState = new_state(Spec(), len(nodes), 7400)
+    for record, node in zip(state.nodes, nodes, strict=True):
+        record.client = node if isinstance(node, str) else node.endpoint
+    state.cluster_id = CLUSTER_ID
+    shot = OneShotClient(state, seconds=seconds)
+    stack.callback(shot.close)
+    notes: list[str] = []
+    cursor = Cursor(BYTES, b"k", None, from_rev=from_rev, prev=False)
+    loaded = copy.copy(state)
+    loaded.cluster_id = loaded_id
+    made = WatchStream(
+        shot, lambda: loaded, cursor, note=notes.append, explain=lambda: "none answers"
+    )
+    return made, notes
+
+
+def test_watch_resumes_at_another_node_from_the_next_revision(stack: ExitStack) -> None:
+    """No matter how the node ends: nothing twice, no gap."""
+
+    def tells_two_and_dies(node: FakeNode, request: Request) -> Fields | None:
+        if request["from_rev"] <= 2:
+            return tells_one()(node, request)
+        node.die()
+        return None
+
+    first, second = nodes_of(stack, tells_two_and_dies, tells_one())
+    made, notes = watching(stack, [first, second])
+
+    revs = [told["rev"] for told in itertools.islice(made.events(), 5)]
+
+    assert revs == [1, 2, 3, 4, 5]
+    asked = [request["from_rev"] for request in second.requests if request["op"] == "watch"]
+    assert asked[0] == 3
+    assert notes == ["n1 does not answer any more: continues at n2"]
+
+
+def test_watch_reports_an_outage_and_its_end(
+    stack: ExitStack, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("orchestrator.admin.data.watch.TIMEOUT_SECONDS", 0)
+    refusals = itertools.repeat(refusal("no_leader"), 3)
+
+    def answers_late(node: FakeNode, request: Request) -> Fields | None:
+        return next(refusals, None) or tells_one()(node, request)
+
+    made, notes = watching(stack, nodes_of(stack, answers_late))
+
+    assert next(made.events())["rev"] == 1
+    assert notes == [
+        "none answers\nthe watch continues as soon as a node answers",
+        "n1 answers again: the watch continues",
+    ]
+
+
+def test_start_revision_is_fixed_before_the_first_event(stack: ExitStack) -> None:
+    """Were the first answer lost, nobody could say what it had told."""
+    (node,) = nodes_of(stack, tells_one())
+    made, _ = watching(stack, [node], from_rev=None)
+
+    assert made.begin() == 7
+    assert next(made.events())["rev"] == 7
+
+
+def test_the_last_event_of_a_revision_is_marked_also_by_a_node_that_does_not_say_it(
+    stack: ExitStack,
+) -> None:
+    """During a rolling upgrade some nodes are of the first release."""
+
+    def tells_two(_node: FakeNode, _request: Request) -> Fields:
+        return {"events": [event(1), event(1)], "next_rev": 2, "leader": LEADER}
+
+    made, _ = watching(stack, [*nodes_of(stack, tells_two)])
+
+    assert [told["is_last"] for told in itertools.islice(made.events(), 2)] == [False, True]
+
+
+def test_watch_leaves_a_node_without_a_leader_or_events(stack: ExitStack) -> None:
+    """It may be cut off, and would have nothing to tell for ever."""
+
+    def cut_off(_node: FakeNode, request: Request) -> Fields:
+        return {"events": [], "next_rev": request["from_rev"], "leader": None}
+
+    made, _ = watching(stack, [*nodes_of(stack, cut_off, tells_one())])
+
+    assert next(made.events())["rev"] == 1
+
+
+def test_watch_resumes_at_the_revision_from_a_stopping_node(stack: ExitStack) -> None:
+    def stops(_node: FakeNode, _request: Request) -> Fields:
+        return refusal("no_leader", next_rev=5)
+
+    made, _ = watching(stack, [*nodes_of(stack, stops, tells_one())])
+
+    assert next(made.events())["rev"] == 5
+
+
+def test_compacted_revisions_are_reported(stack: ExitStack) -> None:
+    """Never silence."""
+
+    def has_forgotten(_node: FakeNode, _request: Request) -> Fields:
+        return refusal("compacted", oldest=9)
+
+    made, _ = watching(stack, [*nodes_of(stack, has_forgotten)], from_rev=4)
+
+    with pytest.raises(CheckFailed, match="the changes from revision 4 to 8 are no longer stored"):
+        next(made.events())
+
+
+@pytest.mark.parametrize("from_rev", [None, 1])
+def test_watch_ends_when_the_folder_has_a_new_cluster(
+    stack: ExitStack, from_rev: int | None
+) -> None:
+    """The replies have no id, like those of older releases."""
+
+    def dies_while_holding(node: FakeNode, request: Request) -> Fields | None:
+        if not request["wait_ms"]:
+            return tells_one()(node, request)
+        node.die()
+        return None
+
+    nodes = [
+        *nodes_of(stack, dies_while_holding),
+        *nodes_of(stack, tells_one(), cluster_id=NEW_CLUSTER_ID),
+    ]
+    made, _ = watching(stack, [*nodes], from_rev=from_rev, loaded_id=NEW_CLUSTER_ID)
+
+    with pytest.raises(CheckFailed, match="a new cluster has replaced"):
+        next(made.events())
+
+
+def test_watch_ends_before_it_yields_a_change_of_another_cluster(stack: ExitStack) -> None:
+    def is_replaced(node: FakeNode, request: Request) -> Fields:
+        cluster_id = CLUSTER_ID if request["from_rev"] == 1 else NEW_CLUSTER_ID
+        return {**tells_one()(node, request), "cluster_id": cluster_id}
+
+    events = watching(stack, [*nodes_of(stack, is_replaced)])[0].events()
+
+    assert next(events)["rev"] == 1
+    with pytest.raises(CheckFailed, match="a new cluster has replaced"):
+        next(events)
+
+
+def test_invalid_watch_request_is_not_retried(stack: ExitStack) -> None:
+    def refuses(_node: FakeNode, _request: Request) -> Fields:
+        return refusal("too_large")
+
+    (node,) = nodes_of(stack, refuses)
+    made, _ = watching(stack, [node])
+
+    with pytest.raises(UsageError):
+        next(made.events())
+    assert sum(request["op"] == "watch" for request in node.requests) == 1
+
+
+def test_watch_does_not_start_without_a_reachable_node(stack: ExitStack) -> None:
+    with pytest.raises(NoCluster):
+        watching(stack, [GONE, GONE], from_rev=None)[0].begin()
+
+
+def test_watch_does_not_start_without_a_leader(stack: ExitStack) -> None:
+    (node,) = nodes_of(stack, lambda _node, _request: refusal("no_leader"))
+
+    with pytest.raises(TryAgain):
+        watching(stack, [node], from_rev=None, seconds=0.3)[0].begin()
+
+
+def test_each_change_is_a_line_of_columns(capsys: pytest.CaptureFixture[str]) -> None:
+    printer = ChangePrinter(Console("watch", as_json=False), prev=True)
+    for told in (
+        {"kind": "set", "rev": 7, "key": b"user:1", "value": b"ada", "prev": None},
+        {"kind": "delete", "rev": 8, "key": b"user:1", "value": None, "prev": b"ada"},
+        {"kind": "set", "rev": 1234567, "key": b"a-very-long-key", "value": b"1\n2\x1b[2J"},
+        {"kind": "expire", "rev": 1234568, "key": b"\xff", "value": None, "prev_omitted": True},
+        {"kind": "set", "rev": 1234569, "key": b"k", "value": b"x" * 5000, "prev": b""},
+    ):
+        printer.print_change(told)
+
+    assert capsys.readouterr().out.splitlines() == [
+        "    7  set     user:1        ada  (new)",
+        "    8  delete  user:1        (before: ada)",
+        r"1234567  set     a-very-long-key  1\n2\x1b[2J  (new)",
+        r"1234568  expire  \xff             (before: left out, too large)",
+        f"1234569  set     k                {'x' * 200}… (5,000 bytes)  (before: )",
+    ]
+
+
+def test_under_json_each_change_is_a_document(capsys: pytest.CaptureFixture[str]) -> None:
+    ChangePrinter(Console("watch", as_json=True), prev=False).print_change(
+        {"kind": "set", "rev": 7, "key": b"\xff", "value": b"a"}
+    )
+
+    assert capsys.readouterr().out == (
+        '{"schema": 1, "kind": "set", "rev": 7, "key": {"b64": "/w=="}, "value": "a"}\n'
+    )

@@ -1,0 +1,204 @@
+"""The command line where locale, Python's settings, file system or container are unusual."""
+
+import errno
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from orchestrator.cli import main
+from orchestrator.display import from_here
+from orchestrator.hosting.processes.environment import program_environment
+from orchestrator.hosting.processes.process import processes_of_run
+from orchestrator.hosting.supervision import supervisord
+from raftcache.client.discovery import NoLocalCluster, local_endpoints
+from tests.support.paths import ROOT
+from tests.support.shell import Shell
+from tests.support.waiting import wait_until
+
+OLD_LOCALE = {"LC_ALL": "C", "PYTHONUTF8": "0"}
+"""With these, Python reads and writes ASCII only."""
+
+
+def test_settings_for_other_programs_do_not_reach_our_own(monkeypatch: pytest.MonkeyPatch) -> None:
+    """PYTHONWARNINGS=error would end a node at the first warning of a library."""
+    monkeypatch.setenv("PYTHONWARNINGS", "error")
+    monkeypatch.setenv("PYTHONHOME", "/nowhere")
+    monkeypatch.setenv("PYTHONPYCACHEPREFIX", "/cache")
+    monkeypatch.delenv("PYTHONDONTWRITEBYTECODE", raising=False)
+    monkeypatch.setenv("LANG", "C")
+
+    environment = program_environment()
+
+    assert environment["LANG"] == "C"
+    assert {name: text for name, text in environment.items() if name.startswith("PYTHON")} == {
+        "PYTHONPATH": str(ROOT),
+        "PYTHONPYCACHEPREFIX": "/cache",
+        "PYTHONUTF8": "1",
+    }
+
+
+@pytest.mark.processes
+def test_a_cluster_runs_in_any_folder_under_any_settings(tmp_path: Path) -> None:
+    folder = tmp_path / "Müller & Söhne's 50%; # $HOME\n"
+    folder.mkdir()
+    shell = Shell(folder, "base_port: auto\nnodes: 1\ngateway: {http: auto}\n")
+    settings = {**OLD_LOCALE, "PYTHONWARNINGS": "error", "PYTHONDEVMODE": "1"}
+    try:
+        for words, expected in [
+            (["up"], "is up"),
+            (["set", "kürbis", "süß"], "created"),
+            (["keys"], "kürbis"),
+            (["restart"], "restarted n1"),
+            (["status"], "ready"),
+        ]:
+            done = subprocess.run(
+                [sys.executable, "-P", "-m", "orchestrator.cli", *words],
+                cwd=folder,
+                env={**os.environ, "PYTHONPATH": str(ROOT), **settings},
+                capture_output=True,
+                encoding="utf-8",
+                check=False,
+            )
+            assert done.returncode == 0, done.stderr
+            assert expected in done.stdout
+            assert "Warning" not in done.stderr
+    finally:
+        shell.end()
+
+
+def test_a_socket_is_renamed_where_a_file_can_have_only_one_name(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Supervisord would try to link it for ever."""
+
+    def refuse(_source: str, _target: str) -> None:
+        raise PermissionError(errno.EPERM, "Operation not permitted")
+
+    monkeypatch.setattr(supervisord, "hard_link", refuse)
+    (tmp_path / "temporary").write_text("the socket")
+
+    supervisord.link_or_rename(str(tmp_path / "temporary"), str(tmp_path / "socket"))
+
+    assert (tmp_path / "socket").read_text() == "the socket"
+
+
+def test_a_socket_that_is_there_is_left_to_supervisord(tmp_path: Path) -> None:
+    """It looks first whether somebody listens there."""
+    (tmp_path / "temporary").touch()
+    (tmp_path / "socket").write_text("another")
+
+    with pytest.raises(FileExistsError):
+        supervisord.link_or_rename(str(tmp_path / "temporary"), str(tmp_path / "socket"))
+
+    assert (tmp_path / "socket").read_text() == "another"
+
+
+FIRST_PROCESS = """
+import os, signal, subprocess, sys, time
+from orchestrator.cli.first_process import run_in_child
+
+assert os.getpid() == 1
+code = run_in_child()
+if code is not None:
+    sys.exit(code)
+orphan = int(subprocess.check_output(["sh", "-c", "sleep 0.1 >&- & echo $!"]))
+while os.path.exists(f"/proc/{orphan}"):
+    time.sleep(0.01)
+signal.signal(signal.SIGTERM, lambda *_: os._exit(7))
+os.kill(1, signal.SIGTERM)
+while True:
+    signal.pause()
+"""
+
+
+@pytest.mark.processes
+def test_the_first_process_of_a_container_reaps_orphans_and_forwards_signals() -> None:
+    container = ["unshare", "--map-root-user", "--pid", "--fork", "--mount-proc"]
+    if subprocess.run([*container, "true"], capture_output=True, check=False).returncode:
+        pytest.skip("this user can't make a pid namespace")
+
+    done = subprocess.run(
+        [*container, sys.executable, "-c", FIRST_PROCESS], cwd=ROOT, timeout=60, check=False
+    )
+
+    assert done.returncode == 7
+
+
+@pytest.mark.processes
+def test_up_in_the_foreground_leaves_nothing_when_it_is_ended_while_it_starts(
+    tmp_path: Path,
+) -> None:
+    shell = Shell(tmp_path, "base_port: auto\n")
+
+    with shell.running("up", "--foreground") as process:
+        run_id = wait_until(
+            lambda: (tmp_path / ".cluster/cluster.json").exists() and shell.remembered()["run_id"],
+            "the cluster is being started",
+        )
+        process.send_signal(signal.SIGTERM)
+        _, err = process.communicate(timeout=60)
+
+    assert process.returncode in {0, 130}, err
+    assert processes_of_run(run_id) == []
+
+
+def test_a_deleted_working_directory_is_named(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    gone = tmp_path / "gone"
+    gone.mkdir()
+    monkeypatch.delenv("RAFTCACHE_ENDPOINTS", raising=False)
+    monkeypatch.chdir(gone)
+    gone.rmdir()
+
+    for words in (["status"], ["--state", "relative", "status"]):
+        assert main(words) == 69
+        assert capsys.readouterr().err.startswith("bin/cluster: the current folder was deleted\n")
+    with pytest.raises(NoLocalCluster, match="the working directory was deleted"):
+        local_endpoints()
+
+    (tmp_path / "cluster.yaml").touch()
+    assert main(["--file", str(tmp_path / "cluster.yaml"), "check"]) == 0
+    assert from_here(tmp_path / "logs") == str(tmp_path / "logs")
+
+
+def test_paths_in_suggested_commands_are_one_argument(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "all data.snapshot").write_bytes(b"RAFTCSNP")
+
+    assert main(["check", "all data.snapshot"]) == 78
+
+    hint = capsys.readouterr().err.splitlines()[1]
+    assert hint.startswith("  bin/cluster snapshot restore 'all data.snapshot'   ")
+
+
+def test_a_folder_whose_name_is_not_utf_8_is_refused_in_a_sentence(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    folder = tmp_path / os.fsdecode(b"M\xfcller")
+    folder.mkdir()
+    (folder / "cluster.yaml").write_text("base_port: auto\n")
+    monkeypatch.chdir(folder)
+
+    assert main(["up"]) == 78
+
+    assert "is not valid UTF-8\n  rename the folder\n" in capsys.readouterr().err
+    assert not (folder / ".cluster").exists()
+
+
+def test_too_long_file_name_is_a_user_error(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.chdir(tmp_path)
+
+    assert main(["check", "x" * 300]) == 78
+
+    assert capsys.readouterr().err == (
+        f"bin/cluster: {'x' * 300}: File name too long\n  use a shorter path\n"
+    )

@@ -1,0 +1,75 @@
+"""What `top` shows, at any size of the terminal."""
+
+from collections import deque
+
+import pytest
+
+from orchestrator.cli.top.screen import KEYS, Screen
+from raftcache.health.links import cuts_between
+from raftcache.health.load import Figures, Load
+from tests.raftcache.health.clusters import judged, names
+
+BUSY = {"operations": 1234567.0, "reads": 1234000.0, "writes": 567.0, "p99_ms": 1234.5}
+
+
+def shown(health, width=79, height=24, **changes):
+    """Return the lines. The last column of a terminal stays empty."""
+    figures = Figures(**BUSY, cpu_percent=100.0, memory_bytes=2**30)
+    screen = Screen(
+        cluster="demo",
+        health=health,
+        load=Load(**BUSY, nodes={"n1": figures}),
+        history=deque([1.0, 0.0, 3.0]),
+        **{"chosen": "n2", "events": [f"event {number}" for number in range(100)], **changes},
+    )
+    return [line.text for line in screen.lines(width, height)]
+
+
+@pytest.mark.parametrize("shows_help", [False, True])
+@pytest.mark.parametrize("height", [1, 5, 12, 40])
+@pytest.mark.parametrize("width", [1, 14, 79, 200])
+def test_the_screen_fits_any_terminal_and_says_how_to_quit(width, height, shows_help):
+    lines = shown(judged(25, n2="killed"), width, height, shows_help=shows_help)
+
+    assert len(lines) == height
+    assert all(len(line) <= width for line in lines)
+    assert lines[-1].endswith("? help  q quit") or width == 1
+
+
+@pytest.mark.parametrize("shows_help", [False, True])
+def test_top_truncates_no_line_at_80_columns(shows_help):
+    behind = {"role": "pre_candidate", "term": 12_345, "leader": None, "commit": 10**7}
+    health = judged(9, "n1", cuts_between([names(9)[:5], names(9)[5:]]), n9=behind)
+
+    wide, narrow = (shown(health, width, shows_help=shows_help) for width in (200, 79))
+
+    assert [line.split()[1:] for line in narrow[:-1]] == [line.split()[1:] for line in wide[:-1]]
+
+
+def test_the_screen_shows_the_judgement_and_the_last_events():
+    text = "\n".join(shown(judged(3, n2="killed")))
+
+    assert "demo: degraded, n1 leads in term 3, 2 of 3 nodes are ready" in text
+    assert "one more failure would stop writes" in text
+    assert "1,234,567 operations/s (1,234,000 reads, 567 writes)" in text
+    assert [" ".join(line.split()) for line in text.splitlines() if line.startswith(">")] == [
+        "> n2 killed - - - - - - -"
+    ]
+    assert "event 99" in text
+    assert "event 0\n" not in text
+    assert "k kill" in text
+
+
+@pytest.mark.parametrize("chosen", ["n1", "n12", "n25"])
+def test_a_long_table_shows_the_chosen_node_and_leaves_room_for_events(chosen):
+    lines = shown(judged(25), chosen=chosen)
+
+    assert any(line.startswith(f"> {chosen} ") for line in lines)
+    assert any("more nodes" in line for line in lines)
+    assert "event 99" in lines
+
+
+def test_the_help_explains_every_key():
+    text = "\n".join(shown(judged(3), shows_help=True))
+
+    assert all(f"\n{key}    {words}\n" in text for key, _, words in KEYS)

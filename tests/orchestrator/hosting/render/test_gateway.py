@@ -1,0 +1,117 @@
+"""The gateways for clients of Redis in generated files."""
+
+import os
+import re
+import shlex
+import subprocess
+import sys
+
+import pytest
+import yaml
+
+from orchestrator.hosting.config.cluster_file import parse_spec
+from orchestrator.hosting.standalone.gateway import read_gateway_settings
+from raftcache.gateway.settings import Address, Tls
+from tests.support.fake_node import FakeNode
+from tests.support.gateway import Running, Store
+
+from .checkers import complaints_of
+from .generated import COMMANDS
+from .test_consistency import RENDER
+
+pytest_plugins = ["tests.support.installed"]
+
+TEXT = b"cluster: shop\nhosts: [a.example, b.example]\nbase_port: 9000\nlimits: {value: 2MiB}\n"
+SPEC = parse_spec(TEXT + b"gateway: {redis: auto}").spec
+FILES = {target: render(SPEC) for target, render in RENDER.items()}
+OBJECTS = {
+    (one["kind"], one["metadata"]["name"]): one["spec"]
+    for one in yaml.safe_load_all(FILES["kubernetes"]["raftcache.yaml"])
+}
+POD = OBJECTS["Deployment", "shop-gateway"]["template"]
+SERVICES = yaml.safe_load(FILES["compose"]["compose.yaml"])["services"]
+
+
+def settings_of(target):
+    """Return the settings of the first gateway, as it reads them."""
+    environment = {}
+    if target == "systemd":
+        unit = FILES[target]["raftcache-gateway.service"].replace("\\\n", " ")
+        words = shlex.split(re.findall(r"^ExecStart=(.*)$", unit, re.MULTILINE)[0])[1:]
+        environment = COMMANDS[target](FILES[target])[0].environment
+    elif target == "kubernetes":
+        [container] = POD["spec"]["containers"]
+        words = [word.replace("$(NAMESPACE)", "default") for word in container["args"]]
+    else:
+        words = SERVICES["gateway"]["command"]
+    assert words[0] == "gateway"
+    flags = dict(word.removeprefix("--").split("=", 1) for word in words[1:])
+    return read_gateway_settings(flags, environment)
+
+
+@pytest.mark.parametrize("target", RENDER)
+def test_there_is_no_gateway_without_the_setting(target):
+    assert "gateway" not in "".join(RENDER[target](parse_spec(TEXT).spec).values()).lower()
+
+
+@pytest.mark.parametrize("target", RENDER)
+def test_a_gateway_knows_all_nodes_and_needs_tls_and_tokens(target):
+    settings = settings_of(target)
+    hosts = [node.host for node in COMMANDS[target](FILES[target])]
+
+    assert settings.seeds == [f"tcp://{host}:9000" for host in hosts]
+    assert (settings.redis.port, settings.value_bytes) == (9079, 2 * 1024 * 1024)
+    assert settings.tls
+    assert settings.tokens_file
+
+
+def test_each_gateway_names_an_address_that_its_clients_reach():
+    assert settings_of("systemd").redis_advertised == Address("a.example", 9079)
+    assert settings_of("kubernetes").names == ["shop-gateway.default.svc"]
+    assert settings_of("compose").redis_advertised == Address("127.0.0.1", 9079)
+    assert SERVICES["gateway"]["ports"] == ["127.0.0.1:9079:9079"]
+
+
+def test_only_the_service_of_the_gateways_selects_their_pods():
+    labels = POD["metadata"]["labels"].items()
+    services = {name: spec for (kind, name), spec in OBJECTS.items() if kind == "Service"}
+
+    selecting = [name for name, spec in services.items() if spec["selector"].items() <= labels]
+    assert selecting == ["shop-gateway"]
+    assert [port["port"] for port in services["shop-gateway"]["ports"]] == [9079, 9080]
+
+
+@pytest.mark.parametrize(
+    ("target", "name", "checker"),
+    [
+        ("kubernetes", "raftcache.yaml", "kubernetes_validate --strict --quiet"),
+        ("compose", "compose.yaml", "check_jsonschema -q --builtin-schema vendor.compose-spec"),
+        ("systemd", "raftcache-gateway.service", "systemd-analyze verify --man=no"),
+    ],
+)
+def test_the_files_are_accepted(tmp_path, target, name, checker):
+    text = FILES[target][name].replace("/opt/raftcache/bin/raftcache", "/bin/true")
+    (tmp_path / name).write_text(text)
+
+    assert complaints_of(*checker.split(), f"./{name}", cwd=tmp_path) == ""
+
+
+@pytest.mark.processes
+def test_compose_creates_the_files_with_which_its_gateway_is_healthy(programs, tmp_path):
+    def run(words):
+        environment = {**os.environ, "PATH": f"{programs}:{os.environ['PATH']}"}
+        words = [word.replace("/keys", str(tmp_path)) for word in words]
+        subprocess.run(words, env=environment, check=True, capture_output=True)
+
+    run(SERVICES["keys"]["entrypoint"])
+    settings = settings_of("compose")
+    paths = (settings.key, settings.tls.certificate, settings.tls.key)
+    credential, *certificate = (path.replace("/keys", str(tmp_path)) for path in paths)
+
+    assert os.access(credential, os.R_OK)
+    with (
+        FakeNode(Store()) as node,
+        Running([node.endpoint], tls=Tls(*certificate), ready_timeout_ms=60_000) as gateway,
+    ):
+        program = SERVICES["gateway"]["healthcheck"]["test"][-1]
+        run([sys.executable, "-c", program.replace(":9080", f":{gateway.port}")])

@@ -1,0 +1,104 @@
+"""The pods of Kubernetes with their real names: they are all deleted, and get other addresses."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from random import SystemRandom
+
+import pytest
+import yaml
+
+from orchestrator.cli import main
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.render.kubernetes import render_kubernetes
+from raftcache.client import Client
+from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
+
+from .generated import kubernetes_commands
+
+pytestmark = pytest.mark.processes
+
+WITH_HOSTS = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"']
+"""Runs a command that finds the names of a file, which other processes do not."""
+PATCH = re.compile(r"^```yaml\n(# restore.yaml\n.*?)^```$", re.MULTILINE | re.DOTALL)
+
+
+@pytest.fixture
+def pods(tmp_path):
+    """Start all pods at new addresses; return their endpoints. Those that run are killed first."""
+    hosts = tmp_path / "hosts"
+    hosts.touch()
+    if subprocess.run([*WITH_HOSTS, hosts, "true"], capture_output=True, check=False).returncode:
+        pytest.skip("a mount namespace needs root and the command `unshare`")
+    commands = kubernetes_commands(render_kubernetes(Spec()))
+    names = ",".join(command.host.partition(".")[0] for command in commands)
+    assert main(["keys", "create", str(tmp_path / "keys"), "--nodes", names]) == 0
+    image = tmp_path / "image"
+    image.mkdir()
+    (image / "raftcache").write_text(f'#!/bin/sh\nexec {sys.executable} -m orchestrator.cli "$@"\n')
+    (image / "raftcache").chmod(0o755)
+    environment = {**os.environ, "PATH": f"{image}:{os.environ['PATH']}"}
+    running = []
+
+    def kill():
+        for process in running:
+            process.kill()
+        while running:
+            running.pop().wait()
+
+    def start(program=("raftcache",)):
+        """``program`` is the command of the container, without the arguments."""
+        kill()
+        random = SystemRandom()  # Linux accepts all of 127.0.0.0/8, and no other test is there
+        network = f"127.{random.randrange(1, 255)}.{random.randrange(1, 255)}"
+        addresses = {command.host: f"{network}.{k}" for k, command in enumerate(commands, 1)}
+        hosts.write_text("".join(f"{address} {host}\n" for host, address in addresses.items()))
+        for command in commands:
+            data = tmp_path / command.host.partition(".")[0]
+            arguments = [
+                re.sub(r"0\.0\.0\.0", addresses[command.host], each)
+                .replace("/data", f"{data}")
+                .replace("/keys", f"{tmp_path}/keys")
+                for each in (*program, *command.arguments)
+            ]
+            running.append(
+                subprocess.Popen([*WITH_HOSTS, hosts, *arguments], cwd=ROOT, env=environment)
+            )
+        return [f"tcp://{address}:7400" for address in addresses.values()]
+
+    yield start
+    kill()
+
+
+def test_all_pods_are_deleted_and_come_back_at_other_addresses(pods, tmp_path):
+    key = tmp_path / "keys" / "client-admin.json"
+    with Client(pods(), key=key, timeout=60) as client:
+        client.set("greeting", "hello")
+
+    with Client(pods(), key=key, timeout=60) as client:
+        assert client.get("greeting") == b"hello"
+
+
+def test_two_lost_volumes_are_replaced_as_the_page_says(pods, tmp_path):
+    key = tmp_path / "keys" / "client-admin.json"
+    endpoints = pods()
+    with Client(endpoints, key=key, timeout=60) as client:
+        client.set("greeting", "hello")
+    with Client(endpoints[2], key=key, timeout=60) as client:
+        wait_until(lambda: client.get("greeting", local=True), "the last pod has the write")
+    page = (ROOT / "docs/deployment.md").read_text()
+    patch = yaml.safe_load(PATCH.search(page)[1])
+    (container,) = patch["spec"]["template"]["spec"]["containers"]
+
+    # As in the page: the node runs until its pod is deleted.
+    (tmp_path / "demo-2" / "node").rename(tmp_path / "demo-2" / "old")
+    for lost in ("demo-0", "demo-1"):
+        shutil.rmtree(tmp_path / lost)
+
+    with Client(pods(container["command"]), key=key, timeout=60) as client:
+        assert client.get("greeting") == b"hello"
+        wait_until(lambda: len(client.members()) == 3, "the other two have joined")
+        assert {member.id for member in client.members()} == {"demo-0", "demo-1", "demo-2"}

@@ -1,0 +1,220 @@
+"""Scaling and updates as in docs/deployment.md, with the real controllers and real nodes."""
+
+import json
+import re
+import subprocess
+import time
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+import pytest
+
+from orchestrator.hosting.config.cluster_file import parse_spec
+from orchestrator.hosting.credentials.folder import CredentialFolder
+from orchestrator.hosting.render.kubernetes import render_kubernetes
+from raftcache.client import Client
+from tests.support.pages import files
+from tests.support.paths import ROOT
+from tests.support.shell import run_here
+from tests.support.waiting import wait_until
+
+from .control_plane import ControlPlane, skip_unless_installed
+from .kubelet import PODS_MAX, POLL_S, Kubelet, is_ready
+
+pytestmark = pytest.mark.processes
+
+PATIENT = "raft: {heartbeat: 100ms, election_timeout: 1s-2s}\n"
+CHANGED = "cache: {eviction: allkeys-lru}"
+THREE = {"demo-0", "demo-1", "demo-2"}
+ROLLING_UPDATE = Path(__file__).with_name("rolling_update.yaml").read_text()
+"""What the release 855975b renders for ``PATIENT``: Kubernetes replaces the pods by itself."""
+STORAGE = re.compile(r"storage: \d+Gi")
+
+
+def rendered(text=""):
+    return render_kubernetes(parse_spec((PATIENT + text).encode()).spec)["raftcache.yaml"]
+
+
+def soon(condition, what):
+    """Wait without keeping the API server busy."""
+    return wait_until(lambda: condition() or time.sleep(POLL_S), what, seconds=180)
+
+
+class Deployment:
+    """The cluster ``demo`` in a namespace of its own."""
+
+    def __init__(self, control_plane, folder, stack):
+        self._control_plane, self._folder, self._stack = control_plane, folder, stack
+        self._namespace = folder.name.replace("_", "-")
+        labels = {"pod-security.kubernetes.io/enforce": "restricted"}
+        metadata = {"name": self._namespace, "labels": labels}
+        control_plane.request("POST", "/api/v1/namespaces", {"metadata": metadata})
+        CredentialFolder.create(folder / "keys", [f"demo-{place}" for place in range(PODS_MAX)])
+        self._key = str(folder / "keys/client-admin.json")
+        self.kubelet = stack.enter_context(closing(Kubelet(control_plane, self._namespace, folder)))
+
+    def kubectl(self, *arguments, text=None):
+        return subprocess.run(
+            ["kubectl", f"--namespace={self._namespace}", *arguments],
+            env=self._control_plane.environment,
+            input=text,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+
+    def apply(self, text):
+        """Apply a file, and wait until the controller has acted on it."""
+        done = self.kubectl("apply", "-f", "-", text=text)
+        assert done.returncode == 0, done.stderr
+        path = f"/apis/apps/v1/namespaces/{self._namespace}/statefulsets/demo"
+
+        def is_observed():
+            found = self._control_plane.request("GET", path)
+            return found["status"].get("observedGeneration") == found["metadata"]["generation"]
+
+        soon(is_observed, "the controller has seen the change")
+
+    def wait_for(self, count, down=()):
+        """Wait until there are so many pods, and all but ``down`` are ready."""
+        wanted = {f"demo-{place}": f"demo-{place}" not in down for place in range(count)}
+        soon(
+            lambda: {name: is_ready(pod) for name, pod in self.kubelet.pods().items()} == wanted,
+            f"the readiness of the pods is {wanted}",
+        )
+
+    def take_down(self, name, count):
+        self.kubelet.down.add(name)
+        self.wait_for(count, down=[name])
+
+    def lasting_pods(self):
+        """Return the id of each pod that is not being deleted."""
+        found = [pod["metadata"] for pod in self.kubelet.pods().values()]
+        return {each["name"]: each["uid"] for each in found if "deletionTimestamp" not in each}
+
+    def update_pods(self):
+        """Start the script; return its process, and a function that reads what it has printed."""
+        output = self._folder / "printed"
+        with output.open("wb") as file:
+            process = subprocess.Popen(
+                [ROOT / "docs/deployment/update-pods.sh", "demo", "-n", self._namespace],
+                env=self._control_plane.environment,
+                stdout=file,
+                stderr=file,
+            )
+        self._stack.callback(process.wait)
+        self._stack.callback(process.kill)
+        return process, output.read_text
+
+    def remove(self, *names):
+        places = ",".join(self.kubelet.endpoints[:3])
+        return run_here("remove", *names, "--endpoints", places, "--key", self._key)
+
+    def client(self):
+        return Client(self.kubelet.endpoints, key=self._key, timeout=60)
+
+    def voters(self):
+        with self.client() as client:
+            return {member.id for member in client.members() if member.role == "voter"}
+
+    def count_write(self):
+        """Return how many of these writes there have been, which needs a majority."""
+        with self.client() as client:
+            return client.incr("writes")
+
+
+@pytest.fixture(scope="module")
+def control_plane(tmp_path_factory):
+    skip_unless_installed()
+    with closing(ControlPlane(tmp_path_factory.mktemp("control-plane"))) as made:
+        made.start()
+        yield made
+
+
+@pytest.fixture
+def demo(control_plane, tmp_path_factory):
+    with ExitStack() as stack:
+        yield Deployment(control_plane, tmp_path_factory.mktemp("pods"), stack)
+
+
+def test_scaling_by_several_pods_keeps_the_majority_also_while_one_is_down(demo):
+    demo.apply(rendered("nodes: 1"))
+    demo.wait_for(1)
+    assert demo.count_write() == 1
+
+    demo.apply(rendered("nodes: 3"))
+    demo.wait_for(3)
+    soon(lambda: demo.voters() == THREE, "the new nodes vote")
+    demo.take_down("demo-1", 3)
+    first = demo.lasting_pods()
+    demo.apply(rendered("nodes: 5"))
+    demo.wait_for(5, down=["demo-1"])
+    assert demo.count_write() == 2
+
+    soon(lambda: demo.remove("demo-3", "demo-4")[0] == 0 or demo.voters() == THREE, "two leave")
+    demo.apply(rendered("nodes: 3"))
+    demo.wait_for(3, down=["demo-1"])
+
+    assert demo.lasting_pods() == first
+    assert demo.voters() == THREE
+    assert demo.count_write() == 3
+
+
+def test_an_update_of_a_released_file_waits_for_a_pod_that_is_down(demo):
+    new = rendered(CHANGED)
+    demo.apply(STORAGE.sub(STORAGE.search(new)[0], ROLLING_UPDATE))
+    demo.wait_for(3)
+    assert demo.count_write() == 1
+    demo.take_down("demo-0", 3)
+    first = demo.lasting_pods()
+
+    demo.apply(new)
+    assert demo.lasting_pods() == first
+    script, printed = demo.update_pods()
+    soon(lambda: demo.lasting_pods().get("demo-0") not in {None, first["demo-0"]}, "it is new")
+    soon(lambda: printed().endswith("not ready: demo-0\n"), "the script waits")
+    assert demo.kubelet.stops == []
+    assert demo.count_write() == 2
+    demo.kubelet.down.clear()
+
+    assert script.wait(300) == 0, printed()
+    assert sorted(demo.kubelet.stops) == [(name, THREE - {name}) for name in ("demo-1", "demo-2")]
+    for pod in demo.kubelet.pods().values():
+        assert "--cache-eviction=allkeys-lru" in pod["spec"]["containers"][0]["args"]
+    assert demo.count_write() == 3
+
+
+def test_a_broken_image_with_larger_volumes_stops_one_pod_and_can_be_undone(demo):
+    demo.apply(ROLLING_UPDATE)
+    demo.wait_for(3)
+    first = demo.lasting_pods()
+    larger = STORAGE.sub("storage: 99Gi", ROLLING_UPDATE)
+    broken = STORAGE.sub("storage: 99Gi", rendered()).replace("image: raftcache", "image: broken")
+    assert "Forbidden" in demo.kubectl("apply", "-f", "-", text=broken).stderr
+
+    assert demo.kubectl("delete", "statefulset", "demo", "--cascade=orphan").returncode == 0
+    demo.apply(broken)
+    assert demo.lasting_pods() == first
+    script, printed = demo.update_pods()
+    soon(lambda: demo.lasting_pods().get("demo-2") not in {None, first["demo-2"]}, "it is new")
+    soon(lambda: printed().endswith("not ready: demo-2\n"), "the script waits")
+    assert demo.count_write() == 1
+
+    demo.apply(larger.replace("  replicas:", "  updateStrategy: {type: OnDelete}\n  replicas:"))
+    assert script.wait(300) == 0, printed()
+    assert demo.kubelet.stops == [("demo-2", {"demo-0", "demo-1"})]
+
+
+def test_the_pod_of_a_client_mounts_its_key_with_a_mode_that_clients_accept(control_plane):
+    done = subprocess.run(
+        ["kubectl", "create", "--dry-run=server", "--output=json", "-f", "-"],
+        env=control_plane.environment,
+        input=dict(files(ROOT / "docs/deployment.md"))["admin.yaml"],
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+    pod = json.loads(done.stdout)["spec"]
+
+    assert [volume["secret"]["defaultMode"] for volume in pod["volumes"]] == [0o440]
+    assert "fsGroup" in pod["securityContext"]

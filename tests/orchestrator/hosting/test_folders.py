@@ -1,0 +1,273 @@
+"""Which cluster a folder has: while it runs, when the folder is copied, renamed or deleted."""
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from orchestrator.hosting.processes.process import processes_of_run
+from raftcache.client.discovery import NoLocalCluster, local_endpoints
+from tests.support.shell import Shell, run_here
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.processes
+
+YAML = "nodes: 1\nbase_port: auto\ngateway: {http: auto}\nchaos: {enabled: true}\n"
+
+
+def folder(place):
+    """Return a shell in a folder that has its cluster.yaml already."""
+    return Shell(place, (place / "cluster.yaml").read_text())
+
+
+@pytest.fixture
+def shell(tmp_path):
+    (tmp_path / "app").mkdir()
+    made = Shell(tmp_path / "app", YAML)
+    assert made("up")[0] == 0
+    assert made("set", "k", "original")[0] == 0
+    yield made
+    for place in sorted(tmp_path.iterdir()):
+        if place.is_dir() and (place / "cluster.yaml").exists():
+            folder(place)("down")
+
+
+def test_copied_folder_is_a_separate_cluster(shell, tmp_path):
+    before = shell.pids()
+    shutil.copytree(
+        shell.folder,
+        tmp_path / "copy",
+        symlinks=True,
+        ignore=lambda _, names: [name for name in names if name.endswith((".sock", ".admin"))],
+    )
+    copy = folder(tmp_path / "copy")
+
+    assert copy("status")[0] == 69
+    assert copy("set", "k", "from the copy")[0] == 69
+    assert copy("kill", "leader")[0] == 69
+    with pytest.raises(NoLocalCluster):
+        local_endpoints(copy.folder)
+    assert len(local_endpoints(shell.folder)) == 1
+    assert copy("down")[0] == 0
+    assert shell("get", "k")[1] == "original\n"
+
+    assert copy("up")[0] == 0, "`base_port: auto` lets it have other ports"
+    assert copy("get", "k")[1] == "original\n"
+    assert copy("set", "k", "changed in the copy")[0] == 0
+    assert shell("get", "k")[1] == "original\n"
+    assert shell.pids() == before
+
+
+def test_a_renamed_folder_keeps_its_cluster(shell, tmp_path):
+    before = shell.pids()
+    shell.folder.rename(tmp_path / "renamed")
+    renamed = folder(tmp_path / "renamed")
+
+    assert renamed.pids() == before
+    assert renamed("up")[0] == 0
+    assert renamed.pids() == before, "`up` found it running"
+    killed = renamed.document("kill", "leader")["nodes"]
+    assert renamed.document("start")["nodes"] == killed
+    assert renamed("restart", "--rolling")[0] == 0
+    assert renamed("get", "k")[1] == "original\n"
+    assert renamed("down")[0] == 0
+    assert renamed("up")[0] == 0
+    assert renamed("get", "k")[1] == "original\n"
+
+
+@pytest.mark.parametrize("damage", ["missing", "truncated", "older"])
+def test_a_running_cluster_survives_the_loss_of_its_state_file(shell, damage):
+    before = shell.pids()
+    file = shell.folder / ".cluster/cluster.json"
+    if damage == "missing":
+        file.unlink()
+    elif damage == "truncated":
+        file.write_bytes(file.read_bytes()[:100])
+    else:
+        file.write_text(json.dumps({**json.loads(file.read_bytes()), "run_id": "0" * 16}))
+
+    assert shell.status("ok")["leader"]
+    assert shell("up")[0] == 0
+    assert shell.pids() == before
+    assert shell("down")[0] == 0
+    assert processes_of_run(json.loads(file.read_bytes())["run_id"] or "none") == []
+
+
+def test_a_stopped_cluster_survives_the_loss_of_all_but_its_data(shell):
+    assert shell("down")[0] == 0
+    (shell.folder / ".cluster/cluster.json").unlink()
+    shutil.rmtree(shell.folder / ".cluster/run")
+
+    assert shell("up")[0] == 0
+    assert shell("get", "k")[1] == "original\n"
+
+
+def test_a_cluster_whose_folder_was_deleted_goes_on_until_it_is_asked_to_end(shell, tmp_path):
+    revision = shell.document("set", "brief", "x", "--ttl", "1h")["mod_rev"]
+    before = shell.document("ps", "--all")["clusters"]
+    run = next(one for one in before if one["state"] == str(shell.folder / ".cluster"))
+    shutil.rmtree(shell.folder / ".cluster")
+
+    assert {node["state"] for node in shell.status("degraded")["nodes"]} == {"ready"}
+    code, _, err = shell("up")
+    assert code == 78
+    assert "snapshot save" in err
+    assert "--wipe" not in err
+    assert shell("get", "k")[1] == "original\n"
+    assert shell("snapshot", "save", str(tmp_path / "saved"))[0] == 0
+    deleted = {one["run_id"]: one["deleted"] for one in shell.document("ps", "--all")["clusters"]}
+    assert deleted[run["run_id"]]
+
+    assert shell("down", "--run", run["run_id"])[0] == 0
+    assert processes_of_run(run["run_id"]) == []
+    assert shell("snapshot", "restore", str(tmp_path / "saved"))[0] == 0
+    assert shell("up")[0] == 0
+    assert shell("keys")[1] == "brief\nk\n"
+    brief = shell.document("get", "brief")
+    assert (brief["mod_rev"], 0 < brief["ttl_ms"] <= 3_600_000) == (revision, True)
+
+
+def test_the_session_in_which_a_command_runs_makes_no_difference(shell, monkeypatch, tmp_path):
+    before = shell.pids()
+    for name in ("XDG_RUNTIME_DIR", "HOME", "TMPDIR", "USER"):
+        monkeypatch.delenv(name, raising=False)
+        assert shell.pids() == before
+        monkeypatch.setenv(name, str(tmp_path))
+        assert shell.pids() == before
+    assert shell("up")[0] == 0
+    assert shell.pids() == before
+
+
+def test_up_waits_for_a_supervisord_that_was_paused(shell):
+    before = shell.pids()
+    os.kill(before["supervisord"], signal.SIGSTOP)
+
+    assert shell("up")[0] == 0
+
+    assert shell.pids() == before
+
+
+def test_a_stopped_cluster_can_be_saved(shell, tmp_path):
+    assert shell("down")[0] == 0
+    assert shell("snapshot", "save", str(tmp_path / "saved"))[0] == 69
+    saved = shell.document("snapshot", "save", str(tmp_path / "saved"), "--offline")
+    assert saved["keys"] == 1
+    assert shell("snapshot", "restore", str(tmp_path / "saved"), "--wipe")[0] == 0
+    assert shell("up")[0] == 0
+    assert wait_until(lambda: shell("get", "k")[1] == "original\n", "the data is there")
+
+
+def test_a_cluster_is_left_alone_from_a_container_with_process_ids_of_its_own(shell):
+    """There, its pids belong to other programs."""
+    inside = ["unshare", "--pid", "--fork", "--mount-proc"]
+    if subprocess.run([*inside, "true"], capture_output=True, check=False).returncode != 0:
+        pytest.skip("this user can't make a pid namespace")
+    before = shell.pids()
+    for verb in ("pause n1", "kill n1", "down", "up", "status"):
+        done = subprocess.run(
+            [*inside, sys.executable, "-P", "-m", "orchestrator.cli", *verb.split()],
+            cwd=shell.folder,
+            env={**os.environ, "PYTHONPATH": str(shell.root)},
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert done.returncode == 69, (verb, done.stdout, done.stderr)
+        assert "container" in done.stderr
+    assert shell.pids() == before
+    assert shell.status("ok")
+
+
+def test_a_cluster_in_a_folder_of_the_same_name_in_another_container_is_another_one(tmp_path):
+    """Where containers share process ids and the network, as under `docker run --pid=host`."""
+    inside = ["unshare", "--mount"]
+    (tmp_path / "app").mkdir()
+    mount = f'mount -t tmpfs none "{tmp_path}/app"'
+    if subprocess.run([*inside, "sh", "-c", mount], capture_output=True, check=False).returncode:
+        pytest.skip("this user can't make a mount namespace")
+    outer = Shell(tmp_path / "app", YAML)
+    script = 'cd "$1/app" && printf "$2" >cluster.yaml && exec "$3" -P -m orchestrator.cli up'
+    subprocess.run(
+        [*inside, "sh", "-c", f"{mount} && {script}", "sh", tmp_path, YAML, sys.executable],
+        env={**os.environ, "PYTHONPATH": str(outer.root)},
+        capture_output=True,
+        check=True,
+    )
+    clusters = outer.document("ps", "--all")["clusters"]
+    run = next(one for one in clusters if one["state"] == str(tmp_path / "app/.cluster"))
+    try:
+        assert run["foreign"]
+        assert outer("status")[0] == 69
+        assert outer("up")[0] == 0
+        assert outer("down")[0] == 0
+        assert len(processes_of_run(run["run_id"])) == 3
+    finally:
+        assert outer("down", "--run", run["run_id"])[0] == 0
+    assert processes_of_run(run["run_id"]) == []
+
+
+def test_a_cluster_outlives_the_mount_through_which_it_was_started(tmp_path):
+    (tmp_path / "app").mkdir()
+    (tmp_path / "mounted").mkdir()
+    shell = Shell(tmp_path / "app", YAML)
+    mount = ["mount", "--bind", str(shell.folder), str(tmp_path / "mounted")]
+    if subprocess.run(mount, capture_output=True, check=False).returncode != 0:
+        pytest.skip("this user can't mount")
+    try:
+        assert folder(tmp_path / "mounted")("up")[0] == 0
+    finally:
+        subprocess.run(["umount", "--lazy", str(tmp_path / "mounted")], check=True)
+    before = shell.pids()
+
+    assert shell.status("ok")
+    assert shell("up")[0] == 0
+    assert shell.pids() == before
+    run_id = shell.remembered()["run_id"]
+    assert shell("down")[0] == 0
+    assert processes_of_run(run_id) == []
+
+
+@pytest.mark.parametrize(
+    ("change", "place", "options"),
+    [
+        ("rm cluster.yaml", "app", ()),
+        ("rm cluster.yaml; mkdir sub", "app/sub", ()),
+        ("rm cluster.yaml", ".", ("--file", "app/cluster.yaml")),
+        ("rm -r cluster.yaml .cluster", "app", ()),
+        ("ln -sf missing cluster.yaml", "app", ()),
+        ("echo '<<<<<<< [' > cluster.yaml", "app", ()),
+    ],
+)
+def test_down_stops_a_cluster_whose_file_is_missing_or_invalid(
+    shell, tmp_path, monkeypatch, change, place, options
+):
+    run_id = shell.remembered()["run_id"]
+    subprocess.run(["sh", "-ec", change], cwd=shell.folder, check=True)
+    monkeypatch.chdir(tmp_path / place)
+    try:
+        code, out, err = run_here(*options, "down")
+
+        assert (code, processes_of_run(run_id)) == (0, []), (out, err)
+    finally:
+        run_here("down", "--run", run_id)
+
+
+def test_down_without_a_file_leaves_the_cluster_of_a_parent_folder_alone(shell):
+    (shell.folder / "inner").mkdir()
+    inner = Shell(shell.folder / "inner", YAML)
+    assert inner("up")[0] == 0
+    (inner.folder / "cluster.yaml").unlink()
+
+    assert inner.document("down")["stopped"] == 1
+    assert inner.document("down", "--wipe")["wiped"]
+
+    assert shell("get", "k")[1] == "original\n"
+
+
+def test_down_with_a_misspelt_file_stops_nothing(shell):
+    assert shell("--file", "clustr.yaml", "down", "--wipe")[0] == 78
+    assert shell("get", "k")[1] == "original\n"

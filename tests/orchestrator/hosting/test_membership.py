@@ -1,0 +1,589 @@
+"""A change of the membership, killed at every step and finished or undone by whoever comes next.
+
+The world here is a model: a cluster that agrees at once, processes and directories that are names
+in a set. What is killed is the command, between any two things that it does to that world.
+"""
+
+import itertools
+from collections.abc import Callable
+from functools import partial
+from types import SimpleNamespace
+from typing import Any
+
+import msgspec
+import pytest
+
+from orchestrator import progress
+from orchestrator.admin.cluster import MembershipChange, NodeRecord
+from orchestrator.admin.membership.admin_client import Member, Members
+from orchestrator.admin.observe import start_progress
+from orchestrator.admin.observe.view import ClusterView, NodeView
+from orchestrator.errors import CheckFailed, NoQuorum, TryAgain, UsageError
+from orchestrator.hosting.config.spec import NODES_MAX, Spec
+from orchestrator.hosting.folder.state import ClusterState, new_state
+from orchestrator.hosting.membership import execute
+from orchestrator.hosting.membership.commands import resolve_interrupted
+from orchestrator.hosting.membership.execute import LocalExecutor
+from orchestrator.hosting.membership.plan import (
+    choose_removals,
+    plan_addition,
+    plan_removal,
+    plan_replacement,
+)
+from tests.orchestrator.admin.test_start_progress import view_of
+
+NEVER = 10**6
+EMPTY = 0
+
+
+class Killed(BaseException):
+    """What kill -9 is to the command: nothing of it runs any more."""
+
+
+class World:
+    """A cluster, its processes and its directories; and the state file."""
+
+    def __init__(self, size: int = 3) -> None:
+        state = new_state(Spec(), size, 7400)
+        state.bootstrapped = True
+        names = [record.name for record in state.nodes]
+        self.votes = dict.fromkeys(names, 1)  # the incarnation that votes
+        self.learns: dict[str, int] = {}  # the incarnation that will
+        self.mark = 1
+        self.running = {*names}
+        self.kept_by_supervisord = {*names}
+        self.directories = dict.fromkeys(names, 1)  # of which incarnation
+        self.aside: dict[str, int] = {}
+        self.leader = "n1"
+        self.broken: set[str] = set()
+        self.gateway = names
+        self.file = b""
+        self.write(state)
+        self.left = NEVER
+        self.happened: list[str] = []
+
+    def write(self, state: ClusterState) -> None:
+        """Keep the state, as the file does."""
+        self.file = msgspec.json.encode(state)
+
+    def read(self) -> ClusterState:
+        """Read the state back."""
+        return msgspec.json.decode(self.file, type=ClusterState)
+
+    def event(self, what: str) -> None:
+        """Count an event; the one at which the command is to die is its last."""
+        self.happened.append(what)
+        if self.left == 0:
+            raise Killed(what)
+        self.left -= 1
+
+    def members(self) -> Members:
+        """Let those that have a process learn, and tell who takes part."""
+        for name in list(self.learns):
+            if name in self.running and self.directories.get(name) == EMPTY:
+                self.votes[name] = self.learns.pop(name)
+                self.directories[name] = self.votes[name]
+        found = [self._member(name, inc, "voter") for name, inc in self.votes.items()]
+        found += [self._member(name, inc, "learner") for name, inc in self.learns.items()]
+        return Members(members=found)
+
+    def _member(self, name: str, incarnation: int, role: str) -> Member:
+        return Member(
+            id=name,
+            incarnation=incarnation,
+            peer="",
+            client="",
+            role=role,
+            joins=role == "learner",
+            leaves=role == "voter" and name in self.learns,
+            joined=name in self.running,
+        )
+
+    def view(self) -> ClusterView:
+        """Look at the nodes."""
+        unseen: dict[str, Any] = dict.fromkeys(NodeView.__struct_fields__)
+        nodes = [
+            NodeView(
+                **{
+                    **unseen,
+                    "name": record.name,
+                    "state": "ready",
+                    "client": "",
+                    "voter": record.voter,
+                    "status": {} if record.name in self.running else None,
+                }
+            )
+            for record in self.read().nodes
+        ]
+        return ClusterView(
+            cluster="demo",
+            nodes=nodes,
+            leader=self.leader,
+            term=1,
+            quorum=self.read().quorum(),
+            supervisor_running=True,
+        )
+
+
+class FakeEffects:
+    """Effects on that world; the command can die before and after each of them."""
+
+    def __init__(self, world: World, state: ClusterState) -> None:
+        self._world = world
+        self._state = state
+
+    def save(self) -> None:
+        """Write the state down."""
+        self._world.event("save")
+        self._world.write(self._state)
+
+    def members(self) -> Members:
+        """Ask the model."""
+        return self._world.members()
+
+    def commit(self, fields: dict[str, Any]) -> Members:
+        """Agree at once."""
+        world = self._world
+        world.event(fields["op"])
+        if fields["op"] == "member_replace":
+            self._learn(fields["id"], replaces=fields["incarnation"])
+        else:
+            for one in fields["add"]:
+                self._learn(one["id"], replaces=None)
+            for name in fields["remove"]:
+                world.votes.pop(name, None)
+                world.learns.pop(name, None)
+        assert world.votes, "a cluster without voters"
+        world.event(f"{fields['op']} done")
+        return world.members()
+
+    def _learn(self, name: str, *, replaces: int | None) -> None:
+        world = self._world
+        if name in world.learns or (name in world.votes and world.votes[name] != replaces):
+            return  # so it was asked for before
+        world.mark += 1
+        world.learns[name] = world.mark
+
+    def transfer_leadership_from(self, leaving: list[str]) -> None:
+        """Have another node lead."""
+        self._world.event("hand over")
+        if self._world.leader in leaving:
+            self._world.leader = next(name for name in self._world.votes if name not in leaving)
+
+    def start(self, names: list[str]) -> None:
+        """Start processes."""
+        self._world.kept_by_supervisord = {record.name for record in self._state.nodes}
+        for name in names:
+            self._world.event(f"start {name}")
+            if name not in self._world.broken:
+                self._world.running.add(name)
+                self._world.directories.setdefault(name, EMPTY)
+
+    def stop(self, name: str) -> None:
+        """End one."""
+        self._world.event(f"stop {name}")
+        self._world.running.discard(name)
+
+    def unregister(self, names: list[str]) -> None:
+        """Keep only the nodes of the state."""
+        self._world.event(f"forget {names}")
+        self._world.kept_by_supervisord = {record.name for record in self._state.nodes}
+        assert not self._world.running & {*names}, "supervisord keeps what runs"
+
+    def archive(self, name: str, where: str) -> None:
+        """Move a directory."""
+        world = self._world
+        world.event(f"set aside {name}")
+        assert name not in world.running, "its directory is in use"
+        if name in world.directories and where not in world.aside:
+            world.aside[where] = world.directories.pop(name)
+        world.event("was set aside")
+
+    def archived_path(self, where: str) -> str | None:
+        """Say where it is."""
+        return where if where in self._world.aside else None
+
+    def delete_data(self, name: str) -> None:
+        """Delete one."""
+        self._world.event(f"drop {name}")
+        self._world.directories.pop(name, None)
+
+    def update_gateway(self) -> None:
+        """Tell the gateway."""
+        self._world.gateway = [record.name for record in self._state.nodes]
+
+    def unrecoverable(self, names: list[str]) -> dict[str, str]:
+        """Name those that are broken."""
+        return {name: "it refused to start" for name in names if name in self._world.broken}
+
+    def last_log_lines(self, _name: str) -> list[str]:
+        """Say nothing."""
+        return []
+
+    def observe(self) -> ClusterView:
+        """Show the nodes."""
+        return self._world.view()
+
+    def have_caught_up(self, names: list[str]) -> bool:
+        """All that run are."""
+        return {*names} <= self._world.running
+
+
+Plan = Callable[[ClusterState, ClusterView], tuple[MembershipChange, list[NodeRecord]]]
+
+
+def adding(state: ClusterState, _view: ClusterView) -> tuple[MembershipChange, list[NodeRecord]]:
+    return plan_addition(state, 1, "add", free=lambda _host, _port: True)
+
+
+def growing(state: ClusterState, _view: ClusterView) -> tuple[MembershipChange, list[NodeRecord]]:
+    return plan_addition(state, 2, "scale 5", free=lambda _host, _port: True)
+
+
+def removing(state: ClusterState, view: ClusterView) -> tuple[MembershipChange, list[NodeRecord]]:
+    return plan_removal(state, view, ["n1"], "remove n1"), []
+
+
+def replacing(state: ClusterState, view: ClusterView) -> tuple[MembershipChange, list[NodeRecord]]:
+    return plan_replacement(state, view, "n2", "replace n2"), []
+
+
+AFTERWARDS: dict[Plan, set[str]] = {
+    adding: {"n1", "n2", "n3", "n4"},
+    growing: {"n1", "n2", "n3", "n4", "n5"},
+    removing: {"n2", "n3"},
+    replacing: {"n1", "n2", "n3"},
+}
+ALL: list[Plan] = list(AFTERWARDS)
+
+
+def begin(world: World, plan: Plan) -> None:
+    state = world.read()
+    change, records = plan(state, world.view())
+    LocalExecutor(
+        state, FakeEffects(world, state), on_step=world.event, pause=lambda _: None
+    ).begin(change, records, seconds=0.0)
+
+
+def come_next(world: World, *, given_up: tuple[str, ...] = ()) -> list[str]:
+    """Do what the next command does; return what it says."""
+    said: list[str] = []
+    state = world.read()
+    work = LocalExecutor(
+        state, FakeEffects(world, state), on_step=world.event, pause=lambda _: None
+    )
+    resolve_interrupted(state, work, said.append, given_up=given_up)
+    world.write(state)
+    return said
+
+
+def killed_after(world: World, events: int, does: Callable[[], object]) -> bool:
+    """Do something with a command that dies after so many events; tell whether it did."""
+    world.left = events
+    try:
+        does()
+    except Killed:
+        return True
+    finally:
+        world.left = NEVER
+    return False
+
+
+def check(world: World, plan: Plan) -> bool:
+    """See that all agree on who takes part; tell whether the change was done."""
+    state = world.read()
+    names = {record.name for record in state.nodes}
+    assert state.change is None
+    assert names in (AFTERWARDS[plan], {"n1", "n2", "n3"})
+    assert {*world.votes} == names
+    assert world.learns == {}
+    assert world.running == names
+    assert world.kept_by_supervisord == names
+    assert {record.name: record.incarnation for record in state.nodes} == world.votes
+    assert all(record.voter for record in state.nodes)
+    assert world.directories == world.votes, "each has the directory of its own life"
+    assert world.leader in names
+    return world.votes != {"n1": 1, "n2": 1, "n3": 1}
+
+
+@pytest.mark.parametrize("plan", ALL)
+def test_uninterrupted_change_completes(plan: Plan) -> None:
+    world = World()
+
+    begin(world, plan)
+
+    assert check(world, plan)
+    assert {*world.gateway} == AFTERWARDS[plan]
+    assert len(world.aside) == (1 if plan in (removing, replacing) else 0)
+
+
+def test_remove_stops_a_node_that_already_left_the_configuration() -> None:
+    """The cluster does without it already; its process and directory are what is left to do."""
+    world = World()
+    del world.votes["n1"]
+
+    begin(world, removing)
+
+    assert check(world, removing)
+
+
+@pytest.mark.parametrize("plan", ALL)
+def test_next_command_finishes_or_undoes_a_change_killed_at_any_point(plan: Plan) -> None:
+    """What the cluster never heard of is undone, all else is finished, and it says which."""
+    outcomes = set()
+    for events in range(NEVER):
+        world = World()
+        if not killed_after(world, events, partial(begin, world, plan)):
+            break
+        unfinished = world.read().change is not None
+
+        said = come_next(world)
+
+        done = check(world, plan)
+        outcomes.add(done)
+        if unfinished:
+            assert any("finished" in line if done else "undone" in line for line in said), said
+        else:
+            assert said == []
+        assert come_next(world) == []
+    assert outcomes == {True, False}
+
+
+@pytest.mark.parametrize("plan", ALL)
+def test_recovery_of_a_change_survives_being_killed(plan: Plan) -> None:
+    pairs = 0
+    for first in range(NEVER):
+        world = World()
+        if not killed_after(world, first, partial(begin, world, plan)):
+            break
+        for second in range(NEVER):
+            world = World()
+            killed_after(world, first, partial(begin, world, plan))
+            again = killed_after(world, second, partial(come_next, world))
+
+            come_next(world)
+
+            check(world, plan)
+            pairs += 1
+            if not again:
+                break
+    assert pairs > 50
+
+
+@pytest.mark.parametrize("plan", [adding, growing])
+def test_add_is_rolled_back_if_the_new_node_cannot_start(plan: Plan) -> None:
+    world = World()
+    world.broken = {"n4"}
+
+    with pytest.raises(
+        CheckFailed, match=r"n4 does not start: it refused to start\nn4.* removed a"
+    ):
+        begin(world, plan)
+
+    assert not check(world, plan)
+
+
+def test_rollback_of_an_add_survives_a_kill_at_any_point() -> None:
+    """By `remove`, for a node that would never come up."""
+    for events in range(NEVER):
+        world = World()
+        killed_after(world, 8, partial(begin, world, adding))
+        assert world.learns, "the cluster has agreed, and n4 does not run"
+        revert = partial(come_next, world, given_up=("n4",))
+        if not killed_after(world, events, revert):
+            break
+
+        said = come_next(world, given_up=("n4",))
+
+        assert not check(world, adding)
+        assert said in ([], ["`add` was interrupted: undone, n4 removed again"])
+    else:
+        pytest.fail("it never ended")
+
+
+@pytest.mark.parametrize(
+    ("seconds", "says", "lasts"), [(None, "60 s without progress", 370), (100.0, "100 s;", 110)]
+)
+def test_new_node_is_awaited_while_it_progresses_unless_a_timeout_is_given(
+    monkeypatch, seconds, says, lasts
+):
+    """It applies entries for 300 s, and then no more."""
+    world, clock = World(), SimpleNamespace(now=0)
+    for module in (progress, start_progress):
+        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    state = world.read()
+    change, records = adding(state, world.view())
+    effects = FakeEffects(world, state)
+    effects.members = lambda: Members(members=[])
+
+    def observe():
+        view = view_of(min(clock.now, 300))
+        return msgspec.structs.replace(
+            view, nodes=[msgspec.structs.replace(view.nodes[0], name="n4")]
+        )
+
+    def pause(_seconds):
+        clock.now += 10
+
+    effects.observe = observe
+
+    with pytest.raises(TryAgain, match=f"n4 did not catch up within {says}"):
+        LocalExecutor(state, effects, pause=pause).begin(change, records, seconds=seconds)
+
+    assert clock.now == lasts
+
+
+def test_add_stays_pending_if_the_new_node_catches_up_slowly() -> None:
+    world = World()
+    original = world.members
+    world.members = lambda: Members(members=[])  # type: ignore[method-assign]
+
+    with pytest.raises(TryAgain, match=r"n4 did not catch up within 0 s; `add` continues"):
+        begin(world, adding)
+
+    change = world.read().change
+    assert change is not None
+    assert change.added == ["n4"]
+    assert "n4" in world.gateway
+    world.members = original  # type: ignore[method-assign]
+    assert come_next(world)[-1] == "`add` is finished"
+    assert check(world, adding)
+
+
+def seen(state: ClusterState, *down: str) -> ClusterView:
+    """Return a view in which all answer but these."""
+    unseen = dict.fromkeys(NodeView.__struct_fields__)
+    nodes = [
+        NodeView(
+            **{
+                **unseen,
+                "name": record.name,
+                "voter": record.voter,
+                "state": "down" if record.name in down else "ready",
+                "status": None if record.name in down else {"ok": True},
+            }
+        )
+        for record in state.nodes
+    ]
+    return ClusterView(
+        cluster="demo",
+        nodes=nodes,
+        leader="n1",
+        term=1,
+        quorum=state.quorum(),
+        supervisor_running=True,
+    )
+
+
+@pytest.mark.parametrize(
+    ("size", "down", "names", "allowed"),
+    [
+        (3, ["n2"], ["n3"], False),  # n1 and n2 are left: both must agree
+        (3, ["n2"], ["n2"], True),
+        (4, ["n2"], ["n3"], True),
+        (5, ["n1", "n2"], ["n3"], False),
+        (5, ["n1", "n2"], ["n3", "n1"], True),
+        (2, [], ["n1"], True),
+    ],
+)
+def test_a_removal_leaves_a_quorum(
+    size: int,
+    down: list[str],
+    names: list[str],
+    allowed: bool,  # noqa: FBT001
+) -> None:
+    state = new_state(Spec(), size, 7400)
+    view = seen(state, *down)
+
+    if allowed:
+        assert plan_removal(state, view, names, "remove").removed == names
+    else:
+        with pytest.raises(NoQuorum, match="that is no quorum"):
+            plan_removal(state, view, names, "remove")
+
+
+@pytest.mark.parametrize(
+    ("size", "down", "allowed"), [(3, [], True), (3, ["n2"], False), (5, ["n2"], True)]
+)
+def test_a_replacement_needs_a_quorum_of_others(
+    size: int,
+    down: list[str],
+    allowed: bool,  # noqa: FBT001
+) -> None:
+    state = new_state(Spec(), size, 7400)
+
+    if allowed:
+        assert plan_replacement(state, seen(state, *down), "n3", "replace").replaced == ["n3"]
+    else:
+        with pytest.raises(NoQuorum, match="it takes 2 others to replace n3"):
+            plan_replacement(state, seen(state, *down), "n3", "replace")
+
+
+def test_the_names_of_nodes_that_went_are_used_again_up_to_the_last() -> None:
+    state = new_state(Spec(), NODES_MAX, 7400)
+    state.nodes = [node for node in state.nodes if node.name not in {"n2", "n5"}]
+
+    change, records = plan_addition(state, 2, "add", free=lambda _host, _port: True)
+
+    assert change.added == ["n2", "n5"]
+    assert [record.client.rpartition(":")[2] for record in records] == ["7402", "7405"]
+    with pytest.raises(UsageError, match=f"at most {NODES_MAX} nodes; this one has 23"):
+        plan_addition(state, 3, "add", free=lambda _host, _port: True)
+
+
+def test_a_gap_in_the_names_is_filled_before_new_ones_are_used() -> None:
+    state = new_state(Spec(), 3, 7400)
+    state.nodes = [node for node in state.nodes if node.name != "n2"]
+
+    change, _ = plan_addition(state, 3, "add", free=lambda _host, _port: True)
+
+    assert change.added == ["n2", "n4", "n5"]
+
+
+def test_removal_picks_down_nodes_first_then_the_highest_numbers() -> None:
+    state = new_state(Spec(), 11, 7400)
+
+    assert choose_removals(seen(state), 2) == ["n10", "n11"]
+    assert choose_removals(seen(state, "n1", "n9"), 3) == ["n1", "n9", "n11"]
+    assert choose_removals(seen(state, "n1", "n9"), 1) == ["n9"]
+    assert choose_removals(seen(state), 0) == []
+
+
+def test_successive_changes_keep_state_and_incarnations_consistent(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The same ones again too: each life of a node has a directory of its own."""
+    numbers = itertools.count()
+    monkeypatch.setattr(execute, "archive_name", lambda name, why: f"{name}.{why}-{next(numbers)}")
+    world = World()
+    lives = []
+    for plan in (adding, replacing, replacing, removing, adding, replacing):
+        begin(world, plan)
+        state = world.read()
+        assert state.change is None
+        assert world.directories == world.votes
+        assert world.running == world.kept_by_supervisord == {*world.votes}
+        assert {record.name: record.incarnation for record in state.nodes} == world.votes
+        lives.append(world.votes["n2"])
+
+    assert lives == [1, 3, 4, 4, 4, 6]
+    assert {*world.votes} == {"n1", "n2", "n3", "n4"}
+    assert [world.aside[path] for path in sorted(world.aside)] == [1, 1, 3, 4]
+
+
+def test_replacement_targets_the_older_of_two_incarnations() -> None:
+    """While it is replaced, a node has two lives: the one that goes is the older."""
+    world = World()
+    begin(world, replacing)
+    old = world.votes["n2"]
+    world.learns["n2"] = old + 7
+    world.running.discard("n2")
+    state = world.read()
+    change, _ = replacing(state, world.view())
+
+    with pytest.raises(TryAgain):
+        LocalExecutor(state, FakeEffects(world, state), pause=lambda _: None).begin(
+            change, seconds=-1.0
+        )
+
+    assert change.former == {"n2": old}

@@ -1,0 +1,227 @@
+"""Expectations, steps that administer the cluster or run commands, and faults of clients' links."""
+
+import json
+import os
+import shlex
+import sys
+from pathlib import Path
+
+import pytest
+
+from orchestrator.errors import BadConfiguration
+from orchestrator.hosting.processes.output import KEPT_BYTES, CopiedOutput
+from orchestrator.verification.chaos import administration, faults, runner, step_commands
+from orchestrator.verification.chaos.expectations import compare
+from orchestrator.verification.chaos.parser import parse_scenario
+from orchestrator.verification.chaos.scenario import SHIPPED, Limits
+from orchestrator.verification.chaos.step_commands import StepCommands
+from raftcache.client import Client, OutcomeUnknown
+from tests.support.shell import Shell
+
+from .test_runs import BOUND_S, end_when, run
+
+SLOW_ELECTIONS = "cluster: {raft: {heartbeat: 200ms, election_timeout: 2s-3s}}\n"
+"""So that a busy host causes none."""
+
+
+@pytest.fixture
+def shell(tmp_path: Path) -> Shell:
+    return Shell(tmp_path, "base_port: auto\nnodes: 1\nchaos: {enabled: true}\n")
+
+
+@pytest.mark.parametrize(
+    ("step", "selector"),
+    [
+        ("heal: true", "all"),
+        ("start: true", "down"),
+        ("resume: true", "paused"),
+        ("add: ", "1"),
+        ("add: n7", "n7"),
+        ("transfer: ", "followers"),
+        ("run: 'true'", "true"),
+        ("link: clients leader, drop: 1", "clients leader"),
+    ],
+)
+def test_step_has_a_default_for_its_nodes(step: str, selector: str) -> None:
+    [parsed] = parse_scenario(f"steps: [{{at: 1s, {step}}}]".encode()).steps
+
+    assert parsed.selector == selector
+
+
+@pytest.mark.parametrize(
+    ("text", "complaint"),
+    [
+        ("steps: [{at: 1s, add: n26}]", "add: 'n26' is not allowed; use a number of nodes"),
+        ("steps: [{at: 1s, add: 0}]", "add: '0' is not allowed"),
+        ("steps: [{at: 1s, add: 1}, {at: 2s, kill: n5}]", "kill: no node is called 'n5'"),
+        ("steps: [{at: 1s, remove: n1, for: 1s}]", "for: remove can't be undone"),
+        ("steps: [{at: 1s, run: }]", "run: expected a command"),
+        ("steps: [{at: 1s, link: clients clients, drop: 1}]", "must be different nodes"),
+        ("steps: [{at: 1s, link: clients n1, reorder: 1}]", "the connections of clients"),
+        ("expect: {elections: 1}\nsteps: []", "did you mean `max_elections`?"),
+        ("expect: {max_unavailable: 5}\nsteps: []", "expect.max_unavailable"),
+    ],
+)
+def test_invalid_step_or_expectation_is_refused(text: str, complaint: str) -> None:
+    with pytest.raises(BadConfiguration) as refused:
+        parse_scenario(text.encode())
+
+    assert complaint in refused.value.message
+
+
+def test_steps_may_name_nodes_that_other_steps_add() -> None:
+    scenario = parse_scenario(b"steps: [{at: 2s, kill: n5}, {every: 1s, repeat: 2, add: 1}]")
+
+    assert scenario.last_node == 5
+
+
+@pytest.mark.parametrize(("excess", "met"), [(0, True), (1, False)])
+def test_expectation_is_met_up_to_its_limit(excess, met) -> None:
+    limits = Limits(max_unavailable_ms=500, max_elections=0, max_failed_requests=2)
+
+    compared = compare(
+        limits, elections=excess, unavailable_ms=500 + excess, failed_requests=2 + excess
+    )
+
+    assert [one.met for one in compared] == [met] * 3
+
+
+def test_command_that_does_not_end_is_killed_and_misses_its_expectation(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(step_commands, "END_SECONDS_MAX", 0.0)
+    commands = StepCommands({})
+    commands.start("sleep 1000")
+
+    commands.wait()
+    commands.close()
+
+    assert [(one.met, one.measured) for one in commands.expectations] == [
+        (False, "none, as it did not end")
+    ]
+
+
+def test_copied_output_is_complete_and_only_its_end_is_kept(tmp_path: Path) -> None:
+    data = b"x" * KEPT_BYTES + b"\xff end"
+    with (
+        (tmp_path / "out").open("wb") as file,
+        CopiedOutput(file.fileno(), file.fileno()) as output,
+    ):
+        os.write(output.stdout, data)
+        os.write(output.stderr, b"!")
+
+    assert (tmp_path / "out").read_bytes() == data + b"!"
+    assert (len(output.text), output.text[-7:]) == (KEPT_BYTES, "x\ufffd end!")
+
+
+def test_copied_output_of_a_terminal_is_a_terminal() -> None:
+    screen, terminal = os.openpty()
+    with CopiedOutput(terminal, terminal) as output:
+        assert os.isatty(output.stdout)
+        os.write(output.stdout, b"line\n")
+
+    assert (os.read(screen, 100), output.text) == (b"line\r\n", "line\n")
+    os.close(screen)
+    os.close(terminal)
+
+
+def test_show_prints_the_file_of_a_scenario(shell: Shell) -> None:
+    assert shell("chaos", "show", "storm")[:2] == (0, (SHIPPED / "storm.yaml").read_text())
+    assert shell("chaos", "show", "strom")[0] == 64
+
+
+class Steps(runner.RunObserver):
+    """Counts the steps that were executed."""
+
+    count = 0
+
+    def fault(self, fault: faults.Fault) -> None:
+        """Count a step, and not its end."""
+        self.count = max(self.count, fault.number)
+
+
+@pytest.mark.processes
+def test_no_request_fails_while_members_change_and_replies_are_lost(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(faults, "LEADER_SECONDS_MAX", BOUND_S)
+    monkeypatch.setattr(administration, "ADD_SECONDS_MAX", BOUND_S)
+    monkeypatch.setattr(step_commands, "END_SECONDS_MAX", BOUND_S)
+    steps = Steps()
+    end_when(monkeypatch, lambda _: steps.count == 6)
+
+    results = run(
+        f"duration: 10m\n{SLOW_ELECTIONS}load: {{clients: 3, rate: 60/s, timeout: 1m}}\n"
+        "expect: {max_failed_requests: 0, max_elections: 0}\nsteps:\n"
+        "  - {at: 100ms, link: all clients, one_way: true, drop: 20%}\n"
+        "  - {at: 200ms, add: 1}\n"
+        "  - {at: 300ms, transfer: followers}\n"
+        "  - {at: 400ms, kill: n1}\n"
+        "  - {at: 8s, remove: n1}\n"
+        "  - {at: 8s, run: 'echo $RAFTCACHE_ENDPOINTS; exit 3'}\n".encode(),
+        tmp_path,
+        steps,
+    )
+
+    assert [fault.skipped for fault in results.faults] == [""] * 6
+    assert results.faults[1].targets == ["n4"]
+    assert results.judgement.verdict == "ok", results.judgement.sentence
+    assert "n2, n3 and n4" in results.judgement.states.note
+    elections, failed, command = results.expectations
+    assert (elections.met, failed.met, command.measured) == (False, True, "3")
+    document = json.loads((results.folder / "results.json").read_bytes())
+    assert (document["exit_code"], len(document["expectations"])) == (1, 3)
+    assert "MISSED: the number of elections" in (results.folder / "summary.md").read_text()
+    assert "tcp://" in (results.folder / "logs" / "commands.log").read_text()
+    assert '"node":"n4"' in (results.folder / "events.jsonl").read_text()
+
+
+@pytest.mark.processes
+def test_write_whose_reply_is_lost_takes_effect(shell: Shell) -> None:
+    shell("up")
+    try:
+        endpoints = shell.document("env")["endpoints"]
+        assert shell("link", "n1", "clients", "--one-way", "--drop", "1", "--no-wait")[0] == 0
+        assert "all clients" in shell("faults")[1]
+        assert shell.document("status", code=1)["leader"] == "n1"
+        with (
+            Client(endpoints, timeout=3, exactly_once=False) as client,
+            pytest.raises(OutcomeUnknown),
+        ):
+            client.set("key", "value")
+
+        assert shell("heal")[0] == 0
+        assert shell("link", "n1", "clients", "--delay", "20ms", "--no-wait")[0] == 0
+        with Client(endpoints, timeout=BOUND_S) as client:
+            assert client.get("key") == b"value"
+    finally:
+        assert shell("down")[0] == 0
+
+
+@pytest.mark.processes
+def test_run_warns_without_faults_and_keeps_the_output(shell: Shell) -> None:
+    (shell.folder / "late.yaml").write_text("duration: 1h\nsteps: [{at: 50m, kill: n1}]\n")
+    script = "echo '<b>printed</b>'; echo complained >&2"
+
+    code, out, err = shell("run", "--nodes", "1", "--chaos", "late.yaml", "--", "sh", "-c", script)
+
+    assert (code, out) == (0, "<b>printed</b>\n"), err
+    assert "complained\n" in err
+    assert "warning: no fault was injected: the command ended before the first step" in err
+    (page,) = (shell.folder / "runs").glob("*/report.html")
+    _, _, data = page.read_text().partition('id="run">')
+    shown = json.loads(data.partition("</script>")[0])
+    assert sorted(shown["output"].split()) == ["<b>printed</b>", "complained"]
+
+
+@pytest.mark.processes
+def test_run_exits_with_1_if_an_expectation_is_missed(shell: Shell) -> None:
+    (shell.folder / "step.yaml").write_text("steps: [{at: 0s, run: 'touch done; exit 5'}]\n")
+    waits = "import os, time\nwhile not os.path.exists('done'): time.sleep(0.02)"
+    command = ["sh", "-c", shlex.join([sys.executable, "-c", waits])]
+
+    code, _, err = shell("run", "--nodes", "1", "--chaos", "step.yaml", "--", *command)
+
+    assert code == 1, err
+    assert "MISSED: the exit code of `touch done; exit 5` was 5" in err
+    assert "warning: no fault was injected: the scenario has none" in err

@@ -1,0 +1,37 @@
+"""Nodes stay within the formulas for disk space and memory, and recover from a full disk."""
+
+import pytest
+
+from orchestrator.verification.simulation.run import Options, run_seed
+from orchestrator.verification.simulation.verdict.full_disks import FILLED
+from orchestrator.verification.simulation.workload.heavy_writes import WRITTEN
+from orchestrator.verification.simulation.world.planting import Planted
+from tests.mutation.bugs.bounds import BOUND_BUGS
+from tests.support.effort import COVERS_THE_USUAL, scaled
+
+pytestmark = pytest.mark.slow
+
+BOUNDED = Options(profile="bounded")
+SEEDS_MAX = 8
+
+
+def test_nodes_keep_their_bounds_with_a_finite_disk_and_a_slow_snapshot_writer():
+    outcomes = [run_seed(seed, BOUNDED) for seed in range(1, 1 + scaled(4))]
+
+    assert [outcome.detail for outcome in outcomes if outcome.detail] == []
+    assert all(one.counts[WRITTEN] > one.profile.sizing().disk_bytes for one in outcomes)
+    assert any(FILLED in outcome.counts for outcome in outcomes) or not COVERS_THE_USUAL
+
+
+@pytest.mark.parametrize(
+    ("bug", "finding"),
+    [(BOUND_BUGS[0], "bytes of disk"), (BOUND_BUGS[3], "bytes for its log")],
+    ids=["disk", "memory"],
+)
+def test_a_node_that_exceeds_a_formula_fails_the_run(bug, finding):
+    planted = Planted(bug)
+    try:
+        failures = (run_seed(seed, BOUNDED).failure for seed in range(1, SEEDS_MAX + 1))
+        assert any(finding in (failure or "") for failure in failures)
+    finally:
+        planted.remove()

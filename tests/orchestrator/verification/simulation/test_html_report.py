@@ -1,0 +1,37 @@
+"""The report of a simulated run."""
+
+from pathlib import Path
+
+import pytest
+
+from orchestrator.verification.simulation.nemesis.all_faults import KINDS
+from orchestrator.verification.simulation.nemesis.labels import LABELS
+from orchestrator.verification.simulation.profile import CALM
+from orchestrator.verification.simulation.run import Options, run_seed
+from tests.orchestrator.verification.report.test_report import embedded
+
+
+@pytest.mark.parametrize(
+    ("fault", "condition"), [("kill", "down"), ("pause", "paused"), ("isolate", "cut off")]
+)
+def test_a_report_has_the_run_and_does_not_change_it(
+    tmp_path: Path, fault: str, condition: str
+) -> None:
+    path = tmp_path / "report.html"
+    options = Options(profile="no_faults", changes={"events": 1_500, "faults": [fault], "nodes": 3})
+
+    outcome = run_seed(3, options, path)
+
+    assert outcome == run_seed(3, options)
+    data = embedded(path.read_text(encoding="utf-8"))
+    assert data["verdict"]["sentence"] == "All guarantees were kept."
+    assert len(data["faults"]) == len(outcome.strikes)
+    assert all(one["text"].startswith(f"{fault} ") for one in data["faults"])
+    assert condition in {one["condition"] for one in data["roles"]}
+    assert {one["condition"] for one in data["roles"] if one["to"] == data["end_ms"]} == {"ready"}
+    assert data["elections"]
+    assert data["clients"][-1] == "final"
+
+
+def test_every_kind_of_fault_has_a_label() -> None:
+    assert set(LABELS) == {*KINDS, *CALM.point_effects}

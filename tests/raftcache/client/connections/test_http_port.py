@@ -1,0 +1,38 @@
+"""A client that is given the address of an HTTP server says so."""
+
+import asyncio
+
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import TestServer as HttpServer
+
+from raftcache import AsyncClient, Client
+from raftcache.client import Timeout, Unreachable
+from tests.support.clients import BOTH_CLIENTS
+
+
+def test_http_address_is_refused_with_advice() -> None:
+    with pytest.raises(ValueError, match="HTTP address: use the client endpoint of a node"):
+        Client("http://127.0.0.1:7480")
+
+
+@BOTH_CLIENTS
+def test_error_says_that_the_endpoint_is_an_http_port(kind: str) -> None:
+    def get(endpoint):
+        with Client(endpoint, timeout=0.5) as client:
+            client.get("k")
+
+    async def message(endpoint):
+        async with AsyncClient(endpoint, timeout=0.5) as client:
+            call = client.get("k") if kind == "async" else asyncio.to_thread(get, endpoint)
+            # ZeroMQ may take the response of the server for a greeting, and send the request.
+            with pytest.raises((Unreachable, Timeout)) as raised:
+                await call
+        return str(raised.value)
+
+    async def main():
+        async with HttpServer(web.Application(), host="127.0.0.1") as server, asyncio.timeout(120):
+            while "this is an HTTP port: use the" not in await message(f"127.0.0.1:{server.port}"):
+                pass
+
+    asyncio.run(main())

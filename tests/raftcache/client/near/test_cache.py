@@ -1,0 +1,374 @@
+"""Near caches of both clients, with a real cluster."""
+
+import asyncio
+import copy
+import gc
+import inspect
+import math
+import os
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pytest
+
+from raftcache.client import (
+    AsyncClient,
+    AsyncNearCache,
+    Client,
+    Conflict,
+    NearCache,
+    RequestError,
+    Set,
+    Undecodable,
+    recipes,
+)
+from raftcache.client.near import background, reads
+from tests.raftcache.client.test_forks import fork_in_c
+from tests.support.clients import BOTH_CLIENTS, Face
+
+pytest_plugins = ["orchestrator.testing"]
+pytestmark = [pytest.mark.processes, pytest.mark.raft_cluster(nodes=1)]
+
+LONG = 600
+NOWHERE = "tcp://127.0.0.1:1"
+
+
+@pytest.fixture(autouse=True)
+def patient(monkeypatch):
+    monkeypatch.setattr(reads, "CATCH_UP_S", 60)
+
+
+@pytest.fixture
+def other(raft_cluster):
+    return raft_cluster.client(timeout=60)
+
+
+@pytest.fixture
+def unwatched(monkeypatch):
+    """No background thread works, as if the watch were slow."""
+    monkeypatch.setattr(background._Thread, "wake", lambda _self: None)
+
+
+@contextmanager
+def opened(kind, cluster, codec="bytes", **options):
+    """Return a near cache of ``p/`` and its client, both with blocking methods."""
+    options = {"max_age": LONG, **options}
+    if kind == "sync":
+        with Client(cluster.endpoints, timeout=60, codec=codec) as client:
+            yield Face(NearCache(client, "p/", **options), None), Face(client, None)
+        return
+    with asyncio.Runner() as runner:
+        client, loop = AsyncClient(cluster.endpoints, timeout=60, codec=codec), runner.get_loop()
+        try:
+            yield Face(AsyncNearCache(client, "p/", **options), loop), Face(client, loop)
+        finally:
+            runner.run(client.close())
+
+
+def threads():
+    return {thread for thread in threading.enumerate() if "raftcache-near" in thread.name}
+
+
+def hit(near, key):
+    """Return the value of a key once it is read from memory."""
+    while True:
+        before, value = near.stats().hits, near.get(key)
+        if near.stats().hits > before:
+            return value
+
+
+@BOTH_CLIENTS
+def test_repeated_reads_come_from_memory_and_follow_changes(kind, raft_cluster, other):
+    other.set("p/a", "1")
+    with opened(kind, raft_cluster) as (near, _):
+        assert [near.get("p/a"), near.get(b"p/a"), near.get("p/b")] == [b"1", b"1", None]
+        assert near.get("p/b", "default") == near.get("p/c", default="default") == "default"
+        assert (near.stats().hits, near.stats().misses, near.stats().entries) == (2, 3, 3)
+
+        other.set("p/a", "2")
+        near.until(lambda: near.get("p/a") == b"2")
+        other.delete("p/a")
+        near.until(lambda: near.get("p/a") is None)
+        assert near.stats().misses == 3
+        other.set("p/b", "")
+        near.until(lambda: near.get("p/b", "default") == b"")
+
+
+WRITES = {
+    "set": (lambda near: near.set("p/a", "2"), b"2"),
+    "write": (lambda near: near.write(key="p/a", value="2"), b"2"),
+    "cas": (lambda near: near.cas("p/a", "2", if_value="1"), b"2"),
+    "delete": (lambda near: near.delete("p/a"), None),
+    "delete_range": (lambda near: near.delete_range("p/"), None),
+    "incr": (lambda near: near.incr("p/a"), b"2"),
+    "incr_float": (lambda near: near.incr_float("p/a", 0.5), b"1.5"),
+    "append": (lambda near: near.append("p/a", "2"), b"12"),
+    "copy": (lambda near: near.copy("p/a", "p/b", move=True), None),
+    "expire": (lambda near: near.expire("p/a", LONG), b"1"),
+    "batch": (lambda near: near.batch([Set("p/a", "2")]), b"2"),
+    "txn": (lambda near: near.txn(then=[Set("p/a", "2")]), b"2"),
+    "add": (lambda near: near.add("p/a", "2"), b"1"),
+    "update": (lambda near: near.update("p/a", lambda old: old + b"2"), b"12"),
+    "set_many": (lambda near: near.set_many({"p/a": "2"}), b"2"),
+    "delete_many": (lambda near: near.delete_many(["p/a"]), None),
+}
+
+
+@BOTH_CLIENTS
+def test_each_write_is_seen_at_once(kind, raft_cluster, other, unwatched):
+    with opened(kind, raft_cluster) as (near, _):
+        methods = {name for name in dir(type(near.inner)) if not name.startswith("_")}
+        assert methods == {*WRITES, "get", "load", "stats", "close"}
+        for write, expected in WRITES.values():
+            near.set("p/a", "1")
+            assert hit(near, "p/a") == b"1"
+            write(near)
+            assert near.get("p/a") == expected
+
+        hit(near, "p/a")
+        other.set("p/a", "theirs")
+        with pytest.raises(Conflict):
+            near.set("p/a", "3", if_value="2")
+        assert near.get("p/a") == b"theirs"
+
+
+@BOTH_CLIENTS
+def test_callers_get_values_of_their_own(kind, raft_cluster, other):
+    other.batch([Set("p/list", "[1]"), Set("p/null", "null"), Set("p/bad", "{")])
+    with opened(kind, raft_cluster, "json") as (near, _):
+        for _ in range(3):
+            value = near.get("p/list")
+            assert value == [1]
+            value.append(2)
+            assert near.get("p/null", "default") is None
+            with pytest.raises(Undecodable):
+                near.get("p/bad")
+
+
+@BOTH_CLIENTS
+def test_load_fills_all_keys_also_beyond_the_size_of_a_reply(kind, raft_cluster, other):
+    values = {b"p/%d" % n: b"x" * (2**20 if n < 6 else 1) for n in range(1_100)}
+    with other.pipeline() as pipe:
+        for key, value in values.items():
+            pipe.set(key, value)
+    with opened(kind, raft_cluster) as (near, _):
+        near.load()
+        assert all(near.get(key) == value for key, value in values.items())
+        assert near.stats().misses == 0
+    with opened(kind, raft_cluster, max_entries=10) as (near, _):
+        near.load()
+        assert near.stats().entries == 10
+
+
+def test_expired_key_disappears(raft_cluster, other):
+    with opened("sync", raft_cluster) as (near, _):
+        other.set("p/a", "1", ttl=LONG)
+        assert hit(near, "p/a") == b"1"
+        other.expire("p/a", 0.01)
+        near.until(lambda: near.get("p/a") is None)
+
+
+def test_reads_from_memory_reach_the_cluster_as_reads(raft_cluster, other, monkeypatch):
+    """So they restart a sliding time to live, and count as use for eviction."""
+    other.batch([Set("p/hot", "1"), Set("p/cold", "1"), Set("p/cart", "1", ttl=LONG, sliding=True)])
+    sent, send = [], background._Thread._send_step
+
+    def note(self, step):
+        reply = send(self, step)
+        sent.extend(get.get("key") for get in step.spec.fields.get("ops", [step.spec.fields]))
+        return reply
+
+    monkeypatch.setattr(background._Thread, "_send_step", note)
+    with opened("sync", raft_cluster) as (near, _):
+        near.load()
+        near.until(lambda: near.get("p/hot") and near.get("p/cart") and b"p/hot" in sent)
+        near.until(lambda: b"p/cart" in sent)
+    assert b"p/cold" not in sent
+
+
+def test_only_the_watch_continues_while_nobody_reads(raft_cluster, monkeypatch):
+    ops, send = [], background._Thread._send_step
+
+    def note(self, step):
+        ops.append("held" if step.spec.fields.get("wait_ms") else step.spec.op)
+        return send(self, step)
+
+    monkeypatch.setattr(background._Thread, "_send_step", note)
+    monkeypatch.setattr(background, "HOLD_MS", 200)
+    with opened("sync", raft_cluster, max_age=0.25) as (near, _):
+        near.until(lambda: near.get("p/a") or "range" in ops)
+        near.until(lambda: ops[-4:] == ["held"] * 4)
+
+
+@BOTH_CLIENTS
+def test_read_fails_without_a_proof_and_recovers(kind, raft_cluster, other):
+    other.set("p/a", "1")
+    with opened(kind, raft_cluster, max_age=0.05) as (near, _):
+        assert near.get("p/a") == b"1"
+        raft_cluster.pause("all")
+        near.wait(0.05)
+        with pytest.raises(RequestError):
+            near.get("p/a", timeout=0.1)
+        raft_cluster.resume()
+        assert near.get("p/a") == b"1"
+
+
+def test_threads_never_read_an_older_state_than_before(raft_cluster, other):
+    other.txn(then=[Set("p/a", "0"), Set("p/b", "0")])
+
+    def read(near):
+        last = 0
+        while last < 50:
+            for key in ("p/a", "p/b"):
+                value = int(near.get(key))
+                assert value >= last
+                last = value
+            time.sleep(0.0005)
+
+    with opened("sync", raft_cluster, max_entries=2) as (near, _), ThreadPoolExecutor() as pool:
+        readers = [pool.submit(read, near.inner) for _ in range(4)]
+        for number in range(1, 51):
+            other.txn(then=[Set("p/a", str(number)), Set("p/b", str(number))])
+            near.get(f"p/{number}")
+        for reader in readers:
+            reader.result()
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+@pytest.mark.parametrize("fork", [os.fork, fork_in_c], ids=["python", "c"])
+def test_child_process_has_entries_and_a_watch_of_its_own(fork, raft_cluster, other, monkeypatch):
+    other.set("p/a", "1")
+    with opened("sync", raft_cluster) as (near, client):
+        with monkeypatch.context() as patch:
+            patch.setattr(background._Thread, "wake", lambda _self: None)
+            hit(near, "p/a")
+        other.set("p/a", "2")
+        pid = fork()
+        if pid == 0:
+            try:
+                assert (near.get("p/a"), near.stats().hits) == (b"2", 0)
+                client.set("p/a", "3")
+                near.until(lambda: near.get("p/a") == b"3")
+                os._exit(0)
+            finally:
+                os._exit(1)
+        assert os.waitpid(pid, 0)[1] == 0
+
+
+@BOTH_CLIENTS
+@pytest.mark.parametrize("closed", ["near cache", "client"])
+def test_closing_ends_the_threads_and_the_reads(kind, closed, raft_cluster):
+    before = threads()
+    with opened(kind, raft_cluster) as (near, client):
+        assert threads() <= before
+        hit(near, "p/a")
+        (client if closed == "client" else near).close()
+        assert threads() <= before
+        with pytest.raises(ValueError, match="is closed"):
+            near.get("p/a")
+
+
+def test_dropped_near_cache_ends_its_threads(other):
+    before = threads()
+    NearCache(other, "p/").get("p/a")
+    gc.collect()
+    for thread in threads() - before:
+        thread.join()
+
+
+def test_near_cache_continues_when_its_client_opens_again_in_another_loop(raft_cluster, other):
+    client = AsyncClient(raft_cluster.endpoints, timeout=60)
+    near = AsyncNearCache(client, "p/", max_age=LONG)
+
+    async def read():
+        async with client:
+            return [await near.get("p/a"), await near.get("p/a")]
+
+    for value in (b"1", b"2"):
+        other.set("p/a", value)
+        assert asyncio.run(read()) == [value, value]
+    assert near.stats().hits == 2
+
+
+def decorate(kind, client, function, **options):
+    options |= {"ttl": LONG, "patience": 60, "key": str}
+    if kind == "sync":
+        return recipes.cached(client.inner, **options)(function)
+
+    async def awaited(argument):
+        return function(argument)
+
+    return recipes.async_cached(client.inner, **options)(awaited)
+
+
+@BOTH_CLIENTS
+def test_cached_function_answers_from_memory_until_it_is_invalidated(kind, raft_cluster, other):
+    calls = []
+
+    def compute(argument):
+        calls.append(argument)
+        return [len(calls)]
+
+    with opened(kind, raft_cluster) as (face, client):
+        near = type(face.inner)(client.inner, "cached/", max_age=LONG)
+        function = decorate(kind, client, compute, near=near)
+        client.until(lambda: client.run(function(1)).pop() == 1 and near.stats().hits > 3)
+        misses = near.stats().misses
+        assert (client.run(function(1)), near.stats().misses) == ([1], misses)
+
+        client.run(function.invalidate(1))
+        assert client.run(function(1)) == [2]
+        other.delete_range("cached/")
+        client.until(lambda: client.run(function(1)) == [3])
+
+
+@BOTH_CLIENTS
+def test_cached_function_does_not_return_a_stale_result_from_memory(kind, raft_cluster, other):
+    results = iter(range(10))
+    with opened(kind, raft_cluster) as (_, client):
+        before = threads()
+        function = decorate(kind, client, lambda _: next(results), near=True, stale=10 * LONG)
+        assert client.run(function(1)) == 0
+        assert threads() - before
+        for key in other.keys("cached/"):
+            other.set(key, b"\0", ttl=9 * LONG)
+        client.until(lambda: client.run(function(1)) == 1)
+
+
+@pytest.mark.parametrize(
+    ("error", "options"),
+    [
+        *((ValueError, {"max_age": age}) for age in (0, -1, math.nan, math.inf)),
+        (TypeError, {"max_age": "1s"}),
+        (ValueError, {"max_entries": 0}),
+        (ValueError, {"max_bytes": 0}),
+        (TypeError, {"max_bytes": "1MB"}),
+    ],
+)
+def test_wrong_limit_is_refused(error, options):
+    with Client(NOWHERE) as client, pytest.raises(error, match=next(iter(options))):
+        NearCache(client, "p/", **options)
+
+
+def test_wrong_use_is_refused_with_advice():
+    with Client(NOWHERE) as client:
+        near = NearCache(client, "p/")
+        for call in (near.get, near.delete):
+            with pytest.raises(ValueError, match="pass the whole key"):
+                call("a")
+        with pytest.raises(TypeError, match="use NearCache"):
+            AsyncNearCache(client, "p/")
+        with pytest.raises(TypeError, match="can't be copied"):
+            copy.copy(near)
+        with pytest.raises(ValueError, match="the prefix cached/"):
+            recipes.cached(client, ttl=1, near=near)(len)
+        with pytest.raises(TypeError, match="True, False or a near cache"):
+            recipes.cached(client, ttl=1, near=0.5)(len)
+
+
+def test_both_near_caches_have_the_same_signatures():
+    for name in ("get", "load", *WRITES):
+        methods = getattr(NearCache, name), getattr(AsyncNearCache, name)
+        assert inspect.signature(methods[0]) == inspect.signature(methods[1])

@@ -1,0 +1,298 @@
+"""Who holds what: recipes step by step, in any order, against a store in memory."""
+
+import random
+from typing import Any
+
+import pytest
+
+from raftcache.client import Fenced, OverQuota
+from raftcache.client.recipes.lease_queue import STALLED_S, Held, LeaseLost, Limits, Queue
+from raftcache.client.requests import codec
+from raftcache.client.requests.sessions import Session
+from raftcache.client.requests.steps import NeedSession, Steps, Within
+from tests.support.fake_node import Request
+from tests.support.fake_store import FakeStore
+
+from .actor import Actor
+
+
+@pytest.fixture
+def store() -> FakeStore:
+    return FakeStore()
+
+
+def enter(store: FakeStore, queue: Queue, timeout: float | None = None) -> Actor:
+    return Actor(store, lambda: acquire(queue, timeout))
+
+
+def acquire(queue: Queue, timeout: float | None) -> Steps[Held | None]:
+    """Take a place, or leave the queue, as the recipes do."""
+    begun: list[Held] = []
+    held = yield from queue.enter(begun, Limits(timeout, patience=5))
+    if held is None:
+        yield from queue.leave(begun[-1])
+    return held
+
+
+def test_free_lock_is_acquired_and_released(store: FakeStore) -> None:
+    queue = Queue("lock", "l")
+    actor = enter(store, queue)
+
+    held = actor.run()
+
+    assert held.fence.key in store.values
+    assert store.bound[held.fence.key] == actor.session.id
+    held.check()
+    actor.begin_again(lambda: queue.leave(held)).run()
+    assert store.values == {}
+    assert (held.lost, held.at_risk, held.remaining) == (True, True, 0.0)
+    with pytest.raises(LeaseLost, match="given back"):
+        held.check()
+
+
+def test_names_with_slashes_are_different_locks(store: FakeStore) -> None:
+    names = ["a", "a/b", "a/b/c", "a/", "/a", "/", "//", "a%2Fb", "/a%2Fb", "a%252Fb", "%"]
+    queues = [Queue("lock", name, delay=1) for name in names]
+
+    held = [enter(store, queue, timeout=0).run() for queue in queues]
+
+    assert None not in held
+    assert [enter(store, queue, timeout=0).run() for queue in queues] == [None] * len(names)
+
+
+def test_a_name_without_a_slash_keeps_the_keys_of_earlier_versions(store: FakeStore) -> None:
+    assert Queue("lock", "a%b").prefix == b"lock/a%b/"
+
+
+def test_timed_out_acquire_leaves_no_key(store: FakeStore) -> None:
+    """A contender who stays would keep others waiting for ever."""
+    queue = Queue("lock", "l")
+    held = enter(store, queue).run()
+
+    assert enter(store, queue, timeout=0).run() is None
+    assert set(store.values) == {held.fence.key}
+
+
+def test_waiters_acquire_in_fifo_order(store: FakeStore) -> None:
+    queue = Queue("lock", "l")
+    first = enter(store, queue)
+    held = first.run()
+    second = enter(store, queue)
+    assert second.run() is None
+    assert enter(store, queue, timeout=0).run() is None
+
+    first.begin_again(lambda: queue.leave(held)).run()
+
+    assert enter(store, queue, timeout=0).run() is None, "the second was there before"
+    assert second.run() is not None
+
+
+def test_lock_passes_to_the_next_waiter_when_the_holders_session_expires(store: FakeStore) -> None:
+    queue = Queue("lock", "l")
+    first = enter(store, queue)
+    held = first.run()
+    second = enter(store, queue)
+    second.run()
+
+    store.expire(first.session.id)
+
+    assert isinstance(second.run(), Held)
+    with pytest.raises(Fenced):
+        raise codec.error_of(store._apply(_write("k", held)))
+    assert store._apply(_write("k", second.result))["mod_rev"] > 0
+
+
+def _write(key: str, held: Held) -> Request:
+    fence = {"key": held.fence.key, "create_rev": held.fence.create_rev}
+    return {"op": "set", "key": key.encode(), "value": b"v", "fence": fence}
+
+
+def test_a_waiter_whose_session_ends_waits_again_at_the_end_of_the_queue(store: FakeStore) -> None:
+    queue = Queue("lock", "l")
+    first = enter(store, queue)
+    held = first.run()
+    second = enter(store, queue)
+    second.run()
+    third = enter(store, queue)
+    third.run()
+
+    store.expire(second.session.id)
+    second.session = Actor(store, queue.first).session
+    second.step()
+    assert second.run() is None
+    assert third.run() is None, "the holder is still there"
+
+    first.begin_again(lambda: queue.leave(held)).run()
+    assert second.run() is None
+    held = third.run()
+    assert held is not None
+    third.begin_again(lambda: queue.leave(held)).run()
+    assert second.run() is not None
+
+
+def test_lock_delay_applies_only_after_a_holder_did_not_release(store: FakeStore) -> None:
+    queue = Queue("lock", "l", delay=15)
+    dies = enter(store, queue)
+    dies.run()
+    store.expire(dies.session.id)
+
+    second = enter(store, queue)
+    held = second.run()
+    assert second.paused == [15]
+    second.begin_again(lambda: queue.leave(held)).run()
+
+    third = enter(store, queue)
+    third.run()
+    assert third.paused == []
+
+
+def test_election_returns_the_label_of_the_first_candidate(store: FakeStore) -> None:
+    queue = Queue("election", "e", label="ada")
+
+    assert Actor(store, queue.first).run() is None
+    enter(store, queue).run()
+    enter(store, Queue("election", "e", label="bob")).run()
+
+    assert Actor(store, queue.first).run() == b"ada"
+
+
+def test_an_empty_name_is_refused() -> None:
+    with pytest.raises(ValueError, match="the name is empty"):
+        Queue("lock", "")
+
+
+@pytest.mark.parametrize("places", [0, "2"])
+def test_an_impossible_number_of_places_is_refused(places: Any) -> None:
+    with pytest.raises(ValueError, match="at least 1"):
+        Queue("semaphore", "s", places=places)
+
+
+@pytest.mark.parametrize("places", [1, 3])
+@pytest.mark.parametrize("seed", range(60))
+def test_semaphore_is_safe_and_live_under_any_interleaving(
+    places: int, seed: int, store: FakeStore
+) -> None:
+    """Some die while they wait or hold; nobody waits for them longer than their sessions."""
+    chance = random.Random(seed)
+    queue = Queue("semaphore", "s", places=places)
+    actors = [enter(store, queue) for _ in range(12)]
+    holders: dict[Actor, Held] = {}
+    served: list[int] = []
+    dead: set[Actor] = set()
+
+    while able := [
+        actor for actor in actors if actor not in dead and (actor in holders or actor.may_go_on)
+    ]:
+        actor = chance.choice(able)
+        if actor not in holders and actor.may_go_on:
+            actor.step()
+            if actor.done and isinstance(actor.result, Held) and actor.result is not None:
+                holders[actor] = actor.result
+                served.append(actor.result.fence.create_rev)
+                actor.result = None
+        elif chance.random() < 0.3:
+            held = holders.pop(actor)
+            if chance.random() < 0.3:
+                dead.add(actor)
+                store.expire(actor.session.id)
+            else:
+                leaving = held
+                actor.begin_again(lambda leaving=leaving: queue.leave(leaving)).run()  # type: ignore[misc]
+        assert len(holders) <= places
+
+    assert len(served) == 12
+    if places == 1:
+        assert served == sorted(served), "in the order in which they came"
+    assert store.bound == {}
+
+
+@pytest.mark.parametrize("delay", [-1.0, float("nan"), float("inf")])
+def test_invalid_delay_is_refused(delay: float) -> None:
+    with pytest.raises(ValueError, match="delay"):
+        Queue("lock", "l", delay=delay)
+
+
+@pytest.mark.parametrize(("timeout", "most"), [(None, 5), (3, 3), (0, 1), (100, 5)])
+def test_requests_of_an_acquire_share_one_deadline(timeout: float | None, most: float) -> None:
+    limits = Limits(timeout, patience=5)
+    steps = Queue("lock", "l").enter([], limits)
+    first = next(steps)
+    assert isinstance(first, NeedSession)
+    assert first.seconds is not None
+    second = steps.send(Session(7, 1e15, 0))
+    assert isinstance(second, Within)
+    assert most >= first.seconds > second.seconds > 0
+
+
+def steps_of_a_crowd(store, places):
+    """Let 60 clients wait and then hold a place in turn; return how many steps they took."""
+    queue = Queue("semaphore", "s", places=places)
+    actors = [enter(store, queue) for _ in range(60)]
+    for actor in actors:
+        actor.run()
+    for position, holder in enumerate(actors):
+        holder.begin_again(lambda held=holder.result: queue.leave(held)).run()
+        for actor in actors[position + 1 :]:
+            actor.run()
+        assert all(actor.done for actor in actors[position : position + places + 1])
+    return sum(actor.steps_taken for actor in actors)
+
+
+@pytest.mark.parametrize("places", [2, 5, 20])
+def test_a_semaphore_needs_at_most_twice_the_requests_of_a_lock(places):
+    assert steps_of_a_crowd(FakeStore(), places) < 2 * steps_of_a_crowd(FakeStore(), 1)
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_free_permits_are_reassigned_whichever_holders_and_waiters_leave(store, seed):
+    chance, queue = random.Random(seed), Queue("semaphore", "s", places=3)
+    actors = [enter(store, queue) for _ in range(15)]
+    for actor in actors:
+        actor.step()
+        actor.step()  # its key exists
+    while actors:
+        for _ in range(chance.randrange(40)):
+            if (actor := chance.choice(actors)).may_go_on:
+                actor.step()
+        store.expire(actors.pop(chance.randrange(len(actors))).session.id)
+        if chance.random() < 0.5:
+            while able := [actor for actor in actors if actor.may_go_on]:
+                chance.choice(able).step()
+            assert [actor.done for actor in actors] == [n < 3 for n in range(len(actors))]
+
+
+def two_free_places(store):
+    """Return the two waiters of a semaphore whose holders have just left."""
+    actors = [enter(store, Queue("semaphore", "s", places=2)) for _ in range(4)]
+    for actor in actors:
+        actor.run()
+    for holder in actors[:2]:
+        store.expire(holder.session.id)
+    return actors[2:]
+
+
+def test_stalled_waiter_does_not_block_the_next_from_a_free_permit(store):
+    _stopped, second = two_free_places(store)
+    assert second._next.seconds == STALLED_S
+
+    second.step()  # its watch ends without an event
+
+    assert isinstance(second.run(), Held)
+
+
+def test_waiter_gets_its_permit_although_it_cannot_wake_the_next_one(store):
+    first, _ = two_free_places(store)
+    first.fails = lambda request: OverQuota("as told") if request["op"] == "set" else None
+
+    assert isinstance(first.run(), Held)
+
+
+def test_waiter_whose_key_is_deleted_during_acquire_queues_again(store):
+    first, _ = two_free_places(store)
+    first.step()
+    first.step()  # it has read the queue
+    [key] = [key for key, session in store.bound.items() if session == first.session.id]
+    store._drop(key, "delete")
+
+    assert first.run().fence.key != key
+    assert key not in store.values

@@ -1,0 +1,111 @@
+"""A client learns the members, and uses them while the endpoints that it was given fail."""
+
+import pytest
+
+from raftcache.client.requests import members
+from raftcache.client.requests.members import REFRESH_MS, KnownNodes
+from raftcache.client.requests.routing import Call, Kind, NotSent, OkReply, Pause, Routing
+from tests.support.clients import BOTH_CLIENTS, connected, playing
+from tests.support.fake_node import FakeNode, found, leader_at, refusal
+from tests.support.fake_store import FakeStore
+from tests.support.node_scripts import always
+
+GIVEN, NEW, OTHER = (f"tcp://127.0.0.1:{port}" for port in (1, 2, 3))
+
+
+def listing(*endpoints, leader=GIVEN):
+    return {"members": [{"client": one} for one in endpoints], **leader_at(leader)}
+
+
+@BOTH_CLIENTS
+def test_calls_and_watches_continue_at_a_member_when_the_given_node_is_gone(kind):
+    store = FakeStore()
+    with playing(store) as (new,):
+        old = FakeNode(store.script)
+        old.members = [old.endpoint, new.endpoint]
+        with connected(kind, old, timeout=60) as client:
+            with old:
+                watch = client.watch("k", from_rev=client.set("k", "v") + 1)
+            client.set("k", "w")
+            assert client.run(watch.next(60)).value == b"w"
+
+
+@BOTH_CLIENTS
+def test_a_member_is_asked_when_the_given_node_has_no_leader(kind):
+    with (
+        FakeNode(always(refusal("no_leader") | leader_at(None))) as removed,
+        FakeNode(always(found(b"v"))) as new,
+        connected(kind, removed, timeout=60) as client,
+    ):
+        removed.members = [new.endpoint]
+        assert client.get("k") == b"v"
+
+
+@BOTH_CLIENTS
+def test_members_are_neither_learned_from_a_named_node_nor_used_without_need(kind, monkeypatch):
+    monkeypatch.setattr(members, "REFRESH_MS", 0)
+    with (
+        FakeNode(always(found(b"v") | leader_at(None))) as given,
+        FakeNode(always(found(b"v") | leader_at(None))) as foreign,
+        connected(kind, given, timeout=60) as client,
+    ):
+        given.members, foreign.members = [given.endpoint, NEW], [OTHER]
+        assert [client.get("k") for _ in range(5)] == [b"v"] * 5
+        client.status(foreign.endpoint)
+
+        assert client.inner._routing.nodes.learned == (NEW,)
+        assert len(given.requests) == 5
+
+
+def test_members_are_asked_for_after_the_interval_and_once_for_an_unknown_leader():
+    nodes = KnownNodes([GIVEN])
+
+    def asks(leader, now_ms, *, is_sent=True):
+        sent = []
+        nodes.ask(lambda request: sent.append(request) or is_sent, leader, now_ms)
+        return bool(sent)
+
+    assert asks(None, 0, is_sent=False)
+    assert asks(None, 0)
+    assert not asks(GIVEN, REFRESH_MS - 1)
+    assert asks(GIVEN, REFRESH_MS)
+    assert asks(NEW, REFRESH_MS)
+    assert not asks(NEW, REFRESH_MS)
+
+
+@pytest.mark.parametrize(
+    ("reply", "learned"),
+    [
+        (listing(GIVEN, OTHER, "ipc://admin"), (OTHER,)),
+        (listing(OTHER, leader=None), (NEW,)),
+        (refusal("overloaded"), (NEW,)),
+        ({"members": [7]}, (NEW,)),
+    ],
+)
+def test_only_a_list_from_a_node_with_a_leader_replaces_the_members(reply, learned):
+    nodes = KnownNodes([GIVEN])
+    nodes.learn(listing(NEW, leader=None))
+
+    nodes.learn(reply)
+
+    assert nodes.learned == learned
+
+
+@pytest.mark.parametrize("back_ms", [1, 1_000, 60_000])
+def test_each_unreachable_member_delays_the_return_of_the_given_node_by_one_attempt(back_ms):
+    routing = Routing([GIVEN])
+    routing.nodes.learn(listing(NEW, OTHER))
+    call, now_ms = Call(routing, Kind.READ, 100_000), 0
+    while True:
+        step = call.next_step(now_ms)
+        if isinstance(step, Pause):
+            now_ms = step.until_ms
+        elif step.endpoint == GIVEN and now_ms >= back_ms:
+            break
+        else:
+            now_ms = now_ms if step.endpoint == GIVEN else step.connect_by_ms
+            call.settle(now_ms, NotSent("down"), step.endpoint)
+    call.settle(now_ms, OkReply(None), GIVEN)
+
+    assert now_ms <= back_ms + 2 * routing.options.connect_ms + routing.options.backoff_ms_max
+    assert routing.choose(now_ms + 60_000) == (GIVEN, now_ms + 60_000)

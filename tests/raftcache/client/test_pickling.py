@@ -1,0 +1,41 @@
+"""Clients, watches and locks that somebody pickles or copies: the message says what to do."""
+
+import copy
+import pickle
+from collections.abc import Callable
+
+import pytest
+
+from raftcache.client.recipes import Held
+from tests.support.clients import BOTH_CLIENTS, connected, playing
+from tests.support.fake_store import FakeStore
+
+from .recipes.test_locks import recipe
+
+HOW = pytest.mark.parametrize("how", [pickle.dumps, copy.copy, copy.deepcopy])
+
+
+@HOW
+@BOTH_CLIENTS
+def test_process_bound_objects_cannot_be_copied(kind: str, how: Callable[[object], object]) -> None:
+    store = FakeStore()
+    with playing(store) as nodes, connected(kind, *nodes) as client:
+        made = {name: recipe(kind, name)(client.inner, "l") for name in ("Lock", "Election")}
+        held = client.run(made["Lock"].acquire())
+        for thing, instead in (
+            (client.inner, f"create one there, with the endpoints {nodes[0].endpoint}"),
+            (client.inner.watch("k", from_rev=1), "create a client there"),
+            (made["Lock"], "create a client there, and with it a .*Lock of the same name, 'l'"),
+            (made["Election"], "create a client there"),
+            (held, "others may write with its `fence`"),
+        ):
+            for one in (thing, {"of a program": [thing]}):
+                if how is copy.copy and one is not thing:
+                    continue
+                with pytest.raises(
+                    TypeError, match=f"{type(thing).__name__} objects can't be.*{instead}"
+                ):
+                    how(one)
+        assert isinstance(held, Held)
+        assert not held.lost
+        assert copy.deepcopy(held.fence) == held.fence

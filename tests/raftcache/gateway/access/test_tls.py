@@ -1,0 +1,214 @@
+"""A gateway with TLS: requests need a token with a role."""
+
+import json
+import shutil
+import ssl
+from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from raftcache.gateway.app import Gateway
+from raftcache.gateway.settings import Settings, SettingsError, Tls, read_settings
+from tests.raftcache.gateway.api.test_node_routes import routes
+from tests.support.certificates import make_certificate, trusting
+from tests.support.fake_node import FakeNode
+from tests.support.gateway import Answer, Running, Store, Wire
+
+TOKENS = {role: f"{role}-{'0' * 16}" for role in ("read", "write", "admin")}
+WITHOUT_TOKEN = {"/", "/static/{file}", "/healthz", "/readyz"}
+KEY = "/api/v1/key/a"
+
+
+@pytest.fixture(scope="module")
+def certificate(tmp_path_factory: pytest.TempPathFactory) -> Tls:
+    return make_certificate(tmp_path_factory.mktemp("tls"), "cache.example")
+
+
+@pytest.fixture
+def secured(certificate: Tls, tmp_path: Path) -> Iterator[Running]:
+    """A gateway with its own copy of the certificate, and a token for each role."""
+    files = Tls(str(tmp_path / "tls.pem"), str(tmp_path / "tls.key"))
+    replace(files, certificate)
+    write_tokens(tmp_path, TOKENS)
+    with (
+        FakeNode(Store()) as node,
+        Running(
+            [node.endpoint],
+            tls=files,
+            tokens_file=str(tmp_path / "tokens"),
+            names=["cache.example"],
+            node_routes=routes(tmp_path),
+        ) as running,
+    ):
+        running.tls = trusting(certificate)
+        yield running
+
+
+def replace(files: Tls, source: Tls) -> None:
+    shutil.copy(source.key, files.key)
+    shutil.copy(source.certificate, files.certificate)
+
+
+def write_tokens(folder: Path, tokens: dict[str, str]) -> None:
+    beside = folder / "tokens.tmp"
+    beside.write_text("# tokens\n" + "".join(f"{role} {t}\n" for role, t in tokens.items()))
+    beside.chmod(0o600)
+    beside.replace(folder / "tokens")
+
+
+def ask(running: Running, role: str, method: str, path: str, body: bytes | None = None) -> Answer:
+    return running.ask(method, path, body, Authorization=f"Bearer {TOKENS[role]}")
+
+
+def test_only_probes_and_the_files_of_the_page_need_no_token(secured: Running) -> None:
+    paths = json.loads(ask(secured, "read", "GET", "/openapi.json").body)["paths"]
+    assert len(paths) > 15
+    for path, methods in paths.items():
+        for method in methods:
+            answer = secured.ask(method.upper(), path.replace("{", "").replace("}", ""), b"")
+            assert ("security" in methods[method]) == (path not in WITHOUT_TOKEN)
+            if path in WITHOUT_TOKEN:
+                assert answer.status in {200, 404}, path
+            else:
+                assert answer.status == 401, path
+                assert answer.headers["www-authenticate"].startswith("Bearer ")
+
+
+@pytest.mark.parametrize(
+    "authorization", ["", "Bearer ", "Bearer x", "Basic cmVhZDo=", TOKENS["read"]]
+)
+def test_a_header_without_a_valid_token_is_401(secured: Running, authorization: str) -> None:
+    assert secured.ask("GET", KEY, Authorization=authorization).status == 401
+
+
+def test_each_role_includes_those_before_it(secured: Running) -> None:
+    requests = [("GET", KEY, None), ("PUT", KEY, b"v"), ("GET", "/api/v1/command", None)]
+
+    allowed = {
+        role: [ask(secured, role, *request).status != 403 for request in requests]
+        for role in TOKENS
+    }
+
+    assert allowed == {
+        "read": [True, False, False],
+        "write": [True, True, False],
+        "admin": [True, True, True],
+    }
+    assert (
+        ask(secured, "read", "PUT", KEY, b"v").error[0].startswith("this token has the role read")
+    )
+
+
+def test_a_removed_token_ends_its_streams(secured: Running, tmp_path: Path) -> None:
+    with secured.connect() as wire:
+        stream = "/api/v1/watch?prefix=a"
+        wire.send(wire.head("GET", stream, Authorization=f"Bearer {TOKENS['read']}"))
+        assert wire.read().status == 200
+        events = wire.events()
+        ask(secured, "write", "PUT", KEY, b"v")
+        assert next(events).data["key"] == "a"
+
+        write_tokens(tmp_path, {"admin": TOKENS["admin"]})
+
+        assert list(events) == []
+    assert ask(secured, "read", "GET", KEY).status == 401
+    assert ask(secured, "admin", "GET", KEY).status == 200
+
+
+def test_unreadable_token_file_is_503(secured: Running, tmp_path: Path) -> None:
+    for change in (
+        lambda: (tmp_path / "tokens").chmod(0o644),
+        lambda: write_tokens(tmp_path, {"owner": "0" * 16}),
+        lambda: write_tokens(tmp_path, {"read": "short"}),
+        (tmp_path / "tokens").unlink,
+    ):
+        write_tokens(tmp_path, TOKENS)
+        assert ask(secured, "admin", "GET", "/api/v1/cluster").status == 200
+        assert secured.ask("GET", "/readyz").status == 200
+        change()
+        assert ask(secured, "admin", "GET", "/api/v1/cluster").status == 503
+        assert [secured.ask("GET", path).status for path in ("/healthz", "/readyz")] == [200, 503]
+
+
+def test_a_replaced_certificate_is_used_for_new_connections(
+    secured: Running, tmp_path: Path, certificate: Tls
+) -> None:
+    other = make_certificate(tmp_path, "other.example")
+    with secured.connect() as before:
+        Path(tmp_path / "tls.pem").write_text("half a certificate")
+        assert ask(secured, "read", "GET", "/healthz").status == 200, "the former is in use"
+        replace(Tls(str(tmp_path / "tls.pem"), str(tmp_path / "tls.key")), other)
+
+        with pytest.raises(ssl.SSLCertVerificationError):
+            Wire(secured.port, trusting(certificate))
+        secured.tls = trusting(other)
+        assert ask(secured, "read", "GET", "/healthz").status == 200
+        assert before.ask("GET", "/").status == 200
+
+
+def test_connections_without_a_handshake_do_not_block_clients(secured: Running) -> None:
+    silent = [Wire(secured.port) for _ in range(300)]
+    try:
+        for wire in silent[::2]:
+            wire.send(b"GET / HTTP/1.1\r\n\r\n")
+        assert ask(secured, "read", "GET", "/healthz").status == 200
+        assert silent[1].is_closed(), "too many had followed"
+    finally:
+        for wire in silent:
+            wire.__exit__(None, None, None)
+
+
+@pytest.mark.parametrize(
+    ("host", "status"),
+    [
+        ("cache.example", 200),
+        ("Cache.Example:8443", 200),
+        ("127.0.0.1:PORT", 200),
+        ("127.0.0.1:1", 403),
+        ("evil.example", 403),
+        ("cache.example.evil.example", 403),
+        ("cache.example:80:80", 403),
+        ("evil@cache.example", 403),
+    ],
+)
+def test_only_its_names_and_addresses_are_served(secured: Running, host: str, status: int) -> None:
+    host = host.replace("PORT", str(secured.port))
+    token = {"Authorization": f"Bearer {TOKENS['read']}", "Host": host}
+
+    assert secured.ask("GET", "/healthz", **token).status == status
+    assert secured.ask("GET", "/healthz", Origin=f"https://{host}", **token).status == status
+    assert secured.ask("GET", "/healthz", Origin=f"http://{host}", **token).status == 403
+
+
+@pytest.mark.parametrize(
+    ("changes", "what"),
+    [
+        ({"host": "0.0.0.0"}, "not a loopback address"),  # noqa: S104 - refused
+        ({"tls": Tls("a", "b")}, "needs `tokens_file`"),
+    ],
+)
+def test_settings_that_would_leave_it_open_are_refused(
+    tmp_path: Path, changes: dict[str, object], what: str
+) -> None:
+    settings = {"format": 1, "cluster": "c", "host": "127.0.0.1", "port": 0, "nodes": []}
+    path = tmp_path / "gateway.json"
+    path.write_bytes(msgspec.json.encode(settings | changes))
+
+    with pytest.raises(SettingsError, match=what):
+        read_settings(str(path))
+
+
+def test_a_key_of_another_certificate_is_refused(certificate: Tls, tmp_path: Path) -> None:
+    other = make_certificate(tmp_path, "other.example")
+    settings = Settings(
+        format=1,
+        cluster="c",
+        host="127.0.0.1",
+        port=0,
+        nodes=[],
+        tls=Tls(certificate.certificate, other.key),
+    )
+    with pytest.raises(SettingsError, match="are not a certificate and its key"):
+        Gateway(settings)

@@ -1,0 +1,106 @@
+"""The description of the interface: complete, consistent, and true (schemathesis)."""
+
+import json
+import re
+import socket
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from orchestrator.hosting.temporary import TemporaryCluster
+from raftcache.gateway.api.data_routes import (
+    Batch,
+    Transaction,
+)
+from raftcache.gateway.api.node_routes import Wanted
+from tests.support.fake_node import FakeNode
+from tests.support.gateway import Running, Store
+from tests.support.programs import program
+
+NOT_TESTED = "^/api/v1/(node|command|events|watch|proof|browser)"
+"""Routes that change the cluster, streams, which never end, and the routes of the live page."""
+WRITE_BY_POST = "^/api/v1/(incr|batch|txn|key/{key}/)"
+"""In sequences of requests, schemathesis expects 404 for a deleted key. It does not know that these
+routes write the key again."""
+
+
+@pytest.fixture(scope="module")
+def document() -> Any:
+    with FakeNode(Store()) as node, Running([node.endpoint]) as running:
+        return json.loads(running.ask("GET", "/openapi.json").body)
+
+
+def test_every_route_is_described_with_its_errors(document: Any) -> None:
+    paths = document["paths"]
+    operations = [one for path in paths.values() for one in path.values()]
+
+    assert {"/api/v1/key/{key}", "/api/v1/watch", "/openapi.json", "/metrics"} <= set(paths)
+    assert [*paths["/api/v1/key/{key}"]] == ["get", "put", "delete"]
+    assert paths["/api/v1/node"]["post"]["security"] == [{"token": []}]
+    assert all({"400", "403", "503"} <= set(one["responses"]) for one in operations)
+    names = [one["operationId"] for one in operations]
+    assert len(names) == len(set(names))
+
+
+def test_every_reference_leads_somewhere(document: Any) -> None:
+    references = set(re.findall(r'"\$ref": "#/components/(\w+)/(\w+)"', json.dumps(document)))
+
+    assert len(references) > 20
+    assert all(name in document["components"][kind] for kind, name in references)
+
+
+@pytest.mark.parametrize(
+    ("path", "kind"),
+    [("/api/v1/batch", Batch), ("/api/v1/txn", Transaction), ("/api/v1/node", Wanted)],
+)
+def test_examples_of_bodies_are_accepted(document: Any, path: str, kind: Any) -> None:
+    body = document["paths"][path]["post"]["requestBody"]["content"]["application/json"]
+
+    assert msgspec.convert(body["example"], kind)
+
+
+@pytest.fixture(scope="module")
+def address() -> Iterator[str]:
+    with socket.socket() as listener:
+        listener.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{listener.getsockname()[1]}"
+    with TemporaryCluster(shape=f"gateway: {{http: '{address}'}}\n") as cluster:
+        cluster.up()
+        yield f"http://{address}"
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    ("phases", "examples", "left_out"),
+    [
+        ("examples,coverage,fuzzing", 3, NOT_TESTED),
+        ("stateful", 20, f"{NOT_TESTED}|{WRITE_BY_POST}"),
+    ],
+    ids=["requests", "sequences"],
+)
+def test_schemathesis_finds_no_failures(
+    phases: str, examples: int, left_out: str, address: str, tmp_path: Path
+) -> None:
+    run = subprocess.run(
+        [
+            *(
+                program("schemathesis", "python"),
+                "--config-file",
+                Path(__file__).with_name("schemathesis.toml"),
+            ),
+            *("run", f"{address}/openapi.json", "--exclude-path-regex", left_out),
+            *("--checks", "all", "--seed", "1", "--max-examples", str(examples), "--no-color"),
+            *("--phases", phases),
+            *("--generation-database", "none", "--continue-on-failure"),
+        ],
+        cwd=tmp_path,  # It stores what it finds in the current folder.
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert run.returncode == 0, run.stdout

@@ -1,0 +1,221 @@
+"""The routes of the live page for folders, locks and test writes."""
+
+import base64
+import json
+from urllib.parse import quote
+
+import pytest
+
+from orchestrator.hosting.temporary import TemporaryCluster
+from raftcache.client import Client, Set
+from raftcache.gateway.live import folders, locks, proof
+from tests.support.fake_node import FakeNode, refusal
+from tests.support.gateway import BOUND_S, Running, Store
+
+pytestmark = pytest.mark.processes
+MIB = 1024 * 1024
+
+
+@pytest.fixture(scope="module")
+def endpoints():
+    with TemporaryCluster(nodes=1) as cluster:
+        cluster.up()
+        yield [*cluster.endpoints.values()]
+
+
+@pytest.fixture(scope="module")
+def running(endpoints):
+    with Running(endpoints, timeout_ms=20_000) as made:
+        yield made
+
+
+@pytest.fixture
+def cache(endpoints):
+    with Client(endpoints, timeout=BOUND_S, session_ttl=600) as client:
+        client.delete_range(b"")
+        yield client
+
+
+def browse(running, name, method="GET", **query):
+    parameters = "&".join(f"{field}={quote(value, safe='')}" for field, value in query.items())
+    answer = running.ask(method, f"/api/v1/browser/{name}?{parameters}".rstrip("?"))
+    assert answer.status == 200, answer.body
+    return json.loads(answer.body)
+
+
+def post(running, verb, **body):
+    answer = running.ask("POST", f"/api/v1/proof/{verb}", json.dumps(body).encode())
+    assert answer.status == 200, answer.body
+    return json.loads(answer.body)
+
+
+def bytes_of(text):
+    return text.encode() if isinstance(text, str) else base64.b64decode(text["b64"])
+
+
+def pages(running, name, **query):
+    found = [browse(running, name, **query)]
+    while found[-1]["next"] is not None:
+        found.append(browse(running, name, after=bytes_of(found[-1]["next"]), **query))
+    return found
+
+
+def entries(running, **query):
+    return [one for page in pages(running, "folder", **query) for one in page["entries"]]
+
+
+def fill(cache, keys, value=b"12"):
+    cache.batch([Set(key, value) for key in keys])
+
+
+def test_a_folder_lists_its_folders_and_keys(running, cache):
+    fill(cache, ["a/", "a/b/1", "a/b/2", "a/c:1", "b"])
+    revision = cache.set("a/d", "value", ttl=3_600)
+    cache.set("a/e", "", bind=True)
+
+    listed = browse(running, "folder", prefix="a/")
+
+    itself, first, second, expiring, bound = listed["entries"]
+    assert (listed["count"], listed["next"], itself["name"]) == (6, None, "a/")
+    assert first == {"name": "a/b/", "count": 2, "size": 4}
+    assert second == {"name": "a/c:", "count": 1, "size": 2}
+    assert 0 < expiring.pop("ttl_ms") <= 3_600_000
+    assert expiring == {"name": "a/d", "size": 5, "mod_rev": revision}
+    assert (bound["bound"], bound["size"]) == (True, 0)
+
+
+@pytest.mark.parametrize("rows", [1, 2, 3, 100])
+def test_pages_have_every_entry_once(running, cache, monkeypatch, rows):
+    monkeypatch.setattr(folders, "ROWS", rows)
+    longest = b"f/".ljust(1_024, b"\xff")
+    large = [longest, *(b"f/%d" % n for n in range(7))]
+    fill(cache, [b"\n", b"..", b"f", *large, b"f0", b"g:1", b"g:2", b"\xff/\xff", b"\xff\xff"])
+
+    found = [(bytes_of(one["name"]), one.get("count")) for one in entries(running)]
+
+    names = [b"\n", b"..", b"f", b"f/", b"f0", b"g:", b"\xff/", b"\xff\xff"]
+    assert found == [*zip(names, [None, None, None, 8, None, 2, 1, None], strict=True)]
+
+
+def test_a_list_has_all_keys_but_reads_only_some_large_values(running, cache):
+    for n in range(5):
+        cache.set(f"big/{n}", bytes(MIB))
+
+    listed = browse(running, "folder", prefix="big/")["entries"]
+
+    assert [one.get("size") for one in listed] == [MIB, MIB, None, None, None]
+    assert browse(running, "key-size", prefix="big/4") == {"size": MIB}
+    assert browse(running, "key-size", prefix="big/") == {"size": None}
+    parts = pages(running, "folder-size", prefix="big/")
+    assert [part["size"] for part in parts] == [2 * MIB, 2 * MIB, MIB]
+
+
+@pytest.mark.parametrize(
+    ("search", "found"),
+    [
+        ("ADA", ["u/1/Ada", "u/2/adam"]),
+        ("2*m", ["u/2/adam"]),
+        ("m*2", []),
+        (".", ["u/3/e.e"]),
+        ("*", ["u/1/Ada", "u/2/adam", "u/3/e.e"]),
+    ],
+)
+def test_a_search_continues_through_the_folder(running, cache, monkeypatch, search, found):
+    for name, limit in {"ROWS": 1, "PAGE_KEYS": 1, "PAGES": 2}.items():
+        monkeypatch.setattr(folders, name, limit)
+    fill(cache, ["ada", "u/1/Ada", "u/2/adam", "u/3/e.e"])
+
+    assert [one["name"] for one in entries(running, prefix="u/", search=search)] == found
+
+
+def test_browsing_does_not_count_as_a_use_of_a_key(running, cache):
+    cache.set("a/b", "1", ttl=3_600, sliding=True)
+    before = cache.status()["counts"]
+
+    for name in ("folder", "folder-size", "key-size", "locks", "namespaces"):
+        browse(running, name, prefix="a/b")
+
+    assert cache.status()["counts"] == before
+
+
+def test_a_folder_is_deleted_in_parts_and_nothing_else(running, cache, monkeypatch):
+    monkeypatch.setattr(folders, "PAGE_KEYS", 2)
+    fill(cache, ["a", "a/", "a/1", "a/2", "a/3/x", "a/4", "a0"])
+
+    parts = [browse(running, "folder", "DELETE", prefix="a/") for _ in range(2)]
+
+    assert parts == [{"deleted": 2, "more": True}, {"deleted": 3, "more": False}]
+    assert running.ask("DELETE", "/api/v1/browser/folder").status == 400
+    assert [*cache.keys()] == [b"a", b"a0"]
+
+
+def test_locks_are_listed_with_their_clients_in_order_of_arrival(running, cache):
+    cache.set("lock/data", "not of a lock")
+    with cache.lock("jobs/50%", identifier="first"), cache.namespace("app:").lock("report"):
+        cache.set("lock//jobs%2F50%25/0-1", "second", bind=True)
+
+        [queue] = browse(running, "locks")["queues"]
+        [other] = browse(running, "locks", prefix="app:")["queues"]
+        assert browse(running, "namespaces") == {"namespaces": ["", "app:"], "next": None}
+
+    assert (queue["kind"], queue["name"], other["name"]) == ("lock", "jobs/50%", "report")
+    assert [one["label"] for one in queue["contenders"]] == ["first", "second"]
+
+
+def test_a_queue_that_was_read_in_part_is_left_out(running, cache, monkeypatch):
+    monkeypatch.setattr(locks, "RANGE_LIMIT_MAX", 2)
+    for key in ("lock/a/1-1", "lock/b/2-1", "lock/b/1-1"):
+        cache.set(key, "", bind=True)
+
+    found = browse(running, "locks")
+
+    assert ([queue["name"] for queue in found["queues"]], found["more"]) == (["a"], True)
+
+
+@pytest.fixture
+def patient_sessions(monkeypatch):
+    monkeypatch.setattr(proof, "SESSION_TTL_MS", 600_000)
+
+
+@pytest.mark.usefixtures("patient_sessions")
+def test_each_session_writes_keys_of_its_own_which_end_with_it(running, cache):
+    first, second = post(running, "open"), post(running, "open")
+    for number in (1, 2, proof.KEYS + 1):
+        written = post(running, "write", session=first["session"], number=number)
+    post(running, "write", session=second["session"], number=1)
+
+    read = post(running, "read", session=first["session"])
+    assert (read["numbers"][:4], read["is_open"]) == ([0, proof.KEYS + 1, 2, 0], True)
+    assert cache.get_record(written["key"]).mod_rev == written["mod_rev"]
+    assert written["sent_ms"] < written["answered_ms"]
+
+    for _ in range(2):
+        post(running, "close", session=first["session"])
+
+    read = post(running, "read", session=first["session"])
+    assert (read["is_open"], read["cluster_id"]) == (False, first["cluster_id"])
+    assert [*cache.keys()] == [f"{second['prefix']}01".encode()]
+
+
+@pytest.mark.usefixtures("patient_sessions")
+def test_a_late_write_does_not_replace_a_later_one(running, cache):
+    opened = post(running, "open")
+    post(running, "write", session=opened["session"], number=proof.KEYS + 1)
+
+    late = json.dumps({"session": opened["session"], "number": 1}).encode()
+
+    assert running.ask("POST", "/api/v1/proof/write", late).status == 504
+    assert cache.get(f"{opened['prefix']}01") == b"%d" % (proof.KEYS + 1)
+
+
+@pytest.mark.parametrize(
+    ("answer", "status"), [(refusal("internal", "unknown"), 504), (refusal("over_quota"), 507)]
+)
+def test_an_unknown_outcome_differs_from_a_refusal(answer, status):
+    with (
+        FakeNode(Store(lambda _: answer)) as node,
+        Running([node.endpoint], timeout_ms=20_000) as running,
+    ):
+        body = b'{"session": 7, "number": 1}'
+
+        assert running.ask("POST", "/api/v1/proof/write", body).status == status

@@ -1,0 +1,130 @@
+"""A Redis gateway in a thread, a real Redis, and their protocol as bytes on a socket."""
+
+import contextlib
+import socket
+import ssl
+import subprocess
+import time
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import Any, Self
+
+from orchestrator.hosting.processes.ports import reserve_ports
+from raftcache.gateway.settings import Address
+from tests.support import programs
+from tests.support.gateway import Running
+
+BOUND_S = 120.0
+"""Only a defect reaches it."""
+
+
+def command(*arguments: bytes | str | float) -> bytes:
+    """Return a command as clients send it."""
+    parts = [one if isinstance(one, bytes) else str(one).encode() for one in arguments]
+    return b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%b\r\n" % (len(one), one) for one in parts)
+
+
+def wait_until(condition: Callable[[], object]) -> None:
+    """Return when the condition holds."""
+    deadline = time.monotonic() + BOUND_S
+    while not condition():
+        assert time.monotonic() < deadline, "the condition was never met"
+        time.sleep(0.02)
+
+
+def require_program(name: str) -> str:
+    """Return the path of a program of Redis, or skip the test."""
+    return programs.program(name, "system")
+
+
+class Wire:
+    """One connection. Replies are returned as they were sent."""
+
+    def __init__(self, port: int, tls: ssl.SSLContext | None = None) -> None:
+        self.socket = socket.create_connection(("127.0.0.1", port), timeout=BOUND_S)
+        if tls is not None:
+            self.socket = tls.wrap_socket(self.socket)
+        self._file = self.socket.makefile("rb")
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        self._file.close()
+        self.socket.close()
+
+    def send(self, data: bytes) -> None:
+        self.socket.sendall(data)
+
+    def ask(self, *arguments: bytes | str | float) -> bytes:
+        """Send a command, and read its reply."""
+        self.send(command(*arguments))
+        return self.read()
+
+    def ask_all(self, commands: Sequence[Sequence[bytes | str | float]]) -> list[bytes]:
+        """Send commands as a pipeline, and then read their replies."""
+        self.send(b"".join(command(*one) for one in commands))
+        return [self.read() for _ in commands]
+
+    def read(self) -> bytes:
+        """Read one reply."""
+        line = self._file.readline()
+        assert line.endswith(b"\r\n"), f"the connection ended instead of a reply: {line!r}"
+        kind = line[:1]
+        if kind not in b"$=*~%" or (length := int(line[1:])) < 0:
+            return line
+        if kind in b"$=":
+            return line + self._file.read(length + 2)
+        return line + b"".join([self.read() for _ in range(length * (2 if kind == b"%" else 1))])
+
+    def is_closed(self) -> bool:
+        """Wait for the end of the connection; False if more bytes come instead."""
+        try:
+            return self._file.read(1) == b""
+        except (ConnectionError, ssl.SSLError):
+            return True
+
+
+class RedisGateway(Running):
+    """A gateway for both protocols in a thread of its own, in front of these endpoints."""
+
+    def __init__(self, endpoints: Sequence[str], **settings: Any) -> None:
+        defaults = {"value_bytes": 1024 * 1024, "timeout_ms": 60_000}
+        super().__init__(endpoints, redis=Address("127.0.0.1", 0), **defaults | settings)
+        self.endpoints = [*endpoints]
+
+    @property
+    def redis_port(self) -> int:
+        return self._gateway.redis_port
+
+    @property
+    def redis_url(self) -> str:
+        return f"redis://127.0.0.1:{self.redis_port}"
+
+    def wire(self) -> Wire:
+        """Return a new connection for Redis' protocol."""
+        return Wire(self.redis_port, self.tls)
+
+
+@contextlib.contextmanager
+def redis_server(folder: Path, *options: str) -> Iterator[int]:
+    """Run Redis without files; yield its port."""
+    program = require_program("redis-server")
+    with contextlib.closing(reserve_ports("127.0.0.1", [1], start=hash(folder))) as reserved:
+        port = reserved.base + 1
+        arguments = [program, "--bind", "127.0.0.1", "--port", str(port), "--save", "", *options]
+        with subprocess.Popen(arguments, cwd=folder, stdout=subprocess.DEVNULL) as process:
+            try:
+                wait_until(lambda: process.poll() is not None or _accepts(port))
+                assert process.poll() is None, "redis-server did not start"
+                yield port
+            finally:
+                process.kill()
+
+
+def _accepts(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0

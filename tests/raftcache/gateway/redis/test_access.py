@@ -1,0 +1,131 @@
+"""TLS, tokens and their roles, and what web pages can send."""
+
+import pytest
+import redis
+
+from raftcache.gateway.redis.data.table import COMMANDS
+from raftcache.gateway.redis.server_commands import SERVER_COMMANDS
+from raftcache.gateway.settings import Address, Settings, SettingsError
+from tests.raftcache.gateway.access.test_tls import TOKENS, write_tokens
+from tests.support.certificates import make_certificate, trusting
+
+from .harness import BOUND_S, RedisGateway, Wire, command
+
+OK, NO_TOKEN = b"+OK\r\n", b"-NOAUTH Authentication required.\r\n"
+
+
+@pytest.fixture(scope="module")
+def certificate(tmp_path_factory):
+    return make_certificate(tmp_path_factory.mktemp("tls"), "cache.example")
+
+
+@pytest.fixture
+def secured(request, endpoints, certificate, tmp_path):
+    write_tokens(tmp_path, TOKENS)
+    settings = {"tokens_file": str(tmp_path / "tokens"), **getattr(request, "param", {})}
+    with RedisGateway(endpoints, tls=certificate, **settings) as running:
+        running.tls = trusting(certificate)
+        yield running
+
+
+def test_an_address_outside_loopback_needs_tls():
+    redis_address = Address("192.0.2.1", 7479)
+    settings = Settings(format=1, cluster="", host="::1", port=0, nodes=[], redis=redis_address)
+    with pytest.raises(SettingsError, match=r"192\.0\.2\.1 is not a loopback address"):
+        settings.check()
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+@pytest.mark.parametrize("user", ["", "web"])
+def test_redis_py_connects_with_a_url(secured, certificate, protocol, user):
+    def connect(token):
+        url = f"rediss://{user}:{token}@127.0.0.1:{secured.redis_port}"
+        options = {"protocol": protocol, "socket_timeout": BOUND_S}
+        return redis.from_url(url, ssl_ca_certs=certificate.certificate, **options)
+
+    with connect(TOKENS["write"]) as client:
+        assert client.pipeline().set("a", bytes(500_000)).strlen("a").execute() == [True, 500_000]
+    with connect("wrong") as client, pytest.raises(redis.AuthenticationError):
+        client.get("a")
+
+
+def test_without_a_token_every_command_is_refused(secured):
+    names = {*COMMANDS, *SERVER_COMMANDS} - {b"AUTH", b"HELLO", b"QUIT", b"RESET"}
+    with secured.wire() as wire:
+        assert wire.ask("AUTH", "wrong").startswith(b"-WRONGPASS")
+        assert wire.ask("HELLO", 3).startswith(b"-NOAUTH")
+        assert {*wire.ask_all([(name, "a", "1") for name in names])} == {NO_TOKEN}
+        assert wire.ask_all([("AUTH", TOKENS["admin"]), ("SET", "a", bytes(99_999))]) == [OK, OK]
+        assert wire.ask_all([("RESET",), ("GET", "a")]) == [b"+RESET\r\n", NO_TOKEN]
+
+
+def test_without_a_token_only_small_commands_are_read(secured):
+    with secured.wire() as wire:
+        wire.send(b"*2\r\n$4\r\nAUTH\r\n$4097\r\n")
+        assert wire.read().startswith(b"-ERR an argument is too large: the limit is 4096 bytes")
+
+
+def test_without_tls_nothing_is_answered(secured):
+    with Wire(secured.redis_port) as wire:
+        wire.send(command("AUTH", TOKENS["write"]))
+        assert wire.is_closed()
+
+
+def test_the_role_read_cannot_use_any_command_that_writes(secured):
+    writing = [
+        (name, *["1"] * (abs(row.arity) - 1)) for name, row in COMMANDS.items() if row.writes
+    ]
+    with secured.wire() as wire:
+        assert wire.ask("AUTH", TOKENS["read"]) == OK
+        assert {reply[:7] for reply in wire.ask_all(writing)} == {b"-NOPERM"}
+        assert wire.ask("GET", "1") == b"$-1\r\n"
+
+
+def test_a_revoked_token_stops_working_on_open_connections(secured, tmp_path):
+    with secured.wire() as wire:
+        assert wire.ask("AUTH", TOKENS["write"]) == OK
+        write_tokens(tmp_path, {"read": TOKENS["read"]})
+        assert wire.ask("GET", "revoked") == NO_TOKEN
+        assert wire.ask_all([("AUTH", TOKENS["read"]), ("GET", "revoked")]) == [OK, b"$-1\r\n"]
+
+
+def test_queued_writes_are_dropped_when_their_token_may_only_read(secured, tmp_path):
+    with secured.wire() as wire:
+        wire.ask_all([("AUTH", TOKENS["write"]), ("MULTI",), ("SET", "queued", 1)])
+        write_tokens(tmp_path, {"read": TOKENS["write"]})
+        assert wire.ask("EXEC").startswith(b"-EXECABORT")
+        assert wire.ask("GET", "queued") == b"$-1\r\n"
+
+
+def test_no_client_is_admitted_while_the_tokens_cannot_be_read(secured, tmp_path):
+    with secured.wire() as wire:
+        assert wire.ask("AUTH", TOKENS["write"]) == OK
+        (tmp_path / "tokens").unlink()
+        assert wire.ask("PING") == b"-ERR the gateway cannot read its tokens: see its log\r\n"
+        write_tokens(tmp_path, TOKENS)
+        assert wire.ask("PING") == b"+PONG\r\n"
+
+
+@pytest.mark.parametrize("secured", [{"connections": 2}], indirect=True)
+def test_connections_without_a_token_give_way_to_new_ones(secured):
+    with secured.wire() as known, secured.wire() as unknown:
+        assert (known.ask("AUTH", TOKENS["read"]), unknown.ask("PING")) == (OK, NO_TOKEN)
+        with secured.wire() as new:
+            assert new.ask("AUTH", TOKENS["read"]) == OK
+        assert unknown.is_closed()
+        assert known.ask("PING") == b"+PONG\r\n"
+
+
+@pytest.mark.parametrize("secured", [{"body_timeout_ms": 50}], indirect=True)
+def test_a_connection_without_a_token_is_closed_after_a_while(secured):
+    with secured.wire() as wire:
+        assert wire.is_closed()
+
+
+@pytest.mark.parametrize("method", [b"POST", b"PUT", b"GET"])
+def test_the_body_of_an_http_request_is_not_executed(gateway, method):
+    with gateway.wire() as wire:
+        wire.send(method + b" / HTTP/1.1\r\nHost: a\r\n\r\nSET page 1\r\n")
+        assert wire.is_closed()
+    with gateway.wire() as wire:
+        assert wire.ask("GET", "page") == b"$-1\r\n"

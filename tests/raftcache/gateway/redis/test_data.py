@@ -1,0 +1,334 @@
+"""Databases, scans, deadlines and limits of the commands for data."""
+
+import asyncio
+import re
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import redis
+
+from raftcache import Client
+from raftcache.gateway.redis.backend import Backend
+from raftcache.gateway.redis.data import large
+from raftcache.gateway.redis.data.table import COMMANDS
+from raftcache.gateway.redis.server_commands import SERVER_COMMANDS
+from raftcache.operations import GROUP_OPS_MAX
+from tests.support.paths import ROOT
+
+from .harness import RedisGateway, wait_until
+
+MIB = 1024 * 1024
+OK = b"+OK\r\n"
+QUEUED = b"+QUEUED\r\n"
+
+
+@pytest.fixture
+def wire(gateway):
+    with gateway.wire() as connection:
+        assert connection.ask("FLUSHALL") == OK
+        yield connection
+
+
+@pytest.fixture
+def r(gateway, wire):
+    with redis.Redis.from_url(gateway.redis_url, socket_timeout=None) as client:
+        yield client
+
+
+@pytest.fixture
+def native(endpoints):
+    with Client(endpoints, timeout=60, session_ttl=600) as client:
+        yield client
+
+
+def numbered(count, prefix=b"key:"):
+    return {b"%b%05d" % (prefix, number): b"%d" % number for number in range(count)}
+
+
+def test_the_docs_list_exactly_the_commands_of_the_gateway():
+    page = (ROOT / "docs/redis.md").read_text()
+    section = page.partition("\n## Commands\n")[2].partition("\n## ")[0]
+    rows = "".join(line for line in section.splitlines() if line.startswith("|"))
+    only_errors = {b"CLUSTER", b"READONLY", b"READWRITE"}
+
+    listed = [name.encode() for name in re.findall(r"`([A-Z_]+)`", rows)]
+
+    assert sorted(listed) == sorted({*COMMANDS, *SERVER_COMMANDS} - only_errors)
+
+
+def test_arities_and_key_positions_are_those_of_redis(real_redis):
+    with redis.Redis("127.0.0.1", real_redis) as real:
+        theirs = real.command()
+
+    for ours in COMMANDS.values():
+        row = theirs[ours.name]
+        expected = row["arity"], row["first_key_pos"], row["last_key_pos"], row["step_count"]
+        assert (ours.arity, ours.first_key, ours.last_key, ours.step) == expected, ours.name
+
+
+@pytest.mark.parametrize("name", [b"name", b"", b"\0\xff/\r\n"])
+@pytest.mark.parametrize("number", [0, 1, 15])
+def test_native_clients_share_a_database_by_its_prefix(wire, native, name, number):
+    key = b"redis/%d/%b" % (number, name)
+    wire.ask_all([["SELECT", number], ["SET", name, "from redis"]])
+    assert native.get(key) == b"from redis"
+
+    native.set(key, b"native")
+
+    assert wire.ask("GET", name) == b"$6\r\nnative\r\n"
+    assert wire.ask("KEYS", "*") == b"*1\r\n$%d\r\n%b\r\n" % (len(name), name)
+
+
+@pytest.mark.parametrize(("command", "left"), [("FLUSHDB", 2), ("FLUSHALL", 0)])
+def test_flushing_deletes_any_number_of_keys_and_no_others(wire, native, command, left):
+    others = dict.fromkeys([b"a", b"redis/", b"redis/1", b"redis/10", b"redis/16/a"], b"1")
+    native.set_many({**others, b"redis/0/a": b"1", b"redis/10/a": b"1", b"redis/1/": b"1"})
+    native.set_many(numbered(12_000, b"redis/1/"))
+
+    with native.lock("name"):
+        assert wire.ask_all([["SELECT", 1], [command], ["DBSIZE"]]) == [OK, OK, b":0\r\n"]
+        assert native.lock("name").locked()
+
+    assert native.get_many(others) == others
+    assert len(native.get_many(["redis/0/a", "redis/10/a"])) == left
+
+
+@pytest.mark.parametrize("count", [1, 12_000])
+def test_flushing_keeps_a_native_lock_inside_the_database(wire, native, count):
+    database = native.namespace("redis/0/")
+    database.set_many(numbered(count))
+
+    with database.lock("0"):
+        assert wire.ask_all([["FLUSHDB"], ["DBSIZE"]]) == [OK, b":1\r\n"]
+        assert wire.ask_all([["MULTI"], ["FLUSHALL"], ["EXEC"]])[2] == b"*1\r\n" + OK
+        assert database.lock("0").locked()
+
+
+def test_commands_for_more_keys_than_fit_into_a_request_run_in_parts(r):
+    values = numbered(GROUP_OPS_MAX + 1)
+
+    assert r.mset(values)
+    assert r.mget(["missing", *values]) == [None, *values.values()]
+    assert r.exists(*values) == r.dbsize() == len(values)
+    assert r.keys("key:*") == [*values]
+    assert r.delete(*values, "missing") == len(values)
+    assert r.dbsize() == 0
+
+
+def test_mset_and_mget_exceed_the_size_of_a_request_and_a_reply(r, monkeypatch):
+    values = {b"%d" % number: bytes([number]) * MIB for number in range(7)}
+
+    assert r.mset(values)
+    assert r.mget(values) == [*values.values()]
+    assert r.touch(*values) == len(values)
+    monkeypatch.setattr(large, "REPLY_BYTES_MAX", 2 * MIB)
+    with pytest.raises(redis.ResponseError, match="exceed 2 MiB: ask for fewer keys"):
+        r.mget(values)
+
+
+def test_only_two_commands_at_a_time_collect_values_from_several_replies(r, monkeypatch):
+    check_size, collecting, counts = large._check_size, set(), []
+
+    def record(size, advice):
+        (collecting.add if size < 9 * MIB else collecting.discard)(asyncio.current_task())
+        counts.append(len(collecting))
+        check_size(size, advice)
+
+    monkeypatch.setattr(large, "_check_size", record)
+    r.set("a", bytes(MIB))
+
+    with ThreadPoolExecutor(6) as pool:
+        assert [*pool.map(lambda _: len(r.mget(["a"] * 9)), range(6))] == [9] * 6
+    assert max(counts) <= 2
+
+
+def test_mset_of_many_keys_is_atomic_for_readers(r):
+    names = [*numbered(1_500)]
+
+    def write():
+        for version in range(8):
+            r.mset(dict.fromkeys(names, version))
+
+    with ThreadPoolExecutor() as pool:
+        writing = pool.submit(write)
+        while not writing.done():
+            assert len(set(r.mget(names))) == 1
+        writing.result()
+
+
+def test_a_transaction_is_atomic_up_to_its_limit_and_refused_beyond(wire):
+    def transaction(count):
+        pairs = [part for pair in numbered(count).items() for part in pair]
+        return wire.ask_all([["MULTI"], ["MSET", *pairs], ["EXEC"], ["DBSIZE"]])[2:]
+
+    refusal, size = transaction(GROUP_OPS_MAX + 1)
+    assert b"at most 10000 can be atomic: nothing was done" in refusal
+    assert size == b":0\r\n"
+    assert transaction(GROUP_OPS_MAX) == [b"*1\r\n" + OK, b":10000\r\n"]
+
+
+def test_msetnx_is_atomic_up_to_its_limit_and_refused_beyond(r):
+    with pytest.raises(redis.ResponseError, match="nothing was done"):
+        r.msetnx(numbered(5_001))
+    assert r.msetnx(numbered(5_000))
+
+
+def test_keys_and_flushdb_of_a_large_database_fail_inside_a_transaction(r, native):
+    native.set_many(numbered(10_001, b"redis/0/"))
+
+    replies = r.pipeline().keys().flushdb().dbsize().execute(raise_on_error=False)
+
+    assert ["send it outside MULTI" in str(reply) for reply in replies] == [True, True, False]
+    assert replies[2] == 10_001
+
+
+def test_a_queue_that_needs_too_much_memory_aborts_its_transaction(wire):
+    replies = wire.ask_all([["MULTI"], *[["SET", "a", bytes(MIB)]] * 10, ["EXEC"], ["GET", "a"]])
+
+    assert replies[1:9] == [QUEUED] * 8
+    assert replies[9].startswith(b"-ERR the transaction exceeds 8 MiB")
+    assert replies[11].startswith(b"-EXECABORT")
+    assert replies[12] == b"$-1\r\n"
+
+
+def test_exec_does_nothing_after_a_watch_that_has_failed(wire):
+    replies = wire.ask_all([["WATCH", *numbered(5_001)], ["MULTI"], ["SET", "a", 1], ["EXEC"]])
+
+    assert replies == [b"-ERR a connection can watch at most 5000 keys\r\n", OK, QUEUED, b"*-1\r\n"]
+    assert wire.ask_all([["WATCH", *numbered(5_000)], ["MULTI"], ["EXEC"]])[2] == b"*0\r\n"
+
+
+def test_watch_notices_a_write_of_a_native_client(wire, native):
+    assert wire.ask("WATCH", "a") == OK
+
+    native.set("redis/0/a", b"1")
+
+    assert wire.ask_all([["MULTI"], ["EXEC"]]) == [OK, b"*-1\r\n"]
+
+
+def test_transactions_with_watch_lose_no_update(r):
+    def add_one(pipeline):
+        number = int(pipeline.get("n") or 0)
+        pipeline.multi()
+        pipeline.set("n", number + 1)
+
+    with ThreadPoolExecutor(4) as pool:
+        [*pool.map(lambda _: r.transaction(add_one, "n"), range(60))]
+
+    assert r.get("n") == b"60"
+
+
+@pytest.mark.parametrize(("number", "most"), [(0, 1016), (10, 1015)])
+def test_a_key_that_is_too_long_is_refused_and_mset_writes_nothing(wire, number, most):
+    wire.ask("SELECT", number)
+
+    refusal = wire.ask("MSET", "a", 1, "k" * (most + 1), 1)
+
+    assert refusal == b"-ERR the key has %d bytes, and the limit is %d\r\n" % (most + 1, most)
+    assert wire.ask("DBSIZE") == b":0\r\n"
+    assert wire.ask("SET", "k" * most, 1) == OK
+    assert wire.ask("KEYS", "k" * 2_000) == b"*0\r\n"
+
+
+def test_a_value_cannot_grow_beyond_the_limit(r):
+    assert r.setrange("a", MIB - 1, "x") == MIB
+    with pytest.raises(redis.ResponseError, match=r"limits\.value"):
+        r.append("a", "x")
+    assert r.strlen("a") == MIB
+
+
+@pytest.mark.parametrize("match", [None, "key:*", "*7", "key:000[1-3]?", "other*"])
+def test_a_scan_returns_each_key_once_while_others_are_deleted(r, match):
+    r.mset(numbered(1_200))
+    expected, found = r.keys(match or "*"), []
+
+    for name in r.scan_iter(match, count=50):
+        found.append(name)
+        if len(found) % 50 == 0:
+            r.delete(*found[-50:])
+
+    assert found == expected
+
+
+def test_a_cursor_can_be_used_again_but_not_at_another_gateway(r, endpoints):
+    r.mset(numbered(30))
+    cursor, _ = r.scan(0)
+
+    assert r.scan(cursor)[1] == r.scan(cursor)[1] == [*numbered(20)][10:]
+    with RedisGateway(endpoints) as other, other.wire() as wire:
+        assert wire.ask("SCAN", cursor).startswith(b"-ERR invalid cursor")
+
+
+def test_randomkey_reaches_all_parts_of_a_database(r):
+    r.mset(numbered(300))
+
+    assert {int(r.randomkey()[4:]) // 100 for _ in range(6)} == {0, 1, 2}
+
+
+def test_a_unix_time_is_reported_unchanged_after_writes_that_keep_it(r):
+    in_3021 = 33_177_117_420_123
+    r.set("a", 1, pxat=in_3021)
+    r.incr("a")
+    r.append("a", "1")
+    r.set("a", 2, keepttl=True)
+    r.rename("a", "b")
+
+    assert (r.pexpiretime("b"), r.expiretime("b")) == (in_3021, in_3021 // 1000)
+
+
+def test_a_key_expires(r):
+    assert r.set("a", 1, px=20)
+
+    wait_until(lambda: r.get("a") is None)
+
+    assert (r.ttl("a"), r.dbsize()) == (-2, 0)
+
+
+@pytest.mark.parametrize(
+    ("name", "what"),
+    [
+        ("BLPOP", b"lists"),
+        ("hset", b"hashes"),
+        ("SADD", b"sets"),
+        ("ZADD", b"sorted sets"),
+        ("XREAD", b"streams"),
+        ("SUBSCRIBE", b"publish/subscribe"),
+    ],
+)
+def test_other_data_types_are_refused_at_once_and_abort_a_transaction(wire, name, what):
+    replies = wire.ask_all([[name, "a", 0], ["MULTI"], ["SET", "a", 1], [name, "a", 0], ["EXEC"]])
+
+    assert replies[0] == replies[3]
+    assert replies[0].startswith(b"-ERR '%b' is not supported" % name.lower().encode())
+    assert replies[0].endswith(b"but not %b\r\n" % what)
+    assert replies[4].startswith(b"-EXECABORT")
+
+
+def test_many_appends_to_a_large_value_work_in_a_pipeline_and_are_refused_in_one_exec(r):
+    def appends(*, transaction):
+        pipeline = r.pipeline(transaction=transaction)
+        for _ in range(70):
+            pipeline.append("a", "x")
+        return pipeline.execute()
+
+    r.set("a", b"x" * (MIB - 70))
+
+    with pytest.raises(redis.ResponseError, match="send fewer of them at once"):
+        appends(transaction=True)
+    assert appends(transaction=False) == [*range(MIB - 69, MIB + 1)]
+
+
+def test_a_write_whose_saved_result_was_dropped_says_that_it_was_applied(wire, monkeypatch):
+    """After a failover, a batch has only the results for which its session had room."""
+    request = Backend.request
+
+    async def drop_results(self, op, fields, **options):
+        reply = await request(self, op, fields, **options)
+        return {"results": [{"ok": True, "reply_dropped": True} for _ in reply["results"]]}
+
+    monkeypatch.setattr(Backend, "request", drop_results)
+    commands = [["SET", "a", 1], ["INCR", "a"], ["DEL", "a", "b"]]
+
+    for replies in (wire.ask_all(commands), [wire.ask(*command) for command in commands]):
+        assert replies[0] == OK
+        assert all(one.startswith(b"-UNCERTAIN the write was applied") for one in replies[1:])

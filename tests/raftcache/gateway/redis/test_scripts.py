@@ -1,0 +1,402 @@
+"""Scripts behave as in Redis, and are atomic."""
+
+import asyncio
+import hashlib
+import logging
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from raftcache.errors import NoLeader, OutcomeUnknown, OverQuota
+from raftcache.gateway.redis.backend import Backend, Lane
+from raftcache.gateway.redis.scripts import commands, scratch, transactions
+from tests.raftcache.gateway.access.test_tls import TOKENS, write_tokens
+
+from .harness import RedisGateway, Wire, command, wait_until
+from .script_examples import EXAMPLES
+
+LIMITER = """
+local count = redis.call('incr', KEYS[1])
+if count == 1 then redis.call('expire', KEYS[1], ARGV[1]) end
+return count
+"""
+ONE = hashlib.sha1(b"return 1", usedforsecurity=False).hexdigest()
+STATE = [(name, key) for key in "abc" for name in ("GET", "PERSIST")]
+
+
+@pytest.fixture
+def wire(gateway):
+    with gateway.wire() as connection:
+        connection.ask_all([["FLUSHALL"], ["SCRIPT", "FLUSH"]])
+        yield connection
+
+
+@pytest.fixture
+def real(real_redis):
+    with Wire(real_redis) as connection:
+        connection.ask_all([["FLUSHALL"], ["SCRIPT", "FLUSH"]])
+        yield connection
+
+
+@pytest.mark.parametrize(
+    ("protocol", "before"),
+    [(2, []), (3, [["SET", "a", 5], ["SET", "b", "text", "EXAT", 9 * 10**9]])],
+    ids=["RESP2 without keys", "RESP3 with keys"],
+)
+def test_scripts_have_the_replies_and_effects_of_redis(wire, real, protocol, before):
+    def outcome(connection, script):
+        sent = [["FLUSHDB"], *before, ["EVAL", script, 3, "a", "b", "c", 1, "two"], *STATE]
+        return connection.ask_all(sent)[1 + len(before) :]
+
+    wire.ask("HELLO", protocol), real.ask("HELLO", protocol)
+
+    outcomes = {script: (outcome(wire, script), outcome(real, script)) for script in EXAMPLES}
+
+    assert {script: pair for script, pair in outcomes.items() if pair[0] != pair[1]} == {}
+
+
+SEQUENCES = {
+    "arguments": [
+        ["EVAL", "return 1"],
+        *(["EVAL", "return 1", count, "a"] for count in (-1, 2, "x", "1.0")),
+        ["EVALSHA", "short", "x"],
+        ["EVALSHA", "0" * 40, "x"],
+        ["EVALSHA", "0" * 40, 0],
+        ["SCRIPT"],
+        *(["SCRIPT", name] for name in ("LOAD", "EXISTS", "KILL", "Other")),
+        *(["SCRIPT", name, "a", "b"] for name in ("LOAD", "FLUSH", "KILL")),
+    ],
+    "cache": [
+        ["SCRIPT", "EXISTS", ONE],
+        ["SCRIPT", "LOAD", "return 1"],
+        ["SCRIPT", "LOAD", "return ("],
+        ["script", "exists", ONE, ONE.upper(), "other"],
+        ["EVALSHA", ONE.upper(), 0],
+        ["SCRIPT", "FLUSH", "async"],
+        ["EVALSHA", ONE, 0],
+        ["EVAL", "return 1", 0],
+        ["EVALSHA_RO", ONE, 0],
+    ],
+    "read-only": [
+        ["EVAL_RO", "return redis.call('get', 'a')", 0],
+        ["EVAL_RO", "return redis.call('set', 'a', 1)", 0],
+        ["EVAL_RO", "#!lua\nreturn 1", 0],
+        ["EVAL_RO", "#!lua flags=no-writes\nreturn 1", 0],
+    ],
+    "databases": [
+        ["SELECT", 2],
+        ["EVAL", "redis.call('incr', 'a') redis.call('select', 0) redis.call('set', 'a', 9)", 0],
+        ["GET", "a"],
+        ["SELECT", 0],
+    ],
+    "transaction": [
+        ["MULTI"],
+        ["SET", "a", 1, "EX", 1000],
+        ["SCRIPT", "LOAD", "return 1"],
+        ["EVALSHA", ONE, 0],
+        ["EVAL", "redis.call('incr', 'a') error('halfway')", 0],
+        ["EVAL", "return (", 0],
+        ["EVALSHA", "0" * 40, 0],
+        ["PING"],
+        ["INCRBY", "a", "x"],
+        ["SELECT", 1],
+        ["EVAL", LIMITER, 1, "a", 1000],
+        ["KEYS", "*"],
+        ["EXEC"],
+        ["GET", "a"],
+        ["SELECT", 0],
+    ],
+    "discarded": [["MULTI"], ["EVAL", LIMITER, 1, "a", 1000], ["EVAL"], ["EXEC"]],
+    "watched": [["WATCH", "b"], ["MULTI"], ["EVAL", LIMITER, 1, "a", 1000], ["EXEC"]],
+    "watched and changed by a script": [
+        ["WATCH", "b"],
+        ["EVAL", "redis.call('set', 'b', 1) redis.call('del', 'b')", 0],
+        ["MULTI"],
+        ["EVAL", LIMITER, 1, "a", 1000],
+        ["EXEC"],
+    ],
+}
+
+
+@pytest.mark.parametrize("name", SEQUENCES)
+def test_commands_for_scripts_have_the_replies_of_redis(wire, real, name):
+    sent = [*SEQUENCES[name], *STATE]
+
+    assert wire.ask_all(sent) == real.ask_all(sent)
+
+
+@pytest.fixture
+def interfere(gateway, monkeypatch):
+    """Return a function that has a command sent after each of the next fetches of scripts."""
+    pending = []
+    fetch = scratch.Scratch.fetch
+
+    async def fetch_and_interfere(self, keys):
+        await fetch(self, keys)
+        if keys and pending:
+            await self._backend.execute([pending.pop(0)])
+
+    monkeypatch.setattr(scratch.Scratch, "fetch", fetch_and_interfere)
+    return pending.extend
+
+
+A, B = b"redis/0/a", b"redis/0/b"
+COPY = "redis.call('set', 'c', tostring(redis.call('get', 'a')) .. redis.call('expiretime', 'a'))"
+
+
+@pytest.mark.parametrize("declared", [[0], [2, "a", "c"]])
+@pytest.mark.parametrize(
+    ("exists", "change", "expected"),
+    [
+        (True, {"op": "set", "value": b"new"}, b"new-1"),
+        (True, {"op": "delete"}, b"false-2"),
+        (True, {"op": "set_deadline", "ttl_ms": 10**9, "unix_ms": 9_000}, b"old9"),
+        (False, {"op": "set", "value": b"new"}, b"new-1"),
+    ],
+)
+def test_a_script_runs_again_if_what_it_read_has_changed(
+    wire, interfere, declared, exists, change, expected
+):
+    if exists:
+        wire.ask("SET", "a", "old")
+    interfere([{**change, "key": A}])
+
+    wire.ask("EVAL", COPY, *declared)
+
+    assert wire.ask("GET", "c").split()[1] == expected
+
+
+def test_a_script_that_only_reads_sees_one_state(wire, interfere):
+    wire.ask("MSET", "a", 1, "b", 1)
+    both = [{"op": "set", "key": key, "value": b"2"} for key in (A, B)]
+    interfere([{"op": "group", "do": both}])
+
+    assert wire.ask("EVAL", "return redis.call('get', 'a') .. redis.call('get', 'b')", 0) == (
+        b"$2\r\n22\r\n"
+    )
+
+
+def test_a_transaction_runs_again_as_a_whole(wire, interfere):
+    interfere([{"op": "set", "key": A, "value": b"10"}])
+
+    replies = wire.ask_all([["MULTI"], ["INCR", "b"], ["EVAL", LIMITER, 1, "a", 9], ["EXEC"]])
+
+    assert replies[-1] == b"*2\r\n:1\r\n:11\r\n"
+
+
+def test_plain_writes_wait_for_a_script_that_has_lost_three_times(wire, monkeypatch):
+    fetch = scratch.Scratch.fetch
+
+    async def fetch_and_write(self, keys):
+        await fetch(self, keys)
+        self._backend.submit([{"op": "incr", "key": A}], Lane.WRITES, 0, lambda _: None)
+
+    monkeypatch.setattr(scratch.Scratch, "fetch", fetch_and_write)
+    monkeypatch.setattr(transactions, "HOLD_SECONDS", 1_000)
+
+    assert wire.ask("EVAL", "return redis.call('incrby', 'a', 100)", 1, "a") == b":103\r\n"
+    assert wire.ask("INCR", "a") == b":105\r\n"
+
+
+def test_retries_end_at_the_timeout_without_a_change(endpoints, wire, interfere):
+    with RedisGateway(endpoints, timeout_ms=500) as impatient, impatient.wire() as other:
+        wait_until(lambda: other.ask("EVAL", "return 1", 0) == b":1\r\n")
+        interfere([{"op": "incr", "key": A}] * 100_000)
+        reply = other.ask("EVAL", "return redis.call('copy', 'a', 'b')", 2, "a", "b")
+
+    # On a slow host, the time may end during a commit.
+    assert reply.startswith((b"-UNAVAILABLE", b"-UNCERTAIN"))
+    assert wire.ask("EXISTS", "b") == b":0\r\n"
+
+
+def test_a_commit_that_is_confirmed_at_the_timeout_is_not_denied(endpoints, wire, monkeypatch):
+    execute, commits = Backend.execute, []
+
+    async def confirm_at_the_timeout(self, operations):
+        results = await execute(self, operations)
+        if operations[0]["op"] == "group":
+            commits.append(results)
+            time.sleep(self.seconds)  # noqa: ASYNC251 - both are due in the next turn of the loop
+            await asyncio.sleep(0)
+        return results
+
+    monkeypatch.setattr(Backend, "execute", confirm_at_the_timeout)
+    with RedisGateway(endpoints, timeout_ms=1_500) as impatient, impatient.wire() as other:
+        replies = []
+        wait_until(lambda: replies.append(other.ask("EVAL", LIMITER, 1, "a", 9_000)) or commits)
+
+    count = int(wire.ask("GET", "a").split()[1])
+    assert count <= sum(not reply.startswith(b"-UNAVAILABLE") for reply in replies)
+
+
+def count_on(wires, arguments, times):
+    """Send a script on all connections at once, several times; return the sorted replies."""
+
+    def send(connection):
+        with connection:
+            return [int(connection.ask(*arguments)[1:]) for _ in range(times)]
+
+    with ThreadPoolExecutor(len(wires)) as threads:
+        return sorted(count for counts in threads.map(send, wires) for count in counts)
+
+
+def test_after_a_conflict_a_script_waits_its_turn_for_undeclared_keys(wire, interfere, monkeypatch):
+    queue_for, queues = transactions.Transactions._queue_for, []
+
+    def record(self, keys, *, is_open):
+        queues.append(keys)
+        return queue_for(self, keys, is_open=is_open)
+
+    monkeypatch.setattr(transactions.Transactions, "_queue_for", record)
+    interfere([{"op": "incr", "key": A}] * 3)
+
+    assert wire.ask("EVAL", "return redis.call('incr', 'a')", 1, "b") == b":4\r\n"
+    assert queues == [{B}, {A, B}]
+
+
+def test_50_connections_on_one_key_of_a_rate_limiter_never_conflict(gateway, wire, monkeypatch):
+    outcomes = []
+    execute = Backend.execute
+
+    async def record(self, operations):
+        results = await execute(self, operations)
+        if "succeeded" in results[0]:
+            outcomes.append(results[0]["results"][0]["succeeded"])
+        return results
+
+    monkeypatch.setattr(Backend, "execute", record)
+
+    counts = count_on([gateway.wire() for _ in range(50)], ["EVAL", LIMITER, 1, "a", 9_000], 10)
+
+    assert counts == [*range(1, 501)]
+    assert set(outcomes) == {True}
+    assert 0 < int(wire.ask("TTL", "a")[1:]) <= 9_000
+
+
+@pytest.mark.parametrize(("declared", "connections"), [([1, "a"], 25), ([0], 10)])
+def test_scripts_of_two_gateways_count_each_call_once(gateway, wire, declared, connections):
+    script = "local n = (redis.call('get', 'a') or 0) + 1 redis.call('set', 'a', n) return n"
+    with RedisGateway(gateway.endpoints) as second:
+        wires = [one.wire() for one in (gateway, second) for _ in range(connections)]
+        counts = count_on(wires, ["EVAL", script, *declared], 6)
+
+    assert counts == [*range(1, 12 * connections + 1)]
+    assert int(wire.ask("GET", "a").split()[1]) == len(counts)
+
+
+def test_scripts_with_overlapping_keys_do_not_block_each_other(gateway, wire):
+    script = "redis.call('decr', KEYS[1]) redis.call('incr', KEYS[2])"
+    pairs = ["ab", "ba", "bc", "cb", "ca", "ac"] * 2
+    wires = [gateway.wire() for _ in pairs]
+    for connection, keys in zip(wires, pairs, strict=True):
+        connection.send(command("EVAL", script, 2, *keys) * 5)
+
+    for connection in wires:
+        with connection:
+            assert [connection.read() for _ in range(5)] == [b"$-1\r\n"] * 5
+    assert wire.ask("MGET", *"abc") == b"*3\r\n" + b"$1\r\n0\r\n" * 3
+
+
+def test_a_script_reads_more_large_values_than_fit_in_one_reply_of_a_node(wire):
+    for key in "abcdef":
+        wire.ask("SET", key, b"x" * 2**20)
+    script = "local n = 0 for _, k in pairs(KEYS) do n = n + #redis.call('get', k) end return n"
+
+    assert wire.ask("EVAL", script, 6, *"abcdef") == b":%d\r\n" % (6 * 2**20)
+
+
+@pytest.mark.parametrize(
+    ("call", "message"),
+    [
+        ("'lpush', 'b', 1", b"but not lists"),
+        ("'flushdb'", b"can't be flushed by a script"),
+        ("'get', ('k'):rep(2000)", b"the key has 2000 bytes"),
+        ("'set', 'b', ('v'):rep(2^20 + 1)", b"limits.value"),
+        ("'setrange', 'b', 2^20, 'v'", b"limits.value"),
+        ("'set', 'b', ('v'):rep(2^23)", b"at most 8 MiB"),
+    ],
+)
+def test_a_refused_command_fails_the_script_and_undoes_nothing(wire, call, message):
+    reply = wire.ask("EVAL", f"redis.call('set', 'a', 1) redis.call({call})", 1, "k" * 2000)
+
+    assert reply.startswith(b"-ERR")
+    assert message in reply
+    assert wire.ask("KEYS", "*") == b"*1\r\n$1\r\na\r\n"
+
+
+def test_a_script_can_write_as_many_keys_as_the_limit(wire):
+    keys = range(scratch.KEYS_MAX)
+    script = "for n = 0, 2 do redis.call(ARGV[1], unpack(KEYS, n * 1000 + 1, n * 1000 + 1000)) end"
+    wire.ask("MSET", *(part for key in keys for part in (key, 1)))
+
+    reply = wire.ask("EVAL", script + " redis.call('get', 'more')", len(keys), *keys, "del")
+    assert reply.endswith(b"has changed nothing: it uses more than 3000 keys\r\n")
+    assert wire.ask("DBSIZE") == b":3000\r\n"
+    assert wire.ask("EVAL", script, len(keys), *keys, "del") == b"$-1\r\n"
+    assert wire.ask("DBSIZE") == b":0\r\n"
+
+
+def test_writes_that_do_not_fit_in_a_request_change_nothing(wire):
+    reply = wire.ask("EVAL", "for n = 1, 9 do redis.call('set', n, ('v'):rep(2^20)) end", 0)
+
+    assert reply.startswith(b"-ERR too_large")
+    assert wire.ask("DBSIZE") == b":0\r\n"
+
+
+@pytest.mark.parametrize(("limit", "value"), [("SCRIPTS_MAX", 2), ("CACHE_BYTES_MAX", 16)])
+def test_the_script_that_was_unused_longest_is_forgotten(wire, monkeypatch, limit, value):
+    monkeypatch.setattr(commands, limit, value)
+    digests = [wire.ask("SCRIPT", "LOAD", f"return {n}").split()[1] for n in (1, 2)]
+    wire.ask("EVALSHA", digests[0], 0)
+
+    digests.append(wire.ask("SCRIPT", "LOAD", "return 3").split()[1])
+
+    assert wire.ask("SCRIPT", "EXISTS", *digests) == b"*3\r\n:1\r\n:0\r\n:1\r\n"
+
+
+def test_a_script_has_the_role_of_its_connection(endpoints, wire, tmp_path):
+    write_tokens(tmp_path, TOKENS)
+    write = ["EVAL", "return redis.call('incr', 'a')", 0]
+    with RedisGateway(endpoints, tokens_file=str(tmp_path / "tokens")) as own, own.wire() as other:
+        other.ask("AUTH", TOKENS["read"])
+        assert other.ask("EVAL", "return redis.call('exists', 'a')", 0) == b":0\r\n"
+        assert other.ask(*write).startswith(b"-ERR The user executing the script can't run")
+        assert other.ask_all([["MULTI"], write, ["EXEC"]])[2].startswith(b"*1\r\n-ERR The user")
+        assert other.ask("SCRIPT", "FLUSH").startswith(b"-NOPERM")
+        assert other.ask("SCRIPT", "KILL").startswith(b"-NOPERM")
+
+        assert other.ask_all([["AUTH", TOKENS["write"]], write])[1] == b":1\r\n"
+
+
+@pytest.mark.parametrize(
+    ("step", "error", "reply"),
+    [
+        ("stat", OutcomeUnknown("no reply"), b"-UNAVAILABLE"),
+        ("group", NoLeader("no leader", applied="no"), b"-UNAVAILABLE"),
+        ("group", OutcomeUnknown("no reply"), b"-UNCERTAIN"),
+        ("group", OverQuota("full", applied="no"), b"-OOM"),
+    ],
+)
+def test_an_error_of_the_cluster_says_whether_the_script_may_be_applied(
+    wire, monkeypatch, step, error, reply
+):
+    execute = Backend.execute
+
+    async def fail(self, operations):
+        if operations[0]["op"] == step:
+            raise error
+        return await execute(self, operations)
+
+    monkeypatch.setattr(Backend, "execute", fail)
+
+    assert wire.ask("EVAL", "return redis.pcall('incr', 'a')", 0).startswith(reply)
+
+
+def test_a_script_logs_at_most_ten_lines(wire, caplog):
+    caplog.set_level(logging.INFO, "raftcache.gateway")
+    script = "redis.log(0, 'hidden') for n = 1, 99 do redis.log(redis.LOG_NOTICE, 'a\\n', n) end"
+
+    wire.ask("EVAL", script, 0)
+
+    assert caplog.messages == [f"a script logs 'a\\n {n}'" for n in range(1, 11)]

@@ -1,0 +1,374 @@
+"""What comes second: on the same connection, with other nodes, after a refusal, after a change.
+
+A gateway that is started for each test and asked once would pass without all of this.
+"""
+
+import threading
+import time
+from pathlib import Path
+from typing import Any
+from unittest.mock import AsyncMock, Mock
+
+import msgspec
+import pytest
+
+from raftcache.client import Conflict
+from raftcache.gateway.api import cluster_command
+from raftcache.gateway.api import key_routes as keys_module
+from raftcache.gateway.api.cluster_command import ClusterCommand
+from raftcache.gateway.api.key_routes import KeyRoutes
+from raftcache.gateway.http.preconditions import parse_conditions
+from raftcache.gateway.http.responses import HttpError
+from raftcache.gateway.main import _renewed
+from raftcache.gateway.settings import NodeAddress, Settings
+from tests.support.fake_node import FakeNode, Fields, Request
+from tests.support.gateway import BOUND_S, Running, Store, patiently
+from tests.support.node_scripts import always
+
+from .api.test_node_routes import BEARER, asked, routes
+
+KEY = "/api/v1/key/"
+
+
+def taken(gateway: Running) -> None:
+    """Return once the gateway has taken what was sent before: it reads connections in turn."""
+    for _ in range(2):
+        gateway.ask("GET", "/healthz")
+
+
+# One connection
+
+
+def test_headers_of_one_request_do_not_affect_the_next(gateway: Running) -> None:
+    """Each pair differs in one header, and the second must be answered as if it came first."""
+    gateway.ask("PUT", f"{KEY}left", b"v")
+    tag = gateway.ask("GET", f"{KEY}left").headers["etag"]
+    loaded = {"Accept": "text/plain", "If-None-Match": tag, "X": "y" * 10_000}
+    with gateway.connect() as wire:
+        for _ in range(2):
+            assert wire.ask("GET", f"{KEY}left", **loaded).status == 304
+            plain = wire.ask("GET", f"{KEY}left")
+            assert (plain.status, plain.body) == (200, b"v")
+            assert wire.ask("PUT", f"{KEY}left", b"w", If_None_Match="*").status == 412
+            assert wire.ask("HEAD", f"{KEY}left").body == b""
+            assert wire.ask("GET", f"{KEY}left").body == b"v"
+
+
+def test_a_refused_request_does_not_spoil_the_next(gateway: Running) -> None:
+    """Each of these has a body that nobody reads; the next request begins behind it."""
+    with gateway.connect() as wire:
+        for method, target, status in (
+            ("PUT", "/nothing", 404),
+            ("POST", f"{KEY}a", 405),
+            ("PUT", f"{KEY}a?x", 400),
+            ("GET", f"{KEY}missing", 404),
+            ("PUT", KEY + "k" * 1025, 414),
+        ):
+            body = b"GET /healthz HTTP/1.1\r\n\r\n"
+            assert wire.ask(method, target, body).status == status
+            assert wire.ask("PUT", f"{KEY}spoiled", b"%d" % status).status in {201, 204}
+            assert wire.ask("GET", f"{KEY}spoiled").body == b"%d" % status
+
+
+def test_values_of_different_lengths_follow_each_other(gateway: Running) -> None:
+    with gateway.connect() as wire:
+        for value in (b"long" * 10_000, b"", b"x", b"\xff" * 3_000, b"", b"end"):
+            assert wire.ask("PUT", f"{KEY}lengths", value).status in {201, 204}
+            assert wire.ask("GET", f"{KEY}lengths").body == value
+
+
+@pytest.mark.parametrize("size", [1, 7, 64])
+def test_requests_may_arrive_in_any_pieces(gateway: Running, size: int) -> None:
+    with gateway.connect() as wire:
+        data = b"".join(
+            wire.head("PUT", f"{KEY}pieces", value) + value + wire.head("GET", f"{KEY}pieces")
+            for value in (b"first", b"", b"third")
+        )
+        for start in range(0, len(data), size):
+            wire.send(data[start : start + size])
+        answers = [wire.read() for _ in range(6)]
+
+    assert [answer.body for answer in answers[1::2]] == [b"first", b"", b"third"]
+
+
+def test_a_pipeline_ends_where_a_request_is_the_last(gateway: Running) -> None:
+    """What follows a request with Connection: close is not carried out."""
+    gateway.ask("PUT", f"{KEY}last", b"v")
+    with gateway.connect() as wire:
+        last = wire.head("GET", f"{KEY}last", Connection="close")
+        wire.send(wire.head("GET", f"{KEY}last") + last)
+        taken(gateway)
+        wire.send(wire.head("DELETE", f"{KEY}last"))
+        assert [wire.read().body, wire.read().body] == [b"v", b"v"]
+        assert wire.is_closed()
+    assert gateway.ask("GET", f"{KEY}last").status == 200
+
+
+def test_malformed_pipelined_request_gets_400_after_the_earlier_response(gateway: Running) -> None:
+    with gateway.connect() as wire:
+        wire.send(wire.head("PUT", f"{KEY}before", b"v") + b"v")
+        taken(gateway)
+        wire.send(b"nonsense\r\n\r\n")
+        assert wire.read().status in {201, 204}
+        assert wire.read().status == 400
+        assert wire.is_closed()
+
+
+def test_second_request_head_times_out_like_the_first() -> None:
+    @patiently
+    def check(timeout_ms: int) -> None:
+        with (
+            FakeNode(Store()) as node,
+            Running([node.endpoint], header_timeout_ms=timeout_ms) as running,
+            running.connect() as wire,
+        ):
+            for _ in range(2):  # in pieces, so that their time is measured, and in time
+                head = wire.head("GET", "/healthz")
+                wire.send(head[:5])
+                taken(running)
+                wire.send(head[5:])
+                assert wire.read().status == 200
+            wire.send(b"GET /")
+            assert wire.read().status == 408
+            assert wire.is_closed()
+
+
+def test_timely_request_head_does_not_time_out_later() -> None:
+    """Its time must not go on while the connection rests."""
+
+    @patiently
+    def check(timeout_ms: int) -> None:
+        with (
+            FakeNode(Store()) as node,
+            Running([node.endpoint], header_timeout_ms=timeout_ms) as running,
+            running.connect() as wire,
+            running.connect() as later,
+        ):
+            head = wire.head("GET", "/healthz")
+            wire.send(head[:5])
+            taken(running)
+            wire.send(head[5:])
+            assert wire.read().status == 200
+            later.send(b"G")
+            assert later.read().status == 408  # so the time of the first has passed as well
+            assert wire.ask("GET", "/healthz").status == 200
+
+
+def test_a_body_has_more_time_than_a_head() -> None:
+    @patiently
+    def check(timeout_ms: int) -> None:
+        with (
+            FakeNode(Store()) as node,
+            Running([node.endpoint], header_timeout_ms=timeout_ms) as running,
+            running.connect() as wire,
+            running.connect() as later,
+        ):
+            wire.send(wire.head("PUT", f"{KEY}slow", b"ab") + b"a")
+            taken(running)
+            later.send(b"G")
+            assert later.read().status == 408  # so as much time has passed for the body
+            wire.send(b"b")
+            assert wire.read().status == 201
+
+
+def test_a_body_that_breaks_while_an_earlier_request_is_answered_is_400() -> None:
+    """The later request waits in the queue, where nobody reads its body yet."""
+    may_answer = threading.Event()
+
+    def hold(request: Request) -> None:
+        if request["op"] == "get":
+            may_answer.wait()
+
+    with (
+        FakeNode(Store(hold)) as node,
+        Running([node.endpoint], timeout_ms=60_000, body_timeout_ms=600_000) as running,
+        running.connect() as wire,
+    ):
+        try:
+            wire.send(wire.head("GET", f"{KEY}a"))
+            wire.send(wire.head("PUT", f"{KEY}b", Transfer_Encoding="chunked"))
+            taken(running)
+            wire.send(b"zz\r\n")
+            taken(running)
+        finally:
+            may_answer.set()
+        assert [wire.read().status, wire.read().status] == [404, 400]
+        assert wire.is_closed()
+
+
+def test_an_error_in_the_gateway_is_answered_after_a_100_too(
+    gateway: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def broken(*_: Any) -> None:
+        raise ZeroDivisionError
+
+    monkeypatch.setattr(KeyRoutes, "_change", broken)
+    with gateway.connect() as wire:
+        wire.send(wire.head("PUT", f"{KEY}a", b"v", Expect="100-continue"))
+        assert wire.read().status == 100
+        wire.send(b"v")
+        answer = wire.read()
+        assert answer.status == 500
+        assert "may have taken effect" in answer.error[0]
+
+
+# Connections
+
+
+def test_a_connection_that_ended_makes_room_for_another() -> None:
+    with FakeNode(Store()) as node, Running([node.endpoint], connections=1) as running:
+        for _ in range(3):
+            while True:
+                with running.connect() as wire:
+                    if wire.ask("GET", "/healthz").status == 503:
+                        continue  # the connection before this one is still being closed
+                    with running.connect() as other:
+                        assert other.read().status == 503
+                    break
+
+
+# Writes
+
+
+def test_every_write_has_the_time_to_live_of_its_own_request() -> None:
+    store = Store()
+    with FakeNode(store) as node, Running([node.endpoint]) as running:
+        tag = running.ask("PUT", f"{KEY}a?ttl=5s", b"v", If_None_Match="*").headers["etag"]
+        tag = running.ask("PUT", f"{KEY}a?ttl=6s", b"v", If_Match=tag).headers["etag"]
+        tag = running.ask("POST", f"{KEY}a/value/v?ttl=7s", If_Match=tag).headers["etag"]
+        assert running.ask("PUT", f"{KEY}a", b"v", If_Match=tag).status == 204
+        assert running.ask("PUT", f"{KEY}a?ttl=8s", b"v", If_Match="*").status == 204
+    writes = [request for request in node.requests if request["op"] == "set"]
+    assert [write.get("ttl_ms") for write in writes] == [5_000, 6_000, 7_000, None, 8_000]
+
+
+def test_a_key_is_new_again_after_it_was_deleted(gateway: Running) -> None:
+    tags = []
+    for _ in range(3):
+        created = gateway.ask("PUT", f"{KEY}again", b"v", If_None_Match="*")
+        assert created.status == 201
+        tags.append(created.headers["etag"])
+        assert gateway.ask("PUT", f"{KEY}again", b"w").status == 204
+        assert gateway.ask("DELETE", f"{KEY}again").status == 200
+        assert gateway.ask("DELETE", f"{KEY}again").status == 404
+        assert gateway.ask("PUT", f"{KEY}again", b"w", If_Match=tags[0]).status == 412
+    assert len(set(tags)) == 3
+
+
+def test_all_attempts_of_a_conditional_write_share_its_time(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Others change the key each time; an attempt takes two seconds of the five."""
+    now = 100.0
+    given = []
+
+    class Client:
+        async def write(self, *_: Any, timeout: float, **__: Any) -> None:
+            nonlocal now
+            given.append(timeout)
+            now += 2
+            raise Conflict("changed", mod_rev=int(now))
+
+        async def get_record(self, *_: Any, **__: Any) -> Any:
+            return msgspec.defstruct("Record", [("mod_rev", int, 1)])()
+
+    monkeypatch.setattr(keys_module.time, "monotonic", lambda: now)
+    call = Mock(parameter=lambda _: b"k", body=AsyncMock(return_value=b"v"))
+    call.conditions.return_value = parse_conditions(["*"], [])
+    requested = KeyRoutes(Client(), 5.0, 100).put(call)  # type: ignore[arg-type]
+    with pytest.raises(HttpError) as raised:
+        requested.send(None)
+
+    assert given == [5, 3, 1]
+    assert raised.value.status == 503
+
+
+# Nodes
+
+
+def test_in_flight_request_completes_when_the_nodes_change() -> None:
+    may_answer = threading.Event()
+
+    def hold(_: Request) -> Fields | None:
+        may_answer.wait()
+        return None
+
+    store = Store(hold)
+    with (
+        FakeNode(store) as first,
+        FakeNode(Store()) as second,
+        Running([first.endpoint], timeout_ms=60_000) as running,
+        running.connect() as wire,
+    ):
+        try:
+            wire.send(wire.head("PUT", f"{KEY}a", b"v") + b"v")
+            while not first.requests:
+                pass
+            running.use_nodes([second.endpoint])
+            assert running.ask("GET", f"{KEY}a").status == 404
+        finally:
+            may_answer.set()
+        assert wire.read().status == 201
+
+
+def test_the_nodes_may_change_back_to_the_first_ones(tmp_path: Path) -> None:
+    """Each look compares with the nodes in use, not with those of the start."""
+    path = tmp_path / "gateway.json"
+    one, two = [NodeAddress("n1", "tcp://127.0.0.1:1")], [NodeAddress("n2", "tcp://127.0.0.1:2")]
+    used = []
+
+    class Gateway:
+        use_nodes = used.append
+
+    settings = Settings(format=1, cluster="c", host="127.0.0.1", port=0, nodes=one)
+    for nodes in (one, two, two, one, [*one, *two]):
+        path.write_bytes(msgspec.json.encode(msgspec.structs.replace(settings, nodes=nodes)))
+        settings = _renewed(settings, str(path), Gateway())  # type: ignore[arg-type]
+    path.write_text("{")  # half written: the nodes stay
+    settings = _renewed(settings, str(path), Gateway())  # type: ignore[arg-type]
+
+    assert used == [two, one, [*one, *two]]
+    assert settings.nodes == [*one, *two]
+
+
+@pytest.mark.parametrize("terms", [(4, 5), (5, 4), (0, 1)])
+def test_leader_of_the_later_term_wins_over_a_stale_leader(terms: tuple[int, int]) -> None:
+    """A leader that was cut off does not know yet of the next one."""
+    first, second = ({"role": "leader", "term": term, "commit": 0} for term in terms)
+
+    @patiently
+    def check(timeout_ms: int) -> None:
+        with (
+            FakeNode(always(first)) as one,
+            FakeNode(always(second)) as two,
+            Running([one.endpoint, two.endpoint], ready_timeout_ms=timeout_ms) as running,
+        ):
+            view = msgspec.json.decode(running.ask("GET", "/api/v1/cluster").body)
+
+        assert (view["leader"], view["term"]) == ("n1" if terms[0] > terms[1] else "n2", max(terms))
+        assert [node["commit"] for node in view["nodes"]] == [0, 0]
+
+
+def test_membership_change_continues_after_its_request_times_out(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Ending the command half-way would leave a change of the membership unfinished."""
+    ended = []
+    perform = ClusterCommand._perform
+
+    async def observed(command: ClusterCommand, *arguments: Any) -> tuple[int, bytes]:
+        ended.append(await perform(command, *arguments))
+        return ended[-1]
+
+    monkeypatch.setattr(ClusterCommand, "_perform", observed)
+    monkeypatch.setattr(cluster_command, "SECONDS_MAX", 0.0)
+    with (
+        FakeNode(Store()) as node,
+        Running([node.endpoint], node_routes=routes(tmp_path)) as running,
+    ):
+        assert running.ask("DELETE", "/api/v1/node/n2", **BEARER).status == 504
+        deadline = time.monotonic() + BOUND_S
+        while not ended and time.monotonic() < deadline:
+            time.sleep(0.01)
+    assert [code for code, _ in ended] == [0]
+    assert asked(tmp_path) == [["--json", "remove", "--by-name", "n2"]]

@@ -1,0 +1,204 @@
+"""The options ``timeout`` and ``ignore_exc`` of both backends."""
+
+import logging
+import time
+
+import pytest
+
+from raftcache.client import Forbidden, NoLocalCluster, NoSpace, RequestError, TooLarge
+from raftcache.client.fixture_client import fixture
+from raftcache.client.recipes.outages import outage_of
+from raftcache.integrations import connection
+from tests.support.clients import playing
+from tests.support.fake_node import refusal
+from tests.support.fake_store import FakeStore
+
+pytestmark = pytest.mark.slow
+DEFAULT_TIMEOUT_S = connection.TIMEOUT_S
+"""Read before the fixtures raise it for a slow host."""
+
+
+class Cluster(FakeStore):
+    """A store that can stop answering, and can refuse writes."""
+
+    is_silent = False
+    write_error = None
+
+    def script(self, node, request):
+        """Answer unless the cluster is silent."""
+        return None if self.is_silent else super().script(node, request)
+
+    def _apply(self, request):
+        if self.write_error and request["op"] != "get":
+            return refusal(self.write_error.code)
+        if request["op"] != "delete_range":
+            return super()._apply(request)
+        for key in [key for key in self.values if key.startswith(request["prefix"])]:
+            self._drop(key, "delete")
+        return {"deleted": 0}
+
+
+@pytest.fixture
+def cluster():
+    store = Cluster()
+    with playing(store) as [node]:
+        store.endpoint = node.endpoint
+        yield store
+
+
+@pytest.fixture
+def cache(make, cluster):
+    return make(cluster.endpoint, ignore_exc=True)
+
+
+def the_client():
+    [shared] = connection._shared.values()
+    return shared.client
+
+
+def begin_outage(cache, cluster):
+    cluster.is_silent, the_client()._timeout = True, 0.01
+    assert cache.get("any") is None
+    the_client()._timeout = 60
+
+
+def end_outage(cluster):
+    cluster.is_silent = False
+    while outage_of(the_client()).is_known:
+        time.sleep(0.005)
+
+
+def test_an_outage_raises_after_the_timeout_by_default(make, cluster):
+    cache, cluster.is_silent = make(cluster.endpoint, timeout=0.01), True
+
+    with pytest.raises(RequestError):
+        cache.get("a")
+    assert the_client()._timeout == 0.01
+
+
+def test_backends_with_the_same_options_share_a_client(make, cluster):
+    for options in ({}, {"timeout": None, "ignore_exc": False}, {"unknown": 1}):
+        make(cluster.endpoint, **options).get("a")
+
+    assert the_client()._timeout == connection.TIMEOUT_S
+    assert DEFAULT_TIMEOUT_S == 5
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"timeout": 0},
+        {"timeout": -1},
+        {"timeout": "1"},
+        {"timeout": float("nan")},
+        {"ignore_exc": "no"},
+    ],
+)
+def test_an_invalid_option_is_named(make, options):
+    with pytest.raises(ValueError, match=f"the cache option {next(iter(options))} is"):
+        make("", **options)
+
+
+def test_during_an_outage_every_call_is_a_miss_without_a_request(cache, cluster, monkeypatch):
+    cache.set("a", 1)
+    begin_outage(cache, cluster)
+    monkeypatch.setattr(the_client(), "_perform", lambda *_: pytest.fail("a request was sent"))
+
+    assert cache.get("a") is None
+    assert cache.get_many(["a"]) == {}
+    assert not cache.set("a", 2)
+    assert cache.failures_of_set_many({"a": 2}) == cache.failures_of_set_many({"a": 2}, -1) == ["a"]
+    assert [cache.has("a"), cache.add("b", 1), cache.add("b", 1, -1)] == [False] * 3
+    assert cache.delete("a") is False
+    assert not cache.delete_many(["a"])
+    assert not cache.clear()
+    if cache.is_django:
+        assert cache.get_or_set("a", 5) == 5
+        assert cache.touch("a") is False
+        with pytest.raises(ValueError, match="not found"):
+            cache.incr("a")
+    else:
+        assert cache.inc("a") is None
+
+
+def test_keys_that_could_not_be_changed_are_deleted_after_each_outage(cache, cluster, caplog):
+    caplog.set_level(logging.INFO, "raftcache.integrations")
+    values = dict.fromkeys(["set", "set_many", "delete", "delete_many", "settings"], "old")
+    for _ in range(2):
+        cache.set_many(values)
+        begin_outage(cache, cluster)
+        cache.set("set", "new")
+        cache.set_many({"set_many": "new"})
+        cache.delete("delete")
+        cache.delete_many(["delete_many"])
+        end_outage(cluster)
+
+        assert cache.get_many(values) == {"settings": "old"}
+        cache.set("set", "newer")
+        assert cache.get("set") == "newer"
+    assert [record.levelname for record in caplog.records] == ["WARNING", "INFO"] * 2
+
+
+@pytest.mark.parametrize("spare", [0, 1])
+def test_the_keys_to_delete_after_an_outage_are_limited(cache, cluster, monkeypatch, caplog, spare):
+    size = len(cache.prefix + "a") + connection.KEY_OVERHEAD_BYTES
+    monkeypatch.setattr(connection, "OUTDATED_BYTES_MAX", 2 * size - spare)
+    for count in (1, 2):
+        cache.set_many(dict.fromkeys("abcd", 1))
+        begin_outage(cache, cluster)
+        cache.delete_many("aa")
+        assert caplog.text.count("too many keys") == count - 1
+        cache.delete_many("bcd")
+        end_outage(cluster)
+
+        assert cache.get_many("abcd") == {"c": 1, "d": 1}
+        assert caplog.text.count("too many keys") == count
+
+
+def test_7000_keys_are_deleted_after_an_outage(cache, cluster, caplog):
+    begin_outage(cache, cluster)
+
+    cache.delete_many(f"{number:032}" for number in range(7_000))
+
+    assert "too many keys" not in caplog.text
+
+
+def test_clear_is_repeated_after_an_outage(cache, cluster, monkeypatch):
+    monkeypatch.setattr(connection, "OUTDATED_BYTES_MAX", 0)
+    cache.set("a", 1)
+    begin_outage(cache, cluster)
+    cache.clear()
+    end_outage(cluster)
+
+    assert cache.get("a") is None
+
+
+def test_an_old_value_that_a_full_disk_cannot_delete_is_not_returned(make, cache, cluster, caplog):
+    cache.set("a", "old")
+    cluster.write_error = NoSpace
+
+    with pytest.raises(NoSpace):
+        make(cluster.endpoint).set("a", "new")
+    assert not cache.set("a", "new")
+    assert cache.get("a") is None
+    assert caplog.text.count("all calls are cache misses") == 1
+    cluster.write_error = None
+    assert cache.get("a") is None
+
+
+@pytest.mark.parametrize(("error", "method"), [(Forbidden, "set"), (TooLarge, "add")])
+def test_errors_other_than_outages_are_still_raised(cache, cluster, error, method):
+    cluster.write_error = error
+
+    with pytest.raises(error):
+        getattr(cache, method)("a", 1)
+
+
+def test_a_local_cluster_that_is_not_running_is_an_outage(make, monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("RAFTCACHE_ENDPOINTS", raising=False)
+    monkeypatch.setattr(fixture, "is_loaded", False)
+
+    assert make("", ignore_exc=True).get("a") is None
+    with pytest.raises(NoLocalCluster):
+        make("").get("a")

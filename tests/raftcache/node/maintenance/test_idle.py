@@ -1,0 +1,170 @@
+"""An idle node sleeps through its ticks, and keeps all timeouts."""
+
+from collections import Counter
+
+import msgspec
+import pytest
+
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.profile import CALM
+from orchestrator.verification.simulation.run import Options, run_seed
+from raftcache.node.maintenance.idle import WHOLE_TICK_MS
+from raftcache.node.maintenance.state_check import CHECK_TICKS, GRID
+from raftcache.node.turn import TickClock
+from raftcache.raft.types import Role
+from tests.support.simulated_nodes import commit_index, elected, elections, fill, keep_copies
+
+SLEEPY = msgspec.structs.replace(CALM, sleeps_when_idle=True, delay_us=(50, 200))
+TICK_MS = SLEEPY.tick_ms
+HEARTBEAT_MS = SLEEPY.heartbeat_ticks * TICK_MS
+
+
+def idle_cluster(seed=1, **fields) -> tuple[SimulatedCluster, str, list[str]]:
+    cluster, leader, followers = elected(seed, msgspec.structs.replace(SLEEPY, **fields))
+    cluster.run_ms(1_000 + 7 * seed)
+    return cluster, leader, followers
+
+
+def whole_ticks(cluster: SimulatedCluster, duration_ms: int) -> list[int]:
+    before = [process.ticks for process in cluster.running]
+    cluster.run_ms(duration_ms)
+    return [process.ticks - ticks for process, ticks in zip(cluster.running, before, strict=True)]
+
+
+def test_the_tick_clock_counts_idle_ticks_that_have_passed_and_cancels_the_others() -> None:
+    clock = TickClock(10, 0)
+    assert clock.sleep(0) == 10
+    assert clock.sleep(5) == 50
+    assert clock.take_idle(9) == 0
+
+    clock.sleep(5)
+    assert clock.take_idle(30) == 3
+    assert not clock.take(39)
+    assert (clock.take_idle(40), clock.take(40)) == (0, True)
+
+
+def test_a_pause_counts_as_the_planned_idle_ticks_and_one_more() -> None:
+    clock = TickClock(10, 0)
+    clock.sleep(5)
+
+    assert clock.take_idle(9_000) == 5
+    assert clock.is_late(9_000)
+    assert [clock.take(9_000), clock.take(9_000)] == [True, False]
+
+
+def test_idle_nodes_wake_for_little_more_than_heartbeats() -> None:
+    """Also with a key that expires later, and with a watch."""
+    cluster, leader, followers = idle_cluster()
+    assert cluster.ask(leader, "set", key="a", value="v", ttl_ms=60_000)["ok"]
+    cluster.request(followers[0], "watch", key="b", wait_ms=10_000)
+    cluster.run_ms(500)
+    turns = Counter()
+    cluster.watched["turn"] = [lambda process, _: turns.update([process.name])]
+
+    ticks = whole_ticks(cluster, 3_000)
+
+    heartbeats = 3_000 // HEARTBEAT_MS
+    assert all(3_000 // WHOLE_TICK_MS <= count <= heartbeats // 4 for count in ticks)
+    assert all(turns[name] <= 1.5 * heartbeats for name in followers)
+
+
+def test_an_idle_leader_sends_heartbeats_at_the_same_interval() -> None:
+    cluster, leader, followers = idle_cluster()
+    route = (leader, followers[0])
+    sent = keep_copies(cluster, lambda source, target, _: (source, target) == route)
+    before = elections(cluster)
+
+    gaps = [cluster.run_until(lambda n=count: len(sent) > n) for count in range(40)]
+
+    assert all(abs(gap - HEARTBEAT_MS) <= 2 for gap in gaps[1:])
+    assert elections(cluster) == before
+
+
+@pytest.mark.parametrize("seed", range(1, 8))
+def test_an_idle_follower_stands_for_election_at_its_timeout(seed) -> None:
+    cluster, leader, (follower, other) = idle_cluster(seed)
+    cluster.pause(other)
+    state = cluster.process(follower).server.raft.state
+    sent = keep_copies(cluster, lambda source, target, _: (source, target) == (leader, follower))
+    cluster.run_until(lambda: bool(sent))
+    cluster.pause(leader)
+    timeout_ms = state.election_timeout_ticks * TICK_MS
+
+    waited_ms = cluster.run_until(lambda: state.role is not Role.FOLLOWER)
+
+    assert timeout_ms - TICK_MS - 2 <= waited_ms <= timeout_ms + 2
+
+
+def test_an_idle_leader_without_a_majority_steps_down_at_its_timeout() -> None:
+    cluster, leader, _ = idle_cluster()
+    raft, timeout_ms = cluster.process(leader).server.raft, SLEEPY.election_ticks_max * TICK_MS
+    cluster.isolate(leader)
+
+    assert timeout_ms - HEARTBEAT_MS <= cluster.run_until(lambda: not raft.is_leader) <= timeout_ms
+
+
+def test_a_pause_of_all_idle_nodes_starts_no_election() -> None:
+    cluster, leader, followers = idle_cluster()
+    before = elections(cluster)
+    for name in cluster.names:
+        cluster.pause(name)
+    cluster.run_ms(5_000)
+
+    for name in (*followers, leader):
+        cluster.resume(name)
+        cluster.run_ms(30)
+    cluster.run_ms(1_000)
+
+    assert (cluster.leader(), elections(cluster)) == (leader, before)
+
+
+@pytest.mark.parametrize("after_ms", [700, 777, 890])
+def test_keys_expire_and_watches_end_on_time_in_an_idle_cluster(after_ms) -> None:
+    cluster, leader, followers = idle_cluster()
+    store = cluster.process(leader).server.store
+    assert cluster.ask(leader, "set", key="a", value="v", ttl_ms=after_ms)["ok"]
+    assert abs(cluster.run_until(lambda: not store.key_count) - after_ms) <= 3 * TICK_MS
+
+    watch = cluster.request(followers[0], "watch", key="b", wait_ms=after_ms)
+    assert abs(cluster.run_until(lambda: watch.done) - after_ms) <= TICK_MS + 2
+
+
+def test_the_pause_between_two_comparisons_of_data_includes_idle_ticks() -> None:
+    cluster, leader, _ = idle_cluster()
+    for _ in range(2):
+        fill(cluster, leader, GRID)
+        written = commit_index(cluster, leader)
+        cluster.run_ms(CHECK_TICKS * TICK_MS + WHOLE_TICK_MS)
+        assert commit_index(cluster, leader) == written + 1
+
+
+def test_a_node_takes_every_tick_while_requests_arrive() -> None:
+    cluster, leader, _ = idle_cluster()
+    process = cluster.process(leader)
+    before = process.ticks
+
+    for _ in range(20):
+        cluster.request(leader, "get", key="a", read="local")
+        cluster.run_ms(TICK_MS)
+
+    assert process.ticks - before >= 19
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_simulations_with_faults_pass_while_idle_nodes_sleep(seed) -> None:
+    assert run_seed(seed, Options(changes={"sleeps_when_idle": True})).failure is None
+
+
+@pytest.mark.parametrize("asks_leader", [True, False])
+@pytest.mark.parametrize("after_ms", [500, 512, 524, 536, 548])
+def test_a_local_read_in_an_idle_cluster_restarts_a_sliding_ttl_from_now(after_ms, asks_leader):
+    cluster, leader, followers = idle_cluster()
+    store = cluster.process(leader).server.store
+    assert cluster.ask(leader, "set", key="a", value="v", ttl_ms=2_000, sliding=True)["ok"]
+    deadline_ms = store.find(b"a").deadline_ms
+    cluster.run_ms(after_ms)
+
+    cluster.request(leader if asks_leader else followers[0], "get", key="a", read="local")
+    cluster.run_until(lambda: store.find(b"a").deadline_ms != deadline_ms)
+
+    assert store.find(b"a").deadline_ms - deadline_ms >= after_ms - TICK_MS

@@ -1,0 +1,273 @@
+"""The log grows no faster than snapshots shorten it, so disk and memory have a bound."""
+
+from itertools import count
+
+import msgspec
+import pytest
+
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.profile import Profile
+from raftcache.node.snapshots import catch_up
+from raftcache.raft.messages import AppendEntries
+from tests.support.simulated_nodes import commit_index, elected, keep_copies
+
+pytestmark = pytest.mark.slow
+
+KIB = 1024
+VALUE = bytes(4 * KIB)
+KEYS = 40
+SMALL = Profile(
+    cache_bytes=256 * KIB,
+    history_bytes=16 * KIB,
+    value_bytes_max=5 * KIB,
+    request_bytes=8 * KIB,
+    snapshot_log_bytes=32 * KIB,
+    segment_bytes=16 * KIB,
+    append_bytes=8 * KIB,
+    slice_bytes=1024,
+    pace_bytes=1,
+    applied_bytes=8 * KIB,
+    tail_bytes=4 * KIB,
+    job_us=(2_000, 4_000),
+)
+"""Clients can write many times faster than the throttle allows a snapshot to advance."""
+
+
+class Writer:
+    """Overwrites the same keys from several connections, and records the peaks of the nodes."""
+
+    def __init__(self, cluster: SimulatedCluster) -> None:
+        self.cluster = cluster
+        self.sizing = cluster.running[0].server.snapshots.sizing
+        self.disk_peak = self.memory_peak = 0
+        self._numbers = count()
+
+    def write(self, rounds: int, **fields) -> set[str]:
+        """Write four values at a time; return the outcomes."""
+        outcomes = set()
+        for _ in range(rounds):
+            leader = self.cluster.leader() or self.cluster.elect()
+            keys = [b"%d" % (next(self._numbers) % KEYS) for _ in range(4)]
+            calls = [
+                self.cluster.request(leader, "set", key=key, value=VALUE, **fields) for key in keys
+            ]
+            self.cluster.run_until(lambda calls=calls: self._measure(calls))
+            outcomes |= {call.outcome for call in calls}
+        return outcomes
+
+    def _measure(self, calls) -> bool:
+        for process in self.cluster.running:
+            used_bytes = self.cluster.hosts[process.name].disk.used_bytes
+            self.disk_peak = max(self.disk_peak, used_bytes)
+            self.memory_peak = max(self.memory_peak, process.server.raft.state.log.data_bytes)
+        return all(call.done for call in calls)
+
+
+def started(profile=SMALL, capacity_bytes=None):
+    cluster, leader, followers = elected(profile=profile, capacity_bytes=capacity_bytes)
+    cluster.run_ms(3_000)  # until the history has the size of the settings
+    return Writer(cluster), cluster, leader, followers
+
+
+def alarms(cluster, name):
+    return [alarm.partition(":")[0] for alarm in cluster.ask(name, "status")["alarms"]]
+
+
+@pytest.mark.parametrize("kept", [1, 2, 5])
+def test_writers_are_slowed_so_that_the_disk_stays_within_its_bound(kept) -> None:
+    writer, *_ = started(msgspec.structs.replace(SMALL, snapshots_kept=kept))
+
+    assert writer.write(80) == {"ok"}
+    assert writer.sizing.disk_bytes // 2 < writer.disk_peak <= writer.sizing.disk_bytes
+    assert writer.memory_peak <= writer.sizing.log_bytes
+
+
+def test_small_writes_count_with_the_sectors_that_they_take_on_disk() -> None:
+    profile = msgspec.structs.replace(SMALL, cache_bytes=64 * KIB, snapshot_log_bytes=128 * KIB)
+    writer, cluster, leader, _ = started(profile)
+
+    for _ in range(900):
+        assert cluster.ask(leader, "incr", key=b"n")["ok"]
+        assert cluster.hosts[leader].disk.used_bytes <= writer.sizing.disk_bytes
+
+
+def test_leader_keeps_a_bounded_log_for_a_follower_that_is_down() -> None:
+    profile = msgspec.structs.replace(SMALL, snapshot_log_bytes=256 * KIB)
+    writer, cluster, _, (_, away) = started(profile)
+    cluster.kill(away)
+
+    writer.write(100)
+
+    held_bytes = writer.sizing.log_bytes // 2
+    assert held_bytes // 2 < writer.memory_peak <= held_bytes + 16 * len(VALUE)
+
+
+def test_follower_whose_snapshot_hangs_stops_its_log_and_not_the_cluster() -> None:
+    writer, cluster, leader, (_, slow) = started()
+    cluster.process(slow).worker.paused = True
+    writer.write(40)
+    sent = keep_copies(
+        cluster,
+        lambda _, target, frame: (
+            target == slow
+            and any(type(one) is AppendEntries and one.entries for one in frame.messages)
+        ),
+    )
+
+    assert writer.write(60) == {"ok"}
+    assert sent == []
+    assert writer.disk_peak <= writer.sizing.disk_bytes
+    cluster.process(slow).worker.resume()
+    cluster.run_until(lambda: commit_index(cluster, slow) >= commit_index(cluster, leader))
+
+
+def test_leader_whose_snapshot_hangs_raises_an_alarm_and_transfers_the_leadership() -> None:
+    writer, cluster, leader, followers = started()
+    cluster.process(leader).worker.paused = True
+
+    while (outcomes := writer.write(1, timeout_ms=500)) == {"ok"}:
+        pass
+    assert outcomes - {"ok"} == {"overloaded/no"}
+    assert cluster.ask(leader, "get", key=b"0")["value"] == VALUE
+    cluster.run_until(lambda: cluster.leader() in followers)
+
+    assert writer.write(5) == {"ok"}
+    assert writer.disk_peak <= writer.sizing.disk_bytes
+
+
+def test_writes_continue_after_the_snapshots_of_all_nodes_have_hung() -> None:
+    writer, cluster, _, _ = started()
+    for process in cluster.running:
+        process.worker.paused = True
+    while not any(process.server.disk.alarms() for process in cluster.running):
+        writer.write(1, timeout_ms=500)
+        assert cluster.scheduler.now_ms < 30_000, "a node raises an alarm"
+
+    for process in cluster.running:
+        process.worker.resume()
+
+    writer.write(1)
+
+    assert writer.write(30) == {"ok"}
+    assert [alarms(cluster, name) for name in cluster.names] == [[], [], []]
+
+
+def test_follower_catches_up_with_one_snapshot_while_clients_write(monkeypatch) -> None:
+    monkeypatch.setattr(catch_up, "WRITE_BYTES_PER_MS", 5)
+    monkeypatch.setattr(catch_up, "FOLLOWER_BYTES_PER_MS_MIN", 20)
+    monkeypatch.setattr(catch_up, "TRIAL_MS", 3_000)
+    writer, cluster, leader, (_, away) = started()
+    cluster.kill(away)
+    writer.write(60)
+
+    cluster.start(away)
+    assert writer.write(60) == {"ok"}
+
+    assert cluster.published[away, "snapshot_installed"] == 1
+    cluster.run_until(lambda: commit_index(cluster, away) >= commit_index(cluster, leader))
+    assert cluster.published[away, "snapshot_installed"] == 1
+
+
+def test_follower_that_cannot_catch_up_slows_writes_only_once(monkeypatch) -> None:
+    monkeypatch.setattr(catch_up, "WRITE_BYTES_PER_MS", 5)
+    monkeypatch.setattr(catch_up, "FOLLOWER_BYTES_PER_MS_MIN", 20)
+    monkeypatch.setattr(catch_up, "TRIAL_MS", 3_000)
+    writer, cluster, _, (_, away) = started()
+    cluster.kill(away)
+    writer.write(60)
+    keep_copies(cluster, lambda _, __, frame: bool(frame.chunks), lost=True)
+    cluster.start(away)
+    durations = []
+
+    for _ in range(2):
+        began_ms = cluster.scheduler.now_ms
+        assert writer.write(20) == {"ok"}
+        durations.append(cluster.scheduler.now_ms - began_ms)
+
+    assert durations[1] < durations[0] // 2
+
+
+def test_volume_below_the_bound_is_enough_if_two_snapshots_fit() -> None:
+    writer, *_ = started(capacity_bytes=560 * KIB)
+
+    assert writer.sizing.disk_bytes > 1_000 * KIB
+    assert writer.write(100) == {"ok"}
+
+
+def test_volume_too_small_for_the_data_refuses_more_and_accepts_deletes() -> None:
+    writer, cluster, leader, _ = started(capacity_bytes=300 * KIB)
+
+    assert writer.write(30) - {"no_leader/no"} == {"ok", "no_space/no"}
+    leader = cluster.elect()
+    assert alarms(cluster, leader) == ["no_space"]
+    assert cluster.ask(leader, "delete_range", prefix=b"")["ok"]
+    cluster.run_ms(1_000)
+
+    assert alarms(cluster, leader) == []
+    assert writer.write(2) == {"ok"}
+
+
+def test_node_whose_disk_is_filled_by_others_frees_old_files_and_continues() -> None:
+    writer, cluster, _, _ = started(msgspec.structs.replace(SMALL, snapshots_kept=3))
+    writer.write(100)
+    cluster.run_ms(10_000)
+    for host in cluster.hosts.values():
+        assert len(host.snapshots()) > 1
+        host.disk.capacity_bytes = host.disk.used_bytes
+
+    cluster.run_ms(2_000)
+
+    assert writer.write(60) == {"ok"}
+
+
+def test_older_snapshot_is_not_removed_for_space_if_the_newest_is_damaged() -> None:
+    writer, cluster, leader, _ = started()
+    writer.write(100)
+    cluster.run_ms(10_000)
+    host = cluster.hosts[leader]
+    older = min(host.snapshots())
+    host.damage_snapshot(cluster.random)
+
+    host.disk.capacity_bytes = host.disk.used_bytes
+    cluster.run_ms(2_000)
+
+    assert older in host.snapshots()
+
+
+def test_session_survives_while_the_log_has_no_room_for_its_renewal() -> None:
+    writer, cluster, leader, _ = started(msgspec.structs.replace(SMALL, nodes=1))
+    session = cluster.ask(leader, "session_open", ttl_ms=3_000)["session"]
+    cluster.process(leader).worker.paused = True
+    while writer.write(1, timeout_ms=200) == {"ok"}:
+        pass
+
+    cluster.run_ms(6_000)
+    cluster.process(leader).worker.resume()
+
+    assert cluster.ask(leader, "session_keepalive", session=session)["ok"]
+
+
+def test_completed_download_does_not_hold_up_writes_that_need_its_space() -> None:
+    profile = msgspec.structs.replace(SMALL, nodes=1, snapshots_kept=1, cache_bytes=184 * KIB)
+    writer, cluster, leader, _ = started(profile)
+    writer.write(30)
+    assert cluster.ask(leader, "snapshot", admin=True)["ok"]
+    part = cluster.ask(leader, "snapshot_read", admin=True)
+
+    assert writer.write(60, timeout_ms=1_000) == {"ok"}
+
+    assert not cluster.ask(leader, "snapshot_read", admin=True, index=part["index"])["ok"]
+
+
+def test_leader_without_room_for_a_snapshot_transfers_to_a_node_that_has_some() -> None:
+    writer, cluster, leader, (short, spacious) = started(
+        msgspec.structs.replace(SMALL, snapshot_log_bytes=512 * KIB)
+    )
+    writer.write(8)
+    for name in (leader, short):
+        disk = cluster.hosts[name].disk
+        disk.capacity_bytes = disk.used_bytes + 40 * KIB
+
+    cluster.run_until(lambda: cluster.leader() == spacious)
+
+    assert writer.write(1) == {"ok"}

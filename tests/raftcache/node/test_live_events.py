@@ -1,0 +1,76 @@
+"""What nodes publish while somebody watches them, and that they publish nothing otherwise."""
+
+from typing import Any
+
+from orchestrator.verification.simulation.cluster import SimulatedCluster
+from raftcache.node.live_events import LiveEvents, LiveTopic
+from tests.support.simulated_nodes import elected, fill
+
+
+class Audience:
+    """Watches all nodes of a simulated cluster while ``is_there``."""
+
+    def __init__(self, cluster: SimulatedCluster) -> None:
+        self.is_there = True
+        self.events: list[dict[str, Any]] = []
+        for name in cluster.names:
+            server = cluster.process(name).server
+            topic = LiveTopic(
+                lambda kind, fields, name=name: self.events.append(
+                    {"kind": kind, "node": name, **fields}
+                ),
+                is_wanted=lambda: self.is_there,
+                now_us=lambda server=server: server.now_ms * 1_000,
+            )
+            server.live = LiveEvents(server, topic, server.status, server.readiness)
+
+    def of(self, kind: str) -> list[dict[str, Any]]:
+        return [event for event in self.events if event["kind"] == kind]
+
+
+def test_every_message_that_arrives_was_sent() -> None:
+    cluster, leader, _ = elected()
+    audience = Audience(cluster)
+    cluster.run_ms(100)
+    fill(cluster, leader, 5)
+    cluster.kill(leader)
+    cluster.elect()
+    cluster.run_ms(500)
+
+    batches = audience.of("messages")
+    sent = [(one["node"], peer, *rest) for one in batches for _, peer, *rest in one["sent"]]
+    received = [(peer, one["node"], *rest) for one in batches for _, peer, *rest in one["received"]]
+    assert sum(one["skipped"] for one in batches) == 0
+    assert {message[2] for message in received} >= {"AppendEntries", "RequestVote", "PreVote"}
+    # The sample begins at another moment on each node: the first messages may lack their other end.
+    # What the killed node sent since its last tick was not published.
+    for message in received[20:]:
+        assert message in sent or message[0] == leader
+
+
+def test_the_state_shows_the_end_of_the_log_and_how_far_it_is_replicated() -> None:
+    cluster, leader, others = elected()
+    audience = Audience(cluster)
+    fill(cluster, leader, 3)
+    cluster.run_ms(1_500)
+
+    state = [event for event in audience.of("state") if event["node"] == leader][-1]
+    assert state["role"] == "leader"
+    assert [index for index, _, _ in state["log"]][-1] == state["last_index"] == state["commit"]
+    assert {kind for _, _, kind in state["log"]} >= {"noop", "commands"}
+    assert state["match"] == dict.fromkeys(others, state["last_index"])
+    assert {event["node"] for event in audience.of("status")} == set(cluster.names)
+
+
+def test_without_an_audience_nothing_is_sampled() -> None:
+    cluster, leader, _ = elected()
+    audience = Audience(cluster)
+    cluster.run_ms(200)
+    audience.is_there = False
+    cluster.run_ms(50)
+    audience.events.clear()
+
+    fill(cluster, leader, 3)
+
+    assert audience.events == []
+    assert cluster.process(leader).server.outbox.sample is None

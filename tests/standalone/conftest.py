@@ -1,3 +1,0 @@
-from .nodes import hosts
-
-__all__ = ["hosts"]

@@ -1,0 +1,67 @@
+"""What the pages show: fenced blocks of commands, and of commands with their output.
+
+``sh`` blocks are run, all of a page in their order. In ``console`` blocks a command begins with a
+dollar, and its output follows; ``...`` stands for any lines. A block whose first line says
+``example`` after its kind is not run: the command needs a network, another program, or minutes.
+A ``yaml`` block that begins with the name of a file is that file.
+"""
+
+import re
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from tests.support.paths import ROOT
+
+PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
+BLOCK = re.compile(r"^ *```(sh|console)( example)?\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
+FILE = re.compile(r"^```yaml\n# (\S+\.yaml)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+_OPERATORS = frozenset("();<>|&")
+
+
+class Block(NamedTuple):
+    """A fenced block of a page."""
+
+    is_transcript: bool
+    is_run: bool
+    text: str
+
+
+def blocks(page: Path) -> list[Block]:
+    """Return all blocks with commands."""
+    found = BLOCK.findall(page.read_text(encoding="utf-8"))
+    return [Block(kind == "console", not example, text) for kind, example, text in found]
+
+
+def files(page: Path) -> list[tuple[str, str]]:
+    """Return name and text of each file that a page shows."""
+    return FILE.findall(page.read_text(encoding="utf-8"))
+
+
+def steps(transcript: str) -> Iterator[tuple[str, str]]:
+    """Return each command of a transcript with its output."""
+    for step in re.split(r"^\$ ", transcript, flags=re.MULTILINE)[1:]:
+        command, _, output = step.partition("\n")
+        yield command, output
+
+
+def calls(page: Path) -> Iterator[list[str]]:
+    """Return the arguments of each `bin/cluster` in the blocks of a page, run or not."""
+    for block in blocks(page):
+        lines = [command for command, _ in steps(block.text)] if block.is_transcript else []
+        for line in lines or block.text.splitlines():
+            words: list[str] = []
+            for word in [*_words(line), ";"]:
+                if {*word} <= _OPERATORS:
+                    if words[:1] == ["bin/cluster"]:
+                        yield words[1:]
+                    words = []
+                else:
+                    words.append(word)
+
+
+def _words(line: str) -> list[str]:
+    lexer = shlex.shlex(line, posix=True, punctuation_chars=True)
+    lexer.whitespace_split = True
+    return [*lexer]

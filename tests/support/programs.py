@@ -1,0 +1,52 @@
+"""Programs and packages that only some tests need. ``tests/install.sh`` installs them.
+
+Without them those tests are skipped, which fails the run in CI (``skips``).
+"""
+
+import importlib
+import os
+import shutil
+import sys
+from pathlib import Path
+from types import ModuleType
+from typing import NoReturn
+
+import pytest
+
+from .paths import ROOT
+
+TOOLS = ROOT / ".venv" / "tools"
+"""Where ``tests/install.sh`` puts what belongs neither to the system nor to Python."""
+NODE_MODULES = TOOLS / "node" / "node_modules"
+KUBERNETES = TOOLS / "kubernetes" / "bin"
+
+
+def skip_missing(what: str, part: str) -> NoReturn:
+    """Skip the test, and name the command that installs ``part``."""
+    pytest.skip(f"{what} is not installed: run `tests/install.sh {part}`", allow_module_level=True)
+
+
+def program(name: str, part: str) -> str:
+    """Return the path of a program, or skip the test."""
+    folders = [str(Path(sys.executable).parent), os.environ["PATH"], str(KUBERNETES)]
+    return shutil.which(name, path=os.pathsep.join(folders)) or skip_missing(name, part)
+
+
+def package(name: str, part: str) -> ModuleType:
+    """Import an optional Python package, or skip the test."""
+    try:
+        return importlib.import_module(name)
+    except ImportError:
+        skip_missing(name, part)
+
+
+def node_js() -> str:
+    """Return the path of Node.js, which finds its packages with ``NODE_PATH=NODE_MODULES``."""
+    if not NODE_MODULES.is_dir():
+        skip_missing("Node.js with its packages", "node")
+    return program("node", "node")
+
+
+def django_tests() -> Path:
+    """Return the folder with Django's own tests, or skip the test."""
+    return next(TOOLS.glob("django/*/tests"), None) or skip_missing("Django's source", "django")

@@ -1,0 +1,168 @@
+"""The command line, run by tests in a folder of its own.
+
+Rules: every wait is for a condition, with a bound that only a defect reaches; what a busy host may
+do by itself (hold an election, answer late) is waited out, and never taken for an outcome.
+"""
+
+import contextlib
+import json
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+import weakref
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from orchestrator.cli import main
+from orchestrator.cli.registry import TAKES_COMMAND
+from orchestrator.hosting.cluster import Cluster
+from orchestrator.hosting.config.spec import GATEWAY
+from orchestrator.hosting.processes.ports import PortReservation
+from orchestrator.hosting.processes.process import processes_of_run
+from orchestrator.hosting.supervision.supervisor import Supervisor
+from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
+
+BOUND_S = 60.0
+"""How long a condition may take before it is a defect, on however busy a host."""
+
+
+def run_here(*arguments: str) -> tuple[int, str, str]:
+    """Run a command in this process; return its exit code and what it said.
+
+    An interpreter of its own would need ten times as much processor time.
+    """
+    numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGALRM)
+    handlers = {number: signal.getsignal(number) for number in numbers}
+    with (
+        tempfile.TemporaryFile("w+", encoding="utf-8") as out,
+        tempfile.TemporaryFile("w+", encoding="utf-8") as err,
+        contextlib.redirect_stdout(out),
+        contextlib.redirect_stderr(err),
+    ):
+        try:
+            code = main(arguments)
+        finally:
+            for number, handler in handlers.items():
+                signal.signal(number, handler)
+        out.seek(0)
+        err.seek(0)
+        return code, out.read(), err.read()
+
+
+class Shell:
+    """The command line, run in a cluster's folder."""
+
+    def __init__(self, folder: Path, yaml: str, *, root: Path = ROOT) -> None:
+        """``root`` is where the source lies: another version's, for a test of both."""
+        self.folder = folder
+        self.root = root
+        (folder / "cluster.yaml").write_text(yaml)
+
+    def start(self, *arguments: str) -> "subprocess.Popen[str]":
+        """Start a command."""
+        return subprocess.Popen(
+            [sys.executable, "-P", "-m", "orchestrator.cli", *arguments],
+            cwd=self.folder,
+            env={**os.environ, "PYTHONPATH": str(self.root)},
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+        )
+
+    @contextlib.contextmanager
+    def running(self, *arguments: str) -> Iterator["subprocess.Popen[str]"]:
+        """Start a command for a block, and kill it at the end unless it has ended."""
+        with self.start(*arguments) as process:
+            try:
+                yield process
+            finally:
+                process.kill()
+
+    def __call__(self, *arguments: str) -> tuple[int, str, str]:
+        """Run a command; return its exit code and what it said.
+
+        A busy host may hold an election just when a command means the leader: nothing was done
+        then, so it is said once more.
+        """
+        deadline = time.monotonic() + BOUND_S
+        while True:
+            code, out, err = self._run(*arguments)
+            assert "Traceback" not in err, err
+            if "there is no leader now" not in err or time.monotonic() > deadline:
+                return code, out, err
+
+    def _run(self, *arguments: str) -> tuple[int, str, str]:
+        """Run a command in this process, unless it needs one of its own."""
+        if self.root == ROOT and not TAKES_COMMAND & {*arguments}:
+            with contextlib.chdir(self.folder):
+                return run_here(*arguments)
+        with self.running(*arguments) as process:
+            out, err = process.communicate(timeout=3 * BOUND_S)
+        if self.root != ROOT:
+            self._reserve_ports()
+        return process.returncode, out, err
+
+    def _reserve_ports(self) -> None:
+        """Keep tests in other processes from taking the ports between `down` and `up`.
+
+        ``tests/conftest.py`` does that only for clusters that are created in this process.
+        """
+        with contextlib.suppress(OSError):  # There is no cluster, or they are reserved already.
+            state = self.remembered()
+            if state["base_port_auto"]:
+                weakref.finalize(self, PortReservation(state["host"], state["base_port"]).close)
+
+    def document(self, *arguments: str, code: int = 0) -> dict[str, Any]:
+        """Run a command with ``--json``; return its document."""
+        found, out, err = self(*arguments, "--json")
+        assert found == code, (out, err)
+        document: dict[str, Any] = json.loads(out)
+        assert document["schema"] == 1
+        return document
+
+    def status(self, health: str) -> dict[str, Any]:
+        """Return the status once it is such: a node on a busy host may be late to answer."""
+        deadline = time.monotonic() + BOUND_S
+        while True:
+            code, out, err = self("status", "--json")
+            document: dict[str, Any] = json.loads(out)
+            if document["health"] == health:
+                assert code == {"ok": 0, "degraded": 1}.get(health, 69), (out, err)
+                return document
+            assert time.monotonic() < deadline, (code, out, err)
+
+    def end(self) -> None:
+        """Take the cluster down, if there is one, and see that nothing is left."""
+        state = self.folder / ".cluster/cluster.json"
+        run_id = self.remembered()["run_id"] if state.exists() else ""
+        code, out, err = self("down")
+        assert code in {0, 69}, (out, err)
+        assert not run_id or processes_of_run(run_id) == []
+
+    def remembered(self) -> dict[str, Any]:
+        """Return the state file."""
+        found: dict[str, Any] = json.loads((self.folder / ".cluster/cluster.json").read_bytes())
+        return found
+
+    def pids(self) -> dict[str, int]:
+        """Return the processes of the run by name."""
+        return {one["name"]: one["pid"] for one in self.document("ps")["processes"]}
+
+    def settled(self, name: str) -> None:
+        """Wait until supervisord has seen a child live long enough to count as started.
+
+        A child that dies before is a failed start to it, not a crash.
+        """
+        cluster = Cluster.at(self.folder / "cluster.yaml")
+        supervisor = Supervisor(cluster.paths)
+
+        def counts_as_started() -> bool:
+            child = supervisor.gateway() if name == GATEWAY else supervisor.children().get(name)
+            return child is not None and child.state == "RUNNING"
+
+        wait_until(counts_as_started, f"{name} is RUNNING")

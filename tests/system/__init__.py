@@ -1,0 +1,1 @@
+"""Whole clusters, with real processes, sockets and disks."""

@@ -1,0 +1,59 @@
+"""A real cluster with a gateway, and a real browser that watches for errors."""
+
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+from tests.support.programs import package, program
+from tests.support.shell import Shell
+
+from .page import LivePage
+
+if TYPE_CHECKING:
+    from playwright.sync_api import Browser
+
+YAML = "base_port: auto\nnodes: 3\ngateway: {http: auto}\nchaos: {enabled: true}\n"
+ARGUMENTS = [
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    "--disable-quic",
+    "--no-first-run",
+]
+"""Chromium itself looks for updates; tests need no network."""
+
+
+@pytest.fixture(scope="package")
+def browser() -> "Iterator[Browser]":
+    """Return Chromium. It ends before other tests: an event loop runs as long as Playwright."""
+    found = shutil.which("chromium-browser") or program("chromium", "system")
+    with package("playwright.sync_api", "python").sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=found, args=ARGUMENTS)
+        yield browser
+        browser.close()
+
+
+@pytest.fixture(scope="package")
+def shell(browser: "Browser", tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
+    """Return the command line of a cluster that is up."""
+    made = Shell(tmp_path_factory.mktemp("live"), YAML)
+    assert made("up")[0] == 0
+    yield made
+    made.end()
+
+
+@pytest.fixture
+def page(browser: "Browser", shell: Shell) -> Iterator[LivePage]:
+    """Return the page with the token, of a cluster without faults."""
+    address = shell.document("up")["page"]
+    with LivePage(browser, address) as page:
+        yield page
+
+
+@pytest.fixture
+def downloads(tmp_path: Path) -> Path:
+    """Return a folder for saved files."""
+    return tmp_path

@@ -1,0 +1,107 @@
+"""What tests do with the live page. Every wait is for something that the page shows."""
+
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, Self
+
+from tests.support.shell import BOUND_S
+
+if TYPE_CHECKING:
+    from playwright.sync_api import Browser, Locator
+
+BOUND_MS = 4_000 * BOUND_S
+"""A command starts several programs, which takes long on a busy host."""
+
+
+class LivePage:
+    """A tab with the live page. At the end, there must have been no errors in it."""
+
+    def __init__(self, browser: "Browser", address: str, **options: Any) -> None:
+        self._context = browser.new_context(**options)
+        self._context.set_default_timeout(BOUND_MS)
+        self.tab = self._context.new_page()
+        self.errors: list[str] = []
+        """Errors that scripts or the browser have reported."""
+        self.requests: list[str] = []
+        self.tab.on("pageerror", lambda error: self.errors.append(str(error)))
+        self.tab.on("console", self._on_message)
+        self.tab.on("request", lambda request: self.requests.append(request.url))
+        self.address = address
+
+    def __enter__(self) -> Self:
+        """Open the page, and wait until it shows the cluster."""
+        self.tab.goto(self.address)
+        self.see("#summary", "leads in term")
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        """Close the page. Its errors fail a test that has passed otherwise."""
+        self._context.close()
+        if error is None:
+            assert self.errors == []
+
+    def _on_message(self, message: Any) -> None:
+        if message.type in {"error", "warning"}:
+            self.errors.append(message.text)
+
+    def find(self, selector: str, text: str) -> "Locator":
+        """Return the elements that contain a text."""
+        return self.tab.locator(selector, has_text=text)
+
+    def see(self, selector: str, text: str) -> "Locator":
+        """Wait until an element has a text."""
+        found = self.find(selector, text).first
+        found.wait_for()
+        return found
+
+    def text(self, selector: str) -> str:
+        """Return the text of an element."""
+        return self.tab.locator(selector).inner_text()
+
+    def open_tab(self, name: str) -> None:
+        """Show one of the tabs of the page."""
+        self.tab.get_by_role("tab", name=name, exact=True).click()
+
+    def button(self, name: str) -> "Locator":
+        """Return the button with this name."""
+        return self.tab.get_by_role("button", name=name, exact=True)
+
+    def node(self, name: str, condition: str | None = None) -> "Locator":
+        """Return a node in the picture; with a condition, only while it has that."""
+        having = "" if condition is None else f'[data-condition="{condition}"]'
+        return self.tab.locator(f'#ring [data-node="{name}"]{having}')
+
+    def verdict(self, word: str) -> None:
+        """Wait for a verdict."""
+        self.tab.locator(f'#verdict[data-verdict="{word}"]').wait_for()
+
+    def leader(self) -> str:
+        """Return the name of the leader, when there is one."""
+        return self.tab.locator("#ring .node.leads").get_attribute("data-node") or ""
+
+    def choose(self, *names: str) -> None:
+        """Select exactly these nodes."""
+        self.tab.locator("#ring .node").first.press("Escape")
+        for name in names:
+            self.node(name).press("Shift+Enter")
+
+    def press(self, verb: str, *names: str) -> None:
+        """Select nodes, press the button of a command, and wait until it is done."""
+        self.choose(*names)
+        self.tab.locator(f'button[data-verb="{verb}"]').click()
+        self.finished()
+
+    def finished(self) -> None:
+        """Wait until the command that was begun last has succeeded."""
+        result = self.tab.locator('#command:is([data-state="done"], [data-state="failed"])')
+        assert result.get_attribute("data-state") == "done", result.inner_text()
+
+    def repair(self) -> None:
+        """Undo all faults, and wait until the page shows that."""
+        self.button("Repair everything").click()
+        self.finished()
+        self.verdict("ok")

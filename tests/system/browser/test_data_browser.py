@@ -1,0 +1,290 @@
+"""The tabs Data and Locks of the live page."""
+
+from pathlib import Path
+
+import pytest
+
+from raftcache.client import Client, Set
+from tests.support.shell import BOUND_S
+from tests.support.waiting import wait_until
+
+from .page import LivePage
+
+pytestmark = pytest.mark.processes
+
+
+@pytest.fixture(scope="module")
+def opened(browser, shell):
+    with LivePage(browser, shell.document("up")["page"]) as page:
+        yield page
+        page.errors[:] = [error for error in page.errors if "Failed to load resource" not in error]
+
+
+@pytest.fixture
+def cache(shell):
+    with Client.local(shell.folder, timeout=BOUND_S, session_ttl=600) as client:
+        client.delete_range(b"")
+        yield client
+        client.delete_range(b"")
+
+
+@pytest.fixture
+def page(opened, cache):
+    """Return the page with the tab Data, loaded anew."""
+    opened.tab.reload()
+    opened.open_tab("Data")
+    return opened
+
+
+def button(page, name):
+    return page.tab.locator("#browser").get_by_role("button", name=name, exact=True)
+
+
+def field(page, name):
+    return page.tab.locator("#browser").get_by_label(name, exact=True)
+
+
+def row(page, name):
+    return page.tab.locator(
+        "#browser tr", has=page.tab.get_by_role("button", name=name, exact=True)
+    )
+
+
+def open_key(page, name):
+    button(page, "All keys").click()  # It refreshes the list at once.
+    button(page, name).click()
+    page.tab.locator("#browser").get_by_role("heading", name=name, exact=True).wait_for()
+
+
+def save(page, result="is saved"):
+    button(page, "Save").click()
+    page.see("#browser .editor .result", result)
+
+
+def replace(page, old, new):
+    value = field(page, "Value")
+    assert old in value.input_value()
+    value.fill(value.input_value().replace(old, new, 1))
+
+
+def answer(page, label):
+    page.tab.locator("#confirm").get_by_role("button", name=label, exact=True).click()
+
+
+def test_saving_without_a_change_writes_nothing(page, cache):
+    values = {
+        "binary": bytes(range(256)),
+        "lines": b"\xef\xbb\xbfone\r\ntwo\nthree\r",
+        "json": b'{"n":12345678901234567890, "n":1.0}',
+        "empty": b"",
+    }
+    revisions = {key: cache.set(key, value, ttl=3_600) for key, value in values.items()}
+
+    for key in values:
+        open_key(page, key)
+        for view in ("Hex", "JSON", "Text"):
+            button(page, view).click()
+        save(page, "no changes")
+
+    assert {key: cache.get_record(key).mod_rev for key in values} == revisions
+
+
+def test_an_edit_changes_only_what_was_edited(page, cache):
+    large = bytes(range(256)) * 4_096
+    cases = {
+        "lines": (b"\xef\xbb\xbfone\r\ntwo\nthree\r", "two", "2", b"two", b"2"),
+        "json": (
+            b'{"n":12345678901234567890,\t"s":"\\u00e9", "v":1.0}\n',
+            "1.0",
+            "2.50",
+            b"1.0",
+            b"2.50",
+        ),
+        "large": (large, "01 02", "ff", b"\x01\x02", b"\xff"),
+    }
+    for key, (value, shown, typed, old, new) in cases.items():
+        cache.set(key, value, ttl=3_600, bind=True)
+        open_key(page, key)
+
+        replace(page, shown, typed)
+        save(page)
+
+        record = cache.get_record(key)
+        assert record.value == value.replace(old, new, 1)
+        assert (0 < record.ttl < 3_600, record.session) == (True, cache.session().id)
+
+
+EDITS = """async ([kind, original, edited]) =>
+    (await import("./static/edits.js"))[kind](original, edited)"""
+
+
+def test_edits_keep_line_ends_and_white_space(page):
+    for kind, original, edited, expected in [
+        ("editedText", "a\r\nb\r\n", "a\nnew\nb\n", "a\r\nnew\r\nb\r\n"),
+        ("editedText", "a\r\nb\nc\rd\r\ne", "A\nb\nd\nE", "A\r\nb\nd\r\nE"),
+        ("editedText", "a\nb\r\nc\nd", "x\na\nb\nc\ny", "x\na\nb\r\nc\ny"),
+        ("editedText", "a\r\nb", "a\nb\nc", "a\r\nb\r\nc"),
+        ("editedText", "a\rb\nc", "a\n\nc", "a\r\rc"),
+        ("editedText", "\ufeffa", "", "\ufeff"),
+        ("editedText", "", "a\n", "a\n"),
+        ("editedJson", '{"a": 1, "b": 2}', '{"a":1,\n"c":3,"b":2}', '{"a": 1, "c": 3, "b": 2}'),
+        ("editedJson", "\ufeff[1,\r\n 1e400 ]\n", "[\n  2,\n  1e400\n]", "\ufeff[2,\r\n 1e400 ]\n"),
+        ("shownJson", '{"a":[],"b":["{,"]}', "", '{\n  "a": [],\n  "b": [\n    "{,"\n  ]\n}'),
+    ]:
+        assert page.tab.evaluate(EDITS, [kind, original, edited]) == expected
+
+
+def test_a_time_to_live_changes_only_on_request(page, cache):
+    def hits():
+        return sum(cache.status(one.client)["counts"]["hits"] for one in cache.members())
+
+    cache.set("sliding", "1", ttl=600, sliding=True)
+    before = hits()
+    open_key(page, "sliding")
+    assert hits() == before, "a hit would extend it"
+
+    replace(page, "1", "2")
+    field(page, "Time to live").fill("2h")
+    save(page)
+
+    [item] = cache.range("sliding").items
+    assert (item.value, 600 < item.ttl <= 7_200) == (b"2", True)
+    field(page, "Time to live").fill("soon")
+    save(page, "such as 30s")
+    field(page, "Time to live").fill("never")
+    save(page)
+    assert (cache.get_record("sliding").ttl, cache.get_record("sliding").mod_rev) == (
+        None,
+        item.mod_rev,
+    )
+
+
+def test_a_change_of_another_client_is_not_overwritten(page, cache):
+    cache.set("shared", "first")
+    open_key(page, "shared")
+    replace(page, "first", "mine")
+    cache.set("shared", "theirs")
+
+    save(page, "Not saved")
+
+    assert (cache.get("shared"), field(page, "Value").input_value()) == (b"theirs", "mine")
+    button(page, "Reload").click()
+    answer(page, "Discard")
+    wait_until(lambda: field(page, "Value").input_value() == "theirs", "the new value is shown")
+
+
+def test_invalid_json_and_hex_are_not_saved(page, cache):
+    cache.set("json", "[1]")
+    open_key(page, "json")
+    replace(page, "1", "1,")
+    save(page, "This is not JSON")
+    replace(page, "1,", "1")
+    button(page, "Hex").click()
+    replace(page, "31", "3")
+    save(page, "two hexadecimal digits")
+
+    assert cache.get("json") == b"[1]"
+
+
+def test_any_key_can_be_created_changed_downloaded_and_deleted(page, cache):
+    keys = {
+        "..": b"..",
+        r"a\r\nb\x20": b"a\r\nb ",
+        r"\xff\x00\\n": b"\xff\x00\\n",
+        "<img src=x>é?#%+": "<img src=x>é?#%+".encode(),
+    }
+    for name, key in keys.items():
+        button(page, "New key").click()
+        field(page, "Key").fill(name)
+        field(page, "Value").fill("<b>one</b>")
+        save(page)
+        replace(page, "one", "two")
+        save(page)
+        wait_until(lambda key=key: cache.get(key) == b"<b>two</b>", "the key is written")
+        row(page, name).wait_for()
+        assert page.tab.locator("#browser img, #browser b").count() == 0
+        with page.tab.expect_download() as download:
+            button(page, "Download").click()
+        assert Path(download.value.path()).read_bytes() == b"<b>two</b>"
+
+        button(page, "Delete").click()
+        answer(page, "Delete")
+
+        page.see("#browser .result", "is deleted")
+        assert cache.count() == 0
+
+
+def test_a_new_key_does_not_replace_an_existing_one(page, cache):
+    cache.set("taken", "theirs")
+    button(page, "New key").click()
+    field(page, "Key").fill("taken")
+
+    save(page, "exists already")
+
+    assert cache.get("taken") == b"theirs"
+
+
+def test_folders_are_listed_searched_and_deleted_after_a_question(page, cache):
+    for start in range(0, 3_000, 1_000):
+        cache.batch([Set(f"user/{n:04}", "x") for n in range(start, start + 1_000)])
+    cache.set("users", "stays", ttl=7_200)
+    row(page, "users").filter(has_text="in 1 h").wait_for()
+    row(page, "user/").filter(has_text="3,000").filter(has_text="KiB").wait_for()
+
+    button(page, "user/").click()
+    button(page, "Next").click()
+    row(page, "0100").wait_for()
+    field(page, "Search keys").fill("29*99")
+    page.see("#browser .total", "1 of 3,000 keys")
+    row(page, "user/2999").wait_for()
+    field(page, "Search keys").fill("")
+    row(page, "0000").wait_for()
+
+    button(page, "Delete folder").click()
+    answer(page, "Cancel")
+    assert cache.count() == 3_001
+    button(page, "Delete folder").click()
+    answer(page, "Delete")
+    page.see("#browser .result", "Deleted 3,000 keys")
+    assert [*cache.keys()] == [b"users"]
+
+
+def test_changes_are_shown_as_they_happen(page, cache):
+    page.tab.get_by_role("switch", name="Watch changes").check()
+
+    def is_shown():
+        cache.set("<i>", "<b>bold</b>")
+        return "<i> = <b>bold</b>" in page.text("#browser .changes")
+
+    wait_until(is_shown, "the change is shown")
+
+
+def test_page_allows_no_writes_while_it_shows_the_past(page, cache):
+    cache.set("folder/key", "1")
+    button(page, "folder/").click()
+    button(page, "key").click()
+    button(page, "Save").wait_for()
+
+    page.open_tab("Cluster")
+    page.tab.locator("#play").click()
+
+    page.tab.locator("#send-writes:disabled").wait_for()
+    assert page.tab.get_by_role("button", name="Write one key").is_disabled()
+    page.open_tab("Data")
+    names = ("Save", "Delete", "New key", "Delete folder")
+    assert [name for name in names if button(page, name).is_enabled()] == []
+
+
+def test_locks_are_shown_with_their_holders_and_waiters(page, cache):
+    with cache.lock("report", identifier="<b>holder"), cache.namespace("app/").lock("inner"):
+        for number, label in ((2, "second"), (1, "third")):
+            cache.set(f"lock/report/0-{number}", label, bind=True)
+        page.open_tab("Locks")
+
+        found = page.see("#lock-list tr", "third")
+        page.see("#lock-list tr", "app/inner")
+
+        assert found.locator(".holder .badge").inner_text() == "<b>holder"
+        assert found.locator(".waiters .badge").all_inner_texts() == ["second", "third"]
+        cache.delete_range("lock/report/0-")
+    page.see("#lock-list .empty", "Nobody holds a lock")

@@ -1,0 +1,162 @@
+"""The page at several widths, with small and large clusters: what is visible, and where."""
+
+import uuid
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+from tests.support.shell import Shell
+
+from .page import LivePage
+from .recordings import SCENE_MS, SCENES, names_of, write_recording
+
+if TYPE_CHECKING:
+    from playwright.sync_api import Browser
+
+pytestmark = pytest.mark.processes
+
+WINDOWS = [(1440, 900), (820, 1100), (390, 844)]
+VERDICTS = {"healthy": "ok", "partitioned": "degraded", "leaderless": "no leader"}
+PARTS = "#verdict, #tabs, #controls, #ring, #selection, #entries, #history, #time, #track, figure"
+BOXES = """(selector) => [...document.querySelectorAll(selector)].map((part) => {
+    const { left, top, right, bottom } = part.getBoundingClientRect();
+    return [left, top, right, bottom];
+})"""
+SEEK = """async (share) => {
+    const slider = document.querySelector("#slider");
+    slider.value = share * slider.max;
+    slider.dispatchEvent(new Event("input"));
+    do await new Promise(requestAnimationFrame);
+    while (document.querySelector("#ring").ariaBusy === "true");
+}"""
+COLLISIONS = """() => {
+    const box = (part) => part.getBoundingClientRect();
+    const ring = box(document.querySelector("#ring"));
+    const texts = [...document.querySelectorAll("#ring text")].filter((text) => text.textContent);
+    const discs = [...document.querySelectorAll("#ring .disc")];
+    const meet = (a, b) =>
+        a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
+    const within = (a, b) =>
+        a.left >= b.left && a.right <= b.right && a.top >= b.top && a.bottom <= b.bottom;
+    const covers = (a, disc) => {
+        const r = disc.width / 2, x = disc.left + r, y = disc.top + r;
+        const dx = Math.max(a.left - x, 0, x - a.right), dy = Math.max(a.top - y, 0, y - a.bottom);
+        return Math.hypot(dx, dy) < r;
+    };
+    const found = [];
+    texts.forEach((text, n) => {
+        const own = text.parentNode.querySelector(":scope > .disc");
+        const report = (what) => found.push(`${text.textContent}: ${what}`);
+        if (!within(box(text), own ? box(own) : ring)) report("does not fit");
+        if (discs.some((disc) => disc !== own && covers(box(text), box(disc)))) report("on a node");
+        for (const other of texts.slice(n + 1)) {
+            if (meet(box(text), box(other))) report(`on ${other.textContent}`);
+        }
+    });
+    if (!discs.every((disc) => within(box(disc), ring))) found.push("a node is outside");
+    if (document.documentElement.scrollWidth > innerWidth) found.push("the page is too wide");
+    return found;
+}"""
+CONTRASTS = """(pairs) => {
+    const probe = document.body.appendChild(document.createElement("i"));
+    const luminance = (name) => {
+        probe.style.color = `var(--${name})`;
+        const [r, g, b] = getComputedStyle(probe).color.match(/\\d+/g).map((part) => part / 255)
+            .map((part) => (part <= 0.04045 ? part / 12.92 : ((part + 0.055) / 1.055) ** 2.4));
+        return 0.2126 * r + 0.7152 * g + 0.0722 * b + 0.05;
+    };
+    return pairs.map((pair) => pair.map(luminance)).map(([a, b]) => Math.max(a / b, b / a));
+}"""
+
+
+@pytest.fixture(scope="module")
+def viewer(browser: "Browser", shell: Shell) -> Iterator[LivePage]:
+    with LivePage(browser, shell.document("up")["page"], reduced_motion="reduce") as page:
+        yield page
+
+
+def show(page: LivePage, folder: Path, names: list[str]) -> None:
+    cluster = uuid.uuid4().hex[:6]
+    page.tab.set_input_files("#open", write_recording(folder / f"{cluster}.jsonl", names))
+    page.see("#name", cluster)
+
+
+def seek(page: LivePage, scene: str) -> None:
+    """Show a moment of a scene in which messages are on their way."""
+    page.tab.evaluate(SEEK, (SCENES.index(scene) * SCENE_MS + 3_200) / (len(SCENES) * SCENE_MS))
+    if scene in VERDICTS:
+        page.verdict(VERDICTS[scene])
+
+
+@pytest.mark.parametrize(
+    "names",
+    [*map(names_of, (3, 5, 9, 16, 25)), names_of(7, "cache-in-frankfurt-{}")],
+    ids=len,
+)
+def test_labels_never_overlap_and_no_part_moves(
+    viewer: LivePage, tmp_path: Path, names: list[str]
+) -> None:
+    show(viewer, tmp_path, names)
+    for width, height in WINDOWS:
+        viewer.tab.set_viewport_size({"width": width, "height": height})
+        places = []
+        for scene in SCENES:
+            seek(viewer, scene)
+
+            assert viewer.tab.evaluate(COLLISIONS) == [], (width, scene)
+            places.append(viewer.tab.evaluate(BOXES, PARTS))
+
+        assert all(one == places[0] for one in places), width
+
+
+def test_cluster_and_all_controls_are_visible_at_1440_by_900(
+    viewer: LivePage, tmp_path: Path
+) -> None:
+    viewer.tab.set_viewport_size({"width": 1440, "height": 900})
+    show(viewer, tmp_path, names_of(25))
+    before = viewer.tab.evaluate(BOXES, PARTS)
+
+    viewer.node("n25").click()
+
+    viewer.see("#selection-title", "Node n25")
+    [[_, time_top, _, time_bottom]] = viewer.tab.evaluate(BOXES, "#time")
+    shown = viewer.tab.evaluate(BOXES, "#verdict, #ring, #controls button, #actions button, #feed")
+    assert time_bottom == 900
+    assert all(0 <= top < bottom <= time_top for _, top, _, bottom in shown)
+    assert viewer.tab.evaluate(BOXES, PARTS) == before
+
+
+def test_the_groups_of_a_partition_move_apart(viewer: LivePage, tmp_path: Path) -> None:
+    viewer.tab.set_viewport_size({"width": 1440, "height": 900})
+    show(viewer, tmp_path, names_of(9))
+
+    seek(viewer, "partitioned")
+
+    nodes = viewer.tab.evaluate(BOXES, "#ring .disc")
+    assert max(right for _, _, right, _ in nodes[:4]) < min(left for left, _, _, _ in nodes[4:])
+
+
+@pytest.mark.parametrize("scheme", ["light", "dark"])
+def test_texts_have_the_contrast_that_wcag_aa_asks_for(viewer: LivePage, scheme: str) -> None:
+    tones = ("accent", "good", "warn", "bad")
+    backs = ("back", "panel", "sunken", "idle-back", *(f"{tone}-back" for tone in tones))
+    pairs = [(text, back) for text in ("text", "soft", *tones) for back in backs]
+    pairs += [("on-accent", "accent"), ("on-accent", "bad")]
+    viewer.tab.emulate_media(color_scheme=scheme)
+
+    ratios = viewer.tab.evaluate(CONTRASTS, pairs)
+
+    assert [pair for pair, ratio in zip(pairs, ratios, strict=True) if ratio < 4.5] == []
+
+
+def test_the_axes_of_charts_have_round_values(viewer: LivePage) -> None:
+    axes = viewer.tab.evaluate("""async () => {
+        const { roundTicks } = await import("./static/chart.js");
+        const { byteUnit, bytes, count } = await import("./static/format.js");
+        const axis = (top) => roundTicks(top).map(count).join(" ");
+        return [axis(0), axis(0.7), axis(22000), roundTicks(5e7, byteUnit(5e7)).map(bytes).at(-1)];
+    }""")
+
+    assert axes == ["0 1", "0 0.2 0.4 0.6 0.8", "0 10,000 20,000 30,000", "60 MiB"]

@@ -1,0 +1,242 @@
+"""Under random faults, `status`, `top`, the live page and the report show what was injected.
+
+The expectation is derived from the faults alone. Nothing is assumed about how soon it is shown.
+"""
+
+import json
+import random
+import re
+import tempfile
+import time
+from collections import Counter
+from contextlib import ExitStack, closing
+from itertools import product
+from typing import NamedTuple
+
+import pytest
+
+from orchestrator.cli.top.terminal import Monitor
+from orchestrator.hosting.cluster import Cluster
+from orchestrator.verification.chaos.event_log import EventLog
+from orchestrator.verification.chaos.faults import FaultInjector
+from orchestrator.verification.chaos.html_report import faults_of_report
+from orchestrator.verification.chaos.scenario import Planned, Step
+from orchestrator.verification.report.report import Run, render
+from tests.support.shell import BOUND_S, Shell
+
+from .page import LivePage
+
+pytestmark = pytest.mark.processes
+
+SEED = 3
+NODES = ["n1", "n2", "n3", "n4", "n5"]
+QUORUM = 3
+YAML = """\
+base_port: auto
+nodes: 5
+gateway: {http: auto}
+chaos: {enabled: true}
+raft: {election_timeout: 1s-2s}
+"""
+LIMIT_S = 4 * BOUND_S
+EFFECTS = {"kill": "down", "stop": "down", "pause": "paused"}
+READ_PAGE = """() => ({
+  ...document.querySelector("[data-verdict]").dataset,
+  nodes: [...document.querySelectorAll("#ring [data-node]")].map((node) => ({ ...node.dataset })),
+  history: [...document.querySelectorAll("[data-what]")].map((line) => line.textContent),
+})"""
+
+
+class Shown(NamedTuple):
+    """What one of the four shows."""
+
+    verdict: str
+    may_fail: int | None
+    conditions: dict[str, str]
+    leader: str | None = None
+
+
+class Faults:
+    """The faults that are in effect."""
+
+    def __init__(self):
+        self.processes = {}
+        self.cuts = set()
+
+    def expected(self):
+        alive = [name for name in NODES if name not in self.processes]
+        sides = {one: sum((one, other) not in self.cuts for other in alive) for one in alive}
+        largest = max(sides.values())
+        if largest < QUORUM:
+            lost = "behind" if largest == len(alive) else "cut off"
+            return Shown("no quorum", None, dict.fromkeys(alive, lost) | self.processes)
+        conditions = {one: "ready" if size == largest else "cut off" for one, size in sides.items()}
+        verdict = "degraded" if self.processes or self.cuts else "ok"
+        return Shown(verdict, largest - QUORUM, conditions | self.processes)
+
+    def draw(self, kind, leader, rng):
+        """Return a step, which hits the leader half of the time, and its line in the history."""
+        alive = [name for name in NODES if name not in self.processes]
+        node = leader if leader and rng.random() < 0.5 else rng.choice(alive)
+        action, _, direction = kind.partition(" ")
+        if action in EFFECTS:
+            self.processes[node] = EFFECTS[action]
+            words = "is paused" if action == "pause" else "was "
+            return Step(line=1, action=action, selector=node), f"{node} {words}"
+        side = {node, *rng.sample(NODES, action == "partition")}
+        rest = {*NODES} - side
+        self.cuts |= {*product(side, rest), *product(rest, side)}
+        groups = "|".join(",".join(sorted(group)) for group in (side, rest))
+        selector = groups if action == "partition" else node
+        return Step(line=1, action=action, selector=selector, direction=direction), "cut: "
+
+
+def of_text(text, verdict):
+    """Read the table and the verdict of `status` or `top`."""
+    words = "ready|behind|cut off|paused|killed|stopped"
+    rows = dict(re.findall(rf"^[> ]*(n\d) .*?\b({words})\b", text, re.MULTILINE))
+    conditions = {name: re.sub("killed|stopped", "down", word) for name, word in rows.items()}
+    found = re.search(rf"^{verdict}(?:(n\d) leads in term)?", text, re.MULTILINE)
+    spare = re.search(r"^(?:(\d) nodes? may fail|one more failure would stop)", text, re.MULTILINE)
+    return Shown(found[1], spare and int(spare[1] or 0), conditions, found[2])
+
+
+class Observers:
+    """The four ways to look at a cluster."""
+
+    def __init__(self, shell, page, top, events):
+        self._shell, self._page, self._top, self._events = shell, page, top, events
+        self._began_ms = time.monotonic() * 1_000
+
+    def status(self):
+        code, out, _ = self._shell("status")
+        shown = of_text(out, "(ok|degraded|no leader|no quorum|down|unknown): ")
+        assert code == {"ok": 0, "degraded": 1}.get(shown.verdict, 69)
+        return shown
+
+    def _screen(self):
+        self._top.refresh()
+        return "\n".join(line.text for line in self._top.screen.lines(79, 500))
+
+    def top(self):
+        head, _, _ = self._screen().partition("\nevents\n")
+        return of_text(head, r"\S+: ([a-z ]+), ")
+
+    def page(self):
+        found = self._page.tab.evaluate(READ_PAGE)
+        conditions = {node["node"]: node["condition"] for node in found["nodes"]}
+        may_fail = int(found["mayFail"]) if found["mayFail"] else None
+        return Shown(found["verdict"], may_fail, conditions, found["leader"] or None)
+
+    def histories(self, text):
+        """Return the lines with a text, and their times, in `top` and on the page."""
+        both = self._screen().splitlines(), self._page.tab.evaluate(READ_PAGE)["history"]
+        return [Counter(line for line in lines if text in line) for lines in both]
+
+    def report(self, faults):
+        """Return the conditions and the leaders at the end of a report of the run so far."""
+        events, now_ms = [*self._events], time.monotonic() * 1_000
+        run = Run(
+            title="",
+            state="ok",
+            sentence="",
+            nodes=NODES,
+            began_ms=self._began_ms,
+            ended_ms=now_ms,
+            operations=(),
+            events=events,
+            faults=[*faults_of_report(faults, now_ms)],
+        )
+        data = json.loads(re.search(r'id="run">(.*?)</script>', render(run), re.DOTALL)[1])
+        last = {lane["node"]: lane for lane in data["roles"]}
+        leaders = [name for name, lane in last.items() if lane["role"] == "leader"]
+        return {name: lane["condition"] for name, lane in last.items()}, leaders
+
+
+def eventually(check):
+    """Repeat a check until its assertions hold; return its result."""
+    deadline = time.monotonic() + LIMIT_S
+    while True:
+        try:
+            return check()
+        except AssertionError:
+            if time.monotonic() > deadline:
+                raise
+        time.sleep(0.2)
+
+
+def await_agreement(observers, injector, expected):
+    """Wait until all four show what is expected; return the leader.
+
+    Each is compared with a `status` of its own, because a busy host may hold an election.
+    """
+
+    def status():
+        shown = observers.status()
+        assert shown._replace(leader=None) == expected
+        assert shown.conditions.get(shown.leader) == (None if shown.may_fail is None else "ready")
+        return shown
+
+    def agrees(read):
+        shown = read()
+        assert shown == status(), read.__name__
+
+    def report_agrees():
+        shown = status()
+        leaders = [shown.leader] if shown.leader else []
+        assert observers.report(injector.faults) == (shown.conditions, leaders)
+        return shown.leader
+
+    eventually(lambda: agrees(observers.top))
+    eventually(lambda: agrees(observers.page))
+    return eventually(report_agrees)
+
+
+@pytest.fixture
+def watched(browser, tmp_path):
+    """Return the observers of a cluster of five nodes, and an injector of faults."""
+    shell, events = Shell(tmp_path, YAML), []
+    with ExitStack() as stack:
+        stack.callback(shell.end)
+        page = stack.enter_context(LivePage(browser, shell.document("up")["page"]))
+        cluster = Cluster.at(tmp_path / "cluster.yaml")
+        top = stack.enter_context(closing(Monitor(cluster)))
+        file = stack.enter_context(tempfile.TemporaryFile())
+        log = EventLog([node.events for node in cluster.state.nodes], file, events.append)
+        stack.callback(log.stop)
+        log.start()
+
+        def after(fault):
+            if fault.undone_ms is not None:
+                log.add_fault(fault)
+
+        injector = FaultInjector(cluster, random.Random(SEED), after, log.add_fault)
+        yield Observers(shell, page, top, events), injector
+
+
+def episodes(rng):
+    """Yield faults that are in effect together: one of the links, and one or two of processes."""
+    links = rng.sample(["partition", "isolate", "isolate in", "isolate out"], 4)
+    processes = rng.sample([["kill"], ["pause"], ["stop", "pause"], ["kill", "kill"]], 4)
+    for link, others in zip(links, processes, strict=True):
+        yield rng.sample([link, *others], 1 + len(others))
+
+
+def test_status_top_page_and_report_show_the_injected_faults(watched):
+    observers, injector = watched
+    rng = random.Random(SEED)
+
+    def is_listed(line, before):
+        assert all(now - old for now, old in zip(observers.histories(line), before, strict=True))
+
+    leader = await_agreement(observers, injector, Faults().expected())
+    for kinds in episodes(rng):
+        faults = Faults()
+        for kind in kinds:
+            step, line = faults.draw(kind, leader, rng)
+            before = observers.histories(line)
+            assert not injector.fire(Planned(0, step)).skipped
+            leader = await_agreement(observers, injector, faults.expected())
+            eventually(lambda line=line, before=before: is_listed(line, before))
+        injector.heal(LIMIT_S)
+        leader = await_agreement(observers, injector, Faults().expected())

@@ -1,0 +1,244 @@
+"""The writes of the live page, and what their counters say."""
+
+import contextlib
+import re
+import socket
+
+import pytest
+
+from raftcache.client import Client, Set
+from tests.support.shell import BOUND_S, Shell
+from tests.support.waiting import wait_until
+
+from .page import LivePage
+
+pytestmark = pytest.mark.processes
+PREFIX = "live-page/"
+
+
+def counter(page, name):
+    return int(page.text(f'#proof [data-counter="{name}"] b').replace(",", ""))
+
+
+def switch(page):
+    return page.tab.get_by_role("switch", name="Send writes")
+
+
+def acknowledged(page, more):
+    """Wait for more acknowledged writes."""
+    wanted = counter(page, "acknowledged") + more
+    wait_until(lambda: counter(page, "acknowledged") >= wanted, "writes are acknowledged")
+
+
+def stop(page):
+    switch(page).uncheck()
+    page.see("#proof .note", "The keys ")
+
+
+def client(shell):
+    return Client.local(shell.folder, timeout=BOUND_S, exactly_once=False)
+
+
+@pytest.fixture(scope="module")
+def small(browser, tmp_path_factory):
+    """Return a small cache whose gateway keeps its address when the cluster is replaced."""
+    with socket.socket() as listener:
+        listener.bind(("127.0.0.1", 0))
+        gateway = f"gateway: {{http: '127.0.0.1:{listener.getsockname()[1]}'}}\n"
+    yaml = f"base_port: auto\nnodes: 1\ncache: {{max_bytes: 4MiB}}\n{gateway}"
+    made = Shell(tmp_path_factory.mktemp("proof"), yaml)
+    yield made
+    made.end()
+
+
+@contextlib.contextmanager
+def writing(browser, shell):
+    """Yield a page that sends writes. The browser may report requests that fail."""
+    with LivePage(browser, shell.document("up")["page"]) as page:
+        switch(page).check()
+        acknowledged(page, 3)
+        yield page
+        page.errors[:] = [error for error in page.errors if "Failed to load resource" not in error]
+
+
+def test_no_write_is_lost_in_a_failover_and_the_keys_are_deleted(browser, shell):
+    with writing(browser, shell) as page, client(shell) as cache:
+        leader = page.leader()
+        assert shell("kill", leader)[0] == 0
+        acknowledged(page, 3)
+        assert shell("start", leader)[0] == 0
+        stop(page)
+
+        assert counter(page, "lost") == 0
+        numbers = re.findall(r"([\d,]+) (?:not )?read back", page.text("#proof .note"))
+        assert sum(int(one.replace(",", "")) for one in numbers) == counter(page, "acknowledged")
+        assert re.fullmatch(r"[\d.,]+\sm?s", page.text('[data-counter="pause"] b'))
+        wait_until(lambda: cache.count(PREFIX) == 0, "the keys are deleted")
+
+
+def test_one_write_is_replayed_in_four_steps(browser, shell):
+    with LivePage(browser, shell.document("up")["page"]) as page:
+        page.tab.evaluate("""() => {
+            window.captions = new Set();
+            const note = () => captions.add(document.getElementById("caption").textContent);
+            new MutationObserver(note).observe(document.getElementById("caption"),
+                { childList: true, characterData: true, subtree: true });
+        }""")
+
+        def replay():
+            """On a busy host, the write may fail, or the browser may skip a caption."""
+            page.button("Write one key").click()
+            page.button("Write one key").click(trial=True)  # It waits for the end.
+            return "4 of 4. Answered" in str(page.tab.evaluate("[...captions]"))
+
+        wait_until(replay, "the write is replayed")
+
+        assert (counter(page, "acknowledged") > 0, counter(page, "lost")) == (True, 0)
+        page.errors[:] = [error for error in page.errors if "Failed to load resource" not in error]
+
+
+STORY = """async ([messages, voters, joint]) => {
+    const { addStates, storyOf } = await import("./static/write_story.js");
+    const state = { t_ms: 0, log: [], match: {}, last_index: 6, commit: 6 };
+    const nodes = Object.fromEntries(voters.map((id) => [id, { states: [state] }]));
+    const written = { key: "k", leader: "n1", term: 2, sent_ms: 10, answered_ms: 20 };
+    const health = { nodes: voters.map((id) => ({ id, voter: true })), quorum: 2, joint };
+    const story = storyOf(written, messages, health);
+    addStates({ node: (id) => nodes[id] }, story.progress);
+    const when = (id, field) => nodes[id].states.find((one) => one[field] === 7)?.t_ms ?? null;
+    return [story.captions.map((one) => [one.t_ms, one.text]),
+        story.only && messages.filter(story.only).map((one) => one.sent_ms),
+        [...voters.map((id) => when(id, "last_index")), when("n1", "commit")]];
+}"""
+
+
+def test_the_steps_of_a_write_have_the_times_of_its_messages(page):
+    def message(sent_ms, source, target, kind, *details):
+        times = {"sent_ms": sent_ms, "received_ms": sent_ms + 1}
+        return {**times, "from": source, "to": target, "type": kind, "term": 2, "details": details}
+
+    def story(*more, joint=False):
+        messages = [
+            message(5, "n1", "n2", "AppendEntries", 5, 1),
+            message(11, "n1", "n2", "AppendEntries", 6, 1),
+            message(12, "n1", "n3", "AppendEntries", 6, 1),
+            message(13, "n2", "n1", "AppendEntriesResponse", True, 6),
+            *more,
+            message(16, "n3", "n1", "AppendEntriesResponse", True, 7),
+            message(25, "n2", "n1", "AppendEntriesResponse", True, 7),
+        ]
+        return page.tab.evaluate(STORY, [messages, ["n1", "n2", "n3"], joint])
+
+    captions, drawn, logs = story()
+    assert [t_ms for t_ms, _ in captions] == [10, 11, 13, 16, 17, 20]
+    steps = ("To the leader", *["To the followers' logs"] * 3, "Committed", "Answered")
+    assert all(step in text for step, (_, text) in zip(steps, captions, strict=True))
+    assert "2 of 3 (n1 and n3), has stored entry 7" in captions[4][1]
+    assert drawn == [11, 12, 16, 25]
+    assert logs == [11, 25, 16, 17], "when each log has the entry, and when it is committed"
+
+    assert "Committed: a majority has stored entry 7" in story(joint=True)[0][2][1]
+
+    captions, drawn, logs = story(message(14, "n1", "n2", "AppendEntries", 7, 1))
+    assert ("can't be singled out" in captions[1][1], drawn) == (True, None)
+    assert ("entry 7" in str(captions), logs) == (False, [None] * 4)
+
+
+LEDGER = """async ([read, now_ms]) => {
+    const { Ledger } = await import("./static/ledger.js");
+    const ledger = new Ledger();
+    ledger.open({ keys: 2, ttl_ms: 1000, cluster_id: "a" }, 0);
+    for (const number of [1, 2, 3, 4]) {  // the outcome of write 5 is unknown
+        ledger.wait(number * 100);
+        ledger.acknowledge(number, 10 + number, number * 100 + (number === 2 ? 70 : 5));
+    }
+    const found = { numbers: [0, 0], is_open: true, at_rev: 20, cluster_id: "a", ...read };
+    ledger.compare(found, now_ms, now_ms);
+    if (found.is_open) ledger.compare(found, now_ms, now_ms);
+    return [ledger.lost, ledger.unverified, ledger.pause(now_ms)];
+}"""
+
+
+def test_a_write_is_lost_only_if_the_cluster_had_to_keep_it(page):
+    ended = {"is_open": False}
+    for read, now_ms, lost, unverified in [
+        ({"numbers": [4, 3]}, 500, 0, 0),
+        ({"numbers": [4, 5]}, 500, 0, 0),
+        ({"numbers": [2, 3]}, 500, 1, 0),
+        ({"numbers": [0, 1]}, 5_000, 3, 0),
+        (ended, 500, 4, 0),
+        (ended, 5_000, 0, 4),
+        ({**ended, "cluster_id": "b"}, 5_000, 4, 0),
+        ({**ended, "at_rev": 13}, 5_000, 4, 0),
+    ]:
+        assert page.tab.evaluate(LEDGER, [read, now_ms]) == [lost, unverified, 70], (read, now_ms)
+
+
+def test_a_full_cache_loses_nothing_and_hides_no_loss(browser, small):
+    with writing(browser, small) as page, client(small) as cache:
+        for turn in range(4):
+            cache.batch([Set(f"{turn}/{n}", bytes(10_000), ttl=600) for n in range(300)])
+            acknowledged(page, 3)
+        assert cache.status()["counts"]["evictions"] > 0
+        assert counter(page, "lost") == 0
+
+        def lose_a_write():
+            cache.delete_range(PREFIX)
+            acknowledged(page, 1)
+            return counter(page, "lost") > 0
+
+        wait_until(lose_a_write, "a missing key is noticed")
+        stop(page)
+
+
+@pytest.mark.parametrize("is_restored", [False, True], ids=["wiped", "restored"])
+def test_writes_are_shown_as_lost_when_the_cluster_is_replaced(browser, small, is_restored):
+    with writing(browser, small) as page:
+        assert small("snapshot", "save", "saved", "--force")[0] == 0
+        acknowledged(page, 3)
+        assert small("down", "--wipe")[0] == 0
+        page.see("#proof .note", "the gateway does not answer")
+        before = counter(page, "acknowledged")
+        assert counter(page, "lost") == 0
+        assert not is_restored or small("snapshot", "restore", "saved")[0] == 0
+        assert small("up")[0] == 0
+
+        page.see('#proof .tile.bad[data-counter="lost"]', "lost")
+        acknowledged(page, 3)
+        stop(page)
+
+        assert 0 < counter(page, "lost") <= before
+
+
+def test_each_page_has_its_own_keys_which_are_deleted_when_it_is_left(browser, small):
+    with (
+        writing(browser, small) as first,
+        writing(browser, small) as second,
+        client(small) as cache,
+    ):
+        prefixes = [
+            page.see("#proof .note", "Keys: ").inner_text().split()[-1] for page in (first, second)
+        ]
+        assert prefixes[0] != prefixes[1]
+
+        second.tab.goto("about:blank")
+
+        wait_until(lambda: cache.count(prefixes[1]) == 0, "the keys are deleted")
+        acknowledged(first, 3)
+        stop(first)
+        assert counter(first, "lost") == 0
+
+
+def test_without_a_gateway_the_keys_end_and_do_not_count_as_lost(browser, small):
+    with writing(browser, small) as page, client(small) as cache:
+        page.tab.route("**/proof/*", lambda route: route.abort())
+
+        def is_clean():
+            return "does not answer" in page.text("#proof .note") and cache.count(PREFIX) == 0
+
+        wait_until(is_clean, "the session ends")
+        page.tab.unroute("**/proof/*")
+        acknowledged(page, 3)
+        stop(page)
+
+        assert counter(page, "lost") == 0

@@ -1,0 +1,142 @@
+"""The report of a run, drawn by a browser."""
+
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import combinations
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+from orchestrator.verification.demo.lessons.catalogue import BY_NAME
+from orchestrator.verification.demo.lessons.run import run_lesson
+from orchestrator.verification.report.report import Expectation, Fault, Run, render
+from tests.orchestrator.verification.report.test_report import run as recorded
+
+if TYPE_CHECKING:
+    from playwright.sync_api import Browser, Page
+
+OVERLAPS = """() => {
+    const boxes = [...document.querySelectorAll("figure svg text")].map((text) => text.getBBox());
+    const meet = (a, b) => a.x < b.x + b.width && b.x < a.x + a.width
+        && Math.abs(a.y - b.y) < 0.8 * a.height;
+    return boxes.filter((a, n) => boxes.some((b, m) => m > n && meet(a, b))).length;
+}"""
+
+
+@pytest.mark.parametrize("width", [1400, 390])
+def test_the_times_of_an_election_can_be_read(
+    browser: "Browser", tmp_path: Path, width: int
+) -> None:
+    started = {"kind": "election_started", "node": "n1", "term": 2, "stage": "vote"}
+    won = {"node": "n1", "kind": "role", "role": "leader", "term": 2, "votes": ["n1", "n3"]}
+    events = [{"t_ms": 1_100, **started}, {"t_ms": 2_800, **started}, {"t_ms": 2_900, **won}]
+    page = tmp_path / "report.html"
+    run = Run(
+        title="a run",
+        state="ok",
+        sentence="Nothing was lost.",
+        nodes=["n1", "n2", "n3"],
+        began_ms=1_000.0,
+        ended_ms=3_000.0,
+        operations=[],
+        events=events,
+    )
+    page.write_text(render(run), encoding="utf-8")
+    tab = browser.new_page(viewport={"width": width, "height": 900})
+
+    tab.goto(page.as_uri())
+
+    assert tab.locator("figure svg text", has_text="asks for votes").count() > 0
+    assert tab.evaluate(OVERLAPS) == 0
+    tab.close()
+
+
+DRAWN = """
+    window.drawn = [];
+    const { fillText } = CanvasRenderingContext2D.prototype;
+    CanvasRenderingContext2D.prototype.fillText = function (text, x, y, most = Infinity) {
+        drawn.push({ text, x, y, width: Math.min(most, this.measureText(text).width) });
+        fillText.apply(this, arguments);
+    };
+"""
+
+
+@contextmanager
+def opened(browser: "Browser", folder: Path, shown: Run, width: int = 1400) -> "Iterator[Page]":
+    """Open a report, which must cause no error and fit the width."""
+    (folder / "report.html").write_text(render(shown), encoding="utf-8")
+    errors = []
+    with browser.new_page(viewport={"width": width, "height": 900}) as tab:
+        tab.on("pageerror", errors.append)
+        tab.add_init_script(DRAWN)
+        tab.goto((folder / "report.html").as_uri())
+        assert errors == []
+        assert tab.evaluate("document.documentElement.scrollWidth") <= width
+        yield tab
+
+
+@pytest.mark.parametrize("width", [1400, 390])
+@pytest.mark.parametrize("count", [5, 30])
+def test_every_fault_has_a_label_and_no_two_overlap(
+    browser: "Browser", tmp_path: Path, width: int, count: int
+) -> None:
+    text = "partition n1, n2 | n3, n4, n5 (n1 was the leader of term 1)"
+    times = [1_000 + 1_990 * number / (count - 1) for number in range(count)]
+    faults = [Fault(at_ms, at_ms + 10, text, "partition") for at_ms in times]
+
+    with opened(browser, tmp_path, recorded([], faults=faults), width) as tab:
+        drawn = tab.evaluate("drawn")
+        assert tab.locator("#faults li").count() == count
+
+    labels = [one for one in drawn if re.fullmatch(r"\d+(\. partition.*)?", one["text"])]
+    assert {int(one["text"].partition(".")[0]) for one in labels} == {*range(1, count + 1)}
+    assert count > 5 or all(one["text"].endswith(text) for one in labels)
+    for one, other in combinations(labels, 2):
+        is_beside = one["x"] + one["width"] <= other["x"] or one["text"] == other["text"]
+        assert is_beside or one["y"] != other["y"] or other["x"] + other["width"] <= one["x"]
+
+
+@pytest.mark.parametrize("scheme", ["light", "dark"])
+def test_one_colour_has_one_meaning(browser: "Browser", tmp_path: Path, scheme: str) -> None:
+    names = "good bad unsure fault step gap leader follower candidate cut-off paused down"
+    names += " starting unknown read write failed unanswered term-1 term-2 term-3 term-4 term-5"
+
+    with opened(browser, tmp_path, recorded([])) as tab:
+        tab.emulate_media(color_scheme=scheme)
+        colours = tab.evaluate("(names) => names.map(colour)", names.split())
+
+    assert len({*colours} - {""}) == len(colours)
+
+
+def test_expectations_and_output_are_shown_as_text(browser: "Browser", tmp_path: Path) -> None:
+    markup = "<b>bold</b>"
+    missed = Expectation(markup, "1", "2", met=False)
+
+    with opened(browser, tmp_path, recorded([], expectations=[missed], output=markup)) as tab:
+        assert markup in tab.inner_text("#verdict.violated")
+        assert tab.inner_text("#expectations .missed").split() == [markup, "1", "2", "missed"]
+        assert tab.inner_text("#output") == markup
+
+
+def test_skipped_steps_are_listed_with_their_reasons(browser: "Browser", tmp_path: Path) -> None:
+    skipped = "remove n3: skipped, the run ended before its turn"
+
+    with opened(browser, tmp_path, recorded([], skipped=[skipped])) as tab:
+        assert tab.inner_text("#skipped") == skipped
+
+
+@pytest.mark.parametrize("width", [1400, 390])
+def test_a_lesson_shows_the_logs_and_explains_its_terms(
+    browser: "Browser", tmp_path: Path, width: int
+) -> None:
+    lesson = BY_NAME["figure-8"]
+
+    with opened(browser, tmp_path, run_lesson(lesson, lesson.rule), width) as tab:
+        assert tab.inner_text("#summary") == lesson.rule.summary
+        assert "Linearizable: " in tab.inner_text("header .terms")
+        assert "contradict each other" in tab.inner_text("#legend")
+        wrong = tab.locator("#steps > .wrong").first
+        assert wrong.locator(".entry", has_text="x=2").count() == 3
+        assert wrong.locator(".entry.committed", has_text="x=2").count() == 1

@@ -1,0 +1,321 @@
+"""Keys in a running cluster: roles, revocation and replacement."""
+
+import asyncio
+import contextlib
+import os
+import resource
+import select
+import shutil
+import socket
+import subprocess
+import sys
+import threading
+
+import pytest
+import zmq
+from zmq.utils.monitor import parse_monitor_message
+
+from raftcache.client import (
+    AsyncClient,
+    Client,
+    Forbidden,
+    RaftCacheError,
+    RequestError,
+    Unreachable,
+)
+from raftcache.key_files import encrypt, read_client_keys
+from raftcache.transport.authenticated_connections import UNAUTHENTICATED_MAX
+from tests.support.paths import ROOT
+from tests.support.programs import NODE_MODULES, node_js
+from tests.support.waiting import wait_until
+from tests.system.nodes.test_protocol_page import shown
+
+pytestmark = pytest.mark.processes
+
+
+@pytest.fixture
+def web(cluster):
+    """A client that exists for one test."""
+    cluster.keys.add_client("web", "write")
+    yield "web"
+    if "web" in cluster.keys.trusted.clients:
+        cluster.keys.revoke("web")
+
+
+def test_read_role_can_read_but_not_write(cluster):
+    cluster.keys.add_client("reader", "read")
+    with cluster.client() as admin:
+        admin.set("greeting", "hello")
+
+    with cluster.client("reader", timeout=60) as reader:
+        assert reader.get("greeting") == b"hello"
+        with pytest.raises(Forbidden, match="needs the role write"):
+            reader.set("greeting", "bye")
+    with (
+        cluster.client("reader", exactly_once=False) as reader,
+        pytest.raises(Forbidden, match="`set` needs the role write"),
+    ):
+        reader.set("greeting", "bye")
+
+
+def test_client_without_a_valid_credential_gets_an_explanatory_error(
+    cluster, web, tmp_path, monkeypatch
+):
+    endpoints = [*cluster.endpoints.values()]
+    monkeypatch.delenv("RAFTCACHE_KEY", raising=False)
+    with (
+        Client(endpoints, timeout=1) as client,
+        pytest.raises(Unreachable, match=r"the node may require a credential .*RAFTCACHE_KEY"),
+    ):
+        client.get("greeting")
+
+    revoked = tmp_path / "client-web.json"
+    cluster.file(web).rename(revoked)
+    cluster.keys.revoke(web)
+    with Client(endpoints, timeout=1, key=revoked) as client:
+        wait_until(lambda: says(client, "revoked"), "the node has read the file")
+
+
+def says(client, text):
+    try:
+        client.get("greeting", timeout=1)
+    except RequestError as error:
+        return text in str(error)
+    return False
+
+
+def test_environment_variable_selects_the_credential(cluster, monkeypatch):
+    monkeypatch.setenv("RAFTCACHE_KEY", str(cluster.file()))
+    monkeypatch.setenv("RAFTCACHE_ENDPOINTS", ",".join(cluster.endpoints.values()))
+
+    with Client.local(timeout=60) as client:
+        client.set("greeting", "hello")
+
+    async def read():
+        async with AsyncClient([*cluster.endpoints.values()], timeout=60) as client:
+            return await client.get("greeting")
+
+    assert asyncio.run(read()) == b"hello"
+
+
+def test_a_revoked_key_loses_its_connections(cluster, web):
+    """Also that of a subscriber, who never sends anything again."""
+    keys, endpoint = read_client_keys(cluster.file(web)), cluster.endpoints["n1"]
+    with (
+        Client(endpoint, key=cluster.file(web), timeout=60) as client,
+        zmq.Context() as context,
+        context.socket(zmq.SUB) as subscriber,
+        subscriber.get_monitor_socket(
+            int(zmq.Event.HANDSHAKE_SUCCEEDED | zmq.Event.DISCONNECTED)
+        ) as events,
+    ):
+        client.set("greeting", "hello")  # the node knows the key
+        subscriber.setsockopt(zmq.SUBSCRIBE, b"raft")
+        encrypt(subscriber, keys, keys.cluster[0])
+        subscriber.connect(endpoint.replace(":7400", ":7600"))
+        assert kind_of(events) == zmq.Event.HANDSHAKE_SUCCEEDED
+
+        cluster.keys.revoke(web)
+
+        assert kind_of(events) == zmq.Event.DISCONNECTED
+        wait_until(lambda: says(client, "revoked"), "the client is refused")
+
+
+def read_all(stream):
+    """Return what a program has written to an unbuffered pipe since the last time."""
+    parts = []
+    while select.select([stream], [], [], 0)[0]:
+        parts.append(stream.read(65536))
+        assert parts[-1], "the program has ended"
+    return b"".join(parts).decode()
+
+
+def test_events_tell_that_a_key_was_revoked_and_continue_later(cluster, web):
+    trusted = cluster.keys.path / "trusted.json"
+    before = trusted.read_bytes()
+    key = shutil.copy(cluster.file(web), cluster.path)
+    command = [
+        *(sys.executable, "-m", "orchestrator.cli", "events", "-f", "--all"),
+        *("--endpoints", ",".join(cluster.endpoints.values()), "--key", key),
+    ]
+    with (
+        cluster.client(timeout=60) as admin,
+        subprocess.Popen(command, cwd=ROOT, stdout=-1, stderr=-1, bufsize=0) as process,
+    ):
+
+        def prints_events():
+            admin.set("greeting", "hello")
+            return "commit" in read_all(process.stdout)
+
+        def says_all(*texts):
+            said.append(read_all(process.stderr))
+            return all(text in "".join(said) for text in texts)
+
+        try:
+            wait_until(prints_events, "events arrive")
+            said = []
+            cluster.keys.revoke(web)
+            reason = (
+                "no node answers",
+                "does not accept the credential",
+                "as soon as a node can be reached",
+            )
+            wait_until(lambda: says_all(*reason), "the reason")
+            read_all(process.stdout)
+            trusted.write_bytes(before)
+            wait_until(lambda: says_all("connected again"), "it is connected again")
+            wait_until(prints_events, "events arrive again")
+        finally:
+            process.kill()
+
+
+def test_a_status_that_is_watched_continues_with_the_new_key(cluster, web):
+    old = shutil.copy(cluster.file(web), cluster.path)
+    command = [
+        *(sys.executable, "-m", "orchestrator.cli", "status", "--watch", "--key"),
+        *(str(cluster.file(web)), "--endpoints", ",".join(cluster.endpoints.values())),
+    ]
+    with subprocess.Popen(command, cwd=ROOT, stdout=-1, bufsize=0) as process:
+
+        def shows_leader():
+            return "leads in term" in read_all(process.stdout)
+
+        try:
+            wait_until(shows_leader, "the status")
+            cluster.keys.replace(web, proceed=False)
+            cluster.keys.replace(web, proceed=True)
+            for endpoint in cluster.endpoints.values():
+                with Client(endpoint, key=old) as client:
+                    wait_until(lambda client=client: says(client, "revoked"), "an outdated key")
+            read_all(process.stdout)
+            for _ in range(2):  # the first may be from before
+                wait_until(shows_leader, "the status, with the new key")
+        finally:
+            process.kill()
+
+
+def test_join_at_a_wrong_port_is_reported(cluster, tmp_path):
+    """That for other nodes, to which the node adds 100 once more."""
+    cluster.keys.add_node("n9")
+    command = [
+        *(sys.executable, "-m", "orchestrator.cli", "node", "--data", str(tmp_path / "n9")),
+        *("--name", "n9", "--keys", str(cluster.keys.path), "--listen", "127.90.90.9"),
+        *("--join", f"{cluster.addresses['n1']}:7500"),
+    ]
+    with subprocess.Popen(command, cwd=ROOT, stdout=-1, text=True) as process:
+        try:
+            assert any("or is no port for nodes" in line for line in process.stdout)
+        finally:
+            process.kill()
+            cluster.keys.revoke("n9")
+
+
+def kind_of(events):
+    assert events.poll(60_000), "nothing happens"
+    return parse_monitor_message(events.recv_multipart())["event"]
+
+
+@pytest.fixture
+def many_files():
+    """Allow more open files than the usual 1,024."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, 3 * UNAUTHENTICATED_MAX), hard))
+    yield
+    resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+
+
+@pytest.mark.usefixtures("many_files")
+def test_unauthenticated_connections_are_closed_and_counted(cluster):
+    """Silent ones, and others that send something else than a handshake."""
+    address, port = cluster.addresses["n1"], 7400
+
+    with cluster.client(timeout=60) as client, contextlib.ExitStack() as strangers:
+
+        def rejected():
+            status = client.status(cluster.endpoints["n1"], timeout=60)
+            return status["metrics"]["rejected_connections"]
+
+        before = rejected()
+        client.set("greeting", "hello")
+        for number in range(2 * UNAUTHENTICATED_MAX):
+            # While the node limits the rate, it resets new connections at any moment.
+            with contextlib.suppress(ConnectionResetError, BrokenPipeError):
+                stranger = strangers.enter_context(socket.create_connection((address, port)))
+                if number % 10 == 0:
+                    stranger.send(b"GET / HTTP/1.1\r\n\r\n")
+
+        assert client.get("greeting") == b"hello"
+        with cluster.client(timeout=60) as another:
+            assert another.get("greeting") == b"hello"
+        wait_until(lambda: rejected() >= before + UNAUTHENTICATED_MAX, "a count")
+
+
+def test_every_key_is_replaced_while_a_client_writes(cluster, web):
+    """No write fails, and none is lost or repeated."""
+    written, failures, is_done = [], [], threading.Event()
+
+    def write():
+        with cluster.client(web, timeout=60) as client:
+            before = int(client.get("hits") or 0)
+            while not is_done.is_set():
+                try:
+                    written.append(client.incr("hits") - before)
+                except RaftCacheError as error:
+                    failures.append(error)
+
+    def some_writes():
+        count = len(written)
+        wait_until(lambda: failures or len(written) > count + 10, "the client writes")
+
+    writer = threading.Thread(target=write)
+    writer.start()
+    some_writes()
+    for name in (web, "n1", "cluster"):
+        step = cluster.keys.replace(name, proceed=False)
+        while step != "removed":
+            some_writes()
+            if step == "used":
+                for node in cluster.addresses:
+                    cluster.restart(node)
+            step = cluster.keys.replace(name, proceed=True)
+        some_writes()
+    is_done.set()
+    writer.join()
+
+    assert failures == []
+    assert written == [*range(1, len(written) + 1)]
+
+
+@pytest.mark.parametrize("language", ["python", "js"])
+def test_the_programs_that_the_protocol_page_shows_use_a_key(cluster, language, request):
+    program = [sys.executable, "-c"]
+    if language == "js":
+        program = [node_js(), "-e"]
+    with cluster.client(timeout=60) as client:
+        client.set("greeting", "hello")
+    text = shown(language)[1].replace("tcp://n1.example:7400", cluster.endpoints["n1"])
+
+    done = subprocess.run(
+        [*program, text],
+        env={**os.environ, "RAFTCACHE_KEY": str(cluster.file()), "NODE_PATH": str(NODE_MODULES)},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert (done.stdout, done.stderr) == ("hello\n", "")
+
+
+def test_a_node_that_other_hosts_can_reach_does_not_start_without_keys(tmp_path):
+    command = [sys.executable, "-m", "orchestrator.cli", "node", "--data", str(tmp_path / "n1")]
+    done = subprocess.run(
+        [*command, "--listen=0.0.0.0", "--advertise", "n1.example"],
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
+
+    assert done.returncode == 78
+    assert "raftcache credentials create DIR --nodes" in done.stdout + done.stderr

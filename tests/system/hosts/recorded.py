@@ -1,0 +1,49 @@
+"""Clients that work while hosts fail or change; the history must be linearizable."""
+
+from contextlib import contextmanager
+
+from orchestrator.testing.recording import assert_linearizable
+from orchestrator.verification.chaos.recording import HistoryRecorder
+from orchestrator.verification.chaos.scenario import Load
+from orchestrator.verification.chaos.workload import Workload, read_back
+from orchestrator.verification.checker.history import History
+from tests.support.waiting import wait_until
+
+
+@contextmanager
+def recorded(cluster, folder):
+    """Let clients work meanwhile; then check the history."""
+    endpoints = [host.endpoint for host in cluster.hosts[:3]]
+    recorder = HistoryRecorder()
+    with working(recorder, endpoints, str(cluster.client_key)):
+        yield recorder
+    check(recorder, endpoints, str(cluster.client_key), folder)
+
+
+@contextmanager
+def working(recorder, endpoints, key="", value_bytes=12):
+    """Let clients work meanwhile. Values of another length differ from those of other clients."""
+    load = Load(clients=4, value_bytes_min=value_bytes, value_bytes_max=value_bytes)
+    workload = Workload(load, endpoints, recorder, seed=1, key_file=key)
+    workload.start()
+    try:
+        yield
+    finally:
+        workload.stop()
+    workload.check()
+
+
+def check(recorder, endpoints, key, folder):
+    """Read all keys once more, and check that the history is linearizable."""
+    read_back(endpoints, recorder, 60, key)
+    assert_linearizable(History(recorder.header, tuple(recorder.operations)), folder / "history")
+
+
+def wait_for_more(recorder, count=50):
+    """Wait until the clients have got so many further replies."""
+
+    def acknowledged():
+        return sum(operation.outcome == "ok" for operation in recorder.operations)
+
+    before = acknowledged()
+    wait_until(lambda: acknowledged() >= before + count, "the clients go on")
