@@ -12,7 +12,7 @@ import pytest
 from orchestrator.verification.demo.lessons.catalogue import BY_NAME
 from orchestrator.verification.demo.lessons.run import run_lesson
 from orchestrator.verification.report.report import Expectation, Fault, Run, render
-from tests.orchestrator.verification.report.test_report import run as recorded
+from tests.support.reports import run as recorded
 
 if TYPE_CHECKING:
     from playwright.sync_api import Browser, Page

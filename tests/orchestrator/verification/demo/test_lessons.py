@@ -12,7 +12,7 @@ from orchestrator.cli import main
 from orchestrator.verification.demo.lessons.catalogue import BY_NAME, BY_RULE
 from orchestrator.verification.demo.lessons.run import run_lesson
 from orchestrator.verification.report.report import page_data
-from tests.orchestrator.verification.report.test_report import embedded
+from tests.support.reports import embedded
 
 pytest_plugins = ["tests.support.installed"]
 

@@ -1,6 +1,5 @@
 """The page has what was recorded, in a bounded size, and nothing recorded can change the page."""
 
-import json
 import re
 from typing import Any
 
@@ -10,11 +9,11 @@ from orchestrator.verification.checker.history import Arguments, Operation, Resu
 from orchestrator.verification.report.report import (
     Expectation,
     Fault,
-    Run,
     effect_times,
     page_data,
     render,
 )
+from tests.support.reports import embedded, run
 
 MS = 1_000_000
 
@@ -32,27 +31,6 @@ def write(
         return_ns=int(return_ms * MS),
         result=Result(mod_rev=rev),
     )
-
-
-def run(operations: list[Operation], **changes: Any) -> Run:
-    fields: dict[str, Any] = {
-        "title": "a run",
-        "state": "ok",
-        "sentence": "Nothing was lost.",
-        "nodes": ["n1", "n2", "n3"],
-        "began_ms": 1_000.0,
-        "ended_ms": 3_000.0,
-        "operations": operations,
-        "events": [],
-    }
-    return Run(**{**fields, **changes})
-
-
-def embedded(page: str) -> dict[str, Any]:
-    """Return the data as a browser reads it: up to the first end of a script element."""
-    found = re.search(r'<script type="application/json" id="run">(.*?)</script>', page, re.DOTALL)
-    assert found is not None
-    return dict(json.loads(found[1]))
 
 
 def test_keys_values_and_titles_stay_text() -> None:

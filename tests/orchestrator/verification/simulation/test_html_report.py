@@ -8,7 +8,7 @@ from orchestrator.verification.simulation.nemesis.all_faults import KINDS
 from orchestrator.verification.simulation.nemesis.labels import LABELS
 from orchestrator.verification.simulation.profile import CALM
 from orchestrator.verification.simulation.run import Options, run_seed
-from tests.orchestrator.verification.report.test_report import embedded
+from tests.support.reports import embedded
 
 
 @pytest.mark.parametrize(
