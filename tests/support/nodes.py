@@ -345,3 +345,32 @@ def _process_state(pid: int) -> bytes:
     """Return the letter that Linux gives to what a process does."""
     stat = Path(f"/proc/{pid}/stat").read_bytes()
     return stat[stat.rindex(b")") + 2 :].split()[0]
+
+
+def let_join(nodes: Nodes) -> None:
+    """Tell every node whom to ask for a place, should it have no state."""
+    for node in nodes:
+        peers = [other.values["peer_endpoint"] for other in nodes if other is not node]
+        node.values["join"] = {"peers": peers}
+        write_settings(node)
+
+
+def new_node(nodes: Nodes, number: int) -> Node:
+    """Return a node that the cluster does not know yet; it has no directory."""
+    pattern = nodes["n1"].values
+    port = int(str(pattern["client_endpoint"]).rpartition(":")[2]) - 1 + number
+    name = f"n{number}"
+    values: dict[str, Any] = {
+        **pattern,
+        "node_id": name,
+        "incarnation": 0,
+        "directory": str(nodes.folder / "nodes" / name),
+        "client_endpoint": f"tcp://{HOST}:{port}",
+        "peer_endpoint": f"tcp://{HOST}:{port + 100}",
+        "events_endpoint": f"tcp://{HOST}:{port + 200}",
+        "admin_endpoint": f"ipc://{nodes.folder}/{name}.admin",
+        "join": {"peers": [node.values["peer_endpoint"] for node in nodes]},
+    }
+    node = nodes.by_name[name] = Node(name, nodes.folder / f"{name}.json", values)
+    write_settings(node)
+    return node

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from raftcache.settings import Durability
-from tests.support.nodes import HOST, Node, Nodes, write_settings
+from tests.support.nodes import Nodes, let_join, new_node
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.processes
@@ -44,35 +44,6 @@ def test_cluster_survives_member_add_disk_loss_and_removal(
         assert len(voters(nodes)) == 3
         write(nodes, "d")
         nodes.assert_no_defects()
-
-
-def let_join(nodes: Nodes) -> None:
-    """Tell every node whom to ask for a place, should it have no state."""
-    for node in nodes:
-        peers = [other.values["peer_endpoint"] for other in nodes if other is not node]
-        node.values["join"] = {"peers": peers}
-        write_settings(node)
-
-
-def new_node(nodes: Nodes, number: int) -> Node:
-    """Return a node that the cluster does not know yet; it has no directory."""
-    pattern = nodes["n1"].values
-    port = int(str(pattern["client_endpoint"]).rpartition(":")[2]) - 1 + number
-    name = f"n{number}"
-    values: dict[str, Any] = {
-        **pattern,
-        "node_id": name,
-        "incarnation": 0,
-        "directory": str(nodes.folder / "nodes" / name),
-        "client_endpoint": f"tcp://{HOST}:{port}",
-        "peer_endpoint": f"tcp://{HOST}:{port + 100}",
-        "events_endpoint": f"tcp://{HOST}:{port + 200}",
-        "admin_endpoint": f"ipc://{nodes.folder}/{name}.admin",
-        "join": {"peers": [node.values["peer_endpoint"] for node in nodes]},
-    }
-    node = nodes.by_name[name] = Node(name, nodes.folder / f"{name}.json", values)
-    write_settings(node)
-    return node
 
 
 def administer(nodes: Nodes, op: str, **fields: Any) -> None:

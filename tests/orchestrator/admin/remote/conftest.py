@@ -5,9 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.nodes import Nodes, write_settings
+from tests.support.nodes import Nodes, let_join, write_settings
 from tests.support.shell import run_here
-from tests.system.nodes.test_members import let_join
 
 Run = Callable[..., tuple[int, str, str]]
 

@@ -13,10 +13,9 @@ from orchestrator.hosting.config.spec import PORT_BAND
 from raftcache.node.snapshots.download import PART_BYTES
 from raftcache.storage.snapshot_export import read_export
 from raftcache.store.snapshots.reader import Restorer
-from tests.support.nodes import Nodes
+from tests.support.nodes import Nodes, new_node
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
-from tests.system.nodes.test_members import new_node
 
 from .conftest import Run
 
