@@ -26,8 +26,8 @@ from raftcache.store.machine import StateMachine
 from raftcache.store.results import Failure
 
 from .fake_node import FakeNode, Fields, Request
+from .waiting import BOUND_S
 
-BOUND_S = 30.0
 VALUE_BYTES = 64 * 1024
 
 

@@ -20,7 +20,7 @@ from tests.support.fake_node import FakeNode
 from tests.support.gateway import Answer, Running, Store
 from tests.support.paths import ROOT
 
-from .api.test_node_routes import routes
+from .fake_command import routes
 
 PAGE = (ROOT / "docs" / "http.md").read_text()
 TRANSCRIPTS = re.findall(r"^```console\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)

@@ -13,7 +13,7 @@ import pytest
 from tests.support.fake_node import FakeNode
 from tests.support.gateway import Answer, Running, Store
 
-from .api.test_node_routes import BEARER, routes
+from .fake_command import BEARER, routes
 
 KEY = "/api/v1/key/"
 ALWAYS = {"server": "raftcache", "x-content-type-options": "nosniff"}

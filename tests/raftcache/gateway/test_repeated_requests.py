@@ -22,10 +22,11 @@ from raftcache.gateway.http.responses import HttpError
 from raftcache.gateway.main import _renewed
 from raftcache.gateway.settings import NodeAddress, Settings
 from tests.support.fake_node import FakeNode, Fields, Request
-from tests.support.gateway import BOUND_S, Running, Store, patiently
+from tests.support.gateway import Running, Store, patiently
 from tests.support.node_scripts import always
+from tests.support.waiting import BOUND_S
 
-from .api.test_node_routes import BEARER, asked, routes
+from .fake_command import BEARER, asked, routes
 
 KEY = "/api/v1/key/"
 

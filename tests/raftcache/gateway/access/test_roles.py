@@ -2,67 +2,15 @@
 
 import json
 import time
-from contextlib import contextmanager
 
 import msgspec
 import pytest
 
 from raftcache.gateway.api.routes import Route
-from tests.raftcache.gateway.api.test_node_routes import TOKEN, asked, routes
-from tests.support.fake_node import FakeNode
-from tests.support.gateway import BOUND_S, Running, Store
-
-from .test_tls import TOKENS, WITHOUT_TOKEN, write_tokens
-
-READING = {
-    "GET /api/v1/key/{key}",
-    "GET /api/v1/keys",
-    "GET /api/v1/watch",
-    "GET /api/v1/events",
-    "POST /api/v1/events/judge",
-    "GET /api/v1/cluster",
-    "GET /metrics",
-    "GET /openapi.json",
-    *(
-        f"GET /api/v1/browser/{name}"
-        for name in ("folder", "folder-size", "key-size", "locks", "namespaces")
-    ),
-}
-WRITING_KEYS = {
-    "PUT /api/v1/key/{key}",
-    "DELETE /api/v1/key/{key}",
-    "POST /api/v1/key/{key}/value/{value}",
-    "POST /api/v1/key/{key}/{value}",
-    "POST /api/v1/incr/{key}",
-    "POST /api/v1/batch",
-    "POST /api/v1/txn",
-}
-WRITING = WRITING_KEYS | {
-    "DELETE /api/v1/browser/folder",
-    *(f"POST /api/v1/proof/{name}" for name in ("open", "write", "read", "close")),
-}
-ADMINISTRATION = {
-    "POST /api/v1/node",
-    "DELETE /api/v1/node/{id}",
-    "GET /api/v1/command",
-    "POST /api/v1/command/{verb}",
-}
-PUBLIC = {f"GET {path}" for path in WITHOUT_TOKEN}
-ALL = PUBLIC | READING | WRITING | ADMINISTRATION
-"""Written down from the manual, so that a wrong role in the table of routes is noticed."""
-PARAMETERS = {"key": "a", "value": "1", "id": "n2", "verb": "heal", "file": "missing.js"}
-
-
-@contextmanager
-def gateway_with(folder, node_routes, *, has_tokens):
-    """Yield a gateway, and the node behind it."""
-    write_tokens(folder, TOKENS)
-    tokens_file = str(folder / "tokens") if has_tokens else ""
-    with (
-        FakeNode(Store()) as node,
-        Running([node.endpoint], tokens_file=tokens_file, node_routes=node_routes) as running,
-    ):
-        yield running, node
+from tests.raftcache.gateway.fake_command import TOKEN, asked, routes
+from tests.raftcache.gateway.route_roles import ADMINISTRATION, ALL, PARAMETERS, PUBLIC, WRITING
+from tests.raftcache.gateway.tokens import TOKENS, gateway_with, write_tokens
+from tests.support.waiting import BOUND_S
 
 
 def refusals(running, token, wanted=ALL):

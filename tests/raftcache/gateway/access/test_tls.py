@@ -11,13 +11,13 @@ import pytest
 
 from raftcache.gateway.app import Gateway
 from raftcache.gateway.settings import Settings, SettingsError, Tls, read_settings
-from tests.raftcache.gateway.api.test_node_routes import routes
+from tests.raftcache.gateway.fake_command import routes
+from tests.raftcache.gateway.route_roles import WITHOUT_TOKEN
+from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.certificates import make_certificate, trusting
 from tests.support.fake_node import FakeNode
 from tests.support.gateway import Answer, Running, Store, Wire
 
-TOKENS = {role: f"{role}-{'0' * 16}" for role in ("read", "write", "admin")}
-WITHOUT_TOKEN = {"/", "/static/{file}", "/healthz", "/readyz"}
 KEY = "/api/v1/key/a"
 
 
@@ -49,13 +49,6 @@ def secured(certificate: Tls, tmp_path: Path) -> Iterator[Running]:
 def replace(files: Tls, source: Tls) -> None:
     shutil.copy(source.key, files.key)
     shutil.copy(source.certificate, files.certificate)
-
-
-def write_tokens(folder: Path, tokens: dict[str, str]) -> None:
-    beside = folder / "tokens.tmp"
-    beside.write_text("# tokens\n" + "".join(f"{role} {t}\n" for role, t in tokens.items()))
-    beside.chmod(0o600)
-    beside.replace(folder / "tokens")
 
 
 def ask(running: Running, role: str, method: str, path: str, body: bytes | None = None) -> Answer:

@@ -16,7 +16,7 @@ from raftcache.gateway.access.certificate import Certificate
 from raftcache.gateway.access.tls_listener import TlsListener
 from raftcache.gateway.settings import Settings, SettingsError, Tls
 from tests.support.certificates import make_certificate, trusting
-from tests.support.gateway import BOUND_S
+from tests.support.waiting import BOUND_S
 
 
 @pytest.fixture(scope="module")

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.raftcache.gateway.access.test_roles import PARAMETERS, WRITING_KEYS
+from tests.raftcache.gateway.route_roles import PARAMETERS, WRITING_KEYS
 from tests.support.fake_node import FakeNode, refusal
 from tests.support.gateway import Running, Store
 from tests.support.waiting import wait_until

@@ -1,55 +1,14 @@
 """Adding and removing nodes over HTTP: who may, and what becomes of the command's words."""
 
 import json
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from raftcache.gateway.settings import NodeRoutes
+from tests.raftcache.gateway.fake_command import BEARER, TOKEN, asked, routes
 from tests.support.fake_node import FakeNode
 from tests.support.gateway import Running, Store
-
-TOKEN = "00c0ffee"  # noqa: S105 - of tests
-BEARER = {"Authorization": f"Bearer {TOKEN}"}
-COMMAND = """
-import json, sys
-arguments = sys.argv[1:]
-with open({log!r}, "a") as file:
-    file.write(json.dumps(arguments) + "\\n")
-name = arguments[arguments.index("--name") + 1] if "add" in arguments else arguments[-1]
-refusals = {{
-    "n1": ("usage", 64), "n9": ("no_such_node", 64), "n69": ("no_quorum", 69),
-    "n75": ("try_again", 75), "n78": ("bad_configuration", 78), "n70": ("defect", 70),
-    "nonsense": ("", 3), "dup": ("check_failed", 1), "maybe": ("unknown", 2),
-}}
-places = {{"n1": "tcp://127.0.0.1:7401", "n2": "tcp://127.0.0.1:7402"}}
-if name in refusals:
-    error, code = refusals[name]
-    words = "no node is called n9" if name == "n9" else f"refused: {{name}}"
-    if error:
-        print(json.dumps({{"ok": False, "error": error, "message": words}}))
-    sys.exit(code)
-names = ["n1", *([name] if "add" in arguments else [])]
-nodes = [{{"name": one, "client": places.get(one, "tcp://127.0.0.1:1"), "pid": 1}} for one in names]
-print(json.dumps({{"ok": True, "leader": "n1", "nodes": nodes, "term": 3}}))
-"""
-
-
-def routes(folder: Path, access: str = "token") -> NodeRoutes:
-    """Return node routes with a command that only says what it was asked."""
-    token = folder / "http-token"
-    token.write_text(f"{TOKEN}\n")
-    script = folder / "command.py"
-    script.write_text(COMMAND.format(log=str(folder / "asked")))
-    return NodeRoutes(access, str(token), [sys.executable, "-P", str(script)])  # type: ignore[arg-type]
-
-
-def asked(folder: Path) -> list[list[str]]:
-    """Return how the command was called."""
-    log = folder / "asked"
-    return [json.loads(line) for line in log.read_text().splitlines()] if log.exists() else []
 
 
 @pytest.fixture

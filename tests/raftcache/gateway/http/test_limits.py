@@ -14,7 +14,8 @@ from raftcache.gateway.http.server import (
     TARGET_BYTES_MAX,
 )
 from tests.support.fake_node import FakeNode
-from tests.support.gateway import BOUND_S, VALUE_BYTES, Running, Store, patiently
+from tests.support.gateway import VALUE_BYTES, Running, Store, patiently
+from tests.support.waiting import BOUND_S
 
 KEY = "/api/v1/key/k"
 

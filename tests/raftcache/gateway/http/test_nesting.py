@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.raftcache.gateway.access.test_roles import gateway_with
-from tests.raftcache.gateway.api.test_node_routes import routes
+from tests.raftcache.gateway.fake_command import routes
+from tests.raftcache.gateway.tokens import gateway_with
 
 BODIES = {
     "arrays": b"[" * 2_000 + b"]" * 2_000,

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.raftcache.gateway.api.test_node_routes import TOKEN, routes
+from tests.raftcache.gateway.fake_command import TOKEN, routes
 from tests.support.fake_node import FakeNode
 from tests.support.gateway import VALUE_BYTES, Answer, Running, Store
 

@@ -18,7 +18,7 @@ from raftcache.gateway.live.logs import LogFollower
 from raftcache.gateway.live.processes import process_state
 from raftcache.gateway.live.recordings import NODES_MAX
 from raftcache.gateway.settings import NodeAddress, NodeRoutes
-from tests.raftcache.gateway.api.test_node_routes import BEARER, asked, routes
+from tests.raftcache.gateway.fake_command import BEARER, asked, routes
 from tests.support.fake_node import FakeNode
 from tests.support.gateway import Running, Store
 from tests.support.waiting import wait_until

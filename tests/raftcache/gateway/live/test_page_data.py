@@ -10,7 +10,8 @@ from orchestrator.hosting.temporary import TemporaryCluster
 from raftcache.client import Client, Set
 from raftcache.gateway.live import folders, locks, proof
 from tests.support.fake_node import FakeNode, refusal
-from tests.support.gateway import BOUND_S, Running, Store
+from tests.support.gateway import Running, Store
+from tests.support.waiting import BOUND_S
 
 pytestmark = pytest.mark.processes
 MIB = 1024 * 1024

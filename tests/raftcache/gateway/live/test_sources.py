@@ -9,9 +9,10 @@ from raftcache.gateway.live import events, logs, processes
 from raftcache.gateway.live.logs import LogFollower
 from raftcache.gateway.live.processes import ProcessChange, ProcessState, ProcessWatch
 from raftcache.gateway.settings import NodeAddress, Settings
-from tests.raftcache.gateway.api.test_node_routes import BEARER, asked, routes
+from tests.raftcache.gateway.fake_command import BEARER, asked, routes
 from tests.support.fake_node import FakeNode
-from tests.support.gateway import BOUND_S, Running, Store
+from tests.support.gateway import Running, Store
+from tests.support.waiting import BOUND_S
 
 NODE_COUNTS = {
     **dict.fromkeys(("kill", "stop", "pause", "isolate", "partition", "remove"), (1, 2)),

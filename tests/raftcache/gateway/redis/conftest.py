@@ -3,8 +3,7 @@
 import pytest
 
 from orchestrator.hosting.temporary import TemporaryCluster
-
-from .harness import RedisGateway, redis_server
+from tests.support.redis_gateway import RedisGateway, redis_server
 
 
 @pytest.fixture(scope="module")

@@ -6,10 +6,10 @@ import redis
 from raftcache.gateway.redis.data.table import COMMANDS
 from raftcache.gateway.redis.server_commands import SERVER_COMMANDS
 from raftcache.gateway.settings import Address, Settings, SettingsError
-from tests.raftcache.gateway.access.test_tls import TOKENS, write_tokens
+from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.certificates import make_certificate, trusting
-
-from .harness import BOUND_S, RedisGateway, Wire, command
+from tests.support.redis_gateway import RedisGateway, Wire, command
+from tests.support.waiting import BOUND_S
 
 OK, NO_TOKEN = b"+OK\r\n", b"-NOAUTH Authentication required.\r\n"
 

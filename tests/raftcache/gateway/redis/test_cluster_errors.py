@@ -6,8 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from orchestrator.hosting.temporary import TemporaryCluster
-
-from .harness import RedisGateway, wait_until
+from tests.support.redis_gateway import RedisGateway
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.processes
 

@@ -10,8 +10,8 @@ import redis
 
 from raftcache.gateway.redis.data.table import COMMANDS
 from raftcache.gateway.redis.server_commands import SERVER_COMMANDS
-
-from .harness import BOUND_S, RedisGateway, Wire, command, require_program
+from tests.support.redis_gateway import RedisGateway, Wire, command, require_program
+from tests.support.waiting import BOUND_S
 
 MIB = 1024 * 1024
 AS_IN_REDIS = b"""

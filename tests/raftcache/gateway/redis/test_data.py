@@ -14,8 +14,8 @@ from raftcache.gateway.redis.data.table import COMMANDS
 from raftcache.gateway.redis.server_commands import SERVER_COMMANDS
 from raftcache.operations import GROUP_OPS_MAX
 from tests.support.paths import ROOT
-
-from .harness import RedisGateway, wait_until
+from tests.support.redis_gateway import RedisGateway
+from tests.support.waiting import wait_until
 
 MIB = 1024 * 1024
 OK = b"+OK\r\n"

@@ -6,8 +6,8 @@ from contextlib import ExitStack, closing
 import pytest
 
 from raftcache.gateway.redis.data.table import COMMANDS
+from tests.support.redis_gateway import Wire
 
-from .harness import Wire
 from .random_commands import FORMS, TIME_STEP_S, RandomCommands
 
 CONNECTIONS = 3

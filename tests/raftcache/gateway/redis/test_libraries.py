@@ -12,13 +12,14 @@ from pathlib import Path
 import pytest
 import redis
 
-from tests.raftcache.integrations.test_django import PROGRAM
+from tests.support.paths import ROOT
 from tests.support.programs import NODE_MODULES, django_tests, node_js
-
-from .harness import BOUND_S, RedisGateway, wait_until
+from tests.support.redis_gateway import RedisGateway
+from tests.support.waiting import BOUND_S, wait_until
 
 pytest_plugins = ["orchestrator.testing"]
 pytestmark = pytest.mark.processes
+PROGRAM = ROOT / "tests/raftcache/integrations/run_django_tests.py"
 ROUNDS = 5
 """How many rounds must succeed before the failover, and after it."""
 PATIENT = {"socket_timeout": BOUND_S, "socket_connect_timeout": BOUND_S}

@@ -7,8 +7,8 @@ import random
 from raftcache.gateway.redis import connection, server
 from raftcache.gateway.redis.data.table import COMMANDS
 from raftcache.gateway.redis.server_commands import SERVER_COMMANDS
-
-from .harness import RedisGateway, command, wait_until
+from tests.support.redis_gateway import RedisGateway, command
+from tests.support.waiting import wait_until
 
 MIB = 1024 * 1024
 OK, PONG = b"+OK\r\n", b"+PONG\r\n"

@@ -16,8 +16,7 @@ from raftcache.gateway.redis.parser import (
     short_command,
 )
 from raftcache.gateway.redis.replies import ReplyError
-
-from .harness import command
+from tests.support.redis_gateway import command
 
 LIMITS = Limits(4_096, 10_000)
 PIECES = st.sampled_from(

@@ -9,8 +9,8 @@ import psutil
 import pytest
 
 from raftcache.gateway.redis.scripts import sandbox, scratch
-
-from .harness import RedisGateway, command, wait_until
+from tests.support.redis_gateway import RedisGateway, command
+from tests.support.waiting import wait_until
 
 STOPPED = b"-ERR the script was stopped, and has changed nothing: "
 WAITING = "while not redis.call('get', 'never') do end"

@@ -11,9 +11,10 @@ import pytest
 from raftcache.errors import NoLeader, OutcomeUnknown, OverQuota
 from raftcache.gateway.redis.backend import Backend, Lane
 from raftcache.gateway.redis.scripts import commands, scratch, transactions
-from tests.raftcache.gateway.access.test_tls import TOKENS, write_tokens
+from tests.raftcache.gateway.tokens import TOKENS, write_tokens
+from tests.support.redis_gateway import RedisGateway, Wire, command
+from tests.support.waiting import wait_until
 
-from .harness import RedisGateway, Wire, command, wait_until
 from .script_examples import EXAMPLES
 
 LIMITER = """

@@ -15,13 +15,12 @@ from redis.sentinel import Sentinel
 from raftcache.errors import NoLeader
 from raftcache.gateway.redis.backend import Backend
 from raftcache.gateway.settings import Address, Settings
-from tests.raftcache.gateway.access.test_tls import TOKENS, write_tokens
+from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.certificates import make_certificate
 from tests.support.fake_node import FakeNode, refusal
 from tests.support.gateway import Store
 from tests.support.programs import NODE_MODULES, node_js
-
-from .harness import BOUND_S, RedisGateway, command, wait_until
+from tests.support.redis_gateway import BOUND_S, RedisGateway, command, wait_until
 
 FIND = ("SENTINEL", "get-master-addr-by-name", "any")
 

@@ -14,8 +14,7 @@ from orchestrator.hosting.standalone.gateway import read_gateway_settings
 from orchestrator.hosting.supervision.gateway import redis_address
 from orchestrator.hosting.temporary import TemporaryCluster
 from raftcache.gateway.settings import Address
-
-from .harness import Wire
+from tests.support.redis_gateway import Wire
 
 pytest_plugins = ["orchestrator.testing"]
 

@@ -4,8 +4,7 @@ import contextlib
 import socket
 import ssl
 import subprocess
-import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Self
 
@@ -13,23 +12,13 @@ from orchestrator.hosting.processes.ports import reserve_ports
 from raftcache.gateway.settings import Address
 from tests.support import programs
 from tests.support.gateway import Running
-
-BOUND_S = 120.0
-"""Only a defect reaches it."""
+from tests.support.waiting import BOUND_S, wait_until
 
 
 def command(*arguments: bytes | str | float) -> bytes:
     """Return a command as clients send it."""
     parts = [one if isinstance(one, bytes) else str(one).encode() for one in arguments]
     return b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%b\r\n" % (len(one), one) for one in parts)
-
-
-def wait_until(condition: Callable[[], object]) -> None:
-    """Return when the condition holds."""
-    deadline = time.monotonic() + BOUND_S
-    while not condition():
-        assert time.monotonic() < deadline, "the condition was never met"
-        time.sleep(0.02)
 
 
 def require_program(name: str) -> str:
