@@ -11,6 +11,7 @@ from raftcache.client.connections.event_subscription import EventSubscription
 from raftcache.gateway.http.listener import listen
 from raftcache.lost_hosts import SILENCE_SECONDS
 from raftcache.transport.peer_sockets import PeerSockets
+from tests.support.nowhere import NOWHERE
 
 
 def test_accepted_http_connections_are_probed_and_have_the_limit():
@@ -42,7 +43,7 @@ def test_a_subscription_sends_no_heartbeats(monkeypatch):
     keys = SimpleNamespace(public=public, secret=secret, cluster=[public])
     monkeypatch.setattr(EventSubscription, "_read_keys", lambda _: keys)
     with closing(EventSubscription([b"raft"], "key.json")) as subscription:
-        subscription.connect(["tcp://127.0.0.1:1"])
+        subscription.connect([f"tcp://{NOWHERE}"])
         [subscriber] = subscription._subscribers
         assert subscriber.socket.getsockopt(zmq.HEARTBEAT_IVL) == 0
         assert subscriber.socket.getsockopt(zmq.TCP_KEEPALIVE) == 1

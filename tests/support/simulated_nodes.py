@@ -1,11 +1,18 @@
 """What the tests of whole nodes are made of."""
 
 from collections.abc import Callable
+from typing import Any
+
+import msgspec
+import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import CALM, Profile
 from orchestrator.verification.simulation.world.calls import peer_frame
 from raftcache.protocol.peer import PeerFrame
+from raftcache.store.commands import (
+    COMMAND_VERSION,
+)
 
 FrameTest = Callable[[str, str, PeerFrame], bool]
 
@@ -91,3 +98,62 @@ def snapshot_size(cluster: SimulatedCluster, name: str) -> int:
     assert keeper is not None
     assert keeper.snapshots.newest is not None
     return keeper.snapshots.newest.size_bytes
+
+
+def ready(seed: int = 1, profile: Profile = CALM) -> tuple[SimulatedCluster, str, list[str]]:
+    """Return a cluster at the newest version, its leader and the others."""
+    cluster, leader, others = elected(seed, profile)
+    cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
+    return cluster, leader, others
+
+
+def versions(cluster: SimulatedCluster) -> set[int]:
+    """Return the versions to which the nodes know the cluster to be raised."""
+    return {process.server.store.command_version for process in cluster.running}
+
+
+def caught_up(cluster: SimulatedCluster, *, within_ms: int = 20_000) -> None:
+    """Wait until all running nodes have all there is, and check that their states are equal."""
+    cluster.elect(within_ms=within_ms)
+    assert len(set(cluster.digests().values())) == 1
+
+
+def configure(cluster: SimulatedCluster, name: str, **settings: Any) -> None:
+    server = cluster.process(name).server
+    server.limits = msgspec.structs.replace(server.limits, **settings)
+
+
+def sizes(cluster: SimulatedCluster) -> set[tuple[int, int] | None]:
+    return {process.server.store.history_size for process in cluster.running}
+
+
+def pause_disk(cluster: SimulatedCluster, name: str) -> None:
+    """Let a node's disk take its time with the next write."""
+    cluster.process(name).writer.paused = True
+
+
+def resume_disk(cluster: SimulatedCluster, name: str) -> None:
+    cluster.process(name).writer.resume()
+
+
+def alarms(cluster: SimulatedCluster, name: str) -> list[str]:
+    """Return the names of the alarms that a node raises."""
+    return [alarm.partition(":")[0] for alarm in cluster.ask(name, "status")["alarms"]]
+
+
+def open_session(cluster: SimulatedCluster, node: str, ttl_ms: int = 60_000) -> int:
+    """Open a session at any node."""
+    session = ask_with_retries(cluster, node, {"op": "session_open", "ttl_ms": ttl_ms})["session"]
+    assert isinstance(session, int)
+    return session
+
+
+def ask_with_retries(
+    cluster: SimulatedCluster, node: str, request: dict[str, Any]
+) -> dict[str, Any]:
+    """Ask until there is an answer that says something: leaders may be changing."""
+    for _ in range(20):
+        reply = cluster.ask(node, **request)
+        if reply.get("error") not in {"timeout", "no_leader"}:
+            return reply
+    pytest.fail(f"no answer: {reply}")

@@ -11,7 +11,7 @@ from raftcache.store.machine import StateDiverged
 from tests.raftcache.node.membership.changes import joinable, settle
 from tests.support.simulated_nodes import commit_index, elected, fill
 
-from .leadership.test_disk_health import alarms, hang, let_go
+from .leadership.test_disk_health import alarms, pause_disk, resume_disk
 
 ALERT = msgspec.structs.replace(CALM, detect=1000)
 
@@ -35,13 +35,13 @@ def test_a_leader_hands_over_each_time_that_its_disk_hangs() -> None:
     """And is called slow no longer than for a while after that."""
     cluster, leader, (target, _) = elected()
     for count in (1, 2, 3):
-        hang(cluster, leader)
+        pause_disk(cluster, leader)
         cluster.request(leader, "incr", key=b"hits")
         cluster.run_until(lambda: cluster.leader() not in {None, leader}, within_ms=2_000)
         assert alarms(cluster, leader) == ["slow_disk"]
         assert cluster.published[leader, "slow_disk"] == count
 
-        let_go(cluster, leader)
+        resume_disk(cluster, leader)
         cluster.run_until(lambda: alarms(cluster, leader) == [], within_ms=5_000)
         present = cluster.elect()
         cluster.run_ms(200)  # Whoever leads has it from a heartbeat's answer.

@@ -209,3 +209,13 @@ def of(messages: list[Message], kind: type[Any]) -> list[Any]:
 def role(raft: Raft) -> Role:
     """Return what a server is now; a call, so that mypy does not remember an older answer."""
     return raft.state.role
+
+
+def settled(voters: tuple[str, ...] = ("n1", "n2", "n3")) -> Raft:
+    """Return a leader of term 2 that has committed its no-op, 2@2."""
+    raft = leader(1, term=1, voters=voters)
+    for voter in voters[1:]:
+        raft.step(success(voter, term=2, match_index=2))
+    raft.ready()
+    assert raft.state.commit_index == 2
+    return raft

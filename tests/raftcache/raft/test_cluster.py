@@ -9,6 +9,7 @@ from raftcache.raft.types import HardState, Options, Role, ServerId
 
 from .builders import FIVE, THREE, log_of
 from .disk import Disk
+from .labs import others
 from .network import Network
 
 OPTIONS = Options(heartbeat_ticks=3, election_ticks_min=10, election_ticks_max=20)
@@ -23,10 +24,6 @@ def disk(*terms: int, term: int | None = None) -> Disk:
     """Return a disk with this log, in this term; nobody was voted for."""
     current_term = term if term is not None else max((0, *terms))
     return Disk(hard_state=HardState(current_term), entries=list(log_of(*terms)))
-
-
-def others(network: Network, name: ServerId) -> list[ServerId]:
-    return [other for other in network.configuration.voters if other != name]
 
 
 def commit_of(network: Network, name: ServerId) -> int:

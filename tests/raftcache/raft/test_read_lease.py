@@ -25,12 +25,12 @@ from .builders import (
     of,
     only,
     persist,
+    settled,
     success,
     time_out,
     vote_request,
     win_pre_vote,
 )
-from .test_reads import settled
 
 BEGIN_US = 1_000_000
 

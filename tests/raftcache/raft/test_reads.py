@@ -5,19 +5,21 @@ from raftcache.raft.core import Raft
 from raftcache.raft.messages import AppendEntries, Message, ReadIndex
 from raftcache.raft.types import Index
 
-from .builders import FIVE, OPTIONS, append, core, leader, of, persist, rejection, success, tick
+from .builders import (
+    FIVE,
+    OPTIONS,
+    append,
+    core,
+    leader,
+    of,
+    persist,
+    rejection,
+    settled,
+    success,
+    tick,
+)
 
 Released = list[tuple[Index, list[object]]]
-
-
-def settled(voters: tuple[str, ...] = ("n1", "n2", "n3")) -> Raft:
-    """Return a leader of term 2 that has committed its no-op, 2@2."""
-    raft = leader(1, term=1, voters=voters)
-    for voter in voters[1:]:
-        raft.step(success(voter, term=2, match_index=2))
-    raft.ready()
-    assert raft.state.commit_index == 2
-    return raft
 
 
 def step(raft: Raft, *messages: Message) -> tuple[Released, list[Message]]:

@@ -9,7 +9,11 @@ from raftcache.storage.files import OS_FILES, Files
 from raftcache.storage.identity import Identity
 from raftcache.storage.recovery import Recovered
 from raftcache.storage.wal import Batch, Wal
-from raftcache.storage.wal_format import SECTOR_BYTES, decode_segment_header, segment_name
+from raftcache.storage.wal_format import (
+    SECTOR_BYTES,
+    decode_segment_header,
+    segment_name,
+)
 from raftcache.storage.wal_reader import scan_segment
 
 CLUSTER_ID = "0123456789abcdef0123456789abcdef"
@@ -128,3 +132,14 @@ def frame_offsets(data: bytes) -> list[int]:
     """Return where the frames of a segment begin, and where the last one ends."""
     scan = scan_segment("", data, decode_segment_header(data[:SECTOR_BYTES], ""))
     return [offset for offset, _ in scan.frames] + [scan.position]
+
+
+def many_segments() -> SimulatedDisk:
+    return written_disk(
+        [batch(entry(i, data=bytes([i]) * 900), term=i) for i in range(1, 12)], segment_bytes=4096
+    )
+
+
+def sized(index: int, term: int = 1) -> Entry:
+    """Return an entry of which three fill a segment; the first segment takes two."""
+    return entry(index, term, data=bytes([index, term]) * 450)

@@ -4,7 +4,6 @@ Each test runs a piece of work again and again, and cuts the power one change la
 once with all that was not synced lost, and several times with a random part of it kept.
 """
 
-from collections.abc import Callable, Iterator
 from random import Random
 
 import pytest
@@ -15,34 +14,7 @@ from raftcache.raft.types import Entry
 from tests.support.effort import scaled
 
 from .builders import DIRECTORY, append, batch, copy_of, entry, make, recovered_from, reopen
-
-SEEDS = range(scaled(5))
-
-
-def cut_at_every_step(
-    work: Callable[[SimulatedDisk], object],
-    *,
-    new_disk: Callable[[], SimulatedDisk] = SimulatedDisk,
-) -> Iterator[SimulatedDisk]:
-    """Yield the disk as each possible power cut during ``work`` leaves it."""
-    step = 0
-    finished = False
-    while not finished:
-        step += 1
-        for seed in (None, *SEEDS):
-            disk = new_disk()
-            disk.interrupt_at = step
-            try:
-                work(disk)
-            except PowerCut:
-                pass
-            else:
-                finished = True
-            if seed is None:
-                disk.lose_cache()
-            else:
-                disk.crash(Random(seed))
-            yield disk
+from .power_cuts import SEEDS, cut_at_every_step
 
 
 def test_bootstrap_interrupted_anywhere_is_completed_by_the_next() -> None:

@@ -27,18 +27,13 @@ from .builders import (
     entry,
     frame_offsets,
     make,
+    many_segments,
     recovered_from,
     reopen,
     segment_path,
     with_segment,
     written_disk,
 )
-
-
-def many_segments() -> SimulatedDisk:
-    return written_disk(
-        [batch(entry(i, data=bytes([i]) * 900), term=i) for i in range(1, 12)], segment_bytes=4096
-    )
 
 
 def test_a_frame_from_another_history_does_not_fit_the_chain() -> None:

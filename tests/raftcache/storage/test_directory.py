@@ -38,6 +38,7 @@ from .builders import (
     entry,
     identity,
     make,
+    many_segments,
     recovered_from,
     reopen,
     segment_path,
@@ -45,12 +46,6 @@ from .builders import (
 )
 
 OTHER_CLUSTER = "f" * 32
-
-
-def many_segments() -> SimulatedDisk:
-    return written_disk(
-        [batch(entry(i, data=bytes([i]) * 900), term=i) for i in range(1, 12)], segment_bytes=4096
-    )
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ import pytest
 
 from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.errors import CorruptRecord, WrongDirectory
-from raftcache.raft.types import Entry, HardState
+from raftcache.raft.types import HardState
 from raftcache.storage.directory import bootstrap
 from raftcache.storage.wal import Wal, encode_batches
 from raftcache.storage.wal_format import (
@@ -35,6 +35,7 @@ from .builders import (
     recovered_from,
     reopen,
     segment_path,
+    sized,
     with_segment,
 )
 from .snapshots import take
@@ -45,11 +46,6 @@ SEGMENT_BYTES = 4096
 def opened(disk: SimulatedDisk) -> Wal:
     make(DIRECTORY, disk, segment_bytes=SEGMENT_BYTES)
     return reopen(DIRECTORY, disk, segment_bytes=SEGMENT_BYTES)[0]
-
-
-def sized(index: int, term: int = 1) -> Entry:
-    """Return an entry of which three fill a segment; the first segment takes two."""
-    return entry(index, term, data=bytes([index, term]) * 450)
 
 
 def segments(disk: SimulatedDisk) -> list[int]:

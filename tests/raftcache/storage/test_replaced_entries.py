@@ -10,15 +10,10 @@ from raftcache.storage.wal_format import segment_name
 from raftcache.storage.wal_index import SegmentSummary
 from raftcache.storage.wal_reader import LogReplay
 
-from .builders import DIRECTORY, append, batch, entry, make, recovered_from, reopen
+from .builders import DIRECTORY, append, batch, entry, make, recovered_from, reopen, sized
 from .snapshots import path_of, take
 
 SEGMENT_BYTES = 4096
-
-
-def sized(index: int, term: int = 1) -> Entry:
-    """Return an entry of which three fill a segment; the first segment takes two."""
-    return entry(index, term, data=bytes([index, term]) * 450)
 
 
 def replaced_from(first: int) -> tuple[SimulatedDisk, Wal, list[Entry]]:

@@ -25,8 +25,8 @@ from .builders import (
     recovered_from,
     reopen,
 )
+from .power_cuts import SEEDS, cut_at_every_step
 from .snapshots import empty_disk, meta, path_of, receiver_of, shelf_of, slices_of, take
-from .test_crashes import SEEDS, cut_at_every_step
 
 pytestmark = pytest.mark.slow
 

@@ -3,11 +3,30 @@
 from collections.abc import Iterable
 from zlib import crc32
 
-from raftcache.store.commands import Command, Get, Range, Set, encode_commands, version_of
+from raftcache.store.commands import (
+    Command,
+    Delete,
+    Evict,
+    Expire,
+    Get,
+    Incr,
+    RaiseVersion,
+    Range,
+    Set,
+    SetExpiring,
+    SetFully,
+    Txn,
+    encode_commands,
+    version_of,
+)
 from raftcache.store.context import StoreLimits
 from raftcache.store.keyspace import CHANGE_KINDS_VERSION, Keyspace
 from raftcache.store.machine import StateMachine
 from raftcache.store.records import NEVER, UNKNOWN_KIND, Change, Span, with_lifetime
+from raftcache.store.results import (
+    RangeResult,
+    Result,
+)
 from raftcache.store.snapshots.format import End, Slice, encode_slice
 from raftcache.store.snapshots.reader import Restorer
 from raftcache.store.snapshots.writer import SnapshotRun
@@ -137,3 +156,49 @@ def assert_is(machine: StateMachine, model: Model) -> None:
     for rev in range(machine._keyspace.oldest_rev, machine.store_rev + 1):
         everything = Range(b"", None, 1000, at_rev=rev)
         assert without_lifetimes(machine.read(everything)) == model.do(everything)
+
+
+def at(machine: StateMachine, stamp_ms: int, *commands: Command) -> list[Result]:
+    """Apply an entry that was made at ``stamp_ms``."""
+    return machine.apply(machine.last_applied + 1, encode_commands(commands, stamp_ms))
+
+
+def keys(machine: StateMachine, at_rev: int | None = None) -> list[bytes]:
+    """Return the keys that are there, or were."""
+    page = machine.read(Range(b"", None, 10_000, keys_only=True, at_rev=at_rev))
+    assert isinstance(page, RangeResult)
+    return [item.key for item in page.items]
+
+
+def small() -> StateMachine:
+    """Return a machine with all that a snapshot can hold, and no more of it than needed."""
+    return machine_of(
+        [
+            [Set(b"a", b"1"), Set(b"b", b"2")],
+            [],
+            [Set(b"a", b"3"), Delete(b"b"), Set(b"c", b"4" * 300)],
+        ]
+    )
+
+
+def timed() -> StateMachine:
+    """Return a machine with what version 2 has added."""
+    return machine_of(
+        [
+            [RaiseVersion(2), SetExpiring(b"a", b"1", 90_000), SetExpiring(b"b", b"2", 1)],
+            [Set(b"c", b"3"), Expire(b"a", 80_000)],
+            [SetExpiring(b"d", b"4" * 300, 70_000)],
+        ]
+    )
+
+
+def tied() -> StateMachine:
+    """Return a machine with what version 3 has added: sliding, kinds, shared revisions."""
+    return machine_of(
+        [
+            [Set(b"past", b""), RaiseVersion(3), SetFully(b"a", b"1", 90_000, True, None)],
+            [Txn((), (Set(b"b", b"2"), Delete(b"a"), Incr(b"c")), ())],
+            [SetFully(b"d", b"3" * 300, 70_000, True, None), SetExpiring(b"e", b"", 80_000)],
+            [Evict(b"b", 3), SetFully(b"f", b"", None, True, None)],
+        ]
+    )

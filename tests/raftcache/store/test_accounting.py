@@ -20,8 +20,7 @@ from raftcache.store.commands import (
 )
 from raftcache.store.machine import StateMachine
 
-from .snapshots import assert_same, restored, slices_of
-from .test_expiry import at
+from .snapshots import assert_same, at, restored, slices_of
 
 PROGRAM = """
 import gc, os, sys

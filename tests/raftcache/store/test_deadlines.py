@@ -14,8 +14,7 @@ from raftcache.store.machine import StateMachine
 from raftcache.store.packed import COPIED_BYTES_MAX
 from raftcache.store.records import EXPIRE, NEVER, record_digest
 
-from .snapshots import assert_same, next_deadline_of, restored, slices_of
-from .test_expiry import at
+from .snapshots import assert_same, at, next_deadline_of, restored, slices_of
 
 
 def random_commands(random):

@@ -13,11 +13,9 @@ from raftcache.store.commands import (
     Incr,
     IncrExpiring,
     RaiseVersion,
-    Range,
     Set,
     SetExpiring,
     UnknownCommands,
-    encode_commands,
 )
 from raftcache.store.machine import EXPIRED_MAX, StateDiverged, StateMachine
 from raftcache.store.records import NEVER
@@ -25,22 +23,10 @@ from raftcache.store.results import (
     BatchResult,
     ExpireResult,
     GetResult,
-    RangeResult,
-    Result,
     SetResult,
 )
 
-
-def at(machine: StateMachine, stamp_ms: int, *commands: Command) -> list[Result]:
-    """Apply an entry that was made at ``stamp_ms``."""
-    return machine.apply(machine.last_applied + 1, encode_commands(commands, stamp_ms))
-
-
-def keys(machine: StateMachine, at_rev: int | None = None) -> list[bytes]:
-    """Return the keys that are there, or were."""
-    page = machine.read(Range(b"", None, 10_000, keys_only=True, at_rev=at_rev))
-    assert isinstance(page, RangeResult)
-    return [item.key for item in page.items]
+from .snapshots import at, keys
 
 
 def test_key_expires_with_the_first_entry_at_its_deadline() -> None:

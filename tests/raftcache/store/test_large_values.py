@@ -16,7 +16,7 @@ from raftcache.store.commands import (
 from raftcache.store.machine import StateMachine
 from raftcache.store.results import Failure, ReplyNotKept, Watch
 
-from .test_expiry import at
+from .snapshots import at
 
 MIB = 2**20
 SIZES = [4 * MIB - 64, 4 * MIB - 63, 32 * MIB]

@@ -38,7 +38,7 @@ from .snapshots import (
     restored,
     slices_of,
 )
-from .test_model import COMMANDS, COMMANDS_3
+from .strategies import COMMANDS, COMMANDS_3
 
 KEYS = st.integers(0, 30).map(lambda number: b"k%02d" % number) | st.just(b"") | st.just(b"\xff")
 SIMPLE = (

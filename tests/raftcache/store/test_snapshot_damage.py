@@ -28,8 +28,7 @@ from raftcache.store.snapshots.format import (
 from raftcache.store.snapshots.reader import Restorer
 from tests.support.effort import thinned
 
-from .snapshots import Entry, machine_of, restored, slices_of, with_end
-from .test_snapshot_format import small, tied, timed
+from .snapshots import Entry, machine_of, restored, slices_of, small, tied, timed, with_end
 
 
 def restore_or_refuse(slices: list[bytes]) -> SnapshotError:

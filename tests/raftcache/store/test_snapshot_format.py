@@ -4,20 +4,9 @@ from collections.abc import Callable
 
 import pytest
 
-from raftcache.store.commands import (
-    Delete,
-    Evict,
-    Expire,
-    Incr,
-    RaiseVersion,
-    Set,
-    SetExpiring,
-    SetFully,
-    Txn,
-)
 from raftcache.store.machine import StateMachine
 
-from .snapshots import assert_same, machine_of, restored, slices_of
+from .snapshots import assert_same, restored, slices_of, small, tied, timed
 
 GOLDEN = [
     "97000103050002cf3c0ddcde21ddd6b4",
@@ -59,17 +48,6 @@ GOLDEN_3 = [
 ]  # fmt: skip
 
 
-def small() -> StateMachine:
-    """Return a machine with all that a snapshot can hold, and no more of it than needed."""
-    return machine_of(
-        [
-            [Set(b"a", b"1"), Set(b"b", b"2")],
-            [],
-            [Set(b"a", b"3"), Delete(b"b"), Set(b"c", b"4" * 300)],
-        ]
-    )
-
-
 def test_version_1_snapshot_matches_golden_bytes() -> None:
     """What an old release wrote must be read, and the reverse."""
     slices = slices_of(small(), 256)
@@ -78,35 +56,12 @@ def test_version_1_snapshot_matches_golden_bytes() -> None:
     assert_same(restored(map(bytes.fromhex, GOLDEN)), small())
 
 
-def timed() -> StateMachine:
-    """Return a machine with what version 2 has added."""
-    return machine_of(
-        [
-            [RaiseVersion(2), SetExpiring(b"a", b"1", 90_000), SetExpiring(b"b", b"2", 1)],
-            [Set(b"c", b"3"), Expire(b"a", 80_000)],
-            [SetExpiring(b"d", b"4" * 300, 70_000)],
-        ]
-    )
-
-
 def test_version_2_snapshot_matches_golden_bytes() -> None:
     """With a clock behind the header, and deadlines."""
     slices = slices_of(timed(), 256)
 
     assert [data.hex() for data in slices] == GOLDEN_2
     assert_same(restored(map(bytes.fromhex, GOLDEN_2)), timed())
-
-
-def tied() -> StateMachine:
-    """Return a machine with what version 3 has added: sliding, kinds, shared revisions."""
-    return machine_of(
-        [
-            [Set(b"past", b""), RaiseVersion(3), SetFully(b"a", b"1", 90_000, True, None)],
-            [Txn((), (Set(b"b", b"2"), Delete(b"a"), Incr(b"c")), ())],
-            [SetFully(b"d", b"3" * 300, 70_000, True, None), SetExpiring(b"e", b"", 80_000)],
-            [Evict(b"b", 3), SetFully(b"f", b"", None, True, None)],
-        ]
-    )
 
 
 def test_version_3_snapshot_matches_golden_bytes() -> None:

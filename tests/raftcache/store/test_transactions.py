@@ -38,8 +38,17 @@ from raftcache.store.results import (
 )
 from raftcache.store.transactions import DELETED_MAX
 
-from .snapshots import Entry, assert_same, machine_of, numbered, rest_of, restored, slices_of
-from .test_expiry import at, keys
+from .snapshots import (
+    Entry,
+    assert_same,
+    at,
+    keys,
+    machine_of,
+    numbered,
+    rest_of,
+    restored,
+    slices_of,
+)
 
 
 def ttl_of(machine: StateMachine, key: bytes) -> int | None:

@@ -14,8 +14,9 @@ from pathlib import Path
 import zmq
 
 from raftcache.transport.socket_options import Socket
+from tests.support.waiting import wait_until
 
-from .test_strangers import PEER, Clock, is_reached, listening, wait_until_free
+from .peers import PEER, Clock, is_free, is_reached, listening
 
 PORT = 20_001
 _GET_FLAGS, _SET_FLAGS, _UP = 0x8913, 0x8914, 1
@@ -38,7 +39,7 @@ def main() -> int:
             clock.pass_by(10_000)
             with closing(listening(context, PORT)) as peer:
                 is_reached(clock, peer)
-            wait_until_free(PORT)
+            wait_until(lambda: is_free(PORT))
     context.destroy(linger=0)
     return 0
 

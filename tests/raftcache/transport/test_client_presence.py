@@ -10,7 +10,7 @@ from raftcache.transport.client_socket import ClientSocket
 from raftcache.transport.connection_limit import ClientTracker, ConnectionLimit
 from raftcache.transport.socket_options import Socket
 
-BOUND_MS = 20_000
+from .peers import BOUND_MS
 
 
 @pytest.fixture

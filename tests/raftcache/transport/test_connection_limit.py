@@ -9,7 +9,8 @@ from zmq.utils.monitor import recv_monitor_message
 from raftcache.transport.client_socket import FRAMES_MAX, ClientSocket
 from raftcache.transport.socket_options import Socket
 
-BOUND_MS = 20_000
+from .peers import BOUND_MS
+
 FRAME_BYTES_MAX = 1000
 
 

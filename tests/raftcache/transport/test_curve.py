@@ -28,8 +28,8 @@ from raftcache.transport.curve import Authenticator
 from raftcache.transport.event_socket import Publisher
 from raftcache.transport.peer_sockets import PeerSockets
 from raftcache.transport.rejected_connections import RejectedConnections
+from tests.support.waiting import wait_until
 
-BOUND_S = 30.0
 REJECTED_MAX = 10
 """How many connections of strangers are kept open."""
 
@@ -72,8 +72,8 @@ class Node:
 
     def outcome(self, events):
         """Return how a handshake ended."""
-        deadline = time.monotonic() + BOUND_S
-        while time.monotonic() < deadline:
+
+        def result():
             if not self.authenticator.socket.closed:
                 self.authenticator.answer()
             while events.poll(1):
@@ -86,7 +86,9 @@ class Node:
                     | zmq.Event.HANDSHAKE_FAILED_NO_DETAIL
                 ):
                     return "refused"
-        return "nothing"
+            return None
+
+        return wait_until(result, pause_s=0)
 
     def trust(self):
         """Apply what the folder says at present; return whether a key is not trusted any more."""
@@ -94,15 +96,14 @@ class Node:
 
     def until(self, condition):
         """Serve the sockets until the condition is true."""
-        deadline = time.monotonic() + BOUND_S
-        while not (found := condition()):
-            assert time.monotonic() < deadline
+
+        def serve():
             self.authenticator.answer()
             self.publisher.read_subscriptions()
             for each in (self.peers, self.clients, self.publisher):
                 each.connections.enforce()
-            time.sleep(0.001)
-        return found
+
+        return wait_until(lambda: condition() or serve(), pause_s=0.001)
 
     def close(self):
         for listening in (self.peers, self.clients, self.publisher):

@@ -3,7 +3,6 @@
 import errno
 import os
 import socket as sockets
-from pathlib import Path
 
 import pytest
 import zmq
@@ -13,6 +12,8 @@ from raftcache.transport.peer_connection import PeerConnection
 from raftcache.transport.peer_sockets import PeerSockets
 from raftcache.transport.poller import Poller
 from raftcache.transport.socket_options import Socket
+
+from .peers import count_descriptors, endpoint_of
 
 WAIT_MS = 20_000
 
@@ -40,12 +41,6 @@ def wait_until_connected(peers: PeerSockets, waiter: Poller) -> None:
     while not connection.is_complete:
         waiter.poll(1)
         connection.update()
-
-
-def endpoint_of(peers: PeerSockets) -> str:
-    endpoint = peers.router.getsockopt(zmq.LAST_ENDPOINT)
-    assert isinstance(endpoint, bytes)
-    return endpoint.rstrip(b"\0").decode()
 
 
 def test_peer_exit_is_detected_each_time(context: zmq.Context[Socket]) -> None:
@@ -269,11 +264,6 @@ def wait_until_gone(watch: DisconnectWatch, waiter: Poller) -> list[str]:
         assert waiter.poll(WAIT_MS), "the end of a connection wakes the loop"
         gone = watch.take_gone()
     return gone
-
-
-def count_descriptors() -> int:
-    """Return how many files this process has open."""
-    return len(list(Path("/proc/self/fd").iterdir()))
 
 
 def test_peer_connections_follow_the_configuration(context: zmq.Context[Socket]) -> None:

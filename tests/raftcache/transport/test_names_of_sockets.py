@@ -12,7 +12,7 @@ from raftcache.transport.client_socket import ClientSocket
 from raftcache.transport.peer_sockets import PeerSockets
 from raftcache.transport.socket_options import Socket
 
-BOUND_MS = 60_000
+from .peers import BOUND_MS
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import pytest
 
 from raftcache.transport.overflow_socket import OverflowSocket
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has this")
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 
 
 def is_ended(connection):

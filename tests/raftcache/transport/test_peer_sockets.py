@@ -11,7 +11,7 @@ from raftcache.transport.fault_injection import LinkFaults
 from raftcache.transport.peer_sockets import PeerSockets
 from raftcache.transport.socket_options import Socket
 
-from .test_disconnect_detector import endpoint_of
+from .peers import endpoint_of
 
 WAIT_MS = 20_000
 FRAME_BYTES_MAX = 10_000

@@ -5,7 +5,7 @@ import zmq
 from raftcache.transport.client_socket import ClientSocket
 from raftcache.transport.socket_options import Socket
 
-BOUND_MS = 20_000
+from .peers import BOUND_MS
 
 
 def test_receive_stops_at_the_byte_limit(context: zmq.Context[Socket]) -> None:

@@ -7,7 +7,8 @@ from raftcache.transport import client_socket, repeated_messages
 from raftcache.transport.client_socket import ClientSocket
 from raftcache.transport.repeated_messages import RepeatedMessages
 
-BOUND_MS = 20_000
+from .peers import BOUND_MS
+
 COPIES = 20
 
 

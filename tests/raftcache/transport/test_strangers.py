@@ -4,25 +4,30 @@ import socket as sockets
 import subprocess
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, closing, suppress
 from functools import partial
-from pathlib import Path
 
 import pytest
 import zmq
 
 from raftcache.transport.peer_connection import SILENCE_MS, PeerConnection
-from raftcache.transport.peer_sockets import PeerSockets
 from raftcache.transport.socket_options import Socket
 from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
+
+from .peers import (
+    PEER,
+    STEP_MS,
+    Clock,
+    count_descriptors,
+    is_free,
+    is_reached,
+    listening,
+)
 
 pytestmark = pytest.mark.slow
 
-PEER = "n2#1"
-BOUND_STEPS = 60_000
-STEP_MS = 20
-"""How much the time of these tests goes on with each look, which takes a millisecond."""
 
 GREETING = b"\xff" + bytes(8) + b"\x7f"
 HTTP = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Length: 11\r\n\r\nBad Request"
@@ -37,52 +42,10 @@ ANSWERS = {
 }
 
 
-class Clock:
-    """The time of a node, which goes on as fast as the test wants."""
-
-    def __init__(self, peers: PeerSockets) -> None:
-        self.peers = peers
-        self.now_ms = 1_000
-
-    def until(self, condition: Callable[[], object]) -> None:
-        """Let ticks pass until the condition is true."""
-        for _ in range(BOUND_STEPS):
-            if condition():
-                return
-            self.now_ms += STEP_MS
-            self.peers.replace_dead(self.now_ms)
-            self.peers.router.poll(1)
-        pytest.fail("it never came")
-
-    def pass_by(self, ms: int) -> None:
-        """Let so many milliseconds pass."""
-        end_ms = self.now_ms + ms
-        self.until(lambda: self.now_ms >= end_ms)
-
-
-def listening(context: zmq.Context[Socket], port: int | str = "*") -> PeerSockets:
-    endpoint = f"tcp://127.0.0.1:{port}"
-    return PeerSockets(context, endpoint, frame_bytes_max=10_000, connections_max=10)
-
-
 @pytest.fixture
 def clock(context: zmq.Context[Socket]) -> Iterator[Clock]:
     with closing(listening(context)) as peers:
         yield Clock(peers)
-
-
-def is_reached(clock: Clock, peer: PeerSockets) -> None:
-    """Wait until a frame arrives, and one of a snapshot too."""
-    for send in (clock.peers.send, partial(clock.peers.send, bulk=True)):
-        arrives(clock, peer, send)
-
-
-def arrives(clock: Clock, peer: PeerSockets, send: Callable[[str, bytes], object]) -> None:
-    def has_come() -> bool:
-        send(PEER, b"hello")
-        return bool(peer.receive(10))
-
-    clock.until(has_come)
 
 
 def answer_all(listener: sockets.socket, answer: bytes, opened: ExitStack, *, keep: bool) -> None:
@@ -131,16 +94,9 @@ def test_peer_is_reached_after_another_zeromq_socket_used_its_port(
         clock.pass_by(SILENCE_MS)
         stranger.close(linger=0)
 
-        wait_until_free(port)
+        wait_until(partial(is_free, port))
         with closing(listening(context, port)) as peer:
             is_reached(clock, peer)
-
-
-def wait_until_free(port: int) -> None:
-    """Wait until libzmq has given a port free."""
-    while True:
-        with suppress(OSError), sockets.create_server(("127.0.0.1", port)):
-            return
 
 
 def test_connection_is_replaced_if_the_remote_socket_sends_replies(
@@ -220,11 +176,6 @@ def test_sockets_are_replaced_at_a_bounded_rate_and_leave_nothing_open(
     stranger.close(linger=0)
 
 
-def count_descriptors() -> int:
-    """Return how many files this process has open."""
-    return len(list(Path("/proc/self/fd").iterdir()))
-
-
 def test_no_socket_connects_to_itself() -> None:
     """The kernel may choose the port of a peer that is down for the connection to it."""
     unshare = ["unshare", "--map-root-user", "--net", sys.executable]
@@ -236,5 +187,5 @@ def test_no_socket_connects_to_itself() -> None:
         check=False,
     )
     if done.returncode == 2:
-        pytest.skip(f"this user can't have a network of its own: {done.stderr}")
+        pytest.skip(f"needs a kernel with user namespaces: {done.stderr}")
     assert done.returncode == 0, done.stderr

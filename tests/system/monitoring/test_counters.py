@@ -4,8 +4,8 @@ import pytest
 
 from raftcache.counters import counter_descriptions
 from raftcache.gateway.api.metrics import exposition
-from tests.raftcache.node.requests.test_transactions import ready
 from tests.support.paths import ROOT
+from tests.support.simulated_nodes import ready
 
 PAGE = ROOT / "docs" / "monitoring.md"
 

@@ -10,8 +10,7 @@ from orchestrator.verification.simulation.world.calls import Call
 from raftcache.node.deduplication import decoder as repeated
 from raftcache.protocol.limits import Limits
 from raftcache.store.sessions import WINDOW
-from tests.raftcache.node.requests.test_sessions import open_session, ready
-from tests.support.simulated_nodes import counter, lose
+from tests.support.simulated_nodes import counter, lose, open_session, ready
 
 BATCH: dict[str, Any] = {
     "op": "batch",

@@ -24,6 +24,7 @@ class Network:
         self.nodes = {}
         self.members = {}
         self.connections = {}
+        self.aliases = {}
         self.now_ms = 0
         self.loss = 0.0
         self.random = Random(1)
@@ -90,6 +91,7 @@ class Network:
     def _deliver(self, frames, endpoints):
         for outgoing in frames:
             target = endpoints.get(outgoing.peer)
+            target = self.aliases.get(target, target)
             if self.random.random() < self.loss:
                 continue
             if target in self.nodes:
@@ -197,6 +199,19 @@ def test_discovery_reports_duplicate_node_names():
 
     for node in (first, second, twin):
         assert "several nodes are called b" in node._status()["joining"]["message"]
+
+
+@pytest.mark.parametrize(("expect", "created"), [(2, ["cluster of a"]), (3, [])])
+@pytest.mark.parametrize("aliased", ["a", "b"])
+def test_a_node_with_two_addresses_counts_once(aliased, expect, created):
+    network = Network()
+    network.aliases["tcp://alias:7500"] = f"tcp://{aliased}:7500"
+    first, _ = (network.start(name, ["a", "b", "alias"], expect=expect) for name in "ab")
+
+    network.run(1_000)
+
+    assert network.created == created
+    assert created or "belong to only 2" in first._status()["joining"]["message"]
 
 
 def test_the_node_with_a_snapshot_creates_the_cluster_alone():

@@ -7,29 +7,15 @@ import pytest
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.raft.types import Role
 from raftcache.storage.wal_format import NEXT_NAME
-from tests.support.simulated_nodes import counter, elected
+from tests.support.simulated_nodes import alarms, counter, elected, pause_disk, resume_disk
 
 pytestmark = pytest.mark.slow
-
-
-def hang(cluster: SimulatedCluster, name: str) -> None:
-    """Let a node's disk take its time with the next write."""
-    cluster.process(name).writer.paused = True
-
-
-def let_go(cluster: SimulatedCluster, name: str) -> None:
-    cluster.process(name).writer.resume()
-
-
-def alarms(cluster: SimulatedCluster, name: str) -> list[str]:
-    """Return the names of the alarms that a node raises."""
-    return [alarm.partition(":")[0] for alarm in cluster.ask(name, "status")["alarms"]]
 
 
 def test_a_leader_whose_disk_hangs_hands_over() -> None:
     """Commits go on without its disk, but a node that can't write should not lead."""
     cluster, leader, followers = elected()
-    hang(cluster, leader)
+    pause_disk(cluster, leader)
     call = cluster.request(leader, "incr", key=b"hits")
 
     waited_ms = cluster.run_until(lambda: cluster.leader() in followers, within_ms=2_000)
@@ -80,7 +66,7 @@ def test_process_pause_raises_no_slow_disk_alarm() -> None:
 def test_a_follower_whose_disk_hangs_does_not_campaign_and_is_not_chosen() -> None:
     """It could not even write its own vote down."""
     cluster, leader, (slow, other) = elected()
-    hang(cluster, slow)
+    pause_disk(cluster, slow)
     cluster.ask(leader, "incr", key=b"hits")
     cluster.run_ms(500)
     assert alarms(cluster, slow) == ["slow_disk"]
@@ -92,7 +78,7 @@ def test_a_follower_whose_disk_hangs_does_not_campaign_and_is_not_chosen() -> No
 
     assert cluster.process(slow).server.raft.state.role is Role.FOLLOWER
     assert cluster.leader() is None
-    let_go(cluster, slow)
+    resume_disk(cluster, slow)
     cluster.run_until(lambda: cluster.leader() is not None)
     assert counter(cluster, other) == b"1"
 
@@ -100,11 +86,11 @@ def test_a_follower_whose_disk_hangs_does_not_campaign_and_is_not_chosen() -> No
 def test_the_alarm_ends_some_time_after_the_last_slow_write() -> None:
     """And then it may lead again."""
     cluster, leader, followers = elected()
-    hang(cluster, leader)
+    pause_disk(cluster, leader)
     cluster.request(leader, "incr", key=b"hits")
     cluster.run_until(lambda: cluster.leader() in followers, within_ms=2_000)
 
-    let_go(cluster, leader)
+    resume_disk(cluster, leader)
     cluster.run_ms(500)
     assert alarms(cluster, leader) == ["slow_disk"]
     cluster.run_ms(3_000)
@@ -119,13 +105,13 @@ def test_leader_stays_if_all_disks_hang() -> None:
     """Nobody would do better; what was promised is kept."""
     cluster, leader, _ = elected()
     for name in cluster.names:
-        hang(cluster, name)
+        pause_disk(cluster, name)
     call = cluster.request(leader, "incr", key=b"hits", timeout_ms=60_000)
     cluster.run_ms(3_000)
 
     assert not call.done
     for name in cluster.names:
-        let_go(cluster, name)
+        resume_disk(cluster, name)
     cluster.run_until(lambda: call.done)
 
     assert call.outcome in ("ok", "timeout/unknown")
@@ -147,12 +133,12 @@ def test_stall_of_a_shared_disk_causes_no_leader_change() -> None:
 
     load(100)
     for name in (leader, *followers):
-        hang(cluster, name)
+        pause_disk(cluster, name)
         load(5)
     while not cluster.published[leader, "slow_disk"]:
         load(5)
     for name in (*followers, leader):
-        let_go(cluster, name)
+        resume_disk(cluster, name)
     load(1_000)
 
     assert cluster.leader() == leader

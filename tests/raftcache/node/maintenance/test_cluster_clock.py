@@ -6,17 +6,10 @@ import msgspec
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from orchestrator.verification.simulation.profile import CALM, Profile
+from orchestrator.verification.simulation.profile import CALM
 from raftcache.node.maintenance.cluster_clock import ClusterTime
 from raftcache.store.machine import EXPIRED_MAX
-from tests.support.simulated_nodes import elected
-
-
-def ready(seed: int = 1, profile: Profile = CALM) -> tuple[SimulatedCluster, str, list[str]]:
-    """Return a cluster that knows the time, its leader, and the others."""
-    cluster, leader, others = elected(seed, profile)
-    wait_for_version(cluster)
-    return cluster, leader, others
+from tests.support.simulated_nodes import ready
 
 
 def wait_for_version(cluster: SimulatedCluster) -> None:

@@ -2,28 +2,15 @@
 
 from typing import Any
 
-import msgspec
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.node.maintenance.history_size import history_size_of
 from raftcache.protocol.limits import Limits
 from raftcache.store.commands import COMMAND_VERSION
-from tests.raftcache.node.requests.test_transactions import ready
-from tests.support.simulated_nodes import fill, left_behind
-
-from .test_versions import versions
+from tests.support.simulated_nodes import configure, fill, left_behind, ready, sizes, versions
 
 MIB = 2**20
-
-
-def configure(cluster: SimulatedCluster, name: str, **settings: Any) -> None:
-    server = cluster.process(name).server
-    server.limits = msgspec.structs.replace(server.limits, **settings)
-
-
-def sizes(cluster: SimulatedCluster) -> set[tuple[int, int] | None]:
-    return {process.server.store.history_size for process in cluster.running}
 
 
 def oldest(cluster: SimulatedCluster) -> set[int]:

@@ -9,8 +9,7 @@ from raftcache.node.maintenance import ttl_refresh as module
 from raftcache.node.maintenance.ttl_refresh import TOUCHES_MAX
 from raftcache.raft.types import EntryKind
 from raftcache.store.commands import Touch, decode_commands
-from tests.raftcache.node.requests.test_transactions import ready
-from tests.support.simulated_nodes import lose
+from tests.support.simulated_nodes import lose, ready
 
 pytestmark = pytest.mark.slow
 

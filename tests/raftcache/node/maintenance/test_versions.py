@@ -20,14 +20,9 @@ from raftcache.store.commands import (
 )
 from raftcache.store.machine import StateDiverged
 from raftcache.store.snapshots.format import UnknownContents
-from tests.support.simulated_nodes import elected, fill, keep_copies
+from tests.support.simulated_nodes import elected, fill, keep_copies, versions
 
 TTL: dict[str, Any] = {"op": "set", "key": b"k", "value": b"v", "ttl_ms": 1_000}
-
-
-def versions(cluster: SimulatedCluster) -> set[int]:
-    """Return the versions to which the nodes know the cluster to be raised."""
-    return {process.server.store.command_version for process in cluster.running}
 
 
 def stamps(cluster: SimulatedCluster, name: str) -> list[int | None]:

@@ -3,15 +3,16 @@
 import pytest
 
 from raftcache.protocol.peer import PeerFrame
-from tests.raftcache.node.watching import follow, let_wait, raised, told
-from tests.support.simulated_nodes import SNAPPY, elected, fill, keep_copies
+from tests.support.simulated_nodes import SNAPPY, elected, fill, keep_copies, ready
+
+from .watching import events_of, follow, start_watch
 
 
 @pytest.mark.parametrize("who", ["leader", "follower"])
 @pytest.mark.parametrize("json", [True, False])
 def test_every_node_compacts_to_the_same_revision(who: str, *, json: bool) -> None:
     """Pages and watches that come too late are told so, wherever they ask."""
-    cluster, leader, followers = raised()
+    cluster, leader, followers = ready()
     node = leader if who == "leader" else followers[0]
     fill(cluster, leader, 5, size=1)
 
@@ -30,7 +31,7 @@ def test_every_node_compacts_to_the_same_revision(who: str, *, json: bool) -> No
 
 def test_compact_without_a_revision_discards_the_whole_history() -> None:
     """It may be asked for again, or for less: what is forgotten stays so."""
-    cluster, leader, _ = raised()
+    cluster, leader, _ = ready()
     fill(cluster, leader, 3, size=1)
 
     replies = [cluster.ask(leader, "compact", admin=True, **to) for to in ({}, {}, {"to": 1})]
@@ -43,8 +44,8 @@ def test_compact_without_a_revision_discards_the_whole_history() -> None:
 
 def test_waiting_watches_receive_new_events_after_compaction() -> None:
     """Nothing that was not told yet is forgotten for those who wait."""
-    cluster, leader, followers = raised()
-    calls = [let_wait(cluster, node, prefix=b"") for node in cluster.names]
+    cluster, leader, followers = ready()
+    calls = [start_watch(cluster, node, prefix=b"") for node in cluster.names]
 
     cluster.ask(leader, "compact", admin=True)
     assert not any(call.done for call in calls), "no change has come"
@@ -53,7 +54,7 @@ def test_waiting_watches_receive_new_events_after_compaction() -> None:
     cluster.run_until(lambda: all(call.done for call in [*calls, write, compact]))
 
     assert compact.reply["oldest"] == 1
-    assert [told(call.reply) for call in calls] == [[("set", 1, b"a", b"1")]] * 3
+    assert [events_of(call.reply) for call in calls] == [[("set", 1, b"a", b"1")]] * 3
 
 
 def test_compaction_survives_snapshot_and_restart() -> None:
@@ -75,7 +76,7 @@ def test_compaction_survives_snapshot_and_restart() -> None:
 
 
 def test_compact_is_accepted_only_on_the_admin_socket() -> None:
-    cluster, _, followers = raised()
+    cluster, _, followers = ready()
 
     def is_handed_on(_source: str, _target: str, frame: PeerFrame) -> bool:
         return bool(frame.forwarded)

@@ -2,32 +2,18 @@
 
 from collections import Counter
 from random import Random
-from typing import Any
 
-import msgspec
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.raft.types import EntryKind
 from raftcache.settings import Eviction
 from raftcache.store.commands import Evict, Set, decode_commands
+from tests.support.simulated_nodes import ready
 
-from .test_transactions import ready
+from .full_cache import CACHE_BYTES, POLICIES, VALUE, keys, limit, put, weight
 
 pytestmark = pytest.mark.slow
-
-CACHE_BYTES = 64_000
-POLICIES = ["volatile-lru", "allkeys-lru", "volatile-lfu", "allkeys-lfu"]
-VALUE = b"v" * 100
-
-
-def limit(cluster: SimulatedCluster, eviction: Eviction, cache_bytes: int = CACHE_BYTES) -> None:
-    """Give each node that runs so much room."""
-    for process in cluster.running:
-        server = process.server
-        server.limits = msgspec.structs.replace(
-            server.limits, cache_bytes=cache_bytes, eviction=eviction
-        )
 
 
 def full(eviction: Eviction, *, ttl_ms: int | None = 10**9) -> tuple[SimulatedCluster, str, str]:
@@ -37,25 +23,6 @@ def full(eviction: Eviction, *, ttl_ms: int | None = 10**9) -> tuple[SimulatedCl
     for number in range(300):
         put(cluster, leader, b"%04d" % number, ttl_ms)
     return cluster, leader, others[0]
-
-
-def put(
-    cluster: SimulatedCluster, node: str, key: bytes, ttl_ms: int | None = None, **more: Any
-) -> dict[str, Any]:
-    """Set a key."""
-    if ttl_ms is not None:
-        more["ttl_ms"] = ttl_ms
-    reply: dict[str, Any] = cluster.ask(node, "set", key=key, value=VALUE, **more)
-    return reply
-
-
-def keys(cluster: SimulatedCluster, node: str) -> list[bytes]:
-    page = cluster.ask(node, "range", prefix=b"", keys_only=True, limit=10_000)
-    return [item["key"] for item in page["items"]]
-
-
-def weight(cluster: SimulatedCluster, node: str) -> int:
-    return cluster.process(node).server.store.data_bytes
 
 
 @pytest.mark.parametrize("eviction", POLICIES)

@@ -10,9 +10,9 @@ from raftcache.node.requests import eviction, log_entries, quota
 from raftcache.raft.types import EntryKind
 from raftcache.settings import Eviction
 from raftcache.store.commands import Evict, decode_commands, may_fill
+from tests.support.simulated_nodes import ready
 
-from .test_eviction import POLICIES, keys, limit, put, weight
-from .test_transactions import ready
+from .full_cache import POLICIES, keys, limit, put, weight
 
 TTL = {"ttl_ms": 10**9}
 

@@ -7,43 +7,25 @@ import msgspec
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from orchestrator.verification.simulation.profile import CALM, Profile
-from tests.support.simulated_nodes import SNAPPY, base_index, counter, elected, fill
+from tests.support.simulated_nodes import (
+    SNAPPY,
+    ask_with_retries,
+    base_index,
+    counter,
+    fill,
+    open_session,
+    ready,
+)
 
 VERSION = 3
 """The version of commands that sessions came with."""
 
 
-def ready(seed: int = 1, profile: Profile = CALM) -> tuple[SimulatedCluster, str, list[str]]:
-    """Return a cluster whose nodes all know sessions, its leader, and the others."""
-    cluster, leader, others = elected(seed, profile)
-    cluster.run_until(
-        lambda: all(p.server.store.command_version >= VERSION for p in cluster.running)
-    )
-    return cluster, leader, others
-
-
-def open_session(cluster: SimulatedCluster, node: str, ttl_ms: int = 60_000) -> int:
-    """Open a session at any node."""
-    session = settled(cluster, node, {"op": "session_open", "ttl_ms": ttl_ms})["session"]
-    assert isinstance(session, int)
-    return session
-
-
 def is_alive(cluster: SimulatedCluster, node: str, session: int) -> bool:
     """Tell whether a session lives; this keeps it alive."""
-    reply = settled(cluster, node, {"op": "session_keepalive", "session": session})
+    reply = ask_with_retries(cluster, node, {"op": "session_keepalive", "session": session})
     assert reply["ok"] or (reply["error"], reply["applied"]) == ("session_expired", "unknown")
     return bool(reply["ok"])
-
-
-def settled(cluster: SimulatedCluster, node: str, request: dict[str, Any]) -> dict[str, Any]:
-    """Ask until there is an answer that says something: leaders may be changing."""
-    for _ in range(20):
-        reply = cluster.ask(node, **request)
-        if reply.get("error") not in {"timeout", "no_leader"}:
-            return reply
-    pytest.fail(f"no answer: {reply}")
 
 
 def incr(session: int, seq: int, ack: int = 0, key: bytes = b"hits") -> dict[str, Any]:
@@ -57,7 +39,7 @@ def test_a_client_of_another_cluster_has_no_session_here() -> None:
     cluster, leader, others = ready(seed=2)
     opened = [open_session(cluster, others[0]) for _ in range(20)]
 
-    replies = [settled(cluster, leader, incr(session, 1)) for session in before]
+    replies = [ask_with_retries(cluster, leader, incr(session, 1)) for session in before]
 
     assert {reply.get("error") for reply in replies} == {"session_expired"}
     assert all(is_alive(cluster, leader, session) for session in opened)
@@ -302,7 +284,7 @@ def test_bound_key_is_deleted_with_its_session_despite_node_crashes(seed: int) -
     session = open_session(cluster, others[0], 300)
     for number in range(20):
         key = b"bound-%d" % number
-        reply = settled(
+        reply = ask_with_retries(
             cluster,
             others[0],
             {"op": "set", "key": key, "value": b"x", "bind": True, "session": session},

@@ -8,7 +8,7 @@ import pytest
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.world.calls import routing_id
 from raftcache.store.commands import COMMAND_VERSION
-from tests.support.simulated_nodes import elected
+from tests.support.simulated_nodes import ready
 
 FENCE = {"key": "lock", "create_rev": 1}
 TXN: dict[str, Any] = {
@@ -25,14 +25,6 @@ NEWER: list[dict[str, Any]] = [
     {"op": "batch", "ops": [{"op": "incr", "key": "k"}, {"op": "delete_range", "prefix": "x"}]},
     {"op": "compact"},
 ]
-
-
-def ready() -> tuple[SimulatedCluster, str, list[str]]:
-    """Return a cluster at the newest version, its leader and the others."""
-    cluster, leader, others = elected()
-    newest = {COMMAND_VERSION}
-    cluster.run_until(lambda: {p.server.store.command_version for p in cluster.running} == newest)
-    return cluster, leader, others
 
 
 def ask_in_json(cluster: SimulatedCluster, node: str, request: dict[str, Any]) -> Any:

@@ -10,7 +10,9 @@ from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET
 from raftcache.node.requests import watches
 from raftcache.node.requests.watches import GRACE_MS
 from raftcache.store.commands import COMMAND_VERSION
-from tests.raftcache.node.watching import at, follow, is_empty, let_wait, raised, told, versions
+from tests.support.simulated_nodes import ready, versions
+
+from .watching import events_of, follow, is_empty, start_watch, watches_of
 
 pack = msgspec.msgpack.encode
 POLL = pack({"op": "watch", "key": b"a", "from_rev": 1, "wait_ms": 60_000})
@@ -18,7 +20,7 @@ POLL = pack({"op": "watch", "key": b"a", "from_rev": 1, "wait_ms": 60_000})
 
 def test_watch_from_before_the_history_fails_with_compacted() -> None:
     """At any node, also one that has it from a snapshot."""
-    cluster, leader, _ = raised()
+    cluster, leader, _ = ready()
     ops = [{"op": "set", "key": b"k%d" % (number % 7), "value": b""} for number in range(1_000)]
     for _ in range(11):
         assert cluster.ask(leader, "batch", ops=ops)["ok"]
@@ -35,21 +37,21 @@ def test_watch_from_before_the_history_fails_with_compacted() -> None:
 @pytest.mark.slow
 def test_waiting_watch_receives_more_events_than_the_history_keeps() -> None:
     """One entry may replace more bytes than that; only what happened *before* is forgotten."""
-    cluster, leader, _ = raised()
+    cluster, leader, _ = ready()
     large = [{"op": "set", "key": b"k%d" % number, "value": b"x" * 999_000} for number in range(3)]
     for start in range(0, 12, 3):
         for number, op in enumerate(large):
             op["key"] = b"k%02d" % (start + number)
         assert cluster.ask(leader, "batch", ops=large)["ok"]
     cluster.run_ms(1_000)
-    calls = {node: let_wait(cluster, node, prefix=b"k") for node in cluster.names}
+    calls = {node: start_watch(cluster, node, prefix=b"k") for node in cluster.names}
 
     ops = [{"op": "delete", "key": b"k%02d" % number} for number in range(12)]
     assert cluster.ask(leader, "batch", ops=ops)["ok"]
     cluster.run_until(lambda: all(call.done for call in calls.values()))
 
     for node, call in calls.items():
-        assert [event[:2] for event in told(call.reply)] == [
+        assert [event[:2] for event in events_of(call.reply)] == [
             ("delete", rev) for rev in range(13, 25)
         ]
         assert (
@@ -58,9 +60,9 @@ def test_waiting_watch_receives_more_events_than_the_history_keeps() -> None:
 
 
 def test_a_watch_ends_exactly_at_its_deadline() -> None:
-    cluster, leader, _ = raised()
-    call = let_wait(cluster, leader, key=b"a", wait_ms=40_000)
-    holder = at(cluster, leader)
+    cluster, leader, _ = ready()
+    call = start_watch(cluster, leader, key=b"a", wait_ms=40_000)
+    holder = watches_of(cluster, leader)
     [(deadline_ms, _)] = [*holder._deadlines]
 
     holder.expire(deadline_ms - 1)
@@ -72,7 +74,7 @@ def test_a_watch_ends_exactly_at_its_deadline() -> None:
 
 def test_watches_per_connection_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watches, "WATCHES_OF_CLIENT_MAX", 2)
-    cluster, leader, _ = raised()
+    cluster, leader, _ = ready()
     server = cluster.process(leader).server
     for client in (b"\0one", b"\0one", b"\0one", b"\0two"):
         server.on_client(CLIENT_SOCKET, [client, b"", POLL])
@@ -84,43 +86,43 @@ def test_watches_per_connection_are_limited(monkeypatch: pytest.MonkeyPatch) -> 
     assert (reply["error"], reply["applied"]) == ("overloaded", "no")
     assert reply["retry_after_ms"] > 0
     assert "2 watches wait on this connection" in reply["message"]
-    assert len(at(cluster, leader)) == 3
+    assert len(watches_of(cluster, leader)) == 3
 
 
 def test_watches_of_a_disconnected_client_are_released() -> None:
     """Of it alone; and what was about it leaves no trace."""
-    cluster, leader, _ = raised()
+    cluster, leader, _ = ready()
     server = cluster.process(leader).server
     for fields in ({"key": b"a"}, {"prefix": b"a"}, {"key": b"a", "from_rev": 99}):
         request = pack({"op": "watch", "from_rev": 1, "wait_ms": 60_000, **fields})
         server.on_client(CLIENT_SOCKET, [b"\0gone", b"", request])
     server.on_client(CLIENT_SOCKET, [b"\0here", b"", POLL])
     cluster.run_ms(20)
-    assert len(at(cluster, leader)) == 4
+    assert len(watches_of(cluster, leader)) == 4
 
     server.on_client_gone(ADMIN_SOCKET, b"\0here")
     server.on_client_gone(CLIENT_SOCKET, b"\0gone")
     server.on_client_gone(CLIENT_SOCKET, b"\0gone")
 
-    assert len(at(cluster, leader)) == 1
+    assert len(watches_of(cluster, leader)) == 1
     server.on_client_gone(CLIENT_SOCKET, b"\0here")
-    assert is_empty(at(cluster, leader))
+    assert is_empty(watches_of(cluster, leader))
     assert cluster.ask(leader, "set", key=b"a", value=b"1")["ok"]
 
 
 def test_more_watches_than_a_node_holds_are_overloaded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watches, "WATCHES_MAX", 3)
-    cluster, leader, (other, _) = raised()
-    calls = [let_wait(cluster, leader, key=b"a") for _ in range(3)]
+    cluster, leader, (other, _) = ready()
+    calls = [start_watch(cluster, leader, key=b"a") for _ in range(3)]
 
     reply = cluster.ask(leader, "watch", key=b"a", from_rev=1)
 
     assert (reply["error"], reply["applied"]) == ("overloaded", "no")
     assert reply["retry_after_ms"] == watches.RETRY_AFTER_MS
-    let_wait(cluster, other, key=b"a")
+    start_watch(cluster, other, key=b"a")
     cluster.ask(leader, "set", key=b"a", value=b"1")
     cluster.run_until(lambda: all(call.done for call in calls))
-    let_wait(cluster, leader, key=b"a")
+    start_watch(cluster, leader, key=b"a")
 
 
 def test_watches_over_the_turn_budget_are_answered_in_later_turns(
@@ -128,9 +130,9 @@ def test_watches_over_the_turn_budget_are_answered_in_later_turns(
 ) -> None:
     """However many watch one key, a turn stays short; and nobody is forgotten."""
     monkeypatch.setattr(watches, "TURN_COST_MAX", 30)
-    cluster, leader, _ = raised()
-    calls = [let_wait(cluster, leader, key=b"a") for _ in range(20)]
-    calls += [let_wait(cluster, leader, prefix=b"a") for _ in range(20)]
+    cluster, leader, _ = ready()
+    calls = [start_watch(cluster, leader, key=b"a") for _ in range(20)]
+    calls += [start_watch(cluster, leader, prefix=b"a") for _ in range(20)]
 
     for number in range(3):
         cluster.ask(leader, "set", key=b"a", value=b"%d" % number)
@@ -138,22 +140,22 @@ def test_watches_over_the_turn_budget_are_answered_in_later_turns(
 
     everything = [("set", number + 1, b"a", b"%d" % number) for number in range(3)]
     for call in calls:
-        answered = told(call.reply)
+        answered = events_of(call.reply)
         assert answered == everything[: len(answered)]
         assert call.reply["next_rev"] == len(answered) + 1
-    assert is_empty(at(cluster, leader))
+    assert is_empty(watches_of(cluster, leader))
 
 
 def test_watches_answered_per_turn_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     """However many wait: else heartbeats would wait for them."""
     monkeypatch.setattr(watches, "TURN_COST_MAX", 30)
-    cluster, leader, _ = raised()
-    calls = [let_wait(cluster, leader, key=b"a") for _ in range(20)]
-    calls += [let_wait(cluster, leader, prefix=b"a", prev=bool(n % 2)) for n in range(20)]
+    cluster, leader, _ = ready()
+    calls = [start_watch(cluster, leader, key=b"a") for _ in range(20)]
+    calls += [start_watch(cluster, leader, prefix=b"a", prev=bool(n % 2)) for n in range(20)]
     waiting: set[int] = set()
 
     def all_are_told() -> bool:
-        waiting.add(len(at(cluster, leader)))
+        waiting.add(len(watches_of(cluster, leader)))
         return all(call.done for call in calls)
 
     cluster.request(leader, "set", key=b"a", value=b"1")
@@ -175,12 +177,12 @@ def test_a_cluster_of_mixed_releases_has_no_watches_yet(node: str) -> None:
     fields: dict[str, Any] = {"key": b"a", "wait_ms": 60_000 - GRACE_MS}
     from_now = cluster.request(node, "watch", **fields)
     from_the_past = cluster.request(node, "watch", **fields, from_rev=1)
-    cluster.run_until(lambda: len(at(cluster, node)) == 2)
+    cluster.run_until(lambda: len(watches_of(cluster, node)) == 2)
     cluster.ask("n2", "set", key=b"a", value=b"1")
     cluster.process("n1").server.maintenance.versions.own = COMMAND_VERSION
     cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
     cluster.ask("n2", "set", key=b"a", value=b"2")
     cluster.run_until(lambda: from_now.done)
 
-    assert told(from_now.reply) == [("set", 2, b"a", b"2")]
+    assert events_of(from_now.reply) == [("set", 2, b"a", b"2")]
     assert (from_the_past.reply["error"], from_the_past.reply["oldest"]) == ("compacted", 2)

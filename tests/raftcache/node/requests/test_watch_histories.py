@@ -4,15 +4,16 @@ import pytest
 
 from raftcache.node.requests import watch_histories
 from raftcache.store import changed_keys
-from tests.raftcache.node.maintenance.test_history_size import configure, sizes
-from tests.raftcache.node.watching import at, raised, told
+from tests.support.simulated_nodes import configure, ready, sizes
+
+from .watching import events_of, watches_of
 
 HISTORY_BYTES = 3_000
 WATCHED = pytest.mark.parametrize("watched", [{"key": b"own"}, {"prefix": b"o"}], ids=str)
 
 
 def small_history():
-    cluster, leader, followers = raised()
+    cluster, leader, followers = ready()
     configure(cluster, leader, history_bytes=HISTORY_BYTES, value_bytes=1_000)
     cluster.run_until(lambda: sizes(cluster) == {(10_000, HISTORY_BYTES)})
     return cluster, leader, followers[0]
@@ -35,7 +36,7 @@ def poll(cluster, node, **fields):
 
 
 def histories(cluster, node):
-    return at(cluster, node)._histories
+    return watches_of(cluster, node)._histories
 
 
 @WATCHED
@@ -66,8 +67,8 @@ def test_a_watch_continues_at_a_node_that_it_has_not_asked_before(watched):
     rev = write(cluster, leader, b"own", b"1")
     replace_history(cluster, leader)
 
-    assert told(poll(cluster, node, **watched, from_rev=1)) == [("set", rev, b"own", b"1")]
-    assert told(poll(cluster, leader, **watched, from_rev=rev + 1, prev=True)) == []
+    assert events_of(poll(cluster, node, **watched, from_rev=1)) == [("set", rev, b"own", b"1")]
+    assert events_of(poll(cluster, leader, **watched, from_rev=rev + 1, prev=True)) == []
     assert poll(cluster, node, **watched, from_rev=1, prev=True)["error"] == "compacted"
 
 
@@ -91,7 +92,7 @@ def test_compact_removes_the_changes_that_a_node_has_kept():
     cluster.run_until(cluster.is_settled)
 
     assert poll(cluster, node, key=b"own", from_rev=1)["error"] == "compacted"
-    assert told(poll(cluster, node, key=b"own", from_rev=2)) == [("set", 2, b"own", b"2")]
+    assert events_of(poll(cluster, node, key=b"own", from_rev=2)) == [("set", 2, b"own", b"2")]
 
 
 def test_a_previous_value_larger_than_the_history_reaches_its_watcher():
@@ -116,7 +117,7 @@ def test_histories_of_busy_keys_are_trimmed_before_quiet_ones():
         write(cluster, leader, b"page%d" % number, *[bytes(1_000)] * 3)
         assert histories(cluster, node).size_bytes <= 2 * HISTORY_BYTES + 1_305
 
-    assert len(told(poll(cluster, node, key=b"own", from_rev=1))) == 2
+    assert len(events_of(poll(cluster, node, key=b"own", from_rev=1))) == 2
 
 
 def test_histories_are_limited_in_number_and_time(monkeypatch):
@@ -128,7 +129,7 @@ def test_histories_are_limited_in_number_and_time(monkeypatch):
 
     monkeypatch.setattr(watch_histories, "IDLE_MS", 100)
 
-    cluster.run_until(lambda: not at(cluster, node).is_awake)
+    cluster.run_until(lambda: not watches_of(cluster, node).is_awake)
     assert not histories(cluster, node)._prefix_lengths
 
 

@@ -9,35 +9,27 @@ from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.world.calls import Call
 from raftcache.node.interfaces import CLIENT_SOCKET
 from raftcache.store.commands import COMMAND_VERSION
-from tests.raftcache.node.watching import (
-    Told,
-    at,
-    follow,
-    is_empty,
-    let_wait,
-    raised,
-    told,
-    versions,
-)
-from tests.support.simulated_nodes import SNAPPY, elected, fill, left_behind
+from tests.support.simulated_nodes import SNAPPY, elected, fill, left_behind, ready, versions
+
+from .watching import Event, events_of, follow, is_empty, start_watch, watches_of
 
 
 def test_every_node_serves_watch_events_itself() -> None:
-    cluster, leader, followers = raised()
-    calls = [let_wait(cluster, node, key=b"a") for node in cluster.names]
+    cluster, leader, followers = ready()
+    calls = [start_watch(cluster, node, key=b"a") for node in cluster.names]
 
     assert cluster.ask(leader, "set", key=b"b", value=b"not watched")["ok"]
     assert cluster.ask(followers[0], "set", key=b"a", value=b"1")["ok"]
     cluster.run_until(lambda: all(call.done for call in calls))
 
     assert [call.reply["node"] for call in calls] == cluster.names
-    assert [told(call.reply) for call in calls] == [[("set", 2, b"a", b"1")]] * 3
+    assert [events_of(call.reply) for call in calls] == [[("set", 2, b"a", b"1")]] * 3
     assert {call.reply["next_rev"] for call in calls} == {3}
     assert all(call.reply["store_rev"] >= 2 for call in calls)
 
 
 def test_events_of_all_kinds_include_the_previous_value() -> None:
-    cluster, leader, _ = raised()
+    cluster, leader, _ = ready()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     cluster.ask(leader, "set", key=b"a", value=b"2", ttl_ms=50)
     cluster.run_until(lambda: not cluster.ask(leader, "get", key=b"a")["found"])
@@ -57,8 +49,8 @@ def test_events_of_all_kinds_include_the_previous_value() -> None:
 
 def test_the_last_event_of_a_revision_is_marked_live_and_from_history() -> None:
     """For each watch by what it is told: the last change of the revision may be to another key."""
-    cluster, leader, followers = raised()
-    live = [let_wait(cluster, node, prefix=b"a") for node in cluster.names]
+    cluster, leader, followers = ready()
+    live = [start_watch(cluster, node, prefix=b"a") for node in cluster.names]
     keys = [b"a1", b"b", b"a2", b"c"]
 
     cluster.ask(leader, "txn", then=[{"op": "set", "key": key, "value": b"1"} for key in keys])
@@ -90,8 +82,8 @@ def marked(reply: dict[str, Any]) -> list[tuple[int, bytes, bool]]:
 
 
 def test_events_of_one_turn_share_one_reply() -> None:
-    cluster, leader, _ = raised()
-    call = let_wait(cluster, leader, prefix=b"a")
+    cluster, leader, _ = ready()
+    call = start_watch(cluster, leader, prefix=b"a")
 
     ops = [
         {"op": "set", "key": b"a%d" % (number % 3), "value": b"%d" % number} for number in range(9)
@@ -100,13 +92,13 @@ def test_events_of_one_turn_share_one_reply() -> None:
     cluster.run_until(lambda: call.done)
 
     wanted = [("set", number + 1, b"a%d" % (number % 3), b"%d" % number) for number in range(9)]
-    assert told(call.reply) == wanted
+    assert events_of(call.reply) == wanted
 
 
 def test_watches_match_prefixes_of_any_length() -> None:
-    cluster, leader, _ = raised()
+    cluster, leader, _ = ready()
     prefixes = [b"", b"a", b"ab", b"abc", b"b", b"\xff", b"\xff\xff"]
-    calls = {prefix: let_wait(cluster, leader, prefix=prefix) for prefix in prefixes}
+    calls = {prefix: start_watch(cluster, leader, prefix=prefix) for prefix in prefixes}
 
     cluster.ask(leader, "set", key=b"ab", value=b"1")
     cluster.run_until(lambda: calls[b"ab"].done)
@@ -123,9 +115,9 @@ def test_watches_match_prefixes_of_any_length() -> None:
 
 def test_watch_from_a_future_revision_gets_no_older_events() -> None:
     """It has skipped these on purpose."""
-    cluster, leader, _ = raised()
+    cluster, leader, _ = ready()
     cluster.ask(leader, "set", key=b"a", value=b"1")
-    call = let_wait(cluster, leader, key=b"a", from_rev=4)
+    call = start_watch(cluster, leader, key=b"a", from_rev=4)
 
     for number in (2, 3):
         cluster.ask(leader, "set", key=b"a", value=b"%d" % number)
@@ -134,12 +126,12 @@ def test_watch_from_a_future_revision_gets_no_older_events() -> None:
     cluster.ask(leader, "set", key=b"a", value=b"4")
     cluster.run_until(lambda: call.done)
 
-    assert told(call.reply) == [("set", 4, b"a", b"4")]
+    assert events_of(call.reply) == [("set", 4, b"a", b"4")]
 
 
 def test_a_watch_that_moves_to_a_node_that_is_behind_waits_there() -> None:
     """It is told nothing twice, and nothing that it was told already goes back."""
-    cluster, leader, (behind, _) = raised()
+    cluster, leader, (behind, _) = ready()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     cluster.run_ms(500)
     cluster.isolate(behind)
@@ -148,7 +140,7 @@ def test_a_watch_that_moves_to_a_node_that_is_behind_waits_there() -> None:
     found, next_rev = follow(cluster, leader, 1)
     assert [event[1] for event in found] == [1, 2, 3]
 
-    call = let_wait(cluster, behind, key=b"a", from_rev=next_rev)
+    call = start_watch(cluster, behind, key=b"a", from_rev=next_rev)
     cluster.run_ms(500)
     assert not call.done
     cluster.heal()
@@ -156,7 +148,7 @@ def test_a_watch_that_moves_to_a_node_that_is_behind_waits_there() -> None:
     cluster.ask(cluster.elect(), "set", key=b"a", value=b"4")
     cluster.run_until(lambda: call.done)
 
-    assert told(call.reply) == [("set", 4, b"a", b"4")]
+    assert events_of(call.reply) == [("set", 4, b"a", b"4")]
 
 
 @pytest.mark.parametrize("seed", range(1, 5))
@@ -164,7 +156,7 @@ def test_watch_across_nodes_and_failovers_has_no_gaps_or_duplicates(seed: int) -
     """Its next node may lead, follow, be cut off or just be back."""
     cluster, _, _ = elected(seed)
     cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
-    found: list[Told] = []
+    found: list[Event] = []
     next_rev = 1
     for round_number in range(9):
         leader = cluster.elect()
@@ -201,7 +193,7 @@ def _another(cluster: SimulatedCluster, than: str) -> str:
 
 def test_watch_from_now_on_a_deposed_leader_skips_acknowledged_writes() -> None:
     """A watch from now on begins behind every write that was acknowledged before."""
-    cluster, deposed, _ = raised()
+    cluster, deposed, _ = ready()
     cluster.isolate(deposed)
     call = cluster.request(deposed, "watch", key=b"a", wait_ms=30_000)
     cluster.run_until(lambda: cluster.leader() not in {None, deposed})
@@ -210,22 +202,24 @@ def test_watch_from_now_on_a_deposed_leader_skips_acknowledged_writes() -> None:
     assert cluster.ask(leader, "set", key=b"a", value=b"before")["ok"]
 
     cluster.heal()
-    cluster.run_until(lambda: len(at(cluster, deposed)) == 1)
+    cluster.run_until(lambda: len(watches_of(cluster, deposed)) == 1)
     assert not call.done
     cluster.ask(leader, "set", key=b"a", value=b"after")
     cluster.run_until(lambda: call.done)
 
-    assert [event[3] for event in told(call.reply)] == [b"after"]
+    assert [event[3] for event in events_of(call.reply)] == [b"after"]
 
 
 def test_without_a_leader_only_watches_from_a_revision_or_local_are_served() -> None:
-    cluster, leader, (cut_off, _) = raised()
+    cluster, leader, (cut_off, _) = ready()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     cluster.run_ms(500)
     cluster.isolate(cut_off)
     cluster.run_ms(2_000)
 
-    assert told(cluster.ask(cut_off, "watch", key=b"a", from_rev=1)) == [("set", 1, b"a", b"1")]
+    assert events_of(cluster.ask(cut_off, "watch", key=b"a", from_rev=1)) == [
+        ("set", 1, b"a", b"1")
+    ]
     local = cluster.ask(cut_off, "watch", key=b"a", wait_ms=0, read="local")
     assert (local["events"], local["next_rev"], local["leader"]) == ([], 2, None)
     refused = cluster.ask(cut_off, "watch", key=b"a", wait_ms=100)
@@ -234,12 +228,12 @@ def test_without_a_leader_only_watches_from_a_revision_or_local_are_served() -> 
 
 def test_timed_out_watch_returns_the_next_revision() -> None:
     """Nothing is left of it, so a client that is gone costs no more than that."""
-    cluster, leader, _ = raised()
+    cluster, leader, _ = ready()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     calls = [
-        let_wait(cluster, leader, key=b"a", wait_ms=200),
-        let_wait(cluster, leader, prefix=b"b", wait_ms=300),
-        let_wait(cluster, leader, prefix=b"b", wait_ms=400, from_rev=9),
+        start_watch(cluster, leader, key=b"a", wait_ms=200),
+        start_watch(cluster, leader, prefix=b"b", wait_ms=300),
+        start_watch(cluster, leader, prefix=b"b", wait_ms=400, from_rev=9),
     ]
     cluster.ask(leader, "set", key=b"c", value=b"1")
 
@@ -247,7 +241,7 @@ def test_timed_out_watch_returns_the_next_revision() -> None:
 
     assert [call.reply["events"] for call in calls] == [[], [], []]
     assert [call.reply["next_rev"] for call in calls] == [3, 3, 9]
-    assert is_empty(at(cluster, leader))
+    assert is_empty(watches_of(cluster, leader))
 
 
 def wait_for(cluster: SimulatedCluster, *calls: Call) -> None:
@@ -256,7 +250,7 @@ def wait_for(cluster: SimulatedCluster, *calls: Call) -> None:
 
 def test_next_revision_of_an_empty_reply_skips_no_events() -> None:
     """Of what lies before the revision that it names, nothing comes later."""
-    cluster, leader, (follower, _) = raised()
+    cluster, leader, (follower, _) = ready()
     wanted: list[int] = []
     found: list[int] = []
     empty, next_rev = 0, 1
@@ -277,12 +271,12 @@ def test_next_revision_of_an_empty_reply_skips_no_events() -> None:
 
 
 def test_stopping_node_ends_its_watches_with_the_next_revision() -> None:
-    cluster, leader, (stopping, _) = raised()
+    cluster, leader, (stopping, _) = ready()
     cluster.ask(leader, "set", key=b"b", value=b"1")
     cluster.run_ms(500)
     waits, ahead = (
-        let_wait(cluster, stopping, key=b"a"),
-        let_wait(cluster, stopping, key=b"a", from_rev=9),
+        start_watch(cluster, stopping, key=b"a"),
+        start_watch(cluster, stopping, key=b"a", from_rev=9),
     )
 
     cluster.stop(stopping)
@@ -302,8 +296,8 @@ def test_node_that_installs_a_snapshot_serves_the_events_in_its_history() -> Non
 
     assert cluster.published[behind, "snapshot_installed"] > 0
     at_leader = cluster.ask(leader, "watch", key=b"key-1", from_rev=1)
-    assert told(at_leader)[: len(told(call.reply))] == told(call.reply)
-    assert len(told(call.reply)) >= 4
+    assert events_of(at_leader)[: len(events_of(call.reply))] == events_of(call.reply)
+    assert len(events_of(call.reply)) >= 4
 
 
 def test_waiting_watch_misses_no_event_during_a_snapshot_install() -> None:
@@ -311,7 +305,7 @@ def test_waiting_watch_misses_no_event_during_a_snapshot_install() -> None:
     cluster, leader, (behind, _) = elected(1, SNAPPY)
     fill(cluster, leader, 3)
     cluster.run_until(lambda: at_rev(cluster, behind) == at_rev(cluster, leader))
-    call = let_wait(cluster, behind, key=b"key-9")
+    call = start_watch(cluster, behind, key=b"key-9")
     begins = at_rev(cluster, behind) + 1
     cluster.isolate(behind)
 
@@ -320,8 +314,12 @@ def test_waiting_watch_misses_no_event_during_a_snapshot_install() -> None:
     cluster.run_until(lambda: call.done, within_ms=30_000)
 
     assert cluster.published[behind, "snapshot_installed"] > 0
-    all_events = told(cluster.ask(leader, "watch", key=b"key-9", from_rev=begins))
-    assert told(call.reply) == [one for one in all_events if one[1] < call.reply["next_rev"]] != []
+    all_events = events_of(cluster.ask(leader, "watch", key=b"key-9", from_rev=begins))
+    assert (
+        events_of(call.reply)
+        == [one for one in all_events if one[1] < call.reply["next_rev"]]
+        != []
+    )
 
 
 def at_rev(cluster: SimulatedCluster, name: str) -> int:
@@ -330,10 +328,10 @@ def at_rev(cluster: SimulatedCluster, name: str) -> int:
 
 def test_watch_without_wait_returns_existing_events() -> None:
     """Also if a tick comes before its turn: none is told that there was nothing, unlooked."""
-    cluster, leader, _ = raised()
+    cluster, leader, _ = ready()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     cluster.run_ms(50)
-    holder = at(cluster, leader)
+    holder = watches_of(cluster, leader)
     server = cluster.process(leader).server
     for key in (b"a", b"b"):
         poll = {"op": "watch", "key": key, "from_rev": 1, "wait_ms": 0}
@@ -343,14 +341,14 @@ def test_watch_without_wait_returns_existing_events() -> None:
     holder.on_turn()
 
     [changed, unchanged] = [msgspec.msgpack.decode(one[2]) for one in server.replies.take()]
-    assert told(changed) == [("set", 1, b"a", b"1")]
-    assert (told(unchanged), unchanged["next_rev"]) == ([], 2)
+    assert events_of(changed) == [("set", 1, b"a", b"1")]
+    assert (events_of(unchanged), unchanged["next_rev"]) == ([], 2)
     assert is_empty(holder)
 
 
 def test_watch_that_does_not_wait_is_answered_without_a_tick() -> None:
     """Near caches send one before they return the result of a read."""
-    cluster, leader, _ = raised()
+    cluster, leader, _ = ready()
     cluster.ask(leader, "set", key=b"other", value=b"1")
     cluster.process(leader).server.on_tick = lambda: None
 

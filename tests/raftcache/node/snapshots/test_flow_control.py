@@ -9,7 +9,7 @@ from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import Profile
 from raftcache.node.snapshots import catch_up
 from raftcache.raft.messages import AppendEntries
-from tests.support.simulated_nodes import commit_index, elected, keep_copies
+from tests.support.simulated_nodes import alarms, commit_index, elected, keep_copies
 
 pytestmark = pytest.mark.slow
 
@@ -67,10 +67,6 @@ def started(profile=SMALL, capacity_bytes=None):
     cluster, leader, followers = elected(profile=profile, capacity_bytes=capacity_bytes)
     cluster.run_ms(3_000)  # until the history has the size of the settings
     return Writer(cluster), cluster, leader, followers
-
-
-def alarms(cluster, name):
-    return [alarm.partition(":")[0] for alarm in cluster.ask(name, "status")["alarms"]]
 
 
 @pytest.mark.parametrize("kept", [1, 2, 5])

@@ -7,9 +7,7 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.errors import CorruptRecord
-from tests.support.simulated_nodes import SNAPPY, elected, elections, fill, lose
-
-from .test_snapshots import caught_up
+from tests.support.simulated_nodes import SNAPPY, caught_up, elected, elections, fill, lose
 
 pytestmark = pytest.mark.slow
 

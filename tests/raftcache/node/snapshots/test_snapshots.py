@@ -9,6 +9,7 @@ from raftcache.raft.messages import AppendEntries
 from tests.support.simulated_nodes import (
     SNAPPY,
     base_index,
+    caught_up,
     elected,
     elections,
     fill,
@@ -26,12 +27,6 @@ SLOW_FILES = msgspec.structs.replace(SNAPPY, job_us=(10_000, 30_000))
 def snapshots_taken(cluster: SimulatedCluster) -> int:
     """Return how many nodes have taken one."""
     return sum(cluster.published[name, "snapshot_taken"] > 0 for name in cluster.names)
-
-
-def caught_up(cluster: SimulatedCluster, *, within_ms: int = 10_000) -> None:
-    """Wait until all running nodes have all there is, and check that their states are equal."""
-    cluster.elect(within_ms=within_ms)
-    assert len(set(cluster.digests().values())) == 1
 
 
 def test_all_keys_remain_while_leader_after_leader_dies() -> None:

@@ -7,7 +7,6 @@ from random import Random
 import msgspec
 import pytest
 
-from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.world.process import EXIT_DISK_FAILED
 from raftcache.node.snapshots.send import QUIET_TICKS_MAX, WINDOW_CHUNKS
 from raftcache.protocol.peer import decode_peer_frame
@@ -15,6 +14,7 @@ from raftcache.storage.recovery import Recovered
 from tests.support.simulated_nodes import (
     SNAPPY,
     base_index,
+    caught_up,
     elected,
     elections,
     fill,
@@ -28,12 +28,6 @@ pytestmark = pytest.mark.slow
 CHUNK_BYTES = 32
 WINDOW_BYTES = WINDOW_CHUNKS * CHUNK_BYTES
 SMALL_CHUNKS = msgspec.structs.replace(SNAPPY, chunk_bytes=CHUNK_BYTES)
-
-
-def caught_up(cluster: SimulatedCluster) -> None:
-    """Wait until all running nodes have all there is, and check that their states are equal."""
-    cluster.elect(within_ms=20_000)
-    assert len(set(cluster.digests().values())) == 1
 
 
 def test_snapshot_transfer_resumes_after_a_lost_chunk() -> None:

@@ -5,30 +5,16 @@ from typing import Any
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.world.calls import Call
 from raftcache.node.requests.watches import Watches
-from raftcache.store.commands import COMMAND_VERSION
-from tests.support.simulated_nodes import elected
 
-Told = tuple[str, int, bytes, bytes | None]
+Event = tuple[str, int, bytes, bytes | None]
 
 
-def raised() -> tuple[SimulatedCluster, str, list[str]]:
-    """Return a cluster that is raised to what watches need, its leader, and the others."""
-    cluster, leader, followers = elected()
-    cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
-    return cluster, leader, followers
-
-
-def versions(cluster: SimulatedCluster) -> set[int]:
-    """Return the versions to which the nodes know the cluster to be raised."""
-    return {process.server.store.command_version for process in cluster.running}
-
-
-def at(cluster: SimulatedCluster, name: str) -> Watches:
+def watches_of(cluster: SimulatedCluster, name: str) -> Watches:
     """Return what holds a node's watches."""
     return cluster.process(name).server.router.watches
 
 
-def told(reply: dict[str, Any]) -> list[Told]:
+def events_of(reply: dict[str, Any]) -> list[Event]:
     """Return what an answer tells."""
     assert reply["ok"], reply
     return [
@@ -36,22 +22,22 @@ def told(reply: dict[str, Any]) -> list[Told]:
     ]
 
 
-def let_wait(cluster: SimulatedCluster, node: str, **fields: Any) -> Call:
+def start_watch(cluster: SimulatedCluster, node: str, **fields: Any) -> Call:
     """Send a watch, and return once it waits."""
-    before = len(at(cluster, node))
+    before = len(watches_of(cluster, node))
     call = cluster.request(node, "watch", **{"wait_ms": 60_000, **fields})
-    cluster.run_until(lambda: len(at(cluster, node)) > before)
+    cluster.run_until(lambda: len(watches_of(cluster, node)) > before)
     return call
 
 
 def follow(
     cluster: SimulatedCluster, node: str, from_rev: int, *, prefix: bytes = b""
-) -> tuple[list[Told], int]:
+) -> tuple[list[Event], int]:
     """Ask a node for all that it has from a revision on; return that, and where to go on."""
-    found: list[Told] = []
+    found: list[Event] = []
     while True:
         reply = cluster.ask(node, "watch", prefix=prefix, from_rev=from_rev, wait_ms=0)
-        found += told(reply)
+        found += events_of(reply)
         if not reply["events"]:
             return found, reply["next_rev"]
         from_rev = reply["next_rev"]
