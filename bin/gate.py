@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
 """The checks behind `bin/test`: formatting, lint, types, import layers and tests.
 
-Without arguments everything runs. Unknown arguments are passed to pytest, and then only pytest
-runs.
+Unknown arguments are passed to pytest, and then only pytest runs.
 """
 
 import argparse
@@ -10,8 +9,10 @@ import os
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 from pathlib import Path
+from typing import IO, NamedTuple
 
 ROOT = Path(__file__).resolve().parent.parent
 BIN = Path(sys.executable).parent
@@ -22,10 +23,27 @@ STATIC = {
     "layers": ["lint-imports", "--no-cache"],
     "types": ["mypy"],
 }
-NOT_IN_QUICK = {"types"}
-"""Without a cache, mypy alone takes longer than `--quick` may."""
-
 PYTEST_FOUND_NOTHING = 5
+
+
+class Mode(NamedTuple):
+    """What one way to call `bin/test` runs."""
+
+    title: str
+    markers: str
+    """The tests, as an expression for `pytest -m`."""
+    effort: str
+    """How many seeds and examples they try (tests/support/effort.py)."""
+    extra_workers: int
+    """Processes beyond one for each processor. Tests with real nodes spend much time waiting."""
+
+
+MODES = {
+    "quick": Mode("the quick checks", "smoke or not (processes or slow)", "quick", 0),
+    "default": Mode("the checks before a commit", "feature or not (processes or slow)", "quick", 1),
+    "all": Mode("all checks", "", "usual", 2),
+    "full": Mode("all checks with more seeds", "", "full", 2),
+}
 
 
 def main() -> int:
@@ -39,10 +57,10 @@ def main() -> int:
     started = time.monotonic()
     if options.fix:
         fix()
-    failed = [] if for_pytest else run_static(quick=options.quick)
-    failed += run_pytest(options, for_pytest)
+    checks = {} if for_pytest else start_static(options.mode)
+    failed = run_pytest(options, for_pytest) + finish_static(checks)
     seconds = time.monotonic() - started
-    what = "the tests you named" if for_pytest else "quick" if options.quick else "everything"
+    what = "the tests you named" if for_pytest else MODES[options.mode].title
     if failed:
         say(f"\nFAILED: {', '.join(failed)}  ({what}, {seconds:.0f} s)")
         return 1
@@ -54,19 +72,22 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
     """Separate our options from those of pytest."""
     parser = argparse.ArgumentParser(
         prog="bin/test",
-        description="Check formatting, lint, types and import layers, and run all tests.",
+        description="Check formatting, lint, types and import layers, and run the tests.\n"
+        "Without options it takes about five minutes: it leaves out slow tests, and starts\n"
+        "real processes only for a few tests of each feature.",
         epilog="Anything else is passed on to pytest, which then runs alone:\n"
         "  bin/test tests/raftcache/raft -k election",
         formatter_class=argparse.RawDescriptionHelpFormatter,
         allow_abbrev=False,
     )
     mode = parser.add_mutually_exclusive_group()
-    mode.add_argument(
-        "--quick",
-        action="store_true",
-        help="no types, no tests that start processes, fewer seeds; 30 s",
-    )
-    mode.add_argument("--full", action="store_true", help="50 times as many seeds and examples")
+    for name, text in (
+        ("quick", "no types, one real cluster, and a fifth of the cases of each test"),
+        ("all", "all tests; tests/install.sh installs the programs that some of them need"),
+        ("full", "all tests, with 50 times as many seeds and examples"),
+    ):
+        mode.add_argument(f"--{name}", action="store_const", dest="mode", const=name, help=text)
+    parser.set_defaults(mode="default")
     mode.add_argument(
         "--bugs",
         action="store_true",
@@ -75,6 +96,11 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
     parser.add_argument(
         "--fix", action="store_true", help="first format the code and fix lint errors"
     )
+    for option, text in (
+        ("--no-skips", "let skipped tests fail, as in CI"),
+        ("--record-durations", "write tests/durations.json, so that long tests start first"),
+    ):
+        parser.add_argument(option, action="append_const", dest="flags", const=option, help=text)
     options, for_pytest = parser.parse_known_args(arguments)
     return options, [argument for argument in for_pytest if argument != "--"]
 
@@ -86,74 +112,68 @@ def fix() -> None:
         ["format", "--quiet", "."],
     ):
         call([str(BIN / "ruff"), *arguments]).wait()
-    say("  mended what ruff can mend")
+    say("  formatted the code, and fixed what ruff can fix")
 
 
-def run_static(*, quick: bool) -> list[str]:
-    """Run the checks other than tests at the same time; return the names of those that failed."""
-    steps = {name: step for name, step in STATIC.items() if not (quick and name in NOT_IN_QUICK)}
-    started = time.monotonic()
-    running = {
-        name: call([str(BIN / step[0]), *step[1:]], stdout=subprocess.PIPE)
-        for name, step in steps.items()
-    }
+def start_static(mode: str) -> "dict[str, tuple[subprocess.Popen[bytes], IO[bytes]]]":
+    """Start the checks other than tests, each with a file for its output."""
+    started = {}
+    for name, (program, *arguments) in STATIC.items():
+        if (mode, name) != ("quick", "types"):  # without a cache, mypy takes too long for that
+            output = tempfile.TemporaryFile()  # noqa: SIM115 - `finish_static` closes it
+            started[name] = call([str(BIN / program), *arguments], output=output), output
+    return started
+
+
+def finish_static(checks: "dict[str, tuple[subprocess.Popen[bytes], IO[bytes]]]") -> list[str]:
+    """Print the results of those checks; return the names of those that failed."""
     failed = []
-    for name, process in running.items():
-        output, _ = process.communicate()
-        verdict = "ok" if process.returncode == 0 else "FAILED"
-        say(f"  {name:8} {verdict:6}  {time.monotonic() - started:5.1f} s")
-        if process.returncode != 0:
-            failed.append(name)
-            say("".join(f"    {line}\n" for line in output.splitlines()).rstrip("\n"))
-            if name in {"format", "lint"}:
-                say("    bin/test --fix mends much of this")
+    for name, (process, output) in checks.items():
+        with output:
+            say(f"  {name:8} {'FAILED' if process.wait() else 'ok'}")
+            if process.returncode:
+                failed.append(name)
+                output.seek(0)
+                for line in output.read().decode(errors="replace").splitlines():
+                    say(f"    {line}")
+                if name in {"format", "lint"}:
+                    say("    bin/test --fix corrects much of this")
     return failed
 
 
 def run_pytest(options: argparse.Namespace, for_pytest: list[str]) -> list[str]:
-    """Run the tests, and show their progress.
-
-    Both kinds run in parallel. Those that start processes mostly wait, so there are more of them at
-    a time, and tests that share a cluster run in one process (tests/conftest.py).
-    """
-    parallel = ["-q", "-n", "logical", "--dist", "worksteal", "-m"]
-    waiting = ["-q", "-n", str(2 * (os.cpu_count() or 1)), "--dist", "loadgroup", "-m"]
-    runs = {
-        "tests without processes": [*parallel, "not processes"],
-        "tests with processes": [*waiting, "processes"],
-    }
-    if for_pytest:
-        runs = {"tests": for_pytest}
-    elif options.quick:
-        runs = {"tests": [*parallel, "smoke or not (processes or slow)"]}
-    effort = "quick" if options.quick else "full" if options.full else "usual"
-    environment = {"RAFTCACHE_TEST_EFFORT": effort, **os.environ}  # tests/support/effort.py
-    if options.quick:
+    """Run the tests, and show their progress; return what failed."""
+    mode = MODES[options.mode]
+    if for_pytest and options.mode == "default":
+        mode = MODES["all"]  # named tests run with their usual seeds
+    workers = (os.cpu_count() or 1) + mode.extra_workers
+    # tests/support/durations.py makes the groups and orders them. xdist would hand the test that
+    # ended a worker to the next one, so workers are not restarted.
+    parallel = ["-n", str(workers), "--dist", "loadgroup", "--no-loadscope-reorder"]
+    selected = for_pytest or ["-q", *parallel, "--max-worker-restart=0", "-m", mode.markers]
+    arguments = [*selected, *(options.flags or ())]
+    if options.mode == "full":
+        arguments += ["--timeout=3600", "-o", "faulthandler_timeout=3900"]
+    environment = {"RAFTCACHE_TEST_EFFORT": mode.effort, **os.environ}
+    if options.mode == "quick":
         environment["RAFTCACHE_TEST_CASES"] = "few"  # tests/conftest.py
     # Otherwise each worker would compile all tests again in each run.
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
-    failed = []
-    for name, arguments in runs.items():
-        command = [sys.executable, "-I", "-m", "pytest", *arguments]
-        code = call(command, environment=environment).wait()
-        if code != 0:
-            failed.append(f"{name} (none was found)" if code == PYTEST_FOUND_NOTHING else name)
-    return failed
+    code = call([sys.executable, "-I", "-m", "pytest", *arguments], environment=environment).wait()
+    if code == PYTEST_FOUND_NOTHING:
+        return ["tests (none was found)"]
+    return ["tests"] if code else []
 
 
 def call(
-    arguments: list[str], *, stdout: int | None = None, environment: dict[str, str] | None = None
-) -> "subprocess.Popen[str]":
+    arguments: list[str],
+    *,
+    output: IO[bytes] | None = None,
+    environment: dict[str, str] | None = None,
+) -> "subprocess.Popen[bytes]":
     """Start one step."""
-    stderr = subprocess.STDOUT if stdout is not None else None
     return subprocess.Popen(  # noqa: S603 - our own arguments, no shell
-        arguments,
-        stdin=subprocess.DEVNULL,
-        stdout=stdout,
-        stderr=stderr,
-        env=environment,
-        text=True,
-        errors="replace",
+        arguments, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=environment
     )
 
 

@@ -1,4 +1,4 @@
-"""What all tests stand on, wherever they are run from."""
+"""Settings and hooks for all tests."""
 
 import os
 import signal
@@ -13,7 +13,9 @@ from orchestrator.hosting.lifecycle import new_cluster
 from orchestrator.hosting.processes.ports import reserve_ports
 from tests.support.effort import scaled
 
-# How long an example takes says nothing but how busy the host is.
+pytest_plugins = ["tests.support.durations", "tests.support.skips"]
+
+# The time of an example only tells how busy the host is.
 settings.register_profile(
     "any host",
     max_examples=scaled(100),
@@ -22,19 +24,16 @@ settings.register_profile(
 )
 settings.load_profile("any host")
 
-# A shell without job control starts `bin/test &` with Ctrl-C ignored, and so would be whatever a
-# test starts: none of it would ever hear the interrupts that some tests are about.
-if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
-    signal.signal(signal.SIGINT, signal.default_int_handler)
-
-# The same shell also ignores SIGQUIT for it.
-if signal.getsignal(signal.SIGQUIT) is signal.SIG_IGN:
-    signal.signal(signal.SIGQUIT, signal.SIG_DFL)
-
-# `nohup bin/test` ignores hangups, and so would what tests start and hang up on. A handler does as
-# nothing here, and is no longer there in a child: that hears them.
-if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
-    signal.signal(signal.SIGHUP, lambda _number, _frame: None)
+# A shell without job control starts `bin/test &` with SIGINT and SIGQUIT ignored, and `nohup` with
+# SIGHUP ignored. Child processes would inherit that, and tests send them these signals. A handler
+# is not inherited.
+for number, handler in (
+    (signal.SIGINT, signal.default_int_handler),
+    (signal.SIGQUIT, signal.SIG_DFL),
+    (signal.SIGHUP, lambda _number, _frame: None),
+):
+    if signal.getsignal(number) is signal.SIG_IGN:
+        signal.signal(number, handler)
 
 # `bin/cluster run -- bin/test` names its cluster for all commands; tests have their own.
 os.environ.pop("RAFTCACHE_FILE", None)
@@ -70,22 +69,6 @@ def pytest_runtest_teardown(item, nextitem):
     finally:
         if pool is not None and "raft_cluster" not in getattr(nextitem, "fixturenames", ()):
             pool.stop_idle()
-
-
-def pytest_itemcollected(item: pytest.Item) -> None:
-    """Let tests that share a fixture run in the same process, which sets it up once.
-
-    ``--dist loadgroup`` distributes all others one by one.
-    """
-    scopes = {
-        definitions[-1].scope
-        for definitions in item._fixtureinfo.name2fixturedefs.values()
-        if definitions[-1].func.__module__.startswith(("tests.", "orchestrator."))
-    }
-    if "package" in scopes:
-        item.add_marker(pytest.mark.xdist_group(str(item.path.parent)))
-    elif scopes & {"module", "session"}:
-        item.add_marker(pytest.mark.xdist_group(str(item.path)))
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

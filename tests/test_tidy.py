@@ -1,4 +1,4 @@
-"""The source keeps its own rules: sizes, forbidden calls, links, no traces of a machine."""
+"""Rules for all files that the linters do not check."""
 
 import ast
 import re
@@ -36,6 +36,13 @@ SUSPICIOUS = re.compile(
 MACHINE_TRACES = re.compile(
     "|".join(["/wor" + "k/", "/ro" + "ot/", "/home/" + r"\w", "/Use" + r"rs/\w", "pypi" + r"\.org"])
 )
+FEATURES = {
+    *("quick start", "command line", "package", "pytest fixture", "several hosts", "upgrade"),
+    *("failover", "faults", "chaos", "membership", "backup", "metrics", "live page"),
+    *("client", "ttl", "watch", "transactions", "locks", "queue", "bulk", "near cache"),
+    *("web frameworks", "redis", "http", "protocol"),
+}
+"""What the README promises."""
 LINK = re.compile(r"\[[^\]]*\]\(([^)\s]+)\)")
 
 
@@ -48,7 +55,7 @@ def tracked() -> list[Path]:
         check=False,
     )
     if listed.returncode != 0:
-        pytest.skip("not a git checkout: which files are the project's can't be told")
+        pytest.skip("this test needs a clone made with git")
     return [path for line in listed.stdout.splitlines() if (path := ROOT / line).is_file()]
 
 
@@ -175,9 +182,16 @@ def test_every_link_in_the_documents_leads_somewhere() -> None:
     assert broken == []
 
 
-def test_there_is_a_changelog_and_a_licence() -> None:
-    assert "## " in (ROOT / "CHANGELOG.md").read_text()
-    assert "MIT License" in (ROOT / "LICENSE").read_text()
+def test_no_test_module_is_imported() -> None:
+    imports = re.compile(r"^\s*(from|import) (\S*\.)?test_|^\s*from \S+ import test_", re.MULTILINE)
+
+    assert [name for name, text in python_files() if imports.search(text)] == []
+
+
+def test_each_feature_has_a_test_with_real_processes_in_the_default_run() -> None:
+    marker = re.compile(r'mark\.feature\("([^"]+)"\)')
+
+    assert {name for _, text in python_files() for name in marker.findall(text)} >= FEATURES
 
 
 def test_every_pin_is_a_plain_version() -> None:

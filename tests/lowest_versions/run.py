@@ -57,7 +57,7 @@ def run(folder: Path) -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     lowest = lowest_versions(project)
     pins = (ROOT / "bin" / "constraints.txt").read_text().splitlines()
-    tools = [pin for pin in pins if pin.startswith(("hypothesis==", "pytest-xdist=="))]
+    tools = [pin for pin in pins if pin.startswith(("hypothesis==", "pytest-"))]
     venv.create(folder / "venv", symlinks=True)
     python = folder / "venv" / "bin" / "python"
 

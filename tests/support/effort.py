@@ -1,8 +1,7 @@
-"""How long the tests search that draw seeds or examples.
+"""How many seeds and examples the randomized tests try.
 
-``bin/test --quick`` runs a fifth of the seeds and examples that ``bin/test`` runs, ``--full`` fifty
-times as many. A test states the usual number, as in ``range(scaled(20))``; tests with Hypothesis
-have 100 examples (tests/conftest.py).
+A test states the usual number, which ``bin/test --all`` runs, as in ``range(scaled(20))``; for
+Hypothesis it is 100. ``bin/test`` and ``--quick`` run a fifth of it, and ``--full`` fifty times it.
 """
 
 import os

@@ -1,0 +1,79 @@
+"""The rules of a test run: skipped tests and failed installations."""
+
+import os
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.paths import ROOT
+
+pytestmark = pytest.mark.processes
+
+SKIPS = """
+import pytest
+from tests.support.programs import program
+
+def test_missing_program():
+    program("no-such-program", "system")
+
+@pytest.mark.skipif(True, reason="mounting needs root")
+def test_allowed():
+    pass
+"""
+
+
+def run_suite(folder, files, *options):
+    for name, text in files.items():
+        (folder / name).write_text(text)
+    plugins = ("-p", "tests.support.skips", "-p", "tests.support.durations")
+    command = [
+        sys.executable,
+        "-m",
+        "pytest",
+        "--disable-plugin-autoload",
+        *plugins,
+        "-ra",
+        *options,
+    ]
+    return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
+
+
+def test_skips_name_the_installation_and_fail_only_in_strict_runs(tmp_path):
+    files = {"test_a.py": SKIPS, "test_b.py": "import pytest\npytest.importorskip('absent')"}
+
+    lenient = run_suite(tmp_path, files)
+    strict = run_suite(tmp_path, files, "--no-skips", "--continue-on-collection-errors")
+
+    assert lenient.returncode == 0
+    assert "run `tests/install.sh system`" in lenient.stdout
+    assert "time by folder" in lenient.stdout
+    assert strict.returncode == 1
+    assert "1 failed, 1 skipped, 1 error" in strict.stdout
+
+
+def test_ci_fails_before_the_tests_if_an_installation_fails_three_times(tmp_path):
+    for name in (".ci/run", "tests/install.sh", "bin/constraints.txt"):
+        (tmp_path / name).parent.mkdir()
+        shutil.copy(ROOT / name, tmp_path / name)
+    (tmp_path / "fakes").mkdir()
+    for name, code in {"bin/test": 0, "fakes/sudo": 1, "fakes/apt-get": 1}.items():
+        (tmp_path / name).write_text(f'#!/bin/sh\necho "$*" >>calls\nexit {code}\n')
+        (tmp_path / name).chmod(0o755)
+    for name in ("cat", "dirname", "id", "mkdir", "rm", "sleep"):
+        (tmp_path / "fakes" / name).symlink_to(shutil.which(name))
+    environment = {"PATH": str(tmp_path / "fakes"), "RAFTCACHE_TEST_RETRY_SECONDS": "0"}
+
+    done = subprocess.run(
+        ["/bin/sh", tmp_path / ".ci/run"],
+        env=os.environ | environment,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert done.returncode == 1
+    assert "'system' could not be installed" in done.stderr
+    calls = (tmp_path / "calls").read_text().splitlines()
+    assert [call.removeprefix("apt-get ") for call in calls] == ["--help", *["update -qq"] * 3]

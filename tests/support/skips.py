@@ -1,0 +1,34 @@
+"""A pytest plugin: with ``--no-skips``, a skipped test fails, unless its reason is listed here."""
+
+import pytest
+
+ALLOWED = {
+    "needs root": "namespaces, mounts and other users",
+    "needs Linux": "files in /proc and options of sockets that macOS lacks",
+    "needs IPv6": "containers often have no IPv6 address, not even on the loopback interface",
+    "needs a kernel with": "control groups, time namespaces and TAP devices are optional",
+}
+"""What no installation can provide: words in the reason of a skip, and what they are about."""
+
+
+def pytest_addoption(parser):
+    parser.addoption("--no-skips", action="store_true", help="let skipped tests fail")
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_makereport(item):
+    return _fail_if_skipped((yield), item.config)
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_make_collect_report(collector):
+    return _fail_if_skipped((yield), collector.config)
+
+
+def _fail_if_skipped(report, config):
+    if report.skipped and config.getoption("no_skips") and not hasattr(report, "wasxfail"):
+        _file, _line, reason = report.longrepr
+        if not any(words in reason for words in ALLOWED):
+            report.outcome = "failed"
+            report.longrepr = f"{reason}\n--no-skips allows only: {', '.join(ALLOWED)}"
+    return report
