@@ -50,3 +50,7 @@ def node_js() -> str:
 def django_tests() -> Path:
     """Return the folder with Django's own tests, or skip the test."""
     return next(TOOLS.glob("django/*/tests"), None) or skip_missing("Django's source", "django")
+
+
+DJANGO_RUNNER = ROOT / "tests" / "support" / "run_django_tests.py"
+"""The program that runs Django's tests of cache backends."""

@@ -5,27 +5,25 @@ import json
 import os
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
 from orchestrator.testing import RaftCluster
 from tests.support.paths import ROOT
-from tests.support.programs import django_tests
+from tests.support.programs import DJANGO_RUNNER, django_tests
 
 pytest.importorskip("django")
 backend = pytest.importorskip("raftcache.integrations.django")
 pytest_plugins = ["orchestrator.testing"]
 pytestmark = pytest.mark.raft_cluster(nodes=1)
 LARGE = b"x" * 2**20
-PROGRAM = Path(__file__).with_name("run_django_tests.py")
 
 
 @pytest.mark.processes
 def test_the_tests_of_django_pass(raft_cluster: RaftCluster) -> None:
     endpoints = ",".join(raft_cluster.endpoints)
     done = subprocess.run(
-        [sys.executable, str(PROGRAM), django_tests(), endpoints],
+        [sys.executable, DJANGO_RUNNER, django_tests(), endpoints],
         env={**os.environ, "PYTHONPATH": str(ROOT)},
         capture_output=True,
         text=True,

@@ -12,14 +12,12 @@ from pathlib import Path
 import pytest
 import redis
 
-from tests.support.paths import ROOT
-from tests.support.programs import NODE_MODULES, django_tests, node_js
+from tests.support.programs import DJANGO_RUNNER, NODE_MODULES, django_tests, node_js
 from tests.support.redis_gateway import RedisGateway
 from tests.support.waiting import BOUND_S, wait_until
 
 pytest_plugins = ["orchestrator.testing"]
 pytestmark = pytest.mark.processes
-PROGRAM = ROOT / "tests/raftcache/integrations/run_django_tests.py"
 ROUNDS = 5
 """How many rounds must succeed before the failover, and after it."""
 PATIENT = {"socket_timeout": BOUND_S, "socket_connect_timeout": BOUND_S}
@@ -132,7 +130,7 @@ def test_the_redis_cache_of_django(gateway, repeat):
 
 def test_the_tests_of_django_for_its_redis_cache_pass(gateway):
     done = subprocess.run(
-        [sys.executable, PROGRAM, django_tests(), gateway.redis_url],
+        [sys.executable, DJANGO_RUNNER, django_tests(), gateway.redis_url],
         capture_output=True,
         text=True,
         check=False,
