@@ -1,7 +1,7 @@
-"""The examples on the protocol: requests with their replies, in the order of the pages.
+"""The examples of the protocol documentation: requests and their replies, in order.
 
-A reply on the page is what a cluster says that is new and was asked nothing else. What differs from
-cluster to cluster is compared by its kind only: who leads, in which term, times, digests.
+The replies are those of a new cluster. Values that vary between clusters (leader, term, times,
+digests) are compared by type only.
 """
 
 import json
@@ -23,7 +23,7 @@ BLOCK = re.compile(
 HEADER = ("node", "term", "leader")
 """Every reply has these fields and the id of its request. Only the first example shows them."""
 ANYTHING = "…"
-"""Stands on the page for whatever there may be."""
+"""A placeholder that matches any value."""
 VOLATILE = frozenset({"node", "term", "leader", "message", "digest", "at", "build", "cluster"})
 AT_MOST = frozenset({"ttl_ms", "store_rev", "next_rev"})
 """A time is shown as it begins; a node that answers by itself may not have applied all yet."""
@@ -41,17 +41,14 @@ class Example(msgspec.Struct, frozen=True):
 
     @property
     def op(self) -> str:
-        """The operation."""
         return str(self.request["op"])
 
 
 def text() -> str:
-    """Return the text of both pages."""
     return "".join(page.read_text(encoding="utf-8") for page in PAGES)
 
 
 def examples() -> list[Example]:
-    """Return all of both pages."""
     found: list[Example] = []
     for block in BLOCK.finditer(text()):
         before, *parts = re.split(r"^([<>]) ", block["text"], flags=re.MULTILINE)
@@ -88,7 +85,7 @@ class SessionIds:
 
 
 def differences(example: Example, actual: dict[str, Any]) -> list[str]:
-    """Say what is otherwise than the page says."""
+    """Return how a reply differs from the documented one."""
     return list(_differences(example.reply, actual, "", same_kind if example.like else same))
 
 

@@ -1,4 +1,4 @@
-"""What the tests of whole nodes are made of."""
+"""Helpers for tests of whole nodes in the simulator."""
 
 from collections.abc import Callable
 from typing import Any
@@ -76,7 +76,7 @@ def base_index(cluster: SimulatedCluster, name: str) -> int:
 def left_behind(
     seed: int = 1, profile: Profile = SNAPPY, *, writes: int = 40
 ) -> tuple[SimulatedCluster, str, str, str]:
-    """Return a cluster, its leader, a follower, and one that is dead and needs a snapshot."""
+    """Return a cluster, its leader, a follower, and a stopped node that needs a snapshot."""
     cluster, leader, (other, behind) = elected(seed, profile)
     fill(cluster, leader, 3)
     cluster.kill(behind)
@@ -108,12 +108,11 @@ def ready(seed: int = 1, profile: Profile = CALM) -> tuple[SimulatedCluster, str
 
 
 def versions(cluster: SimulatedCluster) -> set[int]:
-    """Return the versions to which the nodes know the cluster to be raised."""
     return {process.server.store.command_version for process in cluster.running}
 
 
 def caught_up(cluster: SimulatedCluster, *, within_ms: int = 20_000) -> None:
-    """Wait until all running nodes have all there is, and check that their states are equal."""
+    """Wait until all running nodes have caught up, and check that their states are equal."""
     cluster.elect(within_ms=within_ms)
     assert len(set(cluster.digests().values())) == 1
 
@@ -128,7 +127,6 @@ def sizes(cluster: SimulatedCluster) -> set[tuple[int, int] | None]:
 
 
 def pause_disk(cluster: SimulatedCluster, name: str) -> None:
-    """Let a node's disk take its time with the next write."""
     cluster.process(name).writer.paused = True
 
 
@@ -137,7 +135,6 @@ def resume_disk(cluster: SimulatedCluster, name: str) -> None:
 
 
 def alarms(cluster: SimulatedCluster, name: str) -> list[str]:
-    """Return the names of the alarms that a node raises."""
     return [alarm.partition(":")[0] for alarm in cluster.ask(name, "status")["alarms"]]
 
 
@@ -151,7 +148,7 @@ def open_session(cluster: SimulatedCluster, node: str, ttl_ms: int = 60_000) -> 
 def ask_with_retries(
     cluster: SimulatedCluster, node: str, request: dict[str, Any]
 ) -> dict[str, Any]:
-    """Ask until there is an answer that says something: leaders may be changing."""
+    """Repeat a request while it fails with `timeout` or `no_leader`."""
     for _ in range(20):
         reply = cluster.ask(node, **request)
         if reply.get("error") not in {"timeout", "no_leader"}:

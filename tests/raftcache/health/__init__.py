@@ -1,1 +1,1 @@
-"""Tests of the judgement of a cluster."""
+"""Tests of the health assessment."""

@@ -1,4 +1,4 @@
-"""Builds what is known about clusters."""
+"""Builds observations of clusters."""
 
 from raftcache.health.observations import Observation, latest_leader, state_of
 from raftcache.health.verdict import assess

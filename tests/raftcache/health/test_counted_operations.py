@@ -10,7 +10,7 @@ pytestmark = pytest.mark.processes
 
 
 def test_reads_and_writes_of_batches_and_transactions_are_counted_apart(raft_cluster):
-    """On a slow host a request may be sent and counted again. The numbers are hundreds."""
+    """On a slow host a request may be retried and counted twice, so only hundreds are compared."""
     cache, meter = raft_cluster.client(timeout=60), LoadMeter()
 
     def counted(action):

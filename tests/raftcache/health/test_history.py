@@ -1,4 +1,4 @@
-"""Each fault, and each end of one, is one line."""
+"""The history has one line for each fault and each recovery."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The judgement of live events and of recordings."""
+"""The health tracker, with live and recorded events."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Elections in words: why they began, who voted how and why, from the nodes' events."""
+"""Descriptions of elections, derived from the events of the nodes."""
 
 from typing import Any
 
@@ -61,7 +61,6 @@ def test_rival_candidate_is_reported() -> None:
 
 
 def test_failed_pre_vote_of_a_returning_node_is_not_the_election_start() -> None:
-    """Else an election would seem to last since then."""
     in_vain = [
         event(1, "n2", "election_started", 1, stage="pre_vote", reason="timeout: no leader known"),
         event(2, "n1", "vote_refused", 1, candidate="n2", reason="hears leader n1"),

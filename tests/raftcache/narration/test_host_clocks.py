@@ -1,4 +1,4 @@
-"""Times of hosts whose clocks differ: nothing is shown as received before it was sent."""
+"""Event times are corrected for differences between the clocks of hosts."""
 
 import random
 
@@ -28,7 +28,6 @@ class Hosts:
         return self.start[name] + self.rate[name] * now
 
     def send(self, source, target, now):
-        """Return the two times of a message that leaves now, each by the clock of its host."""
         arrives = now + self.delay[source, target] * self.random.uniform(1, 3)
         return self.clock(source, now), self.clock(target, arrives)
 
@@ -112,7 +111,6 @@ def test_a_vote_is_shown_after_its_request():
 
 @pytest.mark.parametrize("order", [1, -1])
 def test_election_events_are_ordered_without_other_clock_samples(order):
-    """Those of n1 arrive late, and no other times are known."""
     times, here = EventTimes(), now_us()
     ahead = {"n1": 5e9, "n2": 9e9}
 

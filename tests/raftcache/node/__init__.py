@@ -1,1 +1,1 @@
-"""Whole nodes under virtual time."""
+"""Tests of whole nodes in virtual time."""

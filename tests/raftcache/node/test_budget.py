@@ -1,4 +1,4 @@
-"""A turn does so much and no more; what others wait for leaves before it (``node/budget.py``)."""
+"""The work of one turn is limited (``node/budget.py``)."""
 
 from typing import Any
 
@@ -28,7 +28,7 @@ TOGETHER = Profile(turn_us=(5_000, 5_000), delay_us=(100, 100))
 
 
 def turns_of(server: Server) -> list[tuple[int, int]]:
-    """Return a list that gets, of each turn to come, the entries applied and the replies."""
+    """Return a list that collects the applied entries and the replies of each turn."""
     found: list[tuple[int, int]] = []
     take_turn = server.apply_and_reply
 
@@ -43,7 +43,6 @@ def turns_of(server: Server) -> list[tuple[int, int]]:
 
 
 def test_no_message_waits_while_long_entries_are_applied() -> None:
-    """Else a follower would hear nothing, and a leader no acknowledgement, for as long."""
     cluster, leader, _ = elected(profile=Profile(turn_us=(500, 1_500)))
     waited: list[bool] = []
     for name in cluster.names:
@@ -70,7 +69,6 @@ def test_no_message_waits_while_long_entries_are_applied() -> None:
 
 
 def test_a_long_backlog_is_applied_in_steps() -> None:
-    """In between the node hears its peers; reads wait for all that they must show."""
     cluster, leader, (follower, _) = elected()
     cluster.pause(follower)
     for _ in range(5 * APPLY_STEPS):
@@ -98,7 +96,6 @@ def test_many_long_reads_are_answered_in_steps() -> None:
 def test_forwarded_requests_are_processed_in_limited_bytes_per_turn(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """A heartbeat behind thousands of them must not come too late."""
     monkeypatch.setattr(server_module, "FORWARDED_BYTES_PER_TURN", 1_000)
     cluster, leader, (follower, _) = elected(profile=TOGETHER)
     log = cluster.process(leader).server.raft.state.log
@@ -128,7 +125,6 @@ def test_stopping_leader_answers_forwarded_requests(
 
 
 def test_operations_per_entry_are_limited() -> None:
-    """A hundred deletes are short and take as long as a hundred sets."""
     cluster, leader, _ = elected(profile=TOGETHER)
     log = cluster.process(leader).server.raft.state.log
     before = log.last_index

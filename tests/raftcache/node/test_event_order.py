@@ -1,4 +1,4 @@
-"""The order in which a node publishes what happens to it."""
+"""The order of a node's events."""
 
 from tests.support.causes import assert_causes_come_first
 from tests.support.simulated_nodes import elected

@@ -1,4 +1,4 @@
-"""``fault_set``, ``fault_clear``, ``fault_list``: who may, what is refused, and what is told."""
+"""The operations ``fault_set``, ``fault_clear`` and ``fault_list``."""
 
 import random
 from typing import Any
@@ -14,7 +14,7 @@ NONE_HARMED = {"lost": 0, "delayed": 0, "doubled": 0, "reordered": 0}
 
 
 def allowed(node: str = "n1") -> SimulatedCluster:
-    """Return a cluster, one node of which takes faults."""
+    """Return a cluster in which one node allows fault injection."""
     cluster, _, _ = elected()
     server = cluster.process(node).server
     server.faults = LinkFaults(random.Random(1), lambda: server.now_ms)
@@ -84,7 +84,6 @@ def test_rule_may_name_a_future_node() -> None:
 
 
 def test_one_invalid_rule_rejects_the_whole_set() -> None:
-    """They are put in force in one step, so none of them is."""
     cluster = allowed()
     for wrong, complaint in (
         ({**CUT, "peer": "n1"}, "n1 is this node itself"),

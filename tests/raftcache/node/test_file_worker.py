@@ -1,4 +1,4 @@
-"""The thread for snapshots' files: results come back in order, and nobody waits for it."""
+"""The thread that reads and writes snapshot files."""
 
 import threading
 from collections.abc import Callable
@@ -22,7 +22,7 @@ class _Waker:
 
 
 def run_all(worker: Worker, waker: _Waker, jobs: list[Callable[[], int]]) -> list[object]:
-    """Let all jobs run, and return what came of them, in the order in which it came."""
+    """Run all jobs, and return their results in order."""
     outcomes: list[object] = []
     for job in jobs:
         worker.submit(job, outcomes.append)
@@ -33,7 +33,6 @@ def run_all(worker: Worker, waker: _Waker, jobs: list[Callable[[], int]]) -> lis
 
 
 def test_results_and_refusals_come_back_in_order() -> None:
-    """An error of ours is a result like any other."""
     waker = _Waker()
     worker = Worker(waker)
     refusal = StorageError("no")
@@ -48,7 +47,6 @@ def test_results_and_refusals_come_back_in_order() -> None:
 
 
 def test_a_defect_in_a_job_is_raised_where_results_are_taken() -> None:
-    """A thread that dies in silence would leave the node without snapshots."""
     waker = _Waker()
     worker = Worker(waker)
 
@@ -62,7 +60,6 @@ def test_a_defect_in_a_job_is_raised_where_results_are_taken() -> None:
 
 
 def test_a_stop_begins_no_other_job() -> None:
-    """Those that wait may be many, and each may take seconds: SIGTERM waits for none."""
     waker = _Waker()
     worker = Worker(waker)
     began, may_end = threading.Event(), threading.Event()
@@ -91,7 +88,6 @@ def test_a_stop_begins_no_other_job() -> None:
 def test_a_stop_does_not_wait_for_long_for_the_job_under_way(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """A file of a gigabyte is read back in one job."""
     monkeypatch.setattr("raftcache.node.file_worker.CLOSE_SECONDS", 0.01)
     worker = Worker(lambda: None)
     began, may_end = threading.Event(), threading.Event()

@@ -1,4 +1,4 @@
-"""What seeded runs have found, each as small as it gets, so that it stays found."""
+"""Minimal cases of bugs that the simulator found."""
 
 import errno
 
@@ -42,7 +42,7 @@ def new_disk() -> SimulatedDisk:
 
 
 def test_two_terms_in_one_frame_that_begins_a_segment_can_be_read_back() -> None:
-    """Group commit of two elections across a roll: the log was refused as damaged (seed 1308)."""
+    """Group commit can put two elections into the first frame of a segment."""
     disk = new_disk()
     wal, _ = open_log(disk)
     wal.write([Batch(HardState(1, "n1#1"), [Entry(1, 1, EntryKind.COMMANDS, b"x" * 2_000)])])
@@ -64,10 +64,7 @@ def test_two_terms_in_one_frame_that_begins_a_segment_can_be_read_back() -> None
 
 
 def test_failed_segment_removal_on_a_full_disk_raises_disk_failed() -> None:
-    """The next segment has no room, nor can its beginnings go: a bare OSError ended the node.
-
-    Its message said nothing of what to do, and its exit code was that of a defect (seed 913).
-    """
+    """Neither the next segment can be created nor its partial file removed."""
     disk = new_disk()
     disk.fail("sync", errno.ENOSPC, path="wal-next")
     disk.fail("remove", errno.EIO)

@@ -1,7 +1,4 @@
-"""When a loop takes what waits in its sockets, and in which order it hands out what a turn brings.
-
-Behind a crowd that waits for a majority, requests gather; for a few there is no such wait.
-"""
+"""The order of the loop's input and output, and the batching of requests under load."""
 
 from collections.abc import Callable, Iterator
 from itertools import count
@@ -32,7 +29,6 @@ TURNS_MAX = 2_000
 
 @pytest.mark.parametrize("op", ["set", "get"])
 def test_leader_is_crowded_while_many_requests_wait_for_a_majority(op: str) -> None:
-    """Until they have their answers; a few are none, nor are many operations in one request."""
     cluster, leader, followers = elected()
     cluster.network.blocks = lambda _source, target, _data: target in followers
     fields: dict[str, Any] = {"value": b"v"} if op == "set" else {}
@@ -54,7 +50,7 @@ def _is_crowded(cluster: SimulatedCluster, name: str) -> bool:
 
 
 class _Driven:
-    """Notes what the loop brings, and says whether there is a crowd."""
+    """Records what the loop delivers, and reports whether the node is crowded."""
 
     tick_ms = 10
     client_count = 0
@@ -100,17 +96,17 @@ class _Driven:
 
 
 class _NoParent(ParentWatch):
-    """Nobody whose end would be the tests' end."""
+    """A parent process that never ends."""
 
     def __init__(self) -> None:
-        """Ask the kernel for nothing."""
+        pass
 
     def check(self) -> None:
-        """Find everything in order."""
+        pass
 
 
 class _Bench:
-    """A loop with real sockets that drives a :class:`_Driven`, run until something is so."""
+    """A loop with real sockets that drives a :class:`_Driven`."""
 
     def __init__(self, context: zmq.Context[Socket]) -> None:
         waker = Waker()
@@ -159,7 +155,7 @@ class _Bench:
 
 @pytest.fixture
 def bench(monkeypatch: pytest.MonkeyPatch) -> Iterator[_Bench]:
-    """Return a loop in which requests gather for as long as there is a crowd."""
+    """Return a loop that delays client requests for as long as the node is crowded."""
     monkeypatch.setattr(loops, "GATHER_MS", 10**15)
     context: zmq.Context[Socket] = zmq.Context()
     made = _Bench(context)
@@ -169,7 +165,6 @@ def bench(monkeypatch: pytest.MonkeyPatch) -> Iterator[_Bench]:
 
 
 def test_client_requests_stay_in_the_socket_while_the_node_is_crowded(bench: _Bench) -> None:
-    """Those of administrators do not, and those of clients come when the crowd has gone."""
     driven, asking = bench.driven, bench.asking
     driven.is_crowded = True
     bench.run_until(lambda: driven.ticks >= 1)
@@ -188,7 +183,6 @@ def test_client_requests_stay_in_the_socket_while_the_node_is_crowded(bench: _Be
 def test_crowded_node_delays_client_requests_only_briefly(
     bench: _Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """However long the crowd stays: its disk, or its majority, may be away."""
     driven = bench.driven
     driven.is_crowded = True
     monkeypatch.setattr(loops, "GATHER_MS", 3)
@@ -202,7 +196,7 @@ def test_crowded_node_delays_client_requests_only_briefly(
 def test_log_write_starts_after_peer_sends_and_before_client_replies(
     bench: _Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The peers' disks are what a majority waits for; nobody's reply waits for a send (§10.2.1)."""
+    """A commit waits for the peers, so they get the entries first (thesis §10.2.1)."""
     order: list[str] = []
     sockets = bench.sockets
 

@@ -1,7 +1,4 @@
-"""Whole nodes that are told, over their administration sockets, to harm each other's frames.
-
-The nodes, the rules and what carries them out are the shipped ones; sockets and time are simulated.
-"""
+"""Injected link faults on whole nodes. Only sockets and time are simulated."""
 
 import random
 from collections.abc import Callable
@@ -19,10 +16,9 @@ Rules = dict[str, list[dict[str, Any]]]
 
 
 class LinkedCluster(SimulatedCluster):
-    """A cluster whose frames pass the faults of who sends and of who receives them."""
+    """A cluster whose frames pass the fault rules of their sender and receiver."""
 
     def faults(self, name: str) -> LinkFaults:
-        """Return a node's faults, which live as long as its process."""
         process = self.process(name)
         server = process.server
         if server.faults is None:
@@ -73,17 +69,17 @@ class LinkedCluster(SimulatedCluster):
         else:
             super().send_to_peer(name, held.peer, held.frame)
 
-    def harm(self, rules: Rules) -> None:
-        """Tell the nodes their rules, all that are named."""
+    def set_rules(self, rules: Rules) -> None:
+        """Give these fault rules to the nodes."""
         for name, own in rules.items():
             self.faults(name)
             call = self.request(name, "fault_set", admin=True, rules=own)
             self.run_until(lambda: call.done)  # noqa: B023 - it is done before the next
             assert call.reply["ok"], call.reply
 
-    def mend(self) -> None:
-        """Tell all nodes to do no harm any more."""
-        self.harm({name: [] for name in self.names})
+    def clear_rules(self) -> None:
+        """Clear the fault rules of all nodes."""
+        self.set_rules({name: [] for name in self.names})
 
 
 def rule(peer: str, direction: str, **what: Any) -> dict[str, Any]:
@@ -98,12 +94,12 @@ def linked(seed: int = 1) -> tuple[LinkedCluster, str, list[str]]:
 
 
 def test_a_leader_whose_acknowledgements_alone_are_lost_steps_down() -> None:
-    """Its heartbeats arrive and keep the others quiet: CheckQuorum must end that."""
+    """Its heartbeats still prevent elections, so only CheckQuorum can end its term."""
     cluster, leader, others = linked()
     term = cluster.process(leader).server.raft.current_term
 
     lost = {"types": ["AppendEntriesResponse"]}
-    cluster.harm({leader: [rule(other, "in", **lost) for other in others]})
+    cluster.set_rules({leader: [rule(other, "in", **lost) for other in others]})
 
     cluster.run_until(lambda: cluster.leader() not in {leader, None}, within_ms=3_000)
     assert cluster.process(leader).server.raft.current_term > term
@@ -111,15 +107,14 @@ def test_a_leader_whose_acknowledgements_alone_are_lost_steps_down() -> None:
 
 
 def test_one_way_cut_of_a_follower_does_not_depose_the_leader() -> None:
-    """Neither one that hears nobody nor one that nobody hears."""
     for direction in ("in", "out"):
         cluster, leader, (cut_off, other) = linked()
         term = cluster.process(leader).server.raft.current_term
 
-        cluster.harm({cut_off: [rule(peer, direction) for peer in (leader, other)]})
+        cluster.set_rules({cut_off: [rule(peer, direction) for peer in (leader, other)]})
         cluster.run_ms(5_000)
         assert cluster.ask(leader, "incr", key=b"hits")["ok"]
-        cluster.mend()
+        cluster.clear_rules()
         cluster.elect()
 
         assert cluster.leader() == leader
@@ -127,10 +122,9 @@ def test_one_way_cut_of_a_follower_does_not_depose_the_leader() -> None:
 
 
 def test_an_answer_that_is_lost_leaves_the_outcome_unknown_and_the_change_is_made_once() -> None:
-    """The request was handed on and carried out; only the answer is gone."""
     cluster, leader, (follower, _) = linked()
 
-    cluster.harm({leader: [rule(follower, "out", types=["Answer"])]})
+    cluster.set_rules({leader: [rule(follower, "out", types=["Answer"])]})
     reply = cluster.ask(follower, "incr", key=b"hits", timeout_ms=500)
 
     assert (reply["error"], reply["applied"]) == ("timeout", "unknown")
@@ -140,7 +134,9 @@ def test_an_answer_that_is_lost_leaves_the_outcome_unknown_and_the_change_is_mad
 def test_without_votes_there_is_no_leader_until_the_heal() -> None:
     cluster, leader, others = linked()
     lost = {"types": ["RequestVoteResponse"]}
-    cluster.harm({name: [rule(o, "out", **lost) for o in others if o != name] for name in others})
+    cluster.set_rules(
+        {name: [rule(o, "out", **lost) for o in others if o != name] for name in others}
+    )
     before = elections(cluster)
 
     cluster.kill(leader)
@@ -148,14 +144,14 @@ def test_without_votes_there_is_no_leader_until_the_heal() -> None:
 
     assert cluster.leader() is None
     assert elections(cluster) > before + 2
-    cluster.harm({name: [] for name in others})
+    cluster.set_rules({name: [] for name in others})
     assert cluster.elect(within_ms=3_000) in others
 
 
 @pytest.mark.parametrize("seed", range(4))
 def test_links_that_do_everything_wrong_lose_nothing_acknowledged(seed: int) -> None:
     cluster, _, _ = linked(seed)
-    cluster.harm(
+    cluster.set_rules(
         {
             name: [
                 rule(
@@ -176,7 +172,7 @@ def test_links_that_do_everything_wrong_lose_nothing_acknowledged(seed: int) -> 
     cluster.run_until(lambda: all(call.done for call in calls))
     harmed = [cluster.faults(name).counts for name in cluster.names]
     assert all(counts[what] for counts in harmed for what in ("lost", "doubled", "reordered"))
-    cluster.mend()
+    cluster.clear_rules()
     leader = cluster.elect()
 
     counted = int(counter(cluster, leader) or b"0")
@@ -188,7 +184,6 @@ def test_links_that_do_everything_wrong_lose_nothing_acknowledged(seed: int) -> 
 
 
 def test_cuts_held_at_either_end_or_both_are_the_same() -> None:
-    """A way is open only if both of its ends say so."""
     ends: list[Callable[[str, str], Rules]] = [
         lambda a, b: {a: [rule(b, "out")]},
         lambda a, b: {b: [rule(a, "in")]},
@@ -201,7 +196,7 @@ def test_cuts_held_at_either_end_or_both_are_the_same() -> None:
             if leader in {a, b}:
                 for name, own in hold(a, b).items():
                     rules[name] += own
-        cluster.harm(rules)
+        cluster.set_rules(rules)
 
         cluster.run_until(lambda: cluster.leader() in others, within_ms=3_000)  # noqa: B023 - at once
         cut_off = cluster.ask(leader, "incr", key=b"hits", timeout_ms=300)

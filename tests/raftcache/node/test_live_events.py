@@ -1,4 +1,4 @@
-"""What nodes publish while somebody watches them, and that they publish nothing otherwise."""
+"""Nodes publish detailed events only while there is a subscriber."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""What happens to a node a second and a third time goes as it did the first time."""
+"""A node handles a repeated fault like the first one."""
 
 import msgspec
 import pytest
@@ -17,7 +17,6 @@ ALERT = msgspec.structs.replace(CALM, detect=1000)
 
 
 def test_each_leader_whose_process_ends_is_replaced_at_once() -> None:
-    """Also one that had been replaced before and came back."""
     cluster, leader, _ = elected(1, ALERT)
     for _ in range(6):
         cluster.run_ms(500)
@@ -32,7 +31,6 @@ def test_each_leader_whose_process_ends_is_replaced_at_once() -> None:
 
 @pytest.mark.slow
 def test_a_leader_hands_over_each_time_that_its_disk_hangs() -> None:
-    """And is called slow no longer than for a while after that."""
     cluster, leader, (target, _) = elected()
     for count in (1, 2, 3):
         pause_disk(cluster, leader)
@@ -44,7 +42,7 @@ def test_a_leader_hands_over_each_time_that_its_disk_hangs() -> None:
         resume_disk(cluster, leader)
         cluster.run_until(lambda: alarms(cluster, leader) == [], within_ms=5_000)
         present = cluster.elect()
-        cluster.run_ms(200)  # Whoever leads has it from a heartbeat's answer.
+        cluster.run_ms(200)  # The leader learns it from a heartbeat response.
         reply = cluster.ask(present, "leader_transfer", admin=True, to=leader)
 
         assert reply["ok"], reply
@@ -52,7 +50,6 @@ def test_a_leader_hands_over_each_time_that_its_disk_hangs() -> None:
 
 
 def test_node_rejoins_with_a_new_incarnation_after_each_disk_loss() -> None:
-    """Each time as a new incarnation, and the one before it leaves."""
     cluster, leader, (lost, other) = joinable()
     fill(cluster, leader, 5)
     incarnations = []
@@ -75,7 +72,6 @@ def test_node_rejoins_with_a_new_incarnation_after_each_disk_loss() -> None:
 def test_state_divergence_is_detected_after_any_number_of_passed_checks(
     checks: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """States are compared for as long as a cluster lives."""
     monkeypatch.setattr(state_check, "GRID", 4)
     monkeypatch.setattr(state_check, "CHECK_TICKS", 2)
     cluster, leader, (astray, _) = elected()
@@ -84,7 +80,7 @@ def test_state_divergence_is_detected_after_any_number_of_passed_checks(
         cluster.run_ms(50)
     checker = cluster.process(leader).server.maintenance.state_checker
     assert (checker._proposed_index > 4 * checks) == (checks > 0)
-    cluster.checks.enabled = False  # They would notice at once; here the nodes have to.
+    cluster.checks.enabled = False  # The nodes must detect it, not the simulator.
     defects: dict[str, Exception] = {}
     cluster.on_defect = defects.__setitem__
     keyspace = cluster.process(astray).server.store._keyspace
@@ -99,7 +95,7 @@ def test_state_divergence_is_detected_after_any_number_of_passed_checks(
 def write_until(
     cluster: SimulatedCluster, leader: str, astray: str, defects: dict[str, Exception]
 ) -> None:
-    """Write a little, until a node has ended by a defect."""
+    """Write until a node has stopped with a fatal error."""
     for _ in range(20):
         if astray in defects:
             return
@@ -109,7 +105,6 @@ def write_until(
 
 
 def test_commit_event_is_published_only_when_the_commit_index_changes() -> None:
-    """Never while nothing is written."""
     cluster, leader, _ = elected()
     cluster.run_until(lambda: cluster.process(leader).server.store.command_version > 1)
     for _ in range(3):
@@ -137,7 +132,6 @@ def test_steady_writes_publish_few_commits() -> None:
 
 
 def test_status_reports_current_values() -> None:
-    """Of this life of the node: its parts are compared with what they are made of."""
     cluster, leader, (away, other) = elected()
     for _ in range(2):
         fill(cluster, leader, 20)

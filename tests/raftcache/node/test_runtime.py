@@ -1,4 +1,4 @@
-"""A node's own stall is no silence of the others; the collector runs when nothing else does."""
+"""Pauses of the process, and scheduling of garbage collection."""
 
 import gc
 import subprocess
@@ -26,7 +26,6 @@ def test_ticks_come_one_by_one() -> None:
 
 
 def test_process_pause_counts_as_one_tick() -> None:
-    """An hour in a suspended host must not become an election."""
     clock = TickClock(10, 1_000)
     assert clock.is_late(3_601_000)
 
@@ -46,7 +45,6 @@ def test_a_tick_that_is_a_little_late_does_not_shift_the_others() -> None:
 
 
 def test_resumed_follower_reads_heartbeats_before_it_ticks() -> None:
-    """Heartbeats lie in its socket: it must not stand for election (PreVote or not)."""
     for pause_ms in (200, 1_000, 10_000):
         cluster, leader, (follower, _) = elected()
         before = elections(cluster)
@@ -61,7 +59,7 @@ def test_resumed_follower_reads_heartbeats_before_it_ticks() -> None:
 
 
 class Heap:
-    """Stands in for the interpreter's objects."""
+    """A fake garbage collector."""
 
     def __init__(self) -> None:
         self.young = 0
@@ -76,7 +74,6 @@ class Heap:
         )
 
     def collect(self, generation: int) -> None:
-        """Look at all young objects."""
         self.collected.append((self.now_ms, generation))
         self.young = 0
 
@@ -98,7 +95,6 @@ def test_idle_turn_collects_young_garbage() -> None:
 
 
 def test_garbage_collection_under_load_is_forced_by_object_count_or_time() -> None:
-    """By the number of objects, and by time; else garbage would fill the memory."""
     heap = Heap()
 
     many = [heap.turn(ms, idle=False, young=YOUNG_OBJECTS_MAX // 4) for ms in range(0, 80, 10)]
@@ -109,7 +105,6 @@ def test_garbage_collection_under_load_is_forced_by_object_count_or_time() -> No
 
 
 def test_many_new_keys_are_collected_once_then_exempted_from_gc() -> None:
-    """Collections would else take longer the more keys there are."""
     heap = Heap()
 
     for turn, keys in enumerate((1, 2, 3, 2, 3, 3, 4)):
@@ -120,7 +115,6 @@ def test_many_new_keys_are_collected_once_then_exempted_from_gc() -> None:
 
 
 def test_old_generation_is_collected_rarely() -> None:
-    """It is the larger part, and takes the longest."""
     idle, busy = Heap(), Heap()
 
     for now_ms in range(0, 2 * OLD_MS_MAX + 1, 60_000):

@@ -1,4 +1,4 @@
-"""Timings in milliseconds become ticks: whole ones, and never none."""
+"""Conversion of milliseconds to ticks."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Frames that are not for this node, not of this cluster, or no frames at all: counted, dropped."""
+"""Malformed frames, and those for another node or cluster, are counted and dropped."""
 
 import msgspec
 import pytest
@@ -68,7 +68,6 @@ def incr_frame() -> bytes:
 def test_frame_from_an_unknown_sender_is_counted_and_dropped(
     frame: PeerFrame, counted: str
 ) -> None:
-    """Its term is not adopted, it gets no vote, and nothing is executed for it."""
     cluster, _, _ = elected()
     term = cluster.process("n1").server.raft.current_term
 
@@ -98,7 +97,6 @@ def test_frame_from_an_unknown_sender_is_counted_and_dropped(
     ids=lambda data: data[:12].hex() or "empty",
 )
 def test_malformed_peer_frame_changes_nothing(data: bytes) -> None:
-    """A client's request on the peers' port, half a frame, an absurd length."""
     cluster, leader, _ = elected()
 
     for name in cluster.names:
@@ -128,7 +126,6 @@ def entry(index: int, term: int = 1) -> Entry:
     ids=["a gap before", "a gap", "terms fall", "a term to come", "before the log", "-5", "2**64"],
 )
 def test_invalid_raft_message_does_not_crash_the_node(message: Message) -> None:
-    """Bytes from the wire are judged, never asserted on."""
     cluster = SimulatedCluster(1).up()
     process = cluster.process("n1")
     frame = encode_peer_frame(PeerFrame(CLUSTER_ID, "n2#1", "n1#1", [message]))
@@ -143,7 +140,6 @@ def test_invalid_raft_message_does_not_crash_the_node(message: Message) -> None:
 
 
 def test_messages_of_older_terms_change_nothing() -> None:
-    """All frames of a first leader's time, again, when there is a second."""
     cluster, leader, followers = elected()
     copies: list[tuple[str, bytes]] = []
 
@@ -173,7 +169,6 @@ def test_messages_of_older_terms_change_nothing() -> None:
 
 
 def test_duplicated_frames_change_nothing() -> None:
-    """Answers, votes, entries and requests alike."""
     cluster, _, _ = elected()
     cluster.network.profile = msgspec.structs.replace(
         cluster.profile, duplicate=1_000, late_us=20_000
@@ -195,7 +190,6 @@ def test_unexpected_forwarded_reply_is_dropped() -> None:
 
 @pytest.mark.parametrize("op", ["status", "ping", "snapshot", "hash"])
 def test_peer_may_forward_only_operations_that_need_the_leader(op: str) -> None:
-    """Administration least of all: its own socket is its authentication."""
     cluster, leader, (follower, _) = elected()
     request = msgspec.msgpack.encode({"op": op})
     frame = PeerFrame(
@@ -214,7 +208,7 @@ def test_peer_may_forward_only_operations_that_need_the_leader(op: str) -> None:
 
 
 def test_a_node_that_was_away_hears_a_leader_it_does_not_know_and_asks_where_it_listens() -> None:
-    """Else it would follow for ever, and could never say what it lacks (thesis §4.1)."""
+    """Thesis §4.1."""
     cluster, leader, others = joinable()
     away = others[0]
     cluster.kill(away)
@@ -222,7 +216,7 @@ def test_a_node_that_was_away_hears_a_leader_it_does_not_know_and_asks_where_it_
     server_id = next(one for one in settle(cluster) if one.startswith(f"{newcomer}#"))
     cluster.process(leader).server.raft.transfer_leadership(server_id)
     cluster.run_until(lambda: cluster.leader() == newcomer, within_ms=3_000)
-    # As long as it does not know where that is, nothing of it gets there.
+    # It can't answer until it knows the leader's address.
     cluster.network.cut({(away, newcomer)})
     cluster.start(away)
     server = cluster.process(away).server

@@ -1,11 +1,10 @@
-"""How long a node was busy without listening is known afterwards, and told when it was long."""
+"""The duration of turns is reported."""
 
 from raftcache.node.server import SLOW_TURN_MS
 from tests.support.simulated_nodes import elected
 
 
 def test_the_longest_turn_is_in_the_status() -> None:
-    """Whoever sees an election without a dead leader asks whether a stall was behind it."""
     cluster, leader, _ = elected()
     server = cluster.process(leader).server
 

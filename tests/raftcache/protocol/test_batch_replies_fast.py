@@ -1,4 +1,4 @@
-"""The short cut for the answers of batches says what the general way says, to the byte."""
+"""The fast path for batch replies gives the same bytes as the general path."""
 
 from typing import Any
 
@@ -48,7 +48,6 @@ def test_fast_batch_reply_equals_the_general_encoding(results: list[Any]) -> Non
 
 
 def test_fast_path_covers_plain_set_and_get_results() -> None:
-    """Else it would be equal, and of no use."""
     assert plain_results([SetResult(7, created=True)] * 2)
     assert plain_results([GetResult(), GetResult(True, b"v", 1, 1, 1)])
     assert plain_results([SetResult(7, created=True), GetResult()]) is None

@@ -1,4 +1,4 @@
-"""The short cut for plain batches builds what the general way builds."""
+"""The fast path for plain batches gives the same request as the general path."""
 
 from typing import Any
 
@@ -26,7 +26,7 @@ LIMITS = Limits(value_bytes=8)
 
 
 def decoded(fields: dict[str, Any], codec: Any = msgspec.msgpack) -> Any:
-    """Return what a batch asks for, or what it is refused with."""
+    """Return the decoded batch, or its refusal."""
     try:
         request = decode_request(codec.encode({"op": "batch", **fields}), LIMITS)
     except Refused as refused:
@@ -66,7 +66,6 @@ ODD_OP = st.fixed_dictionaries(
 def test_fast_batch_decoding_equals_the_general_path(
     ops: list[Any], first: int | None, whole: dict[str, Any]
 ) -> None:
-    """With numbers and without, odd and ill-formed ones too."""
     if first is not None:
         ops = [{"seq": seq, **op} for seq, op in enumerate(ops, first)]
     fields = {"ops": ops, **whole}
@@ -80,12 +79,10 @@ def test_fast_batch_decoding_equals_the_general_path(
 
 
 def sets(*seqs: int) -> list[dict[str, Any]]:
-    """Return numbered sets."""
     return [{"op": "set", "key": "k", "value": "v", "seq": seq} for seq in seqs]
 
 
 def test_consecutive_sequence_numbers_form_a_run() -> None:
-    """In either encoding, and of whatever operations; the digests are those of each."""
     fields = {"ops": sets(4, 5), "session": 7, "ack": 3}
     mixed = {**fields, "ops": [*sets(4), {"op": "incr", "key": "n", "seq": 5}]}
 
@@ -113,12 +110,10 @@ def test_consecutive_sequence_numbers_form_a_run() -> None:
     ],
 )
 def test_non_consecutive_sequence_numbers_form_no_run(ops: list[dict[str, Any]]) -> None:
-    """They are done one by one."""
     assert isinstance(decoded({"ops": ops, "session": 7, "ack": 3}), Batch)
 
 
 def test_acknowledged_sequence_number_fails_only_its_operation() -> None:
-    """It is refused, and the others are done."""
     batch = decoded({"ops": sets(3, 4), "session": 7, "ack": 3})
 
     assert isinstance(batch, Batch)
@@ -126,7 +121,6 @@ def test_acknowledged_sequence_number_fails_only_its_operation() -> None:
 
 
 def test_fenced_batch_keeps_its_sequence_numbers() -> None:
-    """A run has no fence; the operations behind one have their numbers all the same."""
     fence = {"key": b"lock", "create_rev": 5}
 
     fenced = decoded({"ops": sets(4, 5), "session": 7, "ack": 3, "fence": fence})
@@ -137,7 +131,6 @@ def test_fenced_batch_keeps_its_sequence_numbers() -> None:
 
 
 def test_plain_batches_need_no_session() -> None:
-    """Reads stay reads."""
     gets = [{"op": "get", "key": b"k"}] * 2
 
     assert decoded({"ops": gets}) == Batch((Get(b"k"), Get(b"k")))

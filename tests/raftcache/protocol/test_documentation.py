@@ -1,4 +1,4 @@
-"""The examples on the protocol, sent in their order, get the replies that stand there."""
+"""The examples in the protocol documentation get the documented replies."""
 
 import json
 import subprocess
@@ -17,7 +17,6 @@ NOT_SIMULATED = "fault_"
 
 
 def test_every_example_is_answered_as_the_page_says() -> None:
-    """By a whole simulated cluster, asked at a node that does not lead; real ones: end_to_end."""
     cluster = SimulatedCluster(1, CALM).up()
     cluster.elect()
     cluster.run_ms(3_000)  # by now all know which version all of them can read
@@ -31,7 +30,7 @@ def test_every_example_is_answered_as_the_page_says() -> None:
 
 
 def compare(cluster: SimulatedCluster, example: Example, ids: SessionIds) -> list[str]:
-    """Send a request; say what of its reply is otherwise than on the page."""
+    """Send a request, and return how its reply differs from the documented one."""
     leader = cluster.elect()
     node = next(name for name in cluster.names if name != leader)
     body = json.dumps(ids.request_of(example)).encode()
@@ -43,7 +42,6 @@ def compare(cluster: SimulatedCluster, example: Example, ids: SessionIds) -> lis
 
 
 def test_example_comparison_detects_differences() -> None:
-    """The comparison can fail: at each value that an example shows, and at each that it lacks."""
     shown = {"ok": True, "a": [{"value": "x"}], "term": 2, "any": "…"}
     example = Example({}, shown, admin=False, like=False)
 
@@ -74,7 +72,6 @@ def test_every_operation_and_every_field_is_on_the_page() -> None:
 
 
 def test_protocol_imports_without_server_dependencies() -> None:
-    """The client is installed without what only a server needs, such as ``sortedcontainers``."""
     program = """
 import sys
 sys.modules["sortedcontainers"] = None

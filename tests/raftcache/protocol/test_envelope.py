@@ -1,4 +1,4 @@
-"""What stands around a request, and comes back around the reply."""
+"""The ZeroMQ envelope of requests and replies."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Whatever the bytes: a request or a refusal, and an answer that can be sent."""
+"""Arbitrary bytes result in a request or a refusal, with a reply that can be encoded."""
 
 import random
 import tracemalloc
@@ -47,7 +47,7 @@ POISON = [
 
 
 def check(machine: StateMachine, frame: bytes) -> None:
-    """Take a frame all the way; anything but a request or a refusal fails the test."""
+    """Decode, execute and answer a frame. Only a refusal may be raised."""
     try:
         request = decode_request(frame, LIMITS)
     except Refused as refused:
@@ -136,7 +136,6 @@ def test_any_bytes_and_any_maps_are_requests_or_refused(frame: bytes) -> None:
 
 @given(st.lists(st.sampled_from([b"", b"x", b"{}"]), max_size=6))
 def test_any_frames_are_split_and_put_together_again(rest: list[bytes]) -> None:
-    """The answer's envelope is the request's, to the frame."""
     frames = [b"routing id", *rest]
 
     envelope, body = split_envelope(frames)
@@ -155,7 +154,7 @@ def test_any_frames_are_split_and_put_together_again(rest: list[bytes]) -> None:
 )
 @pytest.mark.parametrize("codec", [msgspec.json, msgspec.msgpack], ids=["json", "msgpack"])
 def test_nested_arrays_are_skipped_and_never_built(codec: Any, field: str) -> None:
-    """Four megabytes of them as objects take seconds, and a leader that stalls is deposed."""
+    """Building megabytes of them would stall the leader for seconds."""
     others = {"op": "batch"} if field == "ops" else {"op": "set", "key": "k", "value": "v"}
     fields = {**others, field: [[]] * 200_000}
     frame = codec.encode(fields)

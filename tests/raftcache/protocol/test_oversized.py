@@ -32,7 +32,6 @@ IDS: list[Any] = [
 
 
 def refused(fields: dict[str, Any], *, json: bool) -> Refused:
-    """Return the refusal of a request."""
     encode = msgspec.json.encode if json else msgspec.msgpack.encode
     with pytest.raises(Refused) as caught:
         decode_request(encode(fields), LIMITS)

@@ -15,12 +15,10 @@ BEFORE = bytes.fromhex(
 
 
 def test_frame_of_an_older_release_without_reply_to_is_decoded() -> None:
-    """As it was written then, byte by byte."""
     assert decode_peer_frame(BEFORE) == FRAME
 
 
 def test_current_frame_starts_with_the_fields_of_older_releases() -> None:
-    """What is new is behind all that it reads."""
     frame = msgspec.structs.replace(FRAME, reply_to=SAID)
 
     data = encode_peer_frame(frame)

@@ -1,4 +1,4 @@
-"""Every way to get a request wrong, and what the answer says: code, message, and the id."""
+"""Invalid requests, and the code, message and id of their refusals."""
 
 from typing import Any
 
@@ -152,7 +152,7 @@ TABLE: list[tuple[dict[str, Any], str, str]] = [
     ({"op": "batch", "ops": None}, "bad_request", "`ops` must be an array"),
     ({"op": "batch", "ops": [0] * 1001}, "too_large", "1000 operations at most"),
     (BATCH | {"fence": FENCE}, "bad_request", "`fence` applies only to writes"),
-    # Fences, keys that slide, ranges that go
+    # Fences, sliding keys, range deletions
     (SET | {"fence": {}}, "bad_request", '`fence` must be a map {"key", "create_rev"}'),
     (SET | {"fence": None}, "bad_request", "`fence` must be"),
     (SET | {"fence": "lock"}, "bad_request", "`fence` must be"),
@@ -211,7 +211,6 @@ TABLE: list[tuple[dict[str, Any], str, str]] = [
 
 
 def refusal(frame: bytes) -> Refused:
-    """Return the refusal of a frame."""
     with pytest.raises(Refused) as caught:
         decode_request(frame, LIMITS)
     return caught.value
@@ -276,7 +275,6 @@ def test_invalid_request_error_names_the_problem(
     ],
 )  # fmt: skip
 def test_bytes_that_are_no_request_are_refused(frame: bytes, code: str, message: str) -> None:
-    """Nothing but a refusal comes out of any bytes: no depth, length or type does."""
     refused = refusal(frame)
 
     assert refused.code == code
@@ -320,7 +318,6 @@ def test_binary_ids_come_back_as_binary() -> None:
 
 
 def test_of_a_frame_far_over_the_limit_only_the_beginning_is_looked_at() -> None:
-    """What stands behind what is large is not read, be it the id."""
     first = {"id": 3, "op": "set", "key": "k", "value": b"x" * 100_000}
     last = {"op": "set", "key": "k", "value": b"x" * 100_000, "id": 3}
 
@@ -345,7 +342,6 @@ def test_a_long_json_batch_is_counted_to_the_operation() -> None:
 
 
 def test_a_request_at_each_limit_is_taken() -> None:
-    """The other side of every refusal above: limits are inclusive."""
     value = b"v" * 2000
     fields = {"op": "set", "key": b"k" * 1024, "value": value, "if_value": value}
     accepted: list[Request] = [

@@ -1,4 +1,4 @@
-"""How results look on the wire, where the two encodings differ, and where the fast way might."""
+"""Encoding of replies in JSON and MessagePack."""
 
 from typing import Any
 
@@ -25,12 +25,10 @@ HUGE = 2**53 + 1
 
 
 def request(codec: Any = msgspec.json, **fields: Any) -> Request:
-    """Return a request to answer."""
     return decode_request(codec.encode({"op": "ping", **fields}), Limits())
 
 
 def json_reply(result: Result, header: ReplyHeader = HEADER, **fields: Any) -> Any:
-    """Return the JSON reply to a request with these fields."""
     return msgspec.json.decode(encode_reply(request(**fields), header, result))
 
 
@@ -47,7 +45,7 @@ def json_reply(result: Result, header: ReplyHeader = HEADER, **fields: Any) -> A
 )
 @pytest.mark.parametrize("header", [HEADER, ReplyHeader("n1", 0, None, 0)])
 def test_fast_reply_equals_the_general_encoding(result: Result, header: ReplyHeader) -> None:
-    """To the byte: the order of the fields too."""
+    """The order of the fields must be equal too."""
     asked = request(msgspec.msgpack, id="x")
 
     general = _encode(asked, header, _FIELDS[type(result)](result), ok=True)
@@ -91,7 +89,7 @@ def test_b64_asks_for_base64_everywhere() -> None:
 
 
 def test_json_revisions_above_2_to_the_53_are_strings() -> None:
-    """JavaScript and jq would round them, and a compare would never hold again."""
+    """JavaScript and jq would round them."""
     header = ReplyHeader("n1", 3, None, HUGE)
     item = Item(b"k", b"v", HUGE, 2**53, 1)
 
@@ -164,7 +162,6 @@ def test_a_result_has_these_fields_alone_and_in_a_batch(
 
 
 def test_results_travel_between_nodes() -> None:
-    """A node that handed a request on gets the leader's result as it was."""
     results: list[Result] = [
         BatchResult([GetResult(True, b"v", 1, 1, 1), Failure("e", "m", oldest=3)]),
         RangeResult([Item(b"k", None, 1, 1, 1)], 1, True, 9),

@@ -1,4 +1,4 @@
-"""The short cut for a single plain ``set`` or ``get`` builds what the general way builds."""
+"""The fast path for a single ``set`` or ``get`` gives the same request as the general path."""
 
 import itertools
 from typing import Any
@@ -17,7 +17,7 @@ LIMITS = Limits(value_bytes=8, request_bytes=4000)
 
 
 def decoded(frame: bytes) -> Any:
-    """Return the request in a frame, or all of what it is refused with."""
+    """Return the decoded request, or its refusal."""
     try:
         return decode_request(frame, LIMITS)
     except Refused as refused:
@@ -49,7 +49,6 @@ OPS = st.sampled_from(["set", "get", "incr", "batch", "what", 1])
 
 @given(st.fixed_dictionaries({"op": OPS}, optional=FIELDS), st.randoms(use_true_random=False))
 def test_fast_request_decoding_equals_the_general_path(fields: dict[str, Any], random: Any) -> None:
-    """Whatever the fields and their order; refusals with the same words."""
     items = [*fields.items()]
     random.shuffle(items)
     frame = msgspec.msgpack.encode(dict(items))
@@ -80,7 +79,6 @@ def test_sets_with_time_to_live_and_sequence_number_decode_as_on_the_general_pat
 
 @given(st.binary(max_size=40), st.sampled_from([*PLAIN_HEADS, b""]))
 def test_fast_path_matches_the_general_path_on_arbitrary_bytes(tail: bytes, head: bytes) -> None:
-    """What it can't decode, it leaves to the other."""
     short = decoded(head + tail)
 
     with pytest.MonkeyPatch.context() as patch:
@@ -101,7 +99,6 @@ def test_fast_path_matches_the_general_path_on_arbitrary_bytes(tail: bytes, head
     ],
 )
 def test_common_requests_take_the_fast_path(fields: dict[str, Any]) -> None:
-    """Else it would be equal, and of no use."""
     frame = msgspec.msgpack.encode(fields)
 
     assert frame[:1] in PLAIN_HEADS

@@ -1,4 +1,4 @@
-"""One request's whole way through protocol and store, in both encodings."""
+"""Requests through decoding, the store and encoding, in JSON and MessagePack."""
 
 from typing import Any
 
@@ -30,19 +30,17 @@ COMMON = {
 
 
 class Server:
-    """A state machine behind the door, as a node of one would be without Raft and sockets."""
+    """A state machine behind the protocol layer, without Raft and sockets."""
 
     def __init__(self, encoding: str) -> None:
         self.codec: Any = msgspec.json if encoding == "json" else msgspec.msgpack
         self.machine = StateMachine()
 
     def __call__(self, **fields: Any) -> Any:
-        """Send a request and return the reply."""
         frames = [b"routing id", b"", self.codec.encode(fields)]
         return self.codec.decode(self.answer(frames)[-1])
 
     def answer(self, frames: list[bytes]) -> list[bytes]:
-        """Answer what a ROUTER socket received."""
         envelope, body = split_envelope(frames)
         try:
             request = decode_request(request_frame(envelope, body), Limits())
@@ -64,7 +62,7 @@ def server(request: pytest.FixtureRequest) -> Server:
 
 @pytest.fixture
 def text(server: Server) -> Any:
-    """How this encoding shows a text of a reply: MessagePack shows bytes."""
+    """Return a text as it appears in replies: MessagePack has bytes."""
     return (lambda value: value) if server.codec is msgspec.json else str.encode
 
 
@@ -395,7 +393,6 @@ def test_local_read_reports_its_age(server: Server) -> None:
 def test_mutations_decode_as_commands_and_reads_as_queries(
     server: Server, fields: dict[str, Any], *, mutation: bool
 ) -> None:
-    """A mutation that was taken for a read would be applied on one node alone."""
     request = decode_request(server.codec.encode(fields), Limits())
 
     assert (request.command is not None, request.query is not None) == (mutation, not mutation)
@@ -426,7 +423,6 @@ def test_a_prefix_ends_before_the_next_key_that_does_not_begin_with_it(
 
 
 def test_a_text_and_its_bytes_are_the_same_key() -> None:
-    """MessagePack clients in some languages can only send str, in others only bin."""
     asked = [{"op": "get", "key": key, "id": 1} for key in ("ä", "ä".encode())]
 
     queries = [decode_request(msgspec.msgpack.encode(fields), Limits()).query for fields in asked]

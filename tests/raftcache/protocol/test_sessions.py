@@ -1,4 +1,4 @@
-"""Sessions on the wire: which fields make which command, and how answers are told."""
+"""Session fields in requests and replies."""
 
 import json
 from typing import Any
@@ -27,19 +27,16 @@ NUMBERS = {"session": 7, "seq": 3, "ack": 2}
 
 
 def decoded(codec: Any = msgspec.msgpack, **fields: Any) -> Request:
-    """Return a request as a node takes it."""
     return decode_request(codec.encode(fields), Limits())
 
 
 def test_sessions_have_commands() -> None:
-    """All three need the log: which sessions there are is replicated."""
     assert decoded(op="session_open", ttl_ms=5).command == OpenSession(5)
     assert decoded(op="session_keepalive", session=7).command == KeepAlive(7)
     assert decoded(op="session_close", session=7).command == CloseSession(7)
 
 
 def test_both_encodings_make_one_digest() -> None:
-    """A retry may come in the other encoding, with another patience, through another node."""
     as_bin = decoded(op="set", key=b"k", value=b"v", timeout_ms=50, **NUMBERS).command
     as_str = decoded(op="set", key="k", value="v", forward=False, **NUMBERS).command
     as_json = decoded(msgspec.json, op="set", key={"b64": "aw=="}, value="v", **NUMBERS).command
@@ -62,7 +59,6 @@ def test_both_encodings_make_one_digest() -> None:
     ],
 )
 def test_another_operation_has_another_digest(other: dict[str, Any]) -> None:
-    """Whatever it differs in."""
     fields = {"op": "set", "key": b"k", "value": b"v", **NUMBERS}
     changed = {**fields, **other}
     if changed["op"] == "delete":
@@ -76,7 +72,6 @@ def test_another_operation_has_another_digest(other: dict[str, Any]) -> None:
 
 
 def test_operations_of_a_batch_take_the_session_from_it() -> None:
-    """And `ack`; what one says for itself counts more."""
     ops = [
         {"op": "incr", "key": "n", "seq": 4},
         {"op": "incr", "key": "n", "seq": 9, "session": 8, "ack": 0},
@@ -102,7 +97,6 @@ def test_operations_of_a_batch_take_the_session_from_it() -> None:
 
 
 def test_a_batch_has_one_number_or_its_operations_have() -> None:
-    """Both would be two numbers for one thing."""
     plain: list[dict[str, Any]] = [{"op": "incr", "key": "n"}]
     numbered: list[dict[str, Any]] = [{"op": "incr", "key": "n", "seq": 4}, *plain]
 
@@ -120,14 +114,12 @@ def test_a_batch_has_one_number_or_its_operations_have() -> None:
 
 
 def test_reads_ignore_sequence_numbers() -> None:
-    """A client may put its numbers on everything; reads may be repeated anyway."""
     assert decoded(op="get", key="k", **NUMBERS).command is None
     assert decoded(op="batch", ops=[{"op": "get", "key": "k"}], **NUMBERS).command is None
     assert decoded(op="ping", session=7).is_own
 
 
 def test_other_common_fields_still_belong_to_the_batch() -> None:
-    """An operation that asks for a deadline of its own is not obeyed in silence."""
     op = {"op": "incr", "key": "n", "seq": 4, "session": 7, "timeout_ms": 9}
 
     command = decoded(op="batch", ops=[op, {"op": "incr", "key": "n"}]).command
@@ -137,15 +129,15 @@ def test_other_common_fields_still_belong_to_the_batch() -> None:
     assert "belongs to the batch" in command.ops[0].message
 
 
-class Door:
-    """A machine that answers requests as clients see it."""
+class Server:
+    """A state machine that takes encoded requests."""
 
     def __init__(self) -> None:
         self.machine = StateMachine()
         self.machine.apply(1, encode_commands([RaiseVersion(3)], 0))
 
     def __call__(self, codec: Any = msgspec.json, **fields: Any) -> dict[str, Any]:
-        """Ask, and return the answer without what every answer has."""
+        """Send a request, and return the reply without its common fields."""
         request = decoded(codec, **fields)
         assert request.command is not None
         data = encode_commands([request.command], self.machine.time_ms)
@@ -158,8 +150,7 @@ class Door:
 
 
 def test_session_replies_and_errors_match_the_protocol() -> None:
-    """Each code with its `applied` (the table of the protocol's section 4)."""
-    ask = Door()
+    ask = Server()
 
     assert ask(op="session_open", ttl_ms=500) == {"ok": True, "session": 1, "ttl_ms": 500}
     assert ask(op="session_keepalive", session=1) == {"ok": True, "session": 1, "ttl_ms": 500}
@@ -189,8 +180,7 @@ def test_session_replies_and_errors_match_the_protocol() -> None:
 
 
 def test_full_session_table_is_overloaded_with_retry_after() -> None:
-    """`overloaded` has `retry_after_ms`."""
-    ask = Door()
+    ask = Server()
     limits = msgspec.structs.replace(ask.machine._keyspace.sessions.limits, sessions=0)
     ask.machine._keyspace.sessions.limits = limits
 
@@ -203,8 +193,7 @@ def test_full_session_table_is_overloaded_with_retry_after() -> None:
 
 
 def test_error_in_a_batch_has_its_own_applied_field() -> None:
-    """With its own `applied`."""
-    ask = Door()
+    ask = Server()
 
     reply = ask(op="batch", ops=[{"op": "incr", "key": "n", "seq": 1, "session": 9}])
 
@@ -212,6 +201,5 @@ def test_error_in_a_batch_has_its_own_applied_field() -> None:
 
 
 def test_a_refused_request_names_the_field() -> None:
-    """In words that tell what is missing."""
     with pytest.raises(Refused, match="`seq` needs `session`"):
         decode_request(json.dumps({"op": "incr", "key": "n", "seq": 1}).encode(), Limits())

@@ -1,6 +1,6 @@
-"""One core alone, its messages and its disk in the test's hands; values in few words.
+"""Builders for tests that drive a single Raft core.
 
-Entries of the tests are written as terms: ``log_of(1, 1, 2)`` is 1@1, 2@1, 3@2.
+Logs are written as lists of terms: ``log_of(1, 1, 2)`` is 1@1, 2@1, 3@2.
 """
 
 from random import Random
@@ -21,11 +21,11 @@ from raftcache.raft.types import Entry, EntryKind, HardState, Index, Options, Ro
 THREE = ("n1", "n2", "n3")
 FIVE = ("n1", "n2", "n3", "n4", "n5")
 OPTIONS = Options(heartbeat_ticks=2, election_ticks_min=6, election_ticks_max=6)
-"""All servers of a test have one timeout: what happens is what the test lets happen."""
+"""A fixed election timeout, so that tests are deterministic."""
 
 
 def log_of(*terms: Term, first: Index = 1) -> tuple[Entry, ...]:
-    """Return entries with these terms, from ``first`` on; each tells its place in its data."""
+    """Return entries with these terms, from ``first`` on. Their data names their position."""
     return tuple(
         Entry(index, term, EntryKind.COMMANDS, f"{index}@{term}".encode())
         for index, term in enumerate(terms, first)
@@ -83,14 +83,14 @@ def candidate(
 
 
 def time_out(raft: Raft) -> list[Message]:
-    """Let an election timeout pass; return what the server says at its end."""
+    """Let an election timeout pass; return the messages of its last tick."""
     for _ in range(raft.state.election_timeout_ticks - raft.state.election_ticks):
         raft.tick()
     return turn(raft)
 
 
 def win_pre_vote(raft: Raft) -> list[Message]:
-    """Let everybody grant the pre-vote; return what the server says then."""
+    """Grant the pre-vote from all voters; return the messages that follow."""
     term = raft.current_term
     for voter in raft.state.peers():
         raft.step(
@@ -102,7 +102,7 @@ def win_pre_vote(raft: Raft) -> list[Message]:
 
 
 def turn(raft: Raft, *messages: Message) -> list[Message]:
-    """Take messages in, let the disk finish, return all that leaves, in the order of leaving."""
+    """Deliver messages and finish the disk writes; return the messages sent, in order."""
     for message in messages:
         raft.step(message)
     out: list[Message] = []
@@ -116,7 +116,7 @@ def turn(raft: Raft, *messages: Message) -> list[Message]:
 
 
 def tick(raft: Raft, count: int) -> list[Message]:
-    """Let ticks pass; return all that is said meanwhile."""
+    """Let ticks pass; return the messages sent."""
     out: list[Message] = []
     for _ in range(count):
         raft.tick()
@@ -207,7 +207,6 @@ def of(messages: list[Message], kind: type[Any]) -> list[Any]:
 
 
 def role(raft: Raft) -> Role:
-    """Return what a server is now; a call, so that mypy does not remember an older answer."""
     return raft.state.role
 
 

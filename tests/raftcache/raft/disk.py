@@ -1,4 +1,4 @@
-"""One server's disk, in memory: term and vote, the log, a snapshot, and what is not written yet."""
+"""An in-memory disk: term, vote, log, snapshot and pending writes."""
 
 from collections import deque
 from dataclasses import dataclass, field
@@ -11,14 +11,14 @@ from raftcache.raft.types import Entry, HardState, Index, Term
 
 
 class Stored(NamedTuple):
-    """A snapshot: where it stands, and all the entries that it stands for."""
+    """A snapshot: its position, and the entries that it covers."""
 
     position: SnapshotPosition
     entries: list[Entry]
 
 
 class Unit(NamedTuple):
-    """What the disk writes in one piece, and what may leave once it has."""
+    """One atomic write, and the messages that wait for it."""
 
     base: tuple[Index, Term] | None
     hard_state: HardState | None

@@ -1,4 +1,4 @@
-"""What the lab scenarios share: agreement, and servers that leave and return."""
+"""Helpers for scenarios with several servers."""
 
 from collections.abc import Iterator
 
@@ -65,7 +65,7 @@ def cut_off(network: Network, *names: ServerId) -> None:
 
 
 def reconnect(network: Network, *names: ServerId) -> None:
-    """Mend the links of these servers, among themselves and with all who are connected."""
+    """Restore the links of these servers to each other and to all connected servers."""
     network.cut = {(one, other) for one, other in network.cut if not {one, other} & set(names)}
 
 
@@ -82,16 +82,12 @@ def entries_sent(network: Network) -> Iterator[AppendEntries]:
 
 
 class Compacting(Network):
-    """Each server takes a snapshot of its own once it has applied ``EVERY`` more entries.
-
-    The log keeps a tail of ``KEPT`` before it, as a node's does: who gets what is committed with
-    the next tick needs no snapshot.
-    """
+    """Each server takes a snapshot after every ``EVERY`` entries, and keeps ``KEPT`` of them."""
 
     EVERY, KEPT = 10, 2
 
     def settle(self) -> None:
-        """Let everything come to rest, then let those compact whose turn it is."""
+        """Deliver all messages, then take the snapshots that are due."""
         super().settle()
         for _name, server in sorted(self.servers.items()):
             state = server.raft.state

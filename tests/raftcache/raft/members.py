@@ -1,4 +1,4 @@
-"""Configurations in few words, and servers whose logs hold them."""
+"""Builders for configurations, and for servers whose logs contain them."""
 
 from random import Random
 
@@ -91,7 +91,7 @@ def seated(voters: str = "n1 n2 n3", *, learners: str = "", options: Options = O
 
 
 def everybody_has_all(raft: Raft, *others: ServerId) -> list[Message]:
-    """Let others (all if none is named) acknowledge the leader's whole log; return what it says."""
+    """Let these servers (default: all) acknowledge the whole log; return the messages."""
     last = raft.state.log.last_index
     peers = others or raft.state.peers()
     name, term = raft.state.server_id, raft.current_term

@@ -74,10 +74,9 @@ class Network:
         self.gone: dict[ServerId, Disk] = {}
         self.drops_strangers = False
         self.snapshots: dict[Index, Stored] = {}
-        """All that were ever taken: at one index all servers' are the same."""
+        """All snapshots so far. Those at the same index must be equal."""
 
     def on_trace(self, event: TraceEvent) -> None:
-        """Keep what the cores tell; tests and people read it."""
         self.events.append(event)
 
     def send(self, messages: list[Message]) -> None:
@@ -91,7 +90,7 @@ class Network:
                 )
 
     def _check_promise(self, message: Message) -> None:
-        """What promises durability leaves only when the disk has it (Figure 2)."""
+        """Check that a message that implies durability is sent only after the write (Figure 2)."""
         hard_state = self.disk(message.source).hard_state
         if isinstance(message, RequestVoteResponse) and message.vote_granted:
             voted = HardState(message.term, message.target)
@@ -104,7 +103,6 @@ class Network:
             )
 
     def disk(self, name: ServerId) -> Disk:
-        """Return a server's disk, whether it runs or not."""
         if name in self.servers:
             return self.servers[name].disk
         return self.dead[name] if name in self.dead else self.gone[name]
@@ -199,7 +197,6 @@ class Network:
         return leader
 
     def propose(self, name: ServerId, data: bytes) -> Index:
-        """Propose at a server that leads."""
         indexes: list[Index] = []
         self.servers[name].work(lambda raft: indexes.append(raft.propose(data)))
         return indexes[0]
@@ -229,7 +226,7 @@ class Network:
         self.servers[name] = Server(name, self, disk)
 
     def retire(self, name: ServerId) -> None:
-        """Switch a server off for good; what its disk has still counts for those who rely on it."""
+        """Stop a server permanently. Its disk still counts in the checks."""
         if name in self.servers:
             self.crash(name)
         self.gone[name] = self.dead.pop(name)
@@ -241,7 +238,6 @@ class Network:
                 self.cut |= {(name, other), (other, name)}
 
     def heal(self) -> None:
-        """Mend all links."""
         self.cut.clear()
 
     def check(self) -> None:
@@ -274,7 +270,6 @@ class Network:
         return [entry.data for entry in self.servers[name].applied if entry.kind is kind]
 
     def roles(self) -> dict[ServerId, Role]:
-        """Return what each server is."""
         return {name: server.raft.state.role for name, server in self.servers.items()}
 
 
@@ -283,6 +278,6 @@ def _step(raft: Raft, message: Message) -> None:
 
 
 def _step_if_known(raft: Raft, message: Message) -> None:
-    """Take a message in as a node does: not from servers that can't be members."""
+    """Deliver a message unless its sender can't be a member, as a node does."""
     if may_take_part(raft.state, message.source):
         raft.step(message)

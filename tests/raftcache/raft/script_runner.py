@@ -70,7 +70,6 @@ class _Longest(Random):
     """Draws the longest election timeout, so that only the script decides who times out."""
 
     def randint(self, a: int, b: int) -> int:
-        """Return the upper end."""
         return max(a, b)
 
 
@@ -95,7 +94,6 @@ class ScriptNetwork(Network):
             self.out.append(line)
 
     def on_trace(self, event: TraceEvent) -> None:
-        """Write down a transition."""
         super().on_trace(event)
         self.say(format_event(event))
 
@@ -148,7 +146,6 @@ class Script:
         return out
 
     def do_cluster(self, *names: str) -> None:
-        """Start servers."""
         disks = dict(map(_disk_of, names))
         self.network = ScriptNetwork(disks)
 
@@ -165,7 +162,6 @@ class Script:
                 self.server(name).work(lambda raft: raft.tick())
 
     def do_settle(self) -> None:
-        """Let disks finish and messages arrive."""
         self.network.settle()
 
     def do_deliver(self, source: ServerId, target: ServerId, count: str = "1") -> None:
@@ -195,36 +191,28 @@ class Script:
         self.network.cut.add((source, target))
 
     def do_isolate(self, name: ServerId) -> None:
-        """Cut all links of a server."""
         self.network.isolate(name)
 
     def do_heal(self) -> None:
-        """Mend all links."""
         self.network.heal()
 
     def do_crash(self, name: ServerId) -> None:
-        """Kill a server."""
         self.network.crash(name)
         self.network.reads_seen.pop(name, None)
 
     def do_restart(self, name: ServerId) -> None:
-        """Start a dead server."""
         self.network.restart(name)
 
     def do_propose(self, name: ServerId, data: str) -> None:
-        """Propose a command."""
         self.network.propose(name, data.encode())
 
     def do_read(self, name: ServerId, context: str) -> None:
-        """Ask for a read."""
         self.server(name).read(context)
 
     def do_transfer(self, source: ServerId, target: ServerId) -> None:
-        """Hand the leadership over."""
         self.server(source).work(lambda raft: raft.transfer_leadership(target))
 
     def do_join(self, *names: ServerId) -> None:
-        """Start servers with empty disks."""
         for name in names:
             self.network.join(name)
 
@@ -245,7 +233,6 @@ class Script:
             self.network.say(" ".join([f"{name:7} {index} {committed}", *parts]))
 
     def do_snapshot(self, name: ServerId, keep: str = "0") -> None:
-        """Take a snapshot."""
         self.server(name).take_snapshot(keep=int(keep))
 
     def do_send_snapshots(self, name: ServerId) -> None:
@@ -253,7 +240,6 @@ class Script:
         self.server(name).send_snapshots()
 
     def do_install(self, name: ServerId) -> None:
-        """Install what came in."""
         self.server(name).install_arrived()
 
     def do_part(self, *groups: str) -> None:
@@ -298,7 +284,6 @@ class Script:
         )
 
     def server(self, name: ServerId) -> Server:
-        """Return a running server."""
         return self.network.servers[name]
 
 

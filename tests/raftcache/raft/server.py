@@ -1,4 +1,4 @@
-"""One core with its disk, in a network of such: does what its core asks for, in that order."""
+"""A Raft core with its disk, as part of a simulated network."""
 
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -37,7 +37,7 @@ class Server:
         )
 
     def work(self, *actions: Callable[[Raft], object]) -> None:
-        """Give the core its inputs of one turn; do what it asks for, in the order it asks for."""
+        """Give the core the inputs of one turn, and carry out its output in order."""
         before = snapshot(self.raft.state)
         for action in actions:
             action(self.raft)
@@ -56,7 +56,7 @@ class Server:
         self.work(lambda raft: raft.read_index(context))
 
     def persist_one(self) -> None:
-        """Let the disk finish its oldest unit; only now may what depends on it leave."""
+        """Finish the oldest write, and send the messages that waited for it."""
         unit = self.disk.write_one()
         mark = unit.mark
         self.network.send(unit.messages)
@@ -90,11 +90,11 @@ class Server:
         )
 
     def install_arrived(self) -> None:
-        """Put the oldest snapshot that came in on the disk, then in force (Figure 13)."""
+        """Store and install the oldest received snapshot (Figure 13)."""
         message = self.arrived.pop(0)
         raft, stored = self.raft, self.network.snapshots[message.last_included_index]
         if raft.current_term != message.term or raft.state.leader_id != message.source:
-            return  # Its sender does not lead any more: the new leader knows better.
+            return  # Its sender is no longer the leader.
         assert stored.position.last_included_term == message.last_included_term
         held = self.disk.snapshot
         if held is None or held.position.last_included_index < message.last_included_index:

@@ -1,10 +1,9 @@
-"""Swarm testing: each seed draws its own mix of faults, timings and sizes, and keeps to it.
+"""Swarm testing: each seed draws its own mix of faults, timings and sizes.
 
-One uniform mix finds little: where everything goes wrong all the time, no leader lives long enough
-to leave something behind. So a run is a row of short *scenes*. In each, some servers are apart from
-the others: they rest, as if paused, or they go on among themselves; what passes between the two
-sides waits on the way. Most scenes begin with an election; then some twenty events happen; somebody
-may die.
+A uniform mix finds few bugs, because no leader lasts long enough. So a run is a series of short
+scenes. In each, some servers are paused or partitioned from the others, and messages between the
+two sides are delayed. Most scenes start with an election, have about twenty events, and may
+include a crash.
 """
 
 from collections.abc import Sequence
@@ -29,12 +28,11 @@ IN_FLIGHT_MAX = 100
 
 @dataclass
 class Tally:
-    """What the runs came to: proof that the swarm exercises what it means to."""
+    """Counts events, to check that the runs cover what they should."""
 
     counts: dict[str, int] = field(default_factory=dict)
 
     def add(self, kind: str, amount: int = 1) -> None:
-        """Count ``amount`` more of a kind."""
         self.counts[kind] = self.counts.get(kind, 0) + amount
 
 
@@ -252,7 +250,7 @@ class Swarm:
         )
 
     def _retire(self) -> None:
-        """Switch off who is no member any more, by a configuration that is committed."""
+        """Stop the servers that a committed configuration has removed."""
         network = self.network
         leader = network.leader()
         if leader is None:
@@ -271,7 +269,7 @@ class Swarm:
         return self.random.random() < probability
 
     def _running(self) -> list[Server]:
-        """Return who is neither dead nor resting."""
+        """Return the servers that are neither crashed nor paused."""
         servers = self.network.servers
         return [servers[name] for name in sorted(servers) if name not in self.resting]
 
@@ -286,7 +284,6 @@ class Swarm:
         return self.random.choice(self._names())
 
     def _names(self) -> list[ServerId]:
-        """Return all servers, dead or alive."""
         return sorted({*self.network.servers, *self.network.dead})
 
     def _kill(self, name: ServerId, *, written: bool) -> None:

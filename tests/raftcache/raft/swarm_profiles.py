@@ -1,7 +1,4 @@
-"""What one run of the swarm is like: drawn once per seed, then kept to.
-
-What profiles hold was tuned with the planted bugs of ``test_mutants``.
-"""
+"""The parameters of a swarm run, tuned with the seeded bugs of ``test_mutants``."""
 
 from dataclasses import dataclass
 from random import Random

@@ -32,7 +32,7 @@ def last_of(raft: Raft) -> Index:
 
 
 def slow_round(raft: Raft) -> None:
-    """Let the cluster go on, and n4 bring the round to its end too late."""
+    """Let n4 finish its catch-up round too late."""
     goal = last_of(raft)
     raft.propose(b"more")
     for _ in range(SLOW):
@@ -44,14 +44,14 @@ def slow_round(raft: Raft) -> None:
 
 
 def test_a_learner_that_has_not_answered_is_not_caught_up() -> None:
-    """Thesis §4.2.1: it might hold up all commits."""
+    """Thesis §4.2.1."""
     raft = with_learner()
 
     assert not raft.is_caught_up("n4")
 
 
 def test_a_learner_is_caught_up_after_a_round_shorter_than_an_election_timeout() -> None:
-    """Thesis §4.2.1: what is left would take less than a missed heartbeat or two."""
+    """Thesis §4.2.1."""
     raft = with_learner()
 
     answer(raft, last_of(raft))
@@ -61,7 +61,7 @@ def test_a_learner_is_caught_up_after_a_round_shorter_than_an_election_timeout()
 
 
 def test_a_slow_first_round_is_followed_by_another() -> None:
-    """Thesis §4.2.1: the first brings the whole log; it takes its time."""
+    """Thesis §4.2.1."""
     raft = with_learner()
     slow_round(raft)
     after_one = raft.is_caught_up("n4")
@@ -74,7 +74,6 @@ def test_a_slow_first_round_is_followed_by_another() -> None:
 
 
 def test_a_learner_that_falls_behind_again_is_not_caught_up() -> None:
-    """Now is what counts: the present round has taken an election timeout already."""
     raft = with_learner()
     answer(raft, last_of(raft))
     tick(raft, 1)
@@ -85,7 +84,6 @@ def test_a_learner_that_falls_behind_again_is_not_caught_up() -> None:
 
 
 def test_a_learner_that_died_is_not_caught_up() -> None:
-    """It had all there is, but answers no more."""
     raft = with_learner()
     answer(raft, last_of(raft))
 
@@ -97,7 +95,6 @@ def test_a_learner_that_died_is_not_caught_up() -> None:
 
 
 def test_learner_in_probe_state_is_not_caught_up() -> None:
-    """Entries do not flow to it."""
     raft = with_learner()
     answer(raft, last_of(raft))
     tick(raft, 1)
@@ -108,7 +105,7 @@ def test_learner_in_probe_state_is_not_caught_up() -> None:
 
 
 def test_a_learner_catches_up_by_a_snapshot_too() -> None:
-    """Thesis §4.2.1: that is its first round."""
+    """Thesis §4.2.1."""
     raft = with_learner()
     raft.compact(5)
     tick(raft, 1)
@@ -124,7 +121,6 @@ def test_a_learner_catches_up_by_a_snapshot_too() -> None:
 
 
 def test_unknown_peer_is_not_caught_up() -> None:
-    """Nor is anybody, where nobody leads."""
     raft = seated()
 
     assert not raft.is_caught_up("n9")

@@ -1,4 +1,4 @@
-"""Several cores together, scene by scene: what one core alone cannot show (§5, thesis §9.6)."""
+"""Scenarios with several cores (§5, thesis §9.6)."""
 
 from itertools import combinations, permutations
 
@@ -31,7 +31,7 @@ def commit_of(network: Network, name: ServerId) -> int:
 
 
 def test_a_command_is_applied_everywhere_in_one_order() -> None:
-    """§5.3: the whole way, without faults."""
+    """§5.3."""
     network = cluster()
     leader = network.elect()
 
@@ -44,7 +44,7 @@ def test_a_command_is_applied_everywhere_in_one_order() -> None:
 
 
 def test_nearly_equal_timeouts_do_not_split_the_votes_for_ever() -> None:
-    """§5.2: five servers, a spread of a few ticks: a leader within 20 timeouts."""
+    """§5.2."""
     options = Options(heartbeat_ticks=3, election_ticks_min=10, election_ticks_max=12)
 
     waited = [
@@ -56,7 +56,7 @@ def test_nearly_equal_timeouts_do_not_split_the_votes_for_ever() -> None:
 
 
 def test_rejoining_server_does_not_disrupt_the_leader() -> None:
-    """Thesis §9.6 and §4.2.3: no term rises, no leader changes."""
+    """Thesis §9.6, §4.2.3."""
     network = cluster()
     leader = network.elect()
     term = network.servers[leader].raft.current_term
@@ -74,7 +74,6 @@ def test_rejoining_server_does_not_disrupt_the_leader() -> None:
 
 @pytest.mark.parametrize("seed", range(5))
 def test_a_long_log_in_an_old_term_and_a_short_one_in_a_new_term_find_a_leader(seed: int) -> None:
-    """Each refuses the other's pre-vote at first; the answer brings the term."""
     disks = {"n1": disk(1, 1, 2), "n2": disk(1, 1, term=9), "n3": disk()}
     network = Network(servers=disks, seed=seed, options=OPTIONS)
     network.isolate("n3")
@@ -85,7 +84,6 @@ def test_a_long_log_in_an_old_term_and_a_short_one_in_a_new_term_find_a_leader(s
 
 
 def test_a_server_that_once_led_or_followed_still_votes() -> None:
-    """CheckQuorum and PreVote together: an old leader's name holds no vote back."""
     network = cluster()
     leader = network.elect()
     network.isolate(leader)
@@ -106,11 +104,7 @@ LINKS = list(permutations(THREE, 2))
 
 @pytest.mark.parametrize("cuts", range(64))
 def test_connected_quorum_keeps_a_leader_under_any_one_way_cuts(cuts: int) -> None:
-    """All 64 one-way cuts of three servers.
-
-    Where two servers hear each other there is a leader that commits, and once there is, elections
-    end: no term rises any more.
-    """
+    """Tries all 64 one-way cuts of three servers."""
     network = cluster(seed=cuts)
     network.elect()
     network.cut = {link for number, link in enumerate(LINKS) if cuts >> number & 1}
@@ -135,7 +129,6 @@ def test_connected_quorum_keeps_a_leader_under_any_one_way_cuts(cuts: int) -> No
 
 
 def test_leader_that_receives_no_responses_is_replaced() -> None:
-    """Its heartbeats get through, so without CheckQuorum it would rule for ever."""
     network = cluster()
     deaf = network.elect()
     network.cut = {(other, deaf) for other in others(network, deaf)}
@@ -148,7 +141,6 @@ def test_leader_that_receives_no_responses_is_replaced() -> None:
 
 
 def test_a_deposed_leader_releases_no_read() -> None:
-    """It believes that it leads; nobody confirms it any more."""
     network = cluster()
     old = network.elect()
     network.isolate(old)
@@ -168,7 +160,6 @@ def test_a_deposed_leader_releases_no_read() -> None:
 
 
 def test_a_cluster_that_died_as_a_whole_has_all_it_acknowledged() -> None:
-    """Term, vote and log come from the disks; no term is used twice."""
     network = cluster()
     for generation in range(10):
         leader = network.elect()
@@ -185,7 +176,7 @@ def test_a_cluster_that_died_as_a_whole_has_all_it_acknowledged() -> None:
 
 
 def test_uncommitted_entry_of_an_isolated_leader_is_overwritten() -> None:
-    """It was never acknowledged; the majority's log stands (§5.3)."""
+    """§5.3."""
     network = cluster()
     old = network.elect()
     network.isolate(old)
@@ -237,7 +228,7 @@ def test_figure_8_an_older_terms_entry_on_a_majority_is_not_yet_committed() -> N
 
 
 def campaign(network: Network, name: ServerId) -> None:
-    """Let everybody forget its leader, and this server time out until it leads."""
+    """Expire the leader on all servers, and let this one campaign until it leads."""
     for server in network.servers.values():
         server.raft.state.election_timeout_ticks = 10 * TIMEOUT
         server.raft.state.election_ticks = 0
@@ -253,7 +244,7 @@ def campaign(network: Network, name: ServerId) -> None:
 
 
 def test_a_transfer_moves_the_leadership_within_a_round_trip() -> None:
-    """Thesis §3.10: no timeout passes, and nobody else campaigns."""
+    """Thesis §3.10."""
     network = cluster()
     old = network.elect()
     target = others(network, old)[1]
@@ -267,7 +258,7 @@ def test_a_transfer_moves_the_leadership_within_a_round_trip() -> None:
 
 @pytest.mark.parametrize("count", [1, 2, 3, 4, 5])
 def test_a_cluster_of_any_size_finds_a_leader_and_commits(count: int) -> None:
-    """§5.2, §5.3: even sizes too, which need one vote more."""
+    """§5.2, §5.3."""
     network = cluster(count)
     leader = network.elect()
 
@@ -279,10 +270,7 @@ def test_a_cluster_of_any_size_finds_a_leader_and_commits(count: int) -> None:
 
 @pytest.mark.parametrize("phase", range(0, OPTIONS.election_ticks_max, 2))
 def test_two_leaders_at_once_last_no_longer_than_an_election_timeout(phase: int) -> None:
-    """And only the newer one answers reads, whenever the older was cut off.
-
-    A leader that looked at its quorum only now and then would go on up to twice as long.
-    """
+    """Only the newer leader answers reads meanwhile."""
     network = cluster(5, seed=phase)
     old = network.elect()
     network.tick(phase)

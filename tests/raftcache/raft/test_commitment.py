@@ -21,7 +21,6 @@ def test_an_entry_is_committed_once_a_majority_stores_it() -> None:
 
 
 def test_leader_waits_for_its_disk_only_if_commit_depends_on_it() -> None:
-    """Else the word of a follower comes anyway, and one look at the disk is enough then."""
     raft = leader(1, 1, term=1)
     index = raft.propose(b"x")
     ready = raft.ready()
@@ -39,7 +38,6 @@ def test_leader_waits_for_its_disk_only_if_commit_depends_on_it() -> None:
 
 
 def test_a_leader_that_is_alone_waits_for_its_own_disk() -> None:
-    """Nobody else has a word to say."""
     raft = leader(1, term=1, voters=("n1",))
     raft.propose(b"x")
     raft.ready()
@@ -59,7 +57,7 @@ def test_an_older_terms_entry_is_never_committed_by_counting_copies() -> None:
 
 
 def test_followers_learn_what_is_committed_from_the_next_message() -> None:
-    """§5.3: leader_commit goes with every AppendEntries, heartbeats too."""
+    """§5.3."""
     raft = leader(1, term=1)
     turn(raft, success("n2", term=2, match_index=2))
 
@@ -69,7 +67,6 @@ def test_followers_learn_what_is_committed_from_the_next_message() -> None:
 
 
 def test_entry_overwritten_by_a_new_leader_is_never_applied() -> None:
-    """A proposal is done only when it comes back at its index and in its term."""
     raft = leader(1, term=1)
     index = raft.propose(b"mine")
     turn(raft)
@@ -84,7 +81,6 @@ def test_entry_overwritten_by_a_new_leader_is_never_applied() -> None:
 
 
 def test_committed_entries_are_delivered_in_bounded_batches() -> None:
-    """A node that catches up still hears its peers between two portions."""
     raft = leader(term=1)
     sizes = [APPLY_BYTES_MAX, 10, APPLY_BYTES_MAX - 11, 2 * APPLY_BYTES_MAX, 1, *[0] * 100]
     turn(raft)

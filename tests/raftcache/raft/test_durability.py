@@ -36,7 +36,7 @@ def test_a_vote_waits_for_the_disk() -> None:
 
 
 def test_a_vote_on_disk_is_kept_after_a_restart() -> None:
-    """Figure 2, persistent state: one vote per term, whatever happens between."""
+    """Figure 2."""
     raft = core("n1", term=1, voted_for="n2")
 
     (answer,) = turn(raft, vote_request("n3", term=1))
@@ -84,7 +84,7 @@ def test_a_lone_voter_leads_only_when_its_own_vote_is_on_disk() -> None:
 
 
 def test_a_lone_voter_commits_only_what_its_disk_has() -> None:
-    """A leader counts itself like any other: by what is durable (thesis §10.2.1)."""
+    """Thesis §10.2.1."""
     raft = core("n1", voters=("n1",))
     time_out(raft)
     assert raft.state.commit_index == 1
@@ -98,7 +98,7 @@ def test_a_lone_voter_commits_only_what_its_disk_has() -> None:
 
 
 def test_a_leader_counts_itself_only_when_its_disk_has_the_entry() -> None:
-    """One follower's copy and an unwritten own one are no majority of three (thesis §10.2.1)."""
+    """Thesis §10.2.1."""
     raft = leader(term=1)
     index = raft.propose(b"x")
     ready = raft.ready()
@@ -125,7 +125,7 @@ def test_an_entry_is_acknowledged_only_when_it_is_on_disk() -> None:
 
 
 def test_a_heartbeat_is_answered_at_once_and_claims_only_what_is_on_disk() -> None:
-    """It confirms the leader without queueing behind a slow disk (thesis §6.4)."""
+    """Thesis §6.4."""
     raft = core("n1", 1, term=1)
     raft.step(append(term=1, prev=(1, 1), terms=(1, 1)))
     raft.ready()
@@ -141,7 +141,7 @@ def test_a_heartbeat_is_answered_at_once_and_claims_only_what_is_on_disk() -> No
 
 
 def test_no_response_is_sent_before_the_term_is_persisted() -> None:
-    """An acknowledgement in a term is a promise to refuse older leaders (Figure 2)."""
+    """Figure 2."""
     raft = core("n1", 1, term=1)
 
     raft.step(append(term=5, prev=(1, 1)))
@@ -168,11 +168,7 @@ def test_stale_persist_notice_does_not_count_for_a_replacing_entry() -> None:
 
 
 def test_stale_persist_notice_does_not_count_for_a_reappended_entry() -> None:
-    """Index and term do not tell an entry written first from the same one put back.
-
-    3@2 is written, then replaced by 2@3, then put back by a leader that never heard of 2@3. While
-    the disk has only done the first of the three, its last word is about to remove 3@2 again.
-    """
+    """3@2 is written, replaced by 2@3, and appended again, while only the first write is done."""
     raft = core("n1", 1, term=2)
     raft.step(append("n2", term=2, prev=(1, 1), terms=(2, 2)))
     first = raft.ready()
@@ -192,7 +188,6 @@ def test_stale_persist_notice_does_not_count_for_a_reappended_entry() -> None:
 
 
 def test_entries_kept_across_a_term_change_count_as_persisted() -> None:
-    """The write of the new term covers what was handed over before it."""
     raft = core("n1", 1, term=1)
     raft.step(append("n2", term=1, prev=(1, 1), terms=(1, 1)))
     first = raft.ready()

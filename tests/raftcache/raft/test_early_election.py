@@ -1,4 +1,4 @@
-"""A leader whose process is gone is not waited for; one that is only silent is."""
+"""An election starts early if the leader's process has ended, but not if it is only silent."""
 
 import pytest
 
@@ -13,7 +13,9 @@ from .network import Network
 from .swarm import Swarm
 
 
-def bereaved(name: ServerId = "n2", *, voters: tuple[ServerId, ...] = ("n1", "n2", "n3")) -> Raft:
+def follower_of_dead_leader(
+    name: ServerId = "n2", *, voters: tuple[ServerId, ...] = ("n1", "n2", "n3")
+) -> Raft:
     """Return a follower of n1 in term 1 that has just learned that n1's process is gone."""
     raft = core(name, 1, voters=voters)
     turn(raft, append("n1", name, term=1, prev=(1, 1)))
@@ -37,8 +39,8 @@ def question(source: ServerId, target: ServerId, last: tuple[int, int] = (1, 1))
 
 
 def test_follower_grants_votes_after_the_leader_disconnects() -> None:
-    """Stickiness (thesis §4.2.3) protects a leader that works; this one does not."""
-    raft = bereaved()
+    """Thesis §4.2.3."""
+    raft = follower_of_dead_leader()
 
     out = turn(raft, question("n3", "n2"), vote_request("n3", "n2", term=2, last=(1, 1)))
 
@@ -47,7 +49,7 @@ def test_follower_grants_votes_after_the_leader_disconnects() -> None:
 
 
 def test_follower_campaigns_at_once_when_the_leader_disconnects() -> None:
-    raft = bereaved()
+    raft = follower_of_dead_leader()
 
     assert asked(raft) == ["n1", "n3"]
     assert role(raft) is Role.PRE_CANDIDATE
@@ -56,7 +58,6 @@ def test_follower_campaigns_at_once_when_the_leader_disconnects() -> None:
 
 
 def test_disconnect_of_another_follower_starts_no_election() -> None:
-    """Only the leader of the current term is missed."""
     raft = core("n2", 1)
     turn(raft, append("n1", "n2", term=1, prev=(1, 1)))
 
@@ -76,8 +77,7 @@ def test_leader_ignores_peer_disconnects_for_elections() -> None:
 
 
 def test_message_from_the_leader_restores_leader_stickiness() -> None:
-    """It may have been sent before the end; then the next refusal tells so again."""
-    raft = bereaved()
+    raft = follower_of_dead_leader()
     turn(raft, append("n1", "n2", term=1, prev=(1, 1)))
 
     assert asked(raft) == []
@@ -89,7 +89,7 @@ def test_message_from_the_leader_restores_leader_stickiness() -> None:
 
 
 def test_message_from_the_leader_ends_the_early_election() -> None:
-    raft = bereaved()
+    raft = follower_of_dead_leader()
     asked(raft)
 
     turn(raft, append("n1", "n2", term=1, prev=(1, 1)))
@@ -99,8 +99,7 @@ def test_message_from_the_leader_ends_the_early_election() -> None:
 
 
 def test_pre_vote_is_resent_each_tick_to_voters_that_still_hear_the_leader() -> None:
-    """In the same term, and only those: the others have given their word already."""
-    raft = bereaved(voters=FIVE)
+    raft = follower_of_dead_leader(voters=FIVE)
     asked(raft)
     turn(raft, answer("n3", hears_leader=True), answer("n4", vote_granted=True))
 
@@ -113,8 +112,7 @@ def test_pre_vote_is_resent_each_tick_to_voters_that_still_hear_the_leader() -> 
 
 
 def test_early_pre_vote_is_repeated_until_the_election_timeout() -> None:
-    """Then an ordinary attempt begins, which asks once."""
-    raft = bereaved()
+    raft = follower_of_dead_leader()
     asked(raft)
 
     asked_at_ticks = [
@@ -127,8 +125,7 @@ def test_early_pre_vote_is_repeated_until_the_election_timeout() -> None:
 
 
 def test_a_refusal_for_another_reason_ends_the_campaign() -> None:
-    """A log that is behind gets no better by asking again."""
-    raft = bereaved()
+    raft = follower_of_dead_leader()
     asked(raft)
 
     turn(raft, answer("n1"), answer("n3"))
@@ -138,8 +135,7 @@ def test_a_refusal_for_another_reason_ends_the_campaign() -> None:
 
 
 def test_early_election_happens_once_per_leader_and_term() -> None:
-    """Whatever the hosts say, a leader that lives is disturbed once."""
-    raft = bereaved()
+    raft = follower_of_dead_leader()
     asked(raft)
     turn(raft, append("n1", "n2", term=1, prev=(1, 1)))
 
@@ -163,8 +159,7 @@ def test_learner_forgets_a_disconnected_leader_without_campaigning() -> None:
 
 
 def test_follower_delays_its_campaign_after_granting_a_pre_vote() -> None:
-    """Else the two would each vote for themselves."""
-    raft = bereaved("n2")
+    raft = follower_of_dead_leader("n2")
     turn(raft, question("n3", "n2"))
 
     assert asked(raft) == []
@@ -174,8 +169,7 @@ def test_follower_delays_its_campaign_after_granting_a_pre_vote() -> None:
 
 @pytest.mark.parametrize("under_way", [False, True])
 def test_pre_candidate_does_not_yield_to_a_non_voter(under_way: bool) -> None:  # noqa: FBT001 - a parameter
-    """It is heard and promised a vote, as a log that lags can't tell; but it may never win."""
-    raft = bereaved("n2")
+    raft = follower_of_dead_leader("n2")
     if under_way:
         assert asked(raft) == ["n1", "n3"]
 
@@ -189,8 +183,7 @@ def test_pre_candidate_does_not_yield_to_a_non_voter(under_way: bool) -> None:  
 
 
 def test_concurrent_pre_candidates_are_ranked_by_log_then_name() -> None:
-    """Equal logs: the lesser name. Both see it alike, so that exactly one gives way."""
-    both = {name: bereaved(name) for name in ("n2", "n3")}
+    both = {name: follower_of_dead_leader(name) for name in ("n2", "n3")}
     for raft in both.values():
         asked(raft)
 
@@ -204,8 +197,7 @@ def test_concurrent_pre_candidates_are_ranked_by_log_then_name() -> None:
 
 
 def test_pre_candidate_that_yielded_campaigns_again_after_a_delay() -> None:
-    """The other may have died as well."""
-    raft = bereaved("n3")
+    raft = follower_of_dead_leader("n3")
     asked(raft)
     turn(raft, question("n2", "n3"))
 
@@ -214,7 +206,6 @@ def test_pre_candidate_that_yielded_campaigns_again_after_a_delay() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 6))
 def test_a_cluster_replaces_a_dead_leader_without_a_timeout(seed: int) -> None:
-    """Both followers find out, in the same tick: there is one election, and it is won."""
     network = Network(3, seed=seed)
     leader = network.elect()
     term = network.servers[leader].raft.current_term
@@ -227,7 +218,6 @@ def test_a_cluster_replaces_a_dead_leader_without_a_timeout(seed: int) -> None:
 
 
 def test_false_disconnect_report_loses_no_committed_entry() -> None:
-    """The leader lives and everyone is told that it does not: somebody leads on."""
     network = Network(3)
     leader = network.elect()
     network.propose(leader, b"x")
@@ -240,7 +230,7 @@ def test_false_disconnect_report_loses_no_committed_entry() -> None:
 
 
 class LyingSwarm(Swarm):
-    """A swarm in which servers are told now and then that some other is gone; mostly it is not."""
+    """A swarm with random, mostly false, reports of ended processes."""
 
     def _tick(self) -> None:
         super()._tick()
@@ -255,7 +245,7 @@ class LyingSwarm(Swarm):
 
 
 def test_false_disconnect_reports_violate_no_safety_property() -> None:
-    """Nothing of Raft's safety rests on what a server is told of others (Figure 3)."""
+    """Figure 3."""
     seeds = scaled(5)
     lies = 0
     for seed in range(seeds):
@@ -268,7 +258,7 @@ def test_false_disconnect_reports_violate_no_safety_property() -> None:
 
 
 def believe_gone(network: Network, leader: ServerId) -> None:
-    """Let everybody believe that the leader's process is gone, and act on it at once."""
+    """Report to all servers that the leader's process has ended."""
     for server in network.servers.values():
         server.work(lambda raft: raft.peer_disconnected(leader))
         server.work(lambda raft: raft.campaign_early())

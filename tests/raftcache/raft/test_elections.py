@@ -33,7 +33,7 @@ from .builders import (
 
 
 def test_a_server_starts_as_a_follower() -> None:
-    """§5.2: even one that led before; office is not kept on disk."""
+    """§5.2."""
     raft = core("n1", 1, 1, term=3, voted_for="n1")
 
     assert role(raft) is Role.FOLLOWER
@@ -41,7 +41,7 @@ def test_a_server_starts_as_a_follower() -> None:
 
 
 def test_election_timeout_starts_a_pre_vote_without_raising_the_term() -> None:
-    """No term changes before a majority says that it would vote (§5.2, thesis §9.6)."""
+    """§5.2, thesis §9.6."""
     raft = core("n1", 1, 2)
 
     out = time_out(raft)
@@ -92,7 +92,7 @@ def test_a_majority_of_votes_wins_and_a_majority_of_refusals_loses(
 
 
 def test_a_repeated_vote_counts_once() -> None:
-    """Messages may be doubled on the way; a voter still has one vote (§5.2)."""
+    """§5.2."""
     raft, _ = candidate(voters=FIVE)
 
     for _ in range(3):
@@ -102,7 +102,7 @@ def test_a_repeated_vote_counts_once() -> None:
 
 
 def test_vote_from_a_non_member_is_not_counted() -> None:
-    """Only who is in the configuration counts (§6)."""
+    """§6."""
     raft, _ = candidate()
 
     turn(raft, RequestVoteResponse("n9", "n1", 1, vote_granted=True))
@@ -111,7 +111,7 @@ def test_vote_from_a_non_member_is_not_counted() -> None:
 
 
 def test_a_vote_of_an_earlier_election_does_not_count() -> None:
-    """§5.1: what is of an older term is stale."""
+    """§5.1."""
     raft, _ = candidate(term=4)
 
     turn(raft, RequestVoteResponse("n2", "n1", 4, vote_granted=True))
@@ -120,7 +120,7 @@ def test_a_vote_of_an_earlier_election_does_not_count() -> None:
 
 
 def test_new_leader_sends_append_entries_at_once() -> None:
-    """Figure 2, leaders: upon election; the no-op of §8 rides along."""
+    """Figure 2, §8."""
     raft, _ = candidate(1)
 
     out = turn(raft, RequestVoteResponse("n2", "n1", 2, vote_granted=True))
@@ -146,7 +146,7 @@ def test_a_leader_sends_heartbeats_in_idle_times() -> None:
 
 
 def test_a_follower_that_hears_its_leader_starts_no_election() -> None:
-    """Figure 2, followers: only without AppendEntries of the current leader, and without a vote."""
+    """Figure 2."""
     raft = core("n1", term=1)
 
     for _ in range(10):
@@ -158,7 +158,7 @@ def test_a_follower_that_hears_its_leader_starts_no_election() -> None:
 
 
 def test_granting_a_vote_resets_the_election_timer() -> None:
-    """Figure 2, followers: the candidate gets its time; refusing one does not."""
+    """Figure 2."""
     granting, refusing = core("n1"), core("n1", 1)
     for raft in (granting, refusing):
         for _ in range(OPTIONS.election_ticks_min - 1):
@@ -172,7 +172,7 @@ def test_granting_a_vote_resets_the_election_timer() -> None:
 
 @pytest.mark.parametrize("start", [Role.PRE_CANDIDATE, Role.CANDIDATE])
 def test_a_candidate_that_hears_a_leader_of_its_term_follows_it(start: Role) -> None:
-    """§5.2: somebody else has won, or leads still."""
+    """§5.2."""
     raft = core("n1", term=1)
     time_out(raft)
     if start is Role.CANDIDATE:
@@ -186,7 +186,7 @@ def test_a_candidate_that_hears_a_leader_of_its_term_follows_it(start: Role) -> 
 
 
 def test_a_candidate_ignores_the_leader_of_an_older_term() -> None:
-    """§5.2: it tells the old leader the new term and stays what it is."""
+    """§5.2."""
     raft, _ = candidate(term=4)
 
     (answer,) = turn(raft, append("n2", term=4))
@@ -198,7 +198,7 @@ def test_a_candidate_ignores_the_leader_of_an_older_term() -> None:
 
 
 def test_an_election_without_a_winner_is_followed_by_another() -> None:
-    """§5.2: a split vote ends with a timeout, and begins with asking around again."""
+    """§5.2."""
     raft, _ = candidate()
 
     out = time_out(raft)
@@ -209,7 +209,7 @@ def test_an_election_without_a_winner_is_followed_by_another() -> None:
 
 
 def test_election_timeouts_are_drawn_from_the_whole_interval() -> None:
-    """§5.2: randomness is what keeps votes from splitting for ever."""
+    """§5.2."""
     options = Options(heartbeat_ticks=2, election_ticks_min=10, election_ticks_max=19)
     raft = core("n1", options=options)
 
@@ -235,7 +235,7 @@ ANY_MESSAGE_OF_TERM_9: list[Message] = [
 @pytest.mark.parametrize("message", ANY_MESSAGE_OF_TERM_9, ids=lambda one: type(one).__name__)
 @pytest.mark.parametrize("start", [Role.FOLLOWER, Role.PRE_CANDIDATE, Role.CANDIDATE])
 def test_a_larger_term_is_adopted_from_any_message(start: Role, message: Message) -> None:
-    """Figure 2, all servers; the vote of the new term is free again."""
+    """Figure 2."""
     raft = core("n1", 1, term=1, voted_for="n3")
     if start is not Role.FOLLOWER:
         time_out(raft)
@@ -260,7 +260,7 @@ def test_a_larger_term_is_adopted_from_any_message(start: Role, message: Message
     ids=lambda one: type(one).__name__,
 )
 def test_a_leader_that_sees_a_larger_term_steps_down(message: Message) -> None:
-    """§5.1: it is not the leader of that term."""
+    """§5.1."""
     raft = leader(1)
 
     turn(raft, message)
@@ -271,7 +271,7 @@ def test_a_leader_that_sees_a_larger_term_steps_down(message: Message) -> None:
 
 @pytest.mark.parametrize("start", [Role.FOLLOWER, Role.CANDIDATE, Role.LEADER])
 def test_request_of_an_older_term_is_refused_with_the_current_term(start: Role) -> None:
-    """Figure 2, both RPCs, receiver rule 1; so that whoever is behind catches up."""
+    """Figure 2."""
     raft = core("n1", term=5)
     if start is Role.CANDIDATE:
         raft, _ = candidate(term=4)
@@ -299,7 +299,7 @@ def test_request_of_an_older_term_is_refused_with_the_current_term(start: Role) 
 
 
 def test_answers_of_an_older_term_change_nothing() -> None:
-    """§5.1: they belong to an office that this server holds no longer, or anew."""
+    """§5.1."""
     raft = leader(1, term=4)
     before = raft.state.commit_index
 
@@ -347,7 +347,7 @@ def test_one_vote_per_term_first_come_first_served() -> None:
 
 
 def test_a_pre_candidate_gives_its_vote_to_a_candidate_of_its_term() -> None:
-    """It has not voted: PreVote promises nothing (§5.2, thesis §9.6). It steps aside."""
+    """§5.2, thesis §9.6."""
     raft = core("n1", term=4)
     time_out(raft)
     assert role(raft) is Role.PRE_CANDIDATE

@@ -1,4 +1,4 @@
-"""Whom a leader sends its entries first: no more servers than a majority takes."""
+"""A leader sends new entries to a majority first."""
 
 from raftcache.raft.core import Raft
 from raftcache.raft.messages import AppendEntries, Message, TimeoutNow
@@ -16,7 +16,7 @@ def settled(voters: str = "n1 n2 n3", *, learners: str = "") -> Raft:
 
 
 def sent(messages: list[Message]) -> dict[ServerId, list[Index]]:
-    """Return which entries went to whom; nobody got two messages with entries."""
+    """Return the entries sent to each server, and check that each got at most one message."""
     found: dict[ServerId, list[Index]] = {}
     for message in of(messages, AppendEntries):
         if message.entries:
@@ -45,7 +45,6 @@ def until_it_is_chosen_anew(raft: Raft, *peers: ServerId) -> None:
 
 
 def test_an_entry_goes_at_once_to_a_majority_and_to_the_others_with_the_next_tick() -> None:
-    """Which then get all that was committed meanwhile, in one message."""
     raft = settled()
 
     first = proposed(raft)
@@ -64,7 +63,7 @@ def test_leader_of_five_sends_entries_at_once_to_two_followers() -> None:
 
 
 def test_learners_get_committed_entries_on_the_next_tick() -> None:
-    """No commit waits for them (thesis §4.2.1)."""
+    """Thesis §4.2.1."""
     raft = settled(learners="n9")
 
     at_once = proposed(raft)
@@ -75,7 +74,6 @@ def test_learners_get_committed_entries_on_the_next_tick() -> None:
 
 
 def test_entry_uncommitted_for_a_tick_is_sent_to_all_followers() -> None:
-    """Else a follower that is paused, slow, cut off or full could hold up every write."""
     raft = settled()
     proposed(raft)
 
@@ -92,7 +90,6 @@ def test_entry_uncommitted_for_a_tick_is_sent_to_all_followers() -> None:
 
 
 def test_entries_go_to_all_followers_once_per_election_timeout() -> None:
-    """So that a follower that is merely the slower one does not stay in the fast quorum."""
     raft = settled()
     for _ in range(OPTIONS.election_ticks_min - 1):
         proposed(raft)
@@ -109,7 +106,6 @@ def test_entries_go_to_all_followers_once_per_election_timeout() -> None:
 
 
 def test_fast_quorum_is_chosen_by_an_entry_sent_to_all_followers_at_once() -> None:
-    """What the old one was sent before, it acknowledges first even where it is the slower one."""
     raft = settled()
     for _ in range(OPTIONS.election_ticks_min - 1):
         proposed(raft)
@@ -128,7 +124,7 @@ def test_fast_quorum_is_chosen_by_an_entry_sent_to_all_followers_at_once() -> No
 
 
 def test_learner_is_never_in_the_fast_quorum() -> None:
-    """No commit comes of what it stores (thesis §4.2.1), however quick it is."""
+    """Thesis §4.2.1."""
     raft = settled("n1 n3 n4", learners="n2")
     until_it_is_chosen_anew(raft, "n3", "n4")
     proposed(raft)
@@ -166,7 +162,7 @@ def test_transfer_target_is_sent_all_entries() -> None:
 
 
 def test_configuration_change_and_later_entries_go_to_all_followers() -> None:
-    """The old fast quorum may be no majority of the new configuration (§6)."""
+    """§6."""
     raft = settled()
 
     raft.change_configuration(conf("n1 n3 n4"))
@@ -178,7 +174,7 @@ def test_configuration_change_and_later_entries_go_to_all_followers() -> None:
 
 
 def test_a_leader_whose_disk_is_slow_is_no_part_of_the_fast_quorum() -> None:
-    """Two followers commit without it (thesis §10.2.1): both are needed then."""
+    """Thesis §10.2.1."""
     raft = leader(began_with=conf("n1 n2 n3"), options=OPTIONS)
     turn(raft, *[success(peer, term=1, match_index=1) for peer in ("n2", "n3")])
     until_it_is_chosen_anew(raft, "n2", "n3")
@@ -195,7 +191,6 @@ def test_a_leader_whose_disk_is_slow_is_no_part_of_the_fast_quorum() -> None:
 
 
 def test_new_leader_starts_without_a_fast_quorum() -> None:
-    """It knows of nobody yet who is quick."""
     raft = leader(began_with=conf("n1 n2 n3"), options=OPTIONS)
 
     assert raft.state.fast_quorum.peers is None

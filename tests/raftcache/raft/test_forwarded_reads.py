@@ -53,7 +53,6 @@ def test_reads_of_one_turn_share_one_read_index_request() -> None:
 
 
 def test_read_index_response_also_releases_older_requests() -> None:
-    """Their reads came in before this one was asked."""
     raft = following()
     first, second, third = asked(raft, "a"), asked(raft, "b"), asked(raft, "c")
 
@@ -63,7 +62,6 @@ def test_read_index_response_also_releases_older_requests() -> None:
 
 
 def test_older_read_index_response_releases_no_newer_read() -> None:
-    """Its index may be from before a write that the newer read must see."""
     raft = following()
     first = asked(raft, "a")
     asked(raft, "b")
@@ -73,7 +71,6 @@ def test_older_read_index_response_releases_no_newer_read() -> None:
 
 
 def test_read_index_response_of_an_earlier_term_is_ignored() -> None:
-    """Who was asked may have been deposed since."""
     raft = following()
     number = asked(raft, "a")
     raft.step(append("n3", "n2", term=3, prev=(2, 2)))
@@ -121,7 +118,6 @@ def test_read_index_request_waits_for_a_known_leader() -> None:
 
 
 def test_read_index_request_waits_until_the_term_is_persisted() -> None:
-    """What is said in a term is said once it can't be forgotten."""
     raft = core("n2", 1, 2, term=2)
     raft.step(append("n1", "n2", term=3, prev=(2, 2)))
     raft.read_index("a")
@@ -134,7 +130,6 @@ def test_read_index_request_waits_until_the_term_is_persisted() -> None:
 
 
 def test_leader_answers_read_index_after_majority_confirmation() -> None:
-    """As for its own reads: after the question came in."""
     raft = leader(1, term=1)
     turn(raft, success("n2", term=2, match_index=2), success("n3", term=2, match_index=2))
 
@@ -150,7 +145,7 @@ def test_leader_answers_read_index_after_majority_confirmation() -> None:
 
 
 def test_read_index_request_during_a_round_waits_for_the_next_round() -> None:
-    """The round's index was taken before it (thesis §6.4, step 2)."""
+    """Thesis §6.4, step 2."""
     raft = leader(1, term=1)
     turn(raft, success("n2", term=2, match_index=2), success("n3", term=2, match_index=2))
     step(raft, question("n2", 5))
@@ -163,7 +158,7 @@ def test_read_index_request_during_a_round_waits_for_the_next_round() -> None:
 
 
 def test_a_leader_that_has_committed_nothing_of_its_term_does_not_answer() -> None:
-    """It does not know yet what its predecessors committed (§8)."""
+    """§8."""
     raft = leader(1, term=1)
 
     step(raft, question("n2", 5))
@@ -184,7 +179,6 @@ def test_non_leader_refuses_a_read_index_request() -> None:
 
 
 def test_refused_read_is_returned_to_the_caller() -> None:
-    """It had no effect, so its caller may ask another."""
     raft = following()
     number = asked(raft, "a")
 
@@ -194,7 +188,6 @@ def test_refused_read_is_returned_to_the_caller() -> None:
 
 
 def test_reads_pending_during_an_election_are_released_or_refused() -> None:
-    """Those that came in while it stood for election are not forgotten."""
     network = Network(3)
     name = network.elect()
     (other, *_) = (one for one in network.servers if one != name)
@@ -211,7 +204,7 @@ def test_reads_pending_during_an_election_are_released_or_refused() -> None:
 
 
 def test_reads_at_followers_see_all_that_was_committed_before() -> None:
-    """At each of them, in a cluster that is at work (thesis §6.4)."""
+    """Thesis §6.4."""
     network = Network(3)
     name = network.elect()
     for number in range(5):

@@ -65,7 +65,7 @@ def test_joint_consensus_elects_by_both_majorities(who: str, enough: bool) -> No
 
 @BOTH_HALVES
 def test_joint_consensus_confirms_reads_by_both_majorities(who: str, enough: bool) -> None:  # noqa: FBT001 - a table
-    """Thesis §6.4, step 3: what could elect another leader must confirm this one."""
+    """Thesis §6.4, step 3."""
     raft = joint_leader()
     raft.read_index("read")
     turn(raft)
@@ -78,7 +78,7 @@ def test_joint_consensus_confirms_reads_by_both_majorities(who: str, enough: boo
 
 @BOTH_HALVES
 def test_joint_consensus_check_quorum_needs_both_majorities(who: str, enough: bool) -> None:  # noqa: FBT001 - a table
-    """Thesis §6.2: who is heard by one half alone steps down."""
+    """Thesis §6.2."""
     raft = joint_leader()
 
     for _ in range(raft.state.options.election_ticks_max):
@@ -89,7 +89,7 @@ def test_joint_consensus_check_quorum_needs_both_majorities(who: str, enough: bo
 
 
 def test_an_election_is_lost_when_either_half_refuses() -> None:
-    """§6: it can't be won any more."""
+    """§6."""
     raft = member("n1", conf("n1 n2 n3"), 1, JOINT, term=1)
     time_out(raft)
 
@@ -103,7 +103,7 @@ def test_an_election_is_lost_when_either_half_refuses() -> None:
 
 
 def test_a_new_voter_is_asked_for_its_vote_before_the_change_is_committed() -> None:
-    """§6: the configuration in the log decides, committed or not."""
+    """§6."""
     raft = member("n1", conf("n1 n2 n3"), 1, JOINT, term=1)
 
     out = time_out(raft)
@@ -112,7 +112,7 @@ def test_a_new_voter_is_asked_for_its_vote_before_the_change_is_committed() -> N
 
 
 def test_a_new_voter_stands_for_election_before_the_change_is_committed() -> None:
-    """§6: its log may be the only one that is good enough."""
+    """§6."""
     raft = member("n4", conf("", learners=""), 1, JOINT, term=1)
 
     time_out(raft)
@@ -121,7 +121,7 @@ def test_a_new_voter_stands_for_election_before_the_change_is_committed() -> Non
 
 
 def test_learner_grants_a_vote_before_it_learns_of_its_promotion() -> None:
-    """Thesis §4.1: whoever asks counts by its own configuration."""
+    """Thesis §4.1."""
     raft = member("n4", conf("n1 n2 n3", learners="n4"), 1, term=1)
 
     out = turn(raft, vote_request("n1", "n4", term=2, last=(2, 1)))
@@ -130,7 +130,7 @@ def test_learner_grants_a_vote_before_it_learns_of_its_promotion() -> None:
 
 
 def test_a_server_votes_for_a_candidate_that_it_does_not_know() -> None:
-    """Thesis §4.1: else a server that lags could keep the others from electing anybody."""
+    """Thesis §4.1."""
     raft = member("n1", conf("n1 n2 n3"), 1, term=1)
 
     out = turn(raft, vote_request("n9", term=2, last=(2, 1)))
@@ -139,7 +139,7 @@ def test_a_server_votes_for_a_candidate_that_it_does_not_know() -> None:
 
 
 def test_a_server_follows_a_leader_that_it_does_not_know() -> None:
-    """Thesis §4.1: the entry that makes the leader a member may come with its first message."""
+    """Thesis §4.1."""
     raft = member("n1", conf("n1 n2 n3"), 1, term=1)
 
     turn(raft, append("n9", term=2, prev=(1, 1), terms=(2,)))
@@ -172,7 +172,7 @@ def test_learners_are_not_asked_for_votes_and_theirs_do_not_count() -> None:
 
 
 def test_learners_do_not_count_for_check_quorum() -> None:
-    """Thesis §6.2: only voters could elect another."""
+    """Thesis §6.2."""
     raft = seated(learners="n4 n5")
 
     for _ in range(raft.state.options.election_ticks_max):
@@ -196,7 +196,6 @@ def test_learners_confirm_no_read() -> None:
 
 @pytest.mark.parametrize("learners", ["n4", ""])
 def test_non_voter_never_campaigns(learners: str) -> None:
-    """A learner, or a server that its configuration does not name."""
     raft = member("n4", conf("n1 n2 n3", learners=learners), 1, term=1)
 
     out = tick(raft, 10 * raft.state.options.election_ticks_max)
@@ -207,7 +206,6 @@ def test_non_voter_never_campaigns(learners: str) -> None:
 
 
 def test_a_server_without_any_configuration_follows() -> None:
-    """It has joined, and knows of nobody yet; what the leader sends tells it who takes part."""
     raft = member("n4", conf(""), term=0)
     tick(raft, 10 * raft.state.options.election_ticks_max)
     learner = conf("n1 n2 n3", learners="n4")
@@ -219,7 +217,7 @@ def test_a_server_without_any_configuration_follows() -> None:
 
 
 def test_truncated_configuration_is_rolled_back() -> None:
-    """Thesis §4.1: it goes with its entry, and with it what it made of servers."""
+    """Thesis §4.1."""
     raft = member("n4", conf("n1 n2 n3", learners="n4"), 1, term=1)
     promoted = entry(2, 1, conf("n1 n2 n3 n4", outgoing="n1 n2 n3"))
     turn(raft, appended("n1", promoted, target="n4", prev=(1, 1), term=1))
@@ -235,7 +233,6 @@ def test_truncated_configuration_is_rolled_back() -> None:
 
 
 def test_a_configuration_that_is_replaced_by_another_leaves_no_trace() -> None:
-    """The new leader's is in force at once, in the old one's place."""
     raft = member("n1", conf("n1 n2 n3"), 1, JOINT, term=1)
     other = conf("n1 n2 n3", learners="n7")
 
@@ -245,14 +242,12 @@ def test_a_configuration_that_is_replaced_by_another_leaves_no_trace() -> None:
 
 
 def test_configuration_is_restored_after_a_restart() -> None:
-    """It is in the log, and the log is on disk."""
     raft = member("n1", conf("n1 n2 n3"), 1, JOINT, term=1)
 
     assert raft.state.configuration == JOINT
 
 
 def test_a_late_answer_of_a_removed_server_changes_nothing() -> None:
-    """It is no peer any more."""
     raft = seated()
     raft.change_configuration(conf("n1 n2"))
     everybody_has_all(raft)
@@ -265,7 +260,6 @@ def test_a_late_answer_of_a_removed_server_changes_nothing() -> None:
 
 
 def test_a_new_leader_keeps_progress_of_learners_and_both_halves() -> None:
-    """All of them replicate its log."""
     raft = leader(1, conf("n1 n4 n5", outgoing="n1 n2 n3", learners="n6"))
 
     assert sorted(raft.state.progress) == ["n2", "n3", "n4", "n5", "n6"]

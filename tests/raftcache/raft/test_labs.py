@@ -1,8 +1,4 @@
-"""Elections and agreement, as a well-known course's Raft labs try them, in this project's form.
-
-Whole cores over a network in virtual time. What the labs ask of real time is asked of ticks here,
-and what they ask of bandwidth is counted in messages and bytes.
-"""
+"""Election and agreement scenarios in virtual time. Costs are counted in messages and bytes."""
 
 from random import Random
 
@@ -35,7 +31,6 @@ def test_a_leader_without_faults_stays_for_ever() -> None:
 
 
 def test_leadership_follows_the_quorum_through_partitions() -> None:
-    """The leader leaves: another; it returns: no change; no quorum: none; a quorum: one."""
     network = cluster(3)
     first = one_leader(network)
 
@@ -69,7 +64,6 @@ def test_leader_is_elected_repeatedly_with_three_of_seven_disconnected(seed: int
 
 
 def test_each_command_is_sent_once_to_each_follower() -> None:
-    """Bytes on the wire: no entry goes twice to anybody while nothing is lost."""
     network = cluster(3)
     leader = network.elect()
     network.sent.clear()
@@ -85,7 +79,6 @@ def test_each_command_is_sent_once_to_each_follower() -> None:
 
 
 def test_few_messages_for_many_commands() -> None:
-    """Proposed together, they travel together."""
     network = cluster(3)
     leader = network.elect()
     network.sent.clear()
@@ -113,7 +106,6 @@ def test_an_idle_cluster_sends_heartbeats_alone() -> None:
 
 
 def test_agreement_under_successive_follower_failures() -> None:
-    """With one of three away it goes on; with two it stops, and nothing is committed."""
     network = cluster(3)
     agree(network, b"all", on=3)
     leader = network.leader()
@@ -166,7 +158,6 @@ def test_rejoining_follower_catches_up() -> None:
 
 
 def test_agreement_stops_without_a_majority_and_resumes_with_one() -> None:
-    """Three of five are away; then they elect among themselves or follow: one history."""
     network = cluster(5)
     agree(network, b"before", on=5)
     leader = network.leader()
@@ -207,7 +198,6 @@ def test_an_old_leader_rejoins_with_entries_of_its_own() -> None:
 
 
 def test_a_leader_backs_up_quickly_over_long_wrong_logs() -> None:
-    """Fifty entries that never commit, twice; then a round trip or so per term, not per entry."""
     network = cluster(5)
     agree(network, b"start", on=5)
     first = network.leader()
@@ -237,7 +227,6 @@ def test_a_leader_backs_up_quickly_over_long_wrong_logs() -> None:
 
 
 def test_idle_cluster_sends_only_one_round_of_vote_requests() -> None:
-    """RPC counts: an election costs one round of questions, and nobody asks again."""
     network = cluster(3)
     votes: list[Message] = []
     network.elect()

@@ -1,4 +1,4 @@
-"""Persistence and churn, as a well-known course's Raft labs try them (see ``test_labs``)."""
+"""Agreement under crashes and restarts."""
 
 from random import Random
 
@@ -78,7 +78,7 @@ def test_agreement_resumes_after_leader_and_follower_crash() -> None:
 def test_agreement_survives_leader_crashes_with_partly_replicated_entries(
     seed: int, loss: float
 ) -> None:
-    """Figure 8 over and over: crashes of leaders, at least three of five alive, then peace."""
+    """Figure 8."""
     network = cluster(5, seed=seed)
     random = Random(seed)
     network.filter = lambda _message: random.random() >= loss
@@ -93,7 +93,7 @@ def test_agreement_survives_leader_crashes_with_partly_replicated_entries(
         network.tick(random.randrange(TIMEOUT))
         while len(network.servers) < 3:
             network.restart(random.choice(sorted(network.dead)))
-    peace(network)
+    recover_all(network)
     agree(network, b"end", on=5)
 
 
@@ -106,8 +106,8 @@ def step(network: Network, random: Random) -> None:
         network.deliver(random.randrange(len(network.in_flight)))
 
 
-def peace(network: Network) -> None:
-    """Mend and start everything."""
+def recover_all(network: Network) -> None:
+    """Restore all links and restart all servers."""
     network.filter = lambda _message: True
     network.heal()
     for name in sorted(network.dead):
@@ -118,7 +118,6 @@ def peace(network: Network) -> None:
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize("loss", [0.0, 0.2])
 def test_no_applied_command_is_lost_under_churn(seed: int, loss: float) -> None:
-    """Servers leave, return, crash and start; whatever was applied anywhere is in the end."""
     network = cluster(5, seed=seed)
     random = Random(seed)
     network.filter = lambda _message: random.random() >= loss
@@ -142,7 +141,7 @@ def test_no_applied_command_is_lost_under_churn(seed: int, loss: float) -> None:
             applied.update(
                 entry.data for entry in server.applied if entry.kind is EntryKind.COMMANDS
             )
-    peace(network)
+    recover_all(network)
     agree(network, b"end", on=5)
 
     leader = network.leader()

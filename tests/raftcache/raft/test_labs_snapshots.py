@@ -1,8 +1,7 @@
-"""Snapshots, as a well-known course's Raft labs try them (see ``test_labs``).
+"""Snapshot scenarios.
 
-Every server compacts on its own, every ten entries, so that whoever was away for a few commands
-needs a snapshot. The network checks after each step that no two servers ever differ in what they
-have applied, compacted or not.
+Every server compacts its log every ten entries, so a server that misses a few commands needs a
+snapshot. After each step the network checks that all servers have applied the same entries.
 """
 
 from random import Random
@@ -27,8 +26,8 @@ def cluster(*, seed: int = 1) -> Compacting:
     return Compacting(3, seed=seed, options=OPTIONS)
 
 
-def peace(network: Network, last: bytes, *, commands: int) -> None:
-    """Mend everything, agree once more, and check that nobody misses or repeats anything."""
+def recover_all(network: Network, last: bytes, *, commands: int) -> None:
+    """Restore everything, agree once more, and check that no command is missing or repeated."""
     network.filter = lambda _message: True
     network.heal()
     for name in sorted(network.dead):
@@ -36,7 +35,7 @@ def peace(network: Network, last: bytes, *, commands: int) -> None:
     agree(network, last, on=3)
     histories = {tuple(network.data_applied(name)) for name in network.servers}
     assert len(histories) == 1
-    # A command of which nobody heard in time was proposed again: it may be there twice.
+    # A command that timed out was proposed again, so it may appear twice.
     assert len(set(histories.pop())) == commands + 1
 
 
@@ -49,7 +48,6 @@ def fill(network: Network, words: str, *, on: int) -> int:
 
 
 def test_no_snapshot_is_sent_if_no_follower_lags() -> None:
-    """Basic: where nobody lags, each has its own, and none travels."""
     network = cluster()
 
     commands = sum(fill(network, f"round {number}", on=3) for number in range(5))
@@ -57,13 +55,12 @@ def test_no_snapshot_is_sent_if_no_follower_lags() -> None:
     assert snapshots_sent(network) == 0
     assert all(server.raft.state.log.base_index >= 40 for server in network.servers.values())
     assert_compacted(network)
-    peace(network, b"end", commands=commands)
+    recover_all(network, b"end", commands=commands)
 
 
 @pytest.mark.parametrize("loss", [0.0, 0.1])
 @pytest.mark.parametrize("seed", range(2))
 def test_partitioned_server_gets_a_snapshot(seed: int, loss: float) -> None:
-    """Install, also over lossy links: in every third round it is the leader who is away."""
     network = cluster(seed=seed)
     random = Random(seed)
     network.filter = lambda _message: random.random() >= loss
@@ -81,13 +78,12 @@ def test_partitioned_server_gets_a_snapshot(seed: int, loss: float) -> None:
 
         assert snapshots_sent(network) > before
         assert_compacted(network)
-    peace(network, b"end", commands=commands)
+    recover_all(network, b"end", commands=commands)
 
 
 @pytest.mark.parametrize("loss", [0.0, 0.1])
 @pytest.mark.parametrize("seed", range(2))
 def test_crashed_server_gets_a_snapshot(seed: int, loss: float) -> None:
-    """Crash, also over lossy links: it starts from its own snapshot, and is sent a newer one."""
     network = cluster(seed=seed)
     random = Random(seed)
     network.filter = lambda _message: random.random() >= loss
@@ -105,12 +101,11 @@ def test_crashed_server_gets_a_snapshot(seed: int, loss: float) -> None:
 
         assert snapshots_sent(network) > before
         assert_compacted(network)
-    peace(network, b"end", commands=commands)
+    recover_all(network, b"end", commands=commands)
 
 
 @pytest.mark.parametrize("seed", range(3))
 def test_all_servers_recover_from_their_snapshots_after_a_crash(seed: int) -> None:
-    """All crash: what is behind each snapshot is still there, and what it holds is not lost."""
     network = cluster(seed=seed)
     commands = 0
     for number in range(4):
@@ -122,11 +117,10 @@ def test_all_servers_recover_from_their_snapshots_after_a_crash(seed: int) -> No
         bases = [server.raft.state.log.base_index for server in network.servers.values()]
         assert min(bases) >= Compacting.EVERY * (number + 1)
     assert snapshots_sent(network) == 0
-    peace(network, b"end", commands=commands)
+    recover_all(network, b"end", commands=commands)
 
 
 def test_entries_after_a_snapshot_survive_two_restarts() -> None:
-    """Init: a start must keep its snapshot in mind when it next writes to the disk."""
     network = cluster()
     commands = fill(network, "first", on=3)
     for word in (b"second", b"third"):
@@ -137,13 +131,12 @@ def test_entries_after_a_snapshot_survive_two_restarts() -> None:
         agree(network, word, on=3)
         commands += 1
 
-    peace(network, b"end", commands=commands)
+    recover_all(network, b"end", commands=commands)
     assert network.data_applied("n1")[-3:] == [b"second", b"third", b"end"]
 
 
 @pytest.mark.parametrize("seed", range(4))
 def test_snapshots_are_doubled_delayed_and_out_of_order(seed: int) -> None:
-    """Any mixture of copies, old and new, of snapshots and entries."""
     network = cluster(seed=seed)
     random = Random(seed)
     agree(network, b"0", on=3)
@@ -156,7 +149,7 @@ def test_snapshots_are_doubled_delayed_and_out_of_order(seed: int) -> None:
         reconnect(network, away)
         for _ in range(3 * OPTIONS.heartbeat_ticks):
             shuffled_tick(network, random)
-    peace(network, b"end", commands=commands)
+    recover_all(network, b"end", commands=commands)
 
 
 def shuffled_tick(network: Network, random: Random) -> None:

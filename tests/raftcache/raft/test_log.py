@@ -1,4 +1,4 @@
-"""The log in memory, as tables (§5.3, §5.4.1)."""
+"""The in-memory log (§5.3, §5.4.1)."""
 
 import pytest
 
@@ -42,7 +42,6 @@ def test_splice_replaces_only_what_conflicts(
 
 
 def test_entries_replaced_by_splice_are_saved_again() -> None:
-    """Else the disk would keep what was removed."""
     log = Log(log_of(1, 1, 1))
     assert log.take_unsaved() == []
 
@@ -53,7 +52,6 @@ def test_entries_replaced_by_splice_are_saved_again() -> None:
 
 
 def test_entries_spliced_twice_before_a_save_are_saved_once() -> None:
-    """One turn of the loop may replace what the same turn had appended."""
     log = Log(log_of(1))
 
     log.splice(log_of(2, 2, 2, first=2))
@@ -77,14 +75,13 @@ def test_entries_spliced_twice_before_a_save_are_saved_once() -> None:
 def test_slice_respects_the_byte_limit_but_returns_at_least_one_entry(
     first: Index, bytes_max: int, expected: list[Index]
 ) -> None:
-    """Each entry here has 3 bytes; one that is larger than the budget goes alone."""
     log = Log(log_of(1, 1, 1, 1, 1))
 
     assert [entry.index for entry in log.slice(first, log.last_index, bytes_max)] == expected
 
 
 def test_slice_of_a_compacted_log_is_indexed_from_its_base() -> None:
-    """A snapshot covers what came before (§7)."""
+    """§7."""
     log = Log(log_of(2, 2, first=8), base=(7, 2))
 
     assert [entry.index for entry in log.slice(8, 9, 100)] == [8, 9]
@@ -94,7 +91,7 @@ def test_slice_of_a_compacted_log_is_indexed_from_its_base() -> None:
     ("index", "expected"), [(0, None), (6, None), (7, 2), (8, 2), (9, 3), (10, None), (-1, None)]
 )
 def test_a_term_is_known_from_the_base_to_the_end(index: Index, expected: Term | None) -> None:
-    """The base's term is known, so that the entry behind it can be checked (§7)."""
+    """§7."""
     log = Log(log_of(2, 3, first=8), base=(7, 2))
 
     assert log.term_at(index) == expected
@@ -104,7 +101,7 @@ def test_a_term_is_known_from_the_base_to_the_end(index: Index, expected: Term |
     ("term", "first", "last"), [(1, 1, 2), (2, 3, None), (3, 3, 3), (4, 4, 6), (9, 7, None)]
 )
 def test_terms_are_found_in_the_log(term: Term, first: Index, last: Index | None) -> None:
-    """What the search for the point of agreement asks (§5.3)."""
+    """§5.3."""
     log = Log(log_of(1, 1, 3, 4, 4, 4))
 
     assert log.first_index_of_term(term) == first
@@ -130,6 +127,5 @@ def test_up_to_date_check_compares_last_term_then_length(
 
 
 def test_a_log_with_a_gap_is_refused() -> None:
-    """Such a log was damaged on the way; to go on would hide it."""
     with pytest.raises(AssertionError, match="contiguous"):
         Log(log_of(1, first=2))

@@ -44,7 +44,7 @@ def flagged(match_index: int, needs: int, *, term: int = 1) -> AppendEntriesResp
 
 
 def test_server_without_its_snapshot_votes_by_its_remaining_log() -> None:
-    """A candidate without what it has acknowledged gets no vote (§5.4.1)."""
+    """§5.4.1."""
     behind = turn(loser(2, 2), RequestVote("n2", "n1", 3, 6, 2))
     level = turn(loser(2, 2), RequestVote("n2", "n1", 3, 7, 2))
     empty = turn(loser(), RequestVote("n2", "n1", 3, 4, 2))
@@ -54,7 +54,6 @@ def test_server_without_its_snapshot_votes_by_its_remaining_log() -> None:
 
 
 def test_server_without_its_snapshot_never_campaigns() -> None:
-    """Neither by itself nor when a leader asks it to: it could answer nobody."""
     raft = loser(2, 2)
 
     tick(raft, 5 * OPTIONS.election_ticks_max)
@@ -65,7 +64,6 @@ def test_server_without_its_snapshot_never_campaigns() -> None:
 
 
 def test_server_without_its_snapshot_acknowledges_entries_but_applies_none() -> None:
-    """Its log counts towards the majority as before."""
     raft = loser(2)
     raft.step(append(term=2, prev=(6, 2), terms=(2,), commit=7))
     ready = raft.ready()
@@ -81,7 +79,7 @@ def test_server_without_its_snapshot_acknowledges_entries_but_applies_none() -> 
 
 
 def test_replacement_snapshot_is_installed_even_below_the_commit_index() -> None:
-    """What follows it in the log is applied behind it (Figure 13, rule 6)."""
+    """Figure 13, rule 6."""
     raft = loser(2, 2, 2)
     turn(raft, append(term=2, prev=(8, 2), commit=8))
 
@@ -96,7 +94,6 @@ def test_replacement_snapshot_is_installed_even_below_the_commit_index() -> None
 
 
 def test_snapshot_older_than_the_lost_one_is_rejected() -> None:
-    """The leader must not take it for the end of the matter."""
     raft = loser(2)
     turn(raft, append(term=2, prev=(6, 2), commit=6))
 
@@ -107,7 +104,6 @@ def test_snapshot_older_than_the_lost_one_is_rejected() -> None:
 
 
 def test_leader_keeps_sending_entries_to_a_follower_that_needs_a_snapshot() -> None:
-    """Else a leader that needs this vote to commit could never take that snapshot."""
     raft = leader(1, 1)
     turn(raft, flagged(3, 2, term=2))
 

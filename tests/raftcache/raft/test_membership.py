@@ -45,7 +45,7 @@ def test_voter_change_uses_a_joint_configuration() -> None:
 
 
 def test_a_change_of_learners_alone_is_one_entry() -> None:
-    """Thesis §4.2.1: they count for nothing, so no majority changes."""
+    """Thesis §4.2.1."""
     raft = seated()
 
     raft.change_configuration(conf("n1 n2 n3", learners="n4"))
@@ -67,7 +67,7 @@ def test_configuration_takes_effect_before_it_is_committed() -> None:
 
 
 def test_the_new_configuration_follows_once_the_joint_one_is_committed() -> None:
-    """§6, Figure 11: from then on the new voters can decide alone; nobody has to ask for it."""
+    """§6, Figure 11."""
     raft = seated()
     raft.change_configuration(conf("n1 n4 n5"))
 
@@ -82,7 +82,7 @@ def test_the_new_configuration_follows_once_the_joint_one_is_committed() -> None
 
 
 def test_the_change_is_complete_when_the_new_configuration_is_committed() -> None:
-    """§6: by the new voters alone; those that left are not asked."""
+    """§6."""
     raft = seated()
     raft.change_configuration(conf("n1 n4 n5"))
     everybody_has_all(raft, "n2", "n4")
@@ -94,7 +94,6 @@ def test_the_change_is_complete_when_the_new_configuration_is_committed() -> Non
 
 
 def test_progress_begins_and_ends_with_membership() -> None:
-    """Who comes is sent the entry that names it; who is gone gets nothing more."""
     raft = seated()
     known = raft.state.progress["n2"]
 
@@ -120,7 +119,7 @@ def test_no_change_before_an_entry_of_the_own_term_is_committed() -> None:
 
 
 def test_one_change_at_a_time() -> None:
-    """Thesis §4.1; not while it is uncommitted, and not while it is joint."""
+    """Thesis §4.1."""
     raft = seated()
     raft.change_configuration(conf("n1 n2 n3 n4"))
 
@@ -140,7 +139,7 @@ def test_only_a_leader_changes_the_configuration() -> None:
 
 
 def test_no_change_during_a_leadership_transfer() -> None:
-    """Thesis §3.10: nothing is appended that the successor would have to catch up on."""
+    """Thesis §3.10."""
     raft = seated()
     raft.transfer_leadership("n2")
 
@@ -155,12 +154,10 @@ def test_no_change_during_a_leadership_transfer() -> None:
     ],
 )
 def test_invalid_configuration_is_refused(target: Configuration, reason: str) -> None:
-    """It would be in force at once, and could not be taken back."""
     assert reason in refusal(seated(), target)
 
 
 def test_joint_configuration_is_not_left_during_a_leadership_transfer() -> None:
-    """The successor leaves it: it was told to campaign with the log as it is."""
     raft = seated()
     raft.change_configuration(conf("n1 n2 n4"))
     raft.transfer_leadership("n2")
@@ -176,7 +173,7 @@ def test_joint_configuration_is_not_left_during_a_leadership_transfer() -> None:
 
 
 def test_a_later_leader_leaves_the_joint_configuration() -> None:
-    """§6: whoever leads when it is committed; here the new leader's no-op commits it."""
+    """§6."""
     raft = leader(1, conf("n1 n2 n4", outgoing="n1 n2 n3"))
     assert raft.state.configuration.is_joint
 
@@ -191,7 +188,6 @@ def test_a_later_leader_leaves_the_joint_configuration() -> None:
 
 
 def test_a_voter_becomes_a_learner_when_the_joint_configuration_is_left() -> None:
-    """Until then its vote counts among the old voters."""
     raft = seated()
     raft.change_configuration(conf("n1 n2", learners="n3"))
     joint = newest(raft)
@@ -205,7 +201,6 @@ def test_a_voter_becomes_a_learner_when_the_joint_configuration_is_left() -> Non
 
 
 def test_leaving_member_stays_listed_until_the_joint_configuration_ends() -> None:
-    """A voter that leaves is talked to until the joint configuration is left."""
     names = ("n1", "n2", "n3", "n4")
     n1, n2, n3, n4 = (Member(f"{name}#1", name, 1, f"p-{name}", f"c-{name}") for name in names)
     began_with = Configuration(("n1#1", "n2#1", "n3#1"), members=(n1, n2, n3))
@@ -222,7 +217,6 @@ def test_leaving_member_stays_listed_until_the_joint_configuration_ends() -> Non
 
 
 def test_incarnation_mark_never_decreases() -> None:
-    """One that was given once is never given again."""
     raft = seated()
     raft.change_configuration(conf("n1 n2 n3", mark=7))
     everybody_has_all(raft)
@@ -235,7 +229,6 @@ def test_incarnation_mark_never_decreases() -> None:
 
 
 def test_configuration_without_an_incarnation_mark_is_decoded() -> None:
-    """Identity files, logs and snapshots of older versions hold such."""
     old = encode_configuration(conf("n1 n2"))[:-1]
     old = bytes([old[0] - 1]) + old[1:]  # An array of one element less.
 

@@ -44,7 +44,6 @@ def holds_a_final_configuration(message: Message) -> bool:
 
 
 def test_a_cluster_grows_from_one_to_five_and_shrinks_again() -> None:
-    """Each change is a committed one, and nothing that was applied is lost."""
     network = Network(1)
     network.elect()
     network.propose("n1", b"first")
@@ -65,7 +64,7 @@ def test_a_cluster_grows_from_one_to_five_and_shrinks_again() -> None:
 
 
 def test_all_servers_are_replaced_at_once() -> None:
-    """§6: arbitrary changes, not only of one server; the old leader completes it and leaves."""
+    """§6."""
     network = Network(3)
     leader = network.elect()
     network.propose(leader, b"kept")
@@ -81,7 +80,7 @@ def test_all_servers_are_replaced_at_once() -> None:
 
 
 def test_a_removed_leader_hands_over_without_an_election_timeout() -> None:
-    """Thesis §4.2.2, §3.10: its successor is told to campaign, and clients hardly wait."""
+    """Thesis §4.2.2, §3.10."""
     network = Network(3)
     leader = network.elect()
     others = " ".join(name for name in network.servers if name != leader)
@@ -96,7 +95,7 @@ def test_a_removed_leader_hands_over_without_an_election_timeout() -> None:
 
 
 def test_removed_server_does_not_disrupt_the_cluster() -> None:
-    """Thesis §4.2.3: it hears nothing more, asks around, and is refused."""
+    """Thesis §4.2.3."""
     network = Network(4)
     leader = network.elect()
     removed = next(name for name in sorted(network.servers) if name != leader)
@@ -111,7 +110,6 @@ def test_removed_server_does_not_disrupt_the_cluster() -> None:
 
 
 def test_removed_server_without_the_joint_entry_does_not_disrupt_the_cluster() -> None:
-    """It was down during the change, and comes back with the old configuration."""
     network = Network(4)
     leader = network.elect()
     removed = next(name for name in sorted(network.servers) if name != leader)
@@ -127,7 +125,7 @@ def test_removed_server_without_the_joint_entry_does_not_disrupt_the_cluster() -
 
 
 def test_a_removed_leader_that_was_cut_off_cannot_win_again() -> None:
-    """What is committed by the new voters is in the way of its log (§5.4.1)."""
+    """§5.4.1."""
     network = Network(3)
     old = network.elect()
     network.isolate(old)
@@ -145,7 +143,6 @@ def test_a_removed_leader_that_was_cut_off_cannot_win_again() -> None:
 
 
 def test_change_accepted_by_an_isolated_leader_is_rolled_back() -> None:
-    """Nobody else has it; a new leader's log replaces it."""
     network = Network(3)
     old = network.elect()
     network.isolate(old)
@@ -167,7 +164,7 @@ def test_change_accepted_by_an_isolated_leader_is_rolled_back() -> None:
 
 
 def test_next_leader_completes_a_committed_joint_configuration() -> None:
-    """§6: its leader died as soon as the joint entry was committed."""
+    """§6."""
     network = Network(3)
     old = network.elect()
     network.join("n4")
@@ -184,7 +181,6 @@ def test_next_leader_completes_a_committed_joint_configuration() -> None:
 
 
 def test_servers_with_different_configurations_do_not_block_each_other() -> None:
-    """Two of six are removed, one unaware, and the leader dies: the rest elects."""
     network = Network(6)
     leader = network.elect()
     gone = [name for name in sorted(network.servers) if name != leader][:2]

@@ -12,7 +12,6 @@ FINAL = conf("n1 n2 n4")
 
 
 def test_snapshot_holds_the_configuration_at_its_index() -> None:
-    """A change goes on while it is taken."""
     raft = member("n2", FIRST, 1, 1, JOINT, 1, FINAL, term=1)
 
     held = [raft.configuration_at(index) for index in range(6)]
@@ -21,7 +20,7 @@ def test_snapshot_holds_the_configuration_at_its_index() -> None:
 
 
 def test_configuration_stays_in_effect_when_its_entry_is_compacted() -> None:
-    """It is in the snapshot then (§7)."""
+    """§7."""
     raft = seated()
     raft.change_configuration(FINAL)
     everybody_has_all(raft)
@@ -37,7 +36,6 @@ def test_configuration_stays_in_effect_when_its_entry_is_compacted() -> None:
 
 
 def test_configuration_after_the_snapshot_is_restored_on_restart() -> None:
-    """The log goes on behind the snapshot, with a change."""
     position = SnapshotPosition(7, 1, JOINT)
 
     raft = member("n2", FIRST, 1, FINAL, term=1, snapshot=position)
@@ -46,7 +44,6 @@ def test_configuration_after_the_snapshot_is_restored_on_restart() -> None:
 
 
 def test_truncated_configuration_falls_back_to_that_of_the_snapshot() -> None:
-    """There is always one to go back to."""
     raft = member("n2", FIRST, 1, FINAL, term=1, snapshot=SnapshotPosition(7, 1, JOINT))
 
     turn(raft, append("n1", "n2", term=2, prev=(8, 1), terms=(2,)))
@@ -55,7 +52,7 @@ def test_truncated_configuration_falls_back_to_that_of_the_snapshot() -> None:
 
 
 def test_a_joint_configuration_in_a_snapshot_is_left_by_the_next_leader() -> None:
-    """§6: whether it reads of it in the log or in a snapshot."""
+    """§6."""
     raft = leader(name="n1", began_with=FIRST, snapshot=SnapshotPosition(7, 1, JOINT))
     before = raft.state.configuration
 
@@ -66,7 +63,7 @@ def test_a_joint_configuration_in_a_snapshot_is_left_by_the_next_leader() -> Non
 
 
 def test_an_installed_snapshot_brings_its_configuration() -> None:
-    """Figure 13: the follower takes part as the leader's log had it there."""
+    """Figure 13."""
     raft = member("n4", conf("", learners=""), term=1)
     turn(raft, append("n1", "n4", term=1, prev=(9, 1)))
 
@@ -79,7 +76,7 @@ def test_an_installed_snapshot_brings_its_configuration() -> None:
 
 
 def test_installed_snapshot_rolls_back_an_uncommitted_configuration() -> None:
-    """The log does not lead up to it, so nothing of the log stays (Figure 13, rule 7)."""
+    """Figure 13, rule 7."""
     raft = member("n2", FIRST, 1, JOINT, term=1)
     turn(raft, append("n1", "n2", term=2, prev=(9, 2)))
 
@@ -89,7 +86,7 @@ def test_installed_snapshot_rolls_back_an_uncommitted_configuration() -> None:
 
 
 def test_installed_snapshot_keeps_a_later_configuration() -> None:
-    """The log leads up to it; what follows stays (Figure 13, rule 6)."""
+    """Figure 13, rule 6."""
     raft = member("n2", FIRST, 1, 1, JOINT, term=1)
     turn(raft, append("n1", "n2", term=1, prev=(3, 1)))
 
@@ -99,7 +96,7 @@ def test_installed_snapshot_keeps_a_later_configuration() -> None:
 
 
 def test_a_configuration_is_stored_once_when_its_entry_comes_twice() -> None:
-    """Messages are repeated, and overlap (§5.5)."""
+    """§5.5."""
     raft = member("n2", FIRST, 1, term=1)
     twice = appended("n1", entry(2, 1, JOINT), target="n2", prev=(1, 1), term=1)
 

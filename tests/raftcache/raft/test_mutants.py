@@ -1,7 +1,6 @@
-"""The random faults find the classic bugs: each planted one is noticed within its seeds.
+"""The random faults detect seeded bugs in the Raft core.
 
-Here the core is alone, with more faults in less time than whole nodes have. ``bin/test --bugs``
-hunts the same bugs, and all others, with the simulator of whole nodes.
+``bin/test --bugs`` looks for the same bugs with the simulator of whole nodes.
 """
 
 from collections.abc import Iterator
@@ -65,7 +64,6 @@ def named(bug: Bug) -> str:
 @pytest.mark.slow
 @pytest.mark.parametrize("planted", [*map(bug_named, CLASSIC)], ids=named, indirect=True)
 def test_random_faults_detect_the_seeded_bug(planted: Bug) -> None:
-    """A test that cannot fail proves nothing: so these bugs must make the random faults fail."""
     for seed in range(SEEDS_MAX):
         try:
             Swarm(seed).run(EVENTS)
@@ -77,7 +75,7 @@ def test_random_faults_detect_the_seeded_bug(planted: Bug) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("planted", [*map(bug_named, OF_MEMBERSHIP)], ids=named, indirect=True)
 def test_random_membership_changes_detect_the_seeded_bug(planted: Bug) -> None:
-    """The same for the rules of thesis chapter 4, in runs of configuration changes."""
+    """Thesis chapter 4."""
     for seed in range(SEEDS_MAX):
         try:
             Swarm(seed, of_changes=True).run(EVENTS)

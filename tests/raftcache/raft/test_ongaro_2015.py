@@ -1,12 +1,9 @@
-"""The bug of single-server changes that Ongaro told of in 2015: its three schedules end well here.
+"""The bug in single-server membership changes that Ongaro reported in 2015.
 
-In each, n1 begins a change in term 1 that only it and a newcomer hear of. n2 is elected in term 2
-by the others, and changes the configuration too. Then n1 comes back, and asks those for votes that
-its own configuration names. With changes of one server each, both could reach a majority: the two
-new configurations share none, for they differ from the first by one server, and not by the same.
-
-Two rules stand against it: n2 changes nothing before an entry of its own term is committed by a
-majority of the first configuration; and while voters change, both majorities must agree.
+In each of its three schedules, n1 starts a change in term 1 that reaches only a new server. n2 is
+elected in term 2 and starts another change. Then n1 returns and campaigns. The two configurations
+could have disjoint majorities. Two rules prevent that: a leader commits an entry of its own term
+before any change, and a change of voters needs both majorities.
 """
 
 import pytest
@@ -59,7 +56,6 @@ def with_two_leaders(first: str) -> Script:
 
 @SCHEDULES
 def test_the_second_leader_waits_for_an_entry_of_its_own_term(first: str, second: str) -> None:
-    """Then what it did not hear of can never be committed any more."""
     script = with_two_leaders(first)
 
     refused = play(script, f"change n2 {second}")
@@ -72,7 +68,6 @@ def test_the_second_leader_waits_for_an_entry_of_its_own_term(first: str, second
 
 @SCHEDULES
 def test_the_first_leader_does_not_come_back(first: str, second: str) -> None:
-    """Whoever it asks has a newer log, or is no majority of both sets."""
     script = with_two_leaders(first)
     play(script, "wait 5\nsettle\npart n1,n4,n5 n2,n3,n6")
     play(script, f"change n2 {second}\nsettle")

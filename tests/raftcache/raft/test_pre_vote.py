@@ -28,7 +28,7 @@ def pre_vote(
 
 
 def test_a_granted_pre_vote_changes_no_state() -> None:
-    """Thesis §9.6: neither term nor vote, and several may have one."""
+    """Thesis §9.6."""
     raft = core("n1", term=1)
 
     out = turn(
@@ -43,7 +43,7 @@ def test_a_granted_pre_vote_changes_no_state() -> None:
 
 
 def test_a_pre_vote_is_refused_to_a_log_that_is_behind() -> None:
-    """Thesis §9.6: as the vote would be (§5.4.1)."""
+    """Thesis §9.6, §5.4.1."""
     raft = core("n1", 1, 2)
 
     out = turn(raft, pre_vote("n2", term=2, candidate_term=3, last=(9, 1)))
@@ -52,7 +52,7 @@ def test_a_pre_vote_is_refused_to_a_log_that_is_behind() -> None:
 
 
 def test_a_pre_vote_is_refused_while_the_leader_is_heard() -> None:
-    """Thesis §4.2.3: a server that was cut off disturbs nobody."""
+    """Thesis §4.2.3."""
     raft = core("n1", term=1)
     turn(raft, append("n3", term=1))
 
@@ -63,7 +63,7 @@ def test_a_pre_vote_is_refused_while_the_leader_is_heard() -> None:
 
 
 def test_a_lost_pre_vote_leaves_the_term_alone() -> None:
-    """Thesis §9.6; the next try begins with the next timeout."""
+    """Thesis §9.6."""
     raft = core("n1", term=1)
     time_out(raft)
 
@@ -92,7 +92,7 @@ def test_one_of_two_concurrent_pre_candidates_yields() -> None:
 
 
 def test_the_answer_to_an_older_pre_vote_does_not_count() -> None:
-    """It was about another term (thesis §9.6)."""
+    """Thesis §9.6."""
     raft = core("n1", term=3)
     time_out(raft)
 
@@ -105,7 +105,7 @@ def test_the_answer_to_an_older_pre_vote_does_not_count() -> None:
 
 
 def test_a_vote_is_refused_while_the_leader_is_heard() -> None:
-    """Thesis §4.2.3: within the minimum election timeout, and the term is not adopted."""
+    """Thesis §4.2.3."""
     raft = core("n1", term=1)
     turn(raft, append("n3", term=1))
     for _ in range(OPTIONS.election_ticks_min - 1):
@@ -116,7 +116,7 @@ def test_a_vote_is_refused_while_the_leader_is_heard() -> None:
 
 
 def test_stickiness_ends_with_the_minimum_election_timeout() -> None:
-    """Thesis §4.2.3: else a dead leader could never be replaced."""
+    """Thesis §4.2.3."""
     options = Options(heartbeat_ticks=2, election_ticks_min=6, election_ticks_max=99)
     raft = core("n1", term=1, options=options)
     raft.state.election_timeout_ticks = 99
@@ -130,7 +130,7 @@ def test_stickiness_ends_with_the_minimum_election_timeout() -> None:
 
 
 def test_a_leader_is_not_disturbed_by_a_larger_term_of_a_candidate() -> None:
-    """Thesis §4.2.3: it leads; the next AppendEntries will settle it if it does not."""
+    """Thesis §4.2.3."""
     raft = leader(term=1)
 
     assert turn(raft, vote_request("n3", term=9)) == []
@@ -138,7 +138,7 @@ def test_a_leader_is_not_disturbed_by_a_larger_term_of_a_candidate() -> None:
 
 
 def test_leadership_transfer_overrides_leader_stickiness() -> None:
-    """Thesis §4.2.3, last paragraph: the leader itself wants this election."""
+    """Thesis §4.2.3."""
     raft = core("n1", term=1)
     turn(raft, append("n3", term=1))
 
@@ -148,10 +148,7 @@ def test_leadership_transfer_overrides_leader_stickiness() -> None:
 
 
 def test_a_leader_without_answers_steps_down_after_one_election_timeout() -> None:
-    """Thesis §6.2: whom nobody answers must not keep its clients waiting.
-
-    Counted from the last answer, not from the last time somebody looked.
-    """
+    """Thesis §6.2."""
     raft = leader()
     for _ in range(OPTIONS.election_ticks_min // 2):
         raft.tick()
@@ -167,7 +164,7 @@ def test_a_leader_without_answers_steps_down_after_one_election_timeout() -> Non
 
 
 def test_a_leader_with_a_quorum_of_answers_stays() -> None:
-    """Thesis §6.2: one of two followers is enough, whatever it answers."""
+    """Thesis §6.2."""
     raft = leader(1)
 
     for _ in range(OPTIONS.election_ticks_min * 3):
@@ -178,7 +175,6 @@ def test_a_leader_with_a_quorum_of_answers_stays() -> None:
 
 
 def test_a_leader_that_stepped_down_votes_for_another() -> None:
-    """No memory of its own office keeps it from voting."""
     raft = leader()
     for _ in range(OPTIONS.election_ticks_min):
         raft.tick()
@@ -194,7 +190,7 @@ def test_a_leader_that_stepped_down_votes_for_another() -> None:
 
 
 def test_a_learner_never_campaigns() -> None:
-    """Only voters stand for election (thesis §4.2.1)."""
+    """Thesis §4.2.1."""
     raft = core("n9", learners=("n9",))
 
     for _ in range(100):
@@ -205,7 +201,6 @@ def test_a_learner_never_campaigns() -> None:
 
 
 def test_won_pre_vote_starts_no_election_while_the_disk_hangs() -> None:
-    """The candidate could not write its own vote down; the node died of it (simulated seed 335)."""
     raft = core("n1", term=1)
     time_out(raft)
     raft.state.is_disk_stuck = True

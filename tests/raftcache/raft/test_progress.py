@@ -1,4 +1,4 @@
-"""What a leader knows of one follower, as tables (Figure 2, §5.3)."""
+"""The leader's replication state for one follower (Figure 2, §5.3)."""
 
 from collections import deque
 
@@ -23,7 +23,7 @@ PROBE, REPLICATE = ProgressState.PROBE, ProgressState.REPLICATE
 def test_an_acknowledgement_moves_match_index_up_only(
     before: Progress, acknowledged: int, state: ProgressState, next_index: int, match_index: int
 ) -> None:
-    """Figure 2: match_index increases monotonically; a probe that succeeds opens the window."""
+    """Figure 2."""
     before.on_success(acknowledged)
 
     assert (before.state, before.next_index, before.match_index) == (state, next_index, match_index)
@@ -39,7 +39,7 @@ def test_an_acknowledgement_moves_match_index_up_only(
 def test_rejection_resumes_probing_but_never_below_match_index(
     before: Progress, guess: int, expected: int
 ) -> None:
-    """§5.3; what was under way does not count any more."""
+    """§5.3."""
     before.inflight, before.inflight_bytes = deque([(8, 10)]), 10
 
     before.on_rejection(guess)
@@ -48,7 +48,6 @@ def test_rejection_resumes_probing_but_never_below_match_index(
 
 
 def test_only_one_probe_is_under_way() -> None:
-    """Until it is known where the logs agree, more would be wasted."""
     progress = Progress(next_index=5)
 
     progress.on_sent(7, 100)
@@ -58,7 +57,6 @@ def test_only_one_probe_is_under_way() -> None:
 
 
 def test_the_window_moves_with_the_acknowledgements() -> None:
-    """What is acknowledged makes room, in messages and in bytes."""
     progress = Progress(next_index=5, match_index=4, state=REPLICATE)
     options = Options(inflight_messages_max=2, inflight_bytes_max=100)
 

@@ -1,4 +1,4 @@
-"""Majorities as tables, joint configurations included (§5.2, §5.3, §6)."""
+"""Majorities, including those of joint configurations (§5.2, §5.3, §6)."""
 
 import pytest
 
@@ -72,7 +72,7 @@ def test_a_quorum_is_a_majority_of_each_half(
 def test_a_vote_is_won_lost_or_pending(
     configuration: Configuration, votes: str, expected: Outcome
 ) -> None:
-    """§5.2: lost as soon as no majority is possible any more. Column k is n(k)'s answer."""
+    """§5.2."""
     answers = {
         f"n{number}": vote == "+" for number, vote in enumerate(votes, 1) if vote in {"+", "-"}
     }

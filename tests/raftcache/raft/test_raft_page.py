@@ -29,7 +29,6 @@ def names_in(path: Path) -> set[str]:
 
 @pytest.mark.parametrize("file", sorted({file for file, _ in NAMES}))
 def test_raft_page_references_only_existing_functions_and_tests(file: str) -> None:
-    """A renamed function or test must be renamed in the page too."""
     folder = ROOT / ("tests/raftcache" if Path(file).name.startswith("test_") else "raftcache")
     if file.startswith("orchestrator/"):
         folder = ROOT
@@ -42,7 +41,6 @@ def test_raft_page_references_only_existing_functions_and_tests(file: str) -> No
 
 
 def test_raft_page_covers_every_rule_of_the_figures_and_chapters() -> None:
-    """A rule that was left out is missed by nothing else."""
     sections = set(re.findall(r"§(\d+\.\d+)", PAGE.partition("## The thesis")[2]))
 
     assert sections >= {"3.10", "4.1", "4.2", "4.3", "4.4", "5.1", "6.2", "6.4"}
@@ -67,7 +65,6 @@ def test_raft_page_covers_every_rule_of_the_figures_and_chapters() -> None:
 
 
 def test_each_rule_has_its_code_and_its_test() -> None:
-    """An item without one of the two would be a rule without proof."""
     rules = PAGE.partition("## Deviations")[0].split("\n- ")[1:]
 
     code_and_test = re.compile(r"\(`[\w/]+\.py:[^)]+\)\.\n  - `(\w+/)*test_\w+\.py:")

@@ -1,4 +1,4 @@
-"""Cores under random faults: everything at once, the invariants of Figure 3 after each step."""
+"""The invariants of Figure 3 under random faults."""
 
 from collections import Counter
 
@@ -18,8 +18,7 @@ EVENTS = 1500
 def test_the_invariants_hold_under_all_mixes_of_faults() -> None:
     """Election Safety, Log Matching, Leader Completeness, State Machine Safety (Figure 3).
 
-    And what is said to be durable is on the disk; reads see all that was committed before they
-    were asked for; once all is mended, a leader is found and all servers apply the same.
+    Also durability, linearizable reads, and convergence after the faults end.
     """
     tally: Counter[str] = Counter()
     for seed in range(SEEDS):
@@ -35,12 +34,7 @@ def test_the_invariants_hold_under_all_mixes_of_faults() -> None:
 
 
 def test_the_invariants_hold_while_servers_come_and_go() -> None:
-    """Any voters and learners in place of any others, newcomers and returning names among them.
-
-    Two leaders are never elected in a term, though configurations differ; nothing committed is
-    lost; changes that were begun are completed or gone; who was removed disturbs nobody; nobody
-    blocks anybody for ever.
-    """
+    """The same invariants, with arbitrary changes of voters and learners."""
     tally: Counter[str] = Counter()
     for seed in range(SEEDS_OF_CHANGES):
         try:
@@ -54,7 +48,7 @@ def test_the_invariants_hold_while_servers_come_and_go() -> None:
 
 
 def check_coverage(tally: Counter[str], seeds: int, least: dict[str, float]) -> None:
-    """Check how often things happened per seed: a swarm in which nothing happens finds nothing."""
+    """Check how often each kind of event happened per seed."""
     if COVERS_THE_USUAL:
         rare = {kind: tally[kind] for kind, count in least.items() if tally[kind] < seeds * count}
         assert rare == {}, tally

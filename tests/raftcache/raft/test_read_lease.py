@@ -36,7 +36,7 @@ BEGIN_US = 1_000_000
 
 
 def at(raft: Raft, now_us: int, *messages: Message) -> list[Message]:
-    """Take messages in, read the clock, let the disk finish; return all that leaves."""
+    """Deliver messages at this time and finish the disk writes; return the messages sent."""
     for message in messages:
         raft.step(message)
     sent: list[Message] = []

@@ -48,10 +48,7 @@ def test_a_read_waits_for_a_majority_to_confirm_the_leader() -> None:
 
 
 def test_a_read_waits_for_an_entry_of_the_own_term() -> None:
-    """Thesis §6.4, step 1: until then the leader does not know what is committed.
-
-    The no-op is what ends the wait, even if nobody writes.
-    """
+    """Thesis §6.4, step 1."""
     raft = leader(1, term=1)
 
     raft.read_index("a")
@@ -65,7 +62,6 @@ def test_a_read_waits_for_an_entry_of_the_own_term() -> None:
 
 
 def test_an_acknowledgement_counts_for_its_own_round_only() -> None:
-    """One of an earlier round was given before the read was asked for."""
     raft = settled(FIVE)
     raft.read_index("a")
     step(raft)
@@ -83,7 +79,6 @@ def test_an_acknowledgement_counts_for_its_own_round_only() -> None:
 
 
 def test_all_reads_that_wait_share_the_next_round() -> None:
-    """One round of messages for any number of reads, and one round at a time."""
     raft = settled()
     raft.read_index("a")
     step(raft)
@@ -98,7 +93,7 @@ def test_all_reads_that_wait_share_the_next_round() -> None:
 
 
 def test_the_read_index_is_taken_after_the_read_came_in() -> None:
-    """Thesis §6.4, step 2: what was committed before the question belongs to the answer."""
+    """Thesis §6.4, step 2."""
     raft = settled()
     raft.read_index("a")
     step(raft)
@@ -115,7 +110,6 @@ def test_the_read_index_is_taken_after_the_read_came_in() -> None:
 
 
 def test_a_refusal_of_entries_confirms_the_leader_too() -> None:
-    """Whoever answers in this term still follows; where its log stands is another matter."""
     raft = settled(FIVE)
     raft.read_index("a")
     step(raft)
@@ -127,7 +121,6 @@ def test_a_refusal_of_entries_confirms_the_leader_too() -> None:
 
 
 def test_a_round_that_was_lost_is_repeated_by_the_heartbeats() -> None:
-    """Every AppendEntries carries the newest round."""
     raft = settled()
     raft.read_index("a")
     step(raft)
@@ -155,7 +148,6 @@ def confirmed(raft: Raft, *peers: str) -> list[str]:
 
 
 def test_read_confirmation_asks_only_a_majority() -> None:
-    """Each one who is asked costs a message, a turn and an answer."""
     raft = settled(FIVE)
 
     assert confirmed(raft, "n5", "n3", "n2") == ["n2", "n3", "n4", "n5"]
@@ -168,7 +160,6 @@ def test_read_confirmation_asks_only_a_majority() -> None:
 
 
 def test_read_confirmation_includes_the_requesting_follower() -> None:
-    """Else it would wait for a heartbeat to hear that what it may read is committed."""
     raft = settled()
     confirmed(raft, "n2")
     index = raft.propose(b"x")
@@ -184,7 +175,6 @@ def test_read_confirmation_includes_the_requesting_follower() -> None:
 
 
 def test_read_confirmation_falls_back_to_all_followers_after_a_tick() -> None:
-    """A follower that is paused, or behind a cut, costs a tick and not a heartbeat."""
     raft = settled()
     confirmed(raft, "n2")
     raft.read_index("a")
@@ -197,7 +187,6 @@ def test_read_confirmation_falls_back_to_all_followers_after_a_tick() -> None:
 
 
 def test_read_confirmation_asks_all_followers_after_a_heartbeat_interval() -> None:
-    """Another may have become the quicker one."""
     raft = settled()
     confirmed(raft, "n2")
     tick(raft, OPTIONS.heartbeat_ticks)
@@ -207,7 +196,7 @@ def test_read_confirmation_asks_all_followers_after_a_heartbeat_interval() -> No
 
 
 def test_read_confirmation_uses_the_current_configuration() -> None:
-    """Enough is what the present one says (§6)."""
+    """§6."""
     raft = settled()
     confirmed(raft, "n2")
     raft.change_configuration(Configuration(("n1", "n4", "n5")))
@@ -221,7 +210,6 @@ def test_read_confirmation_uses_the_current_configuration() -> None:
 
 
 def test_pending_reads_are_refused_when_the_leader_steps_down() -> None:
-    """Both those of the round under way and those that wait; nobody is left hanging."""
     raft = settled()
     raft.read_index("a")
     step(raft)
@@ -235,7 +223,6 @@ def test_pending_reads_are_refused_when_the_leader_steps_down() -> None:
 
 
 def test_a_lone_voter_confirms_itself() -> None:
-    """It is its own majority."""
     raft = core("n1", voters=("n1",))
     tick(raft, OPTIONS.election_ticks_max)
 
@@ -245,7 +232,7 @@ def test_a_lone_voter_confirms_itself() -> None:
 
 
 def test_read_rounds_of_an_earlier_term_do_not_count() -> None:
-    """Their acknowledgements are of an older term (§5.1)."""
+    """§5.1."""
     raft = settled()
     raft.read_index("a")
     step(raft)

@@ -32,7 +32,7 @@ GOING = conf("n2 n3", outgoing="n1 n2 n3")
 
 
 def test_a_leader_that_leaves_does_not_count_itself() -> None:
-    """Thesis §4.2.2: it manages a cluster that it is no part of."""
+    """Thesis §4.2.2."""
     raft = leader(1, GOING, conf("n2 n3"))
 
     everybody_has_all(raft, "n2")
@@ -44,7 +44,7 @@ def test_a_leader_that_leaves_does_not_count_itself() -> None:
 
 
 def test_a_leader_that_leaves_leads_until_the_change_is_committed() -> None:
-    """Thesis §4.2.2: else nobody might be there to complete it."""
+    """Thesis §4.2.2."""
     raft = seated()
     raft.change_configuration(conf("n2 n3"))
     everybody_has_all(raft)
@@ -57,7 +57,7 @@ def test_a_leader_that_leaves_leads_until_the_change_is_committed() -> None:
 
 
 def test_removed_leader_announces_the_commit_and_transfers_to_a_voter() -> None:
-    """Thesis §4.2.2, §3.10: all learn what is committed, and one campaigns at once."""
+    """Thesis §4.2.2, §3.10."""
     raft = seated()
     raft.change_configuration(conf("n2 n3", learners="n4"))
     everybody_has_all(raft)
@@ -71,7 +71,6 @@ def test_removed_leader_announces_the_commit_and_transfers_to_a_voter() -> None:
 
 
 def test_a_leader_made_a_learner_hands_over_too() -> None:
-    """It does not vote any more, so it can't lead; it replicates as before."""
     raft = seated()
     raft.change_configuration(conf("n2 n3", learners="n1"))
     everybody_has_all(raft)
@@ -84,7 +83,7 @@ def test_a_leader_made_a_learner_hands_over_too() -> None:
 
 
 def test_a_removed_leader_takes_no_proposals_while_it_hands_over() -> None:
-    """Thesis §3.10; but what it took on before is committed first, and answered."""
+    """Thesis §3.10."""
     raft = seated()
     raft.change_configuration(conf("n2 n3 n4"))
     everybody_has_all(raft)
@@ -101,7 +100,6 @@ def test_a_removed_leader_takes_no_proposals_while_it_hands_over() -> None:
 
 
 def test_a_removed_leader_that_can_not_hand_over_steps_down_all_the_same() -> None:
-    """Its successor takes nothing in; after an election timeout the others are on their own."""
     raft = seated()
     raft.change_configuration(conf("n2 n3 n4"))
     everybody_has_all(raft)
@@ -117,7 +115,6 @@ def test_a_removed_leader_that_can_not_hand_over_steps_down_all_the_same() -> No
 
 
 def test_a_removed_leader_never_campaigns_again() -> None:
-    """It knows the change to be committed."""
     raft = seated()
     raft.change_configuration(conf("n2 n3"))
     everybody_has_all(raft)
@@ -130,7 +127,7 @@ def test_a_removed_leader_never_campaigns_again() -> None:
 
 
 def test_retired_server_never_campaigns() -> None:
-    """Thesis §4.2.3: neither by a timeout, nor by an answer that comes late, nor by order."""
+    """Thesis §4.2.3."""
     raft = core("n1")
     time_out(raft)
 
@@ -144,7 +141,6 @@ def test_retired_server_never_campaigns() -> None:
 
 
 def test_retired_server_refuses_reads_and_sends_no_read_index() -> None:
-    """Nobody answers it: the reads are refused, and it asks no more."""
     raft = core("n1")
     turn(raft, append("n2", term=1))
     raft.read_index("a")
@@ -161,7 +157,7 @@ def test_retired_server_refuses_reads_and_sends_no_read_index() -> None:
 
 
 def test_server_retired_while_persisting_its_vote_requests_no_votes() -> None:
-    """Thesis §4.2.3: the disk had the vote 1.4 s later, and the requests left (seed 1180859)."""
+    """Thesis §4.2.3."""
     raft = core("n1")
     time_out(raft)
     for voter in raft.state.peers():
@@ -178,7 +174,7 @@ def test_server_retired_while_persisting_its_vote_requests_no_votes() -> None:
 
 
 def test_no_votes_are_requested_if_the_election_ends_before_the_vote_is_durable() -> None:
-    """Another leads the term by then: a late request could only disturb (§5.2)."""
+    """§5.2."""
     raft = core("n1")
     time_out(raft)
     for voter in raft.state.peers():
@@ -192,11 +188,7 @@ def test_no_votes_are_requested_if_the_election_ends_before_the_vote_is_durable(
 
 
 def test_server_being_removed_campaigns_without_counting_itself() -> None:
-    """Thesis §4.2.2, Figure 4.6.
-
-    It may be the only one with the last entry. The others, still in the joint configuration, then
-    need a vote that it can't give to a shorter log.
-    """
+    """Thesis §4.2.2, Figure 4.6: it may be the only server with the last entry."""
     raft = member("n1", conf("n1 n2 n3"), 1, GOING, conf("n2 n3"), term=1)
     time_out(raft)
     began = role(raft)
@@ -214,7 +206,6 @@ def test_server_being_removed_campaigns_without_counting_itself() -> None:
 
 
 def test_removed_server_may_take_part_only_until_the_change_is_committed() -> None:
-    """Its vote, or its lead, may be needed as long; later it only disturbs."""
     joint = conf("n2#1 n3#1 n4#2", outgoing="n1#1 n2#1 n3#1", mark=2)
     final = conf("n2#1 n3#1 n4#2", mark=2)
     raft = member("n2#1", conf("n1#1 n2#1 n3#1", mark=1), 1, joint, final, term=1)
@@ -230,7 +221,6 @@ def test_removed_server_may_take_part_only_until_the_change_is_committed() -> No
 
 
 def test_server_accepts_messages_from_newer_unknown_incarnations() -> None:
-    """A server that lags must hear a leader that joined meanwhile: incarnations only rise."""
     began_with = Configuration(
         ("n1#1", "n2#1"),
         members=tuple(Member(f"{name}#1", name, 1, "p", "c") for name in ("n1", "n2")),
@@ -257,7 +247,6 @@ def test_server_accepts_messages_from_newer_unknown_incarnations() -> None:
 
 
 def test_incarnation_mark_excludes_removed_incarnations() -> None:
-    """The mark stands for all that are gone."""
     raft = member("n1#1", conf("n1#1 n2#5", mark=5), 1, term=1)
 
     heard = [name for name in ("n2#1", "n3#1", "n3#5", "n3#6") if may_take_part(raft.state, name)]
@@ -266,7 +255,6 @@ def test_incarnation_mark_excludes_removed_incarnations() -> None:
 
 
 def test_server_without_a_configuration_accepts_any_sender() -> None:
-    """It knows of no configuration, so any incarnation may be a member."""
     raft = member("n4#2", conf(""), term=0)
 
     assert may_take_part(raft.state, "n1#1")

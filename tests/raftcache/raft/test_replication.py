@@ -98,7 +98,7 @@ def success_of_n1(*, term: Term, prev: Index, match_index: Index) -> AppendEntri
 
 
 def test_a_follower_commits_up_to_what_the_leader_committed() -> None:
-    """Figure 2, receiver rule 5; applied in order, once (all servers)."""
+    """Figure 2, receiver rule 5."""
     raft = core("n1", 1, 1, 1, term=1)
 
     raft.step(append(term=1, prev=(3, 1), commit=2))
@@ -109,7 +109,7 @@ def test_a_follower_commits_up_to_what_the_leader_committed() -> None:
 
 
 def test_a_follower_never_commits_beyond_what_matches_the_leader() -> None:
-    """Figure 2, receiver rule 5: the rest of its log may be about to give way."""
+    """Figure 2, receiver rule 5."""
     raft = core("n1", 1, 2, 2, 2, term=2)
 
     turn(raft, append(term=3, prev=(1, 1), commit=4))
@@ -118,7 +118,6 @@ def test_a_follower_never_commits_beyond_what_matches_the_leader() -> None:
 
 
 def test_server_with_a_full_disk_stores_no_commands() -> None:
-    """It takes a leader's no-op, and claims nothing that it did not store."""
     raft = core("n1", 1, term=1)
     raft.state.has_room = False
     full = append(term=2, prev=(1, 1), terms=(2, 2), commit=3)
@@ -156,7 +155,6 @@ def test_commit_index_never_falls() -> None:
 
 
 def test_leader_commit_beyond_the_log_commits_nothing_on_rejection() -> None:
-    """As after a loss of the follower's log: it answers, and commits only what it has."""
     raft = core("n1", 1, term=1)
 
     (answer,) = turn(raft, append(term=1, prev=(9, 1), commit=9))
@@ -167,7 +165,6 @@ def test_leader_commit_beyond_the_log_commits_nothing_on_rejection() -> None:
 
 
 def test_an_append_from_before_the_commit_index_is_answered_with_what_is_committed() -> None:
-    """A repeat that begins long ago neither replaces nor doubles what is committed."""
     raft = core("n1", 1, 1, 1, term=1)
     turn(raft, append(term=1, prev=(3, 1), commit=3))
 
@@ -220,7 +217,7 @@ def test_a_new_leader_assumes_that_all_logs_equal_its_own() -> None:
 
 
 def test_a_new_leader_opens_its_term_with_an_empty_entry() -> None:
-    """§8: by committing it, it learns what its predecessors committed."""
+    """§8."""
     raft = leader(1, 1, term=4)
 
     opening = raft.state.log.entry(3)
@@ -275,7 +272,6 @@ def to(messages: list[Message], target: str) -> list[AppendEntries]:
 
 
 def test_the_window_is_bounded_in_bytes() -> None:
-    """A slow follower costs the leader what the option says, and one message more."""
     raft = leader(options=Options(inflight_bytes_max=100))
     turn(raft, success("n2", term=1, match_index=1))
 
@@ -287,7 +283,6 @@ def test_the_window_is_bounded_in_bytes() -> None:
 
 
 def test_a_message_holds_as_many_entries_as_its_budget_allows_and_at_least_one() -> None:
-    """An entry that is larger than the budget still gets through, alone."""
     raft = leader(options=Options(append_bytes_max=100))
     turn(raft, success("n2", term=1, match_index=1))
 
@@ -310,7 +305,6 @@ def test_a_refusal_moves_next_index_back_and_tries_again() -> None:
 
 
 def test_a_late_refusal_does_not_move_next_index() -> None:
-    """What it refuses has matched since; or it answers an earlier probe."""
     raft = leader(1, 1, 1, 4, term=4)
     turn(raft, success("n2", term=5, match_index=5, prev=4))
     turn(raft, rejection("n3", term=5, prev=4, conflict=(0, 3)))
@@ -327,7 +321,7 @@ def test_a_late_refusal_does_not_move_next_index() -> None:
 
 
 def test_every_refusal_brings_next_index_down() -> None:
-    """Whatever a follower says: the search ends (§5.3)."""
+    """§5.3."""
     raft = leader(1, 1, 1, 1, term=4)
 
     probes = []
@@ -341,7 +335,7 @@ def test_every_refusal_brings_next_index_down() -> None:
 
 @pytest.mark.parametrize("name", sorted(FIGURE_7))
 def test_the_logs_of_figure_7_become_the_leaders(name: str) -> None:
-    """§5.3: by term, not by entry: with at most three refusals each."""
+    """§5.3."""
     boss = leader(*FIGURE_7_LEADER, term=7)
     follower = core("n2", *FIGURE_7[name], term=7)
     refusals = 0
@@ -377,7 +371,6 @@ def test_a_lost_message_shows_at_the_next_heartbeat_and_is_sent_again() -> None:
 
 
 def test_heartbeats_to_a_silent_follower_carry_no_entries() -> None:
-    """Who is dead or paused must not have a megabyte queued for it twenty times a second."""
     raft = leader(1, 1, 1, term=1)
     turn(raft, rejection("n2", term=2, prev=3, conflict=(0, 1)))
 
@@ -389,7 +382,6 @@ def test_heartbeats_to_a_silent_follower_carry_no_entries() -> None:
 
 
 def test_heartbeats_leave_on_time_even_when_entries_do() -> None:
-    """Their answer does not wait for the follower's disk, so a slow disk deposes nobody."""
     raft = leader()
     turn(raft, success("n2", term=1, match_index=1), success("n3", term=1, match_index=1))
 
@@ -402,7 +394,6 @@ def test_heartbeats_leave_on_time_even_when_entries_do() -> None:
 
 
 def test_acknowledgement_beyond_the_log_is_ignored() -> None:
-    """Numbers from the wire are never trusted blindly."""
     raft = leader()
 
     turn(raft, success("n2", term=1, match_index=99))

@@ -1,4 +1,4 @@
-"""The interaction scripts still tell the truth; ``REWRITE=1`` writes what happens now."""
+"""The traces in the interaction scripts are current. ``REWRITE=1`` updates them."""
 
 import os
 from pathlib import Path
@@ -10,7 +10,6 @@ from .script_runner import Script, scripts
 
 @pytest.mark.parametrize("path", scripts(), ids=lambda path: path.stem)
 def test_trace_matches_the_script(path: Path) -> None:
-    """Each script shows one exchange of the paper, every transition of it."""
     text = path.read_text()
 
     happened = Script().render(text)
@@ -22,5 +21,4 @@ def test_trace_matches_the_script(path: Path) -> None:
 
 
 def test_script_directory_is_not_empty() -> None:
-    """An empty directory would pass too."""
     assert len(scripts()) >= 31

@@ -56,7 +56,6 @@ def compacted_leader() -> Raft:
 
 
 def test_commits_wait_for_a_snapshot_only_where_too_few_others_are_heard() -> None:
-    """Then it is taken without regard for others (``node/pace.py``)."""
     raft = compacted_leader()
     turn(raft, rejection("n2", term=2, prev=5, conflict=(0, 1)))
     with_n3 = raft.commits_wait_for_snapshot
@@ -71,7 +70,7 @@ def test_commits_wait_for_a_snapshot_only_where_too_few_others_are_heard() -> No
 
 
 def test_a_compacted_log_keeps_the_term_of_its_base() -> None:
-    """The entry before the first one kept must still match (§7)."""
+    """§7."""
     raft = compacted_leader()
 
     log = raft.state.log
@@ -80,7 +79,7 @@ def test_a_compacted_log_keeps_the_term_of_its_base() -> None:
 
 
 def test_compaction_discards_only_applied_and_durable_entries() -> None:
-    """A snapshot holds what is committed; the rest exists nowhere else (§7)."""
+    """§7."""
     raft = follower(1, 1, 1, 1, commit=2, term=1)
 
     raft.compact(4)
@@ -89,7 +88,7 @@ def test_compaction_discards_only_applied_and_durable_entries() -> None:
 
 
 def test_a_follower_whose_next_entry_is_gone_is_in_need_of_a_snapshot() -> None:
-    """The leader has nothing else to send it (§7)."""
+    """§7."""
     raft = compacted_leader()
     turn(raft, rejection("n2", term=2, prev=5, conflict=(0, 1)))
 
@@ -101,7 +100,6 @@ def test_a_follower_whose_next_entry_is_gone_is_in_need_of_a_snapshot() -> None:
 
 
 def test_heartbeats_of_a_waiting_follower_do_not_end_its_wait() -> None:
-    """It hears its leader, and goes on needing the snapshot."""
     raft = compacted_leader()
     turn(raft, rejection("n2", term=2, prev=5, conflict=(0, 1)))
 
@@ -112,7 +110,7 @@ def test_heartbeats_of_a_waiting_follower_do_not_end_its_wait() -> None:
 
 
 def test_replication_resumes_after_the_snapshot_is_installed() -> None:
-    """The response says what the follower has now (Figure 13)."""
+    """Figure 13."""
     raft = compacted_leader()
     turn(raft, rejection("n2", term=2, prev=5, conflict=(0, 1)))
 
@@ -124,7 +122,6 @@ def test_replication_resumes_after_the_snapshot_is_installed() -> None:
 
 
 def test_snapshot_response_beyond_the_log_is_ignored() -> None:
-    """Numbers from the wire are checked."""
     raft = compacted_leader()
 
     turn(raft, InstallSnapshotResponse("n2", "n1", 2, 99))
@@ -159,7 +156,6 @@ def test_a_snapshot_keeps_the_entries_behind_it_where_the_log_agrees() -> None:
 
 
 def test_entries_that_the_disk_never_got_do_not_leave_a_gap_in_its_log() -> None:
-    """What is compacted before it was written needs a new base on disk."""
     raft = follower(1, commit=1, term=1)
     raft.step(append(term=1, prev=(1, 1), terms=(1, 1, 1)))
 
@@ -171,7 +167,6 @@ def test_entries_that_the_disk_never_got_do_not_leave_a_gap_in_its_log() -> None
 
 
 def test_an_old_snapshot_changes_nothing_and_is_still_answered() -> None:
-    """The log is further already; the leader must learn of it."""
     raft = follower(1, 1, 1, commit=3, term=1)
 
     assert not raft.install_snapshot(position(2, 1))
@@ -181,7 +176,6 @@ def test_an_old_snapshot_changes_nothing_and_is_still_answered() -> None:
 
 
 def test_an_append_that_reaches_behind_the_base_is_answered_with_the_commit_index() -> None:
-    """Entries below the base are not looked at, and not appended twice."""
     raft = follower(1, commit=1, term=2)
     raft.install_snapshot(position(5, 2))
     turn(raft)
@@ -194,7 +188,7 @@ def test_an_append_that_reaches_behind_the_base_is_answered_with_the_commit_inde
 
 
 def test_entries_follow_the_base_of_an_installed_snapshot() -> None:
-    """The base's term stands for the entry that is gone (§7)."""
+    """§7."""
     raft = follower(1, commit=1, term=2)
     raft.install_snapshot(position(5, 2))
     turn(raft)
@@ -205,7 +199,6 @@ def test_entries_follow_the_base_of_an_installed_snapshot() -> None:
 
 
 def test_paused_state_machine_gets_no_entries() -> None:
-    """While it is restored, committed entries wait in the log."""
     raft = follower(1, commit=1, term=2)
     raft.install_snapshot(position(5, 2))
     raft.pause_apply(paused=True)
@@ -228,7 +221,6 @@ def test_install_snapshot_of_an_older_term_is_answered_with_the_current_term() -
 
 
 def test_snapshot_chunk_counts_as_a_leader_heartbeat() -> None:
-    """A long transfer is no silence."""
     raft = core("n1", 1, term=3)
 
     for _ in range(10):
@@ -240,7 +232,6 @@ def test_snapshot_chunk_counts_as_a_leader_heartbeat() -> None:
 
 
 def test_restart_resumes_from_the_snapshot_and_the_later_log() -> None:
-    """Nothing below the base is applied again."""
     raft = Raft(
         "n1",
         Configuration(voters=("n1",)),
@@ -259,7 +250,6 @@ def test_restart_resumes_from_the_snapshot_and_the_later_log() -> None:
 
 
 def test_a_configuration_in_the_snapshot_replaces_what_the_log_had() -> None:
-    """Membership comes from the snapshot, not from how the cluster began."""
     raft = follower(1, commit=1, term=2)
     others = Configuration(voters=("n1", "n2", "n4"))
 

@@ -52,7 +52,7 @@ def test_a_target_that_lags_is_brought_up_to_date_first() -> None:
 
 
 def test_a_leader_takes_no_proposals_while_it_hands_over() -> None:
-    """Thesis §3.10, step 1; the caller sees it and answers, nothing is dropped."""
+    """Thesis §3.10, step 1."""
     raft = settled()
     raft.transfer_leadership("n3")
 
@@ -62,7 +62,7 @@ def test_a_leader_takes_no_proposals_while_it_hands_over() -> None:
 
 
 def test_transfer_times_out_after_an_election_timeout_and_proposals_resume() -> None:
-    """Thesis §3.10: the target may be dead."""
+    """Thesis §3.10."""
     raft = settled()
     raft.transfer_leadership("n3")
 
@@ -75,7 +75,6 @@ def test_transfer_times_out_after_an_election_timeout_and_proposals_resume() -> 
 
 
 def test_second_transfer_replaces_the_first() -> None:
-    """The last word counts; its time begins anew."""
     raft = settled()
     raft.transfer_leadership("n3")
     assert heard_ticks(raft, OPTIONS.election_ticks_min - 1) == []
@@ -87,7 +86,6 @@ def test_second_transfer_replaces_the_first() -> None:
 
 
 def test_each_transfer_has_a_full_election_timeout_and_sends_timeout_now_once() -> None:
-    """Whatever became of those before it: given up in time, or replaced."""
     raft = settled()
     for target in ("n2", "n2", "n3", "n2"):
         raft.transfer_leadership(target)
@@ -117,7 +115,7 @@ def ticks_until_proposals(raft: Raft) -> int:
 
 
 def test_transfer_target_campaigns_without_a_pre_vote() -> None:
-    """Thesis §3.10: no PreVote, as the leader itself wants it; voters can tell."""
+    """Thesis §3.10."""
     raft = core("n2", 1, 2, term=2)
     turn(raft, append("n1", "n2", term=2, prev=(2, 2)))
 
@@ -130,7 +128,7 @@ def test_transfer_target_campaigns_without_a_pre_vote() -> None:
 
 
 def test_timeout_now_of_an_older_term_is_ignored() -> None:
-    """It is of a leader of an older term (§5.1)."""
+    """§5.1."""
     raft = core("n2", 1, 2, term=5)
 
     assert turn(raft, TimeoutNow("n1", "n2", 2)) == []
@@ -138,7 +136,7 @@ def test_timeout_now_of_an_older_term_is_ignored() -> None:
 
 
 def test_the_old_leader_votes_for_its_successor() -> None:
-    """It steps down for the larger term, although it led until now (thesis §4.2.3)."""
+    """Thesis §4.2.3."""
     raft = settled()
     raft.transfer_leadership("n2")
     turn(raft)
@@ -151,7 +149,6 @@ def test_the_old_leader_votes_for_its_successor() -> None:
 
 
 def test_the_best_target_is_the_voter_that_is_furthest_along_and_alive() -> None:
-    """Whoever hands over on its way out should not pick a dead or lagging one."""
     raft = settled()
     assert transfer.best_target(raft.state) == "n2"
 
@@ -163,7 +160,7 @@ def test_the_best_target_is_the_voter_that_is_furthest_along_and_alive() -> None
 
 
 def test_best_target_prefers_a_voter_that_is_not_leaving() -> None:
-    """In a joint configuration it is still one, but would soon hand over itself (thesis §4.2.2)."""
+    """Thesis §4.2.2."""
     raft = settled()
     raft.change_configuration(Configuration(("n1", "n3")))
     turn(raft, success("n2", term=2, match_index=3))
@@ -176,7 +173,7 @@ def test_best_target_prefers_a_voter_that_is_not_leaving() -> None:
 
 
 def test_best_target_is_never_a_learner() -> None:
-    """Not even if no voter answers: a learner can't be elected (thesis §3.10)."""
+    """Thesis §3.10."""
     raft = seated("n1 n2", learners="n3")
     assert transfer.best_target(raft.state) == "n2"
 
@@ -186,7 +183,6 @@ def test_best_target_is_never_a_learner() -> None:
 
 
 def test_best_target_has_a_healthy_disk() -> None:
-    """Else the next leader would have to hand over as well."""
     raft = settled()
     assert transfer.best_target(raft.state) == "n2"
 
@@ -198,7 +194,6 @@ def test_best_target_has_a_healthy_disk() -> None:
 
 
 def test_a_server_whose_disk_hangs_stands_for_no_election() -> None:
-    """It could not write its own vote down."""
     raft = core("n2", 1, term=1)
     raft.state.is_disk_stuck = True
 

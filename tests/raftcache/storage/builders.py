@@ -1,4 +1,4 @@
-"""What the storage tests are made of: one cluster, one node, small segments."""
+"""Builders for the storage tests: one cluster, one node, small segments."""
 
 from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.raft.configuration import Member, bootstrap_configuration
@@ -92,7 +92,7 @@ DIRECTORY = "/nodes/n1"
 
 
 def written_disk(batches: list[Batch], *, segment_bytes: int = SEGMENT_BYTES) -> SimulatedDisk:
-    """Return a disk with a log of one frame per batch, closed without ceremony."""
+    """Return a disk with a log of one frame per batch, after an unclean shutdown."""
     disk = SimulatedDisk()
     make(DIRECTORY, disk, segment_bytes=segment_bytes)
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=segment_bytes)

@@ -1,4 +1,4 @@
-"""What the snapshot tests are made of: metas, slices, files."""
+"""Helpers for the tests of snapshot files."""
 
 from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.raft.configuration import bootstrap_configuration

@@ -1,7 +1,6 @@
-"""The power goes at every single step, and what had been promised is kept.
+"""No acknowledged write is lost by a power cut at any step.
 
-Each test runs a piece of work again and again, and cuts the power one change later every time,
-once with all that was not synced lost, and several times with a random part of it kept.
+Each cut is tried with all unsynced data lost, and several times with a random part of it kept.
 """
 
 from random import Random
@@ -18,7 +17,6 @@ from .power_cuts import SEEDS, cut_at_every_step
 
 
 def test_bootstrap_interrupted_anywhere_is_completed_by_the_next() -> None:
-    """Killed midway and repeated, ``up`` goes on; until then nothing can be opened."""
     count = 0
 
     for disk in cut_at_every_step(lambda disk: make(DIRECTORY, disk)):
@@ -37,7 +35,7 @@ def test_bootstrap_interrupted_anywhere_is_completed_by_the_next() -> None:
 
 
 class _Writing:
-    """Appends entries of several sizes over several segments, and knows what was promised."""
+    """Appends entries over several segments, and records which were acknowledged."""
 
     def __init__(self, *, ignore_syncs: bool = False) -> None:
         self.ignore_syncs = ignore_syncs
@@ -80,7 +78,6 @@ def lost_promise(disk: SimulatedDisk, writing: _Writing) -> str:
 
 
 def test_no_acknowledged_write_is_lost_at_any_power_cut() -> None:
-    """Whatever survives of the unsynced, across rolls to new segments."""
     writing = _Writing()
     count = 0
 
@@ -92,7 +89,7 @@ def test_no_acknowledged_write_is_lost_at_any_power_cut() -> None:
 
 
 def test_the_same_power_cuts_lose_writes_if_fsync_does_nothing() -> None:
-    """The control: with a disk that lies, the test above must fail."""
+    """The control for the test above."""
     writing = _Writing(ignore_syncs=True)
 
     lost = [lost_promise(disk, writing) for disk in cut_at_every_step(writing)]
@@ -101,7 +98,6 @@ def test_the_same_power_cuts_lose_writes_if_fsync_does_nothing() -> None:
 
 
 def test_a_killed_process_loses_nothing_that_was_written() -> None:
-    """Not even under durability ``os``: the kernel has it."""
     disk = SimulatedDisk()
     make(DIRECTORY, disk, segment_bytes=4096)
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096, durability="os")
@@ -115,8 +111,6 @@ def test_a_killed_process_loses_nothing_that_was_written() -> None:
 
 
 def test_opening_interrupted_anywhere_can_be_repeated() -> None:
-    """Recovery clears, removes and writes again; a power cut during that loses nothing."""
-
     def torn_log(disk: SimulatedDisk) -> None:
         """Leave a log whose last frame is torn, and whose roll to a segment is not finished."""
         make(DIRECTORY, disk, segment_bytes=4096)
@@ -148,7 +142,6 @@ def test_opening_interrupted_anywhere_can_be_repeated() -> None:
 
 
 def test_two_power_cuts_in_a_row_lose_nothing() -> None:
-    """What recovery read is durable before anyone acts on it, even if it was in the cache only."""
     for step in range(1, 400):
         disk = SimulatedDisk()
         writing = _Writing()

@@ -1,4 +1,4 @@
-"""Damage that checksums alone would let pass: frames in the wrong place, lengths, history."""
+"""Damage that checksums alone don't detect: misplaced frames, wrong lengths, stale data."""
 
 import struct
 from zlib import crc32
@@ -37,7 +37,6 @@ from .builders import (
 
 
 def test_a_frame_from_another_history_does_not_fit_the_chain() -> None:
-    """Right file, right number, right checksum, and yet stale: a lost write."""
     one = written_disk([batch(entry(i, data=b"a")) for i in range(1, 5)])
     two = written_disk([batch(entry(i, data=b"b")) for i in range(1, 5)])
     mine, theirs = one.content(segment_path()), two.content(segment_path())
@@ -52,7 +51,6 @@ def test_a_frame_from_another_history_does_not_fit_the_chain() -> None:
 
 
 def test_a_frame_written_to_the_wrong_place_is_refused() -> None:
-    """A misdirected write is as wrong as a changed one."""
     disk = written_disk([batch(entry(i)) for i in range(1, 6)])
     data = disk.content(segment_path())
     offsets = frame_offsets(data)
@@ -70,7 +68,6 @@ def test_a_frame_written_to_the_wrong_place_is_refused() -> None:
 @pytest.mark.parametrize("length", [8192, 2**28 + 1, 2**31, 2**32 - 1])
 @pytest.mark.parametrize("checked", [True, False])
 def test_an_absurd_length_reserves_no_memory(length: int, *, checked: bool) -> None:
-    """With and without a right checksum."""
     disk = written_disk([batch(entry(1), term=1)])
     data = bytearray(disk.content(segment_path()))
     at = frame_offsets(bytes(data))[-2]
@@ -104,7 +101,6 @@ def test_a_lost_seal_is_refused_once_the_next_segment_is_in_use() -> None:
 
 @pytest.mark.parametrize("place", ["within the last frame", "behind the last frame"])
 def test_an_unfinished_roll_hides_no_damage(place: str) -> None:
-    """The removal of an unused last segment waits until its predecessor has proved sound."""
     disk = interrupted_roll()
     assert recovered_from(with_second(disk)).notes == ["wal-00000002.seg is not used: removed"]
     data = bytearray(disk.content(segment_path(1)))
@@ -151,7 +147,6 @@ def with_second(disk: SimulatedDisk) -> SimulatedDisk:
     ],
 )
 def test_invalid_frame_with_a_valid_checksum_is_refused(payload: bytes, says: str) -> None:
-    """Its checksum is right, so a defect wrote it; guessing would make things worse."""
     disk = written_disk([batch(entry(1), term=2)])
     data = disk.content(segment_path())
     *_, last, end = frame_offsets(data)
@@ -171,7 +166,6 @@ def test_invalid_frame_with_a_valid_checksum_is_refused(payload: bytes, says: st
 
 
 def test_each_segment_begins_with_the_term_and_vote() -> None:
-    """So that older segments can go once a snapshot stands for their entries."""
     disk = written_disk([batch(term=9, vote="n2#1")])
     wal, _ = reopen(DIRECTORY, disk)
     for index in range(1, 30):

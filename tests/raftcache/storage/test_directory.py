@@ -1,4 +1,4 @@
-"""Whose directory it is, and whether all of it is there; if not, the node never votes."""
+"""A data directory is refused if it is incomplete or belongs to another node."""
 
 import errno
 import os
@@ -59,7 +59,6 @@ OTHER_CLUSTER = "f" * 32
 def test_directory_of_another_node_is_refused_and_unchanged(
     cluster_id: str, node_id: str, incarnation: int, says: str
 ) -> None:
-    """Swapped or copied directories are found before anything is written."""
     disk = written_disk([batch(entry(1), term=1)])
     changes = disk.calls.copy()
 
@@ -100,7 +99,6 @@ def test_a_log_that_was_cut_short_is_refused(left: int) -> None:
 
 
 def test_a_log_replaced_by_zeros_is_refused() -> None:
-    """Behind a good header, the frame that bootstrap wrote must be there."""
     disk = written_disk([batch(entry(1), term=1)])
     data = disk.content(segment_path())
     disk.put(segment_path(), data[:512] + bytes(len(data) - 512))
@@ -110,7 +108,6 @@ def test_a_log_replaced_by_zeros_is_refused() -> None:
 
 
 def test_any_missing_segment_is_noticed_the_last_one_too() -> None:
-    """The seal at the end of a segment says that another one follows."""
     disk = many_segments()
     segments = [name for name in disk.names(DIRECTORY) if name.endswith(".seg")]
     assert len(segments) > 3
@@ -124,7 +121,6 @@ def test_any_missing_segment_is_noticed_the_last_one_too() -> None:
 
 
 def test_segments_of_others_and_under_wrong_names_are_refused() -> None:
-    """A misplaced file is as wrong as a damaged one."""
     disk = many_segments()
     first, second = disk.content(segment_path(1)), disk.content(segment_path(2))
     other = SimulatedDisk()
@@ -143,7 +139,6 @@ def test_segments_of_others_and_under_wrong_names_are_refused() -> None:
 
 
 def test_an_older_copy_of_a_segment_does_not_fit_the_next_one() -> None:
-    """The chain of checksums finds state put back from a backup."""
     early = written_disk([batch(entry(1, data=bytes(900)), term=1)], segment_bytes=4096)
     mixed = many_segments()
     mixed.put(segment_path(1), early.content(segment_path(1)))
@@ -163,7 +158,6 @@ def test_an_older_copy_of_a_segment_does_not_fit_the_next_one() -> None:
 
 
 def test_a_changed_byte_in_any_segment_is_noticed() -> None:
-    """Wherever it is: refused, or what it hits has no meaning."""
     disk = many_segments()
     whole = recovered_from(copy_of(disk))
     for number in (1, 2, 3):
@@ -238,7 +232,6 @@ def test_os_durability_survives_a_reboot_after_a_clean_shutdown() -> None:
 
 @pytest.mark.parametrize("durability", ["os", "fsync"])
 def test_os_durability_refuses_a_reboot_after_an_unclean_shutdown(durability: Durability) -> None:
-    """What the kernel had not yet written is gone, votes among it."""
     disk = written_disk([])
     wal, _ = reopen(DIRECTORY, disk, durability="os")
     append(wal, batch(entry(1), term=1))
@@ -250,7 +243,6 @@ def test_os_durability_refuses_a_reboot_after_an_unclean_shutdown(durability: Du
 
 @pytest.mark.parametrize("call", ["write", "sync"])
 def test_os_durability_shutdown_after_a_disk_error_is_unclean(call: str) -> None:
-    """The write fails while the node runs, the sync when it stops."""
     disk = written_disk([])
     wal, _ = reopen(DIRECTORY, disk, durability="os")
     append(wal, batch(entry(1), term=1))
@@ -311,7 +303,6 @@ def test_an_identity_is_readable_by_people() -> None:
 
 
 def test_directory_lock_error_names_the_holding_process(tmp_path: Path) -> None:
-    """And the lock goes with the process, however it ends."""
     make(str(tmp_path))
     program = (
         "import sys; from tests.raftcache.storage.builders import reopen; "
@@ -364,7 +355,6 @@ def test_a_file_where_the_directory_should_be_is_refused(tmp_path: Path) -> None
 
 @pytest.mark.parametrize("code", [errno.EACCES, errno.EROFS])
 def test_permission_and_read_only_errors_are_reported_with_their_reason(code: int) -> None:
-    """As a file with mode 000, or on a read-only file system, would be."""
     for call, count in [("open", 2), ("create", 0), ("write", 0)]:
         disk = written_disk([])
         disk.fail(call, code, after=count)
@@ -400,7 +390,6 @@ def test_the_boot_id_names_this_run_of_the_kernel() -> None:
 def test_unsupported_directory_fsync_is_tolerated(
     refusal: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Some network file systems answer so; a real failure of the disk still counts."""
     answer = refusal
 
     def refuse(_handle: int) -> None:

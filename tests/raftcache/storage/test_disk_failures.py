@@ -1,4 +1,4 @@
-"""A disk that refuses: the process ends, and what it had promised is kept."""
+"""Disk errors stop the log without losing acknowledged entries."""
 
 import errno
 import threading
@@ -31,7 +31,7 @@ def opened(disk: SimulatedDisk, *, segment_bytes: int = 4096) -> Wal:
 
 
 class Filling:
-    """Appends until something fails, and counts what was promised."""
+    """Appends until a call fails, and counts the acknowledged entries."""
 
     def __init__(self, wal: Wal, *, prepare: bool = False, data: bytes = bytes(700)) -> None:
         self.wal = wal
@@ -40,7 +40,6 @@ class Filling:
         self.promised = 0
 
     def run(self) -> None:
-        """Append a hundred entries, one by one."""
         for index in range(1, 101):
             append(self.wal, batch(entry(index, data=self.data), term=1))
             self.promised = index
@@ -54,7 +53,7 @@ class Filling:
 def test_failed_disk_call_stops_writes_and_loses_no_acknowledged_entry(
     call: str, code: int, after: int
 ) -> None:
-    """A second fsync that succeeds proves nothing, so there is none."""
+    """A retried fsync can succeed although the data is lost."""
     disk = SimulatedDisk()
     wal = opened(disk)
     disk.fail(call, code, after=after)
@@ -86,7 +85,6 @@ def test_failed_disk_call_stops_writes_and_loses_no_acknowledged_entry(
 def test_entries_recovered_after_any_failed_call_are_durable(
     call: str, code: int, after: int
 ) -> None:
-    """The cache may hold what the disk never got; nothing may be built on that."""
     disk = SimulatedDisk()
     filling = Filling(opened(disk))
     disk.fail(call, code, after=after)
@@ -103,7 +101,7 @@ def test_entries_recovered_after_any_failed_call_are_durable(
 
 
 def test_data_cached_after_a_failed_fsync_is_rewritten_on_recovery() -> None:
-    """Linux calls such bytes clean: they read well and would be gone after a power cut."""
+    """Linux marks such pages as clean: they can be read, but a power cut loses them."""
     disk = SimulatedDisk()
     wal = opened(disk)
     append(wal, batch(entry(1), term=1))
@@ -124,7 +122,6 @@ def test_data_cached_after_a_failed_fsync_is_rewritten_on_recovery() -> None:
     ("call", "after"), [("write", 0), ("write", 1), ("sync", 0), ("sync", 1), ("sync_directory", 0)]
 )
 def test_failed_recovery_leaves_no_remains_of_a_torn_write(call: str, after: int) -> None:
-    """Zeros may be in the cache alone: the disk then keeps what they were to clear."""
     disk = SimulatedDisk()
     wal = opened(disk, segment_bytes=8192)
     append(wal, batch(entry(1), term=1))
@@ -146,7 +143,6 @@ def test_failed_recovery_leaves_no_remains_of_a_torn_write(call: str, after: int
 
 
 def test_full_disk_is_detected_while_space_for_votes_remains() -> None:
-    """Mutations are refused in time, votes still go in, and space brings all back."""
     disk = SimulatedDisk(capacity_bytes=4096 * 3)
     wal = opened(disk)
     index = 0
@@ -172,7 +168,6 @@ def test_full_disk_is_detected_while_space_for_votes_remains() -> None:
 
 
 def test_a_node_whose_disk_ran_full_starts_again() -> None:
-    """Full to the last sector: it stops, and starts even before space is freed."""
     disk = SimulatedDisk(capacity_bytes=4096 * 3)
     wal = opened(disk)
     filling = Filling(wal)
@@ -263,7 +258,7 @@ def test_writer_reports_when_the_disk_fills_and_frees_up(monkeypatch: pytest.Mon
             ticket = writer.submit(batch(entry(index, data=bytes(300)), term=1))
             writer.begin()
             wait_until(lambda ticket=ticket: writer.persisted >= ticket)  # type: ignore[misc]
-            writer.submit(batch(term=1))  # What follows a write tells of the room behind it.
+            writer.submit(batch(term=1))  # The next write updates `has_room`.
             writer.begin()
             wait_until(lambda ticket=ticket: writer.persisted > ticket)  # type: ignore[misc]
         assert writer.failure is None
@@ -289,7 +284,6 @@ def test_a_failure_names_the_file() -> None:
 )
 @pytest.mark.parametrize("times", [1, 3])
 def test_log_resumes_after_waiting_for_disk_space(call: str, times: int) -> None:
-    """Overwriting takes space on some file systems. Whatever call it is that finds none."""
     for after in range(25):
         disk = SimulatedDisk()
         wal = opened(disk)
@@ -340,7 +334,6 @@ def test_writer_reports_a_full_disk_and_resumes_when_space_returns(
 
 
 def test_a_writer_is_closed_while_it_waits_for_room() -> None:
-    """What it gives up was promised to nobody."""
     disk = SimulatedDisk()
     changed = threading.Semaphore(0)
     writer = WalWriter(opened(disk), changed.release)
@@ -387,7 +380,6 @@ def test_a_log_that_is_not_synced_can_be_closed_on_a_full_disk(call: str) -> Non
 
 
 def test_a_log_that_is_synced_is_closed_without_another_sync() -> None:
-    """On a full disk that could fail, and nothing waits for it."""
     disk = SimulatedDisk()
     wal = opened(disk)
     append(wal, batch(entry(1), term=1))

@@ -17,7 +17,7 @@ from .snapshots import SLICES, slices_of, take
 
 @pytest.fixture(params=[1, 3, 500])
 def _short_calls(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let the system read and write so many bytes at the most in one call, as it may."""
+    """Limit the bytes that one system call reads or writes."""
     most = request.param
     pread: Callable[[int, int, int], bytes] = os.pread
     pwrite = os.pwrite
@@ -27,7 +27,6 @@ def _short_calls(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 
 @pytest.mark.usefixtures("_short_calls")
 def test_short_reads_and_writes_are_completed(tmp_path: Path) -> None:
-    """Each part goes behind the one before, wherever the first began."""
     handle = OS_FILES.create(str(tmp_path / "file"))
     data = bytes(range(256)) * 5
 
@@ -60,7 +59,6 @@ def test_log_and_snapshots_survive_short_reads_and_writes(tmp_path: Path) -> Non
 
 
 def test_memory_and_simulated_files_behave_like_real_files(tmp_path: Path) -> None:
-    """Hundreds of calls in a row, over the same few names."""
     for seed in range(20):
         folder = str(tmp_path / str(seed))
         systems: list[Files] = [OS_FILES, MemoryFiles(), SimulatedDisk()]
@@ -70,7 +68,7 @@ def test_memory_and_simulated_files_behave_like_real_files(tmp_path: Path) -> No
 
 
 def course(files: Files, folder: str, random: Random) -> list[object]:
-    """Use a few files in many ways; return everything that was seen."""
+    """Run many file operations, and return their results."""
     files.make_directory(folder)
     handles: list[int] = []
     seen: list[object] = []
@@ -107,7 +105,6 @@ CALLS = (
 
 
 def use(files: Files, do: str, handle: int, random: Random) -> object:
-    """Do something with an open file."""
     offset, count = random.randrange(50), random.randrange(1, 50)
     if do == "write":
         files.write(handle, random.randbytes(count), offset)

@@ -1,7 +1,6 @@
-"""The format on disk: files of each version stay readable, and the page on it tells the truth.
+"""The disk format: old files stay readable, and the documentation matches.
 
-A change that makes these tests fail needs a new format version, and golden files of its own beside
-the old ones.
+A change that makes these tests fail needs a new format version with its own golden files.
 """
 
 import re
@@ -76,7 +75,6 @@ def golden(version: int) -> SimulatedDisk:
 
 
 def test_files_of_format_1_are_refused_by_name() -> None:
-    """No release wrote them."""
     disk = golden(2)
     sector = bytearray(disk.content(segment_path())[:508])
     struct.pack_into("<I", sector, 8, 1)
@@ -139,7 +137,6 @@ def test_a_newer_identity_is_refused_by_name() -> None:
 
 
 def test_the_hexdump_in_the_page_is_that_of_the_golden_file() -> None:
-    """docs/internals/storage-format.md explains real bytes."""
     shown = re.search(r"```text\n(00000000 .*?)```", PAGE.read_text(encoding="utf-8"), re.DOTALL)
     assert shown is not None, "the page has a hexdump"
 

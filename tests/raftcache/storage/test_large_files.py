@@ -1,4 +1,4 @@
-"""Large files reach the disk in portions: one long sync would hold up the log's behind it."""
+"""Large files are synced in portions, because one long sync would delay that of the log."""
 
 from collections.abc import Callable
 
@@ -91,7 +91,6 @@ def test_exported_snapshot_is_synced_in_portions() -> None:
 
 
 def test_next_log_segment_is_preallocated_in_portions() -> None:
-    """As far as is asked for, and not written again when more is."""
     disk = empty_disk()
     size = 30 * PORTION + 512
     made = NextSegment(disk, DIRECTORY, size)

@@ -1,4 +1,4 @@
-"""The log through many rounds of everything that happens to it, against a list."""
+"""The write-ahead log under random operations, compared with a list."""
 
 import re
 from random import Random
@@ -25,7 +25,7 @@ class Model:
     def __init__(self) -> None:
         self.hard_state = HardState()
         self.entries: list[Entry] = []
-        """The whole log, also what is freed; a restart leaves a gap of nothing behind."""
+        """The whole log, including freed entries. A restart leaves a gap."""
         self.snapshot = (0, 0)
         self.newest_of: dict[int, int] = {1: 0}
         """The last entry that was written to each segment that is there; 0: none that counts."""
@@ -54,8 +54,8 @@ class Model:
         return False
 
 
-class Course:
-    """One seed's work on a log: every step is done to the log and to the model."""
+class RandomRun:
+    """Applies the random operations of one seed to the log and to the model."""
 
     def __init__(self, seed: int, durability: Durability) -> None:
         self.random = Random(seed)
@@ -89,7 +89,6 @@ class Course:
         assert self.disk.open_handles == []
 
     def segments(self) -> list[int]:
-        """Return the numbers of the segments that there are."""
         found = (re.fullmatch(r"wal-(\d+)\.seg", name) for name in self.disk.names(DIRECTORY))
         return [int(match[1]) for match in found if match]
 
@@ -150,7 +149,7 @@ class Course:
         model.newest_of = dict.fromkeys(self.segments(), 0)
 
     def open_again(self) -> None:
-        """End the process, in one way or the other, and see that all of it is there."""
+        """Shut down or crash, reopen the log, and compare it with the model."""
         model, size_bytes = self.model, self.wal.size_bytes
         is_clean = self.random.random() < 0.5
         if is_clean or self.random.random() < 0.5:
@@ -172,13 +171,9 @@ class Course:
 @pytest.mark.parametrize("part", range(2))
 @pytest.mark.parametrize("durability", ["fsync", "os"])
 def test_log_matches_a_list_model(part: int, durability: Durability) -> None:
-    """Written over, freed, begun anew behind a snapshot and opened again, in any order.
-
-    Whatever ended the process: also the host, unless the durability is less and it came unawares.
-    """
     for seed in range(part, scaled(40), 2):
         try:
-            Course(seed, durability).run()
+            RandomRun(seed, durability).run()
         except Exception as failure:
-            failure.add_note(f"Course({seed}, {durability!r}).run()")
+            failure.add_note(f"RandomRun({seed}, {durability!r}).run()")
             raise

@@ -1,4 +1,4 @@
-"""A node whose state is gone, or may be, never goes on as its former self."""
+"""A node that may have lost its state never resumes its old incarnation."""
 
 from typing import Final
 
@@ -29,7 +29,7 @@ OWNER: Final = {"cluster_id": CLUSTER_ID, "node_id": "n1"}
 
 
 def joined(incarnation: int = 7) -> Identity:
-    """Return the identity of a node that was given a place."""
+    """Return the identity of a node that has joined."""
     return msgspec.structs.replace(
         identity(), incarnation=incarnation, configuration_index=40, state="none"
     )
@@ -65,7 +65,6 @@ def test_new_incarnation_discards_all_earlier_state() -> None:
 
 
 def test_starting_a_new_incarnation_is_atomic_under_power_cuts() -> None:
-    """Until the identity is there, the former state is; after that, none of it is."""
     change = 0
     outcomes = set()
     while True:
@@ -95,7 +94,6 @@ def test_new_incarnation_refuses_the_directory_of_another_node() -> None:
 
 
 def test_log_without_an_identity_is_refused_and_not_treated_as_lost_state() -> None:
-    """Somebody may put the file back; nothing is thrown away on a guess."""
     disk = written_disk([])
     disk.remove(f"{DIRECTORY}/identity")
 
@@ -120,7 +118,6 @@ def test_in_memory_identity_can_be_used_only_once() -> None:
 
 
 def test_repeated_bootstrap_does_not_revive_an_in_memory_identity() -> None:
-    """`up`, killed and called again, completes the others' directories."""
     disk = SimulatedDisk()
     bootstrap(DIRECTORY, in_memory(), files=disk)
     take_identity(DIRECTORY, **OWNER, files=disk)

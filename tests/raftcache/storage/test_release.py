@@ -1,4 +1,4 @@
-"""Freeing the log behind a snapshot: what may go, what must stay, and what then still counts."""
+"""Deletion of log segments that a snapshot covers."""
 
 import threading
 from pathlib import Path
@@ -74,7 +74,6 @@ def test_release_deletes_only_whole_segments_up_to_the_index() -> None:
 
 
 def test_active_segment_is_never_deleted() -> None:
-    """It holds term and vote, whatever entries are gone."""
     disk = SimulatedDisk()
     wal = opened(disk)
     for i in range(1, 16):
@@ -115,7 +114,6 @@ def test_segment_with_term_and_vote_is_kept_while_the_next_is_empty() -> None:
 
 
 def test_log_restart_makes_all_earlier_segments_releasable() -> None:
-    """An uncommitted tail that was longer than the snapshot keeps no segment alive."""
     disk = SimulatedDisk()
     wal = opened(disk)
     for i in range(1, 12):
@@ -132,11 +130,7 @@ def test_log_restart_makes_all_earlier_segments_releasable() -> None:
 
 
 def test_log_restart_with_entries_is_recovered_across_later_segments() -> None:
-    """Each segment says behind which entry it begins; entries of the restart's own batch count.
-
-    A follower that took a snapshot over and got the next entry in the same turn would not start
-    again (simulated seeds 229 and 2000025).
-    """
+    """A follower can install a snapshot and get the next entry in the same batch."""
     disk = SimulatedDisk()
     wal = opened(disk)
     for i in range(1, 3):
@@ -154,7 +148,6 @@ def test_log_restart_with_entries_is_recovered_across_later_segments() -> None:
 
 
 def test_a_snapshot_behind_the_restart_of_another_term_is_refused() -> None:
-    """Both claim to be committed: one of the two is wrong, and nobody knows which."""
     disk = SimulatedDisk()
     wal = opened(disk)
     take(disk, 5, term=3)
@@ -169,7 +162,6 @@ def test_a_snapshot_behind_the_restart_of_another_term_is_refused() -> None:
 
 @pytest.mark.parametrize("missing", [1, 2, 3, 4])
 def test_missing_segment_is_detected_after_a_release(missing: int) -> None:
-    """Only what a snapshot stands for may be missing, and only at the front."""
     disk = SimulatedDisk()
     wal = opened(disk)
     for i in range(1, 12):
@@ -185,7 +177,6 @@ def test_missing_segment_is_detected_after_a_release(missing: int) -> None:
 
 
 def test_a_segment_of_an_older_history_does_not_pass_for_the_first() -> None:
-    """The header says where the log stood; the segment before must have led there."""
     disk = SimulatedDisk()
     wal = opened(disk)
     for i in range(1, 7):
@@ -203,7 +194,6 @@ def test_a_segment_of_an_older_history_does_not_pass_for_the_first() -> None:
 
 
 def test_a_segment_that_claims_another_place_in_the_log_is_refused() -> None:
-    """One day it may be the first that is left, and its word the only one."""
     disk = SimulatedDisk()
     wal = opened(disk)
     for i in range(1, 5):
@@ -251,7 +241,6 @@ def test_a_first_segment_without_term_and_vote_is_refused() -> None:
 
 @pytest.mark.parametrize("gone", ["identity alone", "identity and most of the log"])
 def test_bootstrap_refuses_a_used_directory_without_an_identity(gone: str) -> None:
-    """Its first segment may be gone for good reasons; its data is still somebody's."""
     disk = SimulatedDisk()
     wal = opened(disk)
     for i in range(1, 12):
@@ -269,7 +258,6 @@ def test_bootstrap_refuses_a_used_directory_without_an_identity(gone: str) -> No
 
 
 def test_the_writer_frees_the_log_on_its_own_thread(tmp_path: Path) -> None:
-    """In the order of what was submitted, a segment at a time, and without being waited for."""
     directory = str(tmp_path)
     make(directory, segment_bytes=SEGMENT_BYTES)
     wal, _ = reopen(directory, segment_bytes=SEGMENT_BYTES)

@@ -1,4 +1,4 @@
-"""Entries that a new leader replaced (Figure 2, receiver rule 3), when what was before is freed."""
+"""Entries that a new leader replaced (Figure 2, receiver rule 3), after segments were deleted."""
 
 import pytest
 
@@ -31,7 +31,6 @@ def replaced_from(first: int) -> tuple[SimulatedDisk, Wal, list[Entry]]:
 
 @pytest.mark.parametrize("first", range(2, 9))
 def test_entries_replaced_by_a_new_leader_are_never_recovered(first: int) -> None:
-    """Entries in the first remaining segment may replace some in those that are gone."""
     for covered in range(first, 13):
         disk, wal, log = replaced_from(first)
         take(disk, covered, term=2)
@@ -46,7 +45,6 @@ def test_entries_replaced_by_a_new_leader_are_never_recovered(first: int) -> Non
 
 
 def test_replay_does_not_use_the_term_of_a_replaced_base_entry() -> None:
-    """Else a snapshot would seem to fit a log that ends before it."""
     replay = LogReplay()
     replay.wal_index.segments.append(SegmentSummary(2))
     replay.start_after((5, 1))
@@ -60,12 +58,7 @@ def test_replay_does_not_use_the_term_of_a_replaced_base_entry() -> None:
 
 @pytest.mark.parametrize("first", range(2, 9))
 def test_log_without_snapshots_recovers_from_a_valid_base_entry(first: int) -> None:
-    """A segment can begin behind an entry that a later leader replaced (Figure 2, receiver rule 3).
-
-    Once all before it was freed and every snapshot is damaged, the log begins there all the same,
-    with the entry that took that place: its node did not start, as a defect (simulated
-    seed 7002876).
-    """
+    """A segment can begin after an entry that a later leader replaced (Figure 2, rule 3)."""
     for covered in range(first, 13):
         disk, wal, log = replaced_from(first)
         take(disk, covered, term=2)
@@ -84,7 +77,6 @@ def test_log_without_snapshots_recovers_from_a_valid_base_entry(first: int) -> N
 
 
 def test_a_log_that_ends_before_where_it_begins_is_refused_without_a_snapshot() -> None:
-    """Nobody freed anything before the log was that long: the rest of it is gone."""
     disk = SimulatedDisk()
     make(DIRECTORY, disk, segment_bytes=SEGMENT_BYTES)
     wal = reopen(DIRECTORY, disk, segment_bytes=SEGMENT_BYTES)[0]

@@ -1,7 +1,4 @@
-"""The power goes at every step of a snapshot's life, and what had been promised is kept.
-
-Where the disk is made to lie, the same tests must find losses: the controls.
-"""
+"""No acknowledged data is lost by a power cut at any step of writing or installing a snapshot."""
 
 from collections.abc import Callable
 from itertools import count
@@ -95,7 +92,6 @@ def wrong_snapshot(disk: SimulatedDisk, recovered: Recovered) -> str:
 
 
 def test_no_acknowledged_data_is_lost_at_any_power_cut() -> None:
-    """While snapshots are written, named, replaced and stand for log."""
     living = _Living()
     steps = 0
     bases = set()
@@ -112,7 +108,7 @@ def test_no_acknowledged_data_is_lost_at_any_power_cut() -> None:
 
 
 class _LyingDisk(SimulatedDisk):
-    """Claims success for a kind of call on snapshots, and does nothing."""
+    """Silently ignores one kind of call on snapshot files."""
 
     lies_about = ""
 
@@ -133,7 +129,7 @@ class _LyingDisk(SimulatedDisk):
 def test_same_power_cuts_lose_data_if_fsync_does_nothing(
     lies_about: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The control: no fsync of the file, or none of the directory, is found."""
+    """The control for the test above."""
     living = _Living()
     monkeypatch.setattr(_LyingDisk, "lies_about", lies_about)
 
@@ -144,7 +140,6 @@ def test_same_power_cuts_lose_data_if_fsync_does_nothing(
 
 
 def test_segments_are_freed_so_that_no_crash_leaves_a_gap() -> None:
-    """Oldest first, each removal durable before the next; names may come back in any order."""
     disk = SimulatedDisk()
     make(DIRECTORY, disk, segment_bytes=4096)
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096)
@@ -160,7 +155,7 @@ def test_segments_are_freed_so_that_no_crash_leaves_a_gap() -> None:
 
 
 class _Installing:
-    """Has a log with a tail that never committed; a snapshot arrives that contradicts it."""
+    """Installs a snapshot that conflicts with the uncommitted tail of the log."""
 
     index, term = 9, 7
 
@@ -214,7 +209,6 @@ class _Installing:
 
 @pytest.mark.parametrize("tail", [0, 4, 8, 9, 20])
 def test_a_crash_at_any_step_of_an_install_leaves_the_old_log_or_the_snapshot(tail: int) -> None:
-    """Never both, with a conflicting tail that would ask for a snapshot for ever."""
     installing = _Installing(tail=tail, more=3)
     seen = set()
 
@@ -240,7 +234,7 @@ def test_a_crash_at_any_step_of_an_install_leaves_the_old_log_or_the_snapshot(ta
 
 @pytest.mark.parametrize("tail", [9, 20])
 def test_matching_snapshot_keeps_the_log_entries_after_it(tail: int) -> None:
-    """Entries behind it were perhaps acknowledged: they stay (Figure 13, rule 6)."""
+    """Figure 13, rule 6."""
     installing = _Installing(tail=tail, matching=True, more=2)
 
     for disk in cut_at_every_step(installing, new_disk=installing.new_disk):
@@ -288,8 +282,6 @@ def interrupted(prepare: Callable[[], SimulatedDisk]) -> int:
 
 
 def test_an_opening_that_falls_back_can_be_interrupted_anywhere() -> None:
-    """A damaged snapshot is set aside, what was begun is removed, again and again."""
-
     def prepare() -> SimulatedDisk:
         disk = SimulatedDisk()
         living = _Living()
@@ -305,8 +297,6 @@ def test_an_opening_that_falls_back_can_be_interrupted_anywhere() -> None:
 
 
 def test_an_opening_that_restarts_the_log_can_be_interrupted_anywhere() -> None:
-    """The restart is durable before an entry can follow there."""
-
     def prepare() -> SimulatedDisk:
         disk = SimulatedDisk()
         make(DIRECTORY, disk, segment_bytes=4096)

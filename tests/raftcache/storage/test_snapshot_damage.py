@@ -1,4 +1,4 @@
-"""Damaged snapshots: seen at any byte, kept aside, and stood in for by what is older."""
+"""Damaged snapshots are detected and set aside, and an older one is used."""
 
 import errno
 import struct
@@ -49,7 +49,6 @@ def refused(data: bytes) -> bool:
 
 @pytest.mark.parametrize("pattern", [0xFF, *(1 << bit for bit in range(8))])
 def test_every_changed_byte_is_detected(pattern: int) -> None:
-    """Header, members, lengths, checks, payloads, trailer: all of them."""
     data = small_file()
     assert not refused(data), "the control: unchanged, it is read"
 
@@ -71,7 +70,6 @@ def test_every_missing_or_added_byte_is_detected() -> None:
 
 
 def test_misplaced_or_foreign_chunk_is_refused() -> None:
-    """A stale or misplaced block has a checksum of its own that is right."""
     disk = empty_disk()
     same = [b"a" * CHUNK_BYTES, b"b" * CHUNK_BYTES, b"b" * CHUNK_BYTES]
     mine = disk.content(take(disk, 7, slices=same).path)
@@ -98,7 +96,6 @@ def test_misplaced_or_foreign_chunk_is_refused() -> None:
 
 @pytest.mark.parametrize("length", [CHUNK_BYTES + 1, 2**31 - 1, 2**31, 2**32 - 1])
 def test_an_absurd_length_reserves_no_memory(length: int) -> None:
-    """Of a chunk, and of the header."""
     data = bytearray(small_file())
     header_bytes = len(encode_snapshot_header(CLUSTER_ID, meta(7)))
     for offset in (header_bytes, 36):
@@ -110,7 +107,6 @@ def test_an_absurd_length_reserves_no_memory(length: int) -> None:
 
 @pytest.mark.parametrize("encoded", [b"\xc1", b"\x90", b"\x94\x07\x01\x90\x07"])
 def test_invalid_header_with_a_valid_checksum_is_refused(encoded: bytes) -> None:
-    """Its checksum is right, so a defect wrote it, or a stranger."""
     good = small_file()
     fields = good[:36] + struct.pack("<I", len(encoded)) + encoded
     disk = empty_disk()
@@ -122,7 +118,6 @@ def test_invalid_header_with_a_valid_checksum_is_refused(encoded: bytes) -> None
 
 @pytest.mark.parametrize("position", [(0, 1), (1, 0), (-5, 1), (2**63, 1)])
 def test_out_of_range_snapshot_position_is_refused(position: tuple[int, int]) -> None:
-    """What is read from another node's file is not believed without a look."""
     header = encode_snapshot_header(CLUSTER_ID, SnapshotMeta(*position, CONFIGURATION, 1))
     disk = empty_disk()
     disk.put(path_of(7), header + small_file()[-20:])
@@ -158,7 +153,6 @@ def flipped(disk: SimulatedDisk, path: str, *, at: float = 0.5) -> SimulatedDisk
 
 @pytest.mark.parametrize("at", [0.0, 0.001, 0.01, 0.3, 0.9, 0.999])
 def test_damaged_newest_snapshot_falls_back_to_the_older_one(at: float) -> None:
-    """The older one and the log since it stand in, and the damaged one is kept."""
     disk = flipped(node_with_two_snapshots(), path_of(30), at=at)
     bad = disk.content(path_of(30))
 
@@ -177,7 +171,7 @@ def test_damaged_newest_snapshot_falls_back_to_the_older_one(at: float) -> None:
 
 
 def test_without_damage_the_newest_snapshot_counts() -> None:
-    """The control of the test above."""
+    """The control for the test above."""
     recovered = recovered_from(node_with_two_snapshots())
 
     assert recovered.base == (30, 1)
@@ -203,7 +197,6 @@ def test_damaged_first_snapshot_falls_back_to_the_whole_log() -> None:
 
 @pytest.mark.parametrize("what", ["damaged", "missing"])
 def test_a_node_without_any_sound_snapshot_never_votes(what: str) -> None:
-    """Its log begins in the middle; it says which file, and changes nothing."""
     disk = node_with_two_snapshots()
     if what == "damaged":
         disk = flipped(flipped(disk, path_of(30)), path_of(20))
@@ -224,7 +217,6 @@ def test_a_node_without_any_sound_snapshot_never_votes(what: str) -> None:
 
 
 def test_a_node_without_any_sound_snapshot_may_ask_another_node_for_one() -> None:
-    """Term, vote and log are whole; what it must not do until then, it is told."""
     sound = node_with_two_snapshots()
     disk = flipped(flipped(sound, path_of(30)), path_of(20))
 
@@ -255,7 +247,6 @@ def test_lost_snapshot_is_tolerated_only_if_the_newest_configuration_has_peers(
     changes: list[tuple[str, ...]],
     others: bool,  # noqa: FBT001 - a table's column
 ) -> None:
-    """The members of the beginning may have gone, and others have come."""
     disk = node_with_two_snapshots()
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096)
     for index, names in enumerate(changes, len(ENTRIES) + 1):
@@ -282,7 +273,6 @@ def test_healthy_node_does_not_report_a_missing_snapshot() -> None:
 
 
 def test_an_old_snapshot_does_not_stand_in_where_the_log_is_gone() -> None:
-    """Between it and the log's beginning, acknowledged entries would be missing."""
     disk = node_with_two_snapshots()
     for position in ((30, 1), (20, 1)):
         disk.remove(path_of(*position))
@@ -293,7 +283,6 @@ def test_an_old_snapshot_does_not_stand_in_where_the_log_is_gone() -> None:
 
 
 def test_a_sector_that_can_not_be_read_is_damage_too() -> None:
-    """Most rot shows as an error of the disk; one in the log stops the node, as ever."""
     sound = node_with_two_snapshots()
     bases = []
 
@@ -332,7 +321,7 @@ def test_renaming_a_damaged_snapshot_overwrites_no_file() -> None:
 
 
 def test_a_snapshot_of_a_newer_format_is_refused_and_not_set_aside() -> None:
-    """A program that was rolled back must not take what it can't read for damage."""
+    """An older release must not mistake a newer format for damage."""
     disk = node_with_two_snapshots()
     data = bytearray(disk.content(path_of(30)))
     length = struct.unpack_from("<I", data, 36)[0]
@@ -347,7 +336,6 @@ def test_a_snapshot_of_a_newer_format_is_refused_and_not_set_aside() -> None:
 
 
 def test_unfinished_snapshot_files_are_removed_at_startup() -> None:
-    """Nobody was told of it."""
     disk = node_with_two_snapshots()
     for name in ("snapshot-next.tmp", f"incoming-{snapshot_name(50, 2)}"):
         disk.put(f"{DIRECTORY}/{name}", b"half")

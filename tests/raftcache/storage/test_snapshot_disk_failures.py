@@ -1,4 +1,4 @@
-"""A disk that refuses a snapshot: the snapshot is given up, and the node goes on."""
+"""A disk error aborts the snapshot, but not the node."""
 
 import errno
 
@@ -39,7 +39,7 @@ SLICE = bytes(range(256)) * 256
 def test_a_refused_snapshot_leaves_the_older_one_and_nothing_half_made(
     call: str, after: int, code: int
 ) -> None:
-    """No call is repeated: a second fsync that succeeds proves nothing."""
+    """A retried fsync can succeed although the data is lost."""
     disk = empty_disk()
     older = take(disk, 1)
     disk.fail(call, code, after=after)
@@ -77,7 +77,6 @@ def test_a_refused_transfer_leaves_nothing_half_made(call: str) -> None:
 
 
 def test_a_snapshot_that_fills_the_disk_takes_nothing_from_the_log() -> None:
-    """The segment in use and the next one are reserved already."""
     disk = SimulatedDisk(capacity_bytes=1_000_000)
     make(DIRECTORY, disk, segment_bytes=16_384)
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=16_384)
@@ -104,7 +103,6 @@ def test_a_snapshot_that_fills_the_disk_takes_nothing_from_the_log() -> None:
 
 @pytest.mark.parametrize("call", ["open", "read"])
 def test_unreadable_snapshot_reports_the_permission_error(call: str) -> None:
-    """That is no damage: it is a matter for whoever owns the files."""
     disk = empty_disk()
     stored = take(disk, 5)
     disk.fail(call, errno.EACCES)
@@ -117,7 +115,6 @@ def test_unreadable_snapshot_reports_the_permission_error(call: str) -> None:
 
 @pytest.mark.parametrize("call", ["remove", "sync_directory"])
 def test_a_log_that_can_not_be_freed_ends_the_node(call: str) -> None:
-    """What the disk holds is unknown then, as after any other failure of the log."""
     disk = SimulatedDisk()
     make(DIRECTORY, disk, segment_bytes=4096)
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096)

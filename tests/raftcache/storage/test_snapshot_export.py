@@ -1,4 +1,4 @@
-"""Snapshots outside of a node's directory: saved, checked, and what a new cluster begins with."""
+"""Exported snapshots: saving, verifying, and seeding a new cluster."""
 
 import errno
 from pathlib import Path
@@ -32,7 +32,6 @@ def saving_disk() -> SimulatedDisk:
 
 
 def test_an_export_is_the_snapshot_s_file(tmp_path: Path) -> None:
-    """Nothing about it depends on the node that wrote it."""
     stored = take(OS_FILES, 7, term=3, directory=str(tmp_path))
     saved = tmp_path / "saved.snapshot"
 
@@ -57,7 +56,6 @@ def test_a_relative_path_is_the_working_directory_s(
 
 
 def test_a_file_that_exists_is_never_replaced() -> None:
-    """It may be the only copy of something."""
     disk = saving_disk()
     disk.put(SAVED, b"precious")
 
@@ -134,7 +132,6 @@ def seeded(disk: SimulatedDisk, reader: SnapshotReader) -> None:
 
 
 def test_a_new_cluster_begins_with_an_export() -> None:
-    """Under an id of its own, with its own members, at the saved revision."""
     reader = reader_of(saving_disk())
     disk = SimulatedDisk()
 
@@ -154,7 +151,7 @@ def test_a_new_cluster_begins_with_an_export() -> None:
 
 
 def test_seeded_directory_without_its_snapshot_is_refused() -> None:
-    """An empty node could else outvote those that have the data."""
+    """Empty nodes could otherwise outvote those with the data."""
     disk = SimulatedDisk()
     seeded(disk, reader_of(saving_disk()))
     disk.remove(path_of(7, 3))
@@ -164,7 +161,6 @@ def test_seeded_directory_without_its_snapshot_is_refused() -> None:
 
 
 def test_interrupted_seeding_is_completed_by_a_retry() -> None:
-    """``restore`` killed midway and repeated goes on."""
     reader = reader_of(saving_disk())
     for step in range(1, 100):
         for seed in range(8):

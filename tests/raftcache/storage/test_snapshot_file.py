@@ -1,4 +1,4 @@
-"""Snapshot files: what goes in comes out, and nothing else ever does."""
+"""Writing and reading snapshot files."""
 
 from pathlib import Path
 
@@ -20,7 +20,6 @@ from .snapshots import SLICES, empty_disk, meta, path_of, shelf_of, slices_of, t
 
 
 def test_a_snapshot_gives_back_its_slices_in_order(tmp_path: Path) -> None:
-    """On a real file system, with its position, members and revision beside them."""
     stored = take(OS_FILES, 7, term=3, directory=str(tmp_path))
 
     reader = SnapshotReader(OS_FILES, stored.path, CLUSTER_ID)
@@ -41,7 +40,6 @@ def test_a_snapshot_gives_back_its_slices_in_order(tmp_path: Path) -> None:
     "size", [1, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1, 3 * CHUNK_BYTES, 1_300_000]
 )
 def test_slice_of_any_size_round_trips_unsplit(size: int) -> None:
-    """Values may be larger than a chunk; the store gets its own slices back."""
     disk = empty_disk()
     slices = [b"before", bytes(range(256)) * (size // 256) + b"x" * (size % 256), b"after"]
 
@@ -67,7 +65,6 @@ def test_an_abandoned_snapshot_leaves_nothing() -> None:
 
 
 def test_a_snapshot_of_another_cluster_is_refused_and_left_alone() -> None:
-    """Put into the wrong directory by hand, it is still somebody's data."""
     disk = empty_disk()
     SnapshotWriter(disk, "/nodes/n1", "f" * 32, meta(1)).finish()
 
@@ -78,7 +75,6 @@ def test_a_snapshot_of_another_cluster_is_refused_and_left_alone() -> None:
 
 
 def test_a_snapshot_that_is_being_read_may_be_removed() -> None:
-    """A slow receiver keeps its file, and retention need not wait for it."""
     disk = empty_disk()
     for index in (1, 2, 3):
         take(disk, index)
@@ -92,7 +88,7 @@ def test_a_snapshot_that_is_being_read_may_be_removed() -> None:
 
 
 def test_retention_keeps_the_newest_snapshots_and_returns_the_releasable_index() -> None:
-    """One snapshot alone frees no log: behind it, the log is what is left if it rots."""
+    """With only one snapshot the whole log is kept, in case that snapshot is damaged."""
     disk = empty_disk()
     shelf = shelf_of(disk)
     assert shelf.retain(2) == 0

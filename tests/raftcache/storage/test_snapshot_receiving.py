@@ -1,4 +1,4 @@
-"""A snapshot that comes from another node, over a network that loses, repeats and reorders."""
+"""Receiving a snapshot over a network that loses, duplicates and reorders chunks."""
 
 from random import Random
 
@@ -51,7 +51,6 @@ def test_a_snapshot_arrives_as_it_was() -> None:
 
 @pytest.mark.parametrize("seed", range(20))
 def test_interrupted_transfer_resumes_at_any_point(seed: int) -> None:
-    """Pieces are lost, repeated, reordered and cut anew; one number says where to go on."""
     stored, data = sent()
     random = Random(seed)
     disk = empty_disk()
@@ -96,7 +95,6 @@ def test_transfer_can_resume_at_every_offset() -> None:
 def test_chunk_outside_the_file_is_refused_and_the_transfer_continues(
     offset: int, count: int
 ) -> None:
-    """It would grow the file without bound, or write where nothing belongs."""
     stored, data = sent()
     disk = empty_disk()
     receiver = receiver_of(disk, stored)
@@ -134,7 +132,6 @@ def test_invalid_snapshot_announcement_creates_no_file(changed: dict[str, int]) 
     "changed", [{"last_included_index": 10}, {"last_included_term": 5}, {"check": 1}]
 )
 def test_another_file_than_was_announced_is_refused(changed: dict[str, int]) -> None:
-    """Two nodes' files of one position differ in bytes; a mixture of both is none."""
     stored, data = sent()
     disk = empty_disk()
     receiver = receiver_of(disk, stored, **changed)
@@ -161,7 +158,6 @@ def test_halves_of_two_nodes_files_make_no_snapshot() -> None:
 
 
 def test_byte_changed_in_transit_or_on_disk_is_detected() -> None:
-    """What is verified is what this disk gives back, not what came."""
     stored, data = sent(slices=[b"short", b"and a bit longer"])
     for offset in range(len(data)):
         changed = bytearray(data)
@@ -183,7 +179,6 @@ def test_byte_changed_in_transit_or_on_disk_is_detected() -> None:
 
 
 def test_a_snapshot_of_another_cluster_is_refused() -> None:
-    """An address may have a new owner."""
     stored, data = sent(cluster_id="f" * 32)
     receiver = receiver_of(empty_disk(), stored)
     receiver.write(0, data)
@@ -209,7 +204,6 @@ def test_a_transfer_begins_anew_after_it_was_given_up() -> None:
 
 
 def test_a_node_takes_its_own_snapshot_while_another_one_arrives() -> None:
-    """Neither waits for the other, nor takes the other's file."""
     stored, data = sent()
     disk = SimulatedDisk()
     disk.make_directory(DIRECTORY)
@@ -226,7 +220,6 @@ def test_a_node_takes_its_own_snapshot_while_another_one_arrives() -> None:
 
 
 def test_raw_reads_continue_after_the_file_is_deleted() -> None:
-    """A slow receiver is served to the end, whatever retention does meanwhile."""
     disk = empty_disk()
     stored = take(disk, 1)
     data = disk.content(stored.path)

@@ -1,7 +1,4 @@
-"""The last write that was never finished, and damage that only looks like one.
-
-Each test builds a segment as a crash or a bad disk would leave it, and opens the directory.
-"""
+"""An unfinished last write is discarded, and damage that resembles one is refused."""
 
 from itertools import pairwise, product
 
@@ -40,7 +37,6 @@ def disk_and_segment(entries: list[Entry] = ENTRIES) -> tuple[SimulatedDisk, byt
 
 @pytest.mark.parametrize("back", [1, 2, 3])
 def test_a_write_cut_at_any_byte_is_as_if_it_had_not_begun(back: int) -> None:
-    """The node starts, and has all that came before."""
     disk, full = disk_and_segment(ENTRIES[: len(ENTRIES) + 1 - back])
     *_, start, end = frame_offsets(full)
     before = ENTRIES[: len(ENTRIES) - back]
@@ -53,7 +49,7 @@ def test_a_write_cut_at_any_byte_is_as_if_it_had_not_begun(back: int) -> None:
 
         whole = recovered.entries == [*before, ENTRIES[-back]]
         if whole:
-            # Nothing was cut but padding and trailer: the write got as far as it matters.
+            # Only padding and trailer were cut, so the frame is complete.
             assert end - cut < SECTOR_BYTES
         else:
             assert recovered.entries == before
@@ -62,7 +58,6 @@ def test_a_write_cut_at_any_byte_is_as_if_it_had_not_begun(back: int) -> None:
 
 
 def test_a_write_of_which_any_sectors_are_missing_is_as_if_it_had_not_begun() -> None:
-    """Disks write the sectors of one write in any order."""
     disk, full = disk_and_segment()
     *_, start, end = frame_offsets(full)
     sectors = (end - start) // SECTOR_BYTES
@@ -81,7 +76,6 @@ def test_a_write_of_which_any_sectors_are_missing_is_as_if_it_had_not_begun() ->
 
 
 def test_a_write_of_which_any_pages_are_missing_is_as_if_it_had_not_begun() -> None:
-    """The same with 4,096-byte pages, whose borders lie anywhere within the frame."""
     big = [entry(1), entry(2, data=bytes(range(1, 256)) * 80)]
     disk = written_disk([batch(one) for one in big], segment_bytes=65_536)
     full = disk.content(segment_path())
@@ -118,7 +112,6 @@ def test_log_accepts_appends_after_a_torn_tail() -> None:
     "pattern", [0xFF, *(pytest.param(1 << bit, marks=pytest.mark.slow) for bit in range(8))]
 )
 def test_damage_in_the_last_three_records_is_never_taken_for_a_torn_tail(pattern: int) -> None:
-    """Damage is never taken for a torn tail: the log is whole, or refused."""
     disk, full = disk_and_segment()
     *_, start, _, _, end = frame_offsets(full)
     refused = 0
@@ -153,7 +146,6 @@ def test_every_changed_byte_in_a_segment_header_is_detected() -> None:
 
 
 def test_a_zeroed_frame_with_others_behind_it_is_refused() -> None:
-    """A lost write in the middle is damage, although it looks unwritten."""
     disk, full = disk_and_segment()
     offsets = frame_offsets(full)
 
@@ -166,7 +158,6 @@ def test_a_zeroed_frame_with_others_behind_it_is_refused() -> None:
 
 
 def test_a_torn_frame_with_anything_behind_it_is_refused() -> None:
-    """Nothing is written behind a frame before it is synced, so this was no torn write."""
     disk, full = disk_and_segment()
     *_, start, end = frame_offsets(full)
     data = bytearray(full)

@@ -1,4 +1,4 @@
-"""The write-ahead log on a real file system: what goes in comes out."""
+"""The write-ahead log on a real file system."""
 
 from pathlib import Path
 
@@ -51,7 +51,6 @@ def test_entries_written_later_replace_the_suffix(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("size", [0, 10, 600, 3000, 9000, 40_000])
 def test_the_log_goes_on_over_many_segments(tmp_path: Path, size: int) -> None:
-    """A frame larger than a segment gets a larger segment."""
     make(str(tmp_path))
     wal, _ = reopen(str(tmp_path))
     written = [entry(i, data=bytes([i]) * size) for i in range(1, 60)]

@@ -1,4 +1,4 @@
-"""Frames as bytes."""
+"""Encoding of log frames."""
 
 import pytest
 
@@ -39,7 +39,6 @@ def test_a_frame_takes_whole_sectors(length: int, sectors: int) -> None:
     [b"", b"x", bytes(511), bytes(512), bytes(5000), b"x" * 700 + bytes(513) + b"y", b"\xff" * 999],
 )
 def test_frame_round_trips_and_never_looks_unwritten(payload: bytes) -> None:
-    """Whatever users store, each sector of a written frame has a byte that is not zero."""
     frame = encoded(payload)
 
     header = decode_header(frame, 0)

@@ -1,4 +1,4 @@
-"""Which batches may follow each other in a log: the same rule when it is written and read back."""
+"""Writing and replay use the same rule for which batches may follow each other."""
 
 import pytest
 
@@ -35,7 +35,6 @@ BEFORE = [batch(entry(1), entry(2), term=2), batch(term=3, base=(5, 2)), batch(e
     ],
 )
 def test_index_and_replay_agree_on_valid_next_batches(batches: list[Batch], fits: bool) -> None:  # noqa: FBT001 - a table's column
-    """All of them are judged together, each behind the one before."""
     wal_index, replay = WalIndex(), LogReplay()
     for one in (wal_index, replay.wal_index):
         one.segments.append(SegmentSummary(1))

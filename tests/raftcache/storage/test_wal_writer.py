@@ -64,7 +64,6 @@ def test_close_writes_queued_batches(tmp_path: Path) -> None:
 
 
 def test_queued_batches_are_group_committed_in_one_frame(tmp_path: Path) -> None:
-    """Group commit: one fsync for as many batches as came in during the last one."""
     make(str(tmp_path))
     wal, _ = reopen(str(tmp_path))
     gate = _GatedWal(wal)
@@ -85,7 +84,6 @@ def test_queued_batches_are_group_committed_in_one_frame(tmp_path: Path) -> None
 
 
 def test_group_commit_is_limited_in_bytes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A single batch may be larger; what waits and is not durable yet is counted in bytes."""
     monkeypatch.setattr(module, "GROUP_BYTES_MAX", 100)
     make(str(tmp_path))
     gate = _GatedWal(reopen(str(tmp_path))[0])
@@ -133,7 +131,6 @@ class _GatedWal:
 
 
 def test_writer_does_not_notify_without_a_waiter(tmp_path: Path) -> None:
-    """It is durable all the same, and whoever looks sees it."""
     make(str(tmp_path))
     wal, _ = reopen(str(tmp_path))
     gate = _GatedWal(wal)

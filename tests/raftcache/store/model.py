@@ -1,6 +1,6 @@
-"""What the store should do, in the plainest way: a dict, and a copy of it for every revision.
+"""A simple model of the store: a dict, with a copy for every revision.
 
-No order, no digest, no budget, no bound on the past. Failures carry no message here.
+It has no digest, budgets or history limit, and its failures have no message.
 """
 
 import copy
@@ -83,11 +83,10 @@ class Model:
 
     @property
     def store_rev(self) -> int:
-        """The number of changes."""
         return len(self.moments) - 1
 
     def apply(self, commands: Sequence[Command], stamp_ms: int) -> list[Result]:
-        """Let time reach ``stamp_ms`` and what is due go, then do the commands of an entry."""
+        """Advance the time to ``stamp_ms``, expire keys, and execute the commands."""
         self.time_ms = stamp_ms
         due = sorted((at, key) for key, at in self.deadlines.items() if at <= stamp_ms)
         for _, key in due[:EXPIRED_MAX]:
@@ -95,7 +94,6 @@ class Model:
         return [self.do(command) for command in commands]
 
     def do(self, command: Command | Query) -> Result:
-        """Do a command or a query."""
         self.deletable = DELETED_MAX
         if isinstance(command, Fenced) and isinstance(command.op, Batch):
             return self.fenced(command) or self.do(command.op)
@@ -110,7 +108,6 @@ class Model:
         return self.operate(command)
 
     def compact(self, command: Compact) -> SingleResult:
-        """Let the moments before one not be asked for any more."""
         to = self.store_rev if command.to is None else command.to
         if to > self.store_rev:
             return Failure("bad_request", "")
@@ -118,7 +115,6 @@ class Model:
         return CompactResult(self.oldest)
 
     def operate(self, op: Operation | Txn | Touch | Evict) -> SingleResult:
-        """Do an operation."""
         match op:
             case SetFully(session=session) if session is not None:
                 return Failure("session_expired", "")
@@ -141,7 +137,7 @@ class Model:
                 return Failure(op.error, "")
 
     def extend(self, op: Fenced | Txn | DeleteRange | Touch | Evict) -> SingleResult:
-        """Do what came with version 3."""
+        """Execute a command of version 3."""
         match op:
             case Fenced():
                 assert not isinstance(op.op, Batch), "that is no operation"
@@ -162,21 +158,18 @@ class Model:
                 return ExpireResult(found)
 
     def get(self, key: bytes) -> GetResult:
-        """Read a key."""
         if key not in self.state:
             return GetResult()
         ttl_ms = max(0, self.deadlines[key] - self.time_ms) if key in self.deadlines else None
         return GetResult(True, *self.state[key], ttl_ms)
 
     def expire(self, key: bytes, ttl_ms: int | None) -> ExpireResult:
-        """Change when a key goes, and not its revision."""
         if key not in self.state:
             return ExpireResult(found=False)
         self.set_deadline(key, ttl_ms, slides=key in self.sliding)
         return ExpireResult(found=True)
 
     def set_deadline(self, key: bytes, ttl_ms: int | None, *, slides: bool = False) -> None:
-        """Note when a key goes; None: never."""
         self.deadlines.pop(key, None)
         self.sliding.pop(key, None)
         if ttl_ms is not None:
@@ -191,7 +184,7 @@ class Model:
         return Failure("fenced", "")
 
     def txn(self, op: Txn) -> SingleResult:
-        """Do all of a branch, or nothing: on a copy of everything."""
+        """Execute a branch on a copy of the state, and keep the copy if it succeeds."""
         succeeded = all(self.holds(compare) for compare in op.compares)
         saved = copy.deepcopy(self.__dict__)
         before = self.state
@@ -217,7 +210,6 @@ class Model:
         return TxnResult(succeeded, results)
 
     def holds(self, compare: Compare) -> bool:
-        """Tell whether a condition of a transaction does."""
         record = self.state.get(compare.key)
         value, mod_rev, create_rev, key_version = record or (None, 0, 0, 0)
         now: Any = {
@@ -245,7 +237,6 @@ class Model:
         return DeleteRangeResult(len(found))
 
     def conflict(self, op: Set | SetExpiring | SetFully | SetKeepingTtl | Delete) -> Failure | None:
-        """Return the failure of a condition, if one fails."""
         value, mod_rev = self.state[op.key][:2] if op.key in self.state else (None, 0)
         rev_holds = op.if_mod_rev in {None, mod_rev}
         if rev_holds and op.if_value in {None, value}:
@@ -255,7 +246,6 @@ class Model:
     def change(
         self, op: Set | SetExpiring | SetFully | SetKeepingTtl | Delete
     ) -> SetResult | DeleteResult:
-        """Set or delete."""
         before = self.state.get(op.key)
         prev = before[0] if before and op.prev else None
         if not isinstance(op, Delete):
@@ -269,20 +259,18 @@ class Model:
         return DeleteResult(1 if before else 0, prev, op.prev)
 
     def remove(self, key: bytes, kind: str = "delete") -> None:
-        """Take a key away."""
         self.turn_over()
         del self.state[key]
         self.set_deadline(key, None)
         self.note(key, kind)
 
     def turn_over(self) -> None:
-        """Begin the next revision, unless the last one goes on."""
+        """Start the next revision, unless the current one is shared."""
         if not self.shared:
             self.moments.append({})
             self.kinds.append({})
 
     def note(self, key: bytes, kind: str) -> None:
-        """Note what the last revision has done."""
         self.moments[-1] = dict(self.state)
         self.kinds[-1][key] = kind
 
@@ -299,7 +287,6 @@ class Model:
         return IncrResult(number, self.put(key, str(number).encode()))
 
     def put(self, key: bytes, value: bytes) -> int:
-        """Store a value and return its revision."""
         self.turn_over()
         rev = self.store_rev
         _, _, create_rev, key_version = self.state.get(key, (b"", 0, rev, 0))
@@ -308,7 +295,6 @@ class Model:
         return rev
 
     def range(self, op: Range) -> SingleResult:
-        """List keys of a moment."""
         at_rev = self.store_rev if op.at_rev is None else op.at_rev
         if at_rev < self.oldest:
             return Failure("compacted", "", oldest=self.oldest)

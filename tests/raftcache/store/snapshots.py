@@ -1,4 +1,4 @@
-"""Machines, their snapshots, and what it means that two are equal."""
+"""Helpers that build state machines, take their snapshots and compare them."""
 
 from collections.abc import Iterable
 from zlib import crc32
@@ -39,7 +39,7 @@ Entry = list[Command]
 
 
 def apply(machine: StateMachine, *commands: Command) -> None:
-    """Apply the next entry; from the first on that needs it, each is stamped, and time passes."""
+    """Apply the next entry, with a timestamp if it or an earlier one needs one."""
     index = machine.last_applied + 1
     if commands:
         machine.apply(index, encode_commands(list(commands), stamp(machine.time_ms, commands)))
@@ -84,7 +84,7 @@ def rest_of(run: SnapshotRun, bytes_max: int = 65536) -> list[bytes]:
 
 
 def slices_of(machine: StateMachine, bytes_max: int = 65536) -> list[bytes]:
-    """Return a snapshot that is taken in peace."""
+    """Return a snapshot that is taken without concurrent writes."""
     return rest_of(machine.begin_snapshot(), bytes_max)
 
 
@@ -134,7 +134,7 @@ def _keys_with_deadlines(keyspace: Keyspace) -> list[bytes]:
 
 
 def _past(keyspace: Keyspace) -> list[Change]:
-    """Return what can be asked of the past: no deadlines, and no kinds of an earlier version."""
+    """Return the readable history, without deadlines and the kinds of older versions."""
     told = keyspace.command_version >= CHANGE_KINDS_VERSION
     return [
         Change(
@@ -171,7 +171,7 @@ def keys(machine: StateMachine, at_rev: int | None = None) -> list[bytes]:
 
 
 def small() -> StateMachine:
-    """Return a machine with all that a snapshot can hold, and no more of it than needed."""
+    """Return a small machine with all features of version 1."""
     return machine_of(
         [
             [Set(b"a", b"1"), Set(b"b", b"2")],

@@ -49,7 +49,7 @@ TIMED = st.builds(SetExpiring, KEYS, VALUES, TTLS) | TIMED_SETS | TIMED_INCRS | 
 PLAIN_MUTATIONS = PLAIN_SETS | SETS | PLAIN_DELETES | DELETES | INCRS
 MUTATIONS = PLAIN_MUTATIONS | TIMED
 SESSIONS = st.none() | st.none() | st.none() | st.just(1)
-"""There is no session here; what a bound key is to one is tested with the sessions."""
+"""No session exists here; test_bound_keys.py covers bound keys."""
 FULL_SETS = st.builds(
     SetFully,
     KEYS,

@@ -1,4 +1,4 @@
-"""What a store says that its keys weigh is what its process really takes for them."""
+"""The accounted size of keys matches the memory of the process."""
 
 import subprocess
 import sys
@@ -76,7 +76,6 @@ print((resident() - begun) / machine.data_bytes)
 def test_accounted_size_is_within_15_percent_of_process_memory(
     count: int, size: int, timed: int, sessions: int
 ) -> None:
-    """Within 15 %: who gives a cache so much memory finds it to take so much."""
     arguments = map(str, (count, size, timed, sessions))
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM, *arguments],
@@ -90,7 +89,6 @@ def test_accounted_size_is_within_15_percent_of_process_memory(
 
 
 def test_data_bytes_follows_the_formula_of_each_version() -> None:
-    """By lengths alone, so that all servers agree; in an older cluster it is the older one."""
     machine = StateMachine()
     at(machine, 0, Set(b"key", b"12345"), SetExpiring(b"timed", b"", 1_000))
     assert machine.data_bytes == 64 + 8 + 64 + 5
@@ -111,7 +109,6 @@ def test_data_bytes_follows_the_formula_of_each_version() -> None:
 
 
 def test_session_binding_adds_to_the_accounted_size() -> None:
-    """For as long as it is: until the key goes, is written anew, or its session ends."""
     machine = StateMachine()
     at(machine, 0, RaiseVersion(3), OpenSession(1_000), OpenSession(1_000))
     at(machine, 0, *(SetFully(key, b"", None, False, 1) for key in (b"a", b"b", b"c", b"d")))

@@ -1,4 +1,4 @@
-"""Keys that are bound to a session: there as long as it is, and not a moment longer."""
+"""Keys that are bound to a session."""
 
 from typing import Any
 
@@ -24,7 +24,7 @@ from .snapshots import assert_same, restored, slices_of
 
 
 class Log:
-    """A machine with two sessions, of 100 and of 1,000 ms, and what is put in its log."""
+    """A machine with two sessions, of 100 and of 1,000 ms."""
 
     def __init__(self) -> None:
         self.machine = StateMachine()
@@ -38,7 +38,7 @@ class Log:
         return self.machine.apply(self.machine.last_applied + 1, data)
 
     def session_of(self, key: bytes) -> Any:
-        """Return to which session a key is bound; "gone" if it is not there."""
+        """Return the session of a key, or "gone" if it does not exist."""
         found = self.machine.read(Get(key))
         assert isinstance(found, GetResult)
         return found.session if found.found else "gone"
@@ -49,18 +49,15 @@ class Log:
 
 
 def bound(key: bytes, session: int, ttl_ms: int | None = None) -> SetFully:
-    """Return a set that binds."""
     return SetFully(key, b"v", ttl_ms, False, session)
 
 
 @pytest.fixture
 def log() -> Log:
-    """Return a log with two sessions."""
     return Log()
 
 
 def test_bound_key_is_deleted_when_its_session_is_closed(log: Log) -> None:
-    """All of them in the entry of the close, in order; and nobody else's."""
     log.apply(bound(b"b", 1), bound(b"a", 1), bound(b"c", 2), Set(b"d", b""))
     assert [log.session_of(key) for key in (b"a", b"c", b"d")] == [1, 2, None]
 
@@ -72,7 +69,6 @@ def test_bound_key_is_deleted_when_its_session_is_closed(log: Log) -> None:
 
 
 def test_a_bound_key_expires_with_its_session(log: Log) -> None:
-    """At the same stamp, before the entry's commands: it is never seen without it."""
     log.apply(bound(b"b", 1), bound(b"a", 1), Incr(b"n"))
 
     log.apply(Set(b"a", b"new", 0), after_ms=100)
@@ -83,7 +79,6 @@ def test_a_bound_key_expires_with_its_session(log: Log) -> None:
 
 
 def test_session_expiry_deletes_all_bound_keys_in_one_entry(log: Log) -> None:
-    """More than one entry lets go otherwise: none of them is left without it."""
     count = EXPIRED_MAX * 2 // 3
     log.apply(OpenSession(100))
     for session in (1, 3):
@@ -96,7 +91,6 @@ def test_session_expiry_deletes_all_bound_keys_in_one_entry(log: Log) -> None:
 
 
 def test_a_key_that_is_set_plainly_is_bound_no_longer(log: Log) -> None:
-    """A set without `bind` clears it; one with another session moves it."""
     log.apply(bound(b"a", 1), bound(b"b", 1), bound(b"c", 1), bound(b"n", 1))
     log.apply(Set(b"a", b"x"), bound(b"b", 2), Delete(b"c"), Set(b"n", b"1"))
 
@@ -107,7 +101,6 @@ def test_a_key_that_is_set_plainly_is_bound_no_longer(log: Log) -> None:
 
 
 def test_an_increment_leaves_a_key_bound(log: Log) -> None:
-    """As it leaves a time to live."""
     log.apply(SetFully(b"n", b"1", None, False, 1), Incr(b"n"))
     assert log.session_of(b"n") == 1
 
@@ -117,7 +110,6 @@ def test_an_increment_leaves_a_key_bound(log: Log) -> None:
 
 
 def test_bound_key_expires_at_the_earlier_of_its_ttl_and_its_session(log: Log) -> None:
-    """Its own time to live, or the session's."""
     log.apply(bound(b"a", 2, 50), bound(b"b", 2, 5_000))
 
     log.apply(after_ms=50)
@@ -129,7 +121,6 @@ def test_bound_key_expires_at_the_earlier_of_its_ttl_and_its_session(log: Log) -
 
 
 def test_binding_to_a_closed_session_fails(log: Log) -> None:
-    """The key would never go."""
     log.apply(CloseSession(1))
 
     [result] = log.apply(bound(b"a", 1))
@@ -140,7 +131,6 @@ def test_binding_to_a_closed_session_fails(log: Log) -> None:
 
 
 def test_snapshot_preserves_session_bindings(log: Log) -> None:
-    """Who was sent one lets the same keys go."""
     log.apply(*[bound(b"k%03d" % number, 1 + number % 2) for number in range(100)])
     before, log.machine = log.machine, restored(slices_of(log.machine, 512))
     assert_same(before, log.machine)

@@ -1,4 +1,4 @@
-"""Many keys at once, in and out, without a moment that takes long."""
+"""Restoring and freeing many keys in small steps."""
 
 import pytest
 from hypothesis import given

@@ -1,4 +1,4 @@
-"""The format of commands: fixed bytes for each version, and no guessing at anything else."""
+"""The encoding of commands in each version."""
 
 import pytest
 
@@ -92,7 +92,6 @@ GOLDEN_3: list[tuple[Command, str]] = [
 
 @pytest.mark.parametrize(("command", "golden"), GOLDEN_3)
 def test_version_3_encoding_matches_golden_bytes(command: Command, golden: str) -> None:
-    """An entry is of the oldest version that has all that is in it."""
     assert encode_commands([command], 1).hex() == "93030191" + golden
     assert decode_entry(bytes.fromhex("93030191" + golden)) == (1, [command])
     assert version_of(command) == 3
@@ -115,7 +114,6 @@ def test_set_that_keeps_the_ttl_needs_version_5_also_inside_other_commands() -> 
 def test_version_2_encoding_matches_golden_bytes(
     stamp_ms: int, commands: list[Command], golden: str
 ) -> None:
-    """What this release writes, later ones must read."""
     assert encode_commands(commands, stamp_ms).hex() == golden
     assert decode_entry(bytes.fromhex(golden)) == (stamp_ms, commands)
 
@@ -128,7 +126,6 @@ def test_version_1_commands_encode_the_same_in_version_2(command: Command, golde
 
 @pytest.mark.parametrize(("command", "golden"), GOLDEN)
 def test_version_1_encoding_matches_golden_bytes(command: Command, golden: str) -> None:
-    """What an old release wrote must be read, and the reverse."""
     assert encode_commands([command]).hex() == golden
     assert decode_commands(bytes.fromhex(golden)) == [command]
 
@@ -162,7 +159,6 @@ def test_version_1_encoding_matches_golden_bytes(command: Command, golden: str) 
     ],
 )
 def test_unknown_commands_are_rejected(data: str) -> None:
-    """A server that skipped what it does not know would differ from the others from then on."""
     with pytest.raises(UnknownCommands, match="release"):
         decode_commands(bytes.fromhex(data))
 

@@ -1,4 +1,4 @@
-"""The past is forgotten on demand: a command of the log, so on all servers at the same place."""
+"""The command that compacts the history."""
 
 import pytest
 
@@ -13,13 +13,11 @@ SETS = [Set(b"a", b"%d" % number) for number in range(4)]
 
 
 def apply(machine: StateMachine, *commands: Command) -> list[Result]:
-    """Apply commands as the next entry."""
     return machine.apply(machine.last_applied + 1, encode_commands(commands, 0))
 
 
 @pytest.mark.parametrize(("to", "oldest"), [(None, 4), (4, 4), (2, 2), (1, 1), (0, 1)])
 def test_compact_discards_history_up_to_a_revision(to: int | None, oldest: int) -> None:
-    """Up to a revision, which itself can still be read, as all behind it."""
     machine = StateMachine(StoreLimits(history_changes=3))
     apply(machine, *SETS)
     digest = machine.digest()
@@ -55,7 +53,6 @@ def test_compact_to_a_future_revision_is_refused() -> None:
 
 
 def test_snapshot_in_progress_is_unaffected_by_compaction() -> None:
-    """What is forgotten meanwhile is forgotten again when the log goes on."""
     machine = StateMachine()
     apply(machine, *SETS)
     run = machine.begin_snapshot()

@@ -1,4 +1,4 @@
-"""The map behind the keyspace: a dict in what it does, but never copied as a whole."""
+"""The map behind the keyspace behaves like a dict, but is never copied as a whole."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -27,7 +27,6 @@ def test_sharded_dict_matches_a_dict_model(changes: list[tuple[bytes, int | None
 
 
 def test_keys_that_differ_only_in_a_number_are_spread_evenly() -> None:
-    """What grows at once is a bucket: in a large one the stall of a single dict would be back."""
     buckets: ShardedDict[int] = ShardedDict()
 
     numbers = [*range(64_000)]
@@ -40,7 +39,6 @@ def test_keys_that_differ_only_in_a_number_are_spread_evenly() -> None:
 
 
 def test_no_bucket_gets_most_of_the_keys_that_end_in_a_binary_number() -> None:
-    """Only two bytes of a key don't count, so 65,536 keys may be together, and no more."""
     buckets: ShardedDict[int] = ShardedDict()
 
     numbers = range(300_000)

@@ -1,4 +1,4 @@
-"""Equal logs make equal states: in every process, and whatever the hour."""
+"""Equal logs give equal states in every process."""
 
 import ast
 import os
@@ -79,7 +79,6 @@ print(f"{seen:08x} {slices}")
     ],
 )
 def test_state_is_independent_of_the_hash_seed(program: str, seeds: int) -> None:
-    """One log under many seeds: equal states, answers and snapshots."""
     outputs = set()
     for seed in range(seeds):
         environment = {**os.environ, "PYTHONHASHSEED": str(seed)}
@@ -117,7 +116,6 @@ ALLOWED_IMPORTS = {
 
 @pytest.mark.parametrize("path", sorted(STORE.rglob("*.py")), ids=lambda path: path.name)
 def test_store_source_uses_no_clock_randomness_or_floats(path: Path) -> None:
-    """No clock, randomness, environment or file in what every server must repeat."""
     imported: set[str] = set()
     called: set[str] = set()
     for node in ast.walk(ast.parse(path.read_text())):

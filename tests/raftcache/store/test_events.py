@@ -1,4 +1,4 @@
-"""Events, compared with a model that keeps every change; and where an answer ends."""
+"""Watch events, compared with a model that keeps every change."""
 
 from typing import NamedTuple
 
@@ -16,9 +16,7 @@ KEYS = [b"a", b"ab", b"abc", b"b", b"b\xff", b"\xff\xff"]
 KIND_NAMES = {DELETE: "delete", EXPIRE: "expire", EVICT: "evict"}
 
 
-class Told(NamedTuple):
-    """What the model knows of one change."""
-
+class Change(NamedTuple):
     kind: str
     rev: int
     key: bytes
@@ -27,12 +25,12 @@ class Told(NamedTuple):
 
 
 class Model:
-    """Every change that there ever was, and what the keyspace should make of it."""
+    """A list of all changes, beside the keyspace under test."""
 
     def __init__(self, *, history_changes: int = 10_000, history_bytes: int = 2**20) -> None:
         self.keyspace = Keyspace(history_changes=history_changes, history_bytes=history_bytes)
         self.feed = EventFeed(self.keyspace)
-        self.all: list[Told] = []
+        self.all: list[Change] = []
 
     def change(self, *changes: tuple[bytes, bytes | None, int]) -> None:
         """Make changes that share a revision: key, value (None: take it away), kind."""
@@ -45,20 +43,24 @@ class Model:
             prev = None if before is None else before.value
             if value is not None:
                 keyspace.put(key, value, before)
-                self.all.append(Told("set", rev, key, value, prev))
+                self.all.append(Change("set", rev, key, value, prev))
             elif before is not None:
                 keyspace.remove(key, before, kind)
-                self.all.append(Told(KIND_NAMES[kind], rev, key, None, prev))
+                self.all.append(Change(KIND_NAMES[kind], rev, key, None, prev))
         if len(changes) > 1:
             keyspace.close_revision()
 
-    def wanted(self, watch: Watch, from_rev: int) -> list[Told]:
-        """Return what a watch must be told, from a revision on."""
+    def wanted(self, watch: Watch, from_rev: int) -> list[Change]:
+        """Return the events that a watch must get, from a revision on."""
         return [
-            told
-            for told in self.all
-            if told.rev >= from_rev
-            and (told.key.startswith(watch.key) if watch.is_prefix else told.key == watch.key)
+            delivered
+            for delivered in self.all
+            if delivered.rev >= from_rev
+            and (
+                delivered.key.startswith(watch.key)
+                if watch.is_prefix
+                else delivered.key == watch.key
+            )
         ]
 
 
@@ -80,18 +82,18 @@ _watches = st.builds(
 )
 
 
-def as_told(found: list[Event], prev_of: list[Told], *, prev: bool) -> list[Told]:
-    """Return events as the model has them; where ``prev`` was not asked for, it is not told."""
+def as_changes(found: list[Event], prev_of: list[Change], *, prev: bool) -> list[Change]:
+    """Convert events to the form of the model, with ``prev`` only if it was requested."""
     assert prev or all(event.prev is None for event in found)
     return [
-        Told(event.kind, event.rev, event.key, event.value, event.prev if prev else known.prev)
+        Change(event.kind, event.rev, event.key, event.value, event.prev if prev else known.prev)
         for event, known in zip(found, prev_of, strict=True)
     ]
 
 
-def last_of_revision(wanted: list[Told]) -> list[bool]:
-    """Tell of each change whether the watch is told no other one of its revision after it."""
-    revs = [told.rev for told in wanted]
+def last_of_revision(wanted: list[Change]) -> list[bool]:
+    """Return for each change whether it is the last of its revision."""
+    revs = [delivered.rev for delivered in wanted]
     return [rev not in revs[number + 1 :] for number, rev in enumerate(revs)]
 
 
@@ -99,11 +101,10 @@ def last_of_revision(wanted: list[Told]) -> list[bool]:
 def test_watch_returns_all_events_in_log_order(
     revisions: list[list[tuple[bytes, bytes | None, int]]], watch: Watch, from_rev: int
 ) -> None:
-    """Answer by answer, none splits a revision, and together they are all of it."""
     model = Model()
     for changes in revisions:
         model.change(*changes)
-    told: list[Event] = []
+    delivered: list[Event] = []
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(watch_events, "EVENTS_BYTES_MAX", 200)
@@ -115,39 +116,37 @@ def test_watch_returns_all_events_in_log_order(
             assert result.next_rev > next_rev, "each answer leads further"
             assert all(next_rev <= event.rev < result.next_rev for event in result.events)
             assert result.size_bytes <= 200 or len({event.rev for event in result.events}) == 1
-            told += result.events
+            delivered += result.events
             next_rev = result.next_rev
 
     wanted = model.wanted(watch, from_rev)
-    assert as_told(told, wanted, prev=watch.prev) == wanted
-    assert [event.is_last for event in told] == last_of_revision(wanted)
+    assert as_changes(delivered, wanted, prev=watch.prev) == wanted
+    assert [event.is_last for event in delivered] == last_of_revision(wanted)
 
 
 @given(revisions=_revisions, watch=_watches, every=st.integers(1, 5))
 def test_live_watch_gets_all_events_regardless_of_history_size(
     revisions: list[list[tuple[bytes, bytes | None, int]]], watch: Watch, every: int
 ) -> None:
-    """One entry of the log may hold more changes than are kept: no watcher misses them."""
     model = Model(history_changes=2)
     model.feed.follow()
-    told: list[Event] = []
+    delivered: list[Event] = []
 
     for number, changes in enumerate(revisions, start=1):
         model.change(*changes)
         if number % every == 0:
-            told += model.feed.events_for(model.feed.take_new_changes(), watch).events
-    told += model.feed.events_for(model.feed.take_new_changes(), watch).events
+            delivered += model.feed.events_for(model.feed.take_new_changes(), watch).events
+    delivered += model.feed.events_for(model.feed.take_new_changes(), watch).events
 
     wanted = model.wanted(watch, 0)
-    assert as_told(told, wanted, prev=watch.prev) == wanted
-    assert [event.is_last for event in told] == last_of_revision(wanted)
+    assert as_changes(delivered, wanted, prev=watch.prev) == wanted
+    assert [event.is_last for event in delivered] == last_of_revision(wanted)
 
 
 @given(revisions=_revisions, kept=st.integers(1, 12))
 def test_only_revisions_before_the_history_are_reported_as_compacted(
     revisions: list[list[tuple[bytes, bytes | None, int]]], kept: int
 ) -> None:
-    """At the revision of the compaction, one before and one after."""
     model = Model(history_changes=kept)
     for changes in revisions:
         model.change(*changes)
@@ -155,22 +154,21 @@ def test_only_revisions_before_the_history_are_reported_as_compacted(
 
     oldest = model.feed.oldest
 
-    assert sum(told.rev >= oldest for told in model.all) <= kept
+    assert sum(delivered.rev >= oldest for delivered in model.all) <= kept
     gone = model.feed.past(oldest - 1)
     assert isinstance(gone, Failure)
     assert (gone.error, gone.oldest) == ("compacted", oldest)
     for from_rev in (oldest, oldest + 1):
         past = model.feed.past(from_rev)
         assert not isinstance(past, Failure)
-        told = [event.rev for event in model.feed.events_for(past, everything).events]
-        assert told == [one.rev for one in model.all if one.rev >= from_rev]
+        delivered = [event.rev for event in model.feed.events_for(past, everything).events]
+        assert delivered == [one.rev for one in model.all if one.rev >= from_rev]
 
 
 @given(revisions=_revisions, kept=st.integers(1, 40), prefix=st.sampled_from([b"", *KEYS]))
 def test_range_at_any_retained_revision_shows_whole_revisions(
     revisions: list[list[tuple[bytes, bytes | None, int]]], kept: int, prefix: bytes
 ) -> None:
-    """However many changes share one: what a transaction has done is there as a whole, or not."""
     model = Model(history_changes=kept)
     for changes in revisions:
         model.change(*changes)
@@ -179,7 +177,9 @@ def test_range_at_any_retained_revision_shows_whole_revisions(
     for at_rev in range(keyspace.oldest_rev, keyspace.store_rev + 1):
         differs = keyspace.undo(span, at_rev)
         shown = [(key, record.value) for key, record in keyspace.scan(span, differs)]
-        known = {told.key: told.value for told in model.all if told.rev <= at_rev}
+        known = {
+            delivered.key: delivered.value for delivered in model.all if delivered.rev <= at_rev
+        }
         wanted = [(key, known[key]) for key in sorted(known) if key >= prefix]
         assert shown == [(key, value) for key, value in wanted if value is not None]
         assert keyspace.count(span, differs) == len(shown)
@@ -194,7 +194,6 @@ def of_one_key(model: Model, *, prev: bool = False) -> WatchResult:
 
 
 def test_watch_reply_is_limited_to_a_megabyte_and_sets_next_rev() -> None:
-    """A watcher that stalls is not owed more than that at once."""
     model = Model(history_bytes=2**30)
     for letter in b"0123456789":
         model.change((b"a", bytes([letter]) * 300_000, DELETE))
@@ -253,7 +252,6 @@ def test_oversized_revision_is_returned_alone_and_whole() -> None:
 
 
 def test_previous_values_are_omitted_from_an_oversized_revision() -> None:
-    """A prefix that is deleted at once may have held far more than a reply can carry."""
     model = Model(history_bytes=2**30)
     keys = [b"a%d" % number for number in range(6)]
     model.change(*[(key, b"x" * 900_000, DELETE) for key in keys])

@@ -1,4 +1,4 @@
-"""Cluster time in the state machine: when keys go, and what else time does not touch."""
+"""Cluster time and expiry in the state machine."""
 
 import pytest
 
@@ -30,7 +30,6 @@ from .snapshots import at, keys
 
 
 def test_key_expires_with_the_first_entry_at_its_deadline() -> None:
-    """Not by any server's own clock."""
     machine = StateMachine()
     at(machine, 1_000, SetExpiring(b"a", b"1", 500))
 
@@ -42,7 +41,6 @@ def test_key_expires_with_the_first_entry_at_its_deadline() -> None:
 
 
 def test_an_expiry_is_a_change_with_a_revision() -> None:
-    """So a page of an earlier moment still shows the key, and a watch could tell of it."""
     machine = StateMachine()
     at(machine, 0, SetExpiring(b"a", b"1", 5), Set(b"b", b"2"))
 
@@ -77,7 +75,6 @@ def test_keys_expire_in_order_of_deadline_and_key() -> None:
 
 
 def test_expiry_deletes_at_most_1000_keys_per_entry() -> None:
-    """However many are due at once, no turn of a server takes long."""
     machine = StateMachine()
     for first in range(0, EXPIRED_MAX + 3, 500):
         names = [b"%05d" % n for n in range(first, min(first + 500, EXPIRED_MAX + 3))]
@@ -127,7 +124,6 @@ def test_a_key_that_incr_creates_expires() -> None:
 
 
 def test_expire_takes_no_revision() -> None:
-    """A condition on ``mod_rev`` that was read before must still hold after it."""
     machine = StateMachine()
     at(machine, 0, Set(b"a", b"1"))
     digest = machine.digest()
@@ -142,7 +138,6 @@ def test_expire_takes_no_revision() -> None:
 
 
 def test_read_computes_ttl_from_the_latest_known_cluster_time() -> None:
-    """And shows a key whose time is up until the entry that lets it go."""
     machine = StateMachine()
     at(machine, 1_000, SetExpiring(b"a", b"1", 500))
 
@@ -173,7 +168,6 @@ def test_a_deleted_key_leaves_no_deadline_behind() -> None:
 
 
 def test_digest_depends_on_cluster_time() -> None:
-    """Two servers that differ in nothing else would part at the next deadline."""
     early, late = StateMachine(), StateMachine()
     at(early, 1, Set(b"a", b"1"))
     at(late, 2, Set(b"a", b"1"))
@@ -193,7 +187,6 @@ def test_the_version_rises_and_never_falls() -> None:
 
 
 def test_a_server_that_does_not_know_the_next_version_stops() -> None:
-    """It says so before the first entry that it could not read."""
     machine = StateMachine()
 
     with pytest.raises(UnknownCommands, match="run a newer release on this node"):

@@ -45,7 +45,7 @@ ENTRY = st.one_of(
 
 
 def seen(store: StateMachine) -> Any:
-    """Return all that can be told of a state: its snapshot holds the records and the past."""
+    """Return everything observable of a state, including its snapshot."""
     return slices_of(store), store.digest(), store.data_bytes, next_deadline_of(store)
 
 
@@ -53,7 +53,6 @@ def seen(store: StateMachine) -> Any:
 def test_bulk_sets_equal_sets_applied_one_by_one(
     entries: list[list[Command]], watched_from: int
 ) -> None:
-    """Over keys with deadlines and ties, with a past that is full, and for those who watch."""
     together, apart = StateMachine(SMALL), StateMachine(SMALL)
     for store in (together, apart):
         apply(store, RaiseVersion(3), OpenSession(10_000))
@@ -73,7 +72,6 @@ def test_bulk_sets_equal_sets_applied_one_by_one(
 
 
 def test_snapshot_in_progress_is_unaffected_by_bulk_sets() -> None:
-    """It has to hear of every change, so there is no short way while it is cut."""
     stores = [StateMachine(), StateMachine()]
     keys = [b"%03d" % number for number in range(200)]
     for store in stores:
@@ -99,7 +97,6 @@ def test_snapshot_in_progress_is_unaffected_by_bulk_sets() -> None:
     ],
 )
 def test_fast_path_needs_several_sets_without_options(odd: Any) -> None:
-    """One that asks for more makes the others wait for it."""
     plain = Set(b"k", b"v")
 
     assert are_plain([plain] * SEVERAL)

@@ -1,4 +1,4 @@
-"""The past is the same, however its changes are kept: one by one, or as batch."""
+"""The history is the same whether changes are recorded singly or in batches."""
 
 from array import array
 from collections.abc import Iterator
@@ -25,7 +25,7 @@ STEPS = st.one_of(
 
 
 class Plain:
-    """The past as a list, and what :class:`History` does said in the simplest way."""
+    """A model of :class:`History`, as a list."""
 
     def __init__(self, changes_max: int, bytes_max: int) -> None:
         self.changes_max, self.bytes_max = changes_max, bytes_max
@@ -33,7 +33,6 @@ class Plain:
 
     @property
     def size_bytes(self) -> int:
-        """The sizes of all changes."""
         return sum(change_size(change.key, change.before) for change in self.changes)
 
     def forget(self, oldest: int) -> int:
@@ -48,7 +47,6 @@ class Plain:
 
 
 def series_of(rev: int, pairs: list[tuple[bytes, Record | None]]) -> ChangeBatch:
-    """Return sets from ``rev`` on."""
     keys, befores = zip(*pairs, strict=True)
     ends = array("Q", accumulate(map(change_size, keys, befores)))
     return ChangeBatch(
@@ -57,7 +55,6 @@ def series_of(rev: int, pairs: list[tuple[bytes, Record | None]]) -> ChangeBatch
 
 
 def assert_same(history: History, plain: Plain, oldest: int, newest: int) -> None:
-    """Assert that all that can be asked is answered in the same way."""
     changes = plain.changes
     assert list(history.changes()) == changes
     assert history.size_bytes == plain.size_bytes

@@ -1,4 +1,4 @@
-"""What the state machine promises beside the plain effects of its commands."""
+"""Revisions, limits and digests of the state machine."""
 
 import pytest
 
@@ -30,7 +30,6 @@ from raftcache.store.writes import parse_integer
 
 
 def apply(machine: StateMachine, *commands: Command) -> list[Result]:
-    """Apply commands as the next entry."""
     return machine.apply(machine.last_applied + 1, encode_commands(list(commands)))
 
 
@@ -72,7 +71,6 @@ def test_only_changes_increment_the_revision() -> None:
 
 
 def test_recreated_key_gets_a_new_create_revision_and_version() -> None:
-    """A fence or a compare on ``create_rev`` must see that it is another key now."""
     machine = machine_with(a=b"1")
     apply(machine, Set(b"a", b"2"), Delete(b"a"), Set(b"a", b"3"))
 
@@ -155,7 +153,6 @@ def _message(machine: StateMachine, command: Command) -> str:
     ],
 )
 def test_only_canonical_decimals_are_integers(value: bytes, integer: int | None) -> None:
-    """``int()`` takes much more, and what differs between releases of Python must not decide."""
     assert parse_integer(value) == integer
 
 
@@ -206,7 +203,6 @@ def test_a_page_ends_at_its_bytes_but_is_never_empty() -> None:
 
 
 def test_read_at_a_compacted_revision_is_refused() -> None:
-    """At the last kept revision, one before and one after it."""
     machine = machine_with(a=b"1", b=b"2", c=b"3")
     apply(machine, *(Set(b"a", b"%d" % number) for number in range(4)))
 
@@ -238,7 +234,6 @@ def test_read_at_a_future_revision_is_refused() -> None:
 
 
 def test_batch_reply_is_limited_by_its_byte_budget() -> None:
-    """Reads behind it are refused one by one; writes are done and tell that prev is left out."""
     machine = machine_with(a=b"x" * 1400, b=b"y")
 
     results = apply(
@@ -270,7 +265,6 @@ def test_batch_reply_is_limited_by_its_byte_budget() -> None:
 
 
 def test_every_range_item_counts_against_the_batch_budget() -> None:
-    """A thousand pages of a megabyte each would stall a server for seconds."""
     machine = machine_with(a=b"x" * 500, b=b"x" * 500, c=b"x" * 500)
 
     results = batch(machine, *(Range(b"", None, 100) for _ in range(100)))
@@ -345,7 +339,6 @@ def test_digests_are_kept_for_the_last_indexes() -> None:
 
 
 def test_digest_distinguishes_nearly_equal_states() -> None:
-    """Swapped values, swapped order, moved bytes, one change more: each must be noticed."""
     logs: list[list[Command]] = [
         [Set(b"a", b"1"), Set(b"b", b"2")],
         [Set(b"a", b"2"), Set(b"b", b"1")],

@@ -1,4 +1,4 @@
-"""The state machine against a dict, over whatever hypothesis thinks of."""
+"""The state machine, compared with a model under generated commands."""
 
 from collections.abc import Iterator
 
@@ -34,7 +34,7 @@ from .strategies import (
 
 @pytest.fixture(autouse=True, scope="module")
 def _low_limits() -> Iterator[None]:
-    """Let what is drawn here reach the limits of a command, end exactly there, and exceed them."""
+    """Lower the limits of a command, so that generated commands reach them."""
     with pytest.MonkeyPatch.context() as patch:
         for module in (machine_module, model_module):
             patch.setattr(module, "EXPIRED_MAX", 2)
@@ -46,7 +46,7 @@ KIND_NAMES = {SET: "set", DELETE: "delete", EXPIRE: "expire", EVICT: "evict"}
 
 
 def plain(result: Result) -> Result:
-    """Take the messages away, and the lifetimes in ranges, which the model's history lacks."""
+    """Remove what the model lacks: messages, and lifetimes in ranges."""
     if isinstance(result, BatchResult):
         return BatchResult([plain(one) for one in result.results])
     if isinstance(result, RangeResult):
@@ -55,7 +55,7 @@ def plain(result: Result) -> Result:
 
 
 def check_sums(machine: StateMachine, model: Model) -> None:
-    """Compare what the machine keeps up to date by differences with what it would be anew."""
+    """Compare the incrementally updated totals with recomputed ones."""
     shares = 0
     for key, (value, mod_rev, create_rev, key_version) in model.state.items():
         times = model.deadlines.get(key, 0), model.sliding.get(key, 0)
@@ -75,7 +75,6 @@ def check_sums(machine: StateMachine, model: Model) -> None:
 def test_store_matches_a_dict_model(
     steps: list[tuple[int, list[Command]] | Query],
 ) -> None:
-    """Every command and query, alone and in batches, keys that expire, and pages of the past."""
     machine = StateMachine()
     model = Model()
     for step in steps:
@@ -98,7 +97,6 @@ def test_store_matches_a_dict_model(
 def test_version_3_store_matches_a_dict_model(
     steps: list[tuple[int, list[Command]] | Query],
 ) -> None:
-    """Transactions, fences, keys that slide, whole ranges that go; and the kinds of changes."""
     machine = StateMachine()
     model = Model()
     for step in steps:
@@ -129,7 +127,6 @@ def test_version_3_store_matches_a_dict_model(
 
 @given(st.lists(st.lists(PLAIN_MUTATIONS, min_size=1, max_size=4), max_size=10))
 def test_entries_without_a_timestamp_match_the_dict_model(entries: list[list[Command]]) -> None:
-    """What the first release wrote is applied as it was then, digest and all."""
     machine = StateMachine()
     model = Model()
     for entry in entries:

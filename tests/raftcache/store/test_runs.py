@@ -1,4 +1,4 @@
-"""Runs: mutations under numbers that follow each other do what each would do by itself."""
+"""A run of mutations with consecutive sequence numbers equals the single mutations."""
 
 from typing import Any
 
@@ -40,24 +40,22 @@ from .snapshots import restored, slices_of
 
 
 class Log:
-    """A machine with one session, and what is put in its log."""
+    """A machine with one session."""
 
     def __init__(self, limits: StoreLimits | None = None) -> None:
         self.machine = StateMachine(limits)
         self.apply(RaiseVersion(3), OpenSession(100))
 
     def apply(self, *commands: Command) -> list[Result]:
-        """Apply an entry."""
         data = encode_commands(list(commands), 0)
         return self.machine.apply(self.machine.last_applied + 1, data)
 
     def one(self, command: Command) -> Any:
-        """Apply an entry of one command and return its result."""
         return self.apply(command)[0]
 
 
 def run_of(first_seq: int, *ops: Any, ack: int = 0, session: int = 1) -> IdempotentBatch:
-    """Return a run; a digest is of no more worth than a test needs."""
+    """Return a run with dummy digests."""
     digests = pack_digests([len(str(op)) for op in ops])
     return IdempotentBatch(session, first_seq, ack, digests, ops)
 
@@ -76,7 +74,6 @@ STEP = st.tuples(
 
 @given(st.lists(STEP, max_size=25))
 def test_run_equals_its_operations_applied_one_by_one(steps: list[Any]) -> None:
-    """New or sent again, overtaken, overlapping, without a session, outside of the window."""
     together, apart = Log(), Log()
 
     for session, first_seq, ack, ops, is_run in steps:
@@ -96,7 +93,6 @@ def test_run_equals_its_operations_applied_one_by_one(steps: list[Any]) -> None:
 
 
 def test_a_number_of_a_run_may_be_sent_again_alone() -> None:
-    """And gets its own first answer, as long as it is not settled."""
     log = Log()
     first = log.one(run_of(1, Incr(b"n"), Incr(b"n", 5), Incr(b"n")))
 
@@ -111,7 +107,6 @@ def test_a_number_of_a_run_may_be_sent_again_alone() -> None:
 
 
 def test_a_run_is_forgotten_once_its_last_number_is_settled() -> None:
-    """What is kept of a busy client stays as small as what is under way."""
     table = Sessions()
     table.begin(100, 0)
     empty = table.digest()
@@ -128,7 +123,6 @@ def test_a_run_is_forgotten_once_its_last_number_is_settled() -> None:
 
 
 def test_replies_of_a_run_are_kept_within_the_session_budget() -> None:
-    """Where it does not fit as a whole, each answer is kept or dropped by itself."""
     table = Sessions(SessionLimits(answer_bytes=60))
     table.begin(100, 0)
     conflict = Failure("conflict", "no", value=b"x" * 90)
@@ -149,7 +143,6 @@ def test_replies_of_a_run_are_kept_within_the_session_budget() -> None:
 
 
 def test_a_full_table_takes_no_run() -> None:
-    """Each of its operations is told, and none is done."""
     table = Sessions(SessionLimits(table_bytes=SESSION_BYTES))
     table.begin(100, 0)
 
@@ -157,7 +150,6 @@ def test_a_full_table_takes_no_run() -> None:
 
 
 def test_a_run_is_of_version_3_and_survives_the_log() -> None:
-    """An older release could not read it."""
     log = Log()
     run = run_of(1, Set(b"k", b"v"), Delete(b"k"))
 
@@ -182,7 +174,6 @@ RUN: list[Any] = [1, 50, 2, 10, [10, 13], [b"x" * 16, 8], [ANSWERS, b""]]
     ],
 )
 def test_a_damaged_run_is_refused(row: list[Any], complaint: str | None) -> None:
-    """What comes from a disk or another server is not believed."""
     made = msgspec.convert([10, 3, 5, 3, [row]], SessionRows)
 
     wrong = SessionLoader(Sessions()).feed(made, b"", 10)
@@ -192,7 +183,6 @@ def test_a_damaged_run_is_refused(row: list[Any], complaint: str | None) -> None
 
 @given(st.lists(st.tuples(st.integers(1, 8), st.integers(0, 3)), max_size=12), st.integers(0, 60))
 def test_runs_survive_a_snapshot_with_any_slice_size(counts: list[Any], ack: int) -> None:
-    """With gaps between them, and the beginning of one settled."""
     table = Sessions()
     table.begin(100, 0)
     seq = 1
@@ -222,7 +212,6 @@ def test_runs_survive_a_snapshot_with_any_slice_size(counts: list[Any], ack: int
 
 
 def test_the_answers_of_a_repeated_run_are_decoded_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Also where a part of it was sent in other batches: not once for each of its operations."""
     log = Log()
     ops = [Incr(b"n")] * 200
     first = log.one(run_of(1, *ops))
@@ -242,7 +231,6 @@ def test_the_answers_of_a_repeated_run_are_decoded_once(monkeypatch: pytest.Monk
 
 
 def test_a_repeated_run_raises_ack_and_answers_no_more_than_a_reply_holds() -> None:
-    """As each of its operations would if it were sent alone."""
     together, apart = Log(StoreLimits(reply_bytes=50)), Log(StoreLimits(reply_bytes=50))
     run = run_of(5, *[Incr(b"n")] * 20)
     for log in (together, apart):

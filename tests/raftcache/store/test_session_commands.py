@@ -1,4 +1,4 @@
-"""Sessions in the log: mutations that are done once, ends of sessions (PROTOCOL section 6)."""
+"""Session commands: deduplication and expiry."""
 
 from typing import Any
 
@@ -45,8 +45,6 @@ from .snapshots import assert_same, rest_of, restored, slices_of
 
 
 class Log:
-    """A machine, and what is put in its log."""
-
     def __init__(self) -> None:
         self.machine = StateMachine()
         self.time_ms = 0
@@ -64,14 +62,13 @@ class Log:
         return result.error if isinstance(result, Failure) else result
 
     def value(self, key: bytes) -> bytes | None:
-        """Return the value of a key."""
         result = self.machine.read(Get(key))
         assert isinstance(result, GetResult)
         return result.value
 
 
 def once(seq: int, op: Unnumbered, ack: int = 0, session: int = 1) -> IdempotentCommand:
-    """Return a mutation under a number; its digest is of no more worth than a test needs."""
+    """Return a mutation with a sequence number and a dummy digest."""
     return IdempotentCommand(session, seq, ack, len(str(op)), op)
 
 
@@ -84,7 +81,6 @@ def log() -> Log:
 
 
 def test_a_retry_takes_effect_once_and_gets_the_first_answer(log: Log) -> None:
-    """Even after other writes to the same key."""
     first = log.one(once(1, Incr(b"n", 5)))
     log.one(Incr(b"n", 1))
 
@@ -95,14 +91,12 @@ def test_a_retry_takes_effect_once_and_gets_the_first_answer(log: Log) -> None:
 
 
 def test_a_retry_in_the_same_entry_is_a_retry(log: Log) -> None:
-    """Both were on their way at once: only where they are applied it is seen."""
     results = log.apply(once(1, Incr(b"n")), once(1, Incr(b"n")))
 
     assert results == [IncrResult(1, 1)] * 2
 
 
 def test_retry_of_a_refused_write_gets_the_same_refusal(log: Log) -> None:
-    """What was told `conflict` must not take effect later, whatever the key is by then."""
     log.one(Set(b"k", b"other"))
     conditional = once(1, Set(b"k", b"mine", 0))
     first = log.apply(conditional)
@@ -117,7 +111,6 @@ def test_retry_of_a_refused_write_gets_the_same_refusal(log: Log) -> None:
 
 
 def test_numbers_are_taken_in_any_order_within_the_window(log: Log) -> None:
-    """`seq` identifies and does not order; behind `ack` nothing is executed any more."""
     assert log.one(once(1024, Incr(b"n"))) == IncrResult(1, 1)
     assert log.one(once(1025, Incr(b"n"))) == "window_full"
     assert log.one(once(3, Incr(b"n"), ack=2)) == IncrResult(2, 2)
@@ -129,7 +122,6 @@ def test_numbers_are_taken_in_any_order_within_the_window(log: Log) -> None:
 
 
 def test_the_same_number_with_another_operation_is_refused(log: Log) -> None:
-    """A client that numbers badly must not be told that its write happened."""
     log.one(once(1, Set(b"k", b"v")))
 
     assert log.one(once(1, Set(b"k", b"other"))) == "bad_request"
@@ -138,7 +130,6 @@ def test_the_same_number_with_another_operation_is_refused(log: Log) -> None:
 
 
 def test_operations_of_a_batch_have_numbers_of_their_own(log: Log) -> None:
-    """Some are retries and some are new: each gets its own answer."""
     log.one(once(2, Incr(b"n", 10)))
 
     result = log.one(Batch((once(1, Incr(b"n")), once(2, Incr(b"n", 10)), Get(b"n"))))
@@ -148,7 +139,6 @@ def test_operations_of_a_batch_have_numbers_of_their_own(log: Log) -> None:
 
 
 def test_a_batch_is_done_once_as_a_whole(log: Log) -> None:
-    """One number for all of it; its reads are answered as they were, too."""
     batch = once(1, Batch((Incr(b"n"), Get(b"n"))))
     first = log.one(batch)
     log.one(Incr(b"n"))
@@ -159,7 +149,6 @@ def test_a_batch_is_done_once_as_a_whole(log: Log) -> None:
 
 
 def test_an_answer_that_is_too_large_is_dropped_and_its_write_is_not_repeated(log: Log) -> None:
-    """64 KiB of answers a session; a retry of more learns that it was done."""
     log.one(Set(b"k", b"x" * 70_000))
     write = once(1, Set(b"k", b"y", None, None, True))
     first = log.one(write)
@@ -170,7 +159,6 @@ def test_an_answer_that_is_too_large_is_dropped_and_its_write_is_not_repeated(lo
 
 
 def test_recorded_replies_count_against_the_batch_reply_budget(log: Log) -> None:
-    """A batch of retries can't be told more than any other batch."""
     sessions = [log.one(OpenSession(100)).session for _ in range(80)]
     log.one(Set(b"k", b"x" * 60_000))
     write = Set(b"k", b"x" * 60_000, None, None, True)
@@ -186,7 +174,6 @@ def test_recorded_replies_count_against_the_batch_reply_budget(log: Log) -> None
 
 
 def test_session_expires_at_the_entry_timestamp_and_never_early(log: Log) -> None:
-    """At the first entry that is stamped at its end, before the commands of it."""
     assert log.one(KeepAlive(1), 99) == SessionResult(1, 100)
     assert log.one(KeepAlive(1), 99) == SessionResult(1, 100)
     assert log.one(once(1, Incr(b"n")), 99) == IncrResult(1, 1)
@@ -199,14 +186,12 @@ def test_session_expires_at_the_entry_timestamp_and_never_early(log: Log) -> Non
 
 
 def test_requests_do_not_prolong_a_session(log: Log) -> None:
-    """Only what says so does: a client's idea of its lease is the server's."""
     log.one(once(1, Incr(b"n")), 99)
 
     assert log.one(KeepAlive(1), 1) == "session_expired"
 
 
 def test_new_term_resets_sessions_to_their_full_ttl(log: Log) -> None:
-    """Nobody could reach the one before: what was left then must not count."""
     log.one(Incr(b"n"), 95)
 
     log.machine.apply_empty(log.machine.last_applied + 1, begins_term=True)
@@ -216,7 +201,6 @@ def test_new_term_resets_sessions_to_their_full_ttl(log: Log) -> None:
 
 
 def test_configuration_entry_does_not_extend_sessions(log: Log) -> None:
-    """Only a new term does: else a change of members would keep dead sessions alive."""
     log.one(Incr(b"n"), 95)
 
     log.machine.apply_empty(log.machine.last_applied + 1)
@@ -225,7 +209,6 @@ def test_configuration_entry_does_not_extend_sessions(log: Log) -> None:
 
 
 def test_closed_session_is_expired_and_its_id_is_not_reused(log: Log) -> None:
-    """Nobody else ever gets the id."""
     assert log.one(CloseSession(1)) == SessionResult(1, 0)
 
     assert log.one(once(1, Incr(b"n"))) == "session_expired"
@@ -245,7 +228,6 @@ def test_the_leader_decides_how_far_apart_ids_are() -> None:
 
 
 def test_the_end_of_many_sessions_is_spread_over_entries(log: Log) -> None:
-    """One entry ends so many; the others live on, and the leader is told that more are due."""
     log.apply(*[OpenSession(10)] * (EXPIRED_MAX + 5))
     log.one(SetExpiring(b"k", b"v", 10))
 
@@ -260,7 +242,6 @@ def test_the_end_of_many_sessions_is_spread_over_entries(log: Log) -> None:
 
 
 def test_snapshot_preserves_recorded_replies() -> None:
-    """A retry behind it, and behind the log that it stands for, gets the first answer."""
     log = Log()
     log.one(OpenSession(1_000))
     log.one(Set(b"k", b"x" * 50_000))
@@ -306,7 +287,6 @@ ENTRIES = st.lists(st.tuples(st.integers(0, 25), st.lists(COMMANDS, max_size=4))
 
 
 def test_snapshot_excludes_replies_recorded_while_it_is_taken(log: Log) -> None:
-    """The log behind it has that again."""
     log.one(once(1, Incr(b"n")))
     of_the_moment = slices_of(log.machine)
 
@@ -320,7 +300,6 @@ def test_snapshot_excludes_replies_recorded_while_it_is_taken(log: Log) -> None:
 def test_restored_machine_behaves_like_the_original(
     before: Any, meanwhile: Any, after: Any, slice_bytes: int
 ) -> None:
-    """Same answers, same ends, same digests, whatever came while the snapshot was cut."""
     lived, other = Log(), Log()
     for after_ms, commands in before:
         lived.apply(*commands, after_ms=after_ms)
@@ -345,7 +324,6 @@ def test_restored_machine_behaves_like_the_original(
 
 
 def test_new_term_does_not_change_the_digest_without_sessions() -> None:
-    """Nodes of the release before must agree until the cluster is raised."""
     old = StateMachine()
     old.apply(1, encode_commands([Set(b"k", b"v")], 5))
     digest = old.digest()
@@ -366,7 +344,6 @@ def test_new_term_does_not_change_the_digest_without_sessions() -> None:
     ],
 )
 def test_sessions_are_of_version_3(command: Command) -> None:
-    """They go into entries of that version only, and are refused in those of an older one."""
     data = encode_commands([command], 5)
 
     assert version_of(command) == 3
@@ -377,7 +354,6 @@ def test_sessions_are_of_version_3(command: Command) -> None:
 
 
 def test_retried_delete_gets_the_first_reply(log: Log) -> None:
-    """The second would find nothing to delete."""
     log.one(Set(b"k", b"v"))
 
     answers = [log.one(once(1, Delete(b"k"))) for _ in range(2)]

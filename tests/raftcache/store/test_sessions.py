@@ -1,4 +1,4 @@
-"""The table of sessions, compared with a plain model, and its bounds (PROTOCOL section 6)."""
+"""The session table, compared with a model, and its limits."""
 
 from typing import Any
 
@@ -26,7 +26,7 @@ SMALL = SessionLimits(sessions=3, table_bytes=8_000, answer_bytes=60, bound_keys
 
 
 class Model:
-    """What the table should do: dicts, looked through from end to end."""
+    """A model of the session table."""
 
     def __init__(self) -> None:
         self.live: dict[int, dict[str, Any]] = {}
@@ -34,25 +34,22 @@ class Model:
         self.floor_ms = 0
 
     def end_ms(self, session: int) -> int:
-        """Return when a session ends."""
         one = self.live[session]
         return int(max(one["renewed"], self.floor_ms) + one["ttl"])
 
     def due(self, time_ms: int) -> list[int]:
-        """Return who is to end, in order."""
         return sorted(
             (s for s in self.live if self.end_ms(s) <= time_ms), key=lambda s: (self.end_ms(s), s)
         )
 
     def weight(self) -> int:
-        """Return what all weighs."""
         answers = [a for one in self.live.values() for _, a in one["answers"].values()]
         each = [ANSWER_OVERHEAD_BYTES + len(a) for a in answers]
         return SESSION_BYTES * len(self.live) + sum(each)
 
 
 class Run:
-    """A table and a model that are told the same."""
+    """Applies the same operations to a table and to the model."""
 
     def __init__(self, limits: SessionLimits) -> None:
         self.table = Sessions(limits)
@@ -62,7 +59,6 @@ class Run:
         self.executed: set[tuple[int, int]] = set()
 
     def open(self, ttl_ms: int) -> None:
-        """Open a session, if there is room."""
         found = self.table.begin(ttl_ms, self.time_ms)
         model = self.model
         if len(model.live) >= self.limits.sessions or model.weight() >= self.limits.table_bytes:
@@ -80,7 +76,6 @@ class Run:
         assert found == model.last_id
 
     def keep_alive(self, session: int) -> None:
-        """Keep a session alive, or find it gone."""
         found = self.table.keep_alive(session, self.time_ms)
         if session in self.model.live:
             self.model.live[session]["renewed"] = self.time_ms
@@ -89,12 +84,10 @@ class Run:
             assert found is None
 
     def close(self, session: int) -> None:
-        """Close a session."""
         found = self.table.end(session)
         assert (found is None) == (self.model.live.pop(session, None) is None)
 
     def pass_time(self, by_ms: int) -> None:
-        """Let time pass, and end what is due, each in its turn."""
         self.time_ms += by_ms
         expected = self.model.due(self.time_ms)
         assert (self.table.find_due_ms() <= self.time_ms) == bool(expected)
@@ -106,13 +99,11 @@ class Run:
         assert ended == expected
 
     def begin_term(self) -> None:
-        """Begin a term: a full time to live for everybody."""
         self.table.begin_term(self.time_ms)
         if self.model.last_id:
             self.model.floor_ms = self.time_ms
 
     def execute(self, session: int, seq: int, ack: int, digest: int, result: Result) -> None:
-        """Do what a mutation with a number does."""
         answer = self.table.look_up(session, seq, ack, digest)
         if answer is None:
             assert (session, seq) not in self.executed, "nothing is executed twice"
@@ -121,7 +112,6 @@ class Run:
         assert answer_of(answer) == self.expected(session, seq, ack, digest, result)
 
     def expected(self, session: int, seq: int, ack: int, digest: int, result: Result) -> Any:
-        """Return what the model says to it."""
         one = self.model.live.get(session)
         if one is None:
             return "session_expired"
@@ -146,7 +136,7 @@ class Run:
 
 
 def answer_of(answer: Result | None) -> Any:
-    """Return an answer as the model tells it: of a failure the code."""
+    """Return a reply in the form of the model: only the code of a failure."""
     return answer.error if isinstance(answer, Failure) else answer
 
 
@@ -170,7 +160,6 @@ STEP = st.one_of(
 
 @given(st.lists(STEP, max_size=60))
 def test_session_table_matches_a_plain_model(steps: list[Any]) -> None:
-    """Ids, the window, first answers, expiry in order, and the bounds."""
     run = Run(SMALL)
 
     for name, *arguments in steps:
@@ -185,7 +174,6 @@ def test_session_table_matches_a_plain_model(steps: list[Any]) -> None:
 def test_snapshot_of_the_table_is_point_in_time(
     before: list[Any], meanwhile: list[Any], room: int
 ) -> None:
-    """What changes or ends while the slices are cut is written as it was."""
     run = Run(SMALL)
     for name, *arguments in before:
         getattr(run, name)(*arguments)
@@ -235,7 +223,6 @@ def restored(table: Sessions, room: int) -> Sessions:
 
 
 def test_a_refusal_is_remembered_however_small_the_budget() -> None:
-    """A conflict that is asked about again stays one, at most without the other's value."""
     table = Sessions(SMALL)
     table.begin(100, 0)
     conflict = Failure("conflict", "the key has mod_rev 3", mod_rev=3, value=b"x" * 500)
@@ -248,7 +235,6 @@ def test_a_refusal_is_remembered_however_small_the_budget() -> None:
 
 
 def test_full_session_table_refuses_new_sessions_and_evicts_none() -> None:
-    """A session that lives is never evicted; the answer tells when to come back."""
     table = Sessions(SMALL)
     for _ in range(3):
         table.begin(100, 0)
@@ -260,7 +246,6 @@ def test_full_session_table_refuses_new_sessions_and_evicts_none() -> None:
 
 
 def test_session_id_is_never_reused() -> None:
-    """Not even that of a session that is gone, in a table that went through a snapshot."""
     table = Sessions(SMALL)
     table.begin(10, 0)
     table.end(1)
@@ -269,7 +254,6 @@ def test_session_id_is_never_reused() -> None:
 
 
 def test_a_new_term_gives_every_session_its_full_time() -> None:
-    """Who could not reach the leader that is gone has its time to live from the next."""
     table = Sessions()
     table.begin(100, 0)
     table.keep_alive(1, 50)
@@ -281,7 +265,6 @@ def test_a_new_term_gives_every_session_its_full_time() -> None:
 
 
 def test_number_of_bound_keys_is_limited() -> None:
-    """What one entry removes at the end of a session is bounded."""
     table = Sessions(SMALL)
     table.begin(100, 0)
     for key in (b"b", b"a"):
@@ -321,7 +304,6 @@ ROW: list[Any] = [1, 50, 2, 10, [11, 13], [7, 8], [b"", msgspec.msgpack.encode(R
     ],
 )
 def test_a_damaged_slice_is_refused(changes: dict[str, Any], complaint: str) -> None:
-    """What comes from a disk or another server is not believed."""
     made = msgspec.convert([10, 3, *{**GOOD, **changes}.values()], SessionRows)
 
     wrong = SessionLoader(Sessions()).feed(made, b"", 10)
@@ -331,14 +313,13 @@ def test_a_damaged_slice_is_refused(changes: dict[str, Any], complaint: str) -> 
 
 
 def test_undamaged_base_slice_is_accepted() -> None:
-    """The table above fails for what it changes, and for nothing else."""
+    """The control for the test above."""
     made = msgspec.convert([10, 3, 5, 3, [ROW]], SessionRows)
 
     assert SessionLoader(Sessions()).feed(made, b"", 10) is None
 
 
 def test_session_copy_is_independent_of_the_original() -> None:
-    """A snapshot keeps what was, whatever is executed afterwards."""
     table = Sessions()
     table.begin(100, 0)
     session = table.get(1)

@@ -63,7 +63,7 @@ NEWER = (
     | st.builds(DeleteRange, KEYS, KEYS)
 )
 World = tuple[list[Entry], list[Entry | int], list[Entry]]
-"""What is there before a snapshot; writes and slices; and what comes later."""
+"""The entries before, during and after a snapshot."""
 
 
 def worlds(first: list[Entry], commands: st.SearchStrategy[Command]) -> st.SearchStrategy[World]:
@@ -81,7 +81,6 @@ WORLDS = worlds([], SIMPLE | COMMANDS) | worlds([[RaiseVersion(3)]], NEWER)
 def test_restore_yields_the_state_at_the_start_of_the_snapshot(
     world: World, limits: StoreLimits, passed_over_max: int
 ) -> None:
-    """In any order of writes and slices; and from there on it goes on alike."""
     before, steps, later = world
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(record_scan, "SKIPPED_MAX", passed_over_max)
@@ -117,7 +116,6 @@ def test_restore_yields_the_state_at_the_start_of_the_snapshot(
 def test_concurrent_writes_do_not_change_the_snapshot_bytes(
     before: list[Entry], during: list[Entry]
 ) -> None:
-    """Servers that take one at the same index can compare theirs."""
     machine = machine_of(before)
     run = machine.begin_snapshot()
     slices = []
@@ -151,7 +149,6 @@ def test_concurrent_writes_do_not_change_the_snapshot_bytes(
 def test_snapshot_keeps_pre_images_only_for_unwritten_records(
     meanwhile: list[Command], kept: int | None
 ) -> None:
-    """Only what is not in a slice yet, and once: memory for a run is not wasted."""
     machine = machine_of(numbered(100))
     run = machine.begin_snapshot()
     slices = [run.next_slice(1000), run.next_slice(1000)]
@@ -179,7 +176,6 @@ def test_snapshot_keeps_pre_images_only_for_unwritten_records(
 )
 @pytest.mark.parametrize("bytes_max", [SLICE_BYTES_MIN, 1000, 65536, 10_000_000])
 def test_any_state_round_trips_within_the_slice_size(entries: list[Entry], bytes_max: int) -> None:
-    """Of whatever size; and no slice is larger than was asked for."""
     machine = machine_of(entries)
 
     slices = slices_of(machine, bytes_max)
@@ -201,7 +197,6 @@ def test_values_around_the_slice_size_round_trip(size: int) -> None:
 
 @pytest.mark.parametrize("size", [*range(0, 120, 7), 65535, 65536])
 def test_slices_with_large_revisions_stay_within_their_size(size: int) -> None:
-    """After years, each of a record's numbers takes nine bytes instead of one."""
     machine = machine_of([])
     machine._keyspace.store_rev = machine._keyspace.oldest_rev = 2**62
     apply(machine, *numbered(30, size)[0])
@@ -232,7 +227,6 @@ def test_huge_value_is_split_and_restored_despite_concurrent_overwrites() -> Non
 
 
 def test_snapshot_finishes_despite_faster_writes() -> None:
-    """Every key is rewritten, and many made, for each slice."""
     before = numbered(200, 50)
     machine = machine_of(before)
     slices_in_peace = len(slices_of(machine, 600))
@@ -249,7 +243,6 @@ def test_snapshot_finishes_despite_faster_writes() -> None:
 
 
 def test_records_scanned_per_slice_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Not the first, not the last, and not where thousands of keys are new."""
     monkeypatch.setattr(record_scan, "SKIPPED_MAX", 50)
     before = numbered(1000, 20)
     machine = machine_of(before)
@@ -331,7 +324,6 @@ def test_no_pre_images_are_kept_after_a_snapshot_ends() -> None:
 
 
 def test_snapshot_with_an_inconsistent_record_fails() -> None:
-    """The log is cut off for it, so a defect must show before, not at the restore."""
     machine = machine_of(numbered(20))
     machine._keyspace._table.packed[b"k00007"] = pack(Record(b"other", 8, 8, 1), 0)
 
@@ -361,7 +353,6 @@ def test_snapshot_without_digest_history_restores_the_current_digest() -> None:
 
 
 def test_pagination_continues_after_a_restore() -> None:
-    """At the revision of the first page, which the new leader knows from its snapshot."""
     machine = machine_of([*numbered(5), [Delete(b"k00003"), Set(b"k00004", b"new")]])
     query = Range(b"k00002", None, 10, at_rev=5)
 

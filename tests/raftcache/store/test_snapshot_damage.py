@@ -1,4 +1,4 @@
-"""A damaged snapshot is refused, whatever is wrong with it: nothing in it is believed."""
+"""Damaged snapshots are refused."""
 
 import tracemalloc
 
@@ -52,7 +52,6 @@ EACH = pytest.mark.parametrize(
 
 @EACH
 def test_every_flipped_bit_is_noticed(machine: StateMachine) -> None:
-    """Wherever it is, and never by another error than the one for it."""
     slices = slices_of(machine, 256)
     for number, data in enumerate(slices):
         for bit in thinned(range(8 * len(data))):
@@ -63,7 +62,6 @@ def test_every_flipped_bit_is_noticed(machine: StateMachine) -> None:
 
 @EACH
 def test_every_cut_is_noticed(machine: StateMachine) -> None:
-    """Between slices and within them."""
     slices = slices_of(machine, 256)
     for number, data in enumerate(slices):
         for length in thinned(range(len(data))):
@@ -87,7 +85,6 @@ def test_slices_in_any_other_order_are_refused(machine: StateMachine) -> None:
 
 
 def test_a_slice_of_another_snapshot_is_noticed() -> None:
-    """A file put together of two is no state that ever was."""
     entries: list[Entry] = [[Set(b"a", b"1"), Set(b"b", b"2" * 300)], [Set(b"a", b"3")]]
     others: list[Entry] = [[Set(b"a", b"4"), Set(b"b", b"5" * 300)], [Set(b"a", b"6")]]
     ours, theirs = slices_of(machine_of(entries), 256), slices_of(machine_of(others), 256)
@@ -103,7 +100,6 @@ def test_a_slice_of_another_snapshot_is_noticed() -> None:
 
 @pytest.mark.parametrize("begin", ["920006", "97000603050002a0", "9400cd0100c0c3"])
 def test_unknown_version_is_distinguished_from_corruption(begin: str) -> None:
-    """It must be neither set aside nor guessed at."""
     error = restore_or_refuse([bytes.fromhex(begin)])
 
     assert isinstance(error, UnknownContents)
@@ -133,7 +129,7 @@ def dated(revs: list[int], kinds: list[int]) -> DatedChanges:
 
 
 def test_a_snapshot_made_by_hand_is_restored() -> None:
-    """So the cases below are refused for what is wrong in them, not for something else."""
+    """The control for the damaged snapshots below."""
     machine = restored(with_end(HEADER, RECORDS, CHANGES, DIGESTS))
 
     assert machine._keyspace.get(b"k") == RECORD
@@ -142,17 +138,14 @@ def test_a_snapshot_made_by_hand_is_restored() -> None:
 
 
 def header(**fields: int) -> list[Slice]:
-    """Return the slices with another header."""
     return [msgspec.structs.replace(HEADER, **fields), RECORDS, CHANGES, DIGESTS]
 
 
 def records(*columns: list[bytes] | list[int]) -> list[Slice]:
-    """Return the slices with other records."""
     return [HEADER, Records(1, *columns), CHANGES, DIGESTS]  # type: ignore[arg-type] # a table's
 
 
 def changes(*columns: list[bytes] | list[int]) -> list[Slice]:
-    """Return the slices with another history."""
     return [HEADER, RECORDS, Changes(2, *columns), DIGESTS]  # type: ignore[arg-type] # likewise
 
 
@@ -295,7 +288,6 @@ KK, UV = [b"k", b"k"], [b"", b"u"]
     ],
 )
 def test_invalid_content_with_valid_checksums_is_refused(slices: list[Slice], message: str) -> None:
-    """Even with every number and checksum right: a defect elsewhere must not become a state."""
     error = restore_or_refuse(with_end(*slices))
 
     assert isinstance(error, CorruptSnapshot)
@@ -338,7 +330,6 @@ def test_bytes_that_are_no_header_are_corrupt(data: str) -> None:
 
 
 def test_absurd_length_allocates_no_memory() -> None:
-    """A length is believed only as far as there are bytes."""
     first = encode_slice(HEADER)
     for data in (
         "960201ddffffffff",

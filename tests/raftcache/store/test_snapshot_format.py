@@ -49,7 +49,6 @@ GOLDEN_3 = [
 
 
 def test_version_1_snapshot_matches_golden_bytes() -> None:
-    """What an old release wrote must be read, and the reverse."""
     slices = slices_of(small(), 256)
 
     assert [data.hex() for data in slices] == GOLDEN
@@ -57,7 +56,6 @@ def test_version_1_snapshot_matches_golden_bytes() -> None:
 
 
 def test_version_2_snapshot_matches_golden_bytes() -> None:
-    """With a clock behind the header, and deadlines."""
     slices = slices_of(timed(), 256)
 
     assert [data.hex() for data in slices] == GOLDEN_2
@@ -65,7 +63,6 @@ def test_version_2_snapshot_matches_golden_bytes() -> None:
 
 
 def test_version_3_snapshot_matches_golden_bytes() -> None:
-    """With what keys are tied to, and a history that tells kinds."""
     slices = slices_of(tied(), 256)
 
     assert [data.hex() for data in slices] == GOLDEN_3
@@ -76,7 +73,6 @@ def test_version_3_snapshot_matches_golden_bytes() -> None:
 def test_snapshot_uses_the_oldest_format_that_holds_the_state(
     machine_of_version: Callable[[], StateMachine],
 ) -> None:
-    """A member that has not been upgraded yet may be sent it."""
     run = machine_of_version().begin_snapshot()
 
     assert run.contents_version == {small: 1, timed: 2, tied: 3}[machine_of_version]

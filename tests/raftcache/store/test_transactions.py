@@ -1,4 +1,4 @@
-"""Fences, transactions, whole ranges that go, keys that slide, and eviction, one by one."""
+"""Fences, transactions, range deletions, sliding keys and evictions."""
 
 import pytest
 
@@ -52,7 +52,6 @@ from .snapshots import (
 
 
 def ttl_of(machine: StateMachine, key: bytes) -> int | None:
-    """Return what a key has left to live."""
     found = machine.read(Get(key))
     assert isinstance(found, GetResult)
     return found.ttl_ms
@@ -70,7 +69,6 @@ def failed(result: object) -> tuple[str, str]:
 
 
 def test_fenced_write_succeeds_only_while_the_fence_key_keeps_its_create_revision() -> None:
-    """Its value may change; deleted and made anew it is another key."""
     machine = machine_of([[Set(b"lock", b"me")], [Set(b"lock", b"me, later")]])
 
     assert at(machine, 0, Fenced(b"lock", 1, Set(b"a", b"1"))) == [SetResult(3, True)]
@@ -86,7 +84,6 @@ def test_fenced_write_succeeds_only_while_the_fence_key_keeps_its_create_revisio
 
 
 def test_fence_is_checked_at_apply_time() -> None:
-    """Not when it was sent: what comes before it in the same entry counts."""
     machine = machine_of([[Set(b"lock", b"me")]])
 
     results = at(machine, 0, Delete(b"lock"), Fenced(b"lock", 1, Incr(b"n")))
@@ -138,7 +135,6 @@ def test_comparison_selects_the_transaction_branch(compare: Compare, holds: bool
 
 @pytest.mark.parametrize("there", [(), (b"a",), (b"b",), (b"a", b"b")])
 def test_all_comparisons_of_a_transaction_must_hold(there: tuple[bytes, ...]) -> None:
-    """Whichever of them does not."""
     machine = machine_of([[Set(key, b"1")] for key in there])
     compares = (Compare(b"a", "exists", "=", True), Compare(b"b", "exists", "=", True))
 
@@ -193,7 +189,6 @@ def test_all_changes_of_a_transaction_share_a_revision_and_see_each_other() -> N
     ],
 )
 def test_an_operation_that_fails_undoes_its_transaction(failing: Step, error: str) -> None:
-    """Nothing of it was ever there: no revision, no deadline, no past."""
     entries: list[list[Command]] = [[Set(b"a", b"x"), SetExpiring(b"t", b"", 90), Incr(b"n", -1)]]
     machine, twin = machine_of(entries), machine_of(entries)
     doing = (Set(b"a", b"y"), Delete(b"t"), Set(b"new", b""), Expire(b"n", 5), failing)
@@ -207,7 +202,6 @@ def test_an_operation_that_fails_undoes_its_transaction(failing: Step, error: st
 
 
 def test_transactions_do_not_affect_a_snapshot_in_progress() -> None:
-    """And so does one that succeeds."""
     entries: list[Entry] = [*numbered(50), [SetExpiring(b"k00049", b"", 10**6)]]
     machine = machine_of(entries)
     run = machine.begin_snapshot()
@@ -221,7 +215,6 @@ def test_transactions_do_not_affect_a_snapshot_in_progress() -> None:
 
 
 def test_set_and_delete_in_one_transaction_take_one_revision() -> None:
-    """Its operations have told that revision, so it must be one."""
     machine = StateMachine()
 
     [done] = at(machine, 0, Txn((), (Set(b"a", b""), Delete(b"a")), ()))
@@ -234,7 +227,6 @@ def test_set_and_delete_in_one_transaction_take_one_revision() -> None:
 
 
 def test_all_changes_of_a_transaction_take_one_revision() -> None:
-    """Also what goes behind what is set, and what was never there before or after."""
     machine = machine_of([[Set(key, b"") for key in (b"a", b"b", b"c", b"d")]])
     steps: tuple[Step, ...] = (
         Delete(b"b"),
@@ -270,7 +262,7 @@ def test_a_transaction_that_only_reads_takes_no_revision() -> None:
 
 
 def test_the_answer_of_a_transaction_is_bounded_alike_on_every_server() -> None:
-    """A limit of one server's own must not decide whether it is done."""
+    """A setting of one server must not decide whether a transaction succeeds."""
     values = [Set(b"%d" % n, b"v" * 10**6) for n in range(5)]
     reads = tuple(Get(b"%d" % n) for n in range(5))
     states = []
@@ -288,7 +280,6 @@ def test_the_answer_of_a_transaction_is_bounded_alike_on_every_server() -> None:
 
 @pytest.mark.parametrize("changes_max", [1, 4, 5, 100])
 def test_history_is_trimmed_by_whole_revisions(changes_max: int) -> None:
-    """So no page is of half a transaction, before a snapshot and after it."""
     machine = StateMachine(StoreLimits(history_changes=changes_max))
     at(machine, 0, RaiseVersion(3), *[Set(b"%d" % n, b"") for n in range(4)])
     at(machine, 0, DeleteRange(b"0", b"3"), Set(b"9", b""), DeleteRange(b"3", None))
@@ -317,7 +308,6 @@ def test_delete_range_takes_one_revision() -> None:
 
 
 def test_keys_deleted_by_ranges_per_request_are_limited() -> None:
-    """However many there are, no turn of a server takes long."""
     machine = machine_of(numbered(DELETED_MAX + 2))
 
     [all_of_it] = at(machine, 0, DeleteRange(b"", None))
@@ -337,7 +327,6 @@ def test_keys_deleted_by_ranges_per_request_are_limited() -> None:
 
 @pytest.mark.parametrize("count", [DELETED_MAX, DELETED_MAX + 1])
 def test_delete_range_at_exactly_the_key_limit_succeeds(count: int) -> None:
-    """At the limit it still fits, and so do ranges without any key behind it."""
     machine = machine_of(numbered(count))
 
     [batch] = at(machine, 0, Batch((DeleteRange(b"", None), DeleteRange(b"x", None))))
@@ -365,7 +354,6 @@ def test_sliding_key_expires_one_ttl_after_its_last_touch() -> None:
 
 
 def test_touch_ignores_rewritten_and_non_sliding_keys() -> None:
-    """It speaks of another value; and what does not slide does not begin to."""
     machine = StateMachine()
     at(machine, 0, SetFully(b"a", b"1", 500, True, None), SetFully(b"a", b"2", 500, True, None))
     at(machine, 0, SetExpiring(b"fixed", b"", 500), Set(b"stays", b""))
@@ -403,7 +391,6 @@ def test_each_command_keeps_or_clears_sliding_expiry(command: Command, left_ms: 
 
 
 def test_eviction_skips_a_key_that_was_rewritten() -> None:
-    """A key that was written since stays: someone needs it."""
     machine = StateMachine()
     at(machine, 0, Set(b"a", b"1"), Set(b"b", b"1"), Set(b"b", b"2"))
 
@@ -414,7 +401,6 @@ def test_eviction_skips_a_key_that_was_rewritten() -> None:
 
 
 def test_upgrade_to_version_3_clears_the_history() -> None:
-    """What a server was told by an old snapshot has no kinds: all forget it alike."""
     entries: list[list[Command]] = [[Set(b"a", b"1")], [Set(b"a", b"2")]]
     direct, copied = machine_of(entries), restored(slices_of(machine_of(entries)))
     for machine in (direct, copied):

@@ -1,4 +1,4 @@
-"""What the tests of sockets stand on."""
+"""Fixtures for the tests of sockets."""
 
 from collections.abc import Iterator
 
@@ -10,7 +10,7 @@ from raftcache.transport.socket_options import Socket
 
 @pytest.fixture
 def context() -> Iterator[zmq.Context[Socket]]:
-    """A context of the test's own: what it forgets to close ends with it."""
+    """A context that closes the remaining sockets at the end of the test."""
     made: zmq.Context[Socket] = zmq.Context()
     yield made
     made.destroy(linger=0)

@@ -1,7 +1,6 @@
-"""Connects to a peer that is down where the kernel has next to no other port to connect from.
+"""Connects to a stopped peer while the kernel has only two source ports to choose from.
 
-Run it in a network namespace of its own. It exits with 2 where the kernel's range of ports can't be
-changed.
+Run it in its own network namespace. It exits with 2 if the range of ports can't be changed.
 """
 
 import array
@@ -23,7 +22,6 @@ _GET_FLAGS, _SET_FLAGS, _UP = 0x8913, 0x8914, 1
 
 
 def main() -> int:
-    """Return the exit code."""
     try:
         start_loopback()
         Path("/proc/sys/net/ipv4/ip_local_port_range").write_text(f"{PORT} {PORT + 1}")

@@ -16,11 +16,11 @@ from tests.support.waiting import BOUND_S
 PEER = "n2#1"
 BOUND_MS = int(BOUND_S * 1_000)
 STEP_MS = 20
-"""How much the time of these tests goes on with each look, which takes a millisecond."""
+"""The virtual time that passes with each poll."""
 
 
 class Clock:
-    """The time of a node, which goes on as fast as the test wants."""
+    """A virtual clock that drives the sockets."""
 
     def __init__(self, peers: PeerSockets) -> None:
         self.peers = peers
@@ -37,7 +37,6 @@ class Clock:
         pytest.fail("the condition never became true")
 
     def pass_by(self, ms: int) -> None:
-        """Let so many milliseconds pass."""
         end_ms = self.now_ms + ms
         self.until(lambda: self.now_ms >= end_ms)
 
@@ -62,7 +61,6 @@ def arrives(clock: Clock, peer: PeerSockets, send: Callable[[str, bytes], object
 
 
 def count_descriptors() -> int:
-    """Return how many files this process has open."""
     return len(list(Path("/proc/self/fd").iterdir()))
 
 

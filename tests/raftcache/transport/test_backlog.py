@@ -1,4 +1,4 @@
-"""Replies to clients that do not read: kept within bounds, in order, and delivered when they do."""
+"""Replies to slow clients are queued in order, up to a limit."""
 
 from collections import defaultdict
 from random import Random
@@ -15,7 +15,7 @@ REPLY = b"r" * 64 * 1024
 
 
 def connected(context: zmq.Context[Socket]) -> tuple[ClientSocket, Socket, list[bytes]]:
-    """Return a server's socket, a client's that reads nothing by itself, and its envelope."""
+    """Return a server socket, a client socket that does not read, and its envelope."""
     server = ClientSocket(context, "tcp://127.0.0.1:*", frame_bytes_max=1 << 20, connections_max=10)
     client = context.socket(zmq.DEALER)
     client.setsockopt(zmq.RCVHWM, 1)
@@ -27,7 +27,6 @@ def connected(context: zmq.Context[Socket]) -> tuple[ClientSocket, Socket, list[
 
 
 def test_a_client_that_reads_nothing_costs_a_bounded_amount(context: zmq.Context[Socket]) -> None:
-    """Beyond the bounds its replies are dropped and counted."""
     server, client, envelope = connected(context)
 
     for _ in range(2_000):
@@ -43,7 +42,6 @@ def test_a_client_that_reads_nothing_costs_a_bounded_amount(context: zmq.Context
 def test_backlog_arrives_in_order_once_the_client_reads(
     context: zmq.Context[Socket],
 ) -> None:
-    """A slow reader loses nothing within the bounds."""
     server, client, envelope = connected(context)
     count = 0
     while not server.backlogs:
@@ -64,7 +62,6 @@ def test_backlog_arrives_in_order_once_the_client_reads(
 
 
 def test_backlog_of_a_disconnected_client_is_dropped(context: zmq.Context[Socket]) -> None:
-    """Nothing is kept for the dead."""
     server, client, envelope = connected(context)
     while not server.backlogs:
         server.send(envelope, REPLY)
@@ -86,7 +83,7 @@ QUEUED_MAX = 3
 
 
 class Queues:
-    """What a ROUTER queues for its clients, here so short that every limit is reached exactly."""
+    """A fake ROUTER with short queues."""
 
     def __init__(self) -> None:
         self.of: defaultdict[bytes, list[bytes]] = defaultdict(list)
@@ -115,7 +112,7 @@ class Queues:
 
 
 class Model:
-    """What a socket must do with replies: all sizes are counted anew each time."""
+    """A model of the backlog that recomputes all sizes."""
 
     def __init__(self) -> None:
         self.queues = Queues()
@@ -156,7 +153,6 @@ class Model:
 def test_backlog_limits_count_only_currently_queued_bytes(
     context: zmq.Context[Socket], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Clients fall behind, catch up and go, again and again."""
     monkeypatch.setattr(client_socket, "BACKLOG_BYTES_MAX", 100)
     monkeypatch.setattr(client_socket, "BACKLOGS_BYTES_MAX", 150)
     monkeypatch.setattr(client_socket, "BACKLOG_BYTES_MIN", 20)

@@ -1,4 +1,4 @@
-"""Which clients of a ROUTER are gone: told of those that are, and of no other."""
+"""Detection of disconnected clients."""
 
 import socket as sockets
 from collections.abc import Callable, Iterator
@@ -21,7 +21,6 @@ def listener(context: zmq.Context[Socket]) -> Iterator[ClientSocket]:
 
 
 def ask(context: zmq.Context[Socket], listener: ClientSocket, name: bytes = b"") -> Socket:
-    """Return a client whose request is on its way."""
     client = context.socket(zmq.DEALER)
     client.setsockopt(zmq.LINGER, BOUND_MS)
     if name:
@@ -43,7 +42,7 @@ def take(listener: ClientSocket) -> bytes:
 
 
 def look_until(listener: ClientSocket, condition: Callable[[], bool]) -> None:
-    """Look at what is told of connections until ``condition`` holds."""
+    """Process connection events until ``condition`` is true."""
     while not condition():
         assert listener.connections.monitor.poll(BOUND_MS), "it was not told"
         listener.connections.update()
@@ -59,7 +58,6 @@ def let_end(listener: ClientSocket, client: Socket) -> None:
 def test_only_disconnected_clients_are_reported_as_gone(
     context: zmq.Context[Socket], listener: ClientSocket
 ) -> None:
-    """Its descriptor goes to the next one that comes, and stands for nobody but that."""
     staying = ask(context, listener)
     stays = take(listener)
     told = []
@@ -94,7 +92,6 @@ def test_client_that_disconnects_before_its_first_read_is_reported(
 def test_requests_of_ended_connections_are_dropped_under_overload(
     context: zmq.Context[Socket], listener: ClientSocket
 ) -> None:
-    """Else the clients of an overload are served long after they have gone."""
     staying = ask(context, listener)
     stays = take(listener)
     leaving = ask(context, listener)
@@ -129,7 +126,6 @@ def test_client_with_its_own_routing_id_is_never_reported_as_gone(
 def test_clients_with_an_ambiguous_descriptor_are_not_reported_as_gone(
     listener: ClientSocket,
 ) -> None:
-    """What came late of the one before must not end the one that is there."""
     connections: ConnectionLimit = listener.connections
     presence = ClientTracker(connections)
     connections.open.add(7)
@@ -148,7 +144,7 @@ def test_clients_with_an_ambiguous_descriptor_are_not_reported_as_gone(
 def test_zmtp_1_peer_is_served_without_connection_tracking(
     listener: ClientSocket,
 ) -> None:
-    """Libzmq takes for ZMTP 1.0 whatever begins with no signature: stray bytes, too."""
+    """Libzmq treats any data without a signature as ZMTP 1.0."""
     endpoint = listener.router.getsockopt(zmq.LAST_ENDPOINT)
     assert isinstance(endpoint, bytes)
     host, _, port = endpoint.rstrip(b"\0").decode().removeprefix("tcp://").rpartition(":")

@@ -1,4 +1,4 @@
-"""The limit on connections: the newest are cut, the others never notice."""
+"""Connections beyond the limit are closed without affecting the others."""
 
 from collections.abc import Callable, Iterator
 
@@ -18,7 +18,7 @@ FRAME_BYTES_MAX = 1000
 def connected(
     context: zmq.Context[Socket], listener: ClientSocket
 ) -> Iterator[Callable[[], Socket]]:
-    """Makes clients whose connections the listener has, as their first requests show."""
+    """Return a function that connects a client, and waits for its first request."""
     clients: list[Socket] = []
 
     def connect() -> Socket:
@@ -61,7 +61,6 @@ def test_connections_within_the_limit_are_left_alone(
 def test_the_newest_beyond_the_limit_is_cut_and_the_others_are_served(
     connected: Callable[[], Socket], listener: ClientSocket
 ) -> None:
-    """Who was there first keeps its place."""
     clients = [connected() for _ in range(3)]
     monitor = clients[-1].get_monitor_socket(int(zmq.Event.DISCONNECTED))
 
@@ -95,7 +94,6 @@ def test_closed_connection_frees_its_slot(
 def test_all_connections_beyond_the_limit_are_closed_every_time(
     connected: Callable[[], Socket], listener: ClientSocket
 ) -> None:
-    """Those within it are served on, however many came after them."""
     clients = [connected() for _ in range(2)]
     cut = 0
     for count in (3, 1, 2):
@@ -113,7 +111,6 @@ def test_all_connections_beyond_the_limit_are_closed_every_time(
 
 
 def test_frame_size_limit_is_exact(context: zmq.Context[Socket], listener: ClientSocket) -> None:
-    """A longer one ends its connection, and nobody ever gets it."""
     client = context.socket(zmq.DEALER)
     client.connect(listener.router.getsockopt_string(zmq.LAST_ENDPOINT))
     client.send_multipart([b"", bytes(FRAME_BYTES_MAX)])
@@ -134,7 +131,6 @@ def test_frame_size_limit_is_exact(context: zmq.Context[Socket], listener: Clien
 def test_of_a_message_with_many_frames_only_the_first_are_kept(
     connected: Callable[[], Socket], listener: ClientSocket
 ) -> None:
-    """The rest is read, so that the next message is read from its beginning."""
     client = connected()
     for count in (1, FRAMES_MAX - 2, FRAMES_MAX - 1, FRAMES_MAX, 3 * FRAMES_MAX, 2):
         sent = [b"%d" % number for number in range(count)]
@@ -155,7 +151,6 @@ def _assert_served(client: Socket, listener: ClientSocket) -> None:
 
 
 def _wait_until_gone(other: Socket, listener: ClientSocket, *, left: int = 1) -> None:
-    """Let the listener see the ends: exchanges with another client give it the time."""
     for _ in range(10_000):
         listener.connections.enforce()
         if len(listener.connections.open) == left:

@@ -193,7 +193,6 @@ def test_role_is_looked_up_for_each_request(node):
 
 
 def test_revoked_keys_lose_their_connections(node):
-    """Also those of clients that have sent nothing, and of subscribers."""
     _, active = node.connect(node.clients.router, node.client())
     talker, events = node.connect(node.clients.router, node.client())
     subscriber, subscribed = node.connect(node.publisher.socket, node.client(), kind=zmq.SUB)
@@ -242,7 +241,7 @@ def test_unauthenticated_connections_cannot_lock_out_clients(node, monkeypatch):
     assert limit.count == 1
 
     def ended():
-        """Whose programs would connect again now; the greeting of libzmq precedes the end."""
+        """Return the clients whose connections were closed."""
         return [one for one in silent if select.select([one], [], [], 0)[0] and not one.recv(100)]
 
     node.until(lambda: limit.cut == len(silent) and len(ended()) == len(silent) - REJECTED_MAX)
@@ -251,7 +250,6 @@ def test_unauthenticated_connections_cannot_lock_out_clients(node, monkeypatch):
 
 
 def test_most_unauthenticated_connections_never_reach_libzmq(node, monkeypatch):
-    """Clients do: those that are connected, and new ones."""
     monkeypatch.setattr(authenticated_connections, "REJECTED_MAX", 1)
     address = node.clients.router.getsockopt_string(zmq.LAST_ENDPOINT)[6:].split(":")
     client, _ = node.connect(node.clients.router, node.client())

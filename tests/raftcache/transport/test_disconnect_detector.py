@@ -1,4 +1,4 @@
-"""Only a refusal by the own host says that a peer's process is gone."""
+"""A peer counts as ended only if the local host refuses connections to its port."""
 
 import errno
 import os
@@ -36,7 +36,7 @@ def watching(
 
 
 def wait_until_connected(peers: PeerSockets, waiter: Poller) -> None:
-    """Wait until the next news of a connection can only be its end."""
+    """Wait until the handshake is complete."""
     connection = peers._connections["n2#1"]
     while not connection.is_complete:
         waiter.poll(1)
@@ -44,11 +44,7 @@ def wait_until_connected(peers: PeerSockets, waiter: Poller) -> None:
 
 
 def test_peer_exit_is_detected_each_time(context: zmq.Context[Socket]) -> None:
-    """Its connection ends, and its port refuses another.
-
-    It is asked a few times more, for what the dead had sent may come in late and pass for life; and
-    as often when it ends again, whatever was asked before.
-    """
+    """The port is probed several times, because late messages of the peer restore trust in it."""
     waiter = Poller()
     peers = listening(context, "tcp://127.0.0.1:*")
     watch = peers.watch_disconnects(waiter)
@@ -80,7 +76,6 @@ def test_peer_exit_is_detected_each_time(context: zmq.Context[Socket]) -> None:
 def test_closed_connection_is_no_peer_exit_while_the_port_listens(
     context: zmq.Context[Socket],
 ) -> None:
-    """A reset, a cut connection, a crowd: the process is there."""
     with sockets.create_server(("127.0.0.1", 0)) as listener:
         peers = listening(context, "tcp://127.0.0.1:*")
         waiter = Poller()
@@ -131,7 +126,7 @@ def test_peer_is_probed_again_if_its_port_closes_after_its_connections(
 def test_other_connect_errors_do_not_mark_the_peer_as_gone(
     context: zmq.Context[Socket], monkeypatch: pytest.MonkeyPatch, code: int
 ) -> None:
-    """It may be our own trouble: no ports left, no descriptors left."""
+    """They may be local, such as a lack of ports or descriptors."""
     peer = listening(context, "tcp://127.0.0.1:*")
     peers, watch, waiter = watching(context, endpoint_of(peer))
 
@@ -150,7 +145,6 @@ def test_other_connect_errors_do_not_mark_the_peer_as_gone(
 def test_probe_is_skipped_without_a_free_descriptor(
     context: zmq.Context[Socket], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A crowd of clients must not end a node that looks for its leader."""
     peer = listening(context, "tcp://127.0.0.1:*")
     peers, watch, waiter = watching(context, endpoint_of(peer))
 
@@ -166,7 +160,6 @@ def test_probe_is_skipped_without_a_free_descriptor(
 
 
 def test_no_descriptor_is_left_behind(context: zmq.Context[Socket]) -> None:
-    """The questions are asked for the whole life of a node."""
     waiter = Poller()
     peers = listening(context, "tcp://127.0.0.1:*")
     watch = peers.watch_disconnects(waiter)
@@ -203,7 +196,7 @@ def test_peers_that_were_connected_before_are_watched_too(context: zmq.Context[S
 
 
 def test_peer_on_another_host_is_not_probed(context: zmq.Context[Socket]) -> None:
-    """There a refusal may come from anybody in between."""
+    """A firewall may refuse the connection too."""
     waiter = Poller()
     connection = PeerConnection(context, context.socket(zmq.DEALER), "tcp://192.0.2.1:7501")
     watch = DisconnectWatch(waiter)
@@ -216,7 +209,6 @@ def test_peer_on_another_host_is_not_probed(context: zmq.Context[Socket]) -> Non
 
 
 def test_removed_peer_is_no_longer_probed(context: zmq.Context[Socket]) -> None:
-    """Though its process had just ended; and nothing of it is left open, however often."""
     waiter = Poller()
     peers = listening(context, "tcp://127.0.0.1:*")
     watch = peers.watch_disconnects(waiter)
@@ -245,20 +237,20 @@ def test_removed_peer_is_no_longer_probed(context: zmq.Context[Socket]) -> None:
 
 
 def greet(connection: sockets.socket) -> None:
-    """Do as a ZeroMQ peer does, so that a connection stands: ZMTP 3.0, NULL, a ROUTER."""
+    """Complete a handshake as a ROUTER: ZMTP 3.0, NULL mechanism."""
     connection.sendall(b"\xff" + bytes(8) + b"\x7f\x03\x00NULL" + bytes(16) + b"\x00" + bytes(31))
     ready = b"\x05READY\x0bSocket-Type\x00\x00\x00\x06ROUTER\x08Identity\x00\x00\x00\x00"
     connection.sendall(b"\x04" + bytes([len(ready)]) + ready)
 
 
 def end(listener: sockets.socket, connection: sockets.socket) -> None:
-    """End as a process does whose port is closed by the time that its connection ends."""
+    """Close the port, and then the connection."""
     listener.close()
     connection.close()
 
 
 def wait_until_gone(watch: DisconnectWatch, waiter: Poller) -> list[str]:
-    """Wait as the loop does, which may be woken for nothing; return who is gone."""
+    """Poll as the loop does until a peer is reported; return the reported peers."""
     gone: list[str] = []
     while not gone:
         assert waiter.poll(WAIT_MS), "the end of a connection wakes the loop"
@@ -267,7 +259,6 @@ def wait_until_gone(watch: DisconnectWatch, waiter: Poller) -> list[str]:
 
 
 def test_peer_connections_follow_the_configuration(context: zmq.Context[Socket]) -> None:
-    """Peers come, go and come back while all others stay connected."""
     first, second = (listening(context, "tcp://127.0.0.1:*") for _ in range(2))
     waiter = Poller()
     peers = listening(context, "tcp://127.0.0.1:*")

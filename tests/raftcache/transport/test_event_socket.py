@@ -1,4 +1,4 @@
-"""Events reach whoever listens, and cost nobody anything who does not."""
+"""Publishing of events."""
 
 from collections.abc import Callable, Iterator
 
@@ -20,7 +20,7 @@ def publisher(context: zmq.Context[Socket]) -> Iterator[Publisher]:
 
 @pytest.fixture
 def listen(context: zmq.Context[Socket], publisher: Publisher) -> Iterator[Callable[[], Socket]]:
-    """Return what makes a socket that is known to be listening."""
+    """Return a function that creates a connected subscriber."""
     listeners: list[Socket] = []
 
     def new() -> Socket:
@@ -62,7 +62,6 @@ def test_all_subscribers_get_each_event_once_and_in_order(
 def test_slow_subscriber_misses_events_without_blocking_others(
     listen: Callable[[], Socket], publisher: Publisher
 ) -> None:
-    """Publishing never waits, and what is kept for a listener is bounded."""
     asleep = listen()
     large = bytes(20_000)
     for _ in range(5 * QUEUE_MESSAGES):

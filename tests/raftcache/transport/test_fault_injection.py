@@ -1,4 +1,4 @@
-"""What rules do to frames, under a time of our own."""
+"""Fault rules, applied to frames in virtual time."""
 
 import random
 from collections.abc import Sequence
@@ -48,11 +48,9 @@ class World:
         self.faults.replace(rules)
 
     def send(self, frame: bytes, peer: str = PEER, *, bulk: bool = False) -> list[bytes]:
-        """Let a frame leave."""
         return self.faults.outgoing(peer, frame, bulk=bulk)
 
     def is_active(self) -> bool:
-        """Tell what the sockets look at."""
         return self.faults.active
 
     def after(self, ms: float) -> list[bytes]:
@@ -86,7 +84,6 @@ def terms(frames: Sequence[bytes]) -> list[int]:
 
 
 def test_a_cut_loses_everything_in_its_direction_and_nothing_else() -> None:
-    """A one-way cut."""
     world = World(rule("out", drop=1))
     one = frame(heartbeat())
     coming = frame(ack(), source=PEER, target=HERE)
@@ -126,7 +123,6 @@ def test_a_drop_by_type_splits_a_frame() -> None:
 
 
 def test_split_frames_keep_the_sender_fields() -> None:
-    """Else a leader would hear of a node's older release, and refuse what needs the present one."""
     world = World(rule(delay_ms=5, types=("AppendEntries",)))
     told: dict[str, Any] = {"version": 2, "time_ms": 1_000, "reply_to": "tcp://127.0.0.1:7501"}
     vote = RequestVote(HERE, PEER, 2, 0, 0)
@@ -161,7 +157,6 @@ def test_every_frame_item_type_can_be_dropped_by_a_rule(kind: str, items: dict[s
 
 
 def test_join_frames_are_subject_to_fault_rules() -> None:
-    """Such a frame is no peer's, and comes before its sender is one."""
     question = JoinRequest("c", "n2", 0, "lot", "tcp://127.0.0.1:7502", "tcp://127.0.0.1:7402")
     answer = JoinAnswer("c", PEER, "n1", "lot", 2, "granted")
     for one in (encode_join_frame(question), encode_join_frame(answer)):
@@ -247,7 +242,6 @@ def test_bandwidth_rule_limits_bytes_per_second() -> None:
 
 
 def test_snapshots_and_messages_do_not_wait_for_each_other() -> None:
-    """They have a connection each."""
     chunk = SnapshotChunk(InstallSnapshot(PEER, HERE, 1, 1, 1), 1, 1, 0, bytes(100_000))
     slow = {"bandwidth": 100_000}
     world = World(rule("out", **slow), rule("in", **slow))
@@ -281,7 +275,6 @@ def test_delayed_frames_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_released_frames_free_the_delay_buffer(
     monkeypatch: pytest.MonkeyPatch, way_out: str
 ) -> None:
-    """Exactly so many bytes, however often, and whatever became of those before."""
     sent = numbered(4)
     monkeypatch.setattr(module, "HELD_BYTES_MAX", sum(map(len, sent)))
     world = World()
@@ -320,7 +313,6 @@ def test_each_affected_frame_is_counted(what: dict[str, Any], counts: dict[str, 
 
 
 def test_delayed_frames_on_other_links_stay_on_time_after_a_cut() -> None:
-    """In the order of its time, though the frames between were taken out."""
     world = World(
         rule(delay_ms=50, jitter_ms=49, reorder=1),
         FaultRule(peer="n3", direction="out", delay_ms=50, jitter_ms=49, reorder=1),
@@ -339,7 +331,6 @@ def test_delayed_frames_on_other_links_stay_on_time_after_a_cut() -> None:
 
 
 def test_reapplied_rule_starts_with_an_empty_queue() -> None:
-    """What waited under it before has left, and does not hold up what comes now."""
     [one] = numbered(1)
     slow = rule(bandwidth=len(one))
     world = World(slow)
@@ -454,7 +445,6 @@ def test_kinds_are_found_in_whichever_case_they_are_written() -> None:
 
 
 def test_is_cut_is_true_only_for_total_loss_on_the_link() -> None:
-    """A node must not learn through a cut that the process behind it has died."""
     assert World(rule(drop=1.0)).faults.is_cut(PEER)
     assert World(rule("in", drop=1.0)).faults.is_cut(PEER)
     assert not World(rule(drop=0.5)).faults.is_cut(PEER)

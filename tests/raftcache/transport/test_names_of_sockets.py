@@ -1,4 +1,4 @@
-"""Routing ids, by which libzmq tells connections apart: nobody gets another's replies by one."""
+"""Routing ids never give one client the replies of another."""
 
 from collections.abc import Iterator
 
@@ -32,7 +32,6 @@ def client(context: zmq.Context[Socket], server: ClientSocket, name: bytes) -> S
 def test_reply_to_an_unknown_client_is_dropped_and_counted(
     context: zmq.Context[Socket], server: ClientSocket
 ) -> None:
-    """A ROUTER drops it unseen unless it is told not to; and then it raises."""
     server.send([b"gone long ago", b""], b"a reply")
 
     assert (server.dropped, server.backlogs) == (1, {})
@@ -49,7 +48,6 @@ def test_reply_to_an_unknown_client_is_dropped_and_counted(
 def test_duplicate_routing_id_gets_no_replies_of_the_first_client(
     context: zmq.Context[Socket], server: ClientSocket
 ) -> None:
-    """A ROUTER that hands names over would send them to the newcomer."""
     first = client(context, server, b"the same name")
     first.send_multipart([b"", b"a question"])
     assert server.router.poll(BOUND_MS)
@@ -70,7 +68,6 @@ def test_duplicate_routing_id_gets_no_replies_of_the_first_client(
 def test_restarted_node_is_heard_while_its_old_connection_remains(
     context: zmq.Context[Socket],
 ) -> None:
-    """With the node's name as its routing id the new one would be mute."""
     receiver = peers(context)
     endpoint = receiver.router.getsockopt_string(zmq.LAST_ENDPOINT)
     lives = [peers(context), peers(context)]
@@ -101,7 +98,7 @@ def peers(context: zmq.Context[Socket]) -> PeerSockets:
 def test_libzmq_with_known_vulnerabilities_is_refused(
     version: tuple[int, int, int], *, refused: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Before 4.3.3 anybody who could connect could end or flood a process."""
+    """Before 4.3.3, any client could crash the process or exhaust its memory."""
     monkeypatch.setattr(zmq, "zmq_version_info", lambda: version)
 
     objection = socket_options.libzmq_objection()
@@ -113,5 +110,4 @@ def test_libzmq_with_known_vulnerabilities_is_refused(
 
 
 def test_installed_libzmq_has_no_known_vulnerabilities() -> None:
-    """The wheels of pyzmq bring their own; a build from source takes the system's."""
     assert socket_options.libzmq_objection() == ""

@@ -1,4 +1,4 @@
-"""The sockets between nodes over a longer time: peers move, and faults come and go."""
+"""Peer sockets, with peers that move and with injected faults."""
 
 from collections.abc import Callable, Iterator
 from random import Random
@@ -20,7 +20,7 @@ Listen = Callable[..., PeerSockets]
 
 @pytest.fixture
 def listen(context: zmq.Context[Socket]) -> Iterator[Listen]:
-    """Return what makes the sockets of a node, closed at the end of the test."""
+    """Return a function that creates peer sockets, which are closed after the test."""
     made: list[PeerSockets] = []
 
     def new(endpoint: str = "tcp://127.0.0.1:*") -> PeerSockets:
@@ -35,7 +35,6 @@ def listen(context: zmq.Context[Socket]) -> Iterator[Listen]:
 
 
 def receive(peers: PeerSockets, count: int) -> list[bytes]:
-    """Wait for so many frames."""
     found: list[bytes] = []
     while len(found) < count:
         assert peers.router.poll(WAIT_MS), f"only {found} came"
@@ -50,7 +49,6 @@ def send(peers: PeerSockets, peer: str, frame: bytes) -> None:
 
 
 def send_bulk(peers: PeerSockets, peer: str, frame: bytes) -> None:
-    """The same on the connection for snapshots."""
     dropped = -1
     while dropped != peers.dropped:
         dropped = peers.dropped
@@ -60,7 +58,6 @@ def send_bulk(peers: PeerSockets, peer: str, frame: bytes) -> None:
 
 
 def test_frames_to_a_moved_peer_go_to_its_new_address(listen: Listen) -> None:
-    """Also its snapshots, which have a connection of their own."""
     sender, places = listen(), [listen() for _ in range(3)]
 
     for number, place in enumerate(places):
@@ -89,7 +86,6 @@ def test_only_unsendable_frames_are_counted_as_dropped(listen: Listen) -> None:
 def test_messages_that_no_peer_sends_are_dropped_whole_and_counted(
     listen: Listen, context: zmq.Context[Socket]
 ) -> None:
-    """However many frames they have: the next message is read from its beginning."""
     place = listen()
     stranger = context.socket(zmq.DEALER)
     stranger.connect(endpoint_of(place))
@@ -103,7 +99,6 @@ def test_messages_that_no_peer_sends_are_dropped_whole_and_counted(
 
 
 def test_frame_size_limit_is_exact(listen: Listen) -> None:
-    """A longer one is never received, and its sender connects again."""
     sender, place = listen(), listen()
     sender.follow({"n2#1": endpoint_of(place)})
 
@@ -120,7 +115,6 @@ def test_frame_size_limit_is_exact(listen: Listen) -> None:
 
 
 def test_delayed_frame_is_released_to_its_original_destination(listen: Listen) -> None:
-    """To its peer, on the connection for snapshots or the other one; or in, to this node."""
     now_ms = 0.0
     sender, place = listen(), listen()
     sender.follow({"n2#1": endpoint_of(place)})

@@ -1,4 +1,4 @@
-"""A wait that asks no socket must still miss nothing."""
+"""The poller misses no message, although the descriptors of libzmq are edge-triggered."""
 
 import os
 import time
@@ -24,7 +24,7 @@ def clients(context: zmq.Context[Socket]) -> Iterator[ClientSocket]:
 
 @pytest.fixture
 def connected(context: zmq.Context[Socket]) -> Iterator[Callable[[Socket], Socket]]:
-    """Return what makes a DEALER that is connected to a ROUTER of this test."""
+    """Return a function that connects a DEALER to a ROUTER."""
     dealers: list[Socket] = []
 
     def connect(router: Socket) -> Socket:
@@ -41,14 +41,13 @@ def connected(context: zmq.Context[Socket]) -> Iterator[Callable[[Socket], Socke
 
 
 def is_left(clients: ClientSocket) -> bool:
-    """Ask as the loop does, which asks the socket itself only if that is worth it."""
+    """Return whether messages are left, checking as the loop does."""
     return clients.may_have_more and clients.has_more()
 
 
 def test_poll_reports_messages_queued_before_registration(
     connected: Callable[[Socket], Socket], clients: ClientSocket
 ) -> None:
-    """Its descriptor may have told of it long ago, to whoever asked then."""
     connected(clients.router).send(b"hello")
     assert clients.router.poll(WAIT_MS)
     waiter = Poller()
@@ -62,7 +61,6 @@ def test_poll_reports_messages_queued_before_registration(
 def test_poll_wakes_only_for_new_messages(
     connected: Callable[[Socket], Socket], clients: ClientSocket
 ) -> None:
-    """As long as whoever is told reads all that is there."""
     waiter = Poller()
     waiter.register(clients.router)
     dealer = connected(clients.router)
@@ -83,7 +81,6 @@ def test_poll_wakes_only_for_new_messages(
 def test_request_is_found_after_a_send_consumed_the_edge_trigger(
     connected: Callable[[Socket], Socket], clients: ClientSocket
 ) -> None:
-    """Sending takes in what the descriptor was about to tell; then only the socket knows."""
     waiter = Poller()
     waiter.register(clients.router)
     dealer = connected(clients.router)
@@ -108,7 +105,6 @@ def test_request_is_found_after_a_send_consumed_the_edge_trigger(
 def test_client_socket_reports_messages_left_by_the_receive_limit(
     connected: Callable[[Socket], Socket], clients: ClientSocket, bound: int
 ) -> None:
-    """Nothing new happens to it, so its descriptor is silent."""
     waiter = Poller()
     waiter.register(clients.router)
     dealer = connected(clients.router)
@@ -128,7 +124,6 @@ def test_client_socket_reports_messages_left_by_the_receive_limit(
 def test_peer_socket_reports_messages_left_by_the_receive_limit(
     context: zmq.Context[Socket], connected: Callable[[Socket], Socket]
 ) -> None:
-    """The same for frames of peers."""
     peers = PeerSockets(context, "tcp://127.0.0.1:*", frame_bytes_max=10_000, connections_max=10)
     waiter = Poller()
     waiter.register(peers.router)
@@ -148,7 +143,6 @@ def test_peer_socket_reports_messages_left_by_the_receive_limit(
 def test_resumed_socket_reports_messages_queued_while_paused(
     connected: Callable[[Socket], Socket], clients: ClientSocket
 ) -> None:
-    """Whether it came before or while nobody waited for it."""
     waiter = Poller()
     waiter.register(clients.router)
     dealer = connected(clients.router)
@@ -168,7 +162,6 @@ def test_resumed_socket_reports_messages_queued_while_paused(
 
 
 def test_plain_descriptor_is_level_triggered() -> None:
-    """The pipe by which threads wake the loop."""
     read_fd, write_fd = os.pipe()
     waiter = Poller()
     waiter.register(read_fd)
@@ -187,7 +180,6 @@ def test_plain_descriptor_is_level_triggered() -> None:
 def test_second_request_is_found_after_requests_came_one_at_a_time(
     context: zmq.Context[Socket],
 ) -> None:
-    """The socket does not look for it before the reply, and the descriptor does not signal it."""
     clients = ClientSocket(context, "inproc://single", frame_bytes_max=100, connections_max=10)
     dealer = context.socket(zmq.DEALER)
     dealer.connect("inproc://single")

@@ -1,4 +1,4 @@
-"""How much is taken from the clients' socket at a time."""
+"""The limit on the bytes that are received from clients at once."""
 
 import zmq
 
@@ -9,7 +9,6 @@ from .peers import BOUND_MS
 
 
 def test_receive_stops_at_the_byte_limit(context: zmq.Context[Socket]) -> None:
-    """And the loop is told of it, as no wait would tell."""
     listener = ClientSocket(context, "tcp://127.0.0.1:*", frame_bytes_max=1000, connections_max=9)
     client = context.socket(zmq.DEALER)
     endpoint = listener.router.getsockopt(zmq.LAST_ENDPOINT)

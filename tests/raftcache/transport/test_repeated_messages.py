@@ -42,7 +42,6 @@ def passed(listener, context, requests, messages_max):
 
 
 def test_copies_are_dropped_under_overload(listener, context):
-    """Not those of requests that each take effect, nor those of other clients."""
     small = [b"numb"] * COPIES
     requests = [b"numbered 1"] * COPIES + [b"plain"] * COPIES + [b"numbered 2"] * COPIES + small
 

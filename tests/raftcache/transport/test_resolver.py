@@ -88,7 +88,6 @@ def test_a_name_that_no_host_can_have_is_logged(caplog):
 
 
 def test_a_peer_is_found_again_at_another_address(names):
-    """Its name stays the same, as that of a container that was moved."""
     context = zmq.Context()
     first, second = context.socket(zmq.ROUTER), context.socket(zmq.ROUTER)
     port = first.bind_to_random_port("tcp://127.0.0.11")

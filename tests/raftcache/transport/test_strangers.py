@@ -102,7 +102,6 @@ def test_peer_is_reached_after_another_zeromq_socket_used_its_port(
 def test_connection_is_replaced_if_the_remote_socket_sends_replies(
     context: zmq.Context[Socket], clock: Clock
 ) -> None:
-    """It is no peer, though the connection is complete."""
     stranger = context.socket(zmq.DEALER)
     port = stranger.bind_to_random_port("tcp://127.0.0.1")
     clock.peers.connect(PEER, f"tcp://127.0.0.1:{port}")
@@ -121,7 +120,6 @@ def test_connection_is_replaced_if_the_remote_socket_sends_replies(
 def test_silent_socket_is_replaced_exactly_at_the_timeout(
     context: zmq.Context[Socket], began_ms: int
 ) -> None:
-    """It has made no attempt to connect, as after a protocol error."""
     with closing(PeerConnection(context, context.socket(zmq.DEALER), "")) as connection:
         assert not connection.must_be_replaced(began_ms)
         assert not connection.must_be_replaced(began_ms + SILENCE_MS - 1)
@@ -144,7 +142,6 @@ def test_each_disconnect_is_reported_once(context: zmq.Context[Socket]) -> None:
 def test_the_socket_of_a_peer_that_is_down_or_paused_is_kept(
     clock: Clock, *, is_paused: bool
 ) -> None:
-    """Libzmq goes on trying by itself, and nothing is done over and over."""
     with sockets.create_server(("127.0.0.1", 0)) as paused:
         port = paused.getsockname()[1]
         if not is_paused:

@@ -1,4 +1,4 @@
-"""What other nodes hand on is executed once, however often and late its frames come."""
+"""A forwarded request is executed once, even if its frame is duplicated or late."""
 
 from random import Random
 
@@ -16,7 +16,6 @@ def number(life: int, count: int) -> int:
 
 
 def test_duplicate_filter_accepts_each_number_once_in_any_order() -> None:
-    """From several nodes and several lives of each, all at the same time."""
     for seed in range(scaled(20)):
         random, repeats = Random(seed), DuplicateFilter()
         senders = [(source, life) for source in ("n2#1", "n3#1") for life in (0, 7, 8)]
@@ -33,7 +32,7 @@ def test_duplicate_filter_accepts_each_number_once_in_any_order() -> None:
 
 
 def test_duplicate_filter_rejects_numbers_older_than_its_window() -> None:
-    """In doubt it is not executed: it may have been before."""
+    """Such a request may have been executed before."""
     repeats = DuplicateFilter()
     last = 3 * OVERTAKEN_MAX
     assert repeats.is_new("n2#1", last)
@@ -47,7 +46,6 @@ def test_duplicate_filter_rejects_numbers_older_than_its_window() -> None:
 
 
 def test_duplicate_filter_keeps_active_senders_and_evicts_old_ones() -> None:
-    """However many there were since it began; and those that are over take no memory."""
     repeats = DuplicateFilter()
     for life in range(5 * PROCESSES_MAX):
         assert repeats.is_new("n2#1", 1 + life)

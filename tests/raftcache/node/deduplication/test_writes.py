@@ -1,4 +1,4 @@
-"""A request that is sent again while its entry is on its way waits for that entry."""
+"""A retry of a request whose entry is not yet applied waits for that entry."""
 
 from typing import Any
 
@@ -22,7 +22,7 @@ SINGLE: dict[str, Any] = {"op": "incr", "key": b"hits", "seq": 1, "ack": 0}
 
 
 def held(cluster: SimulatedCluster) -> None:
-    """Let no entry be committed from now on."""
+    """Prevent entries from being committed."""
     lose(cluster, lambda _source, _target, frame: any_entries(frame.messages))
 
 
@@ -35,7 +35,7 @@ def last_index(cluster: SimulatedCluster, name: str) -> int:
 
 
 def send(cluster: SimulatedCluster, node: str, request: dict[str, Any]) -> Call:
-    """Send a request and let it arrive, also where it is handed on to."""
+    """Send a request, and wait until it has reached the leader."""
     call = cluster.request(node, **{"timeout_ms": 60_000, **request})
     cluster.run_ms(20)
     return call
@@ -45,7 +45,6 @@ def send(cluster: SimulatedCluster, node: str, request: dict[str, Any]) -> Call:
 def test_repeated_request_shares_one_entry_and_gets_the_same_reply(
     request_: dict[str, Any],
 ) -> None:
-    """Also through a follower, and after the first sending's time is up."""
     cluster, leader, others = ready()
     request_ = {**request_, "session": open_session(cluster, leader)}
     held(cluster)
@@ -66,7 +65,6 @@ def test_repeated_request_shares_one_entry_and_gets_the_same_reply(
 
 
 def test_requests_that_come_at_one_moment_are_one_entry() -> None:
-    """A node that was busy for long finds the first sending together with the others."""
     cluster, leader, _ = ready()
     request = {**BATCH, "session": open_session(cluster, leader)}
     cluster.pause(leader)
@@ -95,7 +93,6 @@ def test_requests_that_come_at_one_moment_are_one_entry() -> None:
     ],
 )
 def test_another_request_has_an_entry_of_its_own(other: dict[str, Any]) -> None:
-    """Only the state machine can tell what it does."""
     cluster, leader, _ = ready()
     request = {**BATCH, "session": open_session(cluster, leader)}
     held(cluster)
@@ -110,7 +107,6 @@ def test_another_request_has_an_entry_of_its_own(other: dict[str, Any]) -> None:
 
 
 def test_writes_without_numbers_are_done_as_often_as_they_come() -> None:
-    """They may be the same by chance."""
     cluster, leader, _ = ready()
     unnumbered = [{"op": "incr", "key": b"hits"}] * 2
     held(cluster)
@@ -123,7 +119,6 @@ def test_writes_without_numbers_are_done_as_often_as_they_come() -> None:
 
 
 def test_a_repeated_request_is_unknown_when_the_leadership_is_lost_and_is_done_once() -> None:
-    """The entry may be gone or not; the next sending finds out."""
     cluster, leader, others = ready()
     request = {**BATCH, "session": open_session(cluster, leader)}
     held(cluster)
@@ -157,7 +152,6 @@ def test_a_batch_that_is_applied_is_answered_again_without_an_entry() -> None:
 
 
 def test_a_large_request_is_decoded_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """However often it arrives, until it is forgotten."""
     decoded = []
     monkeypatch.setattr(repeated, "decode_request", lambda frame, _: decoded.append(frame) or frame)
     monkeypatch.setattr(repeated, "REMEMBERED_BYTES_MAX", 5_000)
@@ -173,7 +167,6 @@ def test_a_large_request_is_decoded_once(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 def test_only_numbered_requests_may_be_dropped_when_they_come_again() -> None:
-    """Each copy of another one takes effect."""
     decoder = repeated.RequestDecoder(Limits())
     ops = [{"op": "set", "key": b"log", "value": bytes(2_000)}]
     numbered = {"op": "batch", "session": 1, "ack": 0, "ops": [{**ops[0], "seq": 1}]}
@@ -210,7 +203,6 @@ def test_copies_of_a_refused_request_may_not_be_dropped() -> None:
 def test_the_requests_of_hundreds_of_clients_are_decoded_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """They come in turn: a node that remembers too few would decode each of them every time."""
     decoded = []
     monkeypatch.setattr(repeated, "decode_request", lambda frame, _: decoded.append(frame) or frame)
     decoder = repeated.RequestDecoder(Limits())

@@ -1,4 +1,4 @@
-"""Nodes without state: added, wiped, living in memory. None ever votes as its former self."""
+"""Joining with an empty directory: new nodes, lost disks and in-memory nodes."""
 
 import msgspec
 import pytest
@@ -21,7 +21,6 @@ MEMORY = Profile(durability="memory")
 
 
 def test_node_that_was_not_added_waits_and_reports_why() -> None:
-    """It never begins a cluster of its own."""
     cluster, leader, _ = joinable()
     member = new_host(cluster)
 
@@ -55,7 +54,6 @@ def test_a_node_may_be_started_before_it_is_added() -> None:
 
 
 def test_a_voter_that_lost_its_disk_comes_back_under_a_new_incarnation() -> None:
-    """It never votes as its former self, which one joint change replaces."""
     cluster, leader, (lost, _) = joinable()
     fill(cluster, leader, 20)
     cluster.kill(lost)
@@ -70,7 +68,6 @@ def test_a_voter_that_lost_its_disk_comes_back_under_a_new_incarnation() -> None
 
 
 def test_a_leader_that_lost_its_disk_comes_back_too() -> None:
-    """The others elect one of their own first, which lets it join."""
     cluster, leader, _ = joinable()
     fill(cluster, leader, 20)
     cluster.kill(leader)
@@ -120,7 +117,6 @@ def test_node_with_os_durability_keeps_its_incarnation_after_a_kill() -> None:
 
 
 def test_state_loss_on_a_majority_blocks_joins_and_raises_alarms() -> None:
-    """What was committed is not known any more; nothing is made up."""
     cluster, leader, (first, second) = joinable()
     fill(cluster, leader, 5)
     for name in (first, second):
@@ -153,7 +149,6 @@ def test_state_loss_on_all_nodes_raises_alarms() -> None:
 
 
 def test_two_processes_never_share_an_incarnation() -> None:
-    """The second life of a node that was wiped between its steps gets a number of its own."""
     cluster, leader, _ = joinable()
     name = add(cluster, leader)
     cluster.run_until(lambda: cluster.process(name).is_open)
@@ -170,7 +165,6 @@ def test_two_processes_never_share_an_incarnation() -> None:
 
 
 def test_name_of_a_running_member_is_not_given_to_another_process() -> None:
-    """A second process under its name, without its state, is no heir."""
     cluster, leader, (alive, _) = joinable()
     member, about = cluster.hosts[alive].member, cluster.process(alive).server.info
     impostor = JoinRequest(
@@ -190,13 +184,12 @@ def test_name_of_a_running_member_is_not_given_to_another_process() -> None:
 
 
 def has_joined(cluster: SimulatedCluster, name: str) -> None:
-    """Let time pass until a node has its place."""
+    """Wait until a node has joined."""
     cluster.run_until(lambda: cluster.process(name).is_open)
 
 
 @pytest.mark.parametrize("profile", [MEMORY, Profile(durability="fsync")])
 def test_a_learner_gets_a_snapshot_when_the_log_is_gone(profile: Profile) -> None:
-    """Also from a leader that has no disk, to one that has none."""
     cluster, leader, _ = joinable(profile=_snappy(profile))
     fill(cluster, leader, 60)
     cluster.run_until(lambda: base_index(cluster, leader) > 10)
@@ -210,7 +203,6 @@ def test_a_learner_gets_a_snapshot_when_the_log_is_gone(profile: Profile) -> Non
 
 
 def test_in_memory_nodes_rejoin_during_a_rolling_restart() -> None:
-    """Each joins anew, under a new incarnation."""
     cluster, leader, _ = joinable(profile=MEMORY)
     fill(cluster, leader, 20)
 
@@ -242,7 +234,6 @@ def test_in_memory_cluster_reports_data_loss_after_all_nodes_stop() -> None:
 
 @pytest.mark.parametrize("power", [False, True])
 def test_join_resumes_after_a_crash_at_any_step(*, power: bool) -> None:
-    """Each change to its disk may be the last one; it is never a voter twice."""
     steps = 0
     while join_and_die(steps, power=power):
         steps += 1
@@ -251,7 +242,7 @@ def test_join_resumes_after_a_crash_at_any_step(*, power: bool) -> None:
 
 
 def join_and_die(step: int, *, power: bool) -> bool:
-    """Let a node that joins die before this change to its disk, and come back; was there one?"""
+    """Crash a joining node before this disk change and restart it; return whether it crashed."""
     cluster, leader, (lost, _) = joinable()
     fill(cluster, leader, 5)
     cluster.kill(lost)
@@ -281,7 +272,6 @@ class DieAtChange:
         process.crashes_at = self
 
     def __call__(self, place: str) -> bool:
-        """Tell whether this is the place."""
         if place.startswith("disk "):
             self.has_died = self._left == 0
             self._left -= 1

@@ -1,4 +1,4 @@
-"""What strangers may send to the peers: one kind of frame, and nothing comes of a bad one."""
+"""Join frames from unknown senders."""
 
 import msgspec
 import pytest
@@ -38,7 +38,6 @@ def test_join_frame_round_trips(frame: JoinRequest | JoinAnswer) -> None:
     ],
 )
 def test_invalid_join_frame_is_dropped_as_malformed(data: bytes) -> None:
-    """An endpoint from the wire is connected to; so it must be one."""
     with pytest.raises(MalformedFrames):
         decode_join_frame(data)
 
@@ -49,7 +48,6 @@ def test_invalid_join_frame_is_dropped_as_malformed(data: bytes) -> None:
 
 
 def test_join_request_from_another_cluster_is_dropped() -> None:
-    """Addresses are used again; ids of clusters are not."""
     cluster, leader, _ = joinable()
     server = cluster.process(leader).server
     member = cluster.hosts[leader].member
@@ -63,7 +61,6 @@ def test_join_request_from_another_cluster_is_dropped() -> None:
 
 
 def test_connections_to_joining_nodes_are_bounded() -> None:
-    """Each is connected to for a while: so many, and no more."""
     cluster, leader, _ = joinable()
     server = cluster.process(leader).server
     for number in range(CALLERS_MAX + 5):
@@ -80,7 +77,6 @@ def test_connections_to_joining_nodes_are_bounded() -> None:
 
 
 def test_join_answer_for_another_claim_is_ignored() -> None:
-    """A claim is one process's; what comes late for another one is dropped."""
     cluster, leader, _ = joinable()
     member = new_host(cluster)
     process = cluster.start(member.node_id)
@@ -102,7 +98,6 @@ def test_join_answer_for_another_claim_is_ignored() -> None:
 
 
 def test_permanent_learner_stays_a_learner_after_it_joins() -> None:
-    """Neither the claim nor another's change may lose what it is."""
     cluster, leader, _ = joinable()
     first = add(cluster, leader, learner=True)
     cluster.run_until(lambda: cluster.process(first).is_open)
@@ -115,7 +110,6 @@ def test_permanent_learner_stays_a_learner_after_it_joins() -> None:
 
 
 def test_a_promoted_learner_votes_though_it_has_not_heard_of_its_promotion() -> None:
-    """Who asks for its vote knows best; with it alone there is a majority."""
     cluster, leader, others = joinable()
     name = add(cluster, leader)
     settle(cluster)

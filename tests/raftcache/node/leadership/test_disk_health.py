@@ -1,4 +1,4 @@
-"""A node whose disk is slow or full does not lead while another could."""
+"""A node with a slow or full disk gives up the leadership if another node can lead."""
 
 import errno
 
@@ -13,7 +13,6 @@ pytestmark = pytest.mark.slow
 
 
 def test_a_leader_whose_disk_hangs_hands_over() -> None:
-    """Commits go on without its disk, but a node that can't write should not lead."""
     cluster, leader, followers = elected()
     pause_disk(cluster, leader)
     call = cluster.request(leader, "incr", key=b"hits")
@@ -28,7 +27,6 @@ def test_a_leader_whose_disk_hangs_hands_over() -> None:
 
 
 def test_a_disk_that_is_idle_is_not_slow() -> None:
-    """However long nothing is written."""
     cluster, leader, _ = elected()
 
     cluster.run_ms(5_000)
@@ -38,7 +36,6 @@ def test_a_disk_that_is_idle_is_not_slow() -> None:
 
 
 def test_a_disk_that_is_busy_and_quick_is_not_slow() -> None:
-    """There is always something to write, and each write takes a moment only."""
     cluster, leader, _ = elected()
 
     for _ in range(1_000):
@@ -50,7 +47,6 @@ def test_a_disk_that_is_busy_and_quick_is_not_slow() -> None:
 
 
 def test_process_pause_raises_no_slow_disk_alarm() -> None:
-    """The time that it slept through is one tick."""
     cluster, leader, (follower, _) = elected()
     cluster.request(leader, "incr", key=b"hits")
     cluster.run_ms(1)
@@ -64,7 +60,6 @@ def test_process_pause_raises_no_slow_disk_alarm() -> None:
 
 
 def test_a_follower_whose_disk_hangs_does_not_campaign_and_is_not_chosen() -> None:
-    """It could not even write its own vote down."""
     cluster, leader, (slow, other) = elected()
     pause_disk(cluster, slow)
     cluster.ask(leader, "incr", key=b"hits")
@@ -84,7 +79,6 @@ def test_a_follower_whose_disk_hangs_does_not_campaign_and_is_not_chosen() -> No
 
 
 def test_the_alarm_ends_some_time_after_the_last_slow_write() -> None:
-    """And then it may lead again."""
     cluster, leader, followers = elected()
     pause_disk(cluster, leader)
     cluster.request(leader, "incr", key=b"hits")
@@ -102,7 +96,6 @@ def test_the_alarm_ends_some_time_after_the_last_slow_write() -> None:
 
 
 def test_leader_stays_if_all_disks_hang() -> None:
-    """Nobody would do better; what was promised is kept."""
     cluster, leader, _ = elected()
     for name in cluster.names:
         pause_disk(cluster, name)
@@ -119,10 +112,7 @@ def test_leader_stays_if_all_disks_hang() -> None:
 
 
 def test_stall_of_a_shared_disk_causes_no_leader_change() -> None:
-    """All stall at about one time, under load, and go on at one time: that is nobody's fault.
-
-    What each has heard of the others' disks is older than the stall.
-    """
+    """Each node's information about the other disks is older than the stall."""
     cluster, leader, followers = elected()
     term = cluster.process(leader).server.raft.state.current_term
 
@@ -157,7 +147,6 @@ def fill_segment(cluster: SimulatedCluster, leader: str, full: str) -> None:
 
 
 def test_leader_with_a_full_disk_transfers_leadership_to_a_node_with_space() -> None:
-    """Writes go on there, and reads everywhere."""
     cluster, leader, followers = elected(capacity_bytes=10**6)
     cluster.hosts[leader].disk.capacity_bytes = 1
     fill_segment(cluster, leader, leader)
@@ -171,7 +160,6 @@ def test_leader_with_a_full_disk_transfers_leadership_to_a_node_with_space() -> 
 
 
 def test_follower_with_a_full_disk_rejects_commands_but_keeps_voting() -> None:
-    """It votes and follows; the others have the majority. With room again it has all."""
     cluster, leader, (full, other) = elected(capacity_bytes=10**7)
     cluster.hosts[full].disk.capacity_bytes = 1
     fill_segment(cluster, leader, full)
@@ -186,7 +174,7 @@ def test_follower_with_a_full_disk_rejects_commands_but_keeps_voting() -> None:
     state = cluster.process(full).server.raft.state
     assert state.log.last_index < cluster.process(leader).server.raft.state.commit_index
 
-    # Its vote is still worth something.
+    # It can still vote.
     cluster.kill(leader)
     cluster.run_until(lambda: cluster.leader() == other, within_ms=5_000)
 
@@ -200,7 +188,6 @@ def test_follower_with_a_full_disk_rejects_commands_but_keeps_voting() -> None:
 
 @pytest.mark.parametrize("code", [errno.EMFILE, errno.ENFILE])
 def test_without_a_file_descriptor_for_the_next_segment_nothing_is_lost(code: int) -> None:
-    """The segment in use is sound: that is no failed disk."""
     cluster, leader, followers = elected()
     cluster.hosts[leader].disk.fail("create", code, path=NEXT_NAME, times=10_000)
     fill_segment(cluster, leader, leader)

@@ -1,4 +1,4 @@
-"""A leader whose process has ended is replaced within milliseconds; one that is silent, not."""
+"""Fast failover when the leader's process has ended."""
 
 import msgspec
 import pytest
@@ -11,7 +11,6 @@ ALERT = msgspec.structs.replace(CALM, detect=1000)
 
 @pytest.mark.parametrize("seed", range(1, 11))
 def test_a_killed_leader_is_replaced_long_before_a_timeout(seed: int) -> None:
-    """Its host refuses connections to its port; the others need no timeout to know."""
     cluster, leader, followers = elected(seed, ALERT)
     cluster.kill(leader)
 
@@ -22,7 +21,6 @@ def test_a_killed_leader_is_replaced_long_before_a_timeout(seed: int) -> None:
 
 
 def test_failover_waits_for_the_election_timeout_without_failure_detection() -> None:
-    """The shortest election timeout is 150 ms, from the last heartbeat."""
     cluster, leader, followers = elected()
     cluster.kill(leader)
 
@@ -30,7 +28,6 @@ def test_failover_waits_for_the_election_timeout_without_failure_detection() -> 
 
 
 def test_one_follower_detecting_the_dead_leader_is_enough_for_failover() -> None:
-    """It asks the other, which still hears the dead, tick by tick until that one gives up."""
     cluster, leader, (witness, other) = elected(1, ALERT)
     cluster.network.cut({(other, leader)})
     cluster.kill(leader)
@@ -42,7 +39,6 @@ def test_one_follower_detecting_the_dead_leader_is_enough_for_failover() -> None
 
 
 def test_paused_leader_is_replaced_only_after_the_election_timeout() -> None:
-    """Its port still takes connections, so only the timeout speaks."""
     cluster, leader, followers = elected(1, ALERT)
     before = elections(cluster)
     cluster.pause(leader)
@@ -65,7 +61,6 @@ def test_follower_crash_causes_no_election() -> None:
 
 
 def test_late_messages_of_a_dead_leader_do_not_delay_failover() -> None:
-    """Late messages restore the trust in it, and the next refusal ends that again."""
     cluster, leader, followers = elected(
         1, msgspec.structs.replace(ALERT, delay_us=(8_000, 12_000), detect_us=(1_000, 2_000))
     )

@@ -1,4 +1,4 @@
-"""Handing over, stopping, failing: nobody is left without an answer."""
+"""Every request is answered during a leadership transfer, a shutdown or a disk failure."""
 
 import errno
 from typing import Any
@@ -16,7 +16,6 @@ from tests.support.simulated_nodes import counter, elected, lose
 
 
 def test_a_transfer_leaves_no_request_without_its_answer() -> None:
-    """Those that come in during it wait for the next leader."""
     cluster, leader, followers = elected()
     calls = []
     for number in range(60):
@@ -35,7 +34,7 @@ def test_a_transfer_leaves_no_request_without_its_answer() -> None:
 
 
 def test_transfer_to_a_silent_node_times_out_and_proposals_resume() -> None:
-    """After an election timeout the leader takes proposals again (thesis §3.10)."""
+    """Thesis §3.10."""
     cluster, leader, (dead, _) = elected()
     cluster.kill(dead)
     transfer = cluster.request(leader, "leader_transfer", admin=True, to=dead)
@@ -54,7 +53,6 @@ def test_transfer_to_a_silent_node_times_out_and_proposals_resume() -> None:
 
 
 def test_write_that_times_out_during_a_transfer_is_not_applied() -> None:
-    """What waits for a transfer to end is in no log."""
     cluster, leader, (dead, _) = elected()
     cluster.kill(dead)
     transfer = cluster.request(leader, "leader_transfer", admin=True, to=dead)
@@ -88,7 +86,7 @@ def test_invalid_leadership_transfer_is_refused(to: str, error: str) -> None:
 
 
 def test_stopping_leader_transfers_leadership_first() -> None:
-    """Nobody has to notice a silence: the successor leads within milliseconds (thesis §3.10)."""
+    """Thesis §3.10."""
     cluster, leader, followers = elected()
 
     cluster.stop(leader)
@@ -101,7 +99,6 @@ def test_stopping_leader_transfers_leadership_first() -> None:
 
 @pytest.mark.parametrize("stopped", ["leader", "follower"])
 def test_stopping_node_answers_all_pending_requests(stopped: str) -> None:
-    """Writes, reads, hand-ons, and those who wait for an index or a leader."""
     cluster, leader, followers = elected()
     node = leader if stopped == "leader" else followers[0]
     calls = [
@@ -120,7 +117,6 @@ def test_stopping_node_answers_all_pending_requests(stopped: str) -> None:
 
 
 def test_stopping_leader_without_a_quorum_answers_pending_writes_in_time() -> None:
-    """No majority, no successor: it waits for a second and then says what it knows."""
     cluster, leader, followers = elected()
     for name in followers:
         cluster.kill(name)
@@ -151,7 +147,6 @@ def test_clean_restart_of_all_nodes_keeps_all_data() -> None:
 
 
 def test_a_defect_in_apply_ends_the_node_before_any_reply(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It can't know what it would be saying; the log still has the command."""
     cluster, leader, followers = elected()
     apply = StateMachine.apply
     broken = cluster.process(leader).server.store
@@ -180,7 +175,6 @@ def test_a_defect_in_apply_ends_the_node_before_any_reply(monkeypatch: pytest.Mo
 
 @pytest.mark.parametrize("failing", ["write", "sync"])
 def test_disk_failure_stops_the_node_without_acknowledging_the_write(failing: str) -> None:
-    """EIO is never tried again: exit 74, and the others go on."""
     cluster, leader, followers = elected()
     cluster.hosts[leader].disk.fail(failing, errno.EIO)
     lose(cluster, lambda source, _target, _frame: source == leader)
@@ -207,13 +201,12 @@ def full_disk() -> tuple[SimulatedCluster, str, list[str]]:
         number += 1
         assert number < 50, "a segment is soon full"
         cluster.ask(cluster.leader() or leader, "delete", key=b"x" * 500)
-    # Who had room for longest may have been handed the leadership.
+    # The leadership may have moved to the node whose disk filled last.
     leader = cluster.elect()
     return cluster, leader, [name for name in cluster.names if name != leader]
 
 
 def test_leader_with_a_full_disk_refuses_writes_and_serves_reads() -> None:
-    """``no_space`` is definite; reads, heartbeats and elections need no room."""
     cluster, leader, followers = full_disk()
 
     refused = cluster.ask(leader, "incr", key=b"hits")
@@ -230,7 +223,6 @@ def test_leader_with_a_full_disk_refuses_writes_and_serves_reads() -> None:
 
 
 def test_writes_resume_once_the_disk_has_space() -> None:
-    """Each node looks by itself every second; a majority needs room."""
     cluster, leader, _ = full_disk()
 
     for name in cluster.names:
@@ -242,7 +234,6 @@ def test_writes_resume_once_the_disk_has_space() -> None:
 
 
 def test_node_with_a_full_disk_still_votes() -> None:
-    """A majority may depend on it."""
     cluster, leader, (voter, other) = full_disk()
     cluster.kill(other)
     cluster.kill(leader)

@@ -119,7 +119,6 @@ def test_voters_that_restart_elect_nobody_during_the_lease() -> None:
 
 
 def test_a_failover_ends_within_milliseconds_of_the_promises() -> None:
-    """The votes do not wait for a tick."""
     cluster, leader = started(tick_ms=13, detect=1_000, detect_us=(0, 100), disk_us=(50, 100))
     cluster.ask(leader, "get", key="a")
 
@@ -129,7 +128,6 @@ def test_a_failover_ends_within_milliseconds_of_the_promises() -> None:
 
 
 def test_the_clock_is_read_after_the_request() -> None:
-    """The leader is held up in the middle of a turn, and then finds a read in its socket."""
     cluster, leader = started()
     cluster.ask(leader, "get", key="a")
     counters = cluster.process(leader).server.counters

@@ -1,4 +1,4 @@
-"""A node is ready while nothing is the matter, and behind once it falls behind."""
+"""Readiness of nodes, and detection of lag."""
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.node.membership.changes import members_fields
@@ -17,13 +17,12 @@ def lacks_what_it_heard_of(cluster: SimulatedCluster, name: str) -> bool:
 
 
 def slow_members(cluster: SimulatedCluster, leader: str) -> list[str]:
-    """Return who has not caught up, as the leader tells of its members."""
+    """Return the members that the leader reports as lagging."""
     members = members_fields(cluster.process(leader).server.raft)["members"]
     return [member["id"] for member in members if not member["caught_up"]]
 
 
 def test_nodes_stay_ready_under_load() -> None:
-    """What is on its way at that moment does not count; there always is something."""
     cluster, leader, followers = elected()
     for name in cluster.names:
         cluster.run_until(lambda name=name: has_caught_up(cluster, name))  # type: ignore[misc]
@@ -42,7 +41,6 @@ def test_nodes_stay_ready_under_load() -> None:
 
 
 def test_a_node_that_is_short_of_entries_for_an_election_timeout_is_behind() -> None:
-    """Its leader is heard all the while, and tells how much it has committed."""
     cluster, leader, (follower, _) = elected()
     cluster.run_until(lambda: has_caught_up(cluster, follower))
 
@@ -68,7 +66,7 @@ def test_a_node_that_is_short_of_entries_for_an_election_timeout_is_behind() -> 
 
 
 def test_a_node_whose_last_round_took_too_long_has_not_caught_up() -> None:
-    """It has what was committed long ago, and falls further behind (thesis §4.2.1)."""
+    """Thesis §4.2.1."""
     cluster, leader, (follower, _) = elected()
     cluster.run_until(lambda: has_caught_up(cluster, follower))
     server = cluster.process(follower).server
@@ -78,7 +76,7 @@ def test_a_node_whose_last_round_took_too_long_has_not_caught_up() -> None:
     cluster.run_until(cluster.is_settled)
     applied = server.store.last_applied
 
-    # From here on the follower is alone with its ticks, and whenever it is done there is more.
+    # The follower only gets ticks now, and always has more entries to apply.
     state.leader_commit = applied + 1
     keeping_up.on_tick()
     for round_ticks, verdict in ((timeout_ticks - 1, True), (timeout_ticks, False)):

@@ -1,4 +1,4 @@
-"""``leader_transfer``: refused where it can't end well, answered when it has ended."""
+"""The ``leader_transfer`` operation."""
 
 from typing import Any
 
@@ -12,7 +12,7 @@ from tests.support.simulated_nodes import elected, left_behind, lose
 
 @pytest.mark.parametrize("chosen", [True, False])
 def test_transfer_is_answered_when_the_successor_leads(*, chosen: bool) -> None:
-    """Who leads, and in which term, is in it (thesis §3.10)."""
+    """Thesis §3.10."""
     cluster, leader, followers = elected()
     term = cluster.process(leader).server.raft.current_term
     to: dict[str, Any] = {"to": followers[1]} if chosen else {}
@@ -26,12 +26,11 @@ def test_transfer_is_answered_when_the_successor_leads(*, chosen: bool) -> None:
 
 
 def test_leadership_can_be_transferred_repeatedly() -> None:
-    """Also back to who had it before, and after a transfer that failed."""
     cluster, leader, followers = elected()
     for target in (*followers, leader, *followers, leader):
         present = cluster.leader()
         assert present is not None
-        lose(cluster, lambda _source, _target, frame: has_order(frame))
+        lose(cluster, lambda _source, _target, frame: has_timeout_now(frame))
         failed = cluster.ask(present, "leader_transfer", admin=True, to=target)
         assert (failed["error"], failed["applied"]) == ("timeout", "unknown")
         lose(cluster, lambda *_: False)
@@ -43,13 +42,12 @@ def test_leadership_can_be_transferred_repeatedly() -> None:
         assert cluster.ask(target, "incr", key=b"n")["ok"]
 
 
-def has_order(frame: PeerFrame) -> bool:
-    """Tell whether a frame orders its target to campaign."""
+def has_timeout_now(frame: PeerFrame) -> bool:
+    """Return whether a frame contains TimeoutNow."""
     return any(isinstance(message, TimeoutNow) for message in frame.messages)
 
 
 def test_a_target_that_has_been_silent_is_refused_at_once() -> None:
-    """No proposal waits for a dead node."""
     cluster, leader, (dead, _) = elected()
     cluster.kill(dead)
     cluster.run_ms(200)
@@ -62,7 +60,6 @@ def test_a_target_that_has_been_silent_is_refused_at_once() -> None:
 
 
 def test_a_target_that_lags_is_refused_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It would cost two elections, or leave nobody leading."""
     monkeypatch.setattr(transfer, "LAG_ENTRIES_MAX", 3)
     cluster, leader, (lagging, _) = elected()
     cluster.process(lagging).writer.paused = True
@@ -76,7 +73,6 @@ def test_a_target_that_lags_is_refused_at_once(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_a_target_that_needs_a_snapshot_is_refused() -> None:
-    """All of the log is behind it."""
     cluster, leader, _, behind = left_behind()
     lose(cluster, lambda _source, target, frame: target == behind and bool(frame.chunks))
     cluster.start(behind)
@@ -114,7 +110,6 @@ def test_a_second_transfer_is_refused_while_one_is_under_way() -> None:
 
 
 def test_transfer_outcome_is_unknown_if_timeout_now_is_lost() -> None:
-    """The word may be lost, or only late; who asked must not take it for a no."""
     cluster, leader, (target, _) = elected()
     call = cluster.request(leader, "leader_transfer", admin=True, to=target)
     lose(cluster, lambda source, _to, frame: source == leader and says_timeout_now(frame))
@@ -131,7 +126,6 @@ def says_timeout_now(frame: PeerFrame) -> bool:
 
 
 def test_leader_cut_off_during_a_transfer_reports_timeout_or_conflict() -> None:
-    """Cut off, it can't tell who leads; its time is up, and the outcome unknown."""
     cluster, leader, (target, _) = elected()
     call = cluster.request(leader, "leader_transfer", admin=True, to=target, timeout_ms=700)
     cluster.run_ms(1)
@@ -143,7 +137,6 @@ def test_leader_cut_off_during_a_transfer_reports_timeout_or_conflict() -> None:
 
 
 def test_transfer_won_by_another_node_reports_a_conflict() -> None:
-    """The office has changed hands, and not as was asked: `applied` says yes."""
     cluster, leader, (target, other) = elected()
     cluster.process(target).writer.paused = True
     cluster.ask(leader, "set", key=b"a", value=b"1")
@@ -152,7 +145,7 @@ def test_transfer_won_by_another_node_reports_a_conflict() -> None:
     old, new = cluster.process(leader).server, cluster.process(other).server
     cluster.run_until(lambda: new.raft.state.persisted_index == old.raft.state.log.last_index)
 
-    # A word that only a mistaken leader would say, yet one that could have been meant.
+    # Another node gets a valid TimeoutNow.
     order = TimeoutNow(old.server_id, new.server_id, new.raft.current_term)
     old.outbox.add_messages([order])
     cluster.run_until(lambda: new.raft.is_leader)
@@ -167,7 +160,6 @@ def test_transfer_won_by_another_node_reports_a_conflict() -> None:
 @pytest.mark.parametrize("asked", ["the successor", "a bystander"])
 @pytest.mark.parametrize("json", [True, False])
 def test_follower_forwards_a_transfer_and_returns_its_result(asked: str, *, json: bool) -> None:
-    """The one who led says so, though it leads no more."""
     cluster, leader, (successor, bystander) = elected()
     node = successor if asked == "the successor" else bystander
     term = cluster.process(leader).server.raft.current_term
@@ -182,7 +174,6 @@ def test_follower_forwards_a_transfer_and_returns_its_result(asked: str, *, json
 
 
 def test_transfer_outcome_is_unknown_if_the_leader_dies() -> None:
-    """Whoever handed it on has the leader's answer to give, or none."""
     cluster, leader, (target, other) = elected()
     lose(cluster, lambda source, _to, frame: source == leader and says_timeout_now(frame))
     call = cluster.request(other, "leader_transfer", admin=True, to=target, timeout_ms=2_000)

@@ -1,4 +1,4 @@
-"""Cluster time in whole clusters: keys go on time or late, never early, and everywhere alike."""
+"""Cluster time: keys never expire early, and expire at the same index on all nodes."""
 
 from random import Random
 
@@ -13,12 +13,11 @@ from tests.support.simulated_nodes import ready
 
 
 def wait_for_version(cluster: SimulatedCluster) -> None:
-    """Let all nodes learn that entries may be stamped."""
+    """Wait until all nodes accept entries with timestamps."""
     cluster.run_until(lambda: all(p.server.store.command_version > 1 for p in cluster.running))
 
 
 def put(cluster: SimulatedCluster, node: str, key: bytes, ttl_ms: int) -> None:
-    """Set a key that expires."""
     reply = cluster.ask(node, "set", key=key, value=b"x", ttl_ms=ttl_ms)
     assert reply["ok"], reply
 
@@ -49,7 +48,6 @@ def test_key_expires_without_client_writes() -> None:
 
 
 def test_every_node_reports_the_same_remaining_ttl() -> None:
-    """Though only the leader has a clock to look at."""
     cluster, leader, others = ready()
     put(cluster, leader, b"a", 10_000)
 
@@ -61,7 +59,6 @@ def test_every_node_reports_the_same_remaining_ttl() -> None:
 
 
 def test_many_keys_expire_in_few_entries() -> None:
-    """Batched, and never more at once than a turn can bear."""
     cluster, leader, _ = ready()
     for part in range(3):
         ops = [
@@ -80,7 +77,6 @@ def test_many_keys_expire_in_few_entries() -> None:
 
 
 def test_overdue_keys_expire_without_waiting_for_ticks() -> None:
-    """Meanwhile the leader stays, and all nodes end with the same state."""
     cluster, leader, _ = ready(profile=msgspec.structs.replace(CALM, tick_ms=200))
     server = cluster.process(leader).server
     for part in range(12):
@@ -104,7 +100,6 @@ def test_overdue_keys_expire_without_waiting_for_ticks() -> None:
 
 
 def test_cluster_time_stops_without_a_leader() -> None:
-    """Whoever could not renew in that time loses nothing."""
     cluster, leader, others = ready()
     put(cluster, leader, b"a", 1_000)
     for name in others:
@@ -119,7 +114,6 @@ def test_cluster_time_stops_without_a_leader() -> None:
 
 
 def test_cluster_time_stops_on_an_isolated_leader() -> None:
-    """Well before it steps down."""
     cluster, leader, _ = ready()
     cluster.run_ms(100)
     cluster.isolate(leader)
@@ -131,7 +125,6 @@ def test_cluster_time_stops_on_an_isolated_leader() -> None:
 
 
 def test_cluster_time_does_not_jump_after_a_leader_pause() -> None:
-    """Its clock went on, and perhaps nobody could have renewed."""
     cluster, leader, _ = ready(profile=msgspec.structs.replace(CALM, nodes=1))
     put(cluster, leader, b"a", 2_000)
     cluster.pause(leader)
@@ -146,7 +139,6 @@ def test_cluster_time_does_not_jump_after_a_leader_pause() -> None:
 
 
 def test_deposed_leader_expires_no_keys_when_it_resumes() -> None:
-    """The key was given more time meanwhile, elsewhere."""
     cluster, leader, others = ready()
     put(cluster, leader, b"a", 1_000)
     cluster.pause(leader)
@@ -161,7 +153,6 @@ def test_deposed_leader_expires_no_keys_when_it_resumes() -> None:
 
 
 def test_new_leader_continues_cluster_time_from_its_log() -> None:
-    """However slow or fast its own clock is, and wherever that stands."""
     profile = msgspec.structs.replace(CALM, clock_rates=(500, 1_000, 2_000))
     cluster, leader, _ = ready(profile=profile)
     last_ms = 0
@@ -180,7 +171,6 @@ def test_new_leader_continues_cluster_time_from_its_log() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 4))
 def test_replicas_agree_on_expired_keys_despite_clock_drift(seed: int) -> None:
-    """Rates from a half to twice; leaders come and go."""
     profile = msgspec.structs.replace(CALM, clock_rates=(500, 1_000, 2_000))
     cluster, _, _ = ready(seed, profile)
     draw = Random(f"{seed}/keys")

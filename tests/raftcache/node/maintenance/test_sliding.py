@@ -1,4 +1,4 @@
-"""Keys whose time begins anew when they are read, at any node."""
+"""Sliding times to live."""
 
 from typing import Any
 
@@ -17,7 +17,6 @@ TTL_MS = 2_000
 
 
 def put(cluster: SimulatedCluster, node: str, *keys: bytes, ttl_ms: int = TTL_MS) -> None:
-    """Set keys that slide."""
     ops = [
         {"op": "set", "key": key, "value": b"v", "ttl_ms": ttl_ms, "sliding": True} for key in keys
     ]
@@ -26,7 +25,7 @@ def put(cluster: SimulatedCluster, node: str, *keys: bytes, ttl_ms: int = TTL_MS
 
 
 def touches(cluster: SimulatedCluster, node: str) -> list[list[Touch]]:
-    """Return what each entry of a node's log touches, where one does."""
+    """Return the keys that each entry of a node's log touches."""
     found = [
         [one for one in decode_commands(entry.data) if isinstance(one, Touch)]
         for entry in cluster.process(node).server.raft.state.log.entries
@@ -38,7 +37,6 @@ def touches(cluster: SimulatedCluster, node: str) -> list[list[Touch]]:
 @pytest.mark.parametrize("who", ["leader", "follower"])
 @pytest.mark.parametrize("how", ["get", "local", "batch", "txn"])
 def test_sliding_key_is_extended_by_reads_and_expires_when_idle(who: str, how: str) -> None:
-    """Wherever it is read, and in whichever way."""
     cluster, leader, others = ready()
     node = leader if who == "leader" else others[0]
     put(cluster, leader, b"read", b"idle")
@@ -63,7 +61,6 @@ def test_sliding_key_is_extended_by_reads_and_expires_when_idle(who: str, how: s
 
 
 def test_sliding_key_expires_at_most_a_tenth_of_its_ttl_early() -> None:
-    """However reads and touches fall: with each read, nine tenths of its time are its own."""
     cluster, leader, _ = ready()
     put(cluster, leader, b"a")
     for pause_ms in (190, 205, 1_990, 150, 1_840, 1_790, 10, 195):
@@ -78,7 +75,6 @@ def test_sliding_key_expires_at_most_a_tenth_of_its_ttl_early() -> None:
 
 @pytest.mark.parametrize("who", ["leader", "follower"])
 def test_constantly_read_sliding_key_costs_ten_entries_per_ttl(who: str) -> None:
-    """Reads must stay reads, not become writes."""
     cluster, leader, others = ready()
     node = leader if who == "leader" else others[0]
     put(cluster, leader, b"a")
@@ -111,7 +107,6 @@ def test_touches_of_many_sliding_keys_share_entries() -> None:
 def test_sliding_keys_beyond_the_touch_limit_of_one_entry_are_extended(
     who: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Some wait for the next entry, and of some it is forgotten when they were told."""
     for name, most in {"TOUCHES_MAX": 2, "WAITING_MAX": 7, "REPORTED_MAX": 5}.items():
         monkeypatch.setattr(module, name, most)
     cluster, leader, others = ready()
@@ -129,7 +124,6 @@ def test_sliding_keys_beyond_the_touch_limit_of_one_entry_are_extended(
 
 
 def test_new_leader_extends_sliding_keys_from_follower_read_reports() -> None:
-    """No node has to remember anything for that."""
     cluster, leader, others = ready()
     put(cluster, leader, b"a")
     cluster.kill(leader)
@@ -141,7 +135,6 @@ def test_new_leader_extends_sliding_keys_from_follower_read_reports() -> None:
 
 
 def test_lost_read_report_of_a_follower_is_sent_again() -> None:
-    """A frame may get lost; the next tenth of the time has the next one."""
     cluster, leader, others = ready()
     put(cluster, leader, b"a")
     lose(cluster, lambda _source, _target, frame: bool(frame.keys_read))

@@ -1,4 +1,4 @@
-"""Entries of a new version come only once every member can read them; a node astray stops."""
+"""Upgrades of the command version, and detection of diverged state."""
 
 from typing import Any
 
@@ -39,7 +39,6 @@ def test_cluster_upgrades_to_the_version_that_all_members_support() -> None:
 
 @pytest.mark.parametrize("old", ["n1", "n2"])
 def test_member_with_an_old_release_blocks_the_version_upgrade(old: str) -> None:
-    """In a mixed cluster nothing is proposed that it could not read."""
     cluster = SimulatedCluster(1).up()
     cluster.process(old).server.maintenance.versions.own = 1
     leader = cluster.elect()
@@ -77,7 +76,6 @@ def test_member_that_never_answered_blocks_the_version_upgrade() -> None:
 
 
 def test_cluster_version_never_decreases() -> None:
-    """Over leaders and restarts, whoever of the members is away."""
     cluster, leader, _ = elected()
     cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
     for name in cluster.names:
@@ -91,7 +89,6 @@ def test_cluster_version_never_decreases() -> None:
 
 
 def test_a_node_that_meets_a_version_that_it_does_not_know_stops() -> None:
-    """It does not guess, and says what to do."""
     cluster, leader, _ = elected()
     cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
     defects: dict[str, Exception] = {}
@@ -113,10 +110,9 @@ def write_past(cluster: SimulatedCluster, node: str, entries: int) -> None:
 
 @pytest.mark.parametrize("who", ["leader", "follower"])
 def test_node_with_diverged_state_stops(who: str) -> None:
-    """By what most nodes have, so that it may be the leader itself."""
     cluster, leader, others = elected()
     astray = leader if who == "leader" else others[0]
-    cluster.checks.enabled = False  # They would notice at once; here the nodes have to.
+    cluster.checks.enabled = False  # The nodes must detect it, not the simulator.
     defects: dict[str, Exception] = {}
     cluster.on_defect = defects.__setitem__
     keyspace = cluster.process(astray).server.store._keyspace
@@ -150,7 +146,6 @@ def test_states_that_are_equal_raise_no_alarm_and_cost_few_entries() -> None:
 
 
 def test_divergence_without_a_majority_raises_an_alarm() -> None:
-    """Nobody can say who is right then, so nobody stops; people must know."""
     cluster, leader, others = elected()
     cluster.checks.enabled = False
     for count, name in enumerate(others, start=1):
@@ -181,8 +176,6 @@ def test_fatal_error_logs_advice_and_exits_with_a_no_restart_code(
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """And is not started again: that would change nothing."""
-
     def serve(*_: object) -> int:
         raise error
 

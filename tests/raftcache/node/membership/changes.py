@@ -1,4 +1,4 @@
-"""What the tests of membership changes are made of."""
+"""Helpers for the tests of membership changes."""
 
 from typing import Any
 
@@ -22,7 +22,7 @@ def joinable(seed: int = 1, profile: Profile = CALM) -> tuple[SimulatedCluster, 
 def administer(
     cluster: SimulatedCluster, node: str, op: str, *, within_ms: int = 10_000, **fields: Any
 ) -> dict[str, Any]:
-    """Ask for a change of the members, and let time pass until the answer."""
+    """Request a membership change, and wait for the reply."""
     return cluster.ask(node, op, admin=True, within_ms=within_ms, **fields)
 
 
@@ -54,7 +54,7 @@ def voters(cluster: SimulatedCluster) -> list[str]:
 
 
 def is_quiet(cluster: SimulatedCluster) -> bool:
-    """Tell whether somebody leads, and no change is planned or under way."""
+    """Return whether there is a leader, and no change is planned or in progress."""
     leader = cluster.leader()
     if leader is None:
         return False

@@ -1,4 +1,4 @@
-"""Members that come and go, on whole nodes (§6, thesis chapter 4)."""
+"""Membership changes on whole nodes (§6, thesis chapter 4)."""
 
 from typing import Any
 
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
 
 
 def test_a_node_that_was_added_joins_catches_up_and_votes() -> None:
-    """It is told its incarnation, learns, and is promoted by the leader (thesis §4.2.1)."""
+    """Thesis §4.2.1."""
     cluster, leader, _ = joinable()
     fill(cluster, leader, 20)
 
@@ -96,7 +96,6 @@ def test_a_leader_is_removed_and_another_takes_over() -> None:
 
 
 def test_repeated_membership_change_is_applied_once() -> None:
-    """A tool that was killed repeats what it had begun."""
     cluster, leader, (gone, _) = joinable()
     member = new_host(cluster)
     fields: dict[str, Any] = {"id": member.node_id, **endpoints(member)}
@@ -113,7 +112,6 @@ def test_repeated_membership_change_is_applied_once() -> None:
 
 
 def test_removing_a_non_member_changes_nothing() -> None:
-    """Not even the log, the first time."""
     cluster, leader, others = elected()
     for node in (others[0], leader):
         reply = cluster.ask(node, "member_remove", admin=True, id="n9")
@@ -139,7 +137,6 @@ def test_a_member_is_replaced_in_one_joint_change() -> None:
 
 
 def test_a_member_is_replaced_by_itself_with_an_empty_disk() -> None:
-    """The way out for a node that refuses its damaged log; its old self is never heard again."""
     cluster, leader, (former, _) = joinable()
     fill(cluster, leader, 20)
     member = cluster.hosts[former].member
@@ -159,7 +156,7 @@ def test_a_member_is_replaced_by_itself_with_an_empty_disk() -> None:
 
 
 def test_all_five_members_are_swapped_at_once() -> None:
-    """From one set of voters to another that has none in common, under load (§6)."""
+    """§6."""
     cluster, leader, _ = joinable(profile=Profile(nodes=5))
     workload = Workload(cluster, 1)
     former = cluster.names
@@ -188,7 +185,6 @@ def test_all_five_members_are_swapped_at_once() -> None:
 
 
 def test_members_come_and_go_under_load_without_a_failed_write() -> None:
-    """Nobody who writes notices: no error, nothing lost."""
     cluster, leader, _ = joinable()
     workload = Workload(cluster, 1)
 
@@ -202,7 +198,7 @@ def test_members_come_and_go_under_load_without_a_failed_write() -> None:
 
     workload.stop()
     cluster.run_ms(1_000)
-    # The newcomer before it had a place, and the one that was removed, say that they can't.
+    # A node that has not joined yet, or was removed, refuses requests.
     asked = [one for one in workload.history.operations() if one.node not in {name, follower}]
     assert len(asked) > 50
     assert {one.outcome for one in asked} <= {"ok", "failed"}
@@ -213,7 +209,6 @@ def test_members_come_and_go_under_load_without_a_failed_write() -> None:
 
 
 def test_a_second_change_is_refused_while_one_is_under_way() -> None:
-    """Two changes side by side could end in two majorities."""
     cluster, leader, (first, second, _, _) = joinable(profile=Profile(nodes=5))
     lose(cluster, lambda _source, _target, frame: bool(frame.messages))
 
@@ -229,7 +224,6 @@ def test_a_second_change_is_refused_while_one_is_under_way() -> None:
 
 
 def test_a_change_that_is_lost_with_its_leader_is_answered_unknown() -> None:
-    """An isolated leader can't change anybody's members but its own."""
     cluster, leader, (other, _) = joinable()
     cluster.isolate(leader)
 
@@ -243,7 +237,6 @@ def test_a_change_that_is_lost_with_its_leader_is_answered_unknown() -> None:
 
 
 def test_removal_is_refused_if_too_few_remaining_voters_answer() -> None:
-    """The change could be committed and nothing after it."""
     cluster, leader, (dead, alive) = joinable()
     cluster.kill(dead)
     cluster.run_ms(1_000)
@@ -278,7 +271,6 @@ def test_last_voter_cannot_be_removed() -> None:
 
 
 def test_a_learner_is_promoted_only_once_it_has_caught_up() -> None:
-    """One that lags would hold up every commit."""
     cluster, leader, _ = joinable()
     fill(cluster, leader, 20)
     name = add(cluster, leader)
@@ -293,7 +285,6 @@ def test_a_learner_is_promoted_only_once_it_has_caught_up() -> None:
 
 
 def test_a_planned_change_goes_on_under_the_next_leader() -> None:
-    """The plan is in the log: neither its leader nor whoever asked is needed any more."""
     cluster, leader, others = joinable()
     name = add(cluster, leader)
     cluster.kill(leader)
@@ -307,7 +298,6 @@ def test_a_planned_change_goes_on_under_the_next_leader() -> None:
 
 
 def test_node_removed_while_down_learns_of_it_and_disrupts_no_term() -> None:
-    """It has the old configuration and asks; nobody hears its candidacies."""
     cluster, leader, (gone, _) = joinable()
     cluster.kill(gone)
     cluster.run_ms(500)
@@ -326,7 +316,6 @@ def test_node_removed_while_down_learns_of_it_and_disrupts_no_term() -> None:
 
 
 def test_a_removed_name_may_return_with_a_new_incarnation() -> None:
-    """Incarnations are never given twice."""
     cluster, leader, (gone, _) = joinable()
     member = cluster.hosts[gone].member
     assert administer(cluster, leader, "member_remove", id=gone)["ok"]
@@ -342,7 +331,6 @@ def test_a_removed_name_may_return_with_a_new_incarnation() -> None:
 @pytest.mark.parametrize("op", ["member_add", "member_replace", "member_remove", "member_change"])
 @pytest.mark.parametrize("same_name", [False, True])
 def test_a_change_that_is_asked_for_again_changes_nothing_more(op: str, same_name: bool) -> None:  # noqa: FBT001 - a parameter
-    """While its newcomer learns, and once it is complete: a command that was killed is repeated."""
     cluster, leader, (former, _) = joinable()
     newcomer = cluster.hosts[former].member if same_name else new_host(cluster)
     fields: dict[str, Any] = {
@@ -379,7 +367,6 @@ def test_removing_the_new_node_cancels_a_planned_replacement() -> None:
 
 
 def test_new_member_gets_the_current_configuration_from_a_snapshot() -> None:
-    """Not who did when the cluster began: its settings and its log may know none of them."""
     cluster, leader, _ = joinable(profile=SNAPPY)
     first = add(cluster, leader)
     settle(cluster)
@@ -397,7 +384,6 @@ def test_new_member_gets_the_current_configuration_from_a_snapshot() -> None:
 
 @pytest.mark.parametrize("delay_us", [100, 700, 1_500, 3_000, 6_000, 12_000, 60_000, 200_000])
 def test_retry_completes_an_interrupted_membership_change(delay_us: int) -> None:
-    """The leader dies at some step, and with it the answer; asking again is always right."""
     cluster, leader, others = joinable()
     fill(cluster, leader, 5)
     successor = new_host(cluster)
@@ -419,7 +405,6 @@ def test_retry_completes_an_interrupted_membership_change(delay_us: int) -> None
 
 
 def test_request_forwarded_by_a_removed_node_is_still_answered() -> None:
-    """Its client would never learn whether the write was done, and it was done by nobody."""
     cluster, leader, (gone, _) = joinable()
     late = keep_copies(
         cluster, lambda source, _, frame: source == gone and bool(frame.forwarded), lost=True

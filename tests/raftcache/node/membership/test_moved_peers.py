@@ -1,4 +1,4 @@
-"""A peer at another address has moved there only if nobody is heard at the old one."""
+"""A peer's new address is accepted only if the old one is silent."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""From one configuration to the next, as values: what is asked for twice is done once."""
+"""Planning of membership changes. Repeating a change has no further effect."""
 
 import pytest
 
@@ -29,7 +29,7 @@ THREE = bootstrap_configuration((member(1), member(2), member(3)))
 def changed(
     present: Configuration, *add: NewNode, remove: tuple[str, ...] = (), promote: bool = True
 ) -> Configuration:
-    """Return what a change leads to; asked for once more, it leads nowhere."""
+    """Return the result of a change, and check that repeating it does nothing."""
     target = plans.change(present, add, remove, promote=promote)
     assert target is not None
     gone = [one for one in remove if target.member(one) is not None]
@@ -91,7 +91,6 @@ def test_plans_are_carried_out_one_after_the_other() -> None:
 
 
 def test_plan_is_dropped_when_its_learner_is_removed() -> None:
-    """Else the voter would leave without the successor it was to have."""
     planned = changed(THREE, newcomer(4), remove=("n2#1",))
 
     target = changed(planned, remove=("n4#2",))
@@ -108,7 +107,6 @@ def test_incarnations_are_never_reused() -> None:
 
 
 def test_incarnation_belongs_to_the_claim_that_it_was_granted_to() -> None:
-    """Another life of the same node has lost what this one promised."""
     planned = changed(THREE, newcomer(4))
 
     granted = plans.grant(planned, request(4, "a"))

@@ -1,4 +1,4 @@
-"""Members come, go, die and lose their disks at random, under load; then peace, then judgement."""
+"""Random membership changes, crashes and disk losses under load."""
 
 from random import Random
 from typing import Any
@@ -26,12 +26,11 @@ MEMBERS_MAX = 6
 
 @pytest.mark.parametrize("seed", range(1, 1 + scaled(3)))
 def test_invariants_hold_under_random_membership_changes_and_faults(seed: int) -> None:
-    """Random membership changes meet crashes, partitions and lost disks."""
     run(seed)
 
 
 def run(seed: int) -> None:
-    """Run one world and raise AssertionError when a promise was broken."""
+    """Run one seed and check the invariants."""
     random = Random(f"{seed}/members")
     cluster = let_join(SimulatedCluster(seed, draw(random)).up())
     cluster.elect()
@@ -58,7 +57,7 @@ def run(seed: int) -> None:
 
 
 def draw(random: Random) -> Profile:
-    """Draw a world in which work gets done."""
+    """Draw a profile in which the cluster makes progress."""
     return msgspec.structs.replace(
         Profile(),
         durability=random.choice(("fsync", "fsync", "memory")),
@@ -79,7 +78,7 @@ def alive(cluster: SimulatedCluster) -> list[str]:
 
 
 def disturb(cluster: SimulatedCluster, random: Random) -> None:
-    """Do one thing to a node, a disk, a link, or the members; no majority loses its state."""
+    """Inject one fault or membership change, without destroying the state of a majority."""
     names = cluster.names
     up = alive(cluster)
     for name in names:
@@ -88,11 +87,10 @@ def disturb(cluster: SimulatedCluster, random: Random) -> None:
     up = [process.name for process in cluster.running]
     if not up:
         return
-    random.choice((strike, strike, change))(cluster, random, random.choice(up))
+    random.choice((inject_fault, inject_fault, change))(cluster, random, random.choice(up))
 
 
-def strike(cluster: SimulatedCluster, random: Random, name: str) -> None:
-    """Do something to a node, its disk or its links."""
+def inject_fault(cluster: SimulatedCluster, random: Random, name: str) -> None:
     forgets = cluster.profile.durability == "memory"
     match random.choice(("kill", "power", "lose", "cut", "heal")):
         case "kill" if not forgets or is_whole(cluster):
@@ -111,7 +109,7 @@ def strike(cluster: SimulatedCluster, random: Random, name: str) -> None:
 
 
 def change(cluster: SimulatedCluster, random: Random, name: str) -> None:
-    """Ask some node for a change of the members; nobody waits for what comes of it."""
+    """Request a membership change without waiting for the reply."""
     names = cluster.names
     asked = random.choice([process.name for process in cluster.running])
     fields: dict[str, Any] = {"id": name}
@@ -129,7 +127,7 @@ def change(cluster: SimulatedCluster, random: Random, name: str) -> None:
 
 
 def is_whole(cluster: SimulatedCluster) -> bool:
-    """Tell whether all voters are there and agree, so that one may lose all it has."""
+    """Return whether all voters run and agree, so that one may lose its disk."""
     leader = cluster.leader()
     if leader is None or not cluster.is_settled():
         return False

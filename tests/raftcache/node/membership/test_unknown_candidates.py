@@ -1,4 +1,4 @@
-"""A voter that lags hears candidates and leaders it does not know, and must be able to answer."""
+"""A lagging voter must be able to answer candidates and leaders that it does not know."""
 
 import pytest
 
@@ -13,9 +13,9 @@ from .changes import administer, configuration, endpoints, joinable, settle
 
 
 def replaced(*, snapshots: bool = False) -> tuple[SimulatedCluster, str, str, str]:
-    """Return a cluster of three whose one voter slept while another was replaced, and died.
+    """Return a cluster in which one voter missed the replacement of another.
 
-    With it: the newcomer, the voter that slept, and the third. All three are down.
+    Also return the new node, that voter and the third. All three are stopped.
     """
     cluster, leader, (gone, asleep) = joinable(profile=SNAPPY) if snapshots else joinable()
     cluster.kill(asleep)
@@ -34,7 +34,7 @@ def replaced(*, snapshots: bool = False) -> tuple[SimulatedCluster, str, str, st
 
 
 def test_a_voter_that_lags_can_give_its_vote_to_a_candidate_it_does_not_know() -> None:
-    """Nobody else is alive whom it could ask where that one listens (thesis §4.1)."""
+    """Thesis §4.1."""
     cluster, newcomer, asleep, _ = replaced()
     cluster.start(newcomer)
     cluster.start(asleep)
@@ -47,7 +47,6 @@ def test_a_voter_that_lags_can_give_its_vote_to_a_candidate_it_does_not_know() -
 
 
 def test_a_voter_that_lags_follows_a_leader_it_does_not_know_and_gets_its_snapshot() -> None:
-    """It was asked for no vote, what names the leader is in a snapshot, all others are dead."""
     cluster, newcomer, asleep, third = replaced(snapshots=True)
     cluster.start(third)
     cluster.start(newcomer)
@@ -65,12 +64,11 @@ def test_a_voter_that_lags_follows_a_leader_it_does_not_know_and_gets_its_snapsh
 
 
 def frame_of(source: str, reply_to: str) -> bytes:
-    """Return a frame without any message."""
     return encode_peer_frame(PeerFrame(CLUSTER_ID, source, "n1#1", [], reply_to=reply_to))
 
 
 def heard(*frames: bytes) -> tuple[Server, dict[str, str]]:
-    """Return a node that has heard these frames, and where it is connected then."""
+    """Return a node that has received these frames, and its connections."""
     cluster, _, _ = joinable()
     server = cluster.process("n1").server
     for frame in frames:
@@ -89,7 +87,6 @@ def test_node_connects_to_the_reply_address_of_a_newer_incarnation() -> None:
 
 @pytest.mark.parametrize("source", ["n1#1", "n2#1", "n2#0", "n9#1", "n9", ""])
 def test_reply_address_of_any_other_sender_is_ignored(source: str) -> None:
-    """A member listens where the configuration says; a stranger, or itself, nowhere."""
     assert heard(frame_of(source, ELSEWHERE))[1] == KNOWN
 
 
@@ -105,7 +102,6 @@ def test_reply_address_of_any_other_sender_is_ignored(source: str) -> None:
     ],
 )
 def test_invalid_reply_address_is_counted_as_malformed(reply_to: str) -> None:
-    """It comes from the wire."""
     server, endpoints = heard(frame_of("n4#2", reply_to))
 
     assert endpoints == KNOWN
@@ -113,7 +109,6 @@ def test_invalid_reply_address_is_counted_as_malformed(reply_to: str) -> None:
 
 
 def test_connections_to_unknown_senders_are_bounded() -> None:
-    """Each is a connection."""
     frames = [frame_of(f"n4#{number + 2}", ELSEWHERE) for number in range(CALLERS_MAX + 5)]
 
     server, endpoints = heard(*frames)
@@ -123,7 +118,6 @@ def test_connections_to_unknown_senders_are_bounded() -> None:
 
 
 def test_silent_unknown_sender_is_forgotten() -> None:
-    """And found again where it is by then."""
     cluster, _, _ = joinable()
     process = cluster.process("n1")
     process.server.on_peer_frame(frame_of("n4#2", ELSEWHERE))

@@ -1,4 +1,4 @@
-"""What a turn has for each peer: all of it, in order, in as few frames as the limit allows."""
+"""The outbox keeps the order of messages, and packs them into as few frames as possible."""
 
 from random import Random
 
@@ -16,7 +16,6 @@ FRAME_BYTES = 100
 def test_requests_and_answers_are_split_at_the_limit_turn_after_turn(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """A single one that is larger goes alone; what one peer gets does not count for another."""
     monkeypatch.setattr(module, "FRAME_BYTES_MAX", FRAME_BYTES)
     for seed in range(scaled(20)):
         random, outbox, number = Random(seed), Outbox("c", "n1#1"), 0
@@ -52,7 +51,6 @@ def test_requests_and_answers_are_split_at_the_limit_turn_after_turn(
 
 
 def test_messages_of_raft_share_the_frame_and_do_not_count(monkeypatch: pytest.MonkeyPatch) -> None:
-    """They have a limit of their own."""
     monkeypatch.setattr(module, "FRAME_BYTES_MAX", FRAME_BYTES)
     outbox = Outbox("c", "n1#1")
     messages = [TimeoutNow("n1#1", "n2#1", term) for term in range(1, 30)]

@@ -1,4 +1,4 @@
-"""The tables of requests that wait: each request leaves its place once, and is answered then."""
+"""The tables of pending requests."""
 
 from random import Random
 from typing import Any
@@ -39,11 +39,7 @@ def test_applied_entry_releases_its_pending_proposals() -> None:
 
 
 def test_entry_of_another_term_at_the_same_index_leaves_the_proposal_pending() -> None:
-    """A leader that was replaced can apply its successor's entry at that index.
-
-    That may come in the very turn in which it learns of the successor, before it answers all that
-    waited for its own log; whoever is not in the table then never hears anything.
-    """
+    """A deposed leader can apply its successor's entry before it has answered its own proposals."""
     table = ProposedTable()
     pending = _pending()
     table.add(5, ProposedGroup([pending], term=2), 100)
@@ -55,12 +51,12 @@ def test_entry_of_another_term_at_the_same_index_leaves_the_proposal_pending() -
 
 
 def ids(requests: Any) -> list[int]:
-    """Return which requests these are: equal ones are not the same."""
+    """Return the identities of requests, which may compare equal."""
     return sorted(id(one) for one in requests if one is not None)
 
 
 class Requests:
-    """Makes requests with deadlines from 0 on, and keeps them: an id stands for one of them."""
+    """Creates requests, and keeps them alive so that their ids stay unique."""
 
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
@@ -68,20 +64,17 @@ class Requests:
         self.now_ms = 0
 
     def new(self) -> Pending:
-        """Return a request whose deadline is near, far, or up already."""
         request = self.random.choice((REQUEST, REQUEST, TRANSFER))
         self.made.append(_pending(self.now_ms + self.random.choice((0, 1, 5, 20, 2_000)), request))
         return self.made[-1]
 
     def pass_time(self) -> int:
-        """Let some time pass, or none; return what time it is."""
         self.now_ms += self.random.choice((0, 1, 1, 4, 1_500))
         return self.now_ms
 
 
 @pytest.mark.parametrize("seed", range(scaled(20)))
 def test_forwarded_requests_expire_exactly_at_their_deadline(seed: int) -> None:
-    """Whichever came first, and whichever had left before."""
     requests, table = Requests(seed), ForwardedRequests(100)
     random = requests.random
     model: dict[int, tuple[Pending, str, int]] = {}
@@ -118,7 +111,6 @@ def test_forwarded_requests_expire_exactly_at_their_deadline(seed: int) -> None:
 
 @pytest.mark.parametrize("seed", range(scaled(20)))
 def test_requests_whose_entries_are_in_the_log_are_counted_exactly(seed: int) -> None:
-    """By number and by bytes, as they are applied, run out of time, or lose their leader."""
     requests, table = Requests(seed), ProposedTable()
     random = requests.random
     model: dict[int, tuple[int, int, list[Pending | None]]] = {}

@@ -13,7 +13,7 @@ VALUE = b"v" * 100
 
 
 def limit(cluster: SimulatedCluster, eviction: Eviction, cache_bytes: int = CACHE_BYTES) -> None:
-    """Give each node that runs so much room."""
+    """Set the cache size and the eviction policy of all running nodes."""
     for process in cluster.running:
         server = process.server
         server.limits = msgspec.structs.replace(
@@ -24,7 +24,6 @@ def limit(cluster: SimulatedCluster, eviction: Eviction, cache_bytes: int = CACH
 def put(
     cluster: SimulatedCluster, node: str, key: bytes, ttl_ms: int | None = None, **more: Any
 ) -> dict[str, Any]:
-    """Set a key."""
     if ttl_ms is not None:
         more["ttl_ms"] = ttl_ms
     reply: dict[str, Any] = cluster.ask(node, "set", key=key, value=VALUE, **more)

@@ -1,4 +1,4 @@
-"""No queue of a node grows without bound; beyond it the answer is a definite ``overloaded``."""
+"""All queues of a node are bounded. Further requests are refused with ``overloaded``."""
 
 from typing import Any
 
@@ -20,7 +20,7 @@ def _small_queues(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def crowd(cluster: SimulatedCluster, node: str, op: str, **fields: Any) -> list[Call]:
-    """Send many requests one after the other; return them when the node has seen them all."""
+    """Send many requests, and wait until the node has received them."""
     calls = []
     for _ in range(3 * BOUND):
         calls.append(cluster.request(node, op, **fields))
@@ -30,7 +30,7 @@ def crowd(cluster: SimulatedCluster, node: str, op: str, **fields: Any) -> list[
 
 
 def outcomes(calls: list[Call]) -> list[str]:
-    """Return what came of each; whoever is turned away is told when to come back."""
+    """Return the outcomes, and check that refusals say when to retry."""
     for call in calls:
         if call.outcome == "overloaded/no":
             assert call.reply["retry_after_ms"] > 0
@@ -38,7 +38,6 @@ def outcomes(calls: list[Call]) -> list[str]:
 
 
 def test_proposals_beyond_the_bound_are_overloaded(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A definite no with the time to come back; what was taken is done."""
     monkeypatch.setattr(router, "PROPOSED_BYTES_MAX", 2_000)
     cluster, leader, followers = elected()
     for name in followers:
@@ -59,7 +58,6 @@ def test_proposals_beyond_the_bound_are_overloaded(monkeypatch: pytest.MonkeyPat
 
 
 def test_reads_that_wait_for_a_majority_are_bounded() -> None:
-    """However many turns of the loop they came in over."""
     cluster, leader, followers = elected()
     for name in followers:
         cluster.network.cut({(name, leader)})
@@ -99,7 +97,6 @@ def test_forwarded_requests_are_bounded() -> None:
 
 
 def test_hashes_that_wait_for_their_index_are_bounded() -> None:
-    """Anyone may ask for an index far ahead, with all the time in the world."""
     cluster, leader, _ = elected()
 
     calls = crowd(cluster, leader, "hash", at=10**9, timeout_ms=1_000)

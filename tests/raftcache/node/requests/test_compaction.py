@@ -1,4 +1,4 @@
-"""``compact``: asked for at any node, done on all of them, and told to whoever is too late."""
+"""The ``compact`` operation."""
 
 import pytest
 
@@ -11,7 +11,6 @@ from .watching import events_of, follow, start_watch
 @pytest.mark.parametrize("who", ["leader", "follower"])
 @pytest.mark.parametrize("json", [True, False])
 def test_every_node_compacts_to_the_same_revision(who: str, *, json: bool) -> None:
-    """Pages and watches that come too late are told so, wherever they ask."""
     cluster, leader, followers = ready()
     node = leader if who == "leader" else followers[0]
     fill(cluster, leader, 5, size=1)
@@ -30,7 +29,6 @@ def test_every_node_compacts_to_the_same_revision(who: str, *, json: bool) -> No
 
 
 def test_compact_without_a_revision_discards_the_whole_history() -> None:
-    """It may be asked for again, or for less: what is forgotten stays so."""
     cluster, leader, _ = ready()
     fill(cluster, leader, 3, size=1)
 
@@ -43,7 +41,6 @@ def test_compact_without_a_revision_discards_the_whole_history() -> None:
 
 
 def test_waiting_watches_receive_new_events_after_compaction() -> None:
-    """Nothing that was not told yet is forgotten for those who wait."""
     cluster, leader, followers = ready()
     calls = [start_watch(cluster, node, prefix=b"") for node in cluster.names]
 
@@ -58,7 +55,6 @@ def test_waiting_watches_receive_new_events_after_compaction() -> None:
 
 
 def test_compaction_survives_snapshot_and_restart() -> None:
-    """Nor with the log, after all nodes have started anew."""
     cluster, leader, _ = elected(profile=SNAPPY)
     cluster.run_ms(3_000)
     fill(cluster, leader, 3)

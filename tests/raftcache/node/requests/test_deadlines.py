@@ -1,6 +1,6 @@
-"""A deadline is an answer, and frees what waited; every request gets one answer, never two.
+"""Every request gets exactly one reply, at its deadline at the latest.
 
-The requests are those of docs/protocol.md, so that an operation that is new there is asked here.
+The requests are taken from docs/protocol.md, so new operations are covered too.
 """
 
 import json
@@ -15,7 +15,7 @@ from tests.support.simulated_nodes import elected
 
 TIMEOUT_MS = 200
 SLACK_MS = 50
-"""Some ticks, and the way of the answer."""
+"""A few ticks, and the network delay of the reply."""
 
 
 def ask_everything(cluster: SimulatedCluster, node: str) -> list[Call]:
@@ -31,7 +31,7 @@ def ask_everything(cluster: SimulatedCluster, node: str) -> list[Call]:
 
 
 def waiting(cluster: SimulatedCluster, node: str) -> int:
-    """Return how many requests a node holds for whom it has no answer yet."""
+    """Return how many requests a node has not answered yet."""
     server = cluster.process(node).server
     desk = server.router
     reads = sum(len(requests) for requests in [desk._reads, *(g.requests for g in desk._reading)])
@@ -49,7 +49,6 @@ def waiting(cluster: SimulatedCluster, node: str) -> int:
 
 @pytest.mark.parametrize("asked", ["the leader", "a follower", "all, and nobody leads"])
 def test_deadline_answers_and_frees_waiting_requests(asked: str) -> None:
-    """Whoever is cut off holds nothing for longer than its clients wait."""
     cluster, leader, (follower, other) = elected()
     cluster.run_ms(3_000)
     nodes = {
@@ -77,7 +76,6 @@ def test_deadline_answers_and_frees_waiting_requests(asked: str) -> None:
 
 @pytest.mark.parametrize("seed", range(5))
 def test_every_request_gets_one_answer_whatever_happens_meanwhile(seed: int) -> None:
-    """Leaders are cut off, paused and healed while everything is asked of everybody."""
     cluster, _, _ = elected(seed)
     chance = random.Random(seed)
     calls: list[Call] = []

@@ -1,4 +1,4 @@
-"""Room for what is new: who goes, who never goes, and what is said when nobody may go."""
+"""Eviction from a full cache."""
 
 from collections import Counter
 from random import Random
@@ -27,7 +27,6 @@ def full(eviction: Eviction, *, ttl_ms: int | None = 10**9) -> tuple[SimulatedCl
 
 @pytest.mark.parametrize("eviction", POLICIES)
 def test_eviction_removes_old_keys_to_fit_new_writes(eviction: Eviction) -> None:
-    """No write is refused, no node holds more than it may, and all hold the same."""
     cluster, leader, other = full(eviction)
 
     cluster.run_until(cluster.is_settled)
@@ -60,7 +59,6 @@ def test_status_has_the_memory_that_eviction_can_free(eviction: Eviction, count:
 
 @pytest.mark.parametrize("over", [0, 1])
 def test_eviction_starts_only_above_the_exact_memory_limit(over: int) -> None:
-    """Time after time: what was let go or deleted before is room again."""
     cluster, leader, _ = ready()
     for number in range(20):
         assert put(cluster, leader, b"%04d" % number)["ok"]
@@ -75,7 +73,6 @@ def test_eviction_starts_only_above_the_exact_memory_limit(over: int) -> None:
 
 
 def test_eviction_shares_the_entry_of_the_write_that_needs_the_space() -> None:
-    """Ahead of it: at no index is there more than may be, and none too few."""
     cluster, leader, _ = full("allkeys-lru")
     log = cluster.process(leader).server.raft.state.log.entries
     entries = [decode_commands(e.data) for e in log if e.kind is EntryKind.COMMANDS]
@@ -101,7 +98,6 @@ def test_only_keys_with_a_deadline_are_volatile(eviction: Eviction) -> None:
 
 @pytest.mark.parametrize("eviction", ["volatile-lru", "volatile-lfu", "none"])
 def test_write_is_refused_if_no_key_is_evictable(eviction: Eviction) -> None:
-    """It says why, and what needs no room goes on."""
     cluster, leader, other = full(eviction, ttl_ms=None)
 
     refused = put(cluster, other, b"new")
@@ -121,7 +117,6 @@ def test_write_is_refused_if_no_key_is_evictable(eviction: Eviction) -> None:
 @pytest.mark.parametrize("who", ["leader", "follower"])
 @pytest.mark.parametrize("eviction", ["allkeys-lru", "allkeys-lfu"])
 def test_recently_read_keys_are_not_evicted(who: str, eviction: Eviction) -> None:
-    """Wherever it is read: a node that does not lead tells the leader some of it."""
     cluster, leader, others = ready()
     limit(cluster, eviction)
     node = leader if who == "leader" else others[0]
@@ -141,7 +136,7 @@ def test_recently_read_keys_are_not_evicted(who: str, eviction: Eviction) -> Non
 
 @pytest.mark.parametrize("eviction", ["allkeys-lru", "allkeys-lfu"])
 def test_hot_keys_are_evicted_without_reads(eviction: Eviction) -> None:
-    """So the test above can fail."""
+    """The control for the test above."""
     cluster, leader, _ = ready()
     limit(cluster, eviction)
     for number in range(20):
@@ -154,7 +149,6 @@ def test_hot_keys_are_evicted_without_reads(eviction: Eviction) -> None:
 
 @pytest.mark.parametrize("eviction", ["allkeys-lru", "allkeys-lfu"])
 def test_session_bound_keys_are_never_evicted(eviction: Eviction) -> None:
-    """A lock that went for want of room would be a lock no more."""
     cluster, leader, _ = ready()
     limit(cluster, eviction)
     session = cluster.ask(leader, "session_open", ttl_ms=3_600_000)["session"]
@@ -192,7 +186,6 @@ def test_keys_that_stop_expiring_after_they_were_sampled_are_not_evicted(
 
 
 def test_conditional_write_never_evicts_the_key_of_its_condition() -> None:
-    """Else a compare-and-set would fail for no reason that a client could see."""
     cluster, leader, _ = ready()
     limit(cluster, "allkeys-lru", 2_000)
     revs = [put(cluster, leader, b"%d" % number)["mod_rev"] for number in range(4)]
@@ -221,7 +214,6 @@ def test_write_of_the_least_recently_used_key_evicts_another_key() -> None:
 
 
 def test_key_is_not_evicted_for_its_own_write() -> None:
-    """Not even where there is nothing else: its write is refused, and not told of a conflict."""
     cluster, leader, _ = ready()
     put(cluster, leader, b"only")
     limit(cluster, "allkeys-lru", weight(cluster, leader) + 10)
@@ -233,7 +225,6 @@ def test_key_is_not_evicted_for_its_own_write() -> None:
 
 
 def test_lowered_memory_limit_is_reached_without_refusing_writes() -> None:
-    """Not in one entry that would stall everybody, and without refusing what comes."""
     cluster, leader, other = full("allkeys-lru")
     limit(cluster, "allkeys-lru", CACHE_BYTES // 4)
 
@@ -244,7 +235,6 @@ def test_lowered_memory_limit_is_reached_without_refusing_writes() -> None:
 
 
 def test_new_leader_evicts_by_write_recency_from_replicated_state() -> None:
-    """Recency of writes is part of the state; only that of reads is lost."""
     cluster, leader, other = full("allkeys-lru")
     cluster.kill(leader)
     cluster.elect()
@@ -272,7 +262,6 @@ def test_eviction_frees_space_for_many_writes_of_one_turn() -> None:
 
 
 def test_writes_of_one_turn_share_the_remaining_quota() -> None:
-    """So many are taken as fit, and the others are refused, though each alone would fit."""
     cluster, leader, _ = ready()
     assert put(cluster, leader, b"0000")["ok"]
     one = weight(cluster, leader)
@@ -289,7 +278,6 @@ def test_writes_of_one_turn_share_the_remaining_quota() -> None:
 
 
 def test_uncommitted_writes_count_against_the_quota() -> None:
-    """Two writes that follow each other closely do not both get the room of one."""
     cluster, leader, _ = ready()
     for number in range(10):
         put(cluster, leader, b"old%d" % number)
@@ -308,7 +296,6 @@ def test_uncommitted_writes_count_against_the_quota() -> None:
 
 
 def test_memory_limit_is_not_enforced_until_the_cluster_supports_eviction() -> None:
-    """While a member has an older release, nothing is refused that it would have taken."""
     cluster = SimulatedCluster(1).up()
     cluster.process("n1").server.maintenance.versions.own = 2
     leader = cluster.elect()

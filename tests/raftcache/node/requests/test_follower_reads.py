@@ -1,4 +1,4 @@
-"""Linearizable reads at followers: answered from their own state, once that is new enough."""
+"""Linearizable reads at followers."""
 
 import pytest
 
@@ -17,7 +17,6 @@ def answers(_source: str, _target: str, frame: PeerFrame) -> bool:
 
 
 def test_follower_serves_linearizable_reads() -> None:
-    """It names itself; the leader's state is never looked at."""
     cluster, leader, followers = elected()
     cluster.ask(leader, "set", key=b"a", value=b"1")
 
@@ -30,7 +29,6 @@ def test_follower_serves_linearizable_reads() -> None:
 
 
 def test_follower_read_waits_until_the_read_index_is_applied() -> None:
-    """An acknowledged write is on the way to it still."""
     cluster, leader, (follower, _) = elected()
     lose(
         cluster,
@@ -62,7 +60,6 @@ def test_concurrent_follower_reads_share_read_index_requests() -> None:
 
 
 def test_read_index_response_of_a_deposed_leader_is_ignored() -> None:
-    """It is of an earlier term: a newer leader may have committed since."""
     cluster, leader, (follower, other) = elected()
     cluster.ask(leader, "set", key=b"a", value=b"old")
     copies = keep_copies(
@@ -117,7 +114,6 @@ def test_read_index_response_from_before_a_restart_is_ignored() -> None:
 
 @pytest.mark.parametrize("test", [asks, answers])
 def test_lost_read_index_message_is_retried(test: object) -> None:
-    """Within a heartbeat's time, not at the deadline."""
     cluster, leader, (follower, _) = elected()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     lost: list[str] = []
@@ -137,7 +133,6 @@ def test_lost_read_index_message_is_retried(test: object) -> None:
 
 
 def test_follower_read_is_retried_at_the_new_leader() -> None:
-    """It had no effect, so it is asked of the next one, within its time."""
     cluster, leader, (follower, _) = elected()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     lose(cluster, answers)
@@ -166,7 +161,6 @@ def test_read_without_a_leader_fails_with_no_leader_at_its_deadline() -> None:
 
 
 def test_follower_refuses_a_read_with_forward_false() -> None:
-    """``forward: false`` means: answer only if you lead."""
     cluster, leader, (follower, _) = elected()
 
     reply = cluster.ask(follower, "get", key=b"a", forward=False)
@@ -176,7 +170,6 @@ def test_follower_refuses_a_read_with_forward_false() -> None:
 
 
 def test_lagging_follower_forwards_reads_to_the_leader(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It would make the client wait for what the leader knows already."""
     monkeypatch.setattr(router, "LAG_ENTRIES_MAX", 3)
     cluster, leader, (follower, _) = elected()
     cluster.process(follower).writer.paused = True

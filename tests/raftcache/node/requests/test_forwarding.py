@@ -1,4 +1,4 @@
-"""A request goes to the leader once, and its answer comes back to whoever asked."""
+"""Forwarding of requests to the leader."""
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.protocol.peer import PeerFrame, decode_peer_frame
@@ -14,7 +14,6 @@ def answers(_source: str, _target: str, frame: PeerFrame) -> bool:
 
 
 def test_every_node_accepts_writes_and_forwards_them_to_the_leader() -> None:
-    """Applied once each, whoever was asked."""
     cluster, leader, _ = elected()
 
     replies = [cluster.ask(name, "incr", key=b"hits") for name in cluster.names]
@@ -24,7 +23,7 @@ def test_every_node_accepts_writes_and_forwards_them_to_the_leader() -> None:
 
 
 def test_forwarded_request_is_not_forwarded_again() -> None:
-    """Two nodes that take each other for the leader would pass it to and fro."""
+    """Two nodes that each consider the other the leader would forward it for ever."""
     cluster, leader, (follower, other) = elected()
     copies = keep_copies(cluster, hands_on, lost=True)
     call = cluster.request(follower, "incr", key=b"hits", timeout_ms=100)
@@ -42,7 +41,6 @@ def test_forwarded_request_is_not_forwarded_again() -> None:
 
 
 def test_request_forwarded_to_a_dead_leader_is_unknown_once_another_leads() -> None:
-    """Only the dead leader knew; there is no sense in waiting for the deadline."""
     cluster, leader, (follower, _) = elected()
     lose(cluster, answers)
     call = cluster.request(follower, "set", key=b"a", value=b"1", timeout_ms=60_000)
@@ -58,7 +56,6 @@ def test_request_forwarded_to_a_dead_leader_is_unknown_once_another_leads() -> N
 
 
 def test_forwarded_request_is_unknown_when_the_restarted_leader_is_reelected() -> None:
-    """Its new term tells: what was handed on to its former self is unknown at once."""
     cluster, leader, (follower, other) = elected()
     lose(cluster, answers)
     call = cluster.request(follower, "set", key=b"a", value=b"1", timeout_ms=60_000)
@@ -85,7 +82,6 @@ def test_forwarded_request_is_unknown_when_the_restarted_leader_is_reelected() -
 
 
 def test_a_request_that_reaches_the_leader_twice_is_executed_once() -> None:
-    """The counter counts once, however often the frame comes."""
     cluster, _, (follower, _) = elected()
     copies = keep_copies(cluster, hands_on)
     reply = cluster.ask(follower, "incr", key=b"hits")
@@ -99,7 +95,6 @@ def test_a_request_that_reaches_the_leader_twice_is_executed_once() -> None:
 
 
 def test_duplicate_request_after_a_leader_restart_is_not_executed() -> None:
-    """The restarted leader can't know what its former self has done, so it does nothing."""
     cluster, leader, (follower, _) = elected()
     copies = keep_copies(cluster, hands_on)
     assert cluster.ask(follower, "incr", key=b"hits")["value"] == 1
@@ -115,7 +110,7 @@ def test_duplicate_request_after_a_leader_restart_is_not_executed() -> None:
 
 
 def test_late_duplicate_request_is_not_reported_as_unapplied() -> None:
-    """``applied: no`` from a node that led when the first copy came would be a lie."""
+    """``applied: no`` would be wrong, because the first copy may have been applied."""
     cluster, leader, (follower, other) = elected()
     copies = keep_copies(cluster, hands_on)
     cluster.network.cut({(leader, follower)})
@@ -154,7 +149,6 @@ def test_reply_from_before_a_restart_is_not_matched_to_a_new_request() -> None:
 
 
 def test_queued_request_is_forwarded_with_its_remaining_timeout() -> None:
-    """The leader must not go on for long after the client was told that nobody knows."""
     cluster, leader, (follower, other) = elected()
     cluster.isolate(follower)
     cluster.run_ms(500)
@@ -174,7 +168,6 @@ def test_queued_request_is_forwarded_with_its_remaining_timeout() -> None:
 
 
 def test_request_with_forward_false_is_refused_with_a_leader_hint() -> None:
-    """``forward: false`` is a definite no, and names the leader."""
     cluster, leader, (follower, _) = elected()
 
     reply = cluster.ask(follower, "set", key=b"a", value=b"1", forward=False)
@@ -184,7 +177,6 @@ def test_request_with_forward_false_is_refused_with_a_leader_hint() -> None:
 
 
 def test_queued_requests_are_forwarded_to_the_new_leader() -> None:
-    """None is forgotten in a queue after a failover."""
     cluster, leader, followers = elected()
     cluster.kill(leader)
     cluster.run_ms(10)
@@ -214,7 +206,6 @@ def test_write_without_a_leader_fails_as_not_applied_at_its_deadline() -> None:
 
 
 def test_a_request_that_could_not_be_sent_waits_for_a_leader() -> None:
-    """The leader's process is gone and its successor not yet elected: nothing was handed on."""
     cluster, leader, (follower, _) = elected()
     cluster.kill(leader)
     cluster.run_ms(10)
@@ -226,7 +217,6 @@ def test_a_request_that_could_not_be_sent_waits_for_a_leader() -> None:
 
 
 def make_leader(cluster: SimulatedCluster, name: str) -> None:
-    """Let this node lead."""
     cluster.elect()
     for _ in range(5):
         leader = cluster.leader()
@@ -240,6 +230,6 @@ def make_leader(cluster: SimulatedCluster, name: str) -> None:
 
 
 def counter_of(cluster: SimulatedCluster, name: str) -> bytes | None:
-    """Return what this node's own state says."""
+    """Return the counter in the local state of a node."""
     record = cluster.process(name).server.store._keyspace.get(b"hits")
     return None if record is None else record.value

@@ -1,4 +1,4 @@
-"""Linearizable reads (thesis §6.4): never stale, whoever answers and whatever it slept through."""
+"""Linearizable reads (thesis §6.4)."""
 
 import pytest
 
@@ -7,7 +7,6 @@ from tests.support.simulated_nodes import elected
 
 
 def test_deposed_leader_serves_no_stale_read() -> None:
-    """Its clients still reach it, and the others have gone on."""
     cluster, leader, followers = elected()
     cluster.ask(leader, "set", key=b"a", value=b"old")
     cluster.isolate(leader)
@@ -27,7 +26,7 @@ def test_deposed_leader_serves_no_stale_read() -> None:
 
 
 def test_a_read_waits_until_the_new_leader_has_committed_its_no_op() -> None:
-    """Before that it does not know what its predecessors committed (§8)."""
+    """§8."""
     cluster, leader, followers = elected()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     cluster.kill(leader)
@@ -49,7 +48,6 @@ def test_a_read_waits_until_the_new_leader_has_committed_its_no_op() -> None:
 
 
 def test_reads_complete_after_an_election_without_any_write() -> None:
-    """The no-op commits without any write of a client."""
     cluster, leader, followers = elected()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     cluster.kill(leader)
@@ -61,7 +59,6 @@ def test_reads_complete_after_an_election_without_any_write() -> None:
 
 
 def test_a_read_right_after_all_nodes_restarted_sees_what_was_acknowledged() -> None:
-    """Asked before anything is replayed or a leader known."""
     cluster, leader, _ = elected()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     for name in cluster.names:
@@ -76,7 +73,6 @@ def test_a_read_right_after_all_nodes_restarted_sees_what_was_acknowledged() -> 
 
 @pytest.mark.parametrize("pause_ms", [100, 1_000, 5_000, 30_000])
 def test_paused_leader_serves_no_stale_read_when_it_resumes(pause_ms: int) -> None:
-    """What it was asked before and during its sleep gets no stale answer."""
     cluster, leader, followers = elected()
     cluster.ask(leader, "set", key=b"a", value=b"old")
     before = cluster.request(leader, "get", key=b"a", timeout_ms=60_000)
@@ -101,7 +97,6 @@ def test_paused_leader_serves_no_stale_read_when_it_resumes(pause_ms: int) -> No
 
 
 def test_acknowledgements_of_an_older_round_do_not_release_a_newer_read() -> None:
-    """Copies of old answers confirm nothing about now."""
     cluster, leader, followers = elected()
     copies: list[tuple[str, bytes]] = []
 
@@ -129,7 +124,6 @@ def test_acknowledgements_of_an_older_round_do_not_release_a_newer_read() -> Non
 
 
 def test_local_read_needs_no_leader_and_reports_its_age() -> None:
-    """``read: local`` is answered at once, without any leader."""
     cluster, leader, (follower, other) = elected()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     cluster.elect()
@@ -145,7 +139,6 @@ def test_local_read_needs_no_leader_and_reports_its_age() -> None:
 
 
 def test_a_hash_waits_for_the_index_that_it_is_asked_for() -> None:
-    """Now, as it was, or as it will be; equal on every node."""
     cluster, leader, followers = elected()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     cluster.elect()
@@ -168,7 +161,6 @@ def test_a_hash_waits_for_the_index_that_it_is_asked_for() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 21))
 def test_every_node_of_a_fresh_cluster_answers_soon(seed: int) -> None:
-    """No node is left without a leader."""
     cluster = SimulatedCluster(seed).up()
 
     calls = [cluster.request(name, "get", key=b"a") for name in cluster.names]

@@ -1,4 +1,4 @@
-"""Sessions in whole clusters: done once over failovers, and ended alike and never early."""
+"""Sessions in whole clusters: deduplication across failovers, and expiry."""
 
 from random import Random
 from typing import Any
@@ -22,14 +22,13 @@ VERSION = 3
 
 
 def is_alive(cluster: SimulatedCluster, node: str, session: int) -> bool:
-    """Tell whether a session lives; this keeps it alive."""
+    """Return whether a session is alive, which also renews it."""
     reply = ask_with_retries(cluster, node, {"op": "session_keepalive", "session": session})
     assert reply["ok"] or (reply["error"], reply["applied"]) == ("session_expired", "unknown")
     return bool(reply["ok"])
 
 
 def incr(session: int, seq: int, ack: int = 0, key: bytes = b"hits") -> dict[str, Any]:
-    """Return a numbered increment."""
     return {"op": "incr", "key": key, "session": session, "seq": seq, "ack": ack}
 
 
@@ -46,7 +45,6 @@ def test_a_client_of_another_cluster_has_no_session_here() -> None:
 
 
 def test_a_write_whose_answer_was_lost_is_done_once() -> None:
-    """The leader commits it and dies before it answers."""
     cluster, leader, others = ready()
     session = open_session(cluster, others[0])
     call = cluster.request(leader, **incr(session, 1))
@@ -64,7 +62,6 @@ def test_a_write_whose_answer_was_lost_is_done_once() -> None:
 
 
 def test_retry_that_overtakes_the_original_is_applied_once() -> None:
-    """Two sends through two nodes, both under way at once."""
     cluster, leader, others = ready()
     session = open_session(cluster, leader)
 
@@ -77,7 +74,6 @@ def test_retry_that_overtakes_the_original_is_applied_once() -> None:
 
 @pytest.mark.parametrize("power", [False, True], ids=["killed", "without power"])
 def test_answers_outlive_a_restart_of_all_nodes(*, power: bool) -> None:
-    """What is answered stands in the log, or in the snapshot that it gave way to."""
     cluster, leader, _ = ready(profile=SNAPPY)
     session = open_session(cluster, leader)
     first = cluster.ask(leader, **incr(session, 1))
@@ -101,7 +97,6 @@ def test_answers_outlive_a_restart_of_all_nodes(*, power: bool) -> None:
 
 
 def test_a_node_that_was_sent_a_snapshot_answers_as_the_others() -> None:
-    """It comes back from far behind, leads, and is asked again."""
     cluster, leader, (other, behind) = ready(profile=SNAPPY)
     session = open_session(cluster, leader)
     cluster.kill(behind)
@@ -120,7 +115,6 @@ def test_a_node_that_was_sent_a_snapshot_answers_as_the_others() -> None:
 
 
 def test_a_window_of_requests_is_answered_after_a_failover() -> None:
-    """All that was under way is sent again to whoever leads then."""
     cluster, leader, others = ready()
     session = open_session(cluster, leader)
     calls = [cluster.request(leader, **incr(session, seq)) for seq in range(1, 201)]
@@ -139,7 +133,6 @@ def test_a_window_of_requests_is_answered_after_a_failover() -> None:
 
 
 def test_session_expires_without_client_writes() -> None:
-    """At the same entry everywhere, and not before its time."""
     cluster, leader, others = ready()
     begun_ms = cluster.scheduler.now_ms
     session = open_session(cluster, others[0], 500)
@@ -158,7 +151,6 @@ def test_session_expires_without_client_writes() -> None:
 
 
 def test_a_session_that_is_kept_alive_outlives_a_paused_leader() -> None:
-    """What the old one believes when it wakes up counts for nothing."""
     cluster, leader, others = ready()
     session = open_session(cluster, leader, 1_000)
     cluster.pause(leader)
@@ -174,11 +166,10 @@ def test_a_session_that_is_kept_alive_outlives_a_paused_leader() -> None:
 
 
 def test_new_leader_resets_sessions_to_their_full_ttl() -> None:
-    """Nobody led for longer than it lives, and little was left of it before."""
     cluster, leader, others = ready()
     session = open_session(cluster, leader, 2_000)
     cluster.run_ms(1_700)
-    assert cluster.ask(leader, "incr", key=b"n")["ok"]  # The log tells how late it is.
+    assert cluster.ask(leader, "incr", key=b"n")["ok"]  # The log has the cluster time.
     for name in others:
         cluster.kill(name)
     cluster.run_ms(5_000)
@@ -192,7 +183,6 @@ def test_new_leader_resets_sessions_to_their_full_ttl() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 4))
 def test_replicas_agree_on_expired_sessions_despite_clock_drift(seed: int) -> None:
-    """Rates from a half to twice; leaders come and go."""
     profile = msgspec.structs.replace(SNAPPY, clock_rates=(500, 1_000, 2_000))
     cluster, _, _ = ready(seed, profile)
     draw = Random(f"{seed}/sessions")
@@ -222,7 +212,6 @@ def test_replicas_agree_on_expired_sessions_despite_clock_drift(seed: int) -> No
 
 
 def test_concurrent_keepalives_share_an_entry() -> None:
-    """A thousand idle clients must not cost a thousand entries of the log."""
     cluster, leader, _ = ready()
     sessions = [open_session(cluster, leader) for _ in range(5)]
     before = cluster.process(leader).server.raft.state.log.last_index
@@ -239,7 +228,6 @@ def test_concurrent_keepalives_share_an_entry() -> None:
 
 
 def test_sessions_are_unsupported_until_every_node_is_upgraded() -> None:
-    """Refused by name until then, and nothing of them in the log."""
     cluster = SimulatedCluster(1).up()
     cluster.process("n1").server.maintenance.versions.own = VERSION - 1
     cluster.elect()
@@ -264,7 +252,6 @@ def test_sessions_are_unsupported_until_every_node_is_upgraded() -> None:
 
 
 def test_status_reports_the_session_count() -> None:
-    """On every node: the table is replicated."""
     cluster, leader, others = ready()
     open_session(cluster, leader)
     session = open_session(cluster, others[0])
@@ -279,7 +266,6 @@ def test_status_reports_the_session_count() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 7))
 def test_bound_key_is_deleted_with_its_session_despite_node_crashes(seed: int) -> None:
-    """The leader dies around the end of a session, at another moment each time."""
     cluster, leader, others = ready(seed)
     session = open_session(cluster, others[0], 300)
     for number in range(20):

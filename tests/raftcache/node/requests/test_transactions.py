@@ -1,4 +1,4 @@
-"""Transactions, fences and whole ranges, asked for at any node."""
+"""Transactions, fences and range deletions, sent to any node."""
 
 import json
 from typing import Any
@@ -28,7 +28,6 @@ NEWER: list[dict[str, Any]] = [
 
 
 def ask_in_json(cluster: SimulatedCluster, node: str, request: dict[str, Any]) -> Any:
-    """Ask in JSON."""
     frames = [routing_id(len(cluster.calls) + 1), b"", json.dumps(request).encode()]
     call = cluster.send(node, frames)
     cluster.run_until(lambda: call.done)
@@ -37,7 +36,6 @@ def ask_in_json(cluster: SimulatedCluster, node: str, request: dict[str, Any]) -
 
 @pytest.mark.parametrize("who", ["leader", "follower"])
 def test_every_node_accepts_transactions_in_both_encodings(who: str) -> None:
-    """One that does not lead hands them on, once."""
     cluster, leader, others = ready()
     node = leader if who == "leader" else others[0]
     cluster.ask(node, "set", key=b"lock", value=b"me")
@@ -64,7 +62,6 @@ def test_every_node_accepts_transactions_in_both_encodings(who: str) -> None:
 
 
 def test_fence_is_checked_at_apply_time() -> None:
-    """And not where it is proposed: what comes just before it in the log may take the lock away."""
     cluster, leader, _ = ready()
     cluster.ask(leader, "set", key=b"lock", value=b"me")
     log = cluster.process(leader).server.raft.state.log
@@ -82,7 +79,6 @@ def test_fence_is_checked_at_apply_time() -> None:
 
 @pytest.mark.parametrize("newer", NEWER, ids=[str(number) for number in range(len(NEWER))])
 def test_transactions_are_unsupported_until_every_member_is_upgraded(newer: dict[str, Any]) -> None:
-    """They are refused by name, and what is older goes on."""
     cluster = SimulatedCluster(1).up()
     cluster.process("n1").server.maintenance.versions.own = 2
     leader = cluster.elect()

@@ -1,4 +1,4 @@
-"""Watches at their bounds: of the history, of a node, of a turn, of what all nodes know."""
+"""Limits of watches: the history, the number per node and per turn, the cluster version."""
 
 from typing import Any
 
@@ -19,7 +19,6 @@ POLL = pack({"op": "watch", "key": b"a", "from_rev": 1, "wait_ms": 60_000})
 
 
 def test_watch_from_before_the_history_fails_with_compacted() -> None:
-    """At any node, also one that has it from a snapshot."""
     cluster, leader, _ = ready()
     ops = [{"op": "set", "key": b"k%d" % (number % 7), "value": b""} for number in range(1_000)]
     for _ in range(11):
@@ -36,7 +35,6 @@ def test_watch_from_before_the_history_fails_with_compacted() -> None:
 
 @pytest.mark.slow
 def test_waiting_watch_receives_more_events_than_the_history_keeps() -> None:
-    """One entry may replace more bytes than that; only what happened *before* is forgotten."""
     cluster, leader, _ = ready()
     large = [{"op": "set", "key": b"k%d" % number, "value": b"x" * 999_000} for number in range(3)]
     for start in range(0, 12, 3):
@@ -90,7 +88,6 @@ def test_watches_per_connection_are_limited(monkeypatch: pytest.MonkeyPatch) -> 
 
 
 def test_watches_of_a_disconnected_client_are_released() -> None:
-    """Of it alone; and what was about it leaves no trace."""
     cluster, leader, _ = ready()
     server = cluster.process(leader).server
     for fields in ({"key": b"a"}, {"prefix": b"a"}, {"key": b"a", "from_rev": 99}):
@@ -128,7 +125,6 @@ def test_more_watches_than_a_node_holds_are_overloaded(monkeypatch: pytest.Monke
 def test_watches_over_the_turn_budget_are_answered_in_later_turns(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """However many watch one key, a turn stays short; and nobody is forgotten."""
     monkeypatch.setattr(watches, "TURN_COST_MAX", 30)
     cluster, leader, _ = ready()
     calls = [start_watch(cluster, leader, key=b"a") for _ in range(20)]
@@ -147,7 +143,6 @@ def test_watches_over_the_turn_budget_are_answered_in_later_turns(
 
 
 def test_watches_answered_per_turn_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
-    """However many wait: else heartbeats would wait for them."""
     monkeypatch.setattr(watches, "TURN_COST_MAX", 30)
     cluster, leader, _ = ready()
     calls = [start_watch(cluster, leader, key=b"a") for _ in range(20)]
@@ -166,7 +161,6 @@ def test_watches_answered_per_turn_are_limited(monkeypatch: pytest.MonkeyPatch) 
 
 @pytest.mark.parametrize("node", ["n1", "n3"])
 def test_a_cluster_of_mixed_releases_has_no_watches_yet(node: str) -> None:
-    """Its history does not tell the kinds of changes."""
     cluster = SimulatedCluster(1).up()
     cluster.process("n1").server.maintenance.versions.own = 2
     cluster.elect()

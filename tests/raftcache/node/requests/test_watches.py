@@ -1,4 +1,4 @@
-"""Watches at whole nodes: told everything once and in order, wherever they are served."""
+"""Watches deliver every event once and in order, at any node."""
 
 from typing import Any
 
@@ -48,7 +48,6 @@ def test_events_of_all_kinds_include_the_previous_value() -> None:
 
 
 def test_the_last_event_of_a_revision_is_marked_live_and_from_history() -> None:
-    """For each watch by what it is told: the last change of the revision may be to another key."""
     cluster, leader, followers = ready()
     live = [start_watch(cluster, node, prefix=b"a") for node in cluster.names]
     keys = [b"a1", b"b", b"a2", b"c"]
@@ -114,7 +113,6 @@ def test_watches_match_prefixes_of_any_length() -> None:
 
 
 def test_watch_from_a_future_revision_gets_no_older_events() -> None:
-    """It has skipped these on purpose."""
     cluster, leader, _ = ready()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     call = start_watch(cluster, leader, key=b"a", from_rev=4)
@@ -130,7 +128,6 @@ def test_watch_from_a_future_revision_gets_no_older_events() -> None:
 
 
 def test_a_watch_that_moves_to_a_node_that_is_behind_waits_there() -> None:
-    """It is told nothing twice, and nothing that it was told already goes back."""
     cluster, leader, (behind, _) = ready()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     cluster.run_ms(500)
@@ -153,7 +150,6 @@ def test_a_watch_that_moves_to_a_node_that_is_behind_waits_there() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_watch_across_nodes_and_failovers_has_no_gaps_or_duplicates(seed: int) -> None:
-    """Its next node may lead, follow, be cut off or just be back."""
     cluster, _, _ = elected(seed)
     cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
     found: list[Event] = []
@@ -192,7 +188,6 @@ def _another(cluster: SimulatedCluster, than: str) -> str:
 
 
 def test_watch_from_now_on_a_deposed_leader_skips_acknowledged_writes() -> None:
-    """A watch from now on begins behind every write that was acknowledged before."""
     cluster, deposed, _ = ready()
     cluster.isolate(deposed)
     call = cluster.request(deposed, "watch", key=b"a", wait_ms=30_000)
@@ -227,7 +222,6 @@ def test_without_a_leader_only_watches_from_a_revision_or_local_are_served() -> 
 
 
 def test_timed_out_watch_returns_the_next_revision() -> None:
-    """Nothing is left of it, so a client that is gone costs no more than that."""
     cluster, leader, _ = ready()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     calls = [
@@ -249,7 +243,6 @@ def wait_for(cluster: SimulatedCluster, *calls: Call) -> None:
 
 
 def test_next_revision_of_an_empty_reply_skips_no_events() -> None:
-    """Of what lies before the revision that it names, nothing comes later."""
     cluster, leader, (follower, _) = ready()
     wanted: list[int] = []
     found: list[int] = []
@@ -287,7 +280,6 @@ def test_stopping_node_ends_its_watches_with_the_next_revision() -> None:
 
 
 def test_node_that_installs_a_snapshot_serves_the_events_in_its_history() -> None:
-    """The history is part of it."""
     cluster, leader, _, behind = left_behind()
     cluster.start(behind)
     call = cluster.request(behind, "watch", key=b"key-1", from_rev=1, wait_ms=60_000)
@@ -301,7 +293,6 @@ def test_node_that_installs_a_snapshot_serves_the_events_in_its_history() -> Non
 
 
 def test_waiting_watch_misses_no_event_during_a_snapshot_install() -> None:
-    """It waits by its key; the changes come in the snapshot, not one by one."""
     cluster, leader, (behind, _) = elected(1, SNAPPY)
     fill(cluster, leader, 3)
     cluster.run_until(lambda: at_rev(cluster, behind) == at_rev(cluster, leader))
@@ -327,7 +318,6 @@ def at_rev(cluster: SimulatedCluster, name: str) -> int:
 
 
 def test_watch_without_wait_returns_existing_events() -> None:
-    """Also if a tick comes before its turn: none is told that there was nothing, unlooked."""
     cluster, leader, _ = ready()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     cluster.run_ms(50)

@@ -1,4 +1,4 @@
-"""The way of a write: socket, disk, quorum, reply; and what becomes of it when the way breaks."""
+"""The write path, and its failures."""
 
 from random import Random
 
@@ -21,7 +21,6 @@ def holders(cluster: SimulatedCluster, index: int) -> list[str]:
 
 
 def test_the_reply_to_a_set_leaves_only_after_a_majority_has_it_on_disk() -> None:
-    """Watched at each event on the way: disks first, then the word."""
     cluster, leader, followers = elected()
     index = index_of_next(cluster, leader)
     for name in cluster.names:
@@ -48,7 +47,6 @@ def test_the_reply_to_a_set_leaves_only_after_a_majority_has_it_on_disk() -> Non
 
 
 def test_disk_wakes_the_loop_only_for_awaited_writes() -> None:
-    """An acknowledgement does, and a commit that lacks nothing else."""
     cluster, leader, followers = elected()
     server = cluster.process(leader).server
     for name in cluster.names:
@@ -70,7 +68,7 @@ def test_disk_wakes_the_loop_only_for_awaited_writes() -> None:
 
 
 def test_two_followers_are_a_majority_without_the_leaders_disk() -> None:
-    """The leader may be the last one to have it on disk (thesis §10.2.1)."""
+    """Thesis §10.2.1."""
     cluster, leader, followers = elected()
     index = index_of_next(cluster, leader)
     cluster.process(leader).writer.paused = True
@@ -82,7 +80,6 @@ def test_two_followers_are_a_majority_without_the_leaders_disk() -> None:
 
 
 def test_a_lone_node_answers_only_once_its_disk_has_it() -> None:
-    """A cluster of one commits behind its own fsync."""
     cluster, leader, _ = elected(profile=Profile(nodes=1))
     cluster.process(leader).writer.paused = True
     call = cluster.request(leader, "set", key=b"a", value=b"1", timeout_ms=60_000)
@@ -101,7 +98,6 @@ def test_a_lone_node_answers_only_once_its_disk_has_it() -> None:
 
 
 def test_concurrent_writes_share_an_entry() -> None:
-    """Requests of one turn share an entry, a write and a message (docs: the hot path)."""
     cluster, leader, _ = elected(profile=Profile(turn_us=(5_000, 5_000)))
     before = index_of_next(cluster, leader) - 1
 
@@ -115,7 +111,6 @@ def test_concurrent_writes_share_an_entry() -> None:
 def test_writes_over_the_entry_limits_are_split_into_ordered_entries(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Each as full as the limits allow; a request that is larger has an entry of its own."""
     monkeypatch.setattr(log_entries, "ENTRY_WORK_MAX", 4)
     monkeypatch.setattr(log_entries, "ENTRY_BYTES_MAX", 300)
     cluster, leader, _ = elected(profile=Profile(turn_us=(5_000, 5_000), delay_us=(100, 100)))
@@ -142,7 +137,6 @@ def test_writes_over_the_entry_limits_are_split_into_ordered_entries(
 
 
 def test_leadership_loss_answers_all_pending_writes_as_unknown() -> None:
-    """What is in a deposed leader's log may be applied yet, and may not: unknown."""
     cluster, leader, _ = elected()
     cluster.isolate(leader)
     writes = [cluster.request(leader, "incr", key=b"hits", timeout_ms=60_000) for _ in range(5)]
@@ -157,7 +151,7 @@ def test_leadership_loss_answers_all_pending_writes_as_unknown() -> None:
 
 
 def test_overwritten_uncommitted_write_is_applied_on_no_node() -> None:
-    """The isolated leader's entry is replaced when it returns (§5.3, Figure 7)."""
+    """§5.3, Figure 7."""
     cluster, leader, followers = elected()
     cluster.isolate(leader)
     call = cluster.request(leader, "set", key=b"a", value=b"lost")
@@ -176,7 +170,6 @@ def test_overwritten_uncommitted_write_is_applied_on_no_node() -> None:
 
 
 def test_an_increment_that_was_acknowledged_counts_once_over_a_failover() -> None:
-    """Acknowledged by the old leader, counted by the new one."""
     cluster, leader, followers = elected()
     for _ in range(10):
         assert cluster.ask(leader, "incr", key=b"hits")["ok"]
@@ -192,7 +185,6 @@ def test_an_increment_that_was_acknowledged_counts_once_over_a_failover() -> Non
 
 @pytest.mark.parametrize("power", [False, True], ids=["kill -9", "power cut"])
 def test_crash_of_all_nodes_loses_no_acknowledged_write(power: bool) -> None:  # noqa: FBT001 - a parameter of the table
-    """Five times over, each time with writes under way."""
     cluster, _, _ = elected(seed=7)
     acknowledged = unknown = 0
     for _ in range(5):
@@ -216,7 +208,6 @@ def test_crash_of_all_nodes_loses_no_acknowledged_write(power: bool) -> None:  #
 
 
 def test_a_batch_is_one_command_whose_reads_see_its_writes() -> None:
-    """Through the log, in order, a result each, and one that fails stops nothing."""
     cluster, leader, (follower, _) = elected()
     cluster.ask(leader, "set", key=b"word", value=b"x")
     before = index_of_next(cluster, leader)

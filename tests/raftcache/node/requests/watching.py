@@ -1,4 +1,4 @@
-"""What the tests of watches are made of."""
+"""Helpers for the tests of watches."""
 
 from typing import Any
 
@@ -10,12 +10,10 @@ Event = tuple[str, int, bytes, bytes | None]
 
 
 def watches_of(cluster: SimulatedCluster, name: str) -> Watches:
-    """Return what holds a node's watches."""
     return cluster.process(name).server.router.watches
 
 
 def events_of(reply: dict[str, Any]) -> list[Event]:
-    """Return what an answer tells."""
     assert reply["ok"], reply
     return [
         (event["kind"], event["rev"], event["key"], event["value"]) for event in reply["events"]
@@ -33,7 +31,7 @@ def start_watch(cluster: SimulatedCluster, node: str, **fields: Any) -> Call:
 def follow(
     cluster: SimulatedCluster, node: str, from_rev: int, *, prefix: bytes = b""
 ) -> tuple[list[Event], int]:
-    """Ask a node for all that it has from a revision on; return that, and where to go on."""
+    """Return all events from a revision on, and the next revision."""
     found: list[Event] = []
     while True:
         reply = cluster.ask(node, "watch", prefix=prefix, from_rev=from_rev, wait_ms=0)
@@ -44,7 +42,7 @@ def follow(
 
 
 def is_empty(holder: Watches) -> bool:
-    """Tell whether no trace of any watch is left, which would stay for ever."""
+    """Return whether no state of any watch is left."""
     places = vars(holder)
     containers = [
         places[name]

@@ -1,4 +1,4 @@
-"""A snapshot is read part by part, and is the file that the node has."""
+"""Downloading a snapshot in parts."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""What stays of the log in memory between snapshots, and that whoever needs more gets it."""
+"""Trimming of the in-memory log between snapshots."""
 
 import msgspec
 import pytest
@@ -19,7 +19,6 @@ SHORT = msgspec.structs.replace(CALM, applied_bytes=1_000)
 
 
 def test_replicated_entries_are_trimmed_from_memory_without_a_snapshot() -> None:
-    """Not all of it: who leads next may find that a follower lacks a little."""
     cluster, leader, _ = elected(profile=SHORT)
     fill(cluster, leader, 40)
     cluster.run_ms(300)
@@ -44,7 +43,6 @@ def test_log_compaction_after_a_snapshot_publishes_an_event() -> None:
 
 
 def test_snapshot_frequency_follows_snapshot_log_bytes() -> None:
-    """Each time anew, also by a node that a snapshot was sent to, and by one that started again."""
     profile = msgspec.structs.replace(SNAPPY, snapshot_log_bytes=10_000)
     cluster, leader, (_, away) = elected(profile=profile)
     taken: dict[str, list[int]] = {name: [] for name in cluster.names}
@@ -53,7 +51,7 @@ def test_snapshot_frequency_follows_snapshot_log_bytes() -> None:
             taken[name].append(-cluster.published[name, "snapshot_taken"])
         for _ in range(6):
             fill(cluster, leader, 10, size=700)
-            assert cluster.ask(leader, "compact", admin=True)["ok"]  # else snapshots get large
+            assert cluster.ask(leader, "compact", admin=True)["ok"]  # keeps snapshots small
         cluster.run_ms(200)
         for name in cluster.names:
             taken[name][-1] += cluster.published[name, "snapshot_taken"]
@@ -69,7 +67,6 @@ def test_snapshot_frequency_follows_snapshot_log_bytes() -> None:
 
 @pytest.mark.parametrize("profile", [SNAPPY, SHORT])
 def test_size_of_the_in_memory_log_is_tracked_exactly(profile: Profile) -> None:
-    """Else it would grow without bound at last, or all of it would go."""
     cluster, leader, (other, away) = elected(profile=profile)
     for name in (away, other, away):
         fill(cluster, leader, 20)
@@ -89,7 +86,6 @@ def test_size_of_the_in_memory_log_is_tracked_exactly(profile: Profile) -> None:
 
 
 def test_leader_keeps_the_entries_that_a_follower_lacks() -> None:
-    """Who was away for as long as it likes is sent entries, not a snapshot."""
     cluster, leader, (other, away) = elected(profile=SHORT)
     fill(cluster, leader, 3)
     cluster.kill(away)
@@ -108,7 +104,6 @@ def test_leader_keeps_the_entries_that_a_follower_lacks() -> None:
 
 
 def test_follower_behind_the_log_of_a_new_leader_gets_a_snapshot() -> None:
-    """Which is taken for it: none was due, and the entries are on disk only."""
     cluster, leader, (other, away) = elected(profile=SHORT)
     fill(cluster, leader, 3)
     cluster.kill(away)
@@ -128,10 +123,7 @@ def test_follower_behind_the_log_of_a_new_leader_gets_a_snapshot() -> None:
 
 
 def test_snapshot_needed_for_a_majority_replaces_a_stale_one_and_is_not_throttled() -> None:
-    """What its leader was at ends before what the follower lacks (seed 1200729).
-
-    It is given up, the next one is not paced, and whoever asked for the first gets the second.
-    """
+    """The snapshot in progress ends before the entries that the follower lacks."""
     slow = msgspec.structs.replace(SHORT, slice_bytes=256, pace_bytes=1)
     cluster, leader, (other, away) = elected(profile=slow)
     fill(cluster, leader, 3)
@@ -163,7 +155,6 @@ def test_snapshot_needed_for_a_majority_replaces_a_stale_one_and_is_not_throttle
 
 
 def test_entries_after_a_snapshot_in_transfer_are_retained() -> None:
-    """The receiver goes on there; all others have it already."""
     profile = msgspec.structs.replace(SNAPPY, applied_bytes=0, job_us=(20_000, 40_000))
     cluster, leader, (_, away) = elected(profile=profile)
     fill(cluster, leader, 3)
@@ -182,7 +173,6 @@ def test_entries_after_a_snapshot_in_transfer_are_retained() -> None:
 
 
 def test_log_is_trimmed_and_memory_released_in_small_steps() -> None:
-    """To free a great many entries at once would make a turn long."""
     cluster, leader, _ = elected()
     fill(cluster, leader, 60)
     cluster.run_ms(300)

@@ -1,4 +1,4 @@
-"""Nodes whose every snapshot is damaged: they come back, and a peer gives them another."""
+"""A node whose snapshots are all damaged gets a new one from the leader."""
 
 import errno
 
@@ -46,7 +46,6 @@ def needs(cluster: SimulatedCluster, name: str) -> int:
 
 @pytest.mark.parametrize("seed", range(1, 6))
 def test_a_node_with_nothing_but_damaged_snapshots_gets_one_from_its_leader(seed: int) -> None:
-    """It comes back by itself, and the damaged files are kept."""
     cluster, leader, (lost, _), found = with_lost_snapshots(seed)
     fill(cluster, leader, 5)
     before = elections(cluster)
@@ -68,7 +67,6 @@ def test_a_node_with_nothing_but_damaged_snapshots_gets_one_from_its_leader(seed
 
 
 def test_node_without_its_snapshot_raises_an_alarm_and_refuses_local_reads() -> None:
-    """Nothing is read from an empty state; linearizable requests pass through."""
     cluster, leader, (lost, _), _ = with_lost_snapshots()
     lose(cluster, lambda _, target, frame: target == lost and bool(frame.chunks))
     cluster.start(lost)
@@ -92,7 +90,6 @@ def test_node_without_its_snapshot_raises_an_alarm_and_refuses_local_reads() -> 
 
 
 def test_node_without_its_snapshot_counts_for_the_quorum_and_recovers() -> None:
-    """The third node is away: what is lost here counts as stored, and writes go on."""
     cluster, leader, (lost, other), _ = with_lost_snapshots()
     cluster.kill(other)
     cluster.kill(leader)
@@ -110,7 +107,6 @@ def test_node_without_its_snapshot_counts_for_the_quorum_and_recovers() -> None:
 
 
 def test_node_still_requests_its_lost_snapshot_after_a_restart() -> None:
-    """The damaged files are out of the way by then; it still knows what it lacks."""
     cluster, leader, (lost, _), _ = with_lost_snapshots()
     lose(cluster, lambda _, target, frame: target == lost and bool(frame.chunks))
     for power in (False, True):
@@ -126,7 +122,6 @@ def test_node_still_requests_its_lost_snapshot_after_a_restart() -> None:
 
 
 def test_leader_takes_a_new_snapshot_for_a_follower_that_lost_its_own() -> None:
-    """The follower's log may begin behind the newest snapshot of its leader."""
     cluster, leader, (lost, _) = elected(profile=SMALL_SEGMENTS)
     cluster.hosts[leader].disk.fail("create", errno.ENOSPC, path="snapshot-next", times=1)
     fill(cluster, leader, 150)
@@ -143,7 +138,6 @@ def test_leader_takes_a_new_snapshot_for_a_follower_that_lost_its_own() -> None:
 
 
 def test_snapshot_loss_on_all_nodes_prevents_elections_and_raises_alarms() -> None:
-    """An empty state would be worse than none."""
     cluster, leader, others, _ = with_lost_snapshots()
     for name in (leader, others[1]):
         cluster.kill(name)
@@ -157,7 +151,6 @@ def test_snapshot_loss_on_all_nodes_prevents_elections_and_raises_alarms() -> No
 
 
 def test_single_node_with_damaged_snapshots_refuses_to_start_and_keeps_files() -> None:
-    """Nobody could ever send it another: it names the file and the ways out."""
     cluster, _, _ = elected(profile=msgspec.structs.replace(SMALL_SEGMENTS, nodes=1))
     fill(cluster, "n1", 150)
     cluster.run_ms(500)

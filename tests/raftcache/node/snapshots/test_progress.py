@@ -1,4 +1,4 @@
-"""`status` tells how far a node is with a snapshot."""
+"""`status` reports the progress of snapshots."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""While a leader's snapshot is put in force, a follower has no state to read from, and says so."""
+"""A follower refuses local reads while it restores a snapshot."""
 
 from collections.abc import Iterator
 
@@ -10,7 +10,7 @@ from tests.support.simulated_nodes import SNAPPY, elected, fill, lose
 
 @pytest.fixture
 def restoring() -> Iterator[tuple[SimulatedCluster, str, str]]:
-    """A cluster, its leader, and a follower that was cut off and now restores a snapshot."""
+    """A cluster, its leader, and a follower that is restoring a snapshot."""
     cluster, leader, (_, behind) = elected(profile=SNAPPY)
     fill(cluster, leader, 3)
     cluster.run_until(cluster.is_settled)
@@ -32,7 +32,7 @@ def is_restoring(cluster: SimulatedCluster, name: str) -> bool:
 def test_old_state_is_freed_before_a_snapshot_is_restored(
     restoring: tuple[SimulatedCluster, str, str],
 ) -> None:
-    """Both at once would be twice the memory: 900 MB at a million keys, where 600 are the bound."""
+    """Holding both states would double the memory."""
     cluster, _, behind = restoring
     server = cluster.process(behind).server
 
@@ -45,7 +45,6 @@ def test_old_state_is_freed_before_a_snapshot_is_restored(
 def test_local_read_is_refused_during_a_snapshot_restore(
     restoring: tuple[SimulatedCluster, str, str],
 ) -> None:
-    """`found: false` for a key that was always there would be a lie, however old a read may be."""
     cluster, leader, behind = restoring
     server = cluster.process(behind).server
     call = cluster.request(behind, "get", key=b"key-1", read="local")
@@ -74,7 +73,6 @@ def test_reported_revision_does_not_decrease_during_a_snapshot_restore(
 def test_hash_is_refused_during_a_snapshot_restore(
     restoring: tuple[SimulatedCluster, str, str], fields: dict[str, int]
 ) -> None:
-    """Somebody who compares digests would take this node for one that went astray."""
     cluster, _, behind = restoring
 
     told = cluster.ask(behind, "hash", **fields)

@@ -1,4 +1,4 @@
-"""Snapshots of whole nodes: taken, sent, put in force, and what else must go on meanwhile."""
+"""Taking, sending and installing snapshots on whole nodes."""
 
 import msgspec
 import pytest
@@ -30,7 +30,6 @@ def snapshots_taken(cluster: SimulatedCluster) -> int:
 
 
 def test_all_keys_remain_while_leader_after_leader_dies() -> None:
-    """What only a snapshot holds any more is still there on every node."""
     cluster, leader, followers = elected(profile=SNAPPY)
     fill(cluster, leader, 30)
     dead = followers[0]
@@ -51,7 +50,6 @@ def test_all_keys_remain_while_leader_after_leader_dies() -> None:
 
 
 def test_a_log_that_conflicts_is_replaced_once() -> None:
-    """The tail of a deposed leader goes, and one transfer is enough."""
     cluster, old, others = elected(profile=SNAPPY)
     fill(cluster, old, 5)
     lose(cluster, lambda source, target, _: old in (source, target))
@@ -77,10 +75,6 @@ def test_a_log_that_conflicts_is_replaced_once() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("power", [False, True])
 def test_a_follower_may_die_at_any_step_of_an_install(*, power: bool) -> None:
-    """Receive, verify, publish, restart of the log, restore: it goes on.
-
-    It dies at every few points where something leaves it or its disk changes, and comes back.
-    """
     points = points_of_an_install()
     assert {"disk rename", "job done", "synced"} <= set(points)
 
@@ -89,7 +83,7 @@ def test_a_follower_may_die_at_any_step_of_an_install(*, power: bool) -> None:
 
 
 def points_of_an_install() -> list[str]:
-    """Return where a follower could die on its way from its start to all that there is."""
+    """Return the points at which a follower can crash while it catches up."""
     points: list[str] = []
 
     def look(point: str) -> bool:
@@ -103,7 +97,7 @@ def points_of_an_install() -> list[str]:
 
 
 def die_at(step: int, *, power: bool) -> None:
-    """Let the follower die at the point with this number, and come back."""
+    """Crash the follower at this point, and restart it."""
     cluster, leader, _, behind = left_behind()
     process = cluster.start(behind)
     left = step
@@ -124,7 +118,6 @@ def die_at(step: int, *, power: bool) -> None:
 
 
 def test_late_appends_change_nothing_behind_an_installed_snapshot() -> None:
-    """Entries from before, in any order, during the install and after it."""
     cluster, leader, (other, behind) = elected(profile=SNAPPY)
     copies = keep_copies(
         cluster,
@@ -155,7 +148,6 @@ def test_late_appends_change_nothing_behind_an_installed_snapshot() -> None:
 
 
 def test_a_second_snapshot_waits_for_the_first_one() -> None:
-    """Chunks of another file while one is checked or restored are dropped."""
     cluster, leader, _, behind = left_behind(profile=SLOW_FILES)
     others = keep_copies(cluster, lambda _, target, frame: target == behind and bool(frame.chunks))
     process = cluster.start(behind)
@@ -189,7 +181,6 @@ def test_a_newer_snapshot_is_not_received_while_one_is_loaded() -> None:
 
 
 def test_appends_and_heartbeats_do_not_begin_a_transfer_anew() -> None:
-    """It takes many heartbeats, under load, and arrives at the first attempt."""
     cluster, leader, _, behind = left_behind(
         profile=msgspec.structs.replace(SLOW_FILES, chunk_bytes=64)
     )
@@ -206,7 +197,6 @@ def test_appends_and_heartbeats_do_not_begin_a_transfer_anew() -> None:
 
 
 def test_slow_files_delay_neither_heartbeats_nor_clients() -> None:
-    """A snapshot is taken and installed at a snail's pace; nobody notices."""
     profile = msgspec.structs.replace(SNAPPY, job_us=(200_000, 400_000))
     cluster, leader, _, behind = left_behind(profile=profile)
     before = elections(cluster)
@@ -221,7 +211,6 @@ def test_slow_files_delay_neither_heartbeats_nor_clients() -> None:
 
 
 def test_snapshots_slower_than_the_writes_between_them_come_one_at_a_time() -> None:
-    """The next is due long before one is done; states stay equal and logs short."""
     cluster, leader, _ = elected(profile=SLOW_FILES)
 
     fill(cluster, leader, 250)
@@ -257,7 +246,6 @@ def test_a_node_that_catches_up_after_a_start_takes_no_snapshot_before() -> None
 
 
 def test_a_follower_that_is_down_costs_its_leader_bounded_memory_and_disk() -> None:
-    """However much is written meanwhile; then a snapshot brings it back."""
     profile = msgspec.structs.replace(SNAPPY, segment_bytes=4096, slice_bytes=16_384)
     cluster, leader, followers = elected(profile=profile)
     fill(cluster, leader, 20)
@@ -267,7 +255,7 @@ def test_a_follower_that_is_down_costs_its_leader_bounded_memory_and_disk() -> N
     sizes = []
     for _ in range(8):
         fill(cluster, leader, 40)
-        # A snapshot has the past as well, and the larger it is the later comes the next.
+        # A snapshot includes the history, and a larger snapshot delays the next one.
         assert cluster.ask(leader, "compact", admin=True)["ok"]
         server = cluster.process(leader).server
         sizes.append((len(server.raft.state.log.entries), server.storage.size_bytes))
@@ -280,7 +268,6 @@ def test_a_follower_that_is_down_costs_its_leader_bounded_memory_and_disk() -> N
 
 
 def test_stalled_receiver_does_not_block_snapshots_on_the_leader() -> None:
-    """Nor from freeing its log, once what is held for the receiver is too much."""
     profile = msgspec.structs.replace(SNAPPY, held_bytes=2_000)
     cluster, leader, _, behind = left_behind(profile=profile)
     lose(cluster, lambda _, target, frame: target == behind and bool(frame.chunks))
@@ -297,7 +284,6 @@ def test_stalled_receiver_does_not_block_snapshots_on_the_leader() -> None:
 
 
 def test_hash_request_for_a_compacted_index_is_answered() -> None:
-    """Digests of the past, and one that comes with the snapshot that is installed."""
     cluster, leader, _, behind = left_behind(profile=SLOW_FILES)
     base = base_index(cluster, leader)
     cluster.start(behind)
@@ -312,7 +298,6 @@ def test_hash_request_for_a_compacted_index_is_answered() -> None:
 
 
 def test_reads_through_a_node_that_restores_are_answered_by_the_leader() -> None:
-    """Never from what is half restored; and no snapshot is taken of that."""
     cluster, leader, _, behind = left_behind(profile=SLOW_FILES)
     before = cluster.ask(leader, "get", key=b"key-1")
     process = cluster.start(behind)
@@ -328,7 +313,6 @@ def test_reads_through_a_node_that_restores_are_answered_by_the_leader() -> None
 
 
 def test_a_node_that_restores_may_lead_and_answers_once_it_is_done() -> None:
-    """Its log is complete, only its state is not: reads wait, and see everything."""
     cluster, leader, other, behind = left_behind(profile=SLOW_FILES)
     process = cluster.start(behind)
     cluster.run_until(lambda: process.server.raft.state.apply_paused)
@@ -359,7 +343,6 @@ def asks_for_votes(frame: PeerFrame) -> bool:
 
 
 def test_local_snapshot_in_progress_yields_to_one_from_the_leader() -> None:
-    """It reads a state that is about to be replaced; whoever waits for it is told."""
     cluster, leader, (_, behind) = elected(profile=SNAPPY)
     fill(cluster, leader, 5)
     process = cluster.process(behind)
@@ -383,7 +366,6 @@ def test_local_snapshot_in_progress_yields_to_one_from_the_leader() -> None:
 
 @pytest.mark.parametrize("who", ["leader", "receiver"])
 def test_a_node_stops_at_once_in_the_middle_of_a_snapshot(who: str) -> None:
-    """SIGTERM waits for no file; whoever waits for a snapshot is told."""
     cluster, leader, other, behind = left_behind(profile=SLOW_FILES)
     cluster.start(behind)
     cluster.run_until(lambda: cluster.published[behind, "snapshot_receiving"] > 0)
@@ -406,7 +388,6 @@ def test_a_node_stops_at_once_in_the_middle_of_a_snapshot(who: str) -> None:
 
 
 def test_snapshots_on_request_are_answered_in_time_whatever_the_disk_does() -> None:
-    """The answer is `unknown` when the disk takes longer."""
     cluster, leader, _ = elected(profile=SNAPPY)
     fill(cluster, leader, 3)
     cluster.process(leader).worker.paused = True
@@ -421,7 +402,6 @@ def test_snapshots_on_request_are_answered_in_time_whatever_the_disk_does() -> N
 
 
 def test_counters_of_a_node_survive_an_installed_snapshot() -> None:
-    """They count since the process began, whichever store it has."""
     cluster, leader, (follower, _) = elected(profile=SNAPPY)
     cluster.ask(follower, "get", key=b"missing")
     lose(cluster, lambda source, target, _: follower in (source, target))

@@ -1,4 +1,4 @@
-"""When a snapshot is taken, and how fast: slowly, for the others' sake, and still to its end."""
+"""When snapshots start, and how they are throttled."""
 
 import msgspec
 
@@ -10,7 +10,7 @@ SLOW = msgspec.structs.replace(CALM, slice_bytes=256, pace_bytes=1)
 
 
 def test_a_snapshot_takes_many_ticks_and_writes_go_on_meanwhile() -> None:
-    """It is that of its beginning all the same (§7)."""
+    """§7."""
     cluster, leader, _ = elected(profile=SLOW)
     fill(cluster, leader, 10)
     begun_ms = cluster.scheduler.now_ms
@@ -32,7 +32,6 @@ def test_a_snapshot_takes_many_ticks_and_writes_go_on_meanwhile() -> None:
 
 
 def test_the_larger_a_snapshot_the_more_log_comes_before_the_next() -> None:
-    """Else a large state would be written again and again for a little log."""
     cluster, leader, _ = elected(profile=SNAPPY)
     for number in range(100):
         assert cluster.ask(leader, "set", key=b"%d" % number, value=bytes(1_000))["ok"]
@@ -49,7 +48,6 @@ def test_the_larger_a_snapshot_the_more_log_comes_before_the_next() -> None:
 
 
 def test_unused_throttle_budget_does_not_carry_over() -> None:
-    """Else idle ticks would bring a burst."""
     pace = SnapshotThrottle(100)
     for _ in range(5):
         pace.on_tick()
@@ -60,7 +58,6 @@ def test_unused_throttle_budget_does_not_carry_over() -> None:
 
 
 def test_a_snapshot_is_cut_more_slowly_while_much_is_written() -> None:
-    """And never faster, however long it takes: writes would come to a standstill."""
     pace = SnapshotThrottle(200)
     found = set()
     for _ in range(5_000):
@@ -106,7 +103,7 @@ def test_a_snapshot_that_a_majority_waits_for_is_cut_as_fast_as_the_disk_takes_i
 
 
 def slices(pace: SnapshotThrottle, *, of: int) -> int:
-    """Return how many slices of so many bytes may be cut now, and cut them."""
+    """Take as many slices as the throttle allows, and return their number."""
     count = 0
     while pace.allows_more:
         pace.on_cut(of)

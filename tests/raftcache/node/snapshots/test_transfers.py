@@ -1,4 +1,4 @@
-"""A snapshot on its way: loss, leader change, rot, full disks. Bytes are counted, not seconds."""
+"""Snapshot transfers with lost chunks, leader changes, damaged files and full disks."""
 
 import errno
 from itertools import pairwise
@@ -31,7 +31,6 @@ SMALL_CHUNKS = msgspec.structs.replace(SNAPPY, chunk_bytes=CHUNK_BYTES)
 
 
 def test_snapshot_transfer_resumes_after_a_lost_chunk() -> None:
-    """Each loss costs a window at most, never a new beginning."""
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     size = snapshot_size(cluster, leader)
     assert size > 3 * WINDOW_BYTES
@@ -51,7 +50,6 @@ def test_snapshot_transfer_resumes_after_a_lost_chunk() -> None:
 
 
 def test_snapshot_transfer_resumes_after_a_partition() -> None:
-    """The receiver keeps what it has, and so does the sender, through many election timeouts."""
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     size = snapshot_size(cluster, leader)
     cluster.start(behind)
@@ -67,7 +65,6 @@ def test_snapshot_transfer_resumes_after_a_partition() -> None:
 
 
 def test_new_leader_restarts_the_transfer_with_its_own_snapshot() -> None:
-    """Two nodes' files are not mixed, whatever their positions."""
     cluster, leader, other, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     size = snapshot_size(cluster, leader)
     cluster.start(behind)
@@ -84,7 +81,6 @@ def test_new_leader_restarts_the_transfer_with_its_own_snapshot() -> None:
 
 @pytest.mark.parametrize("point", ["disk sync", "disk rename", "job done"])
 def test_snapshot_is_resent_if_the_receiver_crashes_before_installing_it(point: str) -> None:
-    """It has acknowledged the last byte, and has nothing: the sender must not wait for ever."""
     cluster, leader, _, behind = left_behind()
     process = cluster.start(behind)
     cluster.run_until(lambda: cluster.published[behind, "snapshot_receiving"] > 0)
@@ -105,7 +101,6 @@ def test_snapshot_is_resent_if_the_receiver_crashes_before_installing_it(point: 
 
 @pytest.mark.parametrize("call", ["create", "write", "sync", "rename"])
 def test_snapshot_is_resent_after_a_disk_error_on_the_receiver(call: str) -> None:
-    """Many chunks wait behind the one that fails, and none of them ends the node."""
     cluster, _, _, behind = left_behind(profile=SMALL_CHUNKS)
     process = cluster.start(behind)
     cluster.hosts[behind].disk.fail(call, errno.ENOSPC, path="incoming", times=2)
@@ -119,7 +114,6 @@ def test_snapshot_is_resent_after_a_disk_error_on_the_receiver(call: str) -> Non
 
 @pytest.mark.parametrize("call", ["create", "write", "sync", "rename"])
 def test_failed_snapshot_write_does_not_affect_the_next_snapshot(call: str) -> None:
-    """Slices wait behind the one that fails; the log stays, and the next attempt works."""
     profile = msgspec.structs.replace(SNAPPY, slice_bytes=70_000, snapshot_log_bytes=500_000)
     cluster, leader, _ = elected(profile=profile)
     disk = cluster.hosts[leader].disk
@@ -141,7 +135,6 @@ def test_failed_snapshot_write_does_not_affect_the_next_snapshot(call: str) -> N
 
 
 def test_snapshot_retries_back_off_on_a_full_disk() -> None:
-    """Failing over and over would keep it busy; for a follower in need, once in a second."""
     cluster, leader, _, behind = left_behind()
     cluster.hosts[leader].disk.fail("create", errno.ENOSPC, path="snapshot-next", times=1_000)
     path = cluster.hosts[leader].damage_snapshot(Random(1))
@@ -156,7 +149,6 @@ def test_snapshot_retries_back_off_on_a_full_disk() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 6))
 def test_a_leader_whose_newest_snapshot_is_damaged_takes_another(seed: int) -> None:
-    """The receiver finds out; the file is set aside and never deleted."""
     cluster, leader, _, behind = left_behind(seed)
     cluster.run_ms(1_000)
     before = elections(cluster)
@@ -177,10 +169,9 @@ def test_a_leader_whose_newest_snapshot_is_damaged_takes_another(seed: int) -> N
 
 
 def test_truncated_snapshot_is_detected_while_it_is_sent() -> None:
-    """Not sent for ever in pieces of nothing."""
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     host = cluster.hosts[leader]
-    # Until none is being taken: it would take the place of the one that is sent.
+    # Wait for the snapshot in progress, which would replace the one that is sent.
     cluster.run_until(lambda: "snapshot-next.tmp" not in host.disk.names(host.directory))
     size = snapshot_size(cluster, leader)
     cluster.start(behind)
@@ -195,7 +186,6 @@ def test_truncated_snapshot_is_detected_while_it_is_sent() -> None:
 
 
 def test_snapshot_replaced_during_a_transfer_is_not_reported_as_damaged() -> None:
-    """A slow receiver keeps the file that it began with."""
     profile = msgspec.structs.replace(SMALL_CHUNKS, snapshots_kept=1)
     cluster, leader, _, behind = left_behind(profile=profile, writes=80)
     cluster.start(behind)
@@ -212,7 +202,6 @@ def test_snapshot_replaced_during_a_transfer_is_not_reported_as_damaged() -> Non
 
 @pytest.mark.parametrize("seed", range(1, 4))
 def test_a_follower_with_a_damaged_newest_snapshot_starts_from_an_older_one(seed: int) -> None:
-    """The older one and the log since then are enough."""
     cluster, leader, (victim, _) = elected(seed, SNAPPY)
     fill(cluster, leader, 60)
     cluster.kill(victim, power=True)
@@ -228,7 +217,6 @@ def test_a_follower_with_a_damaged_newest_snapshot_starts_from_an_older_one(seed
 
 
 def test_installs_leave_no_file_open() -> None:
-    """A node that is sent a snapshot every day must not run out of descriptors."""
     cluster, leader, _, behind = left_behind()
     for _ in range(3):
         cluster.start(behind)
@@ -242,7 +230,6 @@ def test_installs_leave_no_file_open() -> None:
 
 
 def test_no_partial_snapshot_file_remains_after_catch_up() -> None:
-    """Appends have brought it here meanwhile: the space is freed."""
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     size = snapshot_size(cluster, leader)
     process = cluster.start(behind)
@@ -258,7 +245,6 @@ def test_no_partial_snapshot_file_remains_after_catch_up() -> None:
 
 
 def test_a_lost_chunk_is_sent_again_without_waiting_for_silence() -> None:
-    """The receiver's repeated word is enough; each loss cost a fifth of a second."""
     in_order = msgspec.structs.replace(SMALL_CHUNKS, delay_us=(500, 500))  # as over TCP
     cluster, leader, _, behind = left_behind(profile=in_order, writes=80)
     assert snapshot_size(cluster, leader) > 3 * WINDOW_BYTES
@@ -282,7 +268,6 @@ def test_a_lost_chunk_is_sent_again_without_waiting_for_silence() -> None:
 
 
 def test_slow_transfer_under_writes_needs_only_one_snapshot() -> None:
-    """As long as no more is written meanwhile than it holds; else it would never end."""
     profile = msgspec.structs.replace(
         SMALL_CHUNKS, chunk_bytes=512, job_us=(5_000, 15_000), held_bytes=2_000
     )
@@ -307,7 +292,6 @@ def test_slow_transfer_under_writes_needs_only_one_snapshot() -> None:
 
 @pytest.mark.parametrize("call", ["open", "read"])
 def test_a_checked_snapshot_that_can_not_be_read_for_a_moment_is_read_later(call: str) -> None:
-    """No descriptor was free, say: that is no reason to end the node."""
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     process = cluster.start(behind)
     cluster.run_until(lambda: cluster.published[leader, "snapshot_sending"] > 0)
@@ -322,7 +306,6 @@ def test_a_checked_snapshot_that_can_not_be_read_for_a_moment_is_read_later(call
 
 
 def test_a_checked_snapshot_that_stays_unreadable_ends_the_node() -> None:
-    """The next life reads all there is, and knows what else it has."""
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     process = cluster.start(behind)
     cluster.run_until(lambda: cluster.published[leader, "snapshot_sending"] > 0)
