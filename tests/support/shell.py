@@ -1,8 +1,4 @@
-"""The command line, run by tests in a folder of its own.
-
-Rules: every wait is for a condition, with a bound that only a defect reaches; what a busy host may
-do by itself (hold an election, answer late) is waited out, and never taken for an outcome.
-"""
+"""Runs the command line in the folder of a cluster."""
 
 import contextlib
 import json
@@ -11,7 +7,6 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
 import weakref
 from collections.abc import Iterator
 from pathlib import Path
@@ -25,14 +20,11 @@ from orchestrator.hosting.processes.ports import PortReservation
 from orchestrator.hosting.processes.process import processes_of_run
 from orchestrator.hosting.supervision.supervisor import Supervisor
 from tests.support.paths import ROOT
-from tests.support.waiting import wait_until
-
-BOUND_S = 60.0
-"""How long a condition may take before it is a defect, on however busy a host."""
+from tests.support.waiting import BOUND_S, wait_until
 
 
 def run_here(*arguments: str) -> tuple[int, str, str]:
-    """Run a command in this process; return its exit code and what it said.
+    """Run a command in this process; return its exit code and its output.
 
     An interpreter of its own would need ten times as much processor time.
     """
@@ -58,7 +50,7 @@ class Shell:
     """The command line, run in a cluster's folder."""
 
     def __init__(self, folder: Path, yaml: str, *, root: Path = ROOT) -> None:
-        """``root`` is where the source lies: another version's, for a test of both."""
+        """``root`` is the folder with the source, which may be that of another release."""
         self.folder = folder
         self.root = root
         (folder / "cluster.yaml").write_text(yaml)
@@ -84,17 +76,17 @@ class Shell:
                 process.kill()
 
     def __call__(self, *arguments: str) -> tuple[int, str, str]:
-        """Run a command; return its exit code and what it said.
+        """Run a command; return its exit code and its output.
 
-        A busy host may hold an election just when a command means the leader: nothing was done
-        then, so it is said once more.
+        It is repeated if it did nothing because of an election, which a busy host may cause.
         """
-        deadline = time.monotonic() + BOUND_S
-        while True:
+
+        def result() -> tuple[int, str, str] | None:
             code, out, err = self._run(*arguments)
             assert "Traceback" not in err, err
-            if "there is no leader now" not in err or time.monotonic() > deadline:
-                return code, out, err
+            return None if "there is no leader now" in err else (code, out, err)
+
+        return wait_until(result, f"a leader for {arguments}")
 
     def _run(self, *arguments: str) -> tuple[int, str, str]:
         """Run a command in this process, unless it needs one of its own."""
@@ -126,18 +118,19 @@ class Shell:
         return document
 
     def status(self, health: str) -> dict[str, Any]:
-        """Return the status once it is such: a node on a busy host may be late to answer."""
-        deadline = time.monotonic() + BOUND_S
-        while True:
-            code, out, err = self("status", "--json")
-            document: dict[str, Any] = json.loads(out)
-            if document["health"] == health:
-                assert code == {"ok": 0, "degraded": 1}.get(health, 69), (out, err)
-                return document
-            assert time.monotonic() < deadline, (code, out, err)
+        """Wait until `status` reports this health, and return its document."""
+
+        def reported() -> tuple[int, dict[str, Any]] | None:
+            code, out, _ = self("status", "--json")
+            document = json.loads(out)
+            return (code, document) if document["health"] == health else None
+
+        code, document = wait_until(reported, f"the health is {health}", pause_s=0.05)
+        assert code == {"ok": 0, "degraded": 1}.get(health, 69), document
+        return document
 
     def end(self) -> None:
-        """Take the cluster down, if there is one, and see that nothing is left."""
+        """Take the cluster down, if there is one, and check that no process is left."""
         state = self.folder / ".cluster/cluster.json"
         run_id = self.remembered()["run_id"] if state.exists() else ""
         code, out, err = self("down")
@@ -156,7 +149,7 @@ class Shell:
     def settled(self, name: str) -> None:
         """Wait until supervisord has seen a child live long enough to count as started.
 
-        A child that dies before is a failed start to it, not a crash.
+        If it dies earlier, supervisord counts a failed start and not a crash.
         """
         cluster = Cluster.at(self.folder / "cluster.yaml")
         supervisor = Supervisor(cluster.paths)
@@ -166,3 +159,14 @@ class Shell:
             return child is not None and child.state == "RUNNING"
 
         wait_until(counts_as_started, f"{name} is RUNNING")
+
+
+@contextlib.contextmanager
+def cluster_in(folder: Path, yaml: str, *options: str) -> Iterator[Shell]:
+    """Run a cluster for a block; ``options`` are those of `up`."""
+    shell = Shell(folder, yaml)
+    try:
+        shell.document("up", *options)
+        yield shell
+    finally:
+        shell.end()

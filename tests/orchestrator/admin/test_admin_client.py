@@ -13,7 +13,7 @@ from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import new_state
 from tests.support.fake_node import FakeNode, refusal
 
-from .test_data import FOREVER_SECONDS, GONE
+from .scripted import FOREVER_SECONDS, GONE
 
 ADD = {"op": "member_add", "id": "n4", "peer": GONE, "client": GONE}
 

@@ -2,13 +2,12 @@
 
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack
 from types import SimpleNamespace
 
 import pytest
 
-from orchestrator.admin.cluster import LastLeader
 from orchestrator.admin.data.client import OneShotClient
 from orchestrator.cli.commands.data import _ttl_seconds
 from orchestrator.errors import (
@@ -19,19 +18,11 @@ from orchestrator.errors import (
     TryAgain,
     UsageError,
 )
-from orchestrator.hosting.config.spec import Spec
-from orchestrator.hosting.folder.state import new_state
 from raftcache.client import STR, Get, Set
 from raftcache.operations import TTL_MS_MAX
-from tests.support.fake_node import FakeNode, Fields, Request, Script, found, leader_at, refusal
-from tests.support.nowhere import NOWHERE
+from tests.support.fake_node import FakeNode, Fields, Request, found, leader_at, refusal
 
-FOREVER_SECONDS = 3_600.0
-"""Longer than a test may take: one that waits for it is found out."""
-
-GONE = f"tcp://{NOWHERE}"
-
-CLUSTER_ID = "0123456789abcdef0123456789abcdef"
+from .scripted import FOREVER_SECONDS, GONE, client_of, nodes_of
 
 
 def dies(node: FakeNode, _request: Request) -> None:
@@ -46,47 +37,9 @@ def writes(_node: FakeNode, _request: Request) -> Fields:
     return {"created": True, "mod_rev": 9}
 
 
-@pytest.fixture
-def stack() -> Iterator[ExitStack]:
-    with ExitStack() as stack:
-        yield stack
-
-
-def nodes_of(stack: ExitStack, *scripts: Script, cluster_id: str = CLUSTER_ID) -> list[FakeNode]:
-    """Return nodes that say which cluster they are of, and else do as their scripts say."""
-
-    def named(script: Script) -> Script:
-        def answer(node: FakeNode, request: Request) -> Fields | None:
-            if request["op"] == "status":
-                return {"cluster_id": cluster_id}
-            return script(node, request)
-
-        return answer
-
-    return [stack.enter_context(FakeNode(named(script))) for script in scripts]
-
-
 def asked(nodes: Sequence[FakeNode]) -> list[int]:
     """Return how often each was asked for something else than who it is."""
     return [sum(request["op"] != "status" for request in node.requests) for node in nodes]
-
-
-def shot(
-    stack: ExitStack,
-    nodes: Sequence[FakeNode | str],
-    *,
-    seconds: float = FOREVER_SECONDS,
-    leader: str = "n1",
-) -> OneShotClient:
-    """Return a shot at n1, n2, … in this order."""
-    state = new_state(Spec(), len(nodes), 7400)
-    for record, node in zip(state.nodes, nodes, strict=True):
-        record.client = node if isinstance(node, str) else node.endpoint
-    state.cluster_id = CLUSTER_ID
-    state.leader = LastLeader(leader, 4)
-    made = OneShotClient(state, seconds=seconds)
-    stack.callback(made.close)
-    return made
 
 
 def test_write_is_unknown_at_once_if_its_node_dies(stack: ExitStack) -> None:
@@ -94,7 +47,7 @@ def test_write_is_unknown_at_once_if_its_node_dies(stack: ExitStack) -> None:
     nodes = nodes_of(stack, dies, writes)
 
     with pytest.raises(OutcomeUnknown, match="n1 received the write but did not answer"):
-        shot(stack, nodes).set(b"k", b"v")
+        client_of(stack, nodes).set(b"k", b"v")
 
     assert asked(nodes) == [1, 0], "sent once, and nowhere else"
 
@@ -102,7 +55,7 @@ def test_write_is_unknown_at_once_if_its_node_dies(stack: ExitStack) -> None:
 def test_read_is_retried_at_another_node_if_its_node_dies(stack: ExitStack) -> None:
     nodes = nodes_of(stack, dies, has_a_value)
 
-    assert shot(stack, nodes).get(b"k") == b"value"
+    assert client_of(stack, nodes).get(b"k") == b"value"
 
 
 def test_write_is_retried_at_another_node_only_after_a_definite_error(stack: ExitStack) -> None:
@@ -111,7 +64,7 @@ def test_write_is_retried_at_another_node_only_after_a_definite_error(stack: Exi
 
     nodes = nodes_of(stack, knows_no_leader, writes)
 
-    assert shot(stack, nodes).set(b"k", b"v") == 9
+    assert client_of(stack, nodes).set(b"k", b"v") == 9
     assert asked(nodes) == [1, 1]
 
 
@@ -122,27 +75,27 @@ def test_a_refused_compare_is_not_tried_again(stack: ExitStack) -> None:
     nodes = nodes_of(stack, conflicts, writes)
 
     with pytest.raises(CheckFailed, match="nothing was done: the key is at revision 7"):
-        shot(stack, nodes).set(b"k", b"v", if_mod_rev=1)
+        client_of(stack, nodes).set(b"k", b"v", if_mod_rev=1)
 
     assert asked(nodes) == [1, 0]
 
 
 def test_reply_to_another_request_is_ignored(stack: ExitStack) -> None:
-    def stutters(node: FakeNode, _request: Request) -> Fields:
+    def sends_garbage_first(node: FakeNode, _request: Request) -> Fields:
         node.send_raw(b"\xc1")
         node.send_raw(b"\x81\xa2id\x00")
         return found(b"value")
 
-    nodes = nodes_of(stack, stutters)
+    nodes = nodes_of(stack, sends_garbage_first)
 
-    assert shot(stack, nodes).get(b"k") == b"value"
+    assert client_of(stack, nodes).get(b"k") == b"value"
 
 
 def test_a_node_that_is_silent_costs_a_read_one_attempt(stack: ExitStack) -> None:
     """As one that is paused: its kernel still accepts connections."""
     nodes = nodes_of(stack, lambda _node, _request: None, has_a_value)
 
-    assert shot(stack, nodes).get(b"k") == b"value"
+    assert client_of(stack, nodes).get(b"k") == b"value"
     assert asked(nodes) == [1, 1]
 
 
@@ -152,7 +105,7 @@ def test_silence_until_the_deadline_is_unknown_for_a_write_and_try_again_for_a_r
     def falls_silent(_node: FakeNode, request: Request) -> Fields | None:
         return found(b"value") if request["key"] == b"first" else None
 
-    silent = shot(stack, nodes_of(stack, falls_silent))
+    silent = client_of(stack, nodes_of(stack, falls_silent))
     silent.get(b"first")  # so that it has its connection before time counts
     silent.seconds = 0.2
 
@@ -166,36 +119,36 @@ def test_without_a_quorum_nothing_is_sent(stack: ExitStack) -> None:
     (alone,) = nodes_of(stack, writes)
 
     with pytest.raises(NoQuorum, match="no quorum: 1 of 3 nodes are up, and 2 must agree"):
-        shot(stack, [alone, GONE, GONE]).set(b"k", b"v")
+        client_of(stack, [alone, GONE, GONE]).set(b"k", b"v")
 
     assert asked([alone]) == [0]
 
 
 def test_the_nodes_of_another_cluster_at_these_ports_are_left_alone(stack: ExitStack) -> None:
-    """It has the ports while this one is down: a write to it would be a write to strangers."""
-    strangers = nodes_of(stack, writes, writes, cluster_id="f" * 32)
+    """It has the ports while this one is down: a write to it would be a write to foreign."""
+    foreign = nodes_of(stack, writes, writes, cluster_id="f" * 32)
     for attempt in (OneShotClient.incr, OneShotClient.get):
         with pytest.raises(NoCluster, match="another cluster uses"):
-            attempt(shot(stack, strangers), b"k")
+            attempt(client_of(stack, foreign), b"k")
 
-    assert asked(strangers) == [0, 0]
+    assert asked(foreign) == [0, 0]
 
 
 def test_node_of_another_cluster_is_skipped(stack: ExitStack) -> None:
     own = nodes_of(stack, writes, writes)
-    strangers = nodes_of(stack, writes, cluster_id="f" * 32)
+    foreign = nodes_of(stack, writes, cluster_id="f" * 32)
 
-    assert shot(stack, [*strangers, *own]).set(b"k", b"v") == 9
-    assert asked([*strangers, *own]) == [0, 1, 0]
+    assert client_of(stack, [*foreign, *own]).set(b"k", b"v") == 9
+    assert asked([*foreign, *own]) == [0, 1, 0]
 
 
 def test_the_cluster_id_is_checked_once_per_connection(stack: ExitStack) -> None:
     """Another cluster may take the port between two requests."""
     answers = iter([found(b"first"), None, found(b"second")])  # silence ends the connection
     [node] = nodes_of(stack, lambda *_: next(answers))
-    one = shot(stack, [node])
+    client = client_of(stack, [node])
 
-    assert [one.get(b"k") for _ in range(2)] == [b"first", b"second"]
+    assert [client.get(b"k") for _ in range(2)] == [b"first", b"second"]
     assert [request["op"] for request in node.requests] == ["status", "get", "get", "status", "get"]
 
 
@@ -203,9 +156,9 @@ def test_an_advertised_address_of_the_leader_is_not_used(stack: ExitStack) -> No
     [advertised] = nodes_of(stack, writes)
     answers = iter([refusal("not_leader"), {"mod_rev": 9}, {"mod_rev": 10}])
     [given] = nodes_of(stack, lambda *_: next(answers) | leader_at(advertised.endpoint))
-    one = shot(stack, [given])
+    client = client_of(stack, [given])
 
-    assert [one.set(b"k", b"v") for _ in range(2)] == [9, 10]
+    assert [client.set(b"k", b"v") for _ in range(2)] == [9, 10]
     assert not advertised.requests
 
 
@@ -213,7 +166,7 @@ def test_a_follower_gets_the_whole_timeout_for_a_write(stack: ExitStack) -> None
     """With less, the outcome of a write that it forwards to a slow leader would be unknown."""
     nodes = nodes_of(stack, writes, writes)
 
-    shot(stack, [GONE, *nodes]).set(b"k", b"v")
+    client_of(stack, [GONE, *nodes]).set(b"k", b"v")
 
     assert nodes[0].requests[-1]["timeout_ms"] == 600_000
 
@@ -240,7 +193,7 @@ def test_a_failed_write_is_sent_once_and_reported_with_the_message_of_the_node(
     nodes = nodes_of(stack, lambda *_: refusal(code, applied), writes)
 
     with pytest.raises(expected) as raised:
-        shot(stack, nodes).set(b"k", b"v")
+        client_of(stack, nodes).set(b"k", b"v")
 
     assert str(raised.value) == message
     assert asked(nodes) == [1, 0]
@@ -250,14 +203,14 @@ def test_batch_returns_the_outcomes_of_the_client_library(stack: ExitStack) -> N
     results = [{"ok": True, "mod_rev": 9}, {"ok": True, "found": False}]
     nodes = nodes_of(stack, lambda *_: {"results": results})
 
-    assert shot(stack, nodes).batch([Set(b"k", b"v"), Get(b"other")]) == [9, None]
+    assert client_of(stack, nodes).batch([Set(b"k", b"v"), Get(b"other")]) == [9, None]
 
 
 def test_batch_with_writes_is_unknown_if_its_node_dies(stack: ExitStack) -> None:
     nodes = nodes_of(stack, dies, writes)
 
     with pytest.raises(OutcomeUnknown):
-        shot(stack, nodes).batch([Set(b"k", b"v")])
+        client_of(stack, nodes).batch([Set(b"k", b"v")])
 
     assert asked(nodes) == [1, 0]
 
@@ -273,11 +226,11 @@ def test_ttl_above_the_maximum_is_a_usage_error() -> None:
 
 def test_a_local_read_needs_no_quorum(stack: ExitStack) -> None:
     [node] = nodes_of(stack, has_a_value)
-    one = shot(stack, [GONE, GONE, node])
+    client = client_of(stack, [GONE, GONE, node])
 
-    assert one.get(b"k", local=True) == b"value"
+    assert client.get(b"k", local=True) == b"value"
     with pytest.raises(NoQuorum):
-        one.get(b"k")
+        client.get(b"k")
 
 
 def test_keys_are_deleted_although_the_leader_changes_meanwhile(stack: ExitStack) -> None:
@@ -291,13 +244,13 @@ def test_keys_are_deleted_although_the_leader_changes_meanwhile(stack: ExitStack
         deletions.append(request)
         return {"deleted": 3} if len(deletions) > 1 else refusal("timeout", applied="unknown")
 
-    one = shot(stack, nodes_of(stack, loses_the_first_answer))
+    client = client_of(stack, nodes_of(stack, loses_the_first_answer))
 
-    assert [*one.delete_prefix(b"a")] == [3]
+    assert [*client.delete_prefix(b"a")] == [3]
     assert [(request["session"], request["seq"]) for request in deletions] == [(7, 1), (7, 1)]
 
 
-class Shelf:
+class PagedKeys:
     """Keys a0 to a9, of which a page has three; each page must be of the first one's revision."""
 
     def __init__(self) -> None:
@@ -316,39 +269,39 @@ class Shelf:
 def test_pages_are_joined_up_to_the_limit_at_one_revision(
     stack: ExitStack, limit: int | None
 ) -> None:
-    shelf = Shelf()
-    one = shot(stack, nodes_of(stack, shelf))
+    paged = PagedKeys()
+    client = client_of(stack, nodes_of(stack, paged))
 
-    found = [item.key for page in one.pages(b"a", limit=limit) for item in page]
+    found = [item.key for page in client.pages(b"a", limit=limit) for item in page]
 
     assert found == [b"a%d" % number for number in range(10)][:limit]
-    assert [at_rev for _, at_rev in shelf.pages] == [None, 42, 42, 42][: len(shelf.pages)]
-    assert len(shelf.pages) == -(-min(10, 10 if limit is None else limit) // 3)
+    assert [at_rev for _, at_rev in paged.pages] == [None, 42, 42, 42][: len(paged.pages)]
+    assert len(paged.pages) == -(-min(10, 10 if limit is None else limit) // 3)
 
 
 def test_pages_go_on_at_a_later_revision_if_the_first_one_is_no_longer_kept(
     stack: ExitStack,
 ) -> None:
-    shelf = Shelf()
+    paged = PagedKeys()
 
     def busy(node: FakeNode, request: Request) -> Fields:
-        return refusal("compacted") if "at_rev" in request else shelf(node, request)
+        return refusal("compacted") if "at_rev" in request else paged(node, request)
 
-    told: list[str] = []
-    one = shot(stack, nodes_of(stack, busy))
+    notes: list[str] = []
+    client = client_of(stack, nodes_of(stack, busy))
 
-    assert sum(map(len, one.pages(b"a", notify=told.append))) == 10
-    assert told == ["many changes were made meanwhile: later keys are of a later revision"]
+    assert sum(map(len, client.pages(b"a", notify=notes.append))) == 10
+    assert notes == ["many changes were made meanwhile: later keys are of a later revision"]
 
 
 def test_the_leader_is_asked_first_and_learners_make_no_quorum(stack: ExitStack) -> None:
     nodes = nodes_of(stack, has_a_value, has_a_value, has_a_value)
-    one = shot(stack, nodes, leader="n2")
+    client = client_of(stack, nodes, leader="n2")
 
-    one.get(b"k")
+    client.get(b"k")
 
     assert asked(nodes) == [0, 1, 0]
-    alone = shot(stack, [GONE, GONE, nodes[0], nodes[1]])
+    alone = client_of(stack, [GONE, GONE, nodes[0], nodes[1]])
     alone._state.nodes[3].voter = False
     with pytest.raises(NoQuorum, match="1 of 3 nodes are up"):
         alone.get(b"k")
@@ -363,30 +316,30 @@ def test_the_answer_to_a_request_that_was_given_up_is_not_that_of_the_next(
         node.answer_late(found(b"slow"))
         return found(request["key"])
 
-    one = shot(stack, nodes_of(stack, late))
-    assert one.get(b"first") == b"first"
-    one.seconds = 0.1
+    client = client_of(stack, nodes_of(stack, late))
+    assert client.get(b"first") == b"first"
+    client.seconds = 0.1
     with pytest.raises(TryAgain):
-        one.get(b"slow")
-    one.seconds = FOREVER_SECONDS
+        client.get(b"slow")
+    client.seconds = FOREVER_SECONDS
 
-    assert one.get(b"second") == b"second"
+    assert client.get(b"second") == b"second"
 
 
 def test_many_keys_are_deleted_page_by_page(
     stack: ExitStack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("orchestrator.admin.data.client.DELETED_AT_ONCE", 9)
-    shelf = Shelf()
+    paged = PagedKeys()
 
     def answer(node: FakeNode, request: Request) -> Fields:
         if "limit" in request:
-            return shelf(node, request)
+            return paged(node, request)
         return {"session": 7, "count": 10, "deleted": 1}
 
     [node] = nodes_of(stack, answer)
 
-    assert len([*shot(stack, [node]).delete_prefix(b"a")]) == 4
+    assert len([*client_of(stack, [node]).delete_prefix(b"a")]) == 4
     assert [(one["seq"], one["start"], one["end"]) for one in node.requests if "seq" in one] == [
         (1, b"a0", b"a2\0"),
         (2, b"a3", b"a5\0"),

@@ -23,7 +23,7 @@ from tests.support.fake_node import refusal
 from tests.support.paths import ROOT
 from tests.support.shell import BOUND_S, Shell, run_here
 
-from .test_data import nodes_of, shot
+from .scripted import client_of, nodes_of
 
 pytestmark = pytest.mark.processes
 
@@ -186,7 +186,7 @@ def test_export_needs_no_history():
         return {"items": [item], "count": 1, "more": True, "at_rev": 1}
 
     with ExitStack() as stack:
-        exporter = Exporter(shot(stack, nodes_of(stack, forgetful)), b"", ProgressNotes())
+        exporter = Exporter(client_of(stack, nodes_of(stack, forgetful)), b"", ProgressNotes())
         assert [*exporter.pages()] == [[Row(b"a", b"")], [Row(b"b", b"")]]
 
 
@@ -197,7 +197,7 @@ def test_export_refuses_a_node_that_would_omit_times_to_live():
         return {"items": [], "count": 1, "more": False, "at_rev": 1}
 
     with ExitStack() as stack, pytest.raises(UsageError, match="upgrade all nodes"):
-        Exporter(shot(stack, nodes_of(stack, released)), b"", ProgressNotes())
+        Exporter(client_of(stack, nodes_of(stack, released)), b"", ProgressNotes())
 
 
 def test_a_snapshot_from_standard_output_is_inspected_without_a_cluster(cache, local, tmp_path):

@@ -3,14 +3,11 @@
 import time
 from typing import Any
 
-import msgspec
 import pytest
 
 from orchestrator.admin.links.state import LinkState
 from orchestrator.admin.observe import failover, view
 from orchestrator.admin.observe.failover import Failover, await_new_leader
-from orchestrator.admin.observe.probe import Prober
-from orchestrator.admin.observe.view import ClusterView, NodeView
 from orchestrator.cli.commands import status
 from orchestrator.cli.commands.process import who_leads
 from orchestrator.cli.console import Console
@@ -19,43 +16,14 @@ from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import new_state
 from orchestrator.hosting.supervision.supervisor import Child
 from raftcache.health.links import cuts_between
+from tests.support.views import THREE_READY, FixedStatuses, node, view_of
 
-
-class Answers(Prober):
-    """Answers in place of the nodes; counts how often it was asked."""
-
-    def __init__(self, *statuses: dict[str, Any]) -> None:
-        super().__init__({})
-        self.asked = 0
-        self._statuses = {status["node"]: status for status in statuses}
-
-    def statuses(self, names: Any, seconds: float) -> dict[str, Any]:  # noqa: ARG002 - as there
-        """Return the same each time."""
-        self.asked += 1
-        return self._statuses
-
-
-def node(name: str, **seen: Any) -> NodeView:
-    unseen: dict[str, Any] = dict.fromkeys(NodeView.__struct_fields__)
-    return NodeView(
-        **{**unseen, "name": name, "state": "ready", "client": "", "pid": 1, "voter": True, **seen}
-    )
-
-
-BEFORE = ClusterView(
-    cluster="demo",
-    nodes=[node("n1"), node("n2"), node("n3")],
-    leader="n1",
-    term=4,
-    quorum=2,
-    supervisor_running=True,
-)
 WON = {"term": 5, "reason": "election timeout", "votes": ["n2", "n3"], "won_ms": 1234.0}
 
 
 def after_loss_of(
     *lost: str,
-    answers: Answers,
+    answers: FixedStatuses,
     slowness: float = 1.0,
     wait: bool = True,
     links: LinkState | None = None,
@@ -66,7 +34,7 @@ def after_loss_of(
         return await_new_leader(
             state,
             answers,
-            before=BEFORE,
+            before=THREE_READY,
             lost=list(lost),
             began_ms=1000.0,
             wait=wait,
@@ -79,7 +47,7 @@ def after_loss_of(
 def test_failover_reports_the_new_leader_its_votes_and_the_elapsed_time() -> None:
     leads = {"node": "n2", "role": "leader", "term": 5, "election": WON}
 
-    found = after_loss_of("n1", answers=Answers(leads))
+    found = after_loss_of("n1", answers=FixedStatuses(leads))
 
     assert (found.leader, found.term, found.votes) == ("n2", 5, ["n2", "n3"])
     assert found.after_ms == 234.0
@@ -90,7 +58,7 @@ def test_leader_of_the_old_term_is_not_a_new_leader() -> None:
     """A follower that has not noticed yet still names the dead one."""
     leads = {"node": "n2", "role": "leader", "term": 4, "election": None}
 
-    assert after_loss_of("n1", answers=Answers(leads), wait=False).leader is None
+    assert after_loss_of("n1", answers=FixedStatuses(leads), wait=False).leader is None
 
 
 def test_wait_for_a_leader_scales_with_slow_elections(
@@ -101,14 +69,14 @@ def test_wait_for_a_leader_scales_with_slow_elections(
     monkeypatch.setattr(time, "monotonic", lambda: now[0])
     monkeypatch.setattr(time, "sleep", lambda _seconds: now.__setitem__(0, now[0] + 1.0))
 
-    usual, slow = Answers(), Answers()
+    usual, slow = FixedStatuses(), FixedStatuses()
     assert after_loss_of("n1", answers=usual).waited_seconds == failover.WAIT_SECONDS
     assert after_loss_of("n1", answers=slow, slowness=10).waited_seconds == 20.0
     assert (usual.asked, slow.asked) == (3, 21)
 
 
 def test_no_wait_for_a_leader_after_follower_or_quorum_loss() -> None:
-    follower, quorum = Answers(), Answers()
+    follower, quorum = FixedStatuses(), FixedStatuses()
 
     kept = after_loss_of("n3", answers=follower)
     none = after_loss_of("n1", "n2", answers=quorum)
@@ -120,7 +88,7 @@ def test_no_wait_for_a_leader_after_follower_or_quorum_loss() -> None:
 
 def test_no_wait_for_a_leader_if_the_majority_is_partitioned() -> None:
     """Two of three live, and don't hear each other: no quorum, and not just no leader yet."""
-    answers = Answers()
+    answers = FixedStatuses()
     apart = LinkState(cuts_between([["n1", "n2"], ["n3"]]))
 
     found = after_loss_of("n1", answers=answers, links=apart)
@@ -138,13 +106,13 @@ def test_no_wait_for_a_leader_if_the_majority_is_partitioned() -> None:
 def test_leader_in_a_minority_partition_is_not_reported_as_leader() -> None:
     """A follower dies with the leader cut off already: who leads is asked of the others."""
     leads = {"node": "n2", "role": "leader", "term": 5, "election": WON}
-    four = msgspec.structs.replace(BEFORE, nodes=[*BEFORE.nodes, node("n4"), node("n5")], quorum=3)
+    five = view_of(*THREE_READY.nodes, node("n4"), node("n5"), quorum=3)
     state = new_state(Spec(), 5, 7400)
     apart = LinkState(cuts_between([["n1"], ["n2", "n3", "n4", "n5"]]))
 
-    answers = Answers(leads)
+    answers = FixedStatuses(leads)
     found = await_new_leader(
-        state, answers, before=four, lost=["n5"], began_ms=1000.0, wait=True, links=apart
+        state, answers, before=five, lost=["n5"], began_ms=1000.0, wait=True, links=apart
     )
     answers.close()
 
@@ -153,20 +121,20 @@ def test_leader_in_a_minority_partition_is_not_reported_as_leader() -> None:
 
 def test_leader_without_a_majority_reports_no_quorum() -> None:
     """For an election timeout it still says that it leads; nothing it says then is decided."""
-    tells = {"ok": True}
-    alone = [node("n1", role="leader", status=tells), *(node(n, pid=None) for n in ("n2", "n3"))]
-    two = [*alone[:2], node("n3", role="follower", status=tells)]
+    reply = {"ok": True}
+    alone = [node("n1", role="leader", status=reply), *(node(n, pid=None) for n in ("n2", "n3"))]
+    two = [*alone[:2], node("n3", role="follower", status=reply)]
 
-    assert msgspec.structs.replace(BEFORE, nodes=alone).health == "no quorum"
-    assert msgspec.structs.replace(BEFORE, nodes=two).health == "ok"
+    assert view_of(*alone).health == "no quorum"
+    assert view_of(*two).health == "ok"
 
 
 def test_node_alarm_makes_health_degraded() -> None:
     """The leader's disk may be full, and all is `ready`: a script that only asks must learn it."""
-    tells = [{"alarms": []}, {"alarms": ["no_space: the disk is full"]}, {"alarms": []}]
-    nodes = [node(f"n{number}", status=status) for number, status in enumerate(tells, 1)]
+    reply = [{"alarms": []}, {"alarms": ["no_space: the disk is full"]}, {"alarms": []}]
+    nodes = [node(f"n{number}", status=status) for number, status in enumerate(reply, 1)]
 
-    full = msgspec.structs.replace(BEFORE, nodes=nodes)
+    full = view_of(*nodes)
 
     assert full.ready
     assert full.health == "degraded"
@@ -177,13 +145,13 @@ def test_status_reports_a_removed_node_that_still_runs(capsys: pytest.CaptureFix
     """Over the wire a member is removed without an end to its process: `status` names the way."""
     record = new_state(Spec(), 3, 7400).nodes[2]
     alarms = ["removed: n3#1 is no member any more"]
-    told = {"role": "removed", "term": 4, "alarms": alarms, "sizes": {"keys": 0}}
+    reply = {"role": "removed", "term": 4, "alarms": alarms, "sizes": {"keys": 0}}
     child = Child("n3", "RUNNING", 1, 0)
 
-    seen = view._node_view(record, access._process_view(record, child, None), told)
+    seen = view._node_view(record, access._process_view(record, child, None), reply)
 
     assert (seen.state, seen.voter) == ("removed", False)
-    whole = msgspec.structs.replace(BEFORE, nodes=[*BEFORE.nodes[:2], seen])
+    whole = view_of(*THREE_READY.nodes[:2], seen)
     assert whole.size == 2
     console = Console("status", as_json=False)
     status._report(console, whole, None, None, joint=False, more=[], measured={})
@@ -195,30 +163,30 @@ def test_leader_of_the_later_term_wins_over_a_stale_leader() -> None:
     old = {"node": "n2", "role": "leader", "term": 5, "election": WON}
     new = {"node": "n3", "role": "leader", "term": 6, "election": {**WON, "term": 6}}
 
-    assert after_loss_of("n1", answers=Answers(old, new)).leader == "n3"
-    assert after_loss_of("n1", answers=Answers(new, old)).leader == "n3"
+    assert after_loss_of("n1", answers=FixedStatuses(old, new)).leader == "n3"
+    assert after_loss_of("n1", answers=FixedStatuses(new, old)).leader == "n3"
 
 
 def test_election_before_the_fault_gives_no_negative_failover_time() -> None:
     """It was won before, and is seen only now."""
     early = {"node": "n2", "role": "leader", "term": 5, "election": {**WON, "won_ms": 999.0}}
 
-    found = after_loss_of("n1", answers=Answers(early))
+    found = after_loss_of("n1", answers=FixedStatuses(early))
 
     assert found.after_ms is not None
     assert found.after_ms >= 0
 
 
 def test_learners_do_not_help_to_a_quorum() -> None:
-    tells = {"ok": True}
+    reply = {"ok": True}
     nodes = [
-        node("n1", role="leader", status=tells),
+        node("n1", role="leader", status=reply),
         node("n2", pid=None),
         node("n3", pid=None),
-        node("n4", status=tells, voter=False),
+        node("n4", status=reply, voter=False),
     ]
 
-    seen = msgspec.structs.replace(BEFORE, nodes=nodes)
+    seen = view_of(*nodes)
 
     assert (seen.size, seen.answering, seen.health) == (3, 1, "no quorum")
 

@@ -25,8 +25,7 @@ from orchestrator.hosting.folder.state import new_state
 from orchestrator.hosting.lifecycle.link_control import LinkPlan, plan_link
 from raftcache.health.links import Pair, cuts_between, describe_cuts, reachable_peers
 from raftcache.protocol.fault_rules import FaultRule
-
-from .test_failover import BEFORE as VIEW
+from tests.support.views import THREE_READY
 
 THREE = ["n1", "n2", "n3"]
 FIVE = ["n1", "n2", "n3", "n4", "n5"]
@@ -37,14 +36,14 @@ def candidates(names: list[str], leader: str | None = "n1") -> Candidates:
     return Candidates(names, names, [], leader, None)
 
 
-def open_ways(
-    picture_at: dict[str, LinkState], names: list[str], told: list[str] | None = None
+def open_links(
+    links_at: dict[str, LinkState], names: list[str], reachable: list[str] | None = None
 ) -> set[Pair]:
     """Return what gets through where each node holds its part of some links."""
-    reached = names if told is None else told
+    reached = reachable or names
     closed: set[Pair] = set()
     for name in reached:
-        closed |= links_from_rules({name: rules_for(picture_at[name], name, reached)}).cuts
+        closed |= links_from_rules({name: rules_for(links_at[name], name, reached)}).cuts
     return set(permutations(names, 2)) - closed
 
 
@@ -112,25 +111,25 @@ def test_all_64_one_way_cuts_of_three_nodes_come_back_from_the_rules_as_they_wer
         rules = {name: rules_for(LinkState(cuts), name, THREE) for name in THREE}
 
         assert links_from_rules(rules) == LinkState(cuts)
-        assert open_ways(dict.fromkeys(THREE, LinkState(cuts)), THREE) == set(pairs) - cuts
+        assert open_links(dict.fromkeys(THREE, LinkState(cuts)), THREE) == set(pairs) - cuts
 
 
 def test_switching_partitions_opens_no_link_that_both_cut() -> None:
     """The nodes learn of the second one after the other."""
     first = LinkState(cuts_between([["n1", "n2"], ["n3", "n4", "n5"]]))
     second = LinkState(cuts_between([["n1"], ["n2", "n3"], ["n4", "n5"]]))
-    allowed = open_ways(dict.fromkeys(FIVE, first), FIVE)
-    allowed |= open_ways(dict.fromkeys(FIVE, second), FIVE)
+    allowed = open_links(dict.fromkeys(FIVE, first), FIVE)
+    allowed |= open_links(dict.fromkeys(FIVE, second), FIVE)
 
-    for told in range(len(FIVE) + 1):
-        halfway = {name: second if FIVE.index(name) < told else first for name in FIVE}
-        assert open_ways(halfway, FIVE) <= allowed
+    for updated in range(len(FIVE) + 1):
+        halfway = {name: second if FIVE.index(name) < updated else first for name in FIVE}
+        assert open_links(halfway, FIVE) <= allowed
 
 
 def test_unreachable_node_is_cut_off_by_rules_on_its_peers() -> None:
     cut = LinkState(cuts_around(["n3"], THREE))
 
-    assert open_ways(dict.fromkeys(THREE, cut), THREE, told=["n1", "n2"]) == {
+    assert open_links(dict.fromkeys(THREE, cut), THREE, reachable=["n1", "n2"]) == {
         ("n1", "n2"),
         ("n2", "n1"),
     }
@@ -158,17 +157,6 @@ def test_cuts_come_first_and_rules_for_all_messages_last() -> None:
     ]
 
 
-def test_repeated_link_fault_replaces_the_old_one_and_keeps_other_message_types() -> None:
-    slow = FaultRule(peer="n2", direction="out", delay_ms=5)
-    typed = FaultRule(peer="n2", direction="out", delay_ms=9, types=("PreVote",))
-    links = LinkState().with_faults([LinkFault("n1", LOSSY), LinkFault("n1", typed)])
-
-    assert links.with_faults([LinkFault("n1", slow)]).faults == (
-        LinkFault("n1", typed),
-        LinkFault("n1", slow),
-    )
-
-
 def test_partition_replaces_cuts_and_keeps_other_faults() -> None:
     before = LinkState(cuts_around(["n1"], THREE), (LinkFault("n1", LOSSY),))
     change = LinkPlan(cuts=cuts_between([["n1", "n2"], ["n3"]]), replaces_cuts=True)
@@ -177,13 +165,6 @@ def test_partition_replaces_cuts_and_keeps_other_faults() -> None:
 
     assert after == LinkState(change.cuts, before.faults)
     assert change.undone(after) == LinkState(frozenset(), before.faults)
-
-
-def test_healing_a_node_heals_its_links_at_both_ends() -> None:
-    links = LinkState(cuts_around(["n1", "n2"], THREE), (LinkFault("n1", LOSSY),))
-
-    assert links.without(["n1"]) == LinkState(cuts_between([["n2"], ["n3"]]))
-    assert not links.without(["n1", "n2"])
 
 
 def test_a_node_that_has_left_is_left_out() -> None:
@@ -267,9 +248,9 @@ def test_node_rules_are_described_as_the_original_command(
 
 
 def test_rule_with_unknown_fields_is_skipped() -> None:
-    told = [{"peer": "n2", "direction": "out", "drop": 1}, {"peer": "n2", "gravity": 9.81}]
+    rules = [{"peer": "n2", "direction": "out", "drop": 1}, {"peer": "n2", "gravity": 9.81}]
 
-    assert parse_rules(told) == [FaultRule(peer="n2", direction="out", drop=1.0)]
+    assert parse_rules(rules) == [FaultRule(peer="n2", direction="out", drop=1.0)]
     assert parse_rules(None) == []
 
 
@@ -307,6 +288,8 @@ def test_a_node_is_healed_at_both_ends_of_its_links() -> None:
     )
 
     assert links.without(["n1"]) == LinkState(frozenset(), (LinkFault("n2", away),))
+    assert links.without(["n2"]) == LinkState(links.cuts)
+    assert not links.without(["n3", "n2"])
 
 
 def test_undoing_a_link_change_keeps_unrelated_faults() -> None:
@@ -327,7 +310,7 @@ def test_undoing_a_link_change_keeps_unrelated_faults() -> None:
 def test_a_link_is_disturbed_in_the_ways_that_were_asked_for(one_way: bool) -> None:  # noqa: FBT001
     state = new_state(Spec(), 3, 7400)
 
-    change = plan_link(VIEW.candidates(state), ("n1", "n2,n3"), LOSSY, one_way=one_way)
+    change = plan_link(THREE_READY.candidates(state), ("n1", "n2,n3"), LOSSY, one_way=one_way)
 
     there = {("n1", "n2"), ("n1", "n3")}
     back = set() if one_way else {("n2", "n1"), ("n3", "n1")}

@@ -12,12 +12,13 @@ from orchestrator import progress
 from orchestrator.admin import access
 from orchestrator.admin.observe import start_progress
 from orchestrator.admin.observe.start_progress import StartProgress
-from orchestrator.admin.observe.view import ClusterView, NodeView
+from orchestrator.admin.observe.view import ClusterView
 from orchestrator.errors import TryAgain
 from orchestrator.hosting import readiness
 from orchestrator.hosting.access import LocalAccess
 from orchestrator.hosting.folder.paths import Paths
 from raftcache.node import main
+from tests.support.views import node, view_of
 
 SECONDS = 60.0
 
@@ -52,7 +53,7 @@ class Start:
         """Look again after some time; return whether it goes on."""
         if log:
             self._log.write_text(f"2026-11-24 12:00:00,000 INFO {log}\n")
-        return self.see(seconds, view_of(applied))
+        return self.see(seconds, applying(applied))
 
     def see(self, seconds: float, view: ClusterView) -> bool:
         """Look at this view after some time; return whether it goes on."""
@@ -61,24 +62,9 @@ class Start:
         return not self.deadline.has_passed
 
 
-def view_of(applied: int | None) -> ClusterView:
-    node = NodeView(
-        name="n1",
-        state="behind",
-        role=None,
-        term=None,
-        commit=None if applied is None else 3_000,
-        applied=applied,
-        client="",
-        pid=1,
-        resident_bytes=None,
-        supervisor="RUNNING",
-        status=None,
-    )
-    other = msgspec.structs.replace(node, name="n2")
-    return ClusterView(
-        cluster="c", nodes=[node, other], leader=None, term=None, quorum=1, supervisor_running=True
-    )
+def applying(applied):
+    fields = {"state": "behind", "commit": None if applied is None else 3_000, "applied": applied}
+    return view_of(node("n1", **fields), node("n2", **fields), leader=None, term=None, quorum=1)
 
 
 def restored(per_cent: int) -> str:
@@ -113,7 +99,7 @@ def test_a_node_that_crashes_again_and_again_makes_no_progress(
 
 def with_snapshot(step, done, *, applied=0):
     """Return a view in which n1 gets a snapshot of 100 MiB from n2."""
-    view = view_of(applied)
+    view = applying(applied)
     work = {"step": step, "bytes": done * 2**20, "size_bytes": 100 * 2**20}
     own, leader = ({}, work) if step == "writing" else (work, {})
     peers = [{"id": "n1", "state": "snapshot"}]
@@ -144,7 +130,7 @@ def test_each_step_of_a_snapshot_transfer_is_progress(tmp_path, monkeypatch):
 
 def test_a_second_transfer_is_progress_only_if_the_first_was_installed(tmp_path, monkeypatch):
     start = Start(tmp_path, monkeypatch)
-    assert all(start.see(50, view) for view in [*TRANSFER, view_of(1_000), *TRANSFER])
+    assert all(start.see(50, view) for view in [*TRANSFER, applying(1_000), *TRANSFER])
 
     assert [start.see(50, view) for view in TRANSFER[:2]] == [True, False]
 
@@ -204,7 +190,7 @@ def test_a_short_start_says_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 
 
 def test_a_start_that_a_full_disk_prevents_names_the_disk(tmp_path: Path) -> None:
-    view = view_of(2_000)
+    view = applying(2_000)
     full = {"alarms": ["no_space: the disk is full"]}
     view.nodes[0] = msgspec.structs.replace(view.nodes[0], status=full)
     paths = Paths(tmp_path / "cluster.yaml", tmp_path)
@@ -218,8 +204,8 @@ def test_a_start_that_a_full_disk_prevents_names_the_disk(tmp_path: Path) -> Non
 def test_other_nodes_may_hear_of_the_leader_a_little_later(
     tmp_path, monkeypatch, wait_s, stays_behind
 ):
-    view = view_of(3_000)
-    ready = [msgspec.structs.replace(node, state="ready") for node in view.nodes]
+    view = applying(3_000)
+    ready = [msgspec.structs.replace(one, state="ready") for one in view.nodes]
     early = msgspec.structs.replace(view, leader="n1", nodes=[ready[0], view.nodes[1]])
     late = msgspec.structs.replace(early, nodes=ready)
     views = itertools.chain([early, early], itertools.repeat(early if stays_behind else late))

@@ -2,7 +2,6 @@
 
 from types import SimpleNamespace
 
-import msgspec
 import pytest
 
 from orchestrator.admin.membership import transfer
@@ -10,13 +9,12 @@ from orchestrator.admin.observe.probe import ProbeResult
 from orchestrator.errors import TryAgain, UsageError
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import new_state
-
-from .test_failover import BEFORE, Answers, node
+from tests.support.views import THREE_READY, FixedStatuses, node, view_of
 
 
 def test_only_a_voter_that_has_caught_up_is_chosen():
     nodes = [node("n1"), node("n2", state="behind"), node("n3", voter=False), node("n4")]
-    view = msgspec.structs.replace(BEFORE, nodes=nodes)
+    view = view_of(*nodes)
 
     assert transfer.choose_target(view, []) is None
     assert transfer.choose_target(view, ["n2", "n3", "n4"]) == "n4"
@@ -38,10 +36,10 @@ def hand_over():
     def hand_over(*statuses):
         state = new_state(Spec(), 3, 7400)
         state.slowness = 0.0  # nobody is waited for
-        answers = Answers(*statuses)
+        answers = FixedStatuses(*statuses)
         admin = SimpleNamespace(is_remote=False, admin_prober=lambda _name: Agrees())
         try:
-            return transfer.transfer_leadership(admin, state, answers, BEFORE, None), state
+            return transfer.transfer_leadership(admin, state, answers, THREE_READY, None), state
         finally:
             answers.close()
 

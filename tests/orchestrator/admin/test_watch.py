@@ -2,7 +2,6 @@
 
 import copy
 import itertools
-from collections.abc import Iterator
 from contextlib import ExitStack
 from typing import Any
 
@@ -13,29 +12,21 @@ from orchestrator.admin.data.watch import WatchStream
 from orchestrator.cli.commands.data import ChangePrinter
 from orchestrator.cli.console import Console
 from orchestrator.errors import CheckFailed, NoCluster, TryAgain, UsageError
-from orchestrator.hosting.config.spec import Spec
-from orchestrator.hosting.folder.state import ClusterState, new_state
 from raftcache.client.requests.values import BYTES
 from raftcache.client.watch import Cursor
 from tests.support.fake_node import FakeNode, Fields, Request, Script, refusal
 
-from .test_data import CLUSTER_ID, FOREVER_SECONDS, GONE, nodes_of
+from .scripted import CLUSTER_ID, FOREVER_SECONDS, GONE, nodes_of, state_of
 
 LEADER = {"id": "n1", "client": GONE}
 NEW_CLUSTER_ID = "f" * 32
-
-
-@pytest.fixture
-def stack() -> Iterator[ExitStack]:
-    with ExitStack() as stack:
-        yield stack
 
 
 def event(rev: int) -> dict[str, Any]:
     return {"kind": "set", "rev": rev, "key": b"k", "value": b"%d" % rev}
 
 
-def tells_one(leader: Any = LEADER) -> Script:
+def sends_one(leader: Any = LEADER) -> Script:
     """Return a node that tells one change in each answer."""
 
     def answer(_node: FakeNode, request: Request) -> Fields:
@@ -56,35 +47,32 @@ def watching(
     loaded_id: str = CLUSTER_ID,
 ) -> tuple[WatchStream, list[str]]:
     """Return what watches n1, n2, … and the notes that it makes."""
-    state: ClusterState = new_state(Spec(), len(nodes), 7400)
-    for record, node in zip(state.nodes, nodes, strict=True):
-        record.client = node if isinstance(node, str) else node.endpoint
-    state.cluster_id = CLUSTER_ID
-    shot = OneShotClient(state, seconds=seconds)
-    stack.callback(shot.close)
+    state = state_of(nodes)
+    client = OneShotClient(state, seconds=seconds)
+    stack.callback(client.close)
     notes: list[str] = []
     cursor = Cursor(BYTES, b"k", None, from_rev=from_rev, prev=False)
     loaded = copy.copy(state)
     loaded.cluster_id = loaded_id
-    made = WatchStream(
-        shot, lambda: loaded, cursor, note=notes.append, explain=lambda: "none answers"
+    stream = WatchStream(
+        client, lambda: loaded, cursor, note=notes.append, explain=lambda: "none answers"
     )
-    return made, notes
+    return stream, notes
 
 
 def test_watch_resumes_at_another_node_from_the_next_revision(stack: ExitStack) -> None:
     """No matter how the node ends: nothing twice, no gap."""
 
-    def tells_two_and_dies(node: FakeNode, request: Request) -> Fields | None:
+    def sends_two_and_dies(node: FakeNode, request: Request) -> Fields | None:
         if request["from_rev"] <= 2:
-            return tells_one()(node, request)
+            return sends_one()(node, request)
         node.die()
         return None
 
-    first, second = nodes_of(stack, tells_two_and_dies, tells_one())
-    made, notes = watching(stack, [first, second])
+    first, second = nodes_of(stack, sends_two_and_dies, sends_one())
+    stream, notes = watching(stack, [first, second])
 
-    revs = [told["rev"] for told in itertools.islice(made.events(), 5)]
+    revs = [change["rev"] for change in itertools.islice(stream.events(), 5)]
 
     assert revs == [1, 2, 3, 4, 5]
     asked = [request["from_rev"] for request in second.requests if request["op"] == "watch"]
@@ -99,11 +87,11 @@ def test_watch_reports_an_outage_and_its_end(
     refusals = itertools.repeat(refusal("no_leader"), 3)
 
     def answers_late(node: FakeNode, request: Request) -> Fields | None:
-        return next(refusals, None) or tells_one()(node, request)
+        return next(refusals, None) or sends_one()(node, request)
 
-    made, notes = watching(stack, nodes_of(stack, answers_late))
+    stream, notes = watching(stack, nodes_of(stack, answers_late))
 
-    assert next(made.events())["rev"] == 1
+    assert next(stream.events())["rev"] == 1
     assert notes == [
         "none answers\nthe watch continues as soon as a node answers",
         "n1 answers again: the watch continues",
@@ -111,12 +99,12 @@ def test_watch_reports_an_outage_and_its_end(
 
 
 def test_start_revision_is_fixed_before_the_first_event(stack: ExitStack) -> None:
-    """Were the first answer lost, nobody could say what it had told."""
-    (node,) = nodes_of(stack, tells_one())
-    made, _ = watching(stack, [node], from_rev=None)
+    """Were the first answer lost, nobody could say what it had change."""
+    (node,) = nodes_of(stack, sends_one())
+    stream, _ = watching(stack, [node], from_rev=None)
 
-    assert made.begin() == 7
-    assert next(made.events())["rev"] == 7
+    assert stream.begin() == 7
+    assert next(stream.events())["rev"] == 7
 
 
 def test_the_last_event_of_a_revision_is_marked_also_by_a_node_that_does_not_say_it(
@@ -124,12 +112,12 @@ def test_the_last_event_of_a_revision_is_marked_also_by_a_node_that_does_not_say
 ) -> None:
     """During a rolling upgrade some nodes are of the first release."""
 
-    def tells_two(_node: FakeNode, _request: Request) -> Fields:
+    def sends_two(_node: FakeNode, _request: Request) -> Fields:
         return {"events": [event(1), event(1)], "next_rev": 2, "leader": LEADER}
 
-    made, _ = watching(stack, [*nodes_of(stack, tells_two)])
+    stream, _ = watching(stack, [*nodes_of(stack, sends_two)])
 
-    assert [told["is_last"] for told in itertools.islice(made.events(), 2)] == [False, True]
+    assert [change["is_last"] for change in itertools.islice(stream.events(), 2)] == [False, True]
 
 
 def test_watch_leaves_a_node_without_a_leader_or_events(stack: ExitStack) -> None:
@@ -138,18 +126,18 @@ def test_watch_leaves_a_node_without_a_leader_or_events(stack: ExitStack) -> Non
     def cut_off(_node: FakeNode, request: Request) -> Fields:
         return {"events": [], "next_rev": request["from_rev"], "leader": None}
 
-    made, _ = watching(stack, [*nodes_of(stack, cut_off, tells_one())])
+    stream, _ = watching(stack, [*nodes_of(stack, cut_off, sends_one())])
 
-    assert next(made.events())["rev"] == 1
+    assert next(stream.events())["rev"] == 1
 
 
 def test_watch_resumes_at_the_revision_from_a_stopping_node(stack: ExitStack) -> None:
     def stops(_node: FakeNode, _request: Request) -> Fields:
         return refusal("no_leader", next_rev=5)
 
-    made, _ = watching(stack, [*nodes_of(stack, stops, tells_one())])
+    stream, _ = watching(stack, [*nodes_of(stack, stops, sends_one())])
 
-    assert next(made.events())["rev"] == 5
+    assert next(stream.events())["rev"] == 5
 
 
 def test_compacted_revisions_are_reported(stack: ExitStack) -> None:
@@ -158,10 +146,10 @@ def test_compacted_revisions_are_reported(stack: ExitStack) -> None:
     def has_forgotten(_node: FakeNode, _request: Request) -> Fields:
         return refusal("compacted", oldest=9)
 
-    made, _ = watching(stack, [*nodes_of(stack, has_forgotten)], from_rev=4)
+    stream, _ = watching(stack, [*nodes_of(stack, has_forgotten)], from_rev=4)
 
     with pytest.raises(CheckFailed, match="the changes from revision 4 to 8 are no longer stored"):
-        next(made.events())
+        next(stream.events())
 
 
 @pytest.mark.parametrize("from_rev", [None, 1])
@@ -172,24 +160,24 @@ def test_watch_ends_when_the_folder_has_a_new_cluster(
 
     def dies_while_holding(node: FakeNode, request: Request) -> Fields | None:
         if not request["wait_ms"]:
-            return tells_one()(node, request)
+            return sends_one()(node, request)
         node.die()
         return None
 
     nodes = [
         *nodes_of(stack, dies_while_holding),
-        *nodes_of(stack, tells_one(), cluster_id=NEW_CLUSTER_ID),
+        *nodes_of(stack, sends_one(), cluster_id=NEW_CLUSTER_ID),
     ]
-    made, _ = watching(stack, [*nodes], from_rev=from_rev, loaded_id=NEW_CLUSTER_ID)
+    stream, _ = watching(stack, [*nodes], from_rev=from_rev, loaded_id=NEW_CLUSTER_ID)
 
     with pytest.raises(CheckFailed, match="a new cluster has replaced"):
-        next(made.events())
+        next(stream.events())
 
 
 def test_watch_ends_before_it_yields_a_change_of_another_cluster(stack: ExitStack) -> None:
     def is_replaced(node: FakeNode, request: Request) -> Fields:
         cluster_id = CLUSTER_ID if request["from_rev"] == 1 else NEW_CLUSTER_ID
-        return {**tells_one()(node, request), "cluster_id": cluster_id}
+        return {**sends_one()(node, request), "cluster_id": cluster_id}
 
     events = watching(stack, [*nodes_of(stack, is_replaced)])[0].events()
 
@@ -203,10 +191,10 @@ def test_invalid_watch_request_is_not_retried(stack: ExitStack) -> None:
         return refusal("too_large")
 
     (node,) = nodes_of(stack, refuses)
-    made, _ = watching(stack, [node])
+    stream, _ = watching(stack, [node])
 
     with pytest.raises(UsageError):
-        next(made.events())
+        next(stream.events())
     assert sum(request["op"] == "watch" for request in node.requests) == 1
 
 
@@ -224,14 +212,14 @@ def test_watch_does_not_start_without_a_leader(stack: ExitStack) -> None:
 
 def test_each_change_is_a_line_of_columns(capsys: pytest.CaptureFixture[str]) -> None:
     printer = ChangePrinter(Console("watch", as_json=False), prev=True)
-    for told in (
+    for change in (
         {"kind": "set", "rev": 7, "key": b"user:1", "value": b"ada", "prev": None},
         {"kind": "delete", "rev": 8, "key": b"user:1", "value": None, "prev": b"ada"},
         {"kind": "set", "rev": 1234567, "key": b"a-very-long-key", "value": b"1\n2\x1b[2J"},
         {"kind": "expire", "rev": 1234568, "key": b"\xff", "value": None, "prev_omitted": True},
         {"kind": "set", "rev": 1234569, "key": b"k", "value": b"x" * 5000, "prev": b""},
     ):
-        printer.print_change(told)
+        printer.print_change(change)
 
     assert capsys.readouterr().out.splitlines() == [
         "    7  set     user:1        ada  (new)",

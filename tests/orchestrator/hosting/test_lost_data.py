@@ -4,12 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.admin.observe.view import ClusterView, NodeView
+from orchestrator.admin.observe.view import ClusterView
 from orchestrator.errors import TryAgain
 from orchestrator.hosting import readiness
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import new_state
+from tests.support.views import node, view_of
 
 LOST = {"alarms": [readiness.DATA_IS_GONE + "n1, n3 lost their state"], "last_index": 0}
 HAS_DATA = {"alarms": [], "last_index": 5}
@@ -18,24 +19,10 @@ HAS_DATA = {"alarms": [], "last_index": 5}
 def view(**statuses: dict[str, object] | None) -> ClusterView:
     """Return the nodes with these status replies. None: it did not answer in time."""
     nodes = [
-        NodeView(
-            name=name,
-            state="behind" if status else "silent",
-            role=None,
-            term=None,
-            commit=None,
-            applied=None,
-            client="",
-            pid=1,
-            resident_bytes=None,
-            supervisor="RUNNING",
-            status=status,
-        )
+        node(name, state="behind" if status else "silent", status=status)
         for name, status in statuses.items()
     ]
-    return ClusterView(
-        cluster="c", nodes=nodes, leader=None, term=None, quorum=2, supervisor_running=True
-    )
+    return view_of(*nodes, leader=None, term=None)
 
 
 def hint_after(views: list[ClusterView], folder: Path, monkeypatch: pytest.MonkeyPatch) -> str:

@@ -17,7 +17,7 @@ from orchestrator import progress
 from orchestrator.admin.cluster import MembershipChange, NodeRecord
 from orchestrator.admin.membership.admin_client import Member, Members
 from orchestrator.admin.observe import start_progress
-from orchestrator.admin.observe.view import ClusterView, NodeView
+from orchestrator.admin.observe.view import ClusterView
 from orchestrator.errors import CheckFailed, NoQuorum, TryAgain, UsageError
 from orchestrator.hosting.config.spec import NODES_MAX, Spec
 from orchestrator.hosting.folder.state import ClusterState, new_state
@@ -30,7 +30,7 @@ from orchestrator.hosting.membership.plan import (
     plan_removal,
     plan_replacement,
 )
-from tests.orchestrator.admin.test_start_progress import view_of
+from tests.support.views import node, view_of
 
 NEVER = 10**6
 EMPTY = 0
@@ -53,7 +53,7 @@ class World:
         self.running = {*names}
         self.kept_by_supervisord = {*names}
         self.directories = dict.fromkeys(names, 1)  # of which incarnation
-        self.aside: dict[str, int] = {}
+        self.archived: dict[str, int] = {}
         self.leader = "n1"
         self.broken: set[str] = set()
         self.gateway = names
@@ -101,28 +101,8 @@ class World:
 
     def view(self) -> ClusterView:
         """Look at the nodes."""
-        unseen: dict[str, Any] = dict.fromkeys(NodeView.__struct_fields__)
-        nodes = [
-            NodeView(
-                **{
-                    **unseen,
-                    "name": record.name,
-                    "state": "ready",
-                    "client": "",
-                    "voter": record.voter,
-                    "status": {} if record.name in self.running else None,
-                }
-            )
-            for record in self.read().nodes
-        ]
-        return ClusterView(
-            cluster="demo",
-            nodes=nodes,
-            leader=self.leader,
-            term=1,
-            quorum=self.read().quorum(),
-            supervisor_running=True,
-        )
+        state = self.read()
+        return seen(state, *{one.name for one in state.nodes} - self.running, leader=self.leader)
 
 
 class FakeEffects:
@@ -193,15 +173,15 @@ class FakeEffects:
     def archive(self, name: str, where: str) -> None:
         """Move a directory."""
         world = self._world
-        world.event(f"set aside {name}")
+        world.event(f"set archived {name}")
         assert name not in world.running, "its directory is in use"
-        if name in world.directories and where not in world.aside:
-            world.aside[where] = world.directories.pop(name)
-        world.event("was set aside")
+        if name in world.directories and where not in world.archived:
+            world.archived[where] = world.directories.pop(name)
+        world.event("was set archived")
 
     def archived_path(self, where: str) -> str | None:
         """Say where it is."""
-        return where if where in self._world.aside else None
+        return where if where in self._world.archived else None
 
     def delete_data(self, name: str) -> None:
         """Delete one."""
@@ -265,16 +245,16 @@ def begin(world: World, plan: Plan) -> None:
     ).begin(change, records, seconds=0.0)
 
 
-def come_next(world: World, *, given_up: tuple[str, ...] = ()) -> list[str]:
+def next_command(world: World, *, given_up: tuple[str, ...] = ()) -> list[str]:
     """Do what the next command does; return what it says."""
-    said: list[str] = []
+    messages: list[str] = []
     state = world.read()
     work = LocalExecutor(
         state, FakeEffects(world, state), on_step=world.event, pause=lambda _: None
     )
-    resolve_interrupted(state, work, said.append, given_up=given_up)
+    resolve_interrupted(state, work, messages.append, given_up=given_up)
     world.write(state)
-    return said
+    return messages
 
 
 def killed_after(world: World, events: int, does: Callable[[], object]) -> bool:
@@ -314,7 +294,7 @@ def test_uninterrupted_change_completes(plan: Plan) -> None:
 
     assert check(world, plan)
     assert {*world.gateway} == AFTERWARDS[plan]
-    assert len(world.aside) == (1 if plan in (removing, replacing) else 0)
+    assert len(world.archived) == (1 if plan in (removing, replacing) else 0)
 
 
 def test_remove_stops_a_node_that_already_left_the_configuration() -> None:
@@ -337,15 +317,17 @@ def test_next_command_finishes_or_undoes_a_change_killed_at_any_point(plan: Plan
             break
         unfinished = world.read().change is not None
 
-        said = come_next(world)
+        messages = next_command(world)
 
         done = check(world, plan)
         outcomes.add(done)
         if unfinished:
-            assert any("finished" in line if done else "undone" in line for line in said), said
+            assert any("finished" in line if done else "undone" in line for line in messages), (
+                messages
+            )
         else:
-            assert said == []
-        assert come_next(world) == []
+            assert messages == []
+        assert next_command(world) == []
     assert outcomes == {True, False}
 
 
@@ -359,9 +341,9 @@ def test_recovery_of_a_change_survives_being_killed(plan: Plan) -> None:
         for second in range(NEVER):
             world = World()
             killed_after(world, first, partial(begin, world, plan))
-            again = killed_after(world, second, partial(come_next, world))
+            again = killed_after(world, second, partial(next_command, world))
 
-            come_next(world)
+            next_command(world)
 
             check(world, plan)
             pairs += 1
@@ -389,14 +371,14 @@ def test_rollback_of_an_add_survives_a_kill_at_any_point() -> None:
         world = World()
         killed_after(world, 8, partial(begin, world, adding))
         assert world.learns, "the cluster has agreed, and n4 does not run"
-        revert = partial(come_next, world, given_up=("n4",))
+        revert = partial(next_command, world, given_up=("n4",))
         if not killed_after(world, events, revert):
             break
 
-        said = come_next(world, given_up=("n4",))
+        messages = next_command(world, given_up=("n4",))
 
         assert not check(world, adding)
-        assert said in ([], ["`add` was interrupted: undone, n4 removed again"])
+        assert messages in ([], ["`add` was interrupted: undone, n4 removed again"])
     else:
         pytest.fail("it never ended")
 
@@ -417,10 +399,7 @@ def test_new_node_is_awaited_while_it_progresses_unless_a_timeout_is_given(
     effects.members = lambda: Members(members=[])
 
     def observe():
-        view = view_of(min(clock.now, 300))
-        return msgspec.structs.replace(
-            view, nodes=[msgspec.structs.replace(view.nodes[0], name="n4")]
-        )
+        return view_of(node("n4", state="behind", commit=3_000, applied=min(clock.now, 300)))
 
     def pause(_seconds):
         clock.now += 10
@@ -446,33 +425,18 @@ def test_add_stays_pending_if_the_new_node_catches_up_slowly() -> None:
     assert change.added == ["n4"]
     assert "n4" in world.gateway
     world.members = original  # type: ignore[method-assign]
-    assert come_next(world)[-1] == "`add` is finished"
+    assert next_command(world)[-1] == "`add` is finished"
     assert check(world, adding)
 
 
-def seen(state: ClusterState, *down: str) -> ClusterView:
-    """Return a view in which all answer but these."""
-    unseen = dict.fromkeys(NodeView.__struct_fields__)
+def seen(state, *down, leader="n1"):
+    """Return a view in which all nodes answer except ``down``."""
+    silent, ready = {"state": "down"}, {"status": {"ok": True}}
     nodes = [
-        NodeView(
-            **{
-                **unseen,
-                "name": record.name,
-                "voter": record.voter,
-                "state": "down" if record.name in down else "ready",
-                "status": None if record.name in down else {"ok": True},
-            }
-        )
-        for record in state.nodes
+        node(one.name, voter=one.voter, **(silent if one.name in down else ready))
+        for one in state.nodes
     ]
-    return ClusterView(
-        cluster="demo",
-        nodes=nodes,
-        leader="n1",
-        term=1,
-        quorum=state.quorum(),
-        supervisor_running=True,
-    )
+    return view_of(*nodes, leader=leader, quorum=state.quorum())
 
 
 @pytest.mark.parametrize(
@@ -521,7 +485,7 @@ def test_a_replacement_needs_a_quorum_of_others(
 
 def test_the_names_of_nodes_that_went_are_used_again_up_to_the_last() -> None:
     state = new_state(Spec(), NODES_MAX, 7400)
-    state.nodes = [node for node in state.nodes if node.name not in {"n2", "n5"}]
+    state.nodes = [one for one in state.nodes if one.name not in {"n2", "n5"}]
 
     change, records = plan_addition(state, 2, "add", free=lambda _host, _port: True)
 
@@ -533,7 +497,7 @@ def test_the_names_of_nodes_that_went_are_used_again_up_to_the_last() -> None:
 
 def test_a_gap_in_the_names_is_filled_before_new_ones_are_used() -> None:
     state = new_state(Spec(), 3, 7400)
-    state.nodes = [node for node in state.nodes if node.name != "n2"]
+    state.nodes = [one for one in state.nodes if one.name != "n2"]
 
     change, _ = plan_addition(state, 3, "add", free=lambda _host, _port: True)
 
@@ -556,7 +520,7 @@ def test_successive_changes_keep_state_and_incarnations_consistent(
     numbers = itertools.count()
     monkeypatch.setattr(execute, "archive_name", lambda name, why: f"{name}.{why}-{next(numbers)}")
     world = World()
-    lives = []
+    incarnations = []
     for plan in (adding, replacing, replacing, removing, adding, replacing):
         begin(world, plan)
         state = world.read()
@@ -564,15 +528,15 @@ def test_successive_changes_keep_state_and_incarnations_consistent(
         assert world.directories == world.votes
         assert world.running == world.kept_by_supervisord == {*world.votes}
         assert {record.name: record.incarnation for record in state.nodes} == world.votes
-        lives.append(world.votes["n2"])
+        incarnations.append(world.votes["n2"])
 
-    assert lives == [1, 3, 4, 4, 4, 6]
+    assert incarnations == [1, 3, 4, 4, 4, 6]
     assert {*world.votes} == {"n1", "n2", "n3", "n4"}
-    assert [world.aside[path] for path in sorted(world.aside)] == [1, 1, 3, 4]
+    assert [world.archived[path] for path in sorted(world.archived)] == [1, 1, 3, 4]
 
 
 def test_replacement_targets_the_older_of_two_incarnations() -> None:
-    """While it is replaced, a node has two lives: the one that goes is the older."""
+    """While it is replaced, a node has two incarnations: the one that goes is the older."""
     world = World()
     begin(world, replacing)
     old = world.votes["n2"]

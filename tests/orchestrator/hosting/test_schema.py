@@ -1,11 +1,12 @@
 """The schema of cluster.yaml says what the checks say: both come from one table."""
 
 import json
-import re
+from contextlib import suppress
 from typing import Any
 
 import pytest
 import yaml
+from jsonschema import Draft202012Validator
 
 from orchestrator.cli import main
 from orchestrator.errors import BadConfiguration
@@ -16,9 +17,9 @@ from orchestrator.hosting.config.table import SETTINGS
 from orchestrator.hosting.config.yaml_tree import Mark, Scalar
 from tests.support.paths import ROOT
 
-from .test_cluster_file import REFUSALS
+from .invalid_files import REFUSALS
 
-BEYOND = (
+NOT_IN_SCHEMA = (
     "at least 3 heartbeats",
     "would never fit",
     "is empty",
@@ -42,50 +43,18 @@ BEYOND = (
     "is no IPv4 address",
     "is not the address of a host",
 )
-"""What a schema can't say: bounds of what has a unit, two keys together, and YAML itself."""
-
-TYPES: dict[str, type | tuple[type, ...]] = {
-    "object": dict,
-    "null": type(None),
-    "string": str,
-    "integer": int,
-    "boolean": bool,
-    "array": list,
-}
+"""What a schema can't express: bounds of values with units, and rules for two keys or for YAML."""
 
 
-def complaints(value: Any, rule: dict[str, Any], where: str = "") -> list[str]:
-    """Check by the part of JSON Schema that is used here."""
-    if "oneOf" in rule:
-        good = [one for one in rule["oneOf"] if not complaints(value, one)]
-        return [] if len(good) == 1 else [f"{where}: none of them, or several"]
-    if "const" in rule:
-        return [] if value == rule["const"] else [f"{where}: another value"]
-    if "enum" in rule:
-        return [] if value in rule["enum"] else [f"{where}: none of these words"]
-    kinds = [rule["type"]] if isinstance(rule["type"], str) else rule["type"]
-    if not any(isinstance(value, TYPES[kind]) for kind in kinds) or (
-        isinstance(value, bool) and "boolean" not in kinds
-    ):
-        return [f"{where}: not a {kinds}"]
-    if isinstance(value, dict):
-        unknown = [f"{where}.{key}: unknown" for key in value if key not in rule["properties"]]
-        known = [
-            each
-            for key, item in value.items()
-            if key in rule["properties"]
-            for each in complaints(item, rule["properties"][key], f"{where}.{key}")
-        ]
-        return unknown + known
-    if isinstance(value, list):
-        is_twice = rule.get("uniqueItems", False) and len({*map(str, value)}) < len(value)
-        wrong = [f"{where}: one is there twice"] if is_twice else []
-        return wrong + [each for item in value for each in complaints(item, rule["items"], where)]
-    if isinstance(value, str) and "pattern" in rule:
-        return [] if re.search(rule["pattern"], value) else [f"{where}: does not match"]
-    if isinstance(value, int) and "minimum" in rule:
-        return [] if rule["minimum"] <= value <= rule["maximum"] else [f"{where}: out of bounds"]
-    return []
+VALIDATOR = Draft202012Validator(schema())
+
+
+def invalid_documents():
+    """Yield the refused files that are valid YAML, and whose mistake a schema can express."""
+    for text, message in REFUSALS:
+        if len(text) < 1_000 and not any(words in message for words in NOT_IN_SCHEMA):
+            with suppress(yaml.YAMLError):
+                yield pytest.param(yaml.safe_load(text), id=message[:60])
 
 
 def defaults(rule: dict[str, Any]) -> dict[str, Any]:
@@ -97,10 +66,15 @@ def defaults(rule: dict[str, Any]) -> dict[str, Any]:
     }
 
 
+def test_the_schema_is_valid():
+    assert schema()["$schema"] == VALIDATOR.META_SCHEMA["$id"]
+    VALIDATOR.check_schema(schema())
+
+
 def test_repository_cluster_yaml_matches_the_schema() -> None:
     found = yaml.safe_load((ROOT / "cluster.yaml").read_text())
 
-    assert complaints(found, schema()) == []
+    VALIDATOR.validate(found)
 
 
 def test_the_defaults_in_the_schema_are_the_defaults() -> None:
@@ -110,7 +84,7 @@ def test_the_defaults_in_the_schema_are_the_defaults() -> None:
     reading = parse_spec(text.encode())
 
     assert reading.spec == Spec()
-    assert complaints(yaml.safe_load(text), schema()) == []
+    VALIDATOR.validate(yaml.safe_load(text))
 
 
 def test_schema_settings_and_descriptions_match() -> None:
@@ -125,18 +99,9 @@ def test_schema_settings_and_descriptions_match() -> None:
     assert paths(schema()) == {*SETTINGS, *SECTIONS}
 
 
-@pytest.mark.parametrize(("text", "expected"), REFUSALS, ids=[str(e)[:60] for _, e in REFUSALS])
-def test_schema_rejects_files_that_the_parser_refuses(text: str | bytes, expected: str) -> None:
-    """But for what a schema can't say."""
-    if any(words in expected for words in BEYOND):
-        return
-    try:
-        found = yaml.safe_load(text)
-    except (yaml.YAMLError, RecursionError):
-        return  # No editor needs a schema to underline that.
-
-    if not (isinstance(found, str) and len(found) > 1000) and found is not None:
-        assert complaints(found, schema()) != []
+@pytest.mark.parametrize("document", [*invalid_documents()])
+def test_schema_rejects_files_that_the_parser_refuses(document):
+    assert not VALIDATOR.is_valid(document)
 
 
 def test_the_schema_is_printed_as_it_is(capsys: pytest.CaptureFixture[str]) -> None:
@@ -151,7 +116,7 @@ def test_a_value_out_of_bounds_is_refused_by_both() -> None:
     with pytest.raises(BadConfiguration):
         parse_spec(b"nodes: 26")
 
-    assert complaints({"nodes": 26}, schema()) == [".nodes: out of bounds"]
+    assert [error.validator for error in VALIDATOR.iter_errors({"nodes": 26})] == ["maximum"]
 
 
 @pytest.mark.parametrize("name", [name for name, row in SETTINGS.items() if row.setting.bounds])
@@ -160,7 +125,7 @@ def test_both_bounds_of_a_setting_are_allowed_by_its_rule_and_the_schema(name: s
 
     for bound in row.setting.bounds:
         assert row.rule(Scalar(Mark(), str(bound), quoted=False)) > 0
-        assert complaints(bound, row.rule.schema) == []
+        Draft202012Validator(row.rule.schema).validate(bound)
 
 
 @pytest.mark.parametrize(("text", "size"), [("1TiB", 2**40), ("64TiB", 2**46), ("2TB", 2 * 10**12)])

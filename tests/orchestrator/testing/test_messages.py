@@ -11,8 +11,6 @@ from orchestrator.hosting.temporary import TemporaryCluster
 from orchestrator.testing import RaftCluster, RecordingClient
 from orchestrator.testing.recording import Recording
 
-from .test_recording import Dictionary
-
 
 def cluster_of(folder: Path, **cluster: Any) -> RaftCluster:
     """Return one that a test may ask things, and that runs nothing."""
@@ -31,10 +29,10 @@ def test_error_message_includes_its_hint(tmp_path: Path) -> None:
 
     cluster = cluster_of(tmp_path, kill=kill)
 
-    with pytest.raises(UsageError, match="no node is called 'n9': there are n1, n2") as told:
+    with pytest.raises(UsageError, match="no node is called 'n9': there are n1, n2") as caught:
         cluster.kill("n9")
-    assert told.value.__suppress_context__, "where we found it out is nobody's business"
-    assert told.traceback[-1].ishidden(told)
+    assert caught.value.__suppress_context__
+    assert caught.traceback[-1].ishidden(caught)
 
 
 def test_report_of_a_leaderless_cluster_names_no_term(tmp_path: Path) -> None:
@@ -53,7 +51,7 @@ def test_report_is_empty_if_the_cluster_is_unreachable(tmp_path: Path) -> None:
 
 def test_fixtures_have_descriptive_reprs(tmp_path: Path) -> None:
     cluster = cluster_of(tmp_path)
-    client = RecordingClient("c1", Dictionary(), Recording())
+    client = RecordingClient("c1", object(), Recording())
 
     assert repr(cluster) == f"<RaftCluster of n1 in {tmp_path}>"
     assert repr(client).startswith("<RecordingClient c1 of <")

@@ -7,10 +7,8 @@ import pytest
 
 from orchestrator.admin.remote.access import RemoteAccess
 from orchestrator.errors import OutcomeUnknown
+from tests.orchestrator.admin.scripted import FOREVER_SECONDS
 from tests.support.fake_node import FakeNode, Fields, Request, found
-
-SECONDS = 3_600.0
-"""Longer than a test may take: one that waits for it is found out."""
 
 
 def answer(node: FakeNode, request: Request) -> Fields | None:
@@ -37,7 +35,7 @@ def alone() -> Iterator[FakeNode]:
 
 def test_write_is_unknown_if_its_node_dies(alone: FakeNode) -> None:
     with (
-        closing(RemoteAccess([alone.endpoint], "").client(SECONDS)) as client,
+        closing(RemoteAccess([alone.endpoint], "").client(FOREVER_SECONDS)) as client,
         pytest.raises(OutcomeUnknown, match="n1 received the write but did not answer"),
     ):
         client.set(b"k", b"v")
@@ -45,7 +43,7 @@ def test_write_is_unknown_if_its_node_dies(alone: FakeNode) -> None:
 
 def test_nodes_that_answer_are_not_looked_up_again(alone: FakeNode) -> None:
     """A listing of many keys sends many requests."""
-    with closing(RemoteAccess([alone.endpoint], "").client(SECONDS)) as client:
+    with closing(RemoteAccess([alone.endpoint], "").client(FOREVER_SECONDS)) as client:
         for _ in range(3):
             assert client.get(b"k") == b"value"
 

@@ -1,35 +1,26 @@
-"""All nodes are found from some of them, and the reason is told if none answers."""
+"""All nodes are found from some of them, and the reason is status if none answers."""
 
 import socket
-from collections.abc import Iterator
 from contextlib import ExitStack, closing
 
 import pytest
 
 from orchestrator.admin.remote.access import RemoteAccess
 from orchestrator.errors import NoCluster, NoQuorum, UsageError
+from tests.orchestrator.admin.scripted import CLUSTER_ID, GONE
 from tests.support.fake_node import FakeNode, Fields, Request
-
-CLUSTER_ID = "0123456789abcdef0123456789abcdef"
-
-
-@pytest.fixture
-def stack() -> Iterator[ExitStack]:
-    with ExitStack() as stack:
-        yield stack
-
-
-@pytest.fixture
-def refused(stack: ExitStack) -> str:
-    """Return an endpoint that refuses connections."""
-    held = stack.enter_context(closing(socket.socket()))
-    held.bind(("127.0.0.1", 0))
-    return f"tcp://127.0.0.1:{held.getsockname()[1]}"
 
 
 def member(name: str, client: str, incarnation: int = 1, role: str = "voter") -> Fields:
     peer = "tcp://127.0.0.1:7500"
     return {"id": name, "incarnation": incarnation, "peer": peer, "client": client, "role": role}
+
+
+@pytest.fixture
+def short_timeouts(monkeypatch):
+    """Don't wait long for nodes that will never answer."""
+    for name in ("discovery.ANSWER_SECONDS", "discovery._CONNECT_SECONDS"):
+        monkeypatch.setattr(f"orchestrator.admin.remote.{name}", 0.2)
 
 
 def node(
@@ -47,8 +38,8 @@ def node(
         known = None if leader is None else {"id": leader, "client": "tcp://n1.example:7400"}
         fields = {"node": name, "term": 3, "leader": known}
         if request["op"] == "status":
-            told = {"role": "follower", "caught_up": True, "alarms": []}
-            return {**fields, "cluster": "c", "cluster_id": cluster_id, **told}
+            status = {"role": "follower", "caught_up": True, "alarms": []}
+            return {**fields, "cluster": "c", "cluster_id": cluster_id, **status}
         return {**fields, "members": members, "configuration_index": index}
 
     return stack.enter_context(FakeNode(answer)).endpoint
@@ -101,10 +92,10 @@ def test_a_node_that_looks_for_its_cluster_may_be_named_too(stack: ExitStack) ->
 
 
 def test_a_member_whose_address_another_cluster_has_is_not_called_unreachable(
-    stack: ExitStack, refused: str
+    stack: ExitStack,
 ) -> None:
     elsewhere = node(stack, "n2", [], cluster_id="f" * 32)
-    members = [member("n1", refused), member("n2", elsewhere), member("n3", refused)]
+    members = [member("n1", GONE), member("n2", elsewhere), member("n3", GONE)]
     access = RemoteAccess([node(stack, "n1", members, leader=None)], "")
     state = access.load()
 
@@ -118,30 +109,30 @@ def test_a_member_whose_address_another_cluster_has_is_not_called_unreachable(
     }
 
 
-def test_each_address_has_its_reason_if_no_node_answers(stack: ExitStack, refused: str) -> None:
+def test_each_address_has_its_reason_if_no_node_answers(stack, short_timeouts) -> None:
     silent = stack.enter_context(closing(socket.create_server(("127.0.0.1", 0))))
     place = f"tcp://127.0.0.1:{silent.getsockname()[1]}"
 
     with pytest.raises(NoCluster) as caught:
-        RemoteAccess([refused, place], "RAFTCACHE_ENDPOINTS").load()
+        RemoteAccess([GONE, place], "RAFTCACHE_ENDPOINTS").load()
 
     first, refuses, listens = caught.value.message.splitlines()
     assert first.endswith("RAFTCACHE_ENDPOINTS")
-    assert refuses == f"{refused.removeprefix('tcp://')}: Connection refused"
+    assert refuses == f"{GONE.removeprefix('tcp://')}: Connection refused"
     assert listens.startswith(f"{place.removeprefix('tcp://')}: accepts connections, but does not")
 
 
-def test_a_cluster_that_was_found_once_is_not_forgotten(stack: ExitStack) -> None:
+def test_a_cluster_that_was_found_once_is_not_forgotten(request) -> None:
     with ExitStack() as first:
-        cluster = RemoteAccess([node(first, "n1", [member("n1", "tcp://a:1")])], "")
+        cluster = RemoteAccess([node(first, "n1", [member("n1", GONE)])], "")
         known = cluster.load()
-        known.nodes[0].client = cluster.seeds[0]
 
+    request.getfixturevalue("short_timeouts")
     assert cluster.load() is known
 
 
-def test_without_a_quorum_nothing_is_sent(stack: ExitStack, refused: str) -> None:
-    members = [member(name, refused) for name in ("n1", "n2", "n3")]
+def test_without_a_quorum_nothing_is_sent(stack: ExitStack) -> None:
+    members = [member(name, GONE) for name in ("n1", "n2", "n3")]
 
     client = RemoteAccess([node(stack, "n1", members, leader=None)], "").client(1.0)
     with closing(client), pytest.raises(NoQuorum, match="1 of 3 nodes answer, and 2 must agree"):

@@ -6,9 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.admin.observe.view import ClusterView, NodeView
 from orchestrator.hosting.credentials.folder import CredentialFolder
-from raftcache.key_files import Trusted, TrustedClient
 from tests.support.nodes import Nodes, write_settings
 from tests.support.shell import run_here
 from tests.support.waiting import wait_until
@@ -89,58 +87,3 @@ def test_status_reports_a_node_that_still_trusts_a_revoked_key(tmp_path, monkeyp
         wait_until(lambda: line in run_here("status")[1], "the alarm is printed")
         shutil.copy(folder.path / "trusted.json", tmp_path / "copy")
         wait_until(lambda: status("ok", []), "the alarm has ended")
-
-
-@pytest.mark.parametrize(
-    ("digests", "differing"),
-    [
-        ("aaa", ""),
-        ("aba", "1"),
-        ("ab", "01"),
-        ("abc", "012"),
-        ("aabb", "0123"),
-        ("aabba", "23"),
-        ("a--", ""),
-        ("a-b", "02"),
-        ("---", ""),
-    ],
-)
-def test_nodes_outside_the_majority_of_those_that_report_their_trusted_keys_differ(
-    digests, differing
-):
-    """``-`` is a node of a release that does not report them."""
-    unknown = dict.fromkeys(["role", "term", "commit", "applied", "pid", "resident_bytes"])
-    nodes = [
-        NodeView(
-            **unknown,
-            name=str(place),
-            state="ready",
-            client="",
-            supervisor=None,
-            status={} if digest == "-" else {"trusted_keys": digest},
-        )
-        for place, digest in enumerate(digests)
-    ]
-    view = ClusterView(
-        cluster="", nodes=nodes, leader="0", term=1, quorum=2, supervisor_running=None
-    )
-
-    assert "".join(view.differing_keys) == differing
-    assert view.health == ("degraded" if differing else "ok")
-
-
-def test_the_digest_of_trusted_keys_depends_on_all_but_their_order():
-    def digest(cluster="ab", nodes=(("n1", "cd"), ("n2", "e")), client=("web", "read", "fg")):
-        name, role, keys = client
-        clients = {name: TrustedClient(role, [*keys])}
-        return Trusted(1, [*cluster], {name: [*keys] for name, keys in nodes}, clients).digest()
-
-    assert digest("ba", (("n2", "e"), ("n1", "dc")), ("web", "read", "gf")) == digest()
-    changed = [
-        digest(cluster="a"),
-        digest(nodes=(("n1", "cd"),)),
-        digest(nodes=(("n1", "c"), ("n2", "e"))),
-        digest(client=("web", "write", "fg")),
-        digest(client=("web", "read", "f")),
-    ]
-    assert len({digest(), *changed}) == len(changed) + 1

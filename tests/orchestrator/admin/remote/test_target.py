@@ -18,9 +18,10 @@ from orchestrator.errors import UsageError
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.paths import locate
 from orchestrator.hosting.folder.state import new_state, save
+from tests.support.nowhere import NOWHERE
 from tests.support.shell import run_here
 
-OTHER = "tcp://n1.example:7400"
+OTHER = f"tcp://{NOWHERE}"
 
 
 @pytest.fixture
@@ -52,7 +53,7 @@ def seeds(call: Call) -> object:
 
 
 def test_endpoints_option_always_takes_precedence(call: Callable[..., Call], local: str) -> None:
-    assert seeds(call("--endpoints", "n1.example")) == (OTHER,)
+    assert seeds(call("--endpoints", NOWHERE)) == (OTHER,)
 
 
 def test_the_variable_counts_only_without_a_cluster_here(
@@ -98,31 +99,31 @@ def test_other_commands_say_that_they_are_for_this_host(verb: str) -> None:
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (["kill", "n1", "--endpoints", "a"], "`kill` is not for --endpoints"),
+        (["kill", "n1", "--endpoints", NOWHERE], "`kill` is not for --endpoints"),
         (["get", "k", "--key", "x", "--state", "x"], "--key is for --endpoints"),
-        (["get", "k", "--key", "no-file", "--endpoints", "a"], "no-file does not exist"),
+        (["get", "k", "--key", "no-file", "--endpoints", NOWHERE], "no-file does not exist"),
         (["get", "k", "--endpoints", "a:b"], "'a:b' is no address"),
-        (["--endpoints", "a", "get", "k", "--file", "cluster.yaml"], "name two clusters"),
-        (["snapshot", "restore", "x", "--endpoints", "a"], "raftcache node --restore FILE"),
-        (["add", "n4", "--endpoints", "a"], "a NAME and its --address are needed"),
-        (["add", "n4", "--name", "n5", "--endpoints", "a"], "NAME and --name differ"),
+        (["--endpoints", NOWHERE, "get", "k", "--file", "cluster.yaml"], "name two clusters"),
+        (["snapshot", "restore", "x", "--endpoints", NOWHERE], "raftcache node --restore FILE"),
+        (["add", "n4", "--endpoints", NOWHERE], "a NAME and its --address are needed"),
+        (["add", "n4", "--name", "n5", "--endpoints", NOWHERE], "NAME and --name differ"),
     ],
 )
 def test_invalid_arguments_are_refused(arguments: list[str], message: str) -> None:
-    code, _, said = run_here(*arguments)
+    code, _, err = run_here(*arguments)
 
     assert code in {64, 78}
-    assert message in said
+    assert message in err
 
 
 def test_a_wrong_variable_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("RAFTCACHE_ENDPOINTS", "http://n1")
 
-    code, _, said = run_here("get", "k")
+    code, _, err = run_here("get", "k")
 
     assert code == 64
-    assert "RAFTCACHE_ENDPOINTS: 'http://n1' is no address" in said
+    assert "RAFTCACHE_ENDPOINTS: 'http://n1' is no address" in err
 
 
 def test_advice_is_for_the_cluster_at_the_endpoints() -> None:
@@ -131,7 +132,7 @@ def test_advice_is_for_the_cluster_at_the_endpoints() -> None:
     by_option = hint_for(RemoteAccess([OTHER], "--endpoints"), hint)
     by_variable = hint_for(RemoteAccess([OTHER], "RAFTCACHE_ENDPOINTS"), hint)
 
-    shown = "bin/cluster status --endpoints n1.example:7400   shows more\ncheck the disk"
+    shown = f"bin/cluster status --endpoints {NOWHERE}   shows more\ncheck the disk"
     assert by_option == shown
     assert by_variable == "bin/cluster status   shows more\ncheck the disk"
 

@@ -1,0 +1,33 @@
+"""Views of a cluster that tests make up, without any node."""
+
+from orchestrator.admin.observe.probe import Prober
+from orchestrator.admin.observe.view import ClusterView, NodeView
+
+
+def node(name, **fields):
+    """Return a voter that is ready, unless ``fields`` say otherwise."""
+    unknown = dict.fromkeys(NodeView.__struct_fields__)
+    usual = {"name": name, "state": "ready", "client": "", "pid": 1, "voter": True}
+    return NodeView(**unknown | usual | fields)
+
+
+def view_of(*nodes, **fields):
+    """Return a cluster that n1 leads in term 4, unless ``fields`` say otherwise."""
+    usual = {"cluster": "demo", "leader": "n1", "term": 4, "quorum": 2, "supervisor_running": True}
+    return ClusterView(nodes=[*nodes], **usual | fields)
+
+
+THREE_READY = view_of(node("n1"), node("n2"), node("n3"))
+
+
+class FixedStatuses(Prober):
+    """A prober that always returns the same statuses, and counts the requests."""
+
+    def __init__(self, *statuses):
+        super().__init__({})
+        self.asked = 0
+        self._statuses = {status["node"]: status for status in statuses}
+
+    def statuses(self, _names, _seconds):
+        self.asked += 1
+        return self._statuses
