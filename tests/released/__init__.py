@@ -1,1 +1,1 @@
-"""What the releases promise to programs, compared with the product of today."""
+"""Compatibility with the releases."""

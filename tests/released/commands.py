@@ -1,4 +1,4 @@
-"""The verbs of the command line and their options, as their help pages have them."""
+"""The commands and their options, as the help pages list them."""
 
 import contextlib
 import io

@@ -1,8 +1,7 @@
 """Moves a stored cluster to other ports.
 
-A cluster's ports are in its log and its snapshots, for its members are. Here the digits of each
-endpoint are replaced by as many others, and the checksums around them computed anew; all else stays
-as the release has written it.
+The log and the snapshots contain the endpoints of the members. Their ports are replaced by others
+of the same length, and the checksums are updated. All other bytes stay as the release wrote them.
 """
 
 import json
@@ -25,7 +24,7 @@ from raftcache.storage.wal_format import (
 )
 
 _SNAPSHOT_META = 36
-"""Where the length of a snapshot's description stands, and the description behind it."""
+"""The offset of a snapshot's metadata, which begins with its length."""
 _MORE = 0x8000_0000
 
 

@@ -7,6 +7,7 @@ from inspect import Parameter, Signature
 from typing import Any
 
 MODULES = [
+    "raftcache",
     "raftcache.client",
     "raftcache.client.recipes",
     "raftcache.errors",
@@ -148,7 +149,7 @@ def _call_differences(was: str, now: Any, where: str) -> list[str]:
             except TypeError as error:
                 return [f"{where}{was} is {now} now: {error}"]
             if any(bound.get(name, name) != name for name in positional):
-                return [f"{where}{was} is {now} now: the order is another"]
+                return [f"{where}{was} is {now} now: the order differs"]
     return []
 
 

@@ -1,7 +1,7 @@
 """Record what a release promises: ``python -m tests.released.record COMMIT``.
 
-Copy this folder into a checkout of the release and run it there. Copy the folder COMMIT that it
-writes back, and add the commit to ``releases.RELEASES``.
+Copy this folder and tests/support into a checkout of the release, and run it there. Copy the folder
+COMMIT that it writes back, and add the commit to ``releases.RELEASES``.
 """
 
 import contextlib
@@ -11,8 +11,11 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
+from tests.support.redis_gateway import RedisGateway, single_node
+
 from .commands import describe_commands
 from .python_names import describe_modules
+from .redis_replies import record_replies
 from .releases import HERE
 from .shapes import Shape, is_shared, merged, shape_of
 from .situations import SITUATIONS, ask, commands_of, write_files
@@ -45,9 +48,21 @@ def write_answers(found: dict[str, Any], path: Path) -> None:
         file.write("\n}\n")
 
 
+def write_redis_replies(path: Path) -> None:
+    """Write the replies of the Redis gateway, with a line for each command."""
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        single_node(Path(folder)) as endpoints,
+        RedisGateway(endpoints) as gateway,
+    ):
+        lines = ",\n".join(map(json.dumps, record_replies(gateway)))
+    path.write_text(f"[\n{lines}\n]\n")
+
+
 if __name__ == "__main__":
     target = HERE / sys.argv[1]
     target.mkdir(exist_ok=True)
+    write_redis_replies(target / "redis.json")
     record_data(target)
     names = {"python": describe_modules(), "commands": describe_commands()}
     (target / "names.json").write_text(json.dumps(names, indent=1) + "\n")

@@ -2,6 +2,7 @@
 
 import io
 import json
+import lzma
 import subprocess
 import tarfile
 from pathlib import Path
@@ -10,13 +11,13 @@ from typing import Any
 import pytest
 
 HERE = Path(__file__).parent
-RELEASES = ["f8340bf", "855975b"]
+RELEASES = ["f8340bf", "855975b", "e65ea89"]
 """Oldest first."""
 PACKAGES = ("raftcache", "orchestrator")
 
 
 def releases_with(name: str) -> list[str]:
-    """Return the releases that have a recorded file; the first had no standalone nodes."""
+    """Return the releases that have a recorded file."""
     return [release for release in RELEASES if (HERE / release / name).exists()]
 
 
@@ -29,6 +30,12 @@ def unpack(release: str, name: str, folder: Path) -> Path:
     """Unpack a recorded folder, and return its path."""
     with tarfile.open(HERE / release / f"{name}.tar.xz") as archive:
         archive.extractall(folder, filter="data")
+    return folder / name
+
+
+def decompress(release: str, name: str, folder: Path) -> Path:
+    """Write a recorded file into a folder, and return its path."""
+    (folder / name).write_bytes(lzma.decompress((HERE / release / f"{name}.xz").read_bytes()))
     return folder / name
 
 

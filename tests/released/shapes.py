@@ -1,4 +1,4 @@
-"""The shape of JSON documents: which keys they have, and what stands there."""
+"""The shape of JSON documents: their keys, and the types of their values."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -19,7 +19,7 @@ SHARED = {"status", "members"}
 """Objects that are the same in every document: described once, under the key's own name."""
 
 Shape = dict[str, str]
-"""What may stand at each path, such as ``nodes[].role``: ``=word`` or a kind, with | between."""
+"""The values at each path, such as ``nodes[].role``: ``=word`` or a type, separated by |."""
 
 
 def shape_of(documents: list[Any]) -> Shape:
@@ -28,7 +28,7 @@ def shape_of(documents: list[Any]) -> Shape:
 
 
 def merged(shapes: list[Shape]) -> Shape:
-    """Return what may stand at each path in any of some documents."""
+    """Return the types that each path has in any of these shapes."""
     return _joined(
         (path, kind) for shape in shapes for path, kinds in shape.items() for kind in _split(kinds)
     )
@@ -91,7 +91,7 @@ def _split(kinds: str) -> set[str]:
 
 
 def _may_lack(now: Shape, path: str) -> bool:
-    """Tell whether something above is an empty list, or null: then nothing can be below."""
+    """Tell whether a parent of the path is null or an empty list."""
     above = path
     while above:
         above = above[:-2] if above.endswith("[]") else above.rpartition(".")[0]

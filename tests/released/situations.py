@@ -1,4 +1,4 @@
-"""What the commands are asked in each situation of a cluster: answers.json has what they said.
+"""The commands that are run in each state of a cluster. answers.json has their results.
 
 The answers of a release lack the commands that were added later. So a new command must not change
 what those after it answer.
@@ -34,6 +34,12 @@ limits: {value: 2MiB, request: 5MiB, clients: 100}
 chaos: {enabled: false}
 restart: never
 """,
+    "more-keys.yaml": """\
+gateway: {redis: "127.0.0.1:6379"}
+raft: {read_lease: never}
+cache: {max_bytes: 1TiB, eviction: allkeys-lfu}
+limits: {history: 9MiB}
+""",
     "history.jsonl": """\
 {"schema": 1, "kind": "history"}
 {"client": "a", "op": "set", "args": {"value": "v"}, "key": "k", "outcome": "ok", "call_ns": 1,\
@@ -64,6 +70,10 @@ render compose; render kubernetes; render systemd; render systemd --hosts a,b,c 
 keys create keys --nodes n1; keys create keys --nodes n1; keys add keys web; keys add keys n2 --node
 keys replace keys web; keys replace keys web --next; keys list keys; keys list missing
 keys revoke keys web; keys revoke keys nobody
+credentials create new --nodes n1; credentials add new web; credentials replace new web
+credentials list new; credentials revoke new web; credentials revoke new web
+append a b; copy a b; export file; import missing; snapshot inspect bad.yaml; check more-keys.yaml
+chaos show storm; demo --list; demo figure-8; demo --break election-restriction
 """,
     "up": """
 up; up; status; wait; ps; env; up --dry-run; up --nodes 5
@@ -75,8 +85,12 @@ keys; keys --values; keys --count
 watch greeting --from-rev 1 -n 1 --prev; watch new --from-rev 1 -n 2
 set token a --if-absent; set token b --if-absent; ttl token; ttl missing
 expire token 1h; ttl token; expire token never; expire missing 1h
+append text a; set text b --keep-ttl; copy text other; copy text other --if-absent
+copy other moved --move; copy missing other; export text.csv --prefix text; export text.csv
+export text.csv --force --format jsonl; import text.csv --dry-run; import text.csv; import bad.yaml
 lock job -- true; lock job -- false; lock job -- no-such-command
 snapshot save kept; snapshot save kept; snapshot save kept --force --from n1; snapshot restore kept
+snapshot inspect kept; snapshot save backups --keep 1
 logs -n 1; logs supervisord gateway -n 1
 heal; link n1 n2 --drop 0.1; faults; status; heal n1; link n9 n2 --drop 0.1
 partition 'leader|followers'; heal; isolate one-follower --in --for 1ms; wait
@@ -102,7 +116,7 @@ set a b; get a; incr a; delete a; keys; lock a -- true; watch
 kill n1; stop n1; pause n1; resume; start; restart
 add; remove n1; replace n1; scale 5; transfer; snapshot save other
 partition 'n1|n2'; isolate n1; link n1 n2 --drop 1; heal; faults; events
-snapshot save offline --offline
+append a b; copy a b; export file; import text.csv; snapshot save offline --offline
 down; down --wipe; status
 """,
     "on their own": """
@@ -140,6 +154,11 @@ def succeed(*commands: str) -> None:
     for command in commands:
         answer = ask(command)
         assert answer.exit_code == 0, (command, answer)
+
+
+def endpoints_here() -> list[str]:
+    """Return the endpoints of the cluster in the current folder."""
+    return ask("env").documents[0]["environment"]["RAFTCACHE_ENDPOINTS"].split(",")
 
 
 def write_files(folder: Path) -> None:

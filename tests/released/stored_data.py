@@ -3,6 +3,7 @@
 - ``state``: a cluster of three nodes after a failover, an `add` and a `remove`
 - ``kept.snapshot``: what `snapshot save` wrote for it
 - ``young``: a cluster that was stopped after its first writes, with its whole log
+- ``export.jsonl`` and ``export.csv``: what `export` wrote for ``young``
 - ``standalone``: the data folder of a node that was killed, its keys, and the tokens of a gateway
 """
 
@@ -14,27 +15,36 @@ import tarfile
 import tempfile
 from pathlib import Path
 
+from orchestrator.hosting.processes.ports import reserve_ports
 from raftcache.client import Client, Set
 from raftcache.gateway.access.token_file import create_tokens
+from tests.support.redis_gateway import RedisGateway
 from tests.support.standalone_nodes import Hosts
 
-from .situations import succeed
+from .situations import endpoints_here, succeed
 
 SETTINGS = {"state": "cluster.yaml", "young": "young.yaml"}
 ITEMS = {"state": "expected.json", "young": "young.json", "standalone": "standalone.json"}
-BOUND = b"bound"
-"""The key that belongs to a session."""
+EXPORTS = ["export.jsonl", "export.csv"]
+BOUND = (b"bound", b"queue/mail/state/claims/")
+"""The prefixes of the keys that belong to a session."""
+JOBS = [b"failed", b"claimed", b"released", b"", b"\x00\xff"]
+"""The jobs of the queue ``mail``. The last three are waiting."""
+IN_3021_MS = 33_177_117_420_123
+OFFSETS = [80, *(band * 100 + k for band in range(3) for k in range(1, 5))]
+"""The ports of the clusters, from their base port."""
 _YEAR_S = 365 * 86_400
 _YAML = {
     "state": """\
 cluster: kept
 nodes: 3
-base_port: 16400
-gateway: {http: 127.0.0.1:16480}
+base_port: BASE
+gateway: {http: 127.0.0.1:HTTP}
 storage: {segment: 64KiB, snapshot_wal: 256KiB}
 cache: {eviction: volatile-lru}
+limits: {history: 9MiB}
 """,
-    "young": "cluster: young\nnodes: 3\nbase_port: 16700\nstorage: {segment: 64KiB}\n",
+    "young": "cluster: young\nnodes: 3\nbase_port: BASE\nstorage: {segment: 64KiB}\n",
 }
 _NOT_STORED = {"logs", "run"}
 
@@ -74,15 +84,50 @@ def write_all_kinds(cache: Client, tag: str) -> None:
     cache.expire(f"ttl/{tag}/never", None)
 
 
+def _write_version_5(cache: Client, tag: str) -> None:
+    """Write with each command of version 5. Some of them are sent only by the Redis gateway."""
+    cache.set(f"ttl/{tag}/fixed", "kept", keep_ttl=True)
+    cache.append(f"{tag}/2", ', "appended"\r\n')
+    cache.incr_float(f"{tag}/float", 0.1)
+    cache.copy(f"ttl/{tag}/fixed", f"ttl/{tag}/copy")
+    cache.set(f"{tag}/formula", "=1+1")
+    commands = [
+        *("SELECT 2", "SET flushed 1", "FLUSHDB", "SELECT 15", f"SET {tag} v PXAT {IN_3021_MS}"),
+        *("SELECT 0", f"SETRANGE {tag} 2 x", "SET old 1", f"RENAME old {tag}-new", "WATCH n"),
+        *("MULTI", "INCR n", "STRLEN n", "EXEC", "EVAL redis.call('incr','n') 0"),
+    ]
+    with RedisGateway(endpoints_here()) as gateway, gateway.wire() as wire:
+        replies = wire.ask_all([command.split() for command in commands])
+    assert not any(reply.startswith(b"-") for reply in replies), replies
+
+
+def _write_queue(cache: Client) -> None:
+    mail = cache.queue("mail", max_attempts=2)
+    mail.put_many([b"done", *JOBS])
+    mail.get().ack()
+    for _ in range(2):
+        mail.get().release()
+    mail.get()
+    mail.get().release()
+
+
 def record_data(target: Path) -> None:
     """Write all files with data to the folder of a release."""
     for name, fill in (("state", _fill_state), ("young", _fill_young)):
-        with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
-            Path("cluster.yaml").write_text(_YAML[name])
-            (target / SETTINGS[name]).write_text(_YAML[name])
-            succeed("up")
-            with Client.local(folder, session_ttl=3600, timeout=1) as cache:
+        with (
+            tempfile.TemporaryDirectory() as folder,
+            contextlib.chdir(folder),
+            contextlib.closing(reserve_ports("127.0.0.1", OFFSETS, start=id(folder))) as ports,
+        ):
+            text = (
+                _YAML[name].replace("BASE", str(ports.base)).replace("HTTP", str(ports.base + 80))
+            )
+            Path("cluster.yaml").write_text(text)
+            (target / SETTINGS[name]).write_text(text)
+            with contextlib.ExitStack() as clients:
                 try:
+                    succeed("up")
+                    cache = clients.enter_context(Client.local(folder, session_ttl=3600))
                     fill(cache, target)
                     _write_items(cache, target / ITEMS[name])
                 finally:
@@ -99,18 +144,31 @@ def _write_snapshots(cache: Client) -> None:
 
 
 def _fill_young(cache: Client, target: Path) -> None:
+    _write_first(cache)
+    for name in EXPORTS:
+        _keep_output("export", name, target)
+
+
+def _write_first(cache: Client) -> None:
     write_all_kinds(cache, "a")
-    cache.set(BOUND, "1", bind=True)
+    _write_version_5(cache, "a")
+    _write_queue(cache)
+    cache.set("bound", "1", bind=True)
 
 
 def _fill_state(cache: Client, target: Path) -> None:
-    _fill_young(cache, target)
+    _write_first(cache)
     _write_snapshots(cache)
     succeed("kill leader", "start", "add", "remove n1", "wait")
     _write_snapshots(cache)
     write_all_kinds(cache, "b")
-    succeed("snapshot save kept")
-    (target / "kept.snapshot.xz").write_bytes(lzma.compress(Path("kept").read_bytes()))
+    _write_version_5(cache, "b")
+    _keep_output("snapshot save", "kept.snapshot", target)
+
+
+def _keep_output(command: str, name: str, target: Path) -> None:
+    succeed(f"{command} {name}")
+    (target / f"{name}.xz").write_bytes(lzma.compress(Path(name).read_bytes()))
 
 
 def _record_standalone(folder: Path, target: Path) -> None:

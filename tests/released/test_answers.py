@@ -1,12 +1,15 @@
 """Exit codes and ``--json`` documents of every command, in every state of a cluster.
 
-What scripts read of a release must still be there. Where an answer was wrong and is put right,
+What scripts read from a release must still be there. If you correct a wrong answer,
 change its line in the answers.json of each release.
 """
 
 import time
+from functools import cache
 
 import pytest
+
+from tests.support.waiting import BOUND_S
 
 from .releases import RELEASES, recorded
 from .shapes import differences, is_shared, merged, shape_of
@@ -14,15 +17,13 @@ from .situations import SITUATIONS, ask, commands_of, write_files
 
 RECORDED = {release: recorded(release, "answers.json") for release in RELEASES}
 ERROR_KEYS = {"schema", "verb", "ok", "error", "message", "hint", "exit_code"}
-BOUND_S = 60.0
-"""How long a busy host may take to come into the state that a command is to tell of."""
-LOOKING = {"status", "wait", "ps"}
+READ_ONLY = {"status", "wait", "ps"}
 """Commands that change nothing, and may be asked again until all nodes have answered in time."""
 
 
-def kinds_elsewhere(command):
+@cache
+def kinds_elsewhere(verb):
     """Return what the releases may say at each path in any answer of this verb."""
-    verb = command.split()[0]
     shapes = [
         shape
         for answers in RECORDED.values()
@@ -34,7 +35,7 @@ def kinds_elsewhere(command):
 
 
 def compare(answer, release, command, exit_code, expected):
-    """Return what a script that was written for a release would stumble over."""
+    """Return the differences that would break a script written for a release."""
     if answer.error is not None:
         lost = sorted(ERROR_KEYS - answer.documents[-1].keys())
         if answer.error != expected:
@@ -43,7 +44,7 @@ def compare(answer, release, command, exit_code, expected):
         lost = [f"there is no error, was {expected}"]
     else:
         shape = shape_of(answer.documents)
-        elsewhere = kinds_elsewhere(command)
+        elsewhere = kinds_elsewhere(command.split()[0])
         shared = {
             path: kinds for path, kinds in RECORDED[release]["shared"].items() if has(shape, path)
         }
@@ -54,7 +55,7 @@ def compare(answer, release, command, exit_code, expected):
 
 
 def has(shape, path):
-    """Tell whether an object that documents share is in this one at all."""
+    """Tell whether a document has the shared object that a path belongs to."""
     return any(is_shared(other) and other.split(".")[0] == path.split(".")[0] for other in shape)
 
 
@@ -76,8 +77,8 @@ def differences_in(situation):
         while True:
             answer = ask(command)
             lost = [one for name, line in expected.items() for one in compare(answer, name, *line)]
-            passes = answer.error == "try_again" or "there is no leader now" in str(answer)
-            again = passes or command.split()[0] in LOOKING
+            is_transient = answer.error == "try_again" or "there is no leader now" in str(answer)
+            again = is_transient or command.split()[0] in READ_ONLY
             if not lost or not again or time.monotonic() > deadline:
                 break
         if lost:
@@ -86,21 +87,17 @@ def differences_in(situation):
     return found
 
 
-@pytest.fixture
-def folder(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    write_files(tmp_path)
-    yield tmp_path
-    ask("down")
+@pytest.fixture(autouse=True)
+def _files(folder):
+    write_files(folder)
 
 
-@pytest.mark.slow
-def test_output_matches_the_release_without_a_cluster(folder):
+def test_output_matches_the_release_without_a_cluster():
     assert differences_in("never started") == {}
 
 
 @pytest.mark.processes
-def test_output_matches_the_release_in_every_cluster_state(folder):
+def test_output_matches_the_release_in_every_cluster_state():
     found = {
         situation: differences_in(situation)
         for situation in ("up", "degraded", "without a quorum", "down")
@@ -110,5 +107,5 @@ def test_output_matches_the_release_in_every_cluster_state(folder):
 
 
 @pytest.mark.processes
-def test_output_matches_the_release_for_commands_with_their_own_cluster(folder):
+def test_output_matches_the_release_for_commands_with_their_own_cluster():
     assert differences_in("on their own") == {}

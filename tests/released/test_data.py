@@ -1,29 +1,29 @@
-"""Data that a release has stored opens completely. ``stored_data`` tells what it is."""
+"""Data that a release has stored opens completely. ``stored_data`` describes it."""
 
 import lzma
 import re
+from contextlib import closing
 
 import pytest
 
 from orchestrator.hosting.processes.ports import reserve_ports
 from raftcache.client import Client
+from raftcache.restore import load_keyspace
+from raftcache.storage.files import OS_FILES
+from raftcache.storage.snapshot_file import SnapshotReader
+from raftcache.store.machine import StateMachine
+from tests.support.fake_node import FakeNode
+from tests.support.gateway import Store
+from tests.support.redis_gateway import RedisGateway, single_node
+from tests.support.waiting import BOUND_S
 from tests.test_tidy import MACHINE_TRACES
 
 from .moved import move_cluster
-from .releases import HERE, RELEASES, recorded, unpack
-from .situations import ask, succeed
-from .stored_data import BOUND, ITEMS, SETTINGS, describe_items
+from .releases import HERE, RELEASES, decompress, recorded, releases_with, unpack
+from .situations import endpoints_here, succeed
+from .stored_data import BOUND, EXPORTS, IN_3021_MS, ITEMS, JOBS, OFFSETS, SETTINGS, describe_items
 
-pytestmark = pytest.mark.parametrize("release", RELEASES)
-
-OFFSETS = [80, *(band * 100 + k for band in range(3) for k in range(1, 5))]
-
-
-@pytest.fixture
-def folder(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    yield tmp_path
-    ask("down")
+WITH_QUEUE = releases_with("redis.json")
 
 
 def expected_items(release, name):
@@ -31,49 +31,124 @@ def expected_items(release, name):
     return {"items": found["items"], "expiring": found.get("expiring", [])}
 
 
-def stored_items():
-    """Start the cluster here, and describe its data."""
-    succeed("up")
-    with Client.local(".") as cache:
-        return describe_items(cache)
+def unbound(described):
+    items = described["items"].items()
+    return {key: item for key, item in items if not bytes.fromhex(key).startswith(BOUND)}
 
 
-@pytest.mark.processes
-@pytest.mark.parametrize("name", SETTINGS)
-def test_a_stopped_cluster_opens(release, name, folder):
+@pytest.fixture
+def stopped(release, name, folder):
+    """Unpack a stopped cluster, and move it to free ports."""
     unpack(release, name, folder).rename(folder / ".cluster")
     text = (HERE / release / SETTINGS[name]).read_text()
     old_base = int(re.search(r"base_port: (\d+)", text)[1])
-    claim = reserve_ports("127.0.0.1", OFFSETS, start=id(folder))
-    try:
-        move_cluster(folder / ".cluster", old_base, claim.base)
+    with closing(reserve_ports("127.0.0.1", OFFSETS, start=id(folder))) as ports:
+        move_cluster(folder / ".cluster", old_base, ports.base)
         for offset in (0, 80):
-            text = text.replace(str(old_base + offset), str(claim.base + offset))
+            text = text.replace(str(old_base + offset), str(ports.base + offset))
         (folder / "cluster.yaml").write_text(text)
+        yield
 
-        assert stored_items() == expected_items(release, name)
-    finally:
-        claim.close()
+
+def check_queue(cache, *, is_claimed):
+    """Take all jobs. The claim lasts as long as the session of the release."""
+    mail = cache.queue("mail", max_attempts=2)
+    stats, [failed] = mail.stats(), mail.failed()
+    assert (stats.waiting, stats.claimed, stats.failed) == (4 - is_claimed, is_claimed, 1)
+    assert mail.retry(failed.id)
+    assert mail.put("new") == 7
+
+    taken = []
+    while job := mail.get(timeout=0):
+        taken.append((job.value, job.attempt))
+        job.ack()
+
+    jobs = [*zip(JOBS, [1, 2, 2, 1, 1], strict=True), (b"new", 1)]
+    assert taken == [job for job in jobs if not is_claimed or job[0] != b"claimed"]
 
 
 @pytest.mark.processes
-def test_a_saved_snapshot_opens_with_all_keys_that_belong_to_no_session(release, folder):
-    (folder / "cluster.yaml").write_text("base_port: auto\n")
-    packed = (HERE / release / "kept.snapshot.xz").read_bytes()
-    (folder / "kept").write_bytes(lzma.decompress(packed))
+@pytest.mark.usefixtures("stopped")
+@pytest.mark.parametrize(
+    ("release", "name"),
+    [
+        (RELEASES[0], "young"),
+        *((release, "state") for release in RELEASES[:-1]),
+        pytest.param(RELEASES[-1], "state", marks=pytest.mark.feature("upgrade")),
+    ],
+)
+def test_a_stopped_cluster_opens(release, name):
+    succeed("up")
 
-    succeed("snapshot restore kept")
-
-    found, expected = stored_items(), expected_items(release, "state")
-    for data in (found, expected):
-        data["items"].pop(BOUND.hex(), None)
-    assert found == expected
+    with Client.local(".", timeout=BOUND_S) as cache:
+        assert describe_items(cache) == expected_items(release, name)
+        if release in WITH_QUEUE:
+            check_queue(cache, is_claimed=True)
 
 
+def items_in(snapshot):
+    """Describe the data of a snapshot without starting a node."""
+    store = Store()
+    with closing(SnapshotReader(OS_FILES, str(snapshot), None)) as reader:
+        store.machine = StateMachine(keyspace=load_keyspace(reader, lambda *_: None))
+    with FakeNode(store) as node, Client(node.endpoint, timeout=BOUND_S) as cache:
+        return describe_items(cache)
+
+
+@pytest.mark.usefixtures("stopped")
+@pytest.mark.parametrize("name", SETTINGS)
+@pytest.mark.parametrize("release", RELEASES)
+def test_the_log_and_the_snapshots_of_a_stopped_cluster_can_be_read(release, name):
+    succeed("snapshot save saved --offline")
+
+    assert items_in("saved") == expected_items(release, name)
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_a_saved_snapshot_can_be_read(release, tmp_path):
+    snapshot = decompress(release, "kept.snapshot", tmp_path)
+
+    assert items_in(snapshot) == expected_items(release, "state")
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("release", RELEASES)
+def test_a_saved_snapshot_is_restored_without_the_keys_of_sessions(release, folder):
+    (folder / "cluster.yaml").write_text("nodes: 1\nbase_port: auto\n")
+    succeed(f"snapshot restore {decompress(release, 'kept.snapshot', folder)} --keep-ttl", "up")
+
+    with Client.local(".", timeout=BOUND_S) as cache:
+        expected = expected_items(release, "state")
+        assert describe_items(cache) == expected | {"items": unbound(expected)}
+        if release in WITH_QUEUE:
+            check_queue(cache, is_claimed=False)
+            with RedisGateway(endpoints_here()) as gateway, gateway.wire() as wire:
+                replies = wire.ask_all([["INCR", "n"], ["SELECT", 15], ["PEXPIRETIME", "b"]])
+            assert replies == [b":5\r\n", b"+OK\r\n", b":%d\r\n" % IN_3021_MS]
+
+
+@pytest.mark.processes
+@pytest.mark.feature("upgrade")
+@pytest.mark.parametrize("release", releases_with(f"{EXPORTS[0]}.xz"))
+def test_exported_files_are_imported(release, tmp_path):
+    expected = expected_items(release, "young")
+    with single_node(tmp_path) as endpoints, Client(endpoints, timeout=BOUND_S) as cache:
+        for name in EXPORTS:
+            cache.delete_range(b"")
+
+            succeed(f"import {decompress(release, name, tmp_path)} --endpoints {endpoints[0]}")
+
+            found = describe_items(cache)
+            assert found["expiring"] == expected["expiring"]
+            assert {key: digest for key, (digest, _) in found["items"].items()} == {
+                key: digest for key, (digest, _) in unbound(expected).items()
+            }
+            check_queue(cache, is_claimed=False)
+
+
+@pytest.mark.parametrize("release", RELEASES)
 def test_recorded_files_have_no_paths_of_the_recording_host(release):
     traces = re.compile(f"{MACHINE_TRACES.pattern}|/tmp/".encode())
     for path in (HERE / release).iterdir():
-        content = path.read_bytes()
-        assert not traces.search(lzma.decompress(content) if path.suffix == ".xz" else content), (
-            path
-        )
+        content = lzma.decompress(path.read_bytes()) if path.suffix == ".xz" else path.read_bytes()
+        assert not traces.search(content), path

@@ -17,7 +17,7 @@ from .situations import ask
 
 @pytest.fixture
 def cluster(tmp_path, monkeypatch):
-    """Have a cluster of one node here that does as a script says."""
+    """Create a cluster of one fake node; return a function that sets its script."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(access, "run_in", lambda _folder: "a supervisord")
     (tmp_path / "cluster.yaml").write_text("nodes: 1\n")
@@ -50,8 +50,7 @@ def test_unanswered_write_exits_2(cluster, command):
 @pytest.mark.parametrize(
     "command", ["get a --timeout 1h", "keys --timeout 1h", "set a b --timeout 1h", "watch a"]
 )
-def test_a_ctrl_c_is_130(cluster, command):
-    """It comes while the node takes its time."""
+def test_ctrl_c_during_a_request_exits_130(cluster, command):
 
     def interrupts(_node, _request):
         threading.Timer(0.1, os.kill, (os.getpid(), signal.SIGINT)).start()

@@ -2,9 +2,11 @@
 
 import pytest
 
+from raftcache import Client
 from tests.support.shell import Shell
+from tests.support.waiting import BOUND_S
 
-from .releases import RELEASES, check_out
+from .releases import RELEASES, check_out, decompress, recorded
 
 pytestmark = pytest.mark.processes
 
@@ -15,18 +17,16 @@ YAML = "nodes: 1\nbase_port: auto\n"
 def test_a_release_continues_above_the_revisions_of_the_upgraded_cluster(release, tmp_path):
     check_out(release, tmp_path)
     old, new = Shell(tmp_path, YAML, root=tmp_path), Shell(tmp_path, YAML)
+    before_upgrade = decompress(release, "kept.snapshot", tmp_path)
+    _, saved_rev = recorded(release, "expected.json")["items"][b"counter".hex()]
     try:
-        old.document("up")
-        saved_rev = old.document("set", "greeting", "hello")["mod_rev"]
-        old.document("snapshot", "save", "before-upgrade.snapshot")
-        old.document("down")
-
-        restored = new.document("snapshot", "restore", "before-upgrade.snapshot", "--wipe")
+        restored = new.document("snapshot", "restore", str(before_upgrade))
         new.document("snapshot", "save", "go-back.snapshot", "--offline")
         old.document("snapshot", "restore", "go-back.snapshot", "--wipe")
         old.document("up")
 
-        assert old.document("get", "greeting")["mod_rev"] == saved_rev
-        assert old.document("set", "a", "b")["mod_rev"] == restored["next_revision"] > 2**50
+        with Client.local(tmp_path, timeout=BOUND_S) as cache:
+            assert cache.get_record("counter").mod_rev == saved_rev
+            assert cache.set("a", "b") == restored["next_revision"] > 2**50
     finally:
         new.end()

@@ -1,4 +1,4 @@
-"""What programs and scripts use of a release is still there, and is called the same way."""
+"""The Python names and the command-line options of the releases still exist."""
 
 import pytest
 
@@ -20,23 +20,22 @@ def test_public_names_are_called_as_before(release):
 
 
 @pytest.mark.parametrize(
-    ("release", "verb"),
-    [(release, verb) for release in RELEASES for verb in RECORDED[release]["commands"]],
+    "verb", sorted({verb for one in RECORDED.values() for verb in one["commands"]})
 )
-def test_options_of_commands_are_there(release, verb):
+def test_options_of_commands_still_exist(verb):
     page = help_page(verb)
-    options = RECORDED[release]["commands"][verb]
+    options = [option for one in RECORDED.values() for option in one["commands"].get(verb, [])]
 
     assert page.startswith(f"usage: bin/cluster {verb}")
     assert [option for option in options if lacks(page, option)] == []
 
 
 @pytest.mark.parametrize(
-    ("now", "told"),
+    ("now", "message"),
     [
         ("(key, ttl=0, *, timeout=0, more=0)", None),
         ("(key, ttl=0, **options)", None),
-        ("(ttl=0, key=0, *, timeout=0)", "the order is another"),
+        ("(ttl=0, key=0, *, timeout=0)", "the order differs"),
         ("(key, *, ttl=0, timeout=0)", "too many positional arguments"),
         ("(key, ttl, *, timeout=0)", "missing a required argument: 'ttl'"),
         ("(key, ttl=0, *, timeout=0, more)", "missing a required"),
@@ -44,7 +43,7 @@ def test_options_of_commands_are_there(release, verb):
         ("(name, ttl=0, *, timeout=0)", "missing a required argument: 'name'"),
     ],
 )
-def test_incompatible_signature_change_is_detected(now, told):
+def test_incompatible_signature_change_is_detected(now, message):
     lost = differences("(key, ttl=0, *, timeout=0)", now, "f")
 
-    assert lost == [] if told is None else told in lost[0]
+    assert lost == [] if message is None else message in lost[0]

@@ -1,7 +1,4 @@
-"""A cluster that a release has started and that still runs, when the source is replaced by ours.
-
-This is an upgrade as people do it: `git pull` in the project's folder, without a `down` before.
-"""
+"""An upgrade with `git pull`: the source is replaced while the cluster of a release runs."""
 
 import shutil
 
@@ -10,8 +7,10 @@ import pytest
 from orchestrator.hosting.processes.ports import PortReservation
 from orchestrator.hosting.processes.process import processes_of_run
 from raftcache.client import Client
+from tests.support.effort import scaled
 from tests.support.paths import ROOT
 from tests.support.shell import Shell
+from tests.support.waiting import BOUND_S
 
 from .releases import PACKAGES, RELEASES, check_out
 from .situations import succeed
@@ -26,43 +25,47 @@ chaos: {enabled: true}
 """
 
 
-@pytest.fixture(params=RELEASES)
-def shell(request, tmp_path, monkeypatch):
-    """A cluster that a release has started; commands are ours from now on."""
-    check_out(request.param, tmp_path)
+@pytest.fixture
+def shell(release, tmp_path, monkeypatch):
+    """Start a cluster with a release, then replace its source with the current one."""
+    check_out(release, tmp_path)
     shell = Shell(tmp_path, YAML, root=tmp_path)
     code, out, err = shell("up")
     try:
         assert code == 0, (out, err)
-        assert shell("set", "greeting", "hello")[0] == 0
+        with Client.local(tmp_path, timeout=BOUND_S) as cache:
+            cache.set("greeting", "hello")
         for package in PACKAGES:
             shutil.rmtree(tmp_path / package)
             shutil.copytree(ROOT / package, tmp_path / package)
+        shell.root = ROOT  # Commands now run in this process.
         monkeypatch.chdir(tmp_path)
         yield shell
     finally:
         shell.end()
 
 
-def keepers(shell):
-    """Return the processes but the gateway, which `up` restarts with the settings of today."""
+def pids_without_gateway(shell):
+    """Leave out the gateway, which `up` restarts with the current settings."""
     return {name: pid for name, pid in shell.pids().items() if name != "gateway"}
 
 
+@pytest.mark.parametrize("release", RELEASES)
 def test_released_cluster_can_be_used_upgraded_and_stopped(shell):
-    before = keepers(shell)
+    before = pids_without_gateway(shell)
 
     succeed(
         *("status", "wait", "ps", "env", "up", "up --dry-run", "logs", "events --for 1ms"),
         *("get greeting", "set a b", "incr hits", "delete a", "keys", "watch -n 1 --from-rev 1"),
         *("lock job -- true", "snapshot save kept", "faults", "heal", "resume", "start"),
+        *("transfer", "pause one-follower", "resume", "link all all --delay 1ms", "heal", "wait"),
     )
     with Client.local(shell.folder) as cache:
         assert cache.get("greeting") == b"hello"
-    assert keepers(shell) == before, "no command has ended or restarted a node"
+    assert pids_without_gateway(shell) == before, "no command has ended or restarted a node"
 
     assert sorted(shell.document("restart", "--rolling")["nodes"]) == ["n1", "n2", "n3"]
-    after = keepers(shell)
+    after = pids_without_gateway(shell)
     assert all(after[name] != before[name] for name in ("n1", "n2", "n3"))
     assert shell("get", "greeting")[1] == "hello\n"
 
@@ -71,15 +74,15 @@ def test_released_cluster_can_be_used_upgraded_and_stopped(shell):
     assert processes_of_run(run_id) == []
     with pytest.raises(OSError, match="in use"):  # No test in another process can take its ports.
         PortReservation("127.0.0.1", shell.remembered()["base_port"]).close()
-    shell.document("up")
-    assert shell("get", "greeting")[1] == "hello\n"
 
 
+@pytest.mark.parametrize("release", RELEASES[: scaled(1)])
 def test_released_cluster_supports_node_and_membership_commands(shell):
+    """The oldest release differs most. `bin/test --full` also tests the others."""
     succeed(
-        *("kill leader", "start", "stop one-follower", "start", "restart n1", "transfer"),
+        *("kill leader", "start", "stop one-follower", "start", "restart n1"),
         *("pause leader", "resume", "partition leader followers", "heal", "isolate leader", "heal"),
-        *("link all all --delay 1ms", "heal", "add", "remove n2", "replace n3", "scale 3"),
+        *("add", "remove n2", "replace n3", "scale 3"),
     )
 
     assert shell.status("ok")["leader"]

@@ -17,10 +17,7 @@ from .situations import succeed
 from .stored_data import ITEMS, describe_items, write_all_kinds
 
 __all__ = ["hosts"]
-pytestmark = [
-    pytest.mark.processes,
-    pytest.mark.parametrize("release", releases_with("standalone.tar.xz")),
-]
+pytestmark = pytest.mark.parametrize("release", releases_with("standalone.tar.xz"))
 
 
 @pytest.fixture
@@ -32,6 +29,7 @@ def client(host, stored, name):
     return Client(host.endpoint, key=stored / "keys" / f"client-{name}.json", timeout=60)
 
 
+@pytest.mark.processes
 def test_data_folder_opens_and_clients_keep_their_roles(release, stored, hosts):
     [host] = hosts.add(1)
     host.data = stored / "data"
@@ -46,6 +44,7 @@ def test_data_folder_opens_and_clients_keep_their_roles(release, stored, hosts):
             assert cache.incr(name) == 1
 
 
+@pytest.mark.processes
 def test_data_folder_can_be_restored(release, stored, hosts):
     [host] = hosts.add(1)
     host.start("--restore", str(stored / "data"))
@@ -71,6 +70,7 @@ def test_tokens_keep_their_roles(stored):
     assert [tokens.role_of(token.encode()).name.lower() for token in lines.values()] == [*lines]
 
 
+@pytest.mark.processes
 def test_nodes_have_the_same_data_at_each_step_of_a_rolling_upgrade(release, hosts, tmp_path):
     source = tmp_path / "source"
     check_out(release, source)

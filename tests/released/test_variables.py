@@ -1,4 +1,4 @@
-"""RAFTCACHE_* variables: which the release sets for whom. Which it reads, other tests show."""
+"""The RAFTCACHE_* variables that the releases set for each child process."""
 
 import os
 import shlex
@@ -19,21 +19,14 @@ SET_FOR = {
 }
 
 
-@pytest.fixture
-def folder(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    for name in [name for name in os.environ if name.startswith("RAFTCACHE_")]:
-        monkeypatch.delenv(name)
-    (tmp_path / "cluster.yaml").write_text("nodes: 1\nbase_port: auto\ngateway: {http: auto}\n")
-    yield tmp_path
-    ask("down")
-
-
 def variables(lines):
     return dict(line.split("=", 1) for line in lines if line.startswith("RAFTCACHE_"))
 
 
-def test_environment_variables_for_child_programs_match_the_release(folder):
+def test_environment_variables_for_child_programs_match_the_release(folder, monkeypatch):
+    for name in [name for name in os.environ if name.startswith("RAFTCACHE_")]:
+        monkeypatch.delenv(name)
+    (folder / "cluster.yaml").write_text("nodes: 1\nbase_port: auto\ngateway: {http: auto}\n")
     up = ask("up")
     endpoints = ",".join(up.documents[0]["endpoints"])
     found = {}

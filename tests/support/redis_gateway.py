@@ -9,9 +9,11 @@ from pathlib import Path
 from typing import Any, Self
 
 from orchestrator.hosting.processes.ports import reserve_ports
+from raftcache import Client
 from raftcache.gateway.settings import Address
 from tests.support import programs
 from tests.support.gateway import Running
+from tests.support.nodes import Nodes
 from tests.support.waiting import BOUND_S, wait_until
 
 
@@ -96,6 +98,16 @@ class RedisGateway(Running):
     def wire(self) -> Wire:
         """Return a new connection for Redis' protocol."""
         return Wire(self.redis_port, self.tls)
+
+
+@contextlib.contextmanager
+def single_node(folder: Path) -> Iterator[list[str]]:
+    """Run a real node that keeps its data in memory; yield its endpoints."""
+    with Nodes(folder, 1, durability="memory") as nodes:
+        nodes.start()
+        with Client(nodes.endpoints, timeout=BOUND_S) as client:
+            client.session()  # It waits until the node accepts the newest commands.
+        yield nodes.endpoints
 
 
 @contextlib.contextmanager

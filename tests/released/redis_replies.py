@@ -1,0 +1,64 @@
+"""Commands for the Redis gateway. redis.json of a release has its replies in RESP2 and RESP3.
+
+A reply must stay exactly the same. After ``~`` it has times, ports or lists that may grow, and
+must only keep its type and its words.
+"""
+
+import re
+import shlex
+
+CONVERSATION = """
+FLUSHALL; SCRIPT FLUSH; PING; PING text; PING a b; ECHO ''; ~TIME; ROLE; WAIT 0 0; WAIT 0 -1
+~HELLO; HELLO 4; HELLO 3 AUTH other secret; AUTH secret; AUTH default secret; ~INFO; INFO cluster
+CLIENT GETNAME; CLIENT SETNAME web; CLIENT GETNAME; CLIENT SETNAME 'a b'; CLIENT SETINFO lib-ver 1
+~CLIENT ID; ~CLIENT INFO; ~CLIENT LIST; CONFIG GET databases; CONFIG GET nothing; ~CONFIG GET *
+~COMMAND COUNT; ~COMMAND LIST; COMMAND INFO mset nothing; COMMAND DOCS get; COMMAND GETKEYS MSET a 1
+~SENTINEL get-master-addr-by-name any; ~SENTINEL master any; ~SENTINEL masters
+SENTINEL replicas any; SENTINEL slaves any; SENTINEL sentinels any
+CLUSTER INFO; READONLY; READWRITE; NOTHING a; LPUSH a 1; GET; RANDOMKEY
+GET a; SET a one; GET a; RANDOMKEY; SET a two NX; SET a two XX GET; SET b 1 XX; SET a 1 NX XX
+SET '' ''; GET ''; GETDEL ''; GETDEL ''; GETSET a three; SETNX a 1; SETNX b 1; TYPE a; TYPE none
+MSET c 1 d 2; MSET c 1 d; MSETNX d 1 e 1; MSETNX e 1 f 1; MGET a none c; STRLEN a; STRLEN none
+APPEND a !; SETRANGE a 1 H; SETRANGE a -1 x; SETRANGE a 2000000 x; GETRANGE a 1 -2; SUBSTR a 9 9
+INCR n; INCRBY n 9; DECR n; DECRBY n 20; INCR a; INCRBY n x; DECRBY n 9223372036854775807
+INCRBYFLOAT n 0.1; INCRBYFLOAT a 1; INCRBYFLOAT n inf
+EXISTS a a none; TOUCH a none; DEL e none; UNLINK f; RENAME d e; RENAME none e; RENAMENX e a
+COPY a e; COPY a e REPLACE; COPY a a; COPY a a DB 1; MOVE c 1; MOVE a 1; MOVE a 16
+DBSIZE; KEYS *; KEYS [ab]; SCAN 0; SCAN 0 MATCH a TYPE string; ~SCAN 0 COUNT 1; SCAN x; SCAN 7
+TTL a; PTTL none; SETEX t 9000 v; ~TTL t; PSETEX t 9000000 v; ~PTTL t; SETEX t 0 v; SET t v EX 0
+SET t v PXAT 33177117420123; SET t w KEEPTTL; PEXPIRETIME t; EXPIRETIME t; EXPIRE t 9000 GT
+EXPIREAT t 33177117421 XX; PEXPIREAT t 33177117420000 NX; PEXPIRE t 9000000 LT; EXPIRE t 1 NX XX
+PERSIST t; PERSIST t; GETEX t EX 9000; GETEX t PERSIST; GETEX t EX 0; EXPIRE t 0; EXPIRE t 1
+SELECT 1; KEYS *; FLUSHDB; DBSIZE; FLUSHDB now; SELECT 16; SELECT 0
+EXEC; DISCARD; MULTI; MULTI; WATCH a; INCR a; GET none; PING; EXEC; MULTI; GET; EXEC; MULTI; DISCARD
+WATCH b; INCR b; MULTI; GET b; EXEC; WATCH b; INCR b; UNWATCH; MULTI; GET b; EXEC
+EVAL "return {KEYS, ARGV, 3.9, true, false, {double = 0.5}, {map = {a = 1}}}" 1 a b
+EVAL "return redis.call('incr', KEYS[1])" 1 b; EVAL "return redis.call('incr', 'a')" 0
+EVAL "return (" 0; EVAL "return 1" 2 a; EVAL_RO "return redis.call('del', 'a')" 0
+SCRIPT LOAD "return 1"; SCRIPT EXISTS DIGEST none; EVALSHA DIGEST 0; EVALSHA_RO DIGEST 0
+MULTI; EVALSHA DIGEST 0; GET b; EXEC; SCRIPT KILL; SCRIPT FLUSH; EVALSHA DIGEST 0
+RESET; GET none; QUIT
+""".replace("DIGEST", "e0e1f9fabfc9d4800c877a703b823ac0578ff8db")
+PROTOCOLS = (2, 3)
+
+
+def replies_to(commands, gateway, protocol):
+    """Send commands over a new connection, and return the replies as text."""
+    with gateway.wire() as wire:
+        wire.ask("HELLO", protocol)
+        return [wire.ask(*shlex.split(one.removeprefix("~"))).decode() for one in commands]
+
+
+def record_replies(gateway):
+    """Return each command of the conversation with its reply in each protocol."""
+    commands = re.split("; |\n", CONVERSATION.strip())
+    replies = [replies_to(commands, gateway, protocol) for protocol in PROTOCOLS]
+    return [*zip(commands, *replies, strict=True)]
+
+
+def is_compatible(command, was, now):
+    """Tell whether a client that expects the reply ``was`` can use ``now``."""
+    if not command.startswith("~"):
+        return now == was
+    old, new = ({*re.findall(r"[A-Za-z_]+", reply)} for reply in (was, now))
+    return now[0] == was[0] and old <= new

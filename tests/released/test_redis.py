@@ -1,0 +1,26 @@
+"""The Redis gateway gives the replies of the releases. ``redis_replies`` describes them."""
+
+import pytest
+
+from raftcache.gateway.redis.data.table import COMMANDS
+from raftcache.gateway.redis.server_commands import SERVER_COMMANDS
+from tests.support.redis_gateway import RedisGateway, single_node
+
+from .redis_replies import CONVERSATION, PROTOCOLS, is_compatible, replies_to
+from .releases import recorded, releases_with
+
+
+@pytest.mark.processes
+@pytest.mark.feature("upgrade")
+@pytest.mark.parametrize("release", releases_with("redis.json"))
+def test_replies_are_those_of_the_release(release, tmp_path):
+    commands, *expected = zip(*recorded(release, "redis.json"), strict=True)
+    with single_node(tmp_path) as endpoints, RedisGateway(endpoints) as gateway:
+        for protocol, replies in zip(PROTOCOLS, expected, strict=True):
+            rows = zip(commands, replies, replies_to(commands, gateway, protocol), strict=True)
+
+            assert [row for row in rows if not is_compatible(*row)] == [], f"RESP{protocol}"
+
+
+def test_the_next_release_records_every_command():
+    assert {*COMMANDS, *SERVER_COMMANDS} <= {*CONVERSATION.encode().translate(None, b"~;").split()}
