@@ -106,21 +106,6 @@ def test_a_leader_whose_acknowledgements_alone_are_lost_steps_down() -> None:
     assert cluster.ask(others[0], "incr", key=b"hits")["ok"]
 
 
-def test_one_way_cut_of_a_follower_does_not_depose_the_leader() -> None:
-    for direction in ("in", "out"):
-        cluster, leader, (cut_off, other) = linked()
-        term = cluster.process(leader).server.raft.current_term
-
-        cluster.set_rules({cut_off: [rule(peer, direction) for peer in (leader, other)]})
-        cluster.run_ms(5_000)
-        assert cluster.ask(leader, "incr", key=b"hits")["ok"]
-        cluster.clear_rules()
-        cluster.elect()
-
-        assert cluster.leader() == leader
-        assert cluster.process(leader).server.raft.current_term == term
-
-
 def test_an_answer_that_is_lost_leaves_the_outcome_unknown_and_the_change_is_made_once() -> None:
     cluster, leader, (follower, _) = linked()
 

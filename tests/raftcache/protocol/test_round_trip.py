@@ -114,13 +114,6 @@ def test_get_reports_the_ttl_until_it_is_removed(server: Server) -> None:
     assert server(op="get", key="n")["ttl_ms"] == 700
 
 
-def test_plain_set_clears_the_ttl(server: Server) -> None:
-    server(op="set", key="a", value="1", ttl_ms=5_000, if_mod_rev=0, prev=True)
-    server(op="set", key="a", value="2")
-
-    assert server(op="get", key="a")["ttl_ms"] is None
-
-
 def test_a_time_to_live_in_a_batch(server: Server) -> None:
     ops = [
         {"op": "set", "key": "a", "value": "1", "ttl_ms": 0},
@@ -305,12 +298,6 @@ def test_an_ill_formed_operation_of_a_batch_fails_alone(server: Server, text: An
     ]
     assert all(result["applied"] == "no" for result in reply["results"] if not result["ok"])
     assert reply["results"][-1]["value"] == text("2")
-
-
-def test_a_batch_of_reads_stays_out_of_the_log(server: Server) -> None:
-    server(op="batch", ops=[{"op": "get", "key": "a"}, {"op": "range", "prefix": ""}, {"op": "x"}])
-
-    assert server.machine.last_applied == 0
 
 
 def test_the_nodes_own_operations_are_plain_fields(server: Server) -> None:

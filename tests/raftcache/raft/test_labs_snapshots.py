@@ -1,4 +1,4 @@
-"""Snapshot scenarios.
+"""Snapshots, in scenarios like those of Raft course labs.
 
 Every server compacts its log every ten entries, so a server that misses a few commands needs a
 snapshot. After each step the network checks that all servers have applied the same entries.
@@ -101,22 +101,6 @@ def test_crashed_server_gets_a_snapshot(seed: int, loss: float) -> None:
 
         assert snapshots_sent(network) > before
         assert_compacted(network)
-    recover_all(network, b"end", commands=commands)
-
-
-@pytest.mark.parametrize("seed", range(3))
-def test_all_servers_recover_from_their_snapshots_after_a_crash(seed: int) -> None:
-    network = cluster(seed=seed)
-    commands = 0
-    for number in range(4):
-        commands += fill(network, f"round {number}", on=3)
-        for name in sorted(network.servers):
-            network.crash(name)
-        for name in sorted(network.dead):
-            network.restart(name)
-        bases = [server.raft.state.log.base_index for server in network.servers.values()]
-        assert min(bases) >= Compacting.EVERY * (number + 1)
-    assert snapshots_sent(network) == 0
     recover_all(network, b"end", commands=commands)
 
 

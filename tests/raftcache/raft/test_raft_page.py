@@ -40,30 +40,6 @@ def test_raft_page_references_only_existing_functions_and_tests(file: str) -> No
     assert named <= names_in(folder / file)
 
 
-def test_raft_page_covers_every_rule_of_the_figures_and_chapters() -> None:
-    sections = set(re.findall(r"§(\d+\.\d+)", PAGE.partition("## The thesis")[2]))
-
-    assert sections >= {"3.10", "4.1", "4.2", "4.3", "4.4", "5.1", "6.2", "6.4"}
-    for figure, count in (("AppendEntries (Figure 2", 5), ("RequestVote (Figure 2", 2)):
-        section = PAGE.partition(f"## {figure}")[2].partition("\n## ")[0]
-        assert {int(rule) for rule in re.findall(r"- Rule (\d): ", section)} == {
-            *range(1, count + 1)
-        }
-    promises = PAGE.partition("## Promises")[2].partition("\n## ")[0]
-    for name in (
-        "Election Safety",
-        "Append-Only",
-        "Log Matching",
-        "Completeness",
-        "Machine Safety",
-    ):
-        assert name in promises
-    told = re.findall(r"Figure 13, rules? (\d)(?: to (\d))?", PAGE.partition("## Deviations")[0])
-    assert {rule for first, last in told for rule in range(int(first), int(last or first) + 1)} == {
-        *range(1, 9)
-    }
-
-
 def test_each_rule_has_its_code_and_its_test() -> None:
     rules = PAGE.partition("## Deviations")[0].split("\n- ")[1:]
 

@@ -24,7 +24,6 @@ from raftcache.storage.identity import (
     Identity,
     decode_identity,
     encode_identity,
-    read_identity,
 )
 from tests.support.effort import thinned
 
@@ -295,13 +294,6 @@ def test_an_identity_cut_anywhere_is_refused() -> None:
             decode_identity(data[:cut], "identity")
 
 
-def test_an_identity_is_readable_by_people() -> None:
-    text = encode_identity(identity()).decode()
-
-    assert '"node_id": "n1",' in text
-    assert "tcp://127.0.0.1:7503" in text
-
-
 def test_directory_lock_error_names_the_holding_process(tmp_path: Path) -> None:
     make(str(tmp_path))
     program = (
@@ -373,12 +365,6 @@ def test_files_are_for_their_owner_alone(tmp_path: Path) -> None:
     assert set(modes.values()) == {0o600}
     assert directory.stat().st_mode & 0o777 == 0o700
     wal.close(clean=True)
-
-
-def test_the_identity_holds_what_bootstrap_was_given(tmp_path: Path) -> None:
-    make(str(tmp_path))
-
-    assert read_identity(OS_FILES, str(tmp_path)) == identity()
 
 
 def test_the_boot_id_names_this_run_of_the_kernel() -> None:

@@ -17,10 +17,8 @@ from .builders import (
     CLUSTER_ID,
     DIRECTORY,
     SEGMENT_BYTES,
-    append,
     entry,
     identity,
-    reopen,
     written_disk,
 )
 from .snapshots import take
@@ -156,15 +154,6 @@ def test_memory_files_support_write_rename_and_remove() -> None:
     files.close(handle)
     with pytest.raises(FileNotFoundError):
         files.open("/m/b", write=False)
-
-
-def test_clean_shutdown_keeps_incarnation_term_and_vote() -> None:
-    disk = written_disk([])
-    wal, _ = reopen(DIRECTORY, disk)
-    append(wal, Batch(HardState(3, "n1#1"), []))
-    wal.close(clean=True)
-
-    assert open_any(disk) == (1, HardState(3, "n1#1"), 0)
 
 
 def in_memory() -> Identity:

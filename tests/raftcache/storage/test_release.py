@@ -257,33 +257,6 @@ def test_bootstrap_refuses_a_used_directory_without_an_identity(gone: str) -> No
         bootstrap(DIRECTORY, identity(), files=disk)
 
 
-def test_the_writer_frees_the_log_on_its_own_thread(tmp_path: Path) -> None:
-    directory = str(tmp_path)
-    make(directory, segment_bytes=SEGMENT_BYTES)
-    wal, _ = reopen(directory, segment_bytes=SEGMENT_BYTES)
-    durable = threading.Semaphore(0)
-    writer = WalWriter(wal, durable.release)
-    for i in range(1, 31):
-        writer.submit(batch(sized(i), term=1))
-        writer.begin()
-        assert durable.acquire(timeout=30)
-    assert len(list(tmp_path.glob("*.seg"))) == 11
-    full = writer.size_bytes
-
-    writer.release(20)
-    writer.submit(batch(sized(31)))
-    writer.begin()
-    assert durable.acquire(timeout=30)
-    writer.close(clean=True)
-
-    left = sorted(path.name for path in tmp_path.glob("*.seg"))
-    assert writer.failure is None
-    assert writer.persisted == 31
-    # The end was asked for while segments were still to go; the rest goes next time.
-    assert 1 <= 11 - len(left) <= 7
-    assert writer.size_bytes < full
-
-
 def test_idle_writer_deletes_all_released_segments(tmp_path: Path) -> None:
     directory = str(tmp_path)
     make(directory, segment_bytes=SEGMENT_BYTES)
@@ -306,9 +279,11 @@ def test_idle_writer_deletes_all_released_segments(tmp_path: Path) -> None:
         writer.begin()
         assert durable.acquire(timeout=30)
 
+    full = writer.size_bytes
     writer.release(20)
     writer.begin()
     assert freed.wait(timeout=30)
     writer.close(clean=True)
 
     assert min(path.name for path in tmp_path.glob("*.seg")) == segment_name(8)
+    assert writer.size_bytes < full

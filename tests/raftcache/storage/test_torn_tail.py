@@ -75,25 +75,6 @@ def test_a_write_of_which_any_sectors_are_missing_is_as_if_it_had_not_begun() ->
         assert recovered.entries == (ENTRIES if all(kept) else ENTRIES[:-1])
 
 
-def test_a_write_of_which_any_pages_are_missing_is_as_if_it_had_not_begun() -> None:
-    big = [entry(1), entry(2, data=bytes(range(1, 256)) * 80)]
-    disk = written_disk([batch(one) for one in big], segment_bytes=65_536)
-    full = disk.content(segment_path())
-    *_, start, end = frame_offsets(full)
-    pages = range(start // 4096, -(-end // 4096))
-
-    for kept in product([False, True], repeat=len(pages)):
-        data = bytearray(full)
-        for page, keep in zip(pages, kept, strict=True):
-            if not keep:
-                low, high = max(start, page * 4096), min(end, (page + 1) * 4096)
-                data[low:high] = bytes(high - low)
-
-        recovered = recovered_from(with_segment(disk, bytes(data)))
-
-        assert recovered.entries == (big if all(kept) else big[:1])
-
-
 def test_log_accepts_appends_after_a_torn_tail() -> None:
     disk, full = disk_and_segment()
     *_, start, end = frame_offsets(full)

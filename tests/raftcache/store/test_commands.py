@@ -4,34 +4,46 @@ import pytest
 
 from raftcache.store import commands as formats
 from raftcache.store.commands import (
+    Append,
     Batch,
     CheckDigest,
     Command,
     Compact,
     Compare,
+    Copy,
     Delete,
     DeleteRange,
+    DeleteUnbound,
     Evict,
     Expire,
     Fenced,
     Get,
+    Group,
     IdempotentBatch,
     IdempotentCommand,
     Incr,
     IncrExpiring,
+    IncrFloat,
+    IncrStrictly,
+    Mark,
+    OpenDistinctSession,
     RaiseVersion,
     Range,
     RejectedOperation,
+    ResizeHistory,
     Set,
+    SetDeadline,
     SetExpiring,
     SetFully,
     SetKeepingTtl,
+    Stat,
     Touch,
     Txn,
     UnknownCommands,
     decode_commands,
     decode_entry,
     encode_commands,
+    keys_of,
     stamp_of,
     version_of,
 )
@@ -101,13 +113,35 @@ def test_version_3_encoding_matches_golden_bytes(command: Command, golden: str) 
         decode_entry(b"\x93\x02" + together[2:])
 
 
-def test_set_that_keeps_the_ttl_needs_version_5_also_inside_other_commands() -> None:
-    command = SetKeepingTtl(b"k", b"v")
+@pytest.mark.parametrize(
+    ("version", "command", "golden"),
+    [
+        (4, OpenDistinctSession(5, 7), "93190507"),
+        (5, ResizeHistory(1, 2), "931a0102"),
+        (5, SetKeepingTtl(b"k", b"v"), "961bc4016bc40176c0c0c2"),
+        (5, IncrStrictly(b"k", -1), "931cc4016bff"),
+        (5, IncrFloat(b"k", b"1"), "931dc4016bc40131"),
+        (5, Append(b"k", b"v", 0, 9), "951ec4016bc401760009"),
+        (5, Copy(b"k", b"t", move=True, replace=False), "951fc4016bc40174c3c2"),
+        (5, SetDeadline(b"k", 0, 7, False, "later"), "9620c4016b0007c2a56c61746572"),
+        (5, Batch((Stat(b"k"),)), "920791" + "9221c4016b"),
+        (5, Mark(b"k"), "9222c4016b"),
+        (5, Group((), (Get(b"k"),)), "93239091" + "9204c4016b"),
+        (5, Txn((), (), (DeleteUnbound(b"a", None),)), "9415909091" + "9324c40161c0"),
+    ],
+)
+def test_later_versions_match_golden_bytes(version: int, command: Command, golden: str) -> None:
+    data = bytes.fromhex(f"930{version}0191{golden}")
 
-    assert encode_commands([command], 1).hex() == "93050191" + "961bc4016bc40176c0c0c2"
-    for outer in (Batch((command,)), Txn((), (), (command,)), Fenced(b"l", 7, Batch((command,)))):
-        assert version_of(outer) == 5
-        assert decode_entry(encode_commands([outer], 1)) == (1, [outer])
+    assert encode_commands([command], 1) == data
+    assert decode_entry(data) == (1, [command])
+    assert stamp_of(data) == 1
+
+
+def test_the_keys_of_a_command_include_targets_fences_and_conditions() -> None:
+    txn = Txn((Compare(b"c", "exists", "=", True),), (Copy(b"a", b"b", False, True),), (Get(b"d"),))
+
+    assert keys_of([Fenced(b"e", 1, txn)]) == {b"a", b"b", b"c", b"d", b"e"}
 
 
 @pytest.mark.parametrize(("stamp_ms", "commands", "golden"), GOLDEN_2)

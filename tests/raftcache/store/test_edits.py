@@ -7,7 +7,7 @@ from raftcache.operations import GROUP_DEPTH_MAX, GROUP_OPS_MAX
 from raftcache.protocol.limits import Limits, Refused
 from raftcache.protocol.replies import ReplyHeader, encode_reply
 from raftcache.protocol.requests import decode_request
-from raftcache.store import commands, marks
+from raftcache.store import commands, context, marks
 from raftcache.store.context import FILLED_BYTES_MAX
 from raftcache.store.machine import StateMachine
 from raftcache.store.snapshots.new_cluster import skip_revisions
@@ -104,7 +104,18 @@ def test_gaps_and_copies_of_one_request_are_limited(store):
     assert store("copy", "m", target="k")["copied"]
 
 
-@pytest.mark.parametrize(
+@pytest.mark.parametrize(("offset", "fits"), [(8, [True, False]), (9, [False, True])])
+def test_only_gaps_that_are_filled_count_against_the_limit(store, monkeypatch, offset, fits):
+    monkeypatch.setattr(context, "FILLED_BYTES_MAX", 5)
+    store("set", "k", value="abc")
+    do = [op("append", "k", value="x", offset=at) for at in (0, offset)]
+
+    results = store("group", do=[*do, op("copy", "k", target="other")])["results"]
+
+    assert [one["ok"] for one in results] == [True, *fits]
+
+
+EDITS = pytest.mark.parametrize(
     "edit",
     [
         op("append", "k", value="1"),
@@ -113,6 +124,21 @@ def test_gaps_and_copies_of_one_request_are_limited(store):
         op("set", "k", value="1", keep_ttl=True),
     ],
 )
+
+
+@EDITS
+def test_an_edit_keeps_a_key_sliding_and_bound(store, edit):
+    session = store("session_open", ttl_ms=9_000)["session"]
+    store("set", "k", value="1", ttl_ms=500, sliding=True, bind=True, session=session)
+
+    assert store(**edit)["ok"]
+
+    record = store.machine.find(b"k")
+    assert (record.is_sliding, record.ttl_ms, record.session) == (True, 500, session)
+    assert (record.create_rev, record.mod_rev, record.key_version) == (1, 2, 2)
+
+
+@EDITS
 def test_an_edit_keeps_the_deadline_and_its_unix_time(store, edit):
     store("set", "k", value="1")
     store("set_deadline", "k", ttl_ms=500, unix_ms=YEAR_3021_MS)
@@ -144,7 +170,12 @@ def test_an_edit_keeps_the_deadline_and_its_unix_time(store, edit):
         ("0e99999999999", "1.", "1"),
         *[("1", by, "wrong_type") for by in ("", ".", " 1", "1 ", "1e", "nan", "0x", "1_0")],
         *[("1", by, "wrong_type") for by in ("1e4933", "1e-4952", "1e99999999999", "0" * 5_120)],
+        ("1", "0" * 5_119, "1"),
+        ("18446744073709551618", "1", "18446744073709551620"),
+        ("0", "4e-4951", "0"),
         ("text", "1", "wrong_type"),
+        ("", "1", "wrong_type"),
+        ("inf", "1", "out_of_range"),
         ("1", "-Inf", "out_of_range"),
         ("1e4932", "1e4932", "out_of_range"),
     ],
@@ -196,6 +227,30 @@ def test_copy_obeys_its_options(store, whole, field, source, fields, copied, val
     assert [*map(store.value, "abc")] == values
 
 
+@pytest.mark.parametrize("lifetime", [{}, {"ttl_ms": 5}, {"ttl_ms": 5, "sliding": True}])
+def test_a_copy_replaces_an_empty_value_and_the_lifetime_of_its_target(store, lifetime):
+    session = store("session_open", ttl_ms=9_000)["session"]
+    store("set", "a", value="", **lifetime)
+    store("set", "b", value="", ttl_ms=900, bind=True, session=session)
+
+    assert not store("copy", "a", target="b", replace=False)["copied"]
+    assert store("copy", "a", target="b")["copied"]
+
+    source, target = map(store.machine.find, (b"a", b"b"))
+    assert (target.deadline_ms, target.ttl_ms) == (source.deadline_ms, source.ttl_ms)
+    assert (target.session, target.create_rev, target.key_version) == (0, 2, 2)
+
+
+@pytest.mark.parametrize(("keep_bound", "left"), [(True, ["1", None]), (False, [None, None])])
+def test_delete_range_can_keep_bound_keys(store, keep_bound, left):
+    session = store("session_open", ttl_ms=9_000)["session"]
+    store("set", "a", value="1", bind=True, session=session)
+    store("set", "b", value="1")
+
+    assert store("delete_range", prefix="", keep_bound=keep_bound)["deleted"] == left.count(None)
+    assert [*map(store.value, "ab")] == left
+
+
 def test_a_copy_of_a_bound_key_outlives_the_session(store):
     session = store("session_open", ttl_ms=9_000)["session"]
     store("set", "a", value="1", bind=True, session=session)
@@ -221,6 +276,11 @@ def test_a_copy_of_a_bound_key_outlives_the_session(store):
         (5, {"ttl_ms": 5, "only": "earlier"}, False),
         (5, {"ttl_ms": 4, "only": "earlier"}, True),
         (5, {"ttl_ms": -1, "only": "later"}, False),
+        (5, {"ttl_ms": 0, "only": "later"}, False),
+        (5, {"ttl_ms": 1}, True),
+        (5, {"ttl_ms": None, "only": "later"}, True),
+        (5, {"ttl_ms": None, "only": "earlier"}, False),
+        (5, {"ttl_ms": 6, "unix_ms": 1, "only": "later"}, True),
     ],
 )
 def test_set_deadline_obeys_its_conditions(store, old_ms, fields, changed):
@@ -240,11 +300,27 @@ def test_a_deadline_that_has_passed_deletes_the_key(store, ttl_ms):
     assert not store("set_deadline", "k", ttl_ms=ttl_ms)["changed"]
 
 
+@pytest.mark.parametrize("name", ["set_deadline", "expire"])
+@pytest.mark.parametrize("sliding", [True, False])
+@pytest.mark.parametrize("ttl_ms", [700, None])
+def test_a_new_deadline_keeps_the_revision_the_session_and_sliding(store, name, sliding, ttl_ms):
+    session = store("session_open", ttl_ms=9_000)["session"]
+    store("set", "k", value="", ttl_ms=5, sliding=sliding, bind=True, session=session)
+
+    store("txn", then=[op(name, "k", ttl_ms=ttl_ms)])
+
+    record = store.machine.find(b"k")
+    assert (store.machine.store_rev, record.session) == (1, session)
+    assert record.ttl_ms == (ttl_ms if sliding and ttl_ms else 0)
+    assert store("stat", "k")["ttl_ms"] == ttl_ms
+
+
 def test_unix_times_are_compared_with_each_other_and_never_slide(store):
     mod_rev = store("set", "k", value="v", ttl_ms=100, sliding=True)["mod_rev"]
     store("set_deadline", "k", ttl_ms=500, unix_ms=7_000)
 
     assert not store("set_deadline", "k", ttl_ms=502, unix_ms=7_000, only="later")["changed"]
+    assert not store("set_deadline", "k", ttl_ms=499, only="later")["changed"]
     store.apply(commands.Touch(b"k", mod_rev))
     assert store.holds("k", "deadline_ms", 1_500)
     store("expire", "k", ttl_ms=100)
@@ -362,6 +438,15 @@ def test_a_failure_in_a_group_undoes_nothing_and_inner_conditions_see_earlier_wr
     assert [*map(store.value, "ab")] == ["x", "2"]
 
 
+@pytest.mark.parametrize("deadlines", [(0, 0), (0, 1), (1, 0)])
+def test_a_group_runs_only_if_all_conditions_hold(store, deadlines):
+    compare = [equal(key, "deadline_ms", to) for key, to in zip("ab", deadlines, strict=True)]
+    inner = {"op": "group", "do": [op("set", "k", value="v")]}
+
+    assert store("group", do=[inner], compare=compare)["succeeded"] is (deadlines == (0, 0))
+    assert store("stat", "k")["found"] is (deadlines == (0, 0))
+
+
 def test_a_repeated_group_returns_what_it_read_the_first_time(store):
     numbered = {"session": store("session_open", ttl_ms=9_000)["session"], "seq": 1}
     do = [op("get", "k"), op("stat", "k"), op("append", "k", value="x"), op("mark", "k")]
@@ -448,6 +533,11 @@ def test_an_invalid_request_is_explained(store, request_, message):
         op("copy", "a", target="a", move=True),
         op("copy", "a", target="longer", move=True),
         op("copy", "new", target="a"),
+        op("copy", "b", target="a"),
+        op("append", "a", value=""),
+        op("append", "new", value=""),
+        op("append", "new", value="x", offset=0),
+        op("append", "new", value="x", offset=VALUE_MAX - 1),
     ],
 )
 def test_the_estimated_growth_is_the_actual_one(store, request_):
@@ -460,3 +550,27 @@ def test_the_estimated_growth_is_the_actual_one(store, request_):
 
     assert store.machine.data_bytes == expected
     assert commands.may_fill([commands.Fenced(b"k", 1, commands.Group((), (command,)))])
+
+
+@pytest.mark.parametrize("key", ["timed", "plain", "new"])
+@pytest.mark.parametrize(
+    ("name", "fields"),
+    [
+        ("set", {"value": ""}),
+        ("set", {"value": "xy", "ttl_ms": 5}),
+        ("set", {"value": "xy", "ttl_ms": 5, "sliding": True}),
+        ("set", {"value": "xy", "keep_ttl": True}),
+        ("incr", {"by": -(2**63)}),
+        ("incr", {"by": -(2**63), "ttl_ms": 5}),
+        ("incr", {"by": -(2**63), "strict": True}),
+    ],
+)
+def test_the_estimated_growth_of_a_write_includes_its_deadline(store, key, name, fields):
+    store("set", "timed", value="0", ttl_ms=900)
+    store("set", "plain", value="0")
+    command = decode_request(msgspec.json.encode(op(name, key, **fields)), Limits()).command
+    expected = store.machine.data_bytes + command.growth(store.machine)
+
+    store.apply(command)
+
+    assert store.machine.data_bytes == expected

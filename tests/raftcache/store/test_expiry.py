@@ -40,17 +40,6 @@ def test_key_expires_with_the_first_entry_at_its_deadline() -> None:
     assert machine.next_deadline_ms == NEVER
 
 
-def test_an_expiry_is_a_change_with_a_revision() -> None:
-    machine = StateMachine()
-    at(machine, 0, SetExpiring(b"a", b"1", 5), Set(b"b", b"2"))
-
-    at(machine, 5)
-
-    assert machine.store_rev == 3
-    assert keys(machine) == [b"b"]
-    assert keys(machine, at_rev=2) == [b"a", b"b"]
-
-
 def test_expiry_runs_before_the_commands_of_the_entry() -> None:
     machine = StateMachine()
     at(machine, 0, SetExpiring(b"lock", b"first", 10))

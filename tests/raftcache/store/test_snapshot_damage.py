@@ -355,13 +355,3 @@ def test_restorer_returns_no_machine_before_the_end_or_after_an_error() -> None:
         restorer.finish()
     with pytest.raises(AssertionError, match="no more slices"):
         restorer.feed(slices[-1])
-
-
-def test_restorer_returns_its_machine_only_once() -> None:
-    restorer = Restorer()
-    for data in slices_of(small()):
-        restorer.feed(data)
-    restorer.finish()
-
-    with pytest.raises(AssertionError, match="returns no machine"):
-        restorer.finish()

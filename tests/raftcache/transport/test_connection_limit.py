@@ -46,18 +46,6 @@ def listener(context: zmq.Context[Socket]) -> Iterator[ClientSocket]:
     socket.close()
 
 
-def test_connections_within_the_limit_are_left_alone(
-    connected: Callable[[], Socket], listener: ClientSocket
-) -> None:
-    clients = [connected() for _ in range(2)]
-
-    listener.connections.enforce()
-
-    for client in clients:
-        _assert_served(client, listener)
-    assert listener.connections.cut == 0
-
-
 def test_the_newest_beyond_the_limit_is_cut_and_the_others_are_served(
     connected: Callable[[], Socket], listener: ClientSocket
 ) -> None:

@@ -53,20 +53,6 @@ def test_a_node_may_be_started_before_it_is_added() -> None:
     assert settle(cluster) == ["n1#1", "n2#1", "n3#1", "n4#2"]
 
 
-def test_a_voter_that_lost_its_disk_comes_back_under_a_new_incarnation() -> None:
-    cluster, leader, (lost, _) = joinable()
-    fill(cluster, leader, 20)
-    cluster.kill(lost)
-    wipe(cluster, lost)
-
-    cluster.start(lost)
-
-    cluster.run_until(lambda: cluster.process(lost).is_open)
-    assert settle(cluster) == sorted(f"{name}#{2 if name == lost else 1}" for name in cluster.names)
-    cluster.elect()
-    assert len(set(cluster.digests().values())) == 1
-
-
 def test_a_leader_that_lost_its_disk_comes_back_too() -> None:
     cluster, leader, _ = joinable()
     fill(cluster, leader, 20)

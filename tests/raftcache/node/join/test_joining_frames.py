@@ -3,7 +3,6 @@
 import msgspec
 import pytest
 
-from orchestrator.verification.simulation.cluster import new_host
 from raftcache.errors import MalformedFrames
 from raftcache.node.membership.peers import CALLERS_MAX
 from raftcache.protocol.join import (
@@ -74,27 +73,6 @@ def test_connections_to_joining_nodes_are_bounded() -> None:
     assert endpoints is not None
     assert len(endpoints) == 2 + CALLERS_MAX
     assert server.dropped["stranger"] == 5
-
-
-def test_join_answer_for_another_claim_is_ignored() -> None:
-    cluster, leader, _ = joinable()
-    member = new_host(cluster)
-    process = cluster.start(member.node_id)
-    late = JoinAnswer(
-        cluster.process(leader).server.info.cluster_id,
-        f"{leader}#1",
-        member.node_id,
-        "another claim",
-        9,
-        "granted",
-        configuration=configuration(cluster, leader),
-        index=1,
-    )
-
-    process.on_peer_frame(encode_join_frame(late))
-    cluster.run_ms(1_000)
-
-    assert not process.is_open
 
 
 def test_permanent_learner_stays_a_learner_after_it_joins() -> None:

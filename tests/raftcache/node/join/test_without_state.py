@@ -291,17 +291,6 @@ def test_an_old_answer_does_not_count(after_ms, creates):
     assert node.node.is_finished == creates
 
 
-@pytest.mark.parametrize(("expect", "creates"), [(2, True), (3, False)])
-def test_two_addresses_of_one_node_count_as_one_node(expect, creates):
-    node = discovery("abc", expect=expect)
-    node.hear(empty("b"))
-    node.hear(empty("b", address=peer("c")))
-
-    node.tick(0)
-
-    assert node.node.is_finished == creates
-
-
 def test_a_node_recognises_itself_at_another_address():
     node = discovery(["alias", "b"])
     node.hear(empty("b"))

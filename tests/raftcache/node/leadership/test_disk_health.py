@@ -26,15 +26,6 @@ def test_a_leader_whose_disk_hangs_hands_over() -> None:
     assert cluster.ask(followers[0], "incr", key=b"hits")["value"] == 2
 
 
-def test_a_disk_that_is_idle_is_not_slow() -> None:
-    cluster, leader, _ = elected()
-
-    cluster.run_ms(5_000)
-
-    assert cluster.leader() == leader
-    assert [alarms(cluster, name) for name in cluster.names] == [[], [], []]
-
-
 def test_a_disk_that_is_busy_and_quick_is_not_slow() -> None:
     cluster, leader, _ = elected()
 

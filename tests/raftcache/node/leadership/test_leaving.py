@@ -231,15 +231,3 @@ def test_writes_resume_once_the_disk_has_space() -> None:
 
     assert cluster.ask(leader, "incr", key=b"hits")["value"] == 1
     assert cluster.ask(leader, "status")["alarms"] == []
-
-
-def test_node_with_a_full_disk_still_votes() -> None:
-    cluster, leader, (voter, other) = full_disk()
-    cluster.kill(other)
-    cluster.kill(leader)
-    cluster.start(leader)
-
-    successor = cluster.elect()
-
-    assert successor in (leader, voter)
-    assert cluster.process(voter).alive

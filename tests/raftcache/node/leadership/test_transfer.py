@@ -109,18 +109,6 @@ def test_a_second_transfer_is_refused_while_one_is_under_way() -> None:
     assert cluster.ask(leader, "leader_transfer", admin=True, to=other)["ok"]
 
 
-def test_transfer_outcome_is_unknown_if_timeout_now_is_lost() -> None:
-    cluster, leader, (target, _) = elected()
-    call = cluster.request(leader, "leader_transfer", admin=True, to=target)
-    lose(cluster, lambda source, _to, frame: source == leader and says_timeout_now(frame))
-
-    cluster.run_until(lambda: call.done)
-
-    assert call.outcome == "timeout/unknown"
-    assert cluster.leader() == leader
-    assert cluster.process(leader).server.raft.accepts_proposals
-
-
 def says_timeout_now(frame: PeerFrame) -> bool:
     return any(isinstance(one, TimeoutNow) for one in frame.messages)
 

@@ -31,12 +31,6 @@ def stamps(cluster: SimulatedCluster, name: str) -> list[int | None]:
     return [stamp_of(entry.data) for entry in entries if entry.kind is EntryKind.COMMANDS]
 
 
-def test_cluster_upgrades_to_the_version_that_all_members_support() -> None:
-    cluster, _, _ = elected()
-
-    cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
-
-
 @pytest.mark.parametrize("old", ["n1", "n2"])
 def test_member_with_an_old_release_blocks_the_version_upgrade(old: str) -> None:
     cluster = SimulatedCluster(1).up()

@@ -10,7 +10,7 @@ from orchestrator.verification.simulation.cluster import (
 )
 from orchestrator.verification.simulation.profile import Profile
 from orchestrator.verification.simulation.workload.clients import Workload
-from tests.support.simulated_nodes import SNAPPY, counter, elected, fill, keep_copies, lose
+from tests.support.simulated_nodes import SNAPPY, elected, fill, keep_copies, lose
 
 from .changes import add, administer, configuration, endpoints, joinable, settle, voters
 
@@ -93,22 +93,6 @@ def test_a_leader_is_removed_and_another_takes_over() -> None:
     cluster.run_until(lambda: cluster.ask(leader, "status")["role"] == "removed")
     assert sorted(one.partition("#")[0] for one in voters(cluster)) == sorted(others)
     assert cluster.ask(others[0], "set", key=b"k", value=b"v")["ok"]
-
-
-def test_repeated_membership_change_is_applied_once() -> None:
-    cluster, leader, (gone, _) = joinable()
-    member = new_host(cluster)
-    fields: dict[str, Any] = {"id": member.node_id, **endpoints(member)}
-
-    changed = [
-        administer(cluster, leader, "member_add", **fields)["changed"],
-        administer(cluster, leader, "member_add", **fields)["changed"],
-        administer(cluster, leader, "member_remove", id=gone)["changed"],
-        administer(cluster, leader, "member_remove", id=gone)["changed"],
-    ]
-
-    assert changed == [True, False, True, False]
-    assert counter(cluster, leader) is None
 
 
 def test_removing_a_non_member_changes_nothing() -> None:

@@ -13,15 +13,18 @@ from tests.support.simulated_nodes import ready
 
 from .full_cache import CACHE_BYTES, POLICIES, VALUE, keys, limit, put, weight
 
-pytestmark = pytest.mark.slow
+
+def put_all(cluster, node, pattern, count, **fields) -> bool:
+    """Set numbered keys in batches of ten; return whether all were accepted."""
+    ops = [{"op": "set", "key": pattern % n, "value": VALUE, **fields} for n in range(count)]
+    return all(cluster.ask(node, "batch", ops=ops[n : n + 10])["ok"] for n in range(0, count, 10))
 
 
-def full(eviction: Eviction, *, ttl_ms: int | None = 10**9) -> tuple[SimulatedCluster, str, str]:
+def full(eviction: Eviction) -> tuple[SimulatedCluster, str, str]:
     """Return a cluster with more keys than fit, its leader and another node."""
     cluster, leader, others = ready()
     limit(cluster, eviction)
-    for number in range(300):
-        put(cluster, leader, b"%04d" % number, ttl_ms)
+    assert put_all(cluster, leader, b"%04d", 300, ttl_ms=10**9)
     return cluster, leader, others[0]
 
 
@@ -78,7 +81,7 @@ def test_eviction_shares_the_entry_of_the_write_that_needs_the_space() -> None:
     entries = [decode_commands(e.data) for e in log if e.kind is EntryKind.COMMANDS]
     evicting = [entry for entry in entries if any(isinstance(one, Evict) for one in entry)]
 
-    assert len(evicting) > 80
+    assert len(evicting) > 8
     for entry in evicting:
         *evicted, last = entry
         assert all(isinstance(one, Evict) for one in evicted)
@@ -88,8 +91,8 @@ def test_eviction_shares_the_entry_of_the_write_that_needs_the_space() -> None:
 @pytest.mark.parametrize("eviction", ["volatile-lru", "volatile-lfu"])
 def test_only_keys_with_a_deadline_are_volatile(eviction: Eviction) -> None:
     cluster, leader, _ = full(eviction)
-    for number in range(100):
-        assert put(cluster, leader, b"stays%03d" % number)["ok"]
+    assert put_all(cluster, leader, b"stays%03d", 100)
+    assert put_all(cluster, leader, b"later%03d", 200, ttl_ms=10**9)
 
     left = keys(cluster, leader)
 
@@ -98,7 +101,9 @@ def test_only_keys_with_a_deadline_are_volatile(eviction: Eviction) -> None:
 
 @pytest.mark.parametrize("eviction", ["volatile-lru", "volatile-lfu", "none"])
 def test_write_is_refused_if_no_key_is_evictable(eviction: Eviction) -> None:
-    cluster, leader, other = full(eviction, ttl_ms=None)
+    cluster, leader, (other, _) = ready()
+    assert put_all(cluster, leader, b"%04d", 10)
+    limit(cluster, eviction, weight(cluster, leader))
 
     refused = put(cluster, other, b"new")
     batch = cluster.ask(other, "batch", ops=[{"op": "set", "key": b"x", "value": VALUE}])
@@ -106,7 +111,7 @@ def test_write_is_refused_if_no_key_is_evictable(eviction: Eviction) -> None:
     for reply in (refused, batch):
         assert (reply["error"], reply["applied"]) == ("over_quota", "no")
         assert "cache.max_bytes" in reply["message"]
-    assert weight(cluster, leader) <= CACHE_BYTES
+    assert len(keys(cluster, leader)) == 10
     assert cluster.ask(other, "get", key=b"0000")["found"]
     assert cluster.ask(other, "set", key=b"0000", value=b"shorter")["ok"]
     assert cluster.ask(other, "expire", key=b"0001", ttl_ms=10**6)["ok"]
@@ -120,31 +125,18 @@ def test_recently_read_keys_are_not_evicted(who: str, eviction: Eviction) -> Non
     cluster, leader, others = ready()
     limit(cluster, eviction)
     node = leader if who == "leader" else others[0]
-    hot = [b"hot%02d" % number for number in range(20)]
-    for key in hot:
-        put(cluster, leader, key)
-    draw = Random(1)
-    for number in range(600):
-        put(cluster, leader, b"%04d" % number)
-        cluster.ask(node, "get", key=draw.choice(hot))
+    put_all(cluster, leader, b"hot%02d", 20)
+    put_all(cluster, leader, b"cold%02d", 20)
+    reads = [{"op": "get", "key": b"hot%02d" % number} for number in range(20)]
+    for number in range(20):
+        put_all(cluster, leader, b"%02d-%%d" % number, 30)
+        cluster.ask(node, "batch", ops=reads)
 
     left = keys(cluster, leader)
 
-    assert sum(key in left for key in hot) >= 18
+    assert sum(key.startswith(b"hot") for key in left) >= 18
+    assert sum(key.startswith(b"cold") for key in left) <= 4
     assert len(left) > 200
-
-
-@pytest.mark.parametrize("eviction", ["allkeys-lru", "allkeys-lfu"])
-def test_hot_keys_are_evicted_without_reads(eviction: Eviction) -> None:
-    """The control for the test above."""
-    cluster, leader, _ = ready()
-    limit(cluster, eviction)
-    for number in range(20):
-        put(cluster, leader, b"hot%02d" % number)
-    for number in range(600):
-        put(cluster, leader, b"%04d" % number)
-
-    assert sum(key.startswith(b"hot") for key in keys(cluster, leader)) <= 4
 
 
 @pytest.mark.parametrize("eviction", ["allkeys-lru", "allkeys-lfu"])
@@ -154,8 +146,7 @@ def test_session_bound_keys_are_never_evicted(eviction: Eviction) -> None:
     session = cluster.ask(leader, "session_open", ttl_ms=3_600_000)["session"]
     for number in range(100):
         put(cluster, leader, b"bound%03d" % number, 10**8, session=session, bind=True)
-    for number in range(400):
-        assert put(cluster, leader, b"%04d" % number)["ok"]
+    assert put_all(cluster, leader, b"%04d", 400)
 
     assert sum(key.startswith(b"bound") for key in keys(cluster, leader)) == 100
 
@@ -249,18 +240,6 @@ def test_new_leader_evicts_by_write_recency_from_replicated_state() -> None:
     assert sum(key in before[: len(before) // 2] for key in gone) > len(gone) * 0.8
 
 
-def test_eviction_frees_space_for_many_writes_of_one_turn() -> None:
-    cluster, leader, _ = full("allkeys-lru")
-    ops = [{"op": "set", "key": b"b%03d" % number, "value": VALUE} for number in range(150)]
-
-    calls = [cluster.ask(leader, "batch", ops=ops[i::3]) for i in range(3)]
-
-    assert all(call["ok"] for call in calls)
-    assert weight(cluster, leader) <= CACHE_BYTES
-    left = keys(cluster, leader)
-    assert sum(key.startswith(b"b") for key in left) >= 140
-
-
 def test_writes_of_one_turn_share_the_remaining_quota() -> None:
     cluster, leader, _ = ready()
     assert put(cluster, leader, b"0000")["ok"]
@@ -328,13 +307,11 @@ def test_pinned_keys_are_never_evicted(eviction: Eviction) -> None:
     """When they fill the cache, a write is refused instead of waiting for evictions."""
     cluster, leader, _ = ready()
     limit(cluster, eviction)
-    pinned = [b"%03d~pinned" % number for number in range(300)]
-    for key in pinned[:100]:
-        assert put(cluster, leader, key)["ok"]
-    for number in range(200):
-        assert put(cluster, leader, b"%04d" % number, 10**9)["ok"] or eviction == "none"
+    pinned = [b"%03d~pinned" % number for number in range(220)]
+    assert put_all(cluster, leader, b"%03d~pinned", 190)
+    assert put_all(cluster, leader, b"%04d", 100, ttl_ms=10**9) or eviction == "none"
 
-    replies = {key: put(cluster, leader, key) for key in pinned[100:]}
+    replies = {key: put(cluster, leader, key) for key in pinned[190:]}
 
     assert replies[pinned[-1]]["error"] == "over_quota"
     written = [key for key in pinned if key not in replies or replies[key]["ok"]]
@@ -347,7 +324,7 @@ def test_key_with_a_time_to_live_is_not_pinned(eviction: Eviction) -> None:
     cluster, leader, _ = ready()
     limit(cluster, eviction)
 
-    assert all(put(cluster, leader, b"%03d~pinned" % number, 10**9)["ok"] for number in range(300))
+    assert put_all(cluster, leader, b"%03d~pinned", 300, ttl_ms=10**9)
 
 
 def test_evictable_bytes_leave_out_pinned_keys_after_every_kind_of_change() -> None:

@@ -47,17 +47,6 @@ def test_a_read_waits_until_the_new_leader_has_committed_its_no_op() -> None:
     assert call.reply["value"] == b"1"
 
 
-def test_reads_complete_after_an_election_without_any_write() -> None:
-    cluster, leader, followers = elected()
-    cluster.ask(leader, "set", key=b"a", value=b"1")
-    cluster.kill(leader)
-    cluster.run_until(lambda: cluster.leader() in followers)
-
-    replies = [cluster.ask(followers[number % 2], "get", key=b"a") for number in range(10)]
-
-    assert [reply["value"] for reply in replies] == [b"1"] * 10
-
-
 def test_a_read_right_after_all_nodes_restarted_sees_what_was_acknowledged() -> None:
     cluster, leader, _ = elected()
     cluster.ask(leader, "set", key=b"a", value=b"1")

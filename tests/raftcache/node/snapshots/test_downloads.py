@@ -76,6 +76,19 @@ def test_only_a_few_snapshots_stay_open(monkeypatch: pytest.MonkeyPatch) -> None
     assert found == [False, True, True]
 
 
+def test_a_download_gets_the_newest_snapshot_or_exactly_the_requested_one() -> None:
+    cluster, leader, _ = elected()
+    indexes = []
+    for _ in range(2):
+        fill(cluster, leader, 1)
+        indexes.append(cluster.ask(leader, "snapshot", admin=True)["index"])
+
+    def found(**fields):
+        return cluster.ask(leader, "snapshot_read", admin=True, **fields).get("index")
+
+    assert [found(index=indexes[0]), found(), found(index=1)] == [*indexes, None]
+
+
 def test_without_a_snapshot_the_answer_says_how_to_take_one() -> None:
     cluster, leader, _ = elected()
 

@@ -1,0 +1,59 @@
+"""Estimates of the bytes that copies and appends rewrite."""
+
+import pytest
+
+from raftcache.node.requests.rewrites import Lengths, Rewrites
+from raftcache.store.commands import Append, Batch, Copy, RaiseVersion, Set, encode_commands
+from raftcache.store.machine import StateMachine
+
+NEW_KEY_BYTES = 192 + 16 + 1
+"""A key of one byte with a deadline, without its value."""
+
+
+def append(key, size, offset=None):
+    return Append(key, bytes(size), offset, size_max=100)
+
+
+def copy(key, target=b"t", *, move=False):
+    return Copy(key, target, move, replace=True)
+
+
+@pytest.mark.parametrize("place", ["request", "entry", "separate entries"])
+@pytest.mark.parametrize(
+    ("before", "command", "size", "more_growth"),
+    [
+        ([], append(b"k", 5), 10, 0),
+        ([], append(b"k", 5, 0), 10, 0),
+        ([], append(b"k", 5, 95), 95, 0),
+        ([], append(b"k", 5, 96), 0, 0),
+        ([], append(b"k", 0, 50), 0, 0),
+        ([], copy(b"k"), 10, 0),
+        ([], copy(b"n"), 0, 0),
+        ([append(b"k", 5), append(b"k", 7)], copy(b"k"), 22, 12),
+        ([append(b"k", 5, 20)], copy(b"k"), 25, 15),
+        ([append(b"k", 5, 0)], copy(b"k"), 10, 0),
+        ([Set(b"k", bytes(30)), Set(b"k", b"")], copy(b"k"), 30, 20),
+        ([Set(b"k", bytes(30))], copy(b"k", move=True), 30, 0),
+        ([Set(b"n", b"")], copy(b"n"), 0, NEW_KEY_BYTES),
+        ([append(b"n", 5)], copy(b"n"), 5, NEW_KEY_BYTES + 5),
+        ([copy(b"k", b"n", move=True)], copy(b"n"), 10, NEW_KEY_BYTES + 10),
+    ],
+)
+def test_the_estimate_follows_commands_that_are_not_applied(
+    before, command, size, more_growth, place
+):
+    store = StateMachine()
+    store.apply(1, encode_commands([RaiseVersion(5), Set(b"k", bytes(10))], 0))
+    earlier, size_before = [Rewrites(one, store, []).lengths for one in before], 0
+    if place == "request":
+        size_before = Rewrites(Batch(tuple(before)), store, []).size_bytes
+        earlier, command = [], Batch((*before, command))
+    elif place == "entry":
+        entry = Lengths()
+        for lengths in earlier:
+            entry.extend(lengths)
+        earlier = [entry]
+
+    rewrites = Rewrites(command, store, earlier)
+
+    assert (rewrites.size_bytes - size_before, rewrites.more_growth) == (size, more_growth)
