@@ -103,7 +103,7 @@ def _expect_progress(cluster: SimulatedCluster, left_out: list[str]) -> None:
         ]
         round_end_ms = min(end_ms, cluster.scheduler.now_ms + timeout_ms + profile.tick_ms)
         while cluster.scheduler.now_ms < round_end_ms and not _any_ok(calls):
-            cluster.scheduler.step()
+            assert cluster.scheduler.step(), "no node of the healed majority runs any more"
         if _any_ok(calls):
             return
     raise AssertionError(

@@ -1,23 +1,22 @@
-"""What is asked of a cluster in peace: exactly what was promised, and not a moment less."""
+"""After the faults, requests are answered in time and membership changes end."""
 
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster, let_join
 from orchestrator.verification.simulation.nemesis.all_faults import KINDS
 from orchestrator.verification.simulation.nemesis.injector import FaultInjector
+from orchestrator.verification.simulation.profile import Profile
 from orchestrator.verification.simulation.verdict.final_state import check_answered, check_rest
-from orchestrator.verification.simulation.verdict.liveness import settle_members
+from orchestrator.verification.simulation.verdict.liveness import heal_cluster, settle_members
 from orchestrator.verification.simulation.world.network import isolated
 from raftcache.node.messages.pending import ForwardedRequests
 from raftcache.raft import core, membership
-
-pytestmark = pytest.mark.slow
 
 TIMEOUT_MS = 3_000
 
 
 def cluster_that_waits() -> SimulatedCluster:
-    """Return a cluster in which a follower has handed a request on, and the frame was lost."""
+    """Return a cluster in which a forwarded request was lost."""
     cluster = SimulatedCluster(1).up()
     leader = cluster.elect()
     follower = next(name for name in cluster.names if name != leader)
@@ -26,12 +25,11 @@ def cluster_that_waits() -> SimulatedCluster:
     cluster.run_ms(20)
     cluster.network.cuts = set()
     cluster.run_ms(20)
-    assert cluster.unanswered_calls(), "or this would tell nothing"
+    assert cluster.unanswered_calls()
     return cluster
 
 
 def test_node_may_hold_a_request_until_its_deadline() -> None:
-    """What was handed on and lost on its way is answered at its deadline (seed 7002054)."""
     cluster = cluster_that_waits()
 
     check_answered(cluster)
@@ -49,7 +47,6 @@ def test_request_held_past_its_deadline_is_detected(monkeypatch: pytest.MonkeyPa
 
 
 def test_unanswered_request_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nobody waits for it any more, and its client never hears of it."""
     cluster = cluster_that_waits()
     for name in cluster.names:
         monkeypatch.setattr(cluster.process(name).server.router, "_give_up", lambda *_: None)
@@ -63,7 +60,7 @@ def test_unanswered_request_is_detected(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 def leader_asked_too_early(cluster: SimulatedCluster) -> FaultInjector:
-    """Let a leader that can't commit yet be asked to remove a member, and mend the links."""
+    """Let a leader that can't commit yet be asked to remove a member, and restore the links."""
     faults = FaultInjector(let_join(cluster), 1, KINDS)
     leader = cluster.elect()
     others = [name for name in cluster.names if name != leader]
@@ -83,7 +80,6 @@ def leader_asked_too_early(cluster: SimulatedCluster) -> FaultInjector:
 
 
 def test_settling_waits_for_a_membership_change_not_yet_started() -> None:
-    """All seemed quiet, and then a member went that everybody waited for (seed 7002390)."""
     cluster = SimulatedCluster(1).up()
     faults = leader_asked_too_early(cluster)
 
@@ -91,7 +87,7 @@ def test_settling_waits_for_a_membership_change_not_yet_started() -> None:
 
     assert faults.member_call is not None
     assert faults.member_call.outcome == "ok"
-    assert len(cluster.names) == 2, "the host without a part is taken away"
+    assert len(cluster.names) == 2, "the removed host is retired"
     cluster.elect()
 
 
@@ -105,3 +101,13 @@ def test_unfinished_membership_change_is_detected(
 
     with pytest.raises(AssertionError, match="not within"):
         settle_members(faults)
+
+
+def test_healing_fails_instead_of_hanging_if_the_last_node_ends() -> None:
+    cluster = SimulatedCluster(1, Profile(nodes=1)).up()
+    faults = FaultInjector(cluster, 1, KINDS)
+    faults.stop()
+    cluster.process("n1").crashes_at = lambda point: point == "request"
+
+    with pytest.raises(AssertionError, match="runs any more"):
+        heal_cluster(faults)
