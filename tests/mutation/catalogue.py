@@ -21,6 +21,7 @@ from .bugs.reads import READ_BUGS
 from .bugs.replication import REPLICATION_BUGS
 from .bugs.retries import RETRY_BUGS
 from .bugs.sessions import SESSION_BUGS
+from .bugs.simulator import SIMULATOR_BUGS
 from .bugs.storage import STORAGE_BUGS
 from .bugs.store import STORE_BUGS
 from .bugs.time import TIME_BUGS
@@ -52,6 +53,7 @@ BUGS: Sequence[Bug] = (
     *_in("watch", WATCH_BUGS),
     *_in("overload", RETRY_BUGS),
     *_in("bounded", BOUND_BUGS),
+    *SIMULATOR_BUGS,
 )
 
 

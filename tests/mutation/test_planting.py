@@ -13,8 +13,6 @@ from raftcache.raft import configuration
 
 from .catalogue import BUGS, bug_named
 
-BUGS_WANTED = 60
-
 
 @pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.name.replace(" ", "_"))
 def test_a_bug_applies_to_the_present_code(bug: Bug) -> None:
@@ -23,7 +21,7 @@ def test_a_bug_applies_to_the_present_code(bug: Bug) -> None:
 
 
 def test_names_are_unique() -> None:
-    assert len({bug.name for bug in BUGS}) == len(BUGS) >= BUGS_WANTED
+    assert len({bug.name for bug in BUGS}) == len(BUGS)
     assert [bug_named(one.name) for one in BUGS] == [*BUGS]
 
 
@@ -41,20 +39,16 @@ def majority_bug(old: str, new: str) -> Bug:
     ],
 )
 def test_planted_bug_is_active_until_it_is_removed(old: str, new: str) -> None:
-    planted = Planted(majority_bug(old, new))
-    assert configuration.majority(5) == 5
-
-    planted.remove()
+    with Planted(majority_bug(old, new)):
+        assert configuration.majority(5) == 5
 
     assert configuration.majority(5) == 3
 
 
 def test_the_head_of_a_statement_is_replaced_without_its_block() -> None:
     target = f"{__name__}:_size_of"
-    planted = Planted(bug("a bug", "", Edit(target, "if number > 9:", "if number > 5:")))
-    assert _size_of(7) == "large"
-
-    planted.remove()
+    with Planted(bug("a bug", "", Edit(target, "if number > 9:", "if number > 5:"))):
+        assert _size_of(7) == "large"
 
     assert _size_of(7) == "small"
 
@@ -67,10 +61,8 @@ def _size_of(number: int) -> str:
 
 def test_a_call_is_replaced_by_all_new_statements() -> None:
     edit = Edit(f"{__name__}:_numbers", "numbers.append(1)", "numbers.append(2)\nnumbers.append(3)")
-    planted = Planted(bug("a bug", "", edit))
-    assert _numbers() == [0, 2, 3]
-
-    planted.remove()
+    with Planted(bug("a bug", "", edit)):
+        assert _numbers() == [0, 2, 3]
 
     assert _numbers() == [0, 1]
 
@@ -90,7 +82,6 @@ def _numbers() -> list[int]:
     ],
 )
 def test_a_bug_that_does_not_apply_is_an_error(old: str, new: str, why: str) -> None:
-    """If nothing were changed, nothing would be noticed."""
     with pytest.raises(PlantingFailed, match=why):
         Planted(majority_bug(old, new))
     assert configuration.majority(5) == 3

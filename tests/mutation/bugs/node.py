@@ -237,4 +237,13 @@ NODE_BUGS = (
             "GATHER_MS",
         ),
     ),
+    bug(
+        "lets a follower wait for the long pause after a failed snapshot",
+        "a majority makes progress soon after a disk has recovered",
+        Edit(
+            "raftcache.node.snapshots.take:Snapshots.begin_for_follower",
+            "self.begin_if_rested(is_needed=True)",
+            "self.begin_if_rested()",
+        ),
+    ),
 )

@@ -6,7 +6,7 @@ may be down for a time, but data is never lost on a majority.
 """
 
 from collections.abc import Callable, Mapping
-from functools import partial
+from functools import partial, wraps
 from random import Random
 from typing import TypeAlias
 
@@ -208,6 +208,7 @@ Kind: TypeAlias = Callable[[FaultInjector, Random], bool | None]
 def on_node(fault: Callable[[FaultInjector, Random, str], bool | None]) -> Kind:
     """Let a fault affect some running node, whose name it is called with."""
 
+    @wraps(fault)
     def inject(faults: FaultInjector, random: Random) -> bool | None:
         name = faults.some_node(random)
         return False if name is None else fault(faults, random, name)

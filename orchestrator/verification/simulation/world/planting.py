@@ -14,7 +14,7 @@ import textwrap
 from copy import copy
 from dataclasses import dataclass
 from types import CodeType, FunctionType
-from typing import Any
+from typing import Any, Self
 
 from ....errors import OrchestratorError
 
@@ -66,7 +66,7 @@ def bug(name: str, rule: str, *edits: Edit, world: str = "swarm") -> Bug:
 
 
 class Planted:
-    """A bug in the running program, until :meth:`remove`."""
+    """A bug in the running program, until :meth:`remove` or the end of a ``with`` block."""
 
     def __init__(self, bug: Bug) -> None:
         """Plant a bug.
@@ -92,6 +92,14 @@ class Planted:
             function, code = self._originals.pop()
             function.__code__ = code
 
+    def __enter__(self) -> Self:
+        """Return the planted bug."""
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        """Remove the bug."""
+        self.remove()
+
 
 def function_of(bug: Bug, target: str) -> FunctionType:
     """Return the function that a target names.
@@ -108,7 +116,7 @@ def function_of(bug: Bug, target: str) -> FunctionType:
         raise PlantingFailed(f"bug `{bug.name}`: there is no {target}. Update the bug") from error
     if isinstance(found, property):
         found = found.fget
-    found = getattr(found, "__func__", found)
+    found = inspect.unwrap(getattr(found, "__func__", found))
     if not isinstance(found, FunctionType):
         raise PlantingFailed(f"bug `{bug.name}`: {target} is no function")
     return found

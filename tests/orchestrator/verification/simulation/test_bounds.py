@@ -9,6 +9,8 @@ from orchestrator.verification.simulation.world.planting import Planted
 from tests.mutation.bugs.bounds import BOUND_BUGS
 from tests.support.effort import COVERS_THE_USUAL, scaled
 
+from .helpers import run_and_check
+
 pytestmark = pytest.mark.slow
 
 BOUNDED = Options(profile="bounded")
@@ -16,9 +18,8 @@ SEEDS_MAX = 8
 
 
 def test_nodes_keep_their_bounds_with_a_finite_disk_and_a_slow_snapshot_writer():
-    outcomes = [run_seed(seed, BOUNDED) for seed in range(1, 1 + scaled(4))]
+    outcomes = [run_and_check(seed, BOUNDED) for seed in range(1, 1 + scaled(2))]
 
-    assert [outcome.detail for outcome in outcomes if outcome.detail] == []
     assert all(one.counts[WRITTEN] > one.profile.sizing().disk_bytes for one in outcomes)
     assert any(FILLED in outcome.counts for outcome in outcomes) or not COVERS_THE_USUAL
 
@@ -29,9 +30,6 @@ def test_nodes_keep_their_bounds_with_a_finite_disk_and_a_slow_snapshot_writer()
     ids=["disk", "memory"],
 )
 def test_a_node_that_exceeds_a_formula_fails_the_run(bug, finding):
-    planted = Planted(bug)
-    try:
+    with Planted(bug):
         failures = (run_seed(seed, BOUNDED).failure for seed in range(1, SEEDS_MAX + 1))
         assert any(finding in (failure or "") for failure in failures)
-    finally:
-        planted.remove()

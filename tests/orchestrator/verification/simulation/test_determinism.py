@@ -8,23 +8,20 @@ import pytest
 
 from orchestrator.verification.simulation.run import Options, run_seed
 
-pytestmark = pytest.mark.slow
-
 SEEDS = (3, 17)
-SHORTER = Options(changes={"events": 1_500})
-LOOKED_AT = Options(changes={"events": 1_500}, verbose=True)
+SHORTER = Options(changes={"events": 1_000})
+VERBOSE = Options(changes={"events": 1_000}, verbose=True)
 PROGRAM = """
 import json, sys
 from orchestrator.verification.simulation.run import Options, run_seed
-options = Options(changes={"events": 1_500})
+options = Options(changes={"events": 1_000})
 print(json.dumps([run_seed(seed, options).trace_hash for seed in json.loads(sys.argv[1])]))
 """
 
 
 @pytest.mark.processes
 def test_trace_is_independent_of_the_hash_seed() -> None:
-    """The same events at the same microseconds, in other processes too."""
-    told = {
+    printed = {
         subprocess.run(
             [sys.executable, "-c", PROGRAM, json.dumps(SEEDS)],
             env={"PYTHONHASHSEED": hash_seed, "PYTHONPATH": ":".join(sys.path)},
@@ -35,11 +32,11 @@ def test_trace_is_independent_of_the_hash_seed() -> None:
         for hash_seed in ("1", "4711")
     }
 
-    assert told == {json.dumps([run_seed(seed, SHORTER).trace_hash for seed in SEEDS])}
+    assert printed == {json.dumps([run_seed(seed, SHORTER).trace_hash for seed in SEEDS])}
 
 
 def test_verbose_tracing_does_not_change_the_run() -> None:
-    usual, verbose = run_seed(17, SHORTER), run_seed(17, LOOKED_AT)
+    usual, verbose = run_seed(17, SHORTER), run_seed(17, VERBOSE)
 
     assert verbose.trace_hash == usual.trace_hash
     assert len(verbose.trace) > len(usual.trace)
@@ -49,8 +46,8 @@ def test_different_seed_salt_or_options_change_the_trace() -> None:
     outcomes = [
         run_seed(17, SHORTER),
         run_seed(18, SHORTER),
-        run_seed(17, Options(changes={"events": 1_500}, salt=1)),
-        run_seed(17, Options(changes={"events": 1_500, "strikes": []})),
+        run_seed(17, Options(changes={"events": 1_000}, salt=1)),
+        run_seed(17, Options(changes={"events": 1_000, "strikes": []})),
     ]
 
     assert len({outcome.trace_hash for outcome in outcomes}) == len(outcomes)

@@ -1,4 +1,4 @@
-"""The verdict looks at one past on all nodes: no more than they promise, and no less."""
+"""The final check compares the histories of all nodes."""
 
 from typing import Any
 
@@ -17,7 +17,7 @@ NEWEST_REV = 40
 
 @pytest.fixture
 def cluster() -> SimulatedCluster:
-    """A cluster at rest, with a past of forty revisions."""
+    """An idle cluster with forty revisions."""
     cluster = SimulatedCluster(1, CALM).up()
     leader = cluster.elect()
     for number in range(NEWEST_REV):
@@ -29,7 +29,6 @@ def cluster() -> SimulatedCluster:
 def test_final_check_tolerates_a_node_lagging_behind_a_late_request(
     cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It answers for all that it had when the verdict began (seed 7003834)."""
     first, leader, ask = cluster.names[0], cluster.leader(), cluster.ask
     lagging = max(set(cluster.names) - {leader})
     late: list[bool] = []

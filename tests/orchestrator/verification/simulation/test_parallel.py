@@ -1,4 +1,4 @@
-"""Many seeds in worker processes: each reported once, and no death or standstill passed over."""
+"""Seeds in worker processes: each is reported once, even if its worker dies or hangs."""
 
 import multiprocessing
 import os
@@ -27,12 +27,12 @@ def test_parallel_seeds_run_once_and_match_a_single_run() -> None:
 
 
 def test_dead_worker_is_reported_and_other_seeds_continue(monkeypatch: pytest.MonkeyPatch) -> None:
-    def deadly(seed: int, options: Options) -> Outcome:
+    def exit_at_seed_4(seed: int, options: Options) -> Outcome:
         if seed == 4:
             os._exit(9)
         return run_seed(seed, options)
 
-    monkeypatch.setattr(parallel, "run_seed", deadly)
+    monkeypatch.setattr(parallel, "run_seed", exit_at_seed_4)
 
     found = reports(1, 9)
 
@@ -49,24 +49,24 @@ def test_hanging_run_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
         return run_seed(seed, options)
 
     monkeypatch.setattr(parallel, "run_seed", endless)
-    monkeypatch.setattr(parallel, "HANG_SECONDS", 3.0)
+    monkeypatch.setattr(parallel, "HANG_SECONDS", 1.0)
     monkeypatch.setattr(parallel, "BEAT_SECONDS", 0.1)
 
     lost = [one for one in reports(1, 4) if isinstance(one, Lost)]
 
-    assert Lost(2, "the run did not end within 3 s") in lost
+    assert Lost(2, "the run did not end within 1 s") in lost
 
 
 def test_closing_the_run_early_leaves_no_worker_process() -> None:
-    going_on = run_seeds(1, 1_000_000, SHORT, workers=2)
+    running = run_seeds(1, 1_000_000, SHORT, workers=2)
     tally = Tally()
-    for report in going_on:
+    for report in running:
         if report is not None:
             tally.add(report)
         if tally.seeds >= 5:
             break
 
-    going_on.close()
+    running.close()
 
     assert multiprocessing.active_children() == []
     assert tally.ok

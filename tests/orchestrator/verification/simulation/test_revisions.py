@@ -1,4 +1,4 @@
-"""Every broken promise in a history is found, by its revisions or as not linearizable."""
+"""Errors in a history are found by its revisions, or by the linearizability checker."""
 
 from typing import Any
 
@@ -138,9 +138,9 @@ def test_keys_may_expire_by_the_fastest_clock() -> None:
 def batch(*results: tuple[str, int]) -> Exchange:
     """Return a batch on one key: each operation and the revision in its result."""
     same = {"ok": True, "found": True, "deleted": True, "created": False, "create_rev": 1}
-    told = [{**same, "value": "1", "mod_rev": rev} for _, rev in results]
+    replies = [{**same, "value": "1", "mod_rev": rev} for _, rev in results]
     asked = {"ops": [{"op": op, "key": "mixed-0", "value": "1"} for op, _ in results]}
-    return operation("batch", (0, 10), {"results": told}, asked=asked)
+    return operation("batch", (0, 10), {"results": replies}, asked=asked)
 
 
 @pytest.mark.parametrize(
@@ -154,7 +154,7 @@ def batch(*results: tuple[str, int]) -> Exchange:
     ],
 )
 def test_a_batch_reads_its_own_writes(results: list[tuple[str, int]], *, is_wrong: bool) -> None:
-    """Or those of another client that came later."""
+    """It may also read a later write of another client."""
     assert any("a batch reads" in one for one in history_errors([batch(*results)])) is is_wrong
 
 

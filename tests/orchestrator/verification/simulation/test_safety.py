@@ -1,4 +1,4 @@
-"""What the checks of a run's every moment must not take for a broken promise."""
+"""The checks after each turn accept correct runs, and use their own view of the disks."""
 
 import pytest
 
@@ -8,7 +8,7 @@ from raftcache.raft.types import HardState
 
 
 def test_two_transfers_to_one_target_may_have_writes_between_them() -> None:
-    """Two looks at a whole log can be far apart: neither transfer took the write (seed 8200271)."""
+    """Two comparisons of whole logs can be far apart."""
     cluster = SimulatedCluster(1).up()
     name = cluster.elect()
     leader = cluster.process(name)
@@ -31,7 +31,7 @@ def test_two_transfers_to_one_target_may_have_writes_between_them() -> None:
 
 
 def test_timeout_now_check_ignores_targets_in_a_later_term() -> None:
-    """It goes by what it heard in its term, and in a later one nobody obeys it (seed 1220603)."""
+    """The leader's knowledge of such a target is outdated, and the target ignores the message."""
     cluster = SimulatedCluster(1).up()
     leader = cluster.process(cluster.elect())
     cluster.run_until(cluster.is_settled)

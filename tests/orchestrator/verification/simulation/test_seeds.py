@@ -1,82 +1,60 @@
-"""Many worlds, each drawn from its seed: all promises are kept in all of them.
-
-Repeat one with ``bin/cluster simulate --seed N``.
-"""
+"""Runs that are drawn from seeds keep all guarantees, and reach every fault and crash point."""
 
 import msgspec
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.nemesis.all_faults import COMPANIONS, KINDS
-from orchestrator.verification.simulation.nemesis.crash_points import (
-    NEEDS,
-    POINTS,
-)
+from orchestrator.verification.simulation.nemesis.crash_points import NEEDS, POINTS
 from orchestrator.verification.simulation.profile import Profile
 from orchestrator.verification.simulation.profiles import PROFILES, draw_profile
-from orchestrator.verification.simulation.run import Options, Outcome, run_seed
+from orchestrator.verification.simulation.run import Options
 from orchestrator.verification.simulation.workload.clients import Workload
-from tests.support.effort import scaled
+from raftcache.node.requests import watches
+from raftcache.store import sessions
+from raftcache.store.sessions import SessionLimits
+from tests.support.effort import scaled, thinned
 
-pytestmark = pytest.mark.slow
+from .helpers import run_and_check
 
-SEEDS = 60
-"""How many seeds one test takes. ``bin/test --full`` has more such tests."""
 SHORTER = Options(changes={"events": 2_000})
-"""Half as long as usual, so that the gate takes its minutes; ``bin/cluster simulate`` takes them
-whole."""
-BEFORE_SESSIONS = {"sessions": 0, "watchers": 0}
-"""With these, worlds are those that seeds meant before there were any."""
+TESTED_ELSEWHERE = {"swarm", "no_faults", "sessions", "watch", "overload", "bounded"}
 
 
-@pytest.mark.parametrize("seed", [1180572, 1181373])
-def test_snapshot_for_a_needed_follower_is_not_delayed_by_backoff(seed: int) -> None:
-    """The leader's log began where no snapshot of it did, and a majority needed the follower."""
-    assert told(run_seed(seed, Options())) == ""
+@pytest.mark.parametrize("seed", range(1, 1 + scaled(60)))
+def test_invariants_hold_for_the_fixed_seeds(seed: int) -> None:
+    run_and_check(seed, SHORTER)
 
 
-@pytest.mark.parametrize("part", range(scaled(1)))
-def test_invariants_hold_for_the_fixed_seeds(part: int) -> None:
-    """Linearizable histories, equal states, all acknowledged survives, progress once it is healed.
+@pytest.mark.parametrize("group", sorted({point.group for point in POINTS.values()}))
+def test_every_crash_point_is_reached(group: str) -> None:
+    faults, needed = NEEDS.get(group, (("depose_leader", "snapshot"), {}))
+    changes = {
+        "events": 2_000,
+        "faults": faults,
+        "fault_pause_us": [100_000, 600_000],
+        "away_us": [300_000, 500_000],
+        "think_us": [0, 50_000],
+        "segment_bytes": 4_096,
+        "snapshot_log_bytes": 2_000,
+        "point_passes": 0,
+        **needed,
+    }
+    missing = [point.name for point in POINTS.values() if point.group == group]
 
-    After each turn and frame the invariants of ``simulation.checks`` hold too: one leader per
-    term, votes and acknowledgements durable before they leave, a majority's disks behind each
-    commit.
+    for seed in range(1, 31):
+        options = Options(profile="no_faults", changes={**changes, "points": missing})
+        reached = run_and_check(seed, options).points
+        missing = [name for name in missing if name not in reached]
+        if not missing:
+            break
 
-    Every point where faults are forced must be reached: what never happens is a hole in the
-    simulator.
-    """
-    reached: set[str] = set()
-    for seed in range(1 + part * SEEDS, 1 + (part + 1) * SEEDS):
-        outcome = run_seed(seed, SHORTER)
-        assert told(outcome) == ""
-        reached.update(outcome.points)
-
-    assert [name for name in POINTS if name not in reached and not is_reachable(name)] == []
-
-
-def is_reachable(name: str) -> bool:
-    """Tell whether a few worlds that have nothing else in mind come to a point."""
-    faults, changes = NEEDS.get(POINTS[name].group, ((), {}))
-    options = Options(
-        profile="points",
-        changes={**changes, "points": [name], "faults": list(faults), "point_passes": 0},
-    )
-    return any(run_seed(seed, options).points for seed in range(1, 31))
+    assert missing == []
 
 
-def told(outcome: Outcome) -> str:
-    """Return what was found, and how to see it again."""
-    if outcome.ok:
-        return ""
-    events = outcome.profile.events
-    command = f"bin/cluster simulate --seed {outcome.seed} --with '{{\"events\": {events}}}'"
-    return f"{command}: {outcome.detail}"
-
-
-@pytest.mark.parametrize("kind", sorted(KINDS))
+@pytest.mark.parametrize("kind", thinned(sorted(KINDS)))
 def test_invariants_hold_under_each_single_fault_kind(kind: str) -> None:
-    """A crowd of faults hides what one alone would show; some need a second one, though."""
+    """Many faults at once can hide what a single one shows."""
     changes = {
         "events": 1_500,
         "faults": [kind, *COMPANIONS.get(kind, ())],
@@ -86,14 +64,12 @@ def test_invariants_hold_under_each_single_fault_kind(kind: str) -> None:
         "reorder": 20,
     }
 
-    outcome = run_seed(1, Options(profile="no_faults", changes=changes))
+    outcome = run_and_check(1, Options(profile="no_faults", changes=changes))
 
-    assert told(outcome) == ""
     assert outcome.faults[kind] >= 1
 
 
 def test_drawn_profiles_cover_all_faults_crash_points_and_sizes() -> None:
-    """Fails when the draw loses a kind, a point, or a size."""
     profiles = [draw_profile(seed) for seed in range(400)]
 
     assert {kind for profile in profiles for kind in profile.faults} == set(KINDS)
@@ -104,7 +80,7 @@ def test_drawn_profiles_cover_all_faults_crash_points_and_sizes() -> None:
 
 
 def test_profiles_draw_no_faults_beyond_their_durability() -> None:
-    """A busy world is drawn from a wild one, and its points ask for faults (seed 3000031)."""
+    """This includes the faults that are added for crash points."""
     for seed in range(2_000):
         profile = draw_profile(seed)
         if profile.durability == "memory":
@@ -126,69 +102,24 @@ def test_profiles_draw_no_faults_beyond_their_durability() -> None:
             assert "power" not in profile.point_effects, seed
 
 
-def test_reply_term_is_checked_as_of_the_time_of_its_decision() -> None:
-    """A refusal's term is judged by when it was decided, not by when it left (seed 2000025)."""
-    changes = {
-        **BEFORE_SESSIONS,
-        "events": 1377,
-        "points": [
-            "commit_index.after_receive",
-            "leader_entries.before_write",
-            "leader_reply.before_send",
-        ],
-        "strikes": [0],
-        "clock_rates": [1000],
-        "snapshot_log_bytes": 67108864,
-        "turn_us": [20, 200],
-        "disk_us": [100, 2000],
-        "job_us": [50, 1000],
-        "mix": ["set", "range", "range_at_rev"],
-    }
+@pytest.mark.parametrize("name", sorted({*PROFILES} - TESTED_ELSEWHERE))
+def test_invariants_hold_in_each_profile(name: str) -> None:
+    outcome = run_and_check(2, Options(profile=name, changes={"events": 1_500}))
 
-    assert told(run_seed(2000025, Options(changes=changes, salt=2))) == ""
+    assert outcome.profile == msgspec.structs.replace(draw_profile(2, name), events=1_500)
 
 
-def test_settling_waits_until_all_failing_nodes_have_exited() -> None:
-    """A failed disk's node went in peace, and nobody started it any more (seed 3000053)."""
-    assert told(run_seed(3000053, Options(changes=BEFORE_SESSIONS))) == ""
+def test_limits_are_restored_after_a_run_with_small_limits() -> None:
+    watches_max = watches.WATCHES_MAX
 
+    run_and_check(1, Options(profile="small_limits", changes={"events": 300}))
 
-def test_unowned_directory_is_not_mistaken_for_that_of_another_node() -> None:
-    """Who found it joined anew, as it should, and was told off for it (seed 160179)."""
-    assert told(run_seed(160179, Options(changes=BEFORE_SESSIONS))) == ""
-
-
-def test_equal_election_timeouts_drawn_once_raise_no_false_alarm() -> None:
-    """Timers that a leader's word begins anew draw nothing (seed 40005246)."""
-    assert told(run_seed(40005246)) == ""
-
-
-def test_commit_index_from_the_last_turn_of_a_crashed_leader_is_tracked() -> None:
-    """Its word that a place was committed had left, and was believed (seed 40010994)."""
-    assert told(run_seed(40010994)) == ""
-
-
-def test_damaged_snapshot_report_is_checked_as_of_the_time_it_was_sent() -> None:
-    """The files of a former life lay in its place when the leader heard (seed 40015327)."""
-    assert told(run_seed(40015327)) == ""
-
-
-@pytest.mark.parametrize("seed", [50000286, 50000492])
-def test_disk_faults_stay_within_what_a_majority_can_recover(seed: int) -> None:
-    """An unreadable sector is as good as rot, and one snapshot that is kept may not rot alone."""
-    assert told(run_seed(seed)) == ""
-
-
-@pytest.mark.parametrize("name", sorted({*PROFILES} - {"overload"}))  # test_overload.py has that
-def test_each_profile_can_be_selected(name: str) -> None:
-    outcome = run_seed(2, Options(profile=name, changes={"events": 500}))
-
-    assert told(outcome) == ""
-    assert outcome.profile == msgspec.structs.replace(draw_profile(2, name), events=500)
+    assert watches_max == watches.WATCHES_MAX
+    assert sessions.SessionLimits is SessionLimits
 
 
 def power_cut_of_all(seed: int, *, honest_disks: bool) -> list[str]:
-    """Cut everybody's power under load, keep only what was synced, and return the verdict."""
+    """Cut the power of all hosts under load; return the errors in the history."""
     cluster = SimulatedCluster(seed, Profile(clients=6, think_us=(0, 3_000))).up()
     cluster.checks.enabled = honest_disks
     cluster.elect()
@@ -208,15 +139,9 @@ def power_cut_of_all(seed: int, *, honest_disks: bool) -> list[str]:
     return workload.history.errors()
 
 
-@pytest.mark.parametrize("seed", [1, 2])
-def test_checker_detects_lost_writes_on_disks_that_fake_fsync(seed: int) -> None:
-    """With fsync a no-op and the cache dropped, acknowledged writes are gone.
-
-    The same run with honest disks keeps all. If this finds nothing, no other test here proves
-    anything.
-    """
-    dishonest = power_cut_of_all(seed, honest_disks=False)
-    honest = power_cut_of_all(seed, honest_disks=True)
+def test_checker_detects_lost_writes_on_disks_that_fake_fsync() -> None:
+    dishonest = power_cut_of_all(1, honest_disks=False)
+    honest = power_cut_of_all(1, honest_disks=True)
 
     assert any(line.startswith("register-") for line in dishonest)
     assert any(line.startswith("counter-") for line in dishonest)

@@ -1,18 +1,17 @@
 """A failing run is made as small as it gets, and still fails in the same way."""
 
 import msgspec
-import pytest
 
 from orchestrator.verification.simulation.run import Options, Outcome, run_seed
 from orchestrator.verification.simulation.shrink import shrink, signature
-from raftcache.node import raft_driver
-from raftcache.raft.core import Ready
+from orchestrator.verification.simulation.world.planting import Planted
+from tests.mutation.catalogue import bug_named
 
 NEEDED = (4, "kill")
 
 
-def imagined(seed: int, options: Options) -> Outcome:
-    """Return what a run would tell that needs one strike, one point and two clients to fail."""
+def fake_run(seed: int, options: Options) -> Outcome:
+    """Fake a run that needs one fault, one point and two clients to fail."""
     world = options.world(seed)
     all_of_them = [(number, "kill" if number % 2 == 0 else "pause") for number in range(9)]
     strikes = [one for one in all_of_them if world.strikes is None or one[0] in world.strikes]
@@ -40,7 +39,7 @@ def test_shrink_removes_options_that_the_failure_does_not_need() -> None:
         profile="frequent_faults", changes={"points": points, "clients": 8, "nodes": 5}
     )
 
-    found = shrink(imagined(7, options), options, run=imagined)
+    found = shrink(fake_run(7, options), options, run=fake_run)
 
     assert found.outcome.strikes == (NEEDED,)
     assert found.outcome.profile.points == ("reply.after_send",)
@@ -51,20 +50,19 @@ def test_shrink_removes_options_that_the_failure_does_not_need() -> None:
 def test_shrink_stops_on_request_or_at_its_run_limit() -> None:
     options = Options(changes={"points": ["reply.after_send"]})
 
-    unchanged = shrink(imagined(7, options), options, go_on=lambda: False, run=imagined)
-    bounded = shrink(imagined(7, options), options, runs_max=5, run=imagined)
+    unchanged = shrink(fake_run(7, options), options, go_on=lambda: False, run=fake_run)
+    bounded = shrink(fake_run(7, options), options, runs_max=5, run=fake_run)
 
     assert (unchanged.options, unchanged.runs) == (options, 0)
     assert bounded.runs == 5
 
 
 def test_shrink_rejects_a_different_failure() -> None:
-    """Whoever looks for a lost entry is not helped by a slow election."""
     options = Options()
-    failed = msgspec.structs.replace(imagined(7, options), failure="entry 7 is gone")
+    failed = msgspec.structs.replace(fake_run(7, options), failure="entry 7 is gone")
 
     def otherwise(seed: int, options: Options) -> Outcome:
-        return msgspec.structs.replace(imagined(seed, options), failure="two leaders in term 3")
+        return msgspec.structs.replace(fake_run(seed, options), failure="two leaders in term 3")
 
     found = shrink(failed, options, run=otherwise)
 
@@ -78,19 +76,11 @@ def test_failure_signature_ignores_numbers() -> None:
     assert signature(None) == ""
 
 
-def test_a_planted_bug_is_found_shrunk_and_repeated(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Votes that leave before the disk has them."""
-
-    def hold_nothing_back(cycle: raft_driver.RaftDriver, made: Ready) -> None:
-        cycle._outbox.add_messages(made.after_persist)
-        if made.mark is not None:
-            cycle._unpersisted.append((cycle._last_ticket, made.mark, []))
-
-    monkeypatch.setattr(raft_driver.RaftDriver, "_hold_back", hold_nothing_back)
-    failed = next(one for seed in range(1, 20) if not (one := run_seed(seed)).ok)
-
-    found = shrink(failed, Options(), runs_max=60)
-    again = run_seed(failed.seed, found.options)
+def test_a_planted_bug_is_found_shrunk_and_repeated() -> None:
+    with Planted(bug_named("lets promises leave before the disk has them")):
+        failed = next(one for seed in range(1, 20) if not (one := run_seed(seed)).ok)
+        found = shrink(failed, Options(), runs_max=60)
+        again = run_seed(failed.seed, found.options)
 
     assert found.outcome.events < failed.profile.events
     assert signature(found.outcome.failure) == signature(failed.failure)

@@ -1,4 +1,4 @@
-"""docs/internals/testing.md names what there is, and what it shows can be typed."""
+"""docs/internals/testing.md lists all faults and crash points, and its command runs."""
 
 import re
 import shlex

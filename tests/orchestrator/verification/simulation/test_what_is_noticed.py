@@ -1,4 +1,4 @@
-"""Each check, judge and kind of fault can find somebody guilty: one mistake for each, planted."""
+"""Each check of the simulator detects a bug that is planted for it."""
 
 from typing import Any
 
@@ -7,6 +7,8 @@ import pytest
 from orchestrator.verification.simulation.run import Options, run_seed
 from orchestrator.verification.simulation.world.planting import Planted
 from tests.mutation.catalogue import bug_named
+
+from .helpers import run_and_check
 
 pytestmark = pytest.mark.slow
 
@@ -60,23 +62,27 @@ CASES: list[tuple[str, dict[str, Any], str]] = [
 
 
 @pytest.mark.parametrize(
-    ("bug", "changes", "promise"), CASES, ids=[bug.replace(" ", "_") for bug, _, _ in CASES]
+    ("bug", "changes", "message"), CASES, ids=[bug.replace(" ", "_") for bug, _, _ in CASES]
 )
 def test_planted_bug_is_detected_by_the_intended_check(
-    bug: str, changes: dict[str, Any], promise: str
+    bug: str, changes: dict[str, Any], message: str
 ) -> None:
-    """In a world that has little else in it, within a few seeds, and by the check that is meant."""
     options = Options(
         profile="no_faults",
         changes={"fault_pause_us": [20_000, 200_000], "events": 2_000, "clients": 6, **changes},
     )
-    sound = run_seed(1, options)
-    planted = Planted(bug_named(bug))
-    try:
-        failures = (run_seed(seed, options).failure for seed in SEEDS)
-        is_noticed = any(failure and promise in failure for failure in failures)
-    finally:
-        planted.remove()
+    with Planted(bug_named(bug)):
+        outcomes = (run_seed(seed, options) for seed in SEEDS)
+        failed = next((one for one in outcomes if one.failure and message in one.failure), None)
 
-    assert sound.failure is None
-    assert is_noticed
+    assert failed is not None
+    run_and_check(failed.seed, options)
+
+
+def test_clocks_that_differ_more_than_read_leases_allow_are_noticed() -> None:
+    """Otherwise the elections of this profile would be too slow to test read leases."""
+    options = Options(profile="read_lease", changes={"clock_rates": [200, 1_000, 200]})
+
+    failures = (run_seed(seed, options).failure or "" for seed in range(1, 31))
+
+    assert any("has a read lease" in failure or "stale read" in failure for failure in failures)

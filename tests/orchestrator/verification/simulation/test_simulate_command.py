@@ -1,4 +1,4 @@
-"""`bin/cluster simulate`: what it says, what it exits with, and that what it prints can be used."""
+"""The output and the exit codes of `bin/cluster simulate`."""
 
 import json
 import re
@@ -15,14 +15,13 @@ from orchestrator.verification.simulation.aliases import alias_of
 from orchestrator.verification.simulation.parallel import Lost
 from orchestrator.verification.simulation.profiles import PROFILES
 from orchestrator.verification.simulation.run import Options, Outcome, run_seed
-from raftcache.node import raft_driver
-from raftcache.raft.core import Ready
-
-pytestmark = pytest.mark.slow
+from orchestrator.verification.simulation.world.planting import Planted
+from tests.mutation.catalogue import bug_named
 
 Captured = pytest.CaptureFixture[str]
-OF_LESS = 4
-"""A seed whose world promises less than `fsync`."""
+OS_SEED = 4
+"""A seed that draws the durability `os`."""
+SHORT_RUN = ("--seed", "5", "--profile", "no_faults", "--with", '{"events": 200}')
 
 
 @pytest.fixture(autouse=True)
@@ -31,11 +30,11 @@ def _folder_for_pictures(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 def test_single_seed_prints_its_profile_and_trace_hash(capsys: Captured) -> None:
-    assert main(["simulate", "--seed", "5", "--profile", "no_faults", "--nodes", "1"]) == 0
+    assert main(["simulate", *SHORT_RUN, "--nodes", "1"]) == 0
 
     lines = capsys.readouterr().out.splitlines()
     assert lines[0] == "seed 5, profile no_faults: 1 node"
-    outcome = run_seed(5, Options(profile="no_faults", changes={"nodes": 1}))
+    outcome = run_seed(5, Options(profile="no_faults", changes={"nodes": 1, "events": 200}))
     assert lines[1].endswith(f"trace {outcome.trace_hash}")
     assert lines[-1] == "all guarantees were kept"
     assert lines[-2] == "picture: runs/seed-5.html"
@@ -43,7 +42,6 @@ def test_single_seed_prints_its_profile_and_trace_hash(capsys: Captured) -> None
 
 
 def test_help_names_every_profile(capsys: Captured) -> None:
-    """Whoever adds one tells those who may want it."""
     with pytest.raises(SystemExit):
         main(["simulate", "--help"])
 
@@ -55,16 +53,16 @@ def test_help_names_every_profile(capsys: Captured) -> None:
 def test_single_seed_prints_a_json_document(capsys: Captured) -> None:
     assert main(["--json", "simulate", "--seed", "5"]) == 0
 
-    told = json.loads(capsys.readouterr().out)
+    output = json.loads(capsys.readouterr().out)
     outcome = run_seed(5)
-    assert (told["ok"], told["seed"], told["failure"]) == (True, 5, None)
+    assert (output["ok"], output["seed"], output["failure"]) == (True, 5, None)
     faults = {alias_of("faults", name): count for name, count in outcome.faults.items()}
-    assert (told["trace_hash"], told["faults"]) == (outcome.trace_hash, faults)
-    assert told["repeat"] == "bin/cluster simulate --seed 5"
+    assert (output["trace_hash"], output["faults"]) == (outcome.trace_hash, faults)
+    assert output["repeat"] == "bin/cluster simulate --seed 5"
 
 
 def test_the_whole_trace_of_a_seed_has_every_message(capsys: Captured) -> None:
-    assert main(["simulate", "--seed", "5", "--profile", "no_faults", "--trace"]) == 0
+    assert main(["simulate", *SHORT_RUN, "--trace"]) == 0
 
     assert "  AppendEntries(source=" in capsys.readouterr().out
 
@@ -80,8 +78,7 @@ def test_the_whole_trace_of_a_seed_has_every_message(capsys: Captured) -> None:
 def test_requested_faults_select_a_durability_that_tolerates_them(
     changes: str, durability: str, capsys: Captured
 ) -> None:
-    """All at once would lose what a world of less durability has promised."""
-    assert main(["--json", "simulate", "--seed", str(OF_LESS), "--with", changes]) == 0
+    assert main(["--json", "simulate", "--seed", str(OS_SEED), "--with", changes]) == 0
 
     assert json.loads(capsys.readouterr().out)["profile"]["durability"] == durability
 
@@ -90,32 +87,22 @@ def test_requested_faults_select_a_durability_that_tolerates_them(
 def test_a_series_ends_with_its_tally(capsys: Captured) -> None:
     assert main(["--json", "simulate", "--seeds", "6", "--with", '{"events": 200}']) == 0
 
-    told = json.loads(capsys.readouterr().out)
-    assert (told["ok"], told["seeds"], told["failed"], told["lost"]) == (True, 6, [], [])
-    assert told["events"] >= 6 * 200
+    output = json.loads(capsys.readouterr().out)
+    assert (output["ok"], output["seeds"], output["failed"], output["lost"]) == (True, 6, [], [])
+    assert output["events"] >= 6 * 200
 
 
-def test_a_seed_that_fails_says_how_to_repeat_it(
-    capsys: Captured, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Votes leave before the disk has them."""
+def test_a_seed_that_fails_says_how_to_repeat_it(capsys: Captured) -> None:
+    with Planted(bug_named("lets promises leave before the disk has them")):
+        assert main(["simulate", "--seed", "3", "--profile", "frequent_faults"]) == 1
 
-    def hold_nothing_back(cycle: raft_driver.RaftDriver, made: Ready) -> None:
-        cycle._outbox.add_messages(made.after_persist)
-        if made.mark is not None:
-            cycle._unpersisted.append((cycle._last_ticket, made.mark, []))
-
-    monkeypatch.setattr(raft_driver.RaftDriver, "_hold_back", hold_nothing_back)
-
-    assert main(["simulate", "--seed", "3", "--profile", "frequent_faults"]) == 1
-
-    told = capsys.readouterr().out
-    assert "seed 3 breaks this: " in told
-    commands = [line.strip() for line in told.splitlines() if "simulate --seed 3" in line]
-    smallest = shlex.split(commands[-2])
-    assert smallest[0] == "bin/cluster"
-    assert main([*smallest[1:], "--no-shrink"]) == 1
-    assert "seed 3 breaks this: " in capsys.readouterr().out
+        output = capsys.readouterr().out
+        assert "seed 3 breaks this: " in output
+        commands = [line.strip() for line in output.splitlines() if "simulate --seed 3" in line]
+        smallest = shlex.split(commands[-2])
+        assert smallest[0] == "bin/cluster"
+        assert main([*smallest[1:], "--no-shrink"]) == 1
+        assert "seed 3 breaks this: " in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
@@ -157,11 +144,11 @@ def test_ctrl_c_prints_the_tally_and_exits_130(
 
     monkeypatch.setattr(simulate, "run_seeds", interrupted)
 
-    assert main(["simulate", "--seeds", "9", "--profile", "no_faults"]) == 130
+    assert main(["simulate", "--seeds", "9", "--with", '{"events": 200}']) == 130
 
-    told = capsys.readouterr().out
-    assert "interrupted: 1 seeds in " in told
-    assert told.endswith("all guarantees were kept\n")
+    output = capsys.readouterr().out
+    assert "interrupted: 1 seeds in " in output
+    assert output.endswith("all guarantees were kept\n")
 
 
 def test_lost_worker_fails_the_run(capsys: Captured, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -174,6 +161,6 @@ def test_lost_worker_fails_the_run(capsys: Captured, monkeypatch: pytest.MonkeyP
 
     assert main(["simulate", "--seeds", "9"]) == 1
 
-    told = capsys.readouterr()
-    assert "seed 7: its worker process died: exit code -9" in told.err
-    assert "FAILED: 1, seeds 7" in told.out
+    output = capsys.readouterr()
+    assert "seed 7: its worker process died: exit code -9" in output.err
+    assert "FAILED: 1, seeds 7" in output.out
