@@ -9,7 +9,7 @@ import re
 import signal
 import subprocess
 import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from types import FrameType
 from typing import NamedTuple
@@ -33,6 +33,7 @@ TESTS_OF = {
     "transport": ("tests/raftcache/transport", "tests/raftcache/node"),
     "protocol": ("tests/raftcache/protocol", "tests/raftcache/node"),
     "client": ("tests/raftcache/client",),
+    "verification": ("tests/orchestrator/verification/simulation",),
 }
 """The tests of each package, the most specific ones first."""
 
@@ -73,16 +74,17 @@ def hunt_by_tests(bug: Bug, hint: str = "") -> str:
     It may be marked as slow; the search after it leaves such tests out.
     """
     exists = hint and (ROOT / "tests" / hint.partition("::")[0]).exists()
-    if exists and _run_tests(bug, [f"tests/{hint}"]) == hint:
+    if exists and run_tests(bug, f"tests/{hint}") == hint:
         return hint
-    return _run_tests(bug, TESTS_OF[bug.area], "not processes and not slow")
+    return run_tests(bug, "-m", "not processes and not slow", *TESTS_OF[bug.area])
 
 
-def _run_tests(bug: Bug, tests: Sequence[str], marks: str = "not processes") -> str:
+def run_tests(bug: Bug, *arguments: str) -> str:
+    """Run pytest with a bug planted; return the first test that fails, or an empty string."""
     command = [
         *(sys.executable, "-m", "pytest", "-p", "tests.mutation.pytest_plugin"),
-        *("-p", "no:cacheprovider", "--no-header", "-m", marks),
-        *("-q", "-x", *tests),
+        *("-p", "no:cacheprovider", "--hypothesis-seed=0", "--color=no"),
+        *("--no-header", "--tb=no", "-q", "-x", *arguments),
     ]
     environment = {**os.environ, BUG_VARIABLE: bug.name, "RAFTCACHE_TEST_EFFORT": "usual"}
     try:

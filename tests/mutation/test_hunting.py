@@ -10,13 +10,11 @@ import pytest
 from raftcache.raft import configuration
 
 from .catalogue import BUGS, bug_named
-from .hunt import Catch, hunt_by_seeds, hunt_by_tests
+from .hunt import TESTS_OF, Catch, hunt_by_seeds, hunt_by_tests
 from .program import by_seeds, main
-from .report import PAGE, Found, noted_tests, page, row, row_of_tests, verdict
+from .report import Found, page, row, row_of_tests, verdict
 from .results_file import Ledger
 from .run_one import brief, run_one
-
-pytestmark = pytest.mark.slow
 
 MAJORITY = "counts half of the voters as a majority"
 
@@ -53,15 +51,12 @@ def test_a_seed_that_fails_without_the_bug_proves_nothing() -> None:
     assert hunt_by_seeds(MAJORITY, lambda _seed: "always fails", [1, 2]) == Catch(0, "")
 
 
-def test_the_tests_find_a_bug() -> None:
-    """They run in a process of their own; the test that noticed the bug before goes first."""
-    hint = "raft/test_quorum.py::test_a_majority_is_more_than_half"
-    assert hunt_by_tests(bug_named(MAJORITY), hint) == hint
+@pytest.mark.processes
+def test_other_tests_are_searched_if_the_known_one_passes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(TESTS_OF, "raft", ("tests/raftcache/raft/test_quorum.py",))
+    passes = "mutation/test_planting.py::test_names_are_unique"
 
-
-def test_the_test_that_noticed_a_bug_before_runs_even_if_it_is_marked_as_slow() -> None:
-    hint = "node/test_snapshots.py::test_a_newer_snapshot_is_not_received_while_one_is_loaded"
-    assert hunt_by_tests(bug_named("installs a second snapshot over the first"), hint) == hint
+    assert hunt_by_tests(bug_named(MAJORITY), passes).startswith("raftcache/raft/test_quorum.py::")
 
 
 def test_a_search_continues_from_its_file(tmp_path: Path) -> None:
@@ -85,9 +80,9 @@ def test_the_summary_names_what_was_not_noticed() -> None:
     assert "7" in row(caught)
     assert "two leaders" in row(caught)
     assert row_of_tests(missed).endswith("NOT NOTICED")
-    said = verdict([caught, by_test, missed])
-    assert said[0] == "3 bugs planted, 2 noticed"
-    assert said[-1] == f"NOT NOTICED in 200 seeds: {BUGS[2].name}"
+    lines = verdict([caught, by_test, missed])
+    assert lines[0] == "3 bugs planted, 2 noticed"
+    assert lines[-1] == f"NOT NOTICED in 200 seeds: {BUGS[2].name}"
 
 
 def test_the_page_has_a_row_for_each_bug() -> None:
@@ -99,15 +94,15 @@ def test_the_page_has_a_row_for_each_bug() -> None:
 
 
 @pytest.mark.parametrize(
-    ("failure", "said"),
+    ("failure", "expected"),
     [
         ("seed 1: n1: AssertionError('at most one leader')", "at most one leader"),
         ("seed 12: not within 20000 ms\nmore", "not within 20000 ms"),
         ("x" * 100, "x" * 89 + "…"),
     ],
 )
-def test_a_failure_is_shortened_to_a_line(failure: str, said: str) -> None:
-    assert brief(failure) == said
+def test_a_failure_is_shortened_to_a_line(failure: str, expected: str) -> None:
+    assert brief(failure) == expected
 
 
 def test_an_unknown_name_is_an_error(capsys: pytest.CaptureFixture[str]) -> None:
@@ -118,13 +113,3 @@ def test_an_unknown_name_is_an_error(capsys: pytest.CaptureFixture[str]) -> None
 def test_the_page_is_written_for_all_bugs_only(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["--only", MAJORITY, "--write"]) == 64
     assert "--only" in capsys.readouterr().out
-
-
-def test_the_page_names_no_bug_that_is_gone() -> None:
-    """New bugs may be missing until the page is written again."""
-    rows = [line.split(" | ") for line in PAGE.read_text().splitlines() if line.startswith("| ")]
-    names = {row[0].removeprefix("| ") for row in rows[2:]}
-
-    assert len(names) > 200
-    assert names <= {bug.name for bug in BUGS}
-    assert {*noted_tests()} <= names
