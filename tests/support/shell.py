@@ -22,6 +22,9 @@ from orchestrator.hosting.supervision.supervisor import Supervisor
 from tests.support.paths import ROOT
 from tests.support.waiting import BOUND_S, wait_until
 
+SMALL_LOG = "storage: {segment: 256KiB}\n"
+"""For cluster.yaml. Each new node writes a whole segment, which is slow at the default size."""
+
 
 def run_here(*arguments: str) -> tuple[int, str, str]:
     """Run a command in this process; return its exit code and its output.

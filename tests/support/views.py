@@ -1,6 +1,6 @@
-"""Views of a cluster that tests make up, without any node."""
+"""Views of a cluster and replies of nodes that tests make up."""
 
-from orchestrator.admin.observe.probe import Prober
+from orchestrator.admin.observe.probe import Prober, ProbeResult
 from orchestrator.admin.observe.view import ClusterView, NodeView
 
 
@@ -31,3 +31,19 @@ class FixedStatuses(Prober):
     def statuses(self, _names, _seconds):
         self.asked += 1
         return self._statuses
+
+
+class Replies:
+    """A prober that returns these replies in turn; None: the node is silent."""
+
+    def __init__(self, *replies):
+        self.requests = []
+        self._replies = iter(replies)
+
+    def ask(self, names, fields, _seconds):
+        self.requests.append(fields)
+        reply = next(self._replies)
+        return dict.fromkeys(names, ProbeResult(sent=True, reply=reply and {"ok": True} | reply))
+
+    def close(self):
+        pass

@@ -4,7 +4,7 @@ from orchestrator.admin.cluster import LastLeader
 from orchestrator.admin.data.client import OneShotClient
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import new_state
-from tests.support.fake_node import FakeNode
+from tests.support.fake_node import FakeNode, refusal
 from tests.support.nowhere import NOWHERE
 
 FOREVER_SECONDS = 3_600.0
@@ -42,3 +42,20 @@ def client_of(stack, nodes, *, seconds=FOREVER_SECONDS, leader="n1"):
     client = OneShotClient(state, seconds=seconds)
     stack.callback(client.close)
     return client
+
+
+class StoredKeys:
+    """A script for a node without history, with two keys on a page; ``keys`` has their fields."""
+
+    def __init__(self, keys):
+        self.keys = keys
+
+    def __call__(self, _node, request):
+        if "at_rev" in request:
+            return refusal("compacted")
+        prefix, after = request.get("prefix", b""), request.get("after", b"")
+        found = sorted(key for key in self.keys if key.startswith(prefix) and key > after)
+        page = found[:: -1 if request.get("reverse") else 1][: min(2, request.get("limit", 2))]
+        usual = {"value": b"v", "mod_rev": 1, "create_rev": 1, "key_version": 1}
+        items = [{"key": key, **usual, **self.keys[key]} for key in page]
+        return {"items": items, "count": len(found), "more": len(page) < len(found), "at_rev": 1}

@@ -1,17 +1,22 @@
 """Requests for the membership: which node gets them, and when they are repeated."""
 
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from types import SimpleNamespace
+from unittest.mock import Mock
 
+import msgspec
 import pytest
 
 from orchestrator.admin.membership import admin_client
-from orchestrator.admin.membership.admin_client import change_members, read_members
+from orchestrator.admin.membership.admin_client import Members, change_members, read_members
+from orchestrator.admin.membership.operation import NewNode
+from orchestrator.admin.remote.membership import RemoteOperation
 from orchestrator.admin.sender import Sender
-from orchestrator.errors import NoQuorum, TryAgain, UsageError
+from orchestrator.errors import CheckFailed, NoQuorum, NoSuchNode, TryAgain, UsageError
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import new_state
 from tests.support.fake_node import FakeNode, refusal
+from tests.support.views import THREE_READY
 
 from .scripted import FOREVER_SECONDS, GONE
 
@@ -80,3 +85,28 @@ def test_requests_fail_at_the_deadline_if_no_node_runs(cluster, monkeypatch):
         read_members(access, state)
     with pytest.raises(TryAgain, match=r"not committed after 0\.1 s"):
         change_members(access, state, ADD)
+
+
+@pytest.mark.parametrize(
+    ("action", "argument", "error", "change"),
+    [
+        ("add", NewNode("n3", "tcp://n3:1"), None, (["n3"], [])),
+        ("add", NewNode("n2", GONE), None, None),
+        ("add", NewNode("n2", "tcp://n3:1"), CheckFailed, None),
+        ("remove", ["n2", "n2"], None, ([], ["n2"])),
+        ("remove", ["n2,n9"], NoSuchNode, None),
+        ("remove", ["leader"], NoSuchNode, None),
+        ("remove", ["n1,n2"], UsageError, None),
+    ],
+)
+def test_only_valid_changes_are_requested_from_other_hosts(action, argument, error, change):
+    members = [*member("n1", None)()["members"], *member("n2", None)()["members"]]
+    access = Mock(is_remote=True, members=lambda: msgspec.convert({"members": members}, Members))
+    operation = RemoteOperation(access, pytest.fail)
+    operation.executor, operation.observe = Mock(), lambda: THREE_READY
+
+    with pytest.raises(error) if error else nullcontext():
+        getattr(operation, action)(argument)
+
+    begun = [call.args[0] for call in operation.executor().begin.call_args_list]
+    assert [(one.added, one.removed) for one in begun] == ([change] if change else [])

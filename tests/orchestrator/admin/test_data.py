@@ -1,9 +1,10 @@
-"""One-shot reads and writes: what they say when a node dies, and that they write once at most."""
+"""Reads and writes of the command line: retries, errors and pages."""
 
 import subprocess
 import sys
 from collections.abc import Sequence
 from contextlib import ExitStack
+from operator import methodcaller
 from types import SimpleNamespace
 
 import pytest
@@ -24,6 +25,8 @@ from tests.support.fake_node import FakeNode, Fields, Request, found, leader_at,
 
 from .scripted import FOREVER_SECONDS, GONE, client_of, nodes_of
 
+MAY_HAVE_HAPPENED = "as scripted (it may or may not have happened)"
+
 
 def dies(node: FakeNode, _request: Request) -> None:
     node.die()
@@ -38,16 +41,18 @@ def writes(_node: FakeNode, _request: Request) -> Fields:
 
 
 def asked(nodes: Sequence[FakeNode]) -> list[int]:
-    """Return how often each was asked for something else than who it is."""
+    """Return how many requests other than `status` each node has received."""
     return [sum(request["op"] != "status" for request in node.requests) for node in nodes]
 
 
-def test_write_is_unknown_at_once_if_its_node_dies(stack: ExitStack) -> None:
-    """Not at the deadline: the connection's end is what a client waits for too."""
+@pytest.mark.parametrize(
+    "write", [methodcaller("set", b"k", b"v"), methodcaller("batch", [Set(b"k", b"v")])]
+)
+def test_write_is_unknown_at_once_if_its_node_dies(stack, write):
     nodes = nodes_of(stack, dies, writes)
 
     with pytest.raises(OutcomeUnknown, match="n1 received the write but did not answer"):
-        client_of(stack, nodes).set(b"k", b"v")
+        write(client_of(stack, nodes))
 
     assert asked(nodes) == [1, 0], "sent once, and nowhere else"
 
@@ -68,18 +73,6 @@ def test_write_is_retried_at_another_node_only_after_a_definite_error(stack: Exi
     assert asked(nodes) == [1, 1]
 
 
-def test_a_refused_compare_is_not_tried_again(stack: ExitStack) -> None:
-    def conflicts(_node: FakeNode, _request: Request) -> Fields:
-        return refusal("conflict", mod_rev=7)
-
-    nodes = nodes_of(stack, conflicts, writes)
-
-    with pytest.raises(CheckFailed, match="nothing was done: the key is at revision 7"):
-        client_of(stack, nodes).set(b"k", b"v", if_mod_rev=1)
-
-    assert asked(nodes) == [1, 0]
-
-
 def test_reply_to_another_request_is_ignored(stack: ExitStack) -> None:
     def sends_garbage_first(node: FakeNode, _request: Request) -> Fields:
         node.send_raw(b"\xc1")
@@ -92,7 +85,7 @@ def test_reply_to_another_request_is_ignored(stack: ExitStack) -> None:
 
 
 def test_a_node_that_is_silent_costs_a_read_one_attempt(stack: ExitStack) -> None:
-    """As one that is paused: its kernel still accepts connections."""
+    """The kernel still accepts connections for a paused node."""
     nodes = nodes_of(stack, lambda _node, _request: None, has_a_value)
 
     assert client_of(stack, nodes).get(b"k") == b"value"
@@ -125,7 +118,6 @@ def test_without_a_quorum_nothing_is_sent(stack: ExitStack) -> None:
 
 
 def test_the_nodes_of_another_cluster_at_these_ports_are_left_alone(stack: ExitStack) -> None:
-    """It has the ports while this one is down: a write to it would be a write to foreign."""
     foreign = nodes_of(stack, writes, writes, cluster_id="f" * 32)
     for attempt in (OneShotClient.incr, OneShotClient.get):
         with pytest.raises(NoCluster, match="another cluster uses"):
@@ -172,30 +164,31 @@ def test_a_follower_gets_the_whole_timeout_for_a_write(stack: ExitStack) -> None
 
 
 @pytest.mark.parametrize(
-    ("code", "applied", "expected", "message"),
+    ("reply", "expected", "message"),
     [
-        ("timeout", "unknown", OutcomeUnknown, "as scripted (it may or may not have happened)"),
-        ("internal", "unknown", OutcomeUnknown, "as scripted (it may or may not have happened)"),
-        ("conflict", "no", CheckFailed, "nothing was done: there is no such key"),
-        ("wrong_type", "no", CheckFailed, "as scripted"),
-        ("out_of_range", "no", CheckFailed, "as scripted"),
-        ("bad_request", "no", UsageError, "as scripted"),
-        ("unsupported", "no", UsageError, "as scripted"),
-        ("too_large", "no", UsageError, "as scripted"),
-        ("forbidden", "no", UsageError, "as scripted"),
-        ("over_quota", "no", TryAgain, "n1: as scripted"),
-        ("no_space", "no", TryAgain, "n1: as scripted"),
+        (refusal("timeout", "unknown"), OutcomeUnknown, MAY_HAVE_HAPPENED),
+        (refusal("internal", "unknown"), OutcomeUnknown, MAY_HAVE_HAPPENED),
+        (refusal("conflict"), CheckFailed, "nothing was done: there is no such key"),
+        (refusal("conflict", mod_rev=7), CheckFailed, "nothing was done: the key is at revision 7"),
+        (refusal("wrong_type"), CheckFailed, "as scripted"),
+        (refusal("out_of_range"), CheckFailed, "as scripted"),
+        (refusal("bad_request"), UsageError, "as scripted"),
+        (refusal("unsupported"), UsageError, "as scripted"),
+        (refusal("too_large"), UsageError, "as scripted"),
+        (refusal("forbidden"), UsageError, "as scripted"),
+        (refusal("over_quota"), TryAgain, "n1: as scripted"),
+        (refusal("no_space"), TryAgain, "n1: as scripted"),
     ],
 )
 def test_a_failed_write_is_sent_once_and_reported_with_the_message_of_the_node(
-    stack: ExitStack, code: str, applied: str, expected: type[Exception], message: str
+    stack: ExitStack, reply: Fields, expected: type[Exception], message: str
 ) -> None:
-    nodes = nodes_of(stack, lambda *_: refusal(code, applied), writes)
+    nodes = nodes_of(stack, lambda *_: reply, writes)
 
-    with pytest.raises(expected) as raised:
+    with pytest.raises(expected) as caught:
         client_of(stack, nodes).set(b"k", b"v")
 
-    assert str(raised.value) == message
+    assert str(caught.value) == message
     assert asked(nodes) == [1, 0]
 
 
@@ -204,15 +197,6 @@ def test_batch_returns_the_outcomes_of_the_client_library(stack: ExitStack) -> N
     nodes = nodes_of(stack, lambda *_: {"results": results})
 
     assert client_of(stack, nodes).batch([Set(b"k", b"v"), Get(b"other")]) == [9, None]
-
-
-def test_batch_with_writes_is_unknown_if_its_node_dies(stack: ExitStack) -> None:
-    nodes = nodes_of(stack, dies, writes)
-
-    with pytest.raises(OutcomeUnknown):
-        client_of(stack, nodes).batch([Set(b"k", b"v")])
-
-    assert asked(nodes) == [1, 0]
 
 
 def test_ttl_above_the_maximum_is_a_usage_error() -> None:
@@ -250,8 +234,22 @@ def test_keys_are_deleted_although_the_leader_changes_meanwhile(stack: ExitStack
     assert [(request["session"], request["seq"]) for request in deletions] == [(7, 1), (7, 1)]
 
 
+def test_the_outcome_of_a_deletion_by_prefix_is_unknown_if_the_cluster_stops(stack):
+    def dies_while_deleting(node, request):
+        return node.die() if request["op"] == "delete_range" else {"session": 7, "count": 3}
+
+    with pytest.raises(OutcomeUnknown, match="some keys may have been deleted"):
+        next(client_of(stack, nodes_of(stack, dies_while_deleting)).delete_prefix(b"a"))
+
+
+def test_a_refused_first_page_is_not_requested_again(stack):
+    client = client_of(stack, nodes_of(stack, lambda *_: refusal("out_of_range")))
+    with pytest.raises(CheckFailed):
+        next(client.pages(b"a"))
+
+
 class PagedKeys:
-    """Keys a0 to a9, of which a page has three; each page must be of the first one's revision."""
+    """A script for the keys a0 to a9, with at most three on a page."""
 
     def __init__(self) -> None:
         self.pages: list[tuple[int, object]] = []
@@ -326,9 +324,7 @@ def test_the_answer_to_a_request_that_was_given_up_is_not_that_of_the_next(
     assert client.get(b"second") == b"second"
 
 
-def test_many_keys_are_deleted_page_by_page(
-    stack: ExitStack, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_many_keys_are_deleted_page_by_page(stack, monkeypatch):
     monkeypatch.setattr("orchestrator.admin.data.client.DELETED_AT_ONCE", 9)
     paged = PagedKeys()
 

@@ -1,4 +1,4 @@
-"""Events of several nodes, told in the order of their times."""
+"""Events of several nodes are sorted by their times."""
 
 from types import SimpleNamespace
 
@@ -9,10 +9,10 @@ from orchestrator.admin.observe.events import listen_in_order
 
 
 @pytest.fixture
-def heard(monkeypatch):
-    """Have these events arrive, each with the moment of its arrival."""
+def order_of(monkeypatch):
+    """Return the order in which events are reported; each comes with its time of arrival."""
 
-    def hear(*arrivals):
+    def listen(*arrivals):
         now = [0.0]
         monkeypatch.setattr(events.time, "monotonic", lambda: now[0] / 1_000)
 
@@ -24,21 +24,20 @@ def heard(monkeypatch):
         monkeypatch.setattr(events, "subscribe", arrive)
         return [event["node"] for event in listen_in_order(SimpleNamespace(nodes=[]))]
 
-    return hear
+    return listen
 
 
 def at(t_ms, node):
     return {"t_ms": t_ms, "node": node}
 
 
-def test_late_events_are_sorted_by_time(heard):
-    assert heard((10.0, at(9.0, "b")), (11.0, at(8.0, "a")), (12.0, at(10.0, "c"))) == [*"abc"]
+def test_late_events_are_sorted_by_time(order_of):
+    assert order_of((10.0, at(9.0, "b")), (11.0, at(8.0, "a")), (12.0, at(10.0, "c"))) == [*"abc"]
 
 
-def test_events_with_equal_times_keep_their_order(heard):
-    assert heard(*((10.0, at(0.0, node)) for node in "cab")) == [*"cab"]
+def test_events_with_equal_times_keep_their_order(order_of):
+    assert order_of(*((10.0, at(0.0, node)) for node in "cab")) == [*"cab"]
 
 
-def test_event_is_emitted_before_much_later_arrivals(heard):
-    """Held back for ever, it would be told at the end only."""
-    assert heard((1.0, at(1.0, "a")), (500.0, None), (501.0, at(0.5, "b"))) == [*"ab"]
+def test_event_is_emitted_before_much_later_arrivals(order_of):
+    assert order_of((1.0, at(1.0, "a")), (500.0, None), (501.0, at(0.5, "b"))) == [*"ab"]

@@ -4,26 +4,13 @@ import json
 import os
 import subprocess
 import sys
-from contextlib import ExitStack, chdir, closing
+from contextlib import chdir
 
 import pytest
 
-from orchestrator.admin.data.exporter import Exporter
-from orchestrator.admin.data.files.rows import Row
-from orchestrator.admin.data.importer import Importer
-from orchestrator.errors import UsageError
-from orchestrator.hosting.access import LocalAccess
-from orchestrator.hosting.folder.paths import locate
-from orchestrator.progress import ProgressNotes
 from raftcache.client import Client
-from raftcache.client.requests.routing import Kind
-from raftcache.client.requests.specs import RequestSpec
-from raftcache.operations import TTL_MS_MAX
-from tests.support.fake_node import refusal
 from tests.support.paths import ROOT
-from tests.support.shell import BOUND_S, Shell, run_here
-
-from .scripted import client_of, nodes_of
+from tests.support.shell import BOUND_S, cluster_in, run_here
 
 pytestmark = pytest.mark.processes
 
@@ -44,12 +31,8 @@ def in_empty_folder(tmp_path):
 
 @pytest.fixture(scope="module")
 def shell(tmp_path_factory):
-    shell = Shell(tmp_path_factory.mktemp("export"), SMALL_CLUSTER)
-    try:
-        shell.document("up")
+    with cluster_in(tmp_path_factory.mktemp("export"), SMALL_CLUSTER) as shell:
         yield shell
-    finally:
-        shell.end()
 
 
 @pytest.fixture
@@ -81,7 +64,10 @@ def piped(target, *arguments, data=b""):
     return subprocess.run(command, input=data, env=environment, capture_output=True, check=True)
 
 
-@pytest.mark.parametrize("name", ["keys.jsonl", "keys.CSV"])
+@pytest.mark.feature("backup")
+@pytest.mark.parametrize(
+    ("target", "name"), [("local", "keys.jsonl"), ("remote", "keys.CSV")], indirect=["target"]
+)
 def test_values_and_times_to_live_come_back_and_bound_keys_do_not(cache, target, name):
     for key, value in VALUES.items():
         cache.set(key, value, ttl=36_000 if key == b"b" else None)
@@ -100,54 +86,42 @@ def test_values_and_times_to_live_come_back_and_bound_keys_do_not(cache, target,
     ]
 
 
-def test_a_deadline_beyond_the_longest_time_to_live_comes_back_as_that(cache, local):
-    cache.set("k", "v")
-    fields = {"key": b"k", "ttl_ms": 2 * TTL_MS_MAX}
-    cache._perform(RequestSpec("set_deadline", fields, Kind.MUTATION, dict), None)
-
-    assert run_here(*local, "export", "keys.jsonl")[0] == 0
-    cache.delete("k")
-    assert run_here(*local, "import", "keys.jsonl")[0] == 0
-
-    assert TTL_MS_MAX / 2_000 < cache.ttl("k") <= TTL_MS_MAX / 1_000
-
-
-def test_pipes_and_prefixes_work_both_ways(cache, target):
+def test_pipes_and_prefixes_work_both_ways(cache, local):
     for key, value in VALUES.items():
         cache.set(key, value)
 
-    data = piped(target, "export", "--prefix", "a/", "--format", "csv").stdout
+    data = piped(local, "export", "--prefix", "a/", "--format", "csv").stdout
     cache.delete_range("")
-    piped(target, "import", "--prefix", "a/f", data=data)
+    piped(local, "import", "--prefix", "a/f", data=data)
 
     assert len(data.splitlines()) == 4
     assert contents(cache) == {b"a/formula": b"=1+1"}
 
 
-def test_export_replaces_a_file_only_with_force(target, tmp_path):
+def test_export_replaces_a_file_only_with_force(local, tmp_path):
     (tmp_path / "keys").write_text("old")
 
-    assert run_here(*target, "export", "keys")[0] == run_here(*target, "export", "--json")[0] == 64
+    assert run_here(*local, "export", "keys")[0] == run_here(*local, "export", "--json")[0] == 64
     assert (tmp_path / "keys").read_text() == "old"
-    assert run_here(*target, "export", "keys", "--force")[0] == 0
+    assert run_here(*local, "export", "keys", "--force")[0] == 0
     assert (tmp_path / "keys").read_text() == ""
 
 
 @pytest.mark.parametrize("last", ["no value", "large," + "v" * (16 * 1024 + 1)], ids=len)
-def test_nothing_is_imported_if_the_last_line_has_a_mistake(cache, target, tmp_path, last):
+def test_nothing_is_imported_if_the_last_line_has_a_mistake(cache, local, tmp_path, last):
     (tmp_path / "in").write_text("key,value\n" + "k,v\n" * 1_500 + last)
 
-    code, _, err = run_here(*target, "import", "in")
+    code, _, err = run_here(*local, "import", "in")
 
     assert (code, cache.count()) == (64, 0)
     assert "in, line 1502: " in err
 
 
-def test_import_splits_large_batches_and_a_dry_run_writes_nothing(cache, target, tmp_path):
+def test_import_splits_large_batches_and_a_dry_run_writes_nothing(cache, local, tmp_path):
     (tmp_path / "in").write_text("key,value\n" + "".join(f"k,{n:16384}\n" for n in range(20)))
 
-    assert (run_here(*target, "import", "in", "--dry-run")[0], cache.count()) == (0, 0)
-    assert (run_here(*target, "import", "in")[0], int(cache.get("k"))) == (0, 19)
+    assert (run_here(*local, "import", "in", "--dry-run")[0], cache.count()) == (0, 0)
+    assert (run_here(*local, "import", "in")[0], int(cache.get("k"))) == (0, 19)
 
 
 @pytest.mark.parametrize(("ttl", "message"), [("", "up to line"), ("10h", "evicted again")])
@@ -161,43 +135,6 @@ def test_import_says_that_the_cache_is_too_small(cache, target, tmp_path, ttl, m
     assert "the cache is too small" in err
     assert message in err
     assert f"{200 - cache.count() if ttl else cache.count()} of " in err
-
-
-def test_export_ends_although_others_add_keys_at_the_end(cache, shell):
-    rows = [Row(b"k%04d" % number, b"") for number in range(2_100)]
-    with closing(
-        LocalAccess(locate(str(shell.folder / "cluster.yaml"), None)).client(BOUND_S)
-    ) as client:
-        Importer(client, lambda: rows, ProgressNotes()).write()
-        exported = []
-        for page in Exporter(client, b"k", ProgressNotes()).pages():
-            exported += page
-            cache.set(f"kz{len(exported)}", "")
-
-    assert exported == rows
-
-
-def test_export_needs_no_history():
-    def forgetful(_node, request):
-        if "at_rev" in request:
-            return refusal("compacted", "no")
-        key = b"b" if request.get("reverse") or "after" in request else b"a"
-        item = {"key": key, "value": b"", "mod_rev": 1, "create_rev": 1, "key_version": 1}
-        return {"items": [item], "count": 1, "more": True, "at_rev": 1}
-
-    with ExitStack() as stack:
-        exporter = Exporter(client_of(stack, nodes_of(stack, forgetful)), b"", ProgressNotes())
-        assert [*exporter.pages()] == [[Row(b"a", b"")], [Row(b"b", b"")]]
-
-
-def test_export_refuses_a_node_that_would_omit_times_to_live():
-    def released(_node, request):
-        if "reverse" in request:
-            return refusal("unsupported", "no")
-        return {"items": [], "count": 1, "more": False, "at_rev": 1}
-
-    with ExitStack() as stack, pytest.raises(UsageError, match="upgrade all nodes"):
-        Exporter(client_of(stack, nodes_of(stack, released)), b"", ProgressNotes())
 
 
 def test_a_snapshot_from_standard_output_is_inspected_without_a_cluster(cache, local, tmp_path):

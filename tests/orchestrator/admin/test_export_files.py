@@ -1,10 +1,10 @@
-"""The files of `export` and `import`: nothing changes on the way, and mistakes have a line."""
+"""The file formats of `export` and `import`, and their error messages."""
 
 import csv
 import io
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from orchestrator.admin.data.files.reader import FORMATS, read_rows
@@ -13,6 +13,7 @@ from raftcache.operations import KEY_BYTES_MAX, TTL_MS_MAX
 
 TEXTS = st.text("'=+-@ \t\r\n\",;a\u00e9\ufeff\uff1d\u2028").map(str.encode) | st.binary()
 ROWS = st.lists(st.builds(Row, TEXTS.filter(len), TEXTS, st.none() | st.integers(1, TTL_MS_MAX)))
+AWKWARD = [Row(b"\xff", b"\xff", 1), Row(b"'=1", b" "), Row(b" ", b""), Row(b"a;=1", b"-1")]
 TABLE = "key,value,ttl\na,\u00e9,1.5\nb,,\n"
 
 
@@ -23,12 +24,14 @@ def read(data, encoding=None):
 
 @pytest.mark.parametrize("kind", FORMATS)
 @given(rows=ROWS)
+@example(rows=AWKWARD)
 def test_exported_rows_are_read_back_unchanged(kind, rows):
     assert read(FORMATS[kind].HEADER + FORMATS[kind].encode(rows)) == [row[:3] for row in rows]
 
 
 @pytest.mark.parametrize("separator", ",;\t")
 @given(rows=ROWS)
+@example(rows=AWKWARD)
 def test_no_exported_cell_is_a_formula_whichever_separator_is_expected(separator, rows):
     text = io.StringIO(FORMATS["csv"].encode(rows).decode(), newline="")
 
@@ -47,6 +50,7 @@ def test_no_exported_cell_is_a_formula_whichever_separator_is_expected(separator
         "\nOur keys,,\n,,\n" + TABLE,
         '"TTL ms", Value ,KEY\n1500,\u00e9,a\n,,b',
         "key,value,ttl\na,\u00e9,1500ms\nb,",
+        "key,,value,ttl\na,,\u00e9,1.5\nb,,,Never",
         '\ufeff\n{"key":"a","value":"\u00e9","ttl":1.5}\r\n\n{"key":{"b64":"Yg=="},"value":""}',
     ],
 )
@@ -89,6 +93,8 @@ def test_the_longest_key_and_time_to_live_and_a_large_value_are_accepted():
         ('{"key": "a", "value": 1}', r"line 1: .*\$.value"),
         ('{"key": "a", "value": "", "tll": 1}', "line 1: .*unknown field `tll`"),
         ('{"key": "a", "value": "", "ttl_ms": -1}', "line 1: a time to live is from"),
+        ('{"key": "a", "value": "", "ttl": 0}', "line 1: a time to live is from"),
+        ("key,,value\na,1,2\n", "line 2: column 2 has no name"),
         ('[{"key": "a", "value": "1"}]', "line 1: .*each line must be like"),
     ],
 )

@@ -1,6 +1,7 @@
-"""What is said of the leadership after a blow, and how long a new leader is waited for."""
+"""What commands report after a fault, and how long they wait for a new leader."""
 
 import time
+from contextlib import closing
 from typing import Any
 
 import pytest
@@ -30,18 +31,16 @@ def after_loss_of(
 ) -> Failover:
     state = new_state(Spec(), 3, 7400)
     state.slowness = slowness
-    try:
+    with closing(answers):
         return await_new_leader(
             state,
             answers,
             before=THREE_READY,
-            lost=list(lost),
+            lost=[*lost],
             began_ms=1000.0,
             wait=wait,
             links=links,
         )
-    finally:
-        answers.close()
 
 
 def test_failover_reports_the_new_leader_its_votes_and_the_elapsed_time() -> None:
@@ -55,7 +54,6 @@ def test_failover_reports_the_new_leader_its_votes_and_the_elapsed_time() -> Non
 
 
 def test_leader_of_the_old_term_is_not_a_new_leader() -> None:
-    """A follower that has not noticed yet still names the dead one."""
     leads = {"node": "n2", "role": "leader", "term": 4, "election": None}
 
     assert after_loss_of("n1", answers=FixedStatuses(leads), wait=False).leader is None
@@ -64,7 +62,6 @@ def test_leader_of_the_old_term_is_not_a_new_leader() -> None:
 def test_wait_for_a_leader_scales_with_slow_elections(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """After `up --slow 10` two seconds are less than one election."""
     now = [0.0]
     monkeypatch.setattr(time, "monotonic", lambda: now[0])
     monkeypatch.setattr(time, "sleep", lambda _seconds: now.__setitem__(0, now[0] + 1.0))
@@ -87,7 +84,6 @@ def test_no_wait_for_a_leader_after_follower_or_quorum_loss() -> None:
 
 
 def test_no_wait_for_a_leader_if_the_majority_is_partitioned() -> None:
-    """Two of three live, and don't hear each other: no quorum, and not just no leader yet."""
     answers = FixedStatuses()
     apart = LinkState(cuts_between([["n1", "n2"], ["n3"]]))
 
@@ -104,7 +100,6 @@ def test_no_wait_for_a_leader_if_the_majority_is_partitioned() -> None:
 
 
 def test_leader_in_a_minority_partition_is_not_reported_as_leader() -> None:
-    """A follower dies with the leader cut off already: who leads is asked of the others."""
     leads = {"node": "n2", "role": "leader", "term": 5, "election": WON}
     five = view_of(*THREE_READY.nodes, node("n4"), node("n5"), quorum=3)
     state = new_state(Spec(), 5, 7400)
@@ -119,18 +114,15 @@ def test_leader_in_a_minority_partition_is_not_reported_as_leader() -> None:
     assert (found.leader, found.up, found.alive) == ("n2", 3, 4)
 
 
-def test_leader_without_a_majority_reports_no_quorum() -> None:
-    """For an election timeout it still says that it leads; nothing it says then is decided."""
-    reply = {"ok": True}
-    alone = [node("n1", role="leader", status=reply), *(node(n, pid=None) for n in ("n2", "n3"))]
-    two = [*alone[:2], node("n3", role="follower", status=reply)]
-
-    assert view_of(*alone).health == "no quorum"
-    assert view_of(*two).health == "ok"
+@pytest.mark.parametrize(("voter", "health"), [(True, "ok"), (False, "no quorum")])
+def test_a_leader_has_a_quorum_only_with_a_majority_of_voters(voter, health):
+    """A leader reports that it leads until an election timeout has passed."""
+    leader, silent = node("n1", role="leader", status={"ok": True}), node("n2", pid=None)
+    seen = view_of(leader, silent, node("n3", status={"ok": True}, voter=voter))
+    assert (seen.size, seen.answering, seen.health) == (2 + voter, 1 + voter, health)
 
 
 def test_node_alarm_makes_health_degraded() -> None:
-    """The leader's disk may be full, and all is `ready`: a script that only asks must learn it."""
     reply = [{"alarms": []}, {"alarms": ["no_space: the disk is full"]}, {"alarms": []}]
     nodes = [node(f"n{number}", status=status) for number, status in enumerate(reply, 1)]
 
@@ -142,7 +134,6 @@ def test_node_alarm_makes_health_degraded() -> None:
 
 
 def test_status_reports_a_removed_node_that_still_runs(capsys: pytest.CaptureFixture[str]) -> None:
-    """Over the wire a member is removed without an end to its process: `status` names the way."""
     record = new_state(Spec(), 3, 7400).nodes[2]
     alarms = ["removed: n3#1 is no member any more"]
     reply = {"role": "removed", "term": 4, "alarms": alarms, "sizes": {"keys": 0}}
@@ -159,7 +150,6 @@ def test_status_reports_a_removed_node_that_still_runs(capsys: pytest.CaptureFix
 
 
 def test_leader_of_the_later_term_wins_over_a_stale_leader() -> None:
-    """One that was paused, or is cut off, has not heard yet that it was replaced."""
     old = {"node": "n2", "role": "leader", "term": 5, "election": WON}
     new = {"node": "n3", "role": "leader", "term": 6, "election": {**WON, "term": 6}}
 
@@ -168,27 +158,12 @@ def test_leader_of_the_later_term_wins_over_a_stale_leader() -> None:
 
 
 def test_election_before_the_fault_gives_no_negative_failover_time() -> None:
-    """It was won before, and is seen only now."""
     early = {"node": "n2", "role": "leader", "term": 5, "election": {**WON, "won_ms": 999.0}}
 
     found = after_loss_of("n1", answers=FixedStatuses(early))
 
     assert found.after_ms is not None
     assert found.after_ms >= 0
-
-
-def test_learners_do_not_help_to_a_quorum() -> None:
-    reply = {"ok": True}
-    nodes = [
-        node("n1", role="leader", status=reply),
-        node("n2", pid=None),
-        node("n3", pid=None),
-        node("n4", status=reply, voter=False),
-    ]
-
-    seen = view_of(*nodes)
-
-    assert (seen.size, seen.answering, seen.health) == (3, 1, "no quorum")
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Which pairs are cut by which words, who holds which rule, and how it is told."""
+"""Link faults: parsing them, the rules for each node, and their descriptions."""
 
 import random
 from itertools import permutations, product
@@ -39,7 +39,7 @@ def candidates(names: list[str], leader: str | None = "n1") -> Candidates:
 def open_links(
     links_at: dict[str, LinkState], names: list[str], reachable: list[str] | None = None
 ) -> set[Pair]:
-    """Return what gets through where each node holds its part of some links."""
+    """Return the links that are open when each node has its rules from ``links_at``."""
     reached = reachable or names
     closed: set[Pair] = set()
     for name in reached:
@@ -104,7 +104,6 @@ def test_an_isolation_cuts_one_direction_or_both() -> None:
 
 
 def test_all_64_one_way_cuts_of_three_nodes_come_back_from_the_rules_as_they_were() -> None:
-    """What is told to the nodes is what they tell."""
     pairs = list(permutations(THREE, 2))
     for chosen in product([False, True], repeat=6):
         cuts = frozenset(pair for pair, cut in zip(pairs, chosen, strict=True) if cut)
@@ -115,7 +114,7 @@ def test_all_64_one_way_cuts_of_three_nodes_come_back_from_the_rules_as_they_wer
 
 
 def test_switching_partitions_opens_no_link_that_both_cut() -> None:
-    """The nodes learn of the second one after the other."""
+    """The nodes get the new rules one after the other."""
     first = LinkState(cuts_between([["n1", "n2"], ["n3", "n4", "n5"]]))
     second = LinkState(cuts_between([["n1"], ["n2", "n3"], ["n4", "n5"]]))
     allowed = open_links(dict.fromkeys(FIVE, first), FIVE)
@@ -136,7 +135,7 @@ def test_unreachable_node_is_cut_off_by_rules_on_its_peers() -> None:
 
 
 def test_link_fault_is_applied_at_the_sender_or_else_at_the_receiver() -> None:
-    """At both ends it would happen twice."""
+    """With a rule at both ends, it would be applied twice."""
     links = LinkState(faults=(LinkFault("n1", LOSSY),))
 
     assert rules_for(links, "n1", THREE) == [LOSSY]
@@ -146,7 +145,7 @@ def test_link_fault_is_applied_at_the_sender_or_else_at_the_receiver() -> None:
 
 
 def test_cuts_come_first_and_rules_for_all_messages_last() -> None:
-    """The first rule that fits a message decides."""
+    """The first rule that matches a message decides."""
     typed = FaultRule(peer="n2", direction="out", delay_ms=5, types=("PreVote",))
     links = LinkState(frozenset({("n1", "n3")}), (LinkFault("n1", LOSSY), LinkFault("n1", typed)))
 

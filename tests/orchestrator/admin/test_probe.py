@@ -1,4 +1,4 @@
-"""Many nodes asked at once: which answer belongs to which question."""
+"""Asking many nodes at once, and matching the replies to the requests."""
 
 from contextlib import closing
 
@@ -9,7 +9,6 @@ from .scripted import FOREVER_SECONDS
 
 
 def test_a_late_answer_to_an_earlier_question_is_not_taken_for_the_next():
-    """It was given up, and comes just when the next question is asked."""
 
     def answers_the_first_late(node, request):
         if request["op"] == "first":

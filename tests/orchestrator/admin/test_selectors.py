@@ -49,22 +49,15 @@ def test_deterministic_selectors_resolve_to_their_nodes(texts: list[str], meant:
 def test_random_selectors_draw_from_all_matching_nodes(
     text: str, count: int, among: list[str]
 ) -> None:
-    """Over many draws every node that fits is drawn, and no other."""
     rng = random.Random(7)
     draws = [resolve([text], FIVE, rng) for _ in range(200)]
 
+    assert draws[0] == resolve([text], FIVE, random.Random(7))
     assert {len(draw) for draw in draws} == {count}
     assert {name for draw in draws for name in draw} == set(among)
 
 
-def test_the_same_seed_draws_the_same() -> None:
-    draws = [resolve(["minority"], FIVE, random.Random(3)) for _ in range(5)]
-
-    assert draws.count(draws[0]) == 5
-
-
 def test_minority_of_two_nodes_is_empty() -> None:
-    """One of two is half: without it nothing can be decided."""
     two = Candidates(["n1", "n2"], ["n1", "n2"], [], "n1", None)
 
     assert resolve(["minority"], two) == []
@@ -105,7 +98,6 @@ def test_random_selector_of_zero_nodes_is_refused() -> None:
 
 
 def test_learners_count_for_no_majority_and_are_drawn_for_none() -> None:
-    """Five nodes of which two learn are a cluster of three."""
     learning = msgspec.structs.replace(FIVE, up=FIVE.names, learners=frozenset({"n4", "n5"}))
     rng = random.Random(7)
 

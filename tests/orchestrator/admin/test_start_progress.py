@@ -1,7 +1,6 @@
-"""A start is given up only when no node makes progress, and says how far the nodes are."""
+"""A start reports its progress, and fails only if no node makes any."""
 
 import itertools
-import logging
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -23,21 +22,11 @@ from tests.support.views import node, view_of
 SECONDS = 60.0
 
 
-class Clock:
-    """Replaces the clock of the progress."""
-
-    def __init__(self) -> None:
-        self.now = 0.0
-
-    def monotonic(self) -> float:
-        return self.now
-
-
 class Start:
-    """A node that starts, and what is said about it."""
+    """A node that starts, with the messages about its progress."""
 
     def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.clock = Clock()
+        self.clock = SimpleNamespace(now=0.0, monotonic=lambda: self.clock.now)
         monkeypatch.setattr(start_progress, "time", self.clock)
         monkeypatch.setattr(progress, "time", self.clock)
         paths = Paths(folder / "cluster.yaml", folder)
@@ -50,16 +39,21 @@ class Start:
         )
 
     def pass_time(self, seconds: float, *, log: str = "", applied: int | None = None) -> bool:
-        """Look again after some time; return whether it goes on."""
+        """Update the progress after some time; return whether the command still waits."""
         if log:
             self._log.write_text(f"2026-11-24 12:00:00,000 INFO {log}\n")
         return self.see(seconds, applying(applied))
 
     def see(self, seconds: float, view: ClusterView) -> bool:
-        """Look at this view after some time; return whether it goes on."""
+        """Like `pass_time`, with this view."""
         self.clock.now += seconds
         self.progress.update(view, ["n1"])
         return not self.deadline.has_passed
+
+
+@pytest.fixture
+def start(tmp_path, monkeypatch):
+    return Start(tmp_path, monkeypatch)
 
 
 def applying(applied):
@@ -67,18 +61,8 @@ def applying(applied):
     return view_of(node("n1", **fields), node("n2", **fields), leader=None, term=None, quorum=1)
 
 
-def restored(per_cent: int) -> str:
-    """Return what a node writes to its log."""
-    record = logging.LogRecord("", 0, "", 0, main.RESTORED, (per_cent,), None)
-    return record.getMessage()
-
-
-def test_a_node_may_take_as_long_as_it_makes_progress(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    start = Start(tmp_path, monkeypatch)
-
-    assert all(start.pass_time(50, log=restored(per_cent)) for per_cent in (10, 20, 90))
+def test_a_node_may_take_as_long_as_it_makes_progress(start):
+    assert all(start.pass_time(50, log=main.RESTORED % per_cent) for per_cent in (10, 20, 90))
     assert all(start.pass_time(50, applied=applied) for applied in (0, 1_000, 2_000))
     assert start.pass_time(50, applied=2_000)
     assert not start.pass_time(50, applied=2_000)
@@ -86,15 +70,11 @@ def test_a_node_may_take_as_long_as_it_makes_progress(
     assert start.lines[-1] == "waiting: n1 has applied 2,000 of 3,000 log entries"
 
 
-def test_a_node_that_crashes_again_and_again_makes_no_progress(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    start = Start(tmp_path, monkeypatch)
-
-    attempts = [start.pass_time(25, log=restored(per_cent)) for per_cent in (10, 40, 10, 40)]
+def test_a_node_that_crashes_again_and_again_makes_no_progress(start):
+    attempts = [start.pass_time(25, log=main.RESTORED % per_cent) for per_cent in (10, 40, 10, 40)]
 
     assert attempts == [True, True, True, True]
-    assert not start.pass_time(25, log=restored(10))
+    assert not start.pass_time(25, log=main.RESTORED % 10)
 
 
 def with_snapshot(step, done, *, applied=0):
@@ -117,9 +97,7 @@ TRANSFER = [
 ]
 
 
-def test_each_step_of_a_snapshot_transfer_is_progress(tmp_path, monkeypatch):
-    start = Start(tmp_path, monkeypatch)
-
+def test_each_step_of_a_snapshot_transfer_is_progress(start):
     assert all(start.see(50, view) for view in TRANSFER)
     assert start.lines[::2] == [
         "waiting: n1 waits for a snapshot, of which n2 has written 10MiB",
@@ -128,16 +106,15 @@ def test_each_step_of_a_snapshot_transfer_is_progress(tmp_path, monkeypatch):
     ]
 
 
-def test_a_second_transfer_is_progress_only_if_the_first_was_installed(tmp_path, monkeypatch):
-    start = Start(tmp_path, monkeypatch)
+def test_a_second_transfer_is_progress_only_if_the_first_was_installed(start):
     assert all(start.see(50, view) for view in [*TRANSFER, applying(1_000), *TRANSFER])
 
     assert [start.see(50, view) for view in TRANSFER[:2]] == [True, False]
 
 
-def wait_for_ready(tmp_path, monkeypatch, views, seconds):
+def wait_for_ready(start, views, seconds):
     """Run `wait` on a remote cluster that shows the next view every 20 s; return its messages."""
-    start, views = Start(tmp_path, monkeypatch), iter(views)
+    views = iter(views)
 
     def observe(*_):
         start.clock.now += 20
@@ -161,27 +138,25 @@ def with_states(view, *states, **fields):
     return msgspec.structs.replace(view, nodes=[first, second])
 
 
-def test_wait_lasts_for_as_long_as_a_node_makes_progress(tmp_path, monkeypatch):
+def test_wait_lasts_for_as_long_as_a_node_makes_progress(start):
     views = [*TRANSFER, with_states(TRANSFER[0], "ready", "ready")]
 
-    assert len(wait_for_ready(tmp_path, monkeypatch, views, None)) == len(TRANSFER)
+    assert len(wait_for_ready(start, views, None)) == len(TRANSFER)
 
 
-def test_wait_with_a_timeout_ends_in_spite_of_progress(tmp_path, monkeypatch):
+def test_wait_with_a_timeout_ends_in_spite_of_progress(start):
     with pytest.raises(TryAgain, match="not ready after 70 s: n2 leads"):
-        wait_for_ready(tmp_path, monkeypatch, TRANSFER, 70)
+        wait_for_ready(start, TRANSFER, 70)
 
 
-def test_wait_ignores_progress_while_a_node_that_it_needs_is_down(tmp_path, monkeypatch):
+def test_wait_ignores_progress_while_a_node_that_it_needs_is_down(start):
     views = [with_states(view, "behind", "killed", pid=None) for view in TRANSFER]
 
     with pytest.raises(TryAgain, match="not ready after 30 s without progress"):
-        wait_for_ready(tmp_path, monkeypatch, views, None)
+        wait_for_ready(start, views, None)
 
 
-def test_a_short_start_says_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    start = Start(tmp_path, monkeypatch)
-
+def test_a_short_start_says_nothing(start):
     start.pass_time(1.5, log="n1 listens at tcp://127.0.0.1:7401")
 
     assert start.lines == []
@@ -217,3 +192,18 @@ def test_other_nodes_may_hear_of_the_leader_a_little_later(
     found = readiness.await_ready(paths, None, seconds=SECONDS, names=["n1"])
 
     assert found is (early if stays_behind else late)
+
+
+@pytest.mark.parametrize(
+    ("other", "holding"),
+    [
+        (node("n2"), ["leader", "caught-up", "ready"]),
+        (node("n2", state="behind"), ["leader"]),
+        (node("n2", state="paused"), ["leader", "caught-up"]),
+        (node("n2", state="killed", pid=None), ["leader", "caught-up"]),
+    ],
+)
+def test_the_conditions_of_wait(other, holding):
+    conditions, nodes = ["leader", "caught-up", "ready"], [node("n1"), other]
+    assert [one for one in conditions if access._holds(one, view_of(*nodes))] == holding
+    assert not any(access._holds(one, view_of(*nodes, leader=None)) for one in conditions)

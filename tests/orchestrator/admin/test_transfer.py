@@ -1,15 +1,16 @@
-"""To whom the leader hands over, and when that has happened."""
+"""Transfers of the leadership: the choice of the target, and the outcome."""
 
+from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
 
 from orchestrator.admin.membership import transfer
-from orchestrator.admin.observe.probe import ProbeResult
 from orchestrator.errors import TryAgain, UsageError
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import new_state
-from tests.support.views import THREE_READY, FixedStatuses, node, view_of
+from tests.support.fake_node import refusal
+from tests.support.views import THREE_READY, FixedStatuses, Replies, node, view_of
 
 
 def test_only_a_voter_that_has_caught_up_is_chosen():
@@ -22,35 +23,20 @@ def test_only_a_voter_that_has_caught_up_is_chosen():
         transfer.choose_target(view, ["n2", "n3"])
 
 
-@pytest.fixture
-def hand_over():
-    """Have the leader of term 4 agree, and the nodes tell these statuses afterwards."""
-
-    class Agrees:
-        def ask(self, names, _fields, _seconds):
-            return dict.fromkeys(names, ProbeResult(sent=True, reply={"ok": True}))
-
-        def close(self):
-            pass
-
-    def hand_over(*statuses):
-        state = new_state(Spec(), 3, 7400)
-        state.slowness = 0.0  # nobody is waited for
-        answers = FixedStatuses(*statuses)
-        admin = SimpleNamespace(is_remote=False, admin_prober=lambda _name: Agrees())
-        try:
-            return transfer.transfer_leadership(admin, state, answers, THREE_READY, None), state
-        finally:
-            answers.close()
-
-    return hand_over
+def hand_over(*statuses, reply=None, target=None):
+    """Run a transfer with this reply of the leader, after which the nodes have these statuses."""
+    state = new_state(Spec(), 3, 7400)
+    state.slowness = 0.0  # no waiting
+    admin = SimpleNamespace(is_remote=False, admin_prober=lambda _name: Replies(reply))
+    with closing(FixedStatuses(*statuses)) as prober:
+        return transfer.transfer_leadership(admin, state, prober, THREE_READY, target), state
 
 
 def leads(name, term):
     return {"node": name, "role": "leader", "term": term, "election": None}
 
 
-def test_the_next_leader_is_one_of_a_later_term(hand_over):
+def test_the_next_leader_is_one_of_a_later_term():
     done, state = hand_over(leads("n1", 4), leads("n2", 5), leads("n3", 6))
 
     assert (done.old_leader, done.leader, done.term, done.changed) == ("n1", "n3", 6, True)
@@ -58,6 +44,20 @@ def test_the_next_leader_is_one_of_a_later_term(hand_over):
     assert done.after_ms >= 0
 
 
-def test_transfer_fails_if_the_leader_does_not_change(hand_over):
-    with pytest.raises(TryAgain, match="n1 still leads term 4"):
-        hand_over(leads("n1", 4))
+@pytest.mark.parametrize(
+    ("reply", "error", "message"),
+    [
+        ({"ok": True}, TryAgain, "n1 still leads term 4: the chosen node"),
+        (None, TryAgain, "n1 still leads term 4: it did not answer"),
+        (refusal("timeout", "unknown"), TryAgain, "n1 still leads term 4: as scripted"),
+        (refusal("timeout"), TryAgain, "n1 is still the leader"),
+        (refusal("bad_request"), UsageError, "n1 refused"),
+    ],
+)
+def test_transfer_fails_if_the_leader_does_not_change(reply, error, message):
+    with pytest.raises(error, match=message):
+        hand_over(leads("n1", 4), reply=reply)
+
+
+def test_a_transfer_to_the_leader_changes_nothing():
+    assert not hand_over(target="n1")[0].changed

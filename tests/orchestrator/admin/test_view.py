@@ -1,4 +1,7 @@
-"""What is made of the words of the nodes, of supervisord and of the system."""
+"""The state of a cluster, from the replies of its nodes and from their processes."""
+
+from contextlib import closing
+from types import SimpleNamespace
 
 import pytest
 
@@ -14,35 +17,27 @@ from tests.support.views import FixedStatuses, node, view_of
 
 @pytest.fixture
 def observe(tmp_path, monkeypatch):
-    """Return a view of three nodes that run and tell these statuses; some are paused."""
+    """Return a view of three running nodes with these statuses."""
 
     def observe(*statuses, paused=(), foreign=()):
         state = new_state(Spec(), 3, 7400)
         children = {f"n{k}": Child(f"n{k}", "RUNNING", k, 0) for k in (1, 2, 3)}
-
-        class FakeSupervisor:
-            def __init__(self, _paths):
-                pass
-
-            def children(self):
-                return children
 
         def seen(pid):
             return Sample(
                 created=1, paused=f"n{pid}" in paused, zombie=False, resident_bytes=pid * 1_000
             )
 
-        monkeypatch.setattr(access, "Supervisor", FakeSupervisor)
+        monkeypatch.setattr(
+            access, "Supervisor", lambda _: SimpleNamespace(children=lambda: children)
+        )
         monkeypatch.setattr(access, "sample", seen)
         replies = [
             {**one, "cluster_id": "0" * 32 if one["node"] in foreign else state.cluster_id}
             for one in statuses
         ]
-        answers = FixedStatuses(*replies)
-        try:
-            return access.observe(Paths(tmp_path, None), state, answers)
-        finally:
-            answers.close()
+        with closing(FixedStatuses(*replies)) as prober:
+            return access.observe(Paths(tmp_path, None), state, prober)
 
     return observe
 
@@ -52,7 +47,6 @@ def status_of(name, role, term):
 
 
 def test_the_leader_is_the_one_of_the_latest_term(observe):
-    """One that is cut off still says that it leads."""
     older, newer = status_of("n1", "leader", 4), status_of("n3", "leader", 5)
 
     for statuses in ([older, newer], [newer, older]):

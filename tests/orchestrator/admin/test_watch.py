@@ -1,4 +1,4 @@
-"""Watching for the command line: over the deaths of nodes, and what its screen shows."""
+"""`watch`: failures of nodes, and its output."""
 
 import copy
 import itertools
@@ -27,7 +27,7 @@ def event(rev: int) -> dict[str, Any]:
 
 
 def sends_one(leader: Any = LEADER) -> Script:
-    """Return a node that tells one change in each answer."""
+    """Return a script that sends one change in each reply."""
 
     def answer(_node: FakeNode, request: Request) -> Fields:
         rev = request.get("from_rev", 7)
@@ -46,7 +46,7 @@ def watching(
     seconds: float = FOREVER_SECONDS,
     loaded_id: str = CLUSTER_ID,
 ) -> tuple[WatchStream, list[str]]:
-    """Return what watches n1, n2, … and the notes that it makes."""
+    """Return a watch of n1, n2, … and the list of its messages."""
     state = state_of(nodes)
     client = OneShotClient(state, seconds=seconds)
     stack.callback(client.close)
@@ -61,7 +61,6 @@ def watching(
 
 
 def test_watch_resumes_at_another_node_from_the_next_revision(stack: ExitStack) -> None:
-    """No matter how the node ends: nothing twice, no gap."""
 
     def sends_two_and_dies(node: FakeNode, request: Request) -> Fields | None:
         if request["from_rev"] <= 2:
@@ -99,7 +98,7 @@ def test_watch_reports_an_outage_and_its_end(
 
 
 def test_start_revision_is_fixed_before_the_first_event(stack: ExitStack) -> None:
-    """Were the first answer lost, nobody could say what it had change."""
+    """Otherwise the changes in a lost first reply would be missed."""
     (node,) = nodes_of(stack, sends_one())
     stream, _ = watching(stack, [node], from_rev=None)
 
@@ -110,7 +109,7 @@ def test_start_revision_is_fixed_before_the_first_event(stack: ExitStack) -> Non
 def test_the_last_event_of_a_revision_is_marked_also_by_a_node_that_does_not_say_it(
     stack: ExitStack,
 ) -> None:
-    """During a rolling upgrade some nodes are of the first release."""
+    """During a rolling upgrade, some nodes are of the first release."""
 
     def sends_two(_node: FakeNode, _request: Request) -> Fields:
         return {"events": [event(1), event(1)], "next_rev": 2, "leader": LEADER}
@@ -120,28 +119,17 @@ def test_the_last_event_of_a_revision_is_marked_also_by_a_node_that_does_not_say
     assert [change["is_last"] for change in itertools.islice(stream.events(), 2)] == [False, True]
 
 
-def test_watch_leaves_a_node_without_a_leader_or_events(stack: ExitStack) -> None:
-    """It may be cut off, and would have nothing to tell for ever."""
-
-    def cut_off(_node: FakeNode, request: Request) -> Fields:
-        return {"events": [], "next_rev": request["from_rev"], "leader": None}
-
-    stream, _ = watching(stack, [*nodes_of(stack, cut_off, sends_one())])
-
-    assert next(stream.events())["rev"] == 1
-
-
-def test_watch_resumes_at_the_revision_from_a_stopping_node(stack: ExitStack) -> None:
-    def stops(_node: FakeNode, _request: Request) -> Fields:
-        return refusal("no_leader", next_rev=5)
-
-    stream, _ = watching(stack, [*nodes_of(stack, stops, sends_one())])
-
-    assert next(stream.events())["rev"] == 5
+@pytest.mark.parametrize(
+    ("reply", "rev"),
+    [({"events": [], "next_rev": 1, "leader": None}, 1), (refusal("no_leader", next_rev=5), 5)],
+    ids=["cut off", "stopping"],
+)
+def test_watch_leaves_a_node_without_a_leader_at_the_revision_that_it_reports(stack, reply, rev):
+    stream, _ = watching(stack, nodes_of(stack, lambda *_: reply, sends_one()))
+    assert next(stream.events())["rev"] == rev
 
 
 def test_compacted_revisions_are_reported(stack: ExitStack) -> None:
-    """Never silence."""
 
     def has_forgotten(_node: FakeNode, _request: Request) -> Fields:
         return refusal("compacted", oldest=9)
@@ -156,7 +144,7 @@ def test_compacted_revisions_are_reported(stack: ExitStack) -> None:
 def test_watch_ends_when_the_folder_has_a_new_cluster(
     stack: ExitStack, from_rev: int | None
 ) -> None:
-    """The replies have no id, like those of older releases."""
+    """The replies have no cluster id, like those of older releases."""
 
     def dies_while_holding(node: FakeNode, request: Request) -> Fields | None:
         if not request["wait_ms"]:

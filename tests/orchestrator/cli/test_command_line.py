@@ -1,4 +1,4 @@
-"""The command line without a cluster: help, refusals, exit codes, what goes where."""
+"""The command line without a cluster: help, errors, exit codes and output streams."""
 
 import json
 from pathlib import Path
@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from orchestrator.cli import main
-from orchestrator.cli.commands import check
 from orchestrator.cli.console import printable
 from orchestrator.cli.registry import ALIASES, ENTRIES, LISTED
 from raftcache.storage import snapshot_format, wal_format
@@ -16,7 +15,6 @@ Captured = pytest.CaptureFixture[str]
 
 @pytest.fixture(autouse=True)
 def empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """No cluster.yaml is anywhere near."""
     monkeypatch.chdir(tmp_path)
     return tmp_path
 
@@ -25,20 +23,20 @@ def empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def test_help_goes_to_stdout_and_names_every_verb(arguments: list[str], capsys: Captured) -> None:
     assert main(arguments) == 0
 
-    told = capsys.readouterr()
-    assert told.err == ""
+    printed = capsys.readouterr()
+    assert printed.err == ""
     for verb in LISTED:
-        assert f"\n  {verb} " in told.out, verb
-    assert [alias for alias in ALIASES if alias in told.out] == []
-    assert max(len(line) for line in told.out.splitlines()) <= 80
+        assert f"\n  {verb} " in printed.out, verb
+    assert [alias for alias in ALIASES if alias in printed.out] == []
+    assert max(len(line) for line in printed.out.splitlines()) <= 80
 
 
 def test_no_arguments_print_usage_and_exit_64(capsys: Captured) -> None:
     assert main([]) == 64
 
-    told = capsys.readouterr()
-    assert told.out == ""
-    assert told.err.startswith("usage: bin/cluster")
+    printed = capsys.readouterr()
+    assert printed.out == ""
+    assert printed.err.startswith("usage: bin/cluster")
 
 
 @pytest.mark.parametrize("verb", ENTRIES)
@@ -94,9 +92,9 @@ def test_every_verb_has_a_page_with_examples(verb: str, capsys: Captured) -> Non
 def test_usage_error_exits_64(arguments: list[str], message: str, capsys: Captured) -> None:
     assert main(arguments) == 64
 
-    told = capsys.readouterr()
-    assert told.out == ""
-    assert told.err.startswith(f"bin/cluster: {message}")
+    printed = capsys.readouterr()
+    assert printed.out == ""
+    assert printed.err.startswith(f"bin/cluster: {message}")
 
 
 @pytest.mark.parametrize(
@@ -105,9 +103,9 @@ def test_usage_error_exits_64(arguments: list[str], message: str, capsys: Captur
 def test_every_verb_reports_a_missing_cluster_yaml(verb: str, capsys: Captured) -> None:
     assert main(verb.split()) == 69
 
-    told = capsys.readouterr()
-    assert told.out == ""
-    assert told.err.startswith(
+    printed = capsys.readouterr()
+    assert printed.out == ""
+    assert printed.err.startswith(
         "bin/cluster: there is no cluster.yaml here or in any folder above\n  bin/cluster up"
     )
 
@@ -130,9 +128,9 @@ def test_every_verb_suggests_up_before_the_first_start(
 def test_error_is_printed_as_a_json_document(arguments: list[str], capsys: Captured) -> None:
     assert main(arguments) == 69
 
-    told = capsys.readouterr()
-    assert told.err == ""
-    document = json.loads(told.out)
+    printed = capsys.readouterr()
+    assert printed.err == ""
+    document = json.loads(printed.out)
     assert document["schema"] == 1
     assert document["verb"] == "status"
     assert document["ok"] is False
@@ -145,18 +143,24 @@ def test_a_good_file_is_checked(empty_folder: Path, capsys: Captured) -> None:
 
     assert main(["check"]) == 0
 
-    told = capsys.readouterr()
-    assert told.out == (
+    printed = capsys.readouterr()
+    assert printed.out == (
         "cluster.yaml is valid: cluster demo, 4 nodes on 127.0.0.1, clients from port 7401\n"
     )
-    assert told.err.startswith("warning: cluster.yaml:1:8: nodes: 4 tolerate no more failures")
+    assert printed.err.startswith("warning: cluster.yaml:1:8: nodes: 4 tolerate no more failures")
 
 
 @pytest.mark.parametrize(
-    ("content", "told"),
+    ("content", "message"),
     [
-        (b"RAFTCWAL\x01\0\0\0" + bytes(500), "is a part of a node's log, which only that node"),
-        (b"RAFTCSNP\x01\0\0\0" + bytes(500), "is a snapshot: all data of a cluster"),
+        (
+            wal_format._MAGIC + b"\x01\0\0\0" + bytes(500),
+            "is a part of a node's log, which only that node",
+        ),
+        (
+            snapshot_format._MAGIC + b"\x01\0\0\0" + bytes(500),
+            "is a snapshot: all data of a cluster",
+        ),
         (
             b'{"identity": {"cluster_id": "x", "node_id": "n1"}}',
             "names the node of a data directory",
@@ -165,7 +169,7 @@ def test_a_good_file_is_checked(empty_folder: Path, capsys: Captured) -> None:
     ],
 )
 def test_check_identifies_a_file_of_another_kind(
-    content: bytes, told: str, empty_folder: Path, capsys: Captured
+    content: bytes, message: str, empty_folder: Path, capsys: Captured
 ) -> None:
     path = empty_folder / "file"
     path.write_bytes(content)
@@ -173,13 +177,8 @@ def test_check_identifies_a_file_of_another_kind(
     assert main(["check", str(path)]) == 78
 
     error = capsys.readouterr().err
-    assert told in error
+    assert message in error
     assert "bin/cluster s" in error or "bin/cluster check" in error, "it says what to do"
-
-
-def test_check_uses_the_magic_bytes_of_log_and_snapshot_files() -> None:
-    assert wal_format._MAGIC == check._LOG
-    assert snapshot_format._MAGIC == check._SNAPSHOT
 
 
 def test_check_verifies_a_history_for_linearizability(empty_folder: Path, capsys: Captured) -> None:
@@ -227,7 +226,6 @@ def test_a_dry_run_makes_nothing(empty_folder: Path, capsys: Captured) -> None:
 def test_internal_error_prints_one_line_and_saves_the_traceback(
     empty_folder: Path, capsys: Captured, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """No traceback reaches a user; whoever mends it finds it in the file."""
 
     def fail(_path: Path) -> None:
         raise ZeroDivisionError("a planted bug")
@@ -256,3 +254,21 @@ def test_a_ctrl_c_is_exit_code_130(capsys: Captured, monkeypatch: pytest.MonkeyP
 
 def test_terminal_control_bytes_are_escaped() -> None:
     assert printable(b"a\x1b[31m\r\n\xff\xc3\xa4") == "a\\x1b[31m\\x0d\n\\xffä"
+
+
+def test_paths_in_suggested_commands_are_one_argument(empty_folder, capsys):
+    (empty_folder / "all data.snapshot").write_bytes(b"RAFTCSNP")
+
+    assert main(["check", "all data.snapshot"]) == 78
+
+    hint = capsys.readouterr().err.splitlines()[1]
+    assert hint.startswith("  bin/cluster snapshot restore 'all data.snapshot'   ")
+
+
+def test_too_long_file_name_is_a_user_error(empty_folder, capsys):
+
+    assert main(["check", "x" * 300]) == 78
+
+    assert capsys.readouterr().err == (
+        f"bin/cluster: {'x' * 300}: File name too long\n  use a shorter path\n"
+    )

@@ -1,10 +1,9 @@
-"""What the tab key offers. Shells are asked through the scripts that they get."""
+"""Tab completion, also in real shells."""
 
 import json
 import os
 import pty
 import select
-import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -14,19 +13,10 @@ import pytest
 
 from orchestrator.cli.dispatch import run
 from tests.support.paths import ROOT
-from tests.support.programs import skip_missing
-from tests.support.shell import BOUND_S, Shell
+from tests.support.programs import program
+from tests.support.shell import BOUND_S, Shell, cluster_in
 
-pytestmark = [
-    pytest.mark.processes,
-    pytest.mark.skipif(shutil.which("bash") is None, reason="there is no bash"),
-]
-ASK = """
-source <("$1" completion bash)
-COMP_LINE="raftcache $2"; COMP_POINT=${#COMP_LINE}
-_raftcache
-printf '%s\\n' "${COMPREPLY[@]}"
-"""
+pytestmark = pytest.mark.processes
 PROGRAM = """#!{python}
 import json, sys
 if sys.argv[1] == "completion":
@@ -48,8 +38,9 @@ ODD_KEYS = [
     ("-- -", "-l m"),
 ]
 """What is typed before the tab key, and the only key that begins so."""
-PATHS = [
-    ("snapshot restore mon\t", ["snapshot", "restore", "monday's $1;*.snapshot"]),
+OTHER_WORDS = [
+    ("set --if-a\t", ["set", "--if-absent"]),
+    ("snap\trestore mon\t", ["snapshot", "restore", "monday's $1;*.snapshot"]),
     ("check my\\ fo\tin\t", ["check", "my folder/inner.yaml"]),
     ("--file=c-\t", ["--file=c-file"]),
     ("up --state my\tx", ["up", "--state", "my folder/x"]),
@@ -77,47 +68,17 @@ def environment_of(shell: Shell) -> dict[str, str]:
 
 
 @pytest.fixture(scope="module")
-def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
-    made = Shell(tmp_path_factory.mktemp("completion"), "base_port: auto\n")
-    assert made("up")[0] == 0
-    for key in ("user:ada", "user:bob", "other", "odd\nkey", *(key for _, key in ODD_KEYS)):
-        assert made("set", "--", key, "1")[0] == 0
-    (made.folder / "my folder").mkdir()
-    for name in ("c-file", "monday's $1;*.snapshot", "my folder/inner.yaml", "my file"):
-        (made.folder / name).touch()
-    program = made.folder / "raftcache"
-    program.write_text(PROGRAM.format(python=sys.executable))
-    program.chmod(0o755)
-    yield made
-    made.end()
-
-
-@pytest.mark.parametrize(
-    ("line", "offered"),
-    [
-        ("snap", ["snapshot"]),
-        ("kill n", ["n1", "n2", "n3"]),
-        ("kill lea", ["leader"]),
-        ("get o", ["other"]),
-        ("get user:", ["ada", "bob"]),
-        ("set --if", ["--if-absent", "--if-rev"]),
-        ("get nothing", [""]),
-        ("wrong", [""]),
-    ],
-)
-def test_bash_completion_offers_matching_words(shell: Shell, line: str, offered: list[str]) -> None:
-    program = shell.folder / "raftcache"
-
-    done = subprocess.run(
-        ["bash", "-c", ASK, "bash", str(program), line],
-        cwd=shell.folder,
-        env=environment_of(shell),
-        capture_output=True,
-        text=True,
-        check=True,
-    )
-
-    assert done.stdout.split("\n")[:-1] == offered
+def shell(tmp_path_factory):
+    with cluster_in(tmp_path_factory.mktemp("completion"), "base_port: auto\nnodes: 2\n") as shell:
+        for key in ("user:ada", "user:bob", "other", "odd\nkey", *(key for _, key in ODD_KEYS)):
+            assert shell("set", "--", key, "1")[0] == 0
+        (shell.folder / "my folder").mkdir()
+        for name in ("c-file", "monday's $1;*.snapshot", "my folder/inner.yaml", "my file"):
+            (shell.folder / name).touch()
+        script = shell.folder / "raftcache"
+        script.write_text(PROGRAM.format(python=sys.executable))
+        script.chmod(0o755)
+        yield shell
 
 
 @contextmanager
@@ -151,29 +112,15 @@ def arguments_of(terminal: int, line: str) -> list[str]:
 
 
 @pytest.mark.parametrize("name", SHELLS)
-def test_a_completed_key_reaches_the_program_unchanged(shell: Shell, name: str) -> None:
-    if shutil.which(name) is None:
-        skip_missing(name, "system")
+def test_completed_keys_and_paths_reach_the_program_unchanged(shell: Shell, name: str) -> None:
+    program(name, "system")
     with terminal_with(name, shell) as terminal:
         assert arguments_of(terminal, f"{SHELLS[name][1]}; raftcache ready") == ["ready"]
-        assert arguments_of(terminal, "raftcache snap\t") == ["snapshot"]
-        assert arguments_of(terminal, "raftcache set --if-a\t") == ["set", "--if-absent"]
-
-        passed = [arguments_of(terminal, f"raftcache get {typed}\t") for typed, _ in ODD_KEYS]
-
-    assert passed == [["get", *["--"] * key.startswith("-"), key] for _, key in ODD_KEYS]
-
-
-@pytest.mark.parametrize("name", SHELLS)
-def test_paths_and_scenarios_are_completed_where_they_are_expected(shell: Shell, name: str) -> None:
-    if shutil.which(name) is None:
-        skip_missing(name, "system")
-    with terminal_with(name, shell) as terminal:
-        assert arguments_of(terminal, f"{SHELLS[name][1]}; raftcache ready") == ["ready"]
-
-        passed = [arguments_of(terminal, f"raftcache {typed}") for typed, _ in PATHS]
-
-    assert passed == [arguments for _, arguments in PATHS]
+        for typed, key in ODD_KEYS:
+            expected = ["get", *["--"] * key.startswith("-"), key]
+            assert arguments_of(terminal, f"raftcache get {typed}\t") == expected
+        for typed, expected in OTHER_WORDS:
+            assert arguments_of(terminal, f"raftcache {typed}") == expected
 
 
 FILES, FOLDERS = 3, 4
@@ -182,10 +129,16 @@ FILES, FOLDERS = 3, 4
 @pytest.mark.parametrize(
     ("line", "offered", "exit_code"),
     [
+        ("kill n", ["n1", "n2"], 0),
+        ("get o", ["other"], 0),
+        ("get user:", ["user:ada", "user:bob"], 0),
+        ("get nothing", [], 0),
+        ("set --if", ["--if-absent", "--if-rev"], 0),
+        ("wrong", [], 0),
         ("snapshot re", ["restore"], 0),
         ("snapshot save ", [], FILES),
         ("snapshot --from n1 --force save ", [], FILES),
-        ("snapshot save a --from n", ["n1", "n2", "n3"], 0),
+        ("snapshot save a --from n", ["n1", "n2"], 0),
         ("chaos ", ["run", "list", "show"], 0),
         ("demo f", ["failover", "figure-8"], 0),
         ("demo --break re", ["read-quorum"], 0),

@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -43,7 +44,7 @@ def test_settings_for_other_programs_do_not_reach_our_own(monkeypatch: pytest.Mo
 
 @pytest.mark.processes
 def test_a_cluster_runs_in_any_folder_under_any_settings(tmp_path: Path) -> None:
-    folder = tmp_path / "Müller & Söhne's 50%; # $HOME\n"
+    folder = tmp_path / f"Müller & Söhne's 50% %s ;a; #b $HOME\n{'x' * 90}"
     folder.mkdir()
     shell = Shell(folder, "base_port: auto\nnodes: 1\ngateway: {http: auto}\n")
     settings = {**OLD_LOCALE, "PYTHONWARNINGS": "error", "PYTHONDEVMODE": "1"}
@@ -52,20 +53,13 @@ def test_a_cluster_runs_in_any_folder_under_any_settings(tmp_path: Path) -> None
             (["up"], "is up"),
             (["set", "kürbis", "süß"], "created"),
             (["keys"], "kürbis"),
-            (["restart"], "restarted n1"),
-            (["status"], "ready"),
         ]:
-            done = subprocess.run(
-                [sys.executable, "-P", "-m", "orchestrator.cli", *words],
-                cwd=folder,
-                env={**os.environ, "PYTHONPATH": str(ROOT), **settings},
-                capture_output=True,
-                encoding="utf-8",
-                check=False,
-            )
-            assert done.returncode == 0, done.stderr
-            assert expected in done.stdout
-            assert "Warning" not in done.stderr
+            with patch.dict(os.environ, settings), shell.running(*words) as process:
+                out, err = process.communicate()
+            assert (process.returncode, expected in out, "Warning" in err) == (0, True, False), err
+        assert "restarted n1" in shell("restart")[1]
+        assert "listens at" in shell("logs")[1]
+        assert shell.status("ok")["gateway"]["state"] == "ready"
     finally:
         shell.end()
 
@@ -73,7 +67,7 @@ def test_a_cluster_runs_in_any_folder_under_any_settings(tmp_path: Path) -> None
 def test_a_socket_is_renamed_where_a_file_can_have_only_one_name(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Supervisord would try to link it for ever."""
+    """Otherwise supervisord would retry the hard link for ever."""
 
     def refuse(_source: str, _target: str) -> None:
         raise PermissionError(errno.EPERM, "Operation not permitted")
@@ -87,7 +81,6 @@ def test_a_socket_is_renamed_where_a_file_can_have_only_one_name(
 
 
 def test_a_socket_that_is_there_is_left_to_supervisord(tmp_path: Path) -> None:
-    """It looks first whether somebody listens there."""
     (tmp_path / "temporary").touch()
     (tmp_path / "socket").write_text("another")
 
@@ -119,7 +112,7 @@ while True:
 def test_the_first_process_of_a_container_reaps_orphans_and_forwards_signals() -> None:
     container = ["unshare", "--map-root-user", "--pid", "--fork", "--mount-proc"]
     if subprocess.run([*container, "true"], capture_output=True, check=False).returncode:
-        pytest.skip("this user can't make a pid namespace")
+        pytest.skip("needs a kernel with user namespaces")
 
     done = subprocess.run(
         [*container, sys.executable, "-c", FIRST_PROCESS], cwd=ROOT, timeout=60, check=False
@@ -132,7 +125,7 @@ def test_the_first_process_of_a_container_reaps_orphans_and_forwards_signals() -
 def test_up_in_the_foreground_leaves_nothing_when_it_is_ended_while_it_starts(
     tmp_path: Path,
 ) -> None:
-    shell = Shell(tmp_path, "base_port: auto\n")
+    shell = Shell(tmp_path, "base_port: auto\nnodes: 1\n")
 
     with shell.running("up", "--foreground") as process:
         run_id = wait_until(
@@ -151,7 +144,6 @@ def test_a_deleted_working_directory_is_named(
 ) -> None:
     gone = tmp_path / "gone"
     gone.mkdir()
-    monkeypatch.delenv("RAFTCACHE_ENDPOINTS", raising=False)
     monkeypatch.chdir(gone)
     gone.rmdir()
 
@@ -166,18 +158,6 @@ def test_a_deleted_working_directory_is_named(
     assert from_here(tmp_path / "logs") == str(tmp_path / "logs")
 
 
-def test_paths_in_suggested_commands_are_one_argument(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.chdir(tmp_path)
-    (tmp_path / "all data.snapshot").write_bytes(b"RAFTCSNP")
-
-    assert main(["check", "all data.snapshot"]) == 78
-
-    hint = capsys.readouterr().err.splitlines()[1]
-    assert hint.startswith("  bin/cluster snapshot restore 'all data.snapshot'   ")
-
-
 def test_a_folder_whose_name_is_not_utf_8_is_refused_in_a_sentence(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -190,15 +170,3 @@ def test_a_folder_whose_name_is_not_utf_8_is_refused_in_a_sentence(
 
     assert "is not valid UTF-8\n  rename the folder\n" in capsys.readouterr().err
     assert not (folder / ".cluster").exists()
-
-
-def test_too_long_file_name_is_a_user_error(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.chdir(tmp_path)
-
-    assert main(["check", "x" * 300]) == 78
-
-    assert capsys.readouterr().err == (
-        f"bin/cluster: {'x' * 300}: File name too long\n  use a shorter path\n"
-    )

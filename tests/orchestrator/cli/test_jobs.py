@@ -7,7 +7,6 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -18,7 +17,7 @@ from orchestrator.hosting.processes.process import identify, sample
 from raftcache.client import Client
 from raftcache.client.recipes import Lock
 from tests.support.paths import ROOT
-from tests.support.shell import BOUND_S, Shell
+from tests.support.shell import BOUND_S, Shell, cluster_in
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.processes
@@ -61,15 +60,10 @@ while True: time.sleep(1)
 
 
 @pytest.fixture(scope="module")
-def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
-    shell = Shell(
-        tmp_path_factory.mktemp("c"), "nodes: 1\nbase_port: auto\nchaos: {enabled: true}\n"
-    )
-    try:
-        assert shell("up")[0] == 0
+def shell(tmp_path_factory):
+    yaml = "nodes: 1\nbase_port: auto\nchaos: {enabled: true}\n"
+    with cluster_in(tmp_path_factory.mktemp("c"), yaml) as shell:
         yield shell
-    finally:
-        shell.end()
 
 
 @pytest.fixture
@@ -80,14 +74,16 @@ def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def python(program: str) -> list[str]:
-    return ["--", sys.executable, "-c", program]
+    return ["--", sys.executable, "-S", "-c", program]
 
 
 @contextmanager
-def command(shell: Shell, place: Path, *words: str) -> Iterator["subprocess.Popen[str]"]:
+def command(
+    shell, place, *words, main=("-m", "orchestrator.cli")
+) -> Iterator["subprocess.Popen[str]"]:
     """Start `bin/cluster` in a process group of its own; kill it unless it has ended."""
     with subprocess.Popen(
-        [sys.executable, "-P", "-m", "orchestrator.cli", "--file", _file(shell), *words],
+        [sys.executable, "-P", *main, "--file", _file(shell), *words],
         cwd=place,
         env={**os.environ, "PYTHONPATH": str(ROOT)},
         stdout=subprocess.PIPE,
@@ -122,23 +118,25 @@ def assert_ended(pids: list[int]) -> None:
 
 
 def assert_held(shell: Shell, *names: str) -> None:
-    endpoints = [node["client"] for node in shell.remembered()["nodes"]]
-    with Client(endpoints, timeout=BOUND_S) as client:
+    with Client.local(shell.folder, timeout=BOUND_S) as client:
         assert [Lock(client, name).acquire(timeout=0) for name in names] == [None] * len(names)
 
 
-def test_any_signal_to_lock_ends_all_child_processes(shell: Shell, place: Path) -> None:
-    for number in ("SIGTERM", "SIGHUP", "SIGINT", "SIGQUIT", "SIGUSR1", "SIGALRM", "SIGRTMIN"):
-        with command(shell, place, "lock", "signals", *python(FAMILY)) as lock:
-            pids = family(place)
-            lock.send_signal(signal.Signals[number])
-            _, err = lock.communicate(timeout=BOUND_S)
+def assert_free(shell: Shell, *names: str) -> None:
+    with Client.local(shell.folder, timeout=BOUND_S) as client:
+        assert all(Lock(client, name).acquire(timeout=0) for name in names)
 
-        assert lock.returncode == 128 + signal.SIGTERM, (number, err)
-        assert_ended(pids)
-        assert shell("lock", "signals", "--wait", "0s", "--", "true")[0] == 0, "it is free at once"
-        for path in place.iterdir():
-            path.unlink()
+
+@pytest.mark.parametrize("name", ["TERM", "HUP", "INT", "QUIT", "USR1", "ALRM", "RTMIN"])
+def test_any_signal_to_lock_ends_all_child_processes(shell, place, name):
+    with command(shell, place, "lock", name, *python(FAMILY)) as lock:
+        pids = family(place)
+        lock.send_signal(signal.Signals[f"SIG{name}"])
+        _, err = lock.communicate(timeout=BOUND_S)
+
+    assert lock.returncode == 128 + signal.SIGTERM, err
+    assert_ended(pids)
+    assert_free(shell, name)
 
 
 def test_lost_lock_ends_all_child_processes(shell: Shell, place: Path) -> None:
@@ -156,13 +154,12 @@ def test_lost_lock_ends_all_child_processes(shell: Shell, place: Path) -> None:
 
 
 def test_a_lock_that_is_killed_does_not_leave_its_command(shell: Shell, place: Path) -> None:
-    """All that carry the job's id: the lock itself is free once its session has ended."""
     program = FAMILY.replace("env={}, ", "")
     with command(shell, place, "lock", "killed", "--ttl", "5s", *python(program)) as lock:
         pids = family(place)
         lock.kill()
 
-    wait_until(lambda: not any(identify(pid) for pid in pids) or None, "all have ended")
+    wait_until(lambda: not any(identify(pid) for pid in pids), "all have ended")
 
 
 def test_further_signals_neither_disturb_the_clean_up_nor_free_the_lock(
@@ -183,7 +180,7 @@ def test_further_signals_neither_disturb_the_clean_up_nor_free_the_lock(
 
 
 def test_a_signal_to_the_whole_group_reaches_the_command_once(shell: Shell, place: Path) -> None:
-    """As `timeout` and some service managers send it: a second one would break the clean-up off."""
+    """`timeout` signals the group, and a second signal would interrupt the clean-up."""
     counts = (
         "import signal, time\n"
         "from pathlib import Path\n"
@@ -202,10 +199,17 @@ def test_a_signal_to_the_whole_group_reaches_the_command_once(shell: Shell, plac
     assert lock.returncode == 1
 
 
+WITH_SHORT_GRACE = """
+from orchestrator.hosting.processes import job_cleanup
+job_cleanup.GRACE_SECONDS = 0.2
+from orchestrator.cli import main
+raise SystemExit(main())
+"""
+
+
 def test_a_command_that_ignores_sigterm_is_killed(shell: Shell, place: Path) -> None:
-    with command(
-        shell, place, "lock", "deaf", "--", "sh", "-c", "trap '' TERM; touch itself; sleep 1000"
-    ) as lock:
+    words = ["lock", "ignored", "--", "sh", "-c", "trap '' TERM; touch itself; sleep 1000"]
+    with command(shell, place, *words, main=("-c", WITH_SHORT_GRACE)) as lock:
         wait_for(place, "itself")
         lock.terminate()
         lock.communicate(timeout=BOUND_S)
@@ -214,7 +218,6 @@ def test_a_command_that_ignores_sigterm_is_killed(shell: Shell, place: Path) -> 
 
 
 def test_scripts_run_as_from_a_shell(shell: Shell, place: Path) -> None:
-    """One without a first line that names its interpreter, and one with a wrong one."""
     for name, first in (("plain", ""), ("wrong", "#!/no/such/interpreter\n")):
         (place / name).write_text(f'{first}echo "$1"; exit 4\n')
         (place / name).chmod(0o755)
@@ -231,7 +234,6 @@ def test_background_processes_survive_a_normal_command_exit(shell: Shell, place:
 
     left = identify(int((place / "pid").read_text()))
     assert code == 3, err
-    assert left is not None
     os.kill(left.pid, signal.SIGKILL)
 
 
@@ -247,8 +249,7 @@ def test_a_lock_within_a_lock_ends_before_it(shell: Shell, place: Path) -> None:
         lock.communicate(timeout=BOUND_S)
 
     assert lock.returncode == 7
-    for name in ("in", "out"):
-        assert shell("lock", name, "--wait", "0s", "--", "true")[0] == 0
+    assert_free(shell, "in", "out")
 
 
 def test_a_cluster_that_the_command_has_started_is_not_ended_with_it(
@@ -269,11 +270,10 @@ def test_a_cluster_that_the_command_has_started_is_not_ended_with_it(
         other.end()
 
 
-# Which cluster commands below `run` use
+# The cluster of commands that `run` starts
 
 
 def test_below_run_the_command_line_uses_the_temporary_cluster(shell: Shell, place: Path) -> None:
-    """In any folder, unless another cluster is named; a lock of another one goes with that."""
     assert shell("set", "a", "precious")[0] == 0
     cluster, other = typed(), typed("--file", _file(shell))
     script = f"""
@@ -299,7 +299,9 @@ def test_the_fence_of_a_lock_is_known_only_where_its_cluster_is_used(shell: Shel
     """A write with a fence of another cluster would be refused."""
     fence = "env | grep -c RAFTCACHE_FENCE"
 
-    code, out, err = shell("lock", "l", "--", "sh", "-c", f"{fence}; {typed()} run -- {fence}")
+    code, out, err = shell(
+        "lock", "l", "--", "sh", "-c", f"{fence}; {typed()} run --nodes 1 -- {fence}"
+    )
 
     assert (code, out.split()) == (1, ["2", "0"]), err
 
@@ -335,11 +337,10 @@ class Terminal:
         if self.pid == 0:
             os.chdir(folder)
             os.environ.update(PYTHONPATH=str(ROOT), PS1="$ ", ENV="", TMPDIR=temporary)
-            os.execvp("sh", ["sh", "-i"])  # noqa: S606 - a shell it is
+            os.execvp("sh", ["sh", "-i"])  # noqa: S606 - our own arguments
         self.output = ""
 
     def type(self, text: str) -> None:
-        """Press keys."""
         os.write(self._master, text.encode())
 
     def read(self, expected: str) -> None:
@@ -354,16 +355,17 @@ class Terminal:
 
         Python does not notice one that comes just before it begins to read a line.
         """
-        deadline = time.monotonic() + BOUND_S
-        while expected not in self.output:
-            assert time.monotonic() < deadline, self.output
+
+        def shown() -> bool:
             self.type("12\x03")
             while expected not in self.output and select.select([self._master], [], [], 1.0)[0]:
                 self.output += os.read(self._master, 4096).decode(errors="replace")
-        self.output = self.output.partition(expected)[2]
+            return expected in self.output
+
+        wait_until(shown, expected)
+        self.read(expected)
 
     def close(self) -> None:
-        """Close the terminal, as a window is closed."""
         os.close(self._master)
         os.waitpid(self.pid, 0)
 
@@ -441,11 +443,11 @@ def test_ctrl_z_stops_all_of_it_until_it_continues(
 
     for _ in range(2):
         terminal.type("\x1a")
-        wait_until(lambda: all(sample(pid).paused for pid in pids) or None, "all have stopped")
+        wait_until(lambda: all(sample(pid).paused for pid in pids), "all have stopped")
         terminal.type("fg\n")
-        wait_until(lambda: not any(sample(pid).paused for pid in pids) or None, "all go on")
+        wait_until(lambda: not any(sample(pid).paused for pid in pids), "all run again")
     terminal.type("\x03")
-    wait_until(lambda: not any(identify(pid) for pid in pids) or None, "all have ended")
+    wait_until(lambda: not any(identify(pid) for pid in pids), "all have ended")
 
 
 def test_a_lock_that_is_lost_while_all_is_stopped_ends_the_command(
@@ -456,7 +458,7 @@ def test_a_lock_that_is_lost_while_all_is_stopped_ends_the_command(
     terminal.type(typed(*words) + "\n")
     pids = family(place)
     terminal.type("\x1a")
-    wait_until(lambda: all(sample(pid).paused for pid in pids) or None, "all have stopped")
+    wait_until(lambda: all(sample(pid).paused for pid in pids), "all have stopped")
     assert shell("lock", "z", "--", "true")[0] == 0, "another one gets it"
 
     terminal.type('fg; echo "code $?"\n')
@@ -477,7 +479,7 @@ def test_closing_the_terminal_ends_all_of_it(
 
     terminal.close()
 
-    wait_until(lambda: not any(identify(pid) for pid in pids) or None, "all have ended")
+    wait_until(lambda: not any(identify(pid) for pid in pids), "all have ended")
     wait_until(lambda: not [*Path(terminal.temporary).iterdir()], "the cluster is gone, too")
     if verb == "lock":
         assert shell("lock", "hup", "--wait", "10s", "--", "true")[0] == 0

@@ -9,6 +9,8 @@ import pytest
 
 from tests.support.paths import ROOT
 
+pytestmark = pytest.mark.processes
+
 MAIN = "import sys; from raftcache_orchestrator.cli import main; sys.exit(main())"
 CLONE_NAME = "bin/cluster"
 

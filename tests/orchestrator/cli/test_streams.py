@@ -1,9 +1,10 @@
-"""The command line when a stream leads nowhere, and when Ctrl-C comes at a bad moment."""
+"""The command line with closed, full or broken streams, and with an early Ctrl-C."""
 
 import os
 import select
 import subprocess
 import sys
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -14,23 +15,36 @@ from tests.support.waiting import wait_until
 pytestmark = pytest.mark.processes
 
 BROKEN_PIPE = 141
+needs_dev_full = pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs Linux")
 
 
 def run(
     words: str, redirections: str = "", *, unbuffered: str = "", **settings: object
 ) -> "subprocess.Popen[str]":
     script = f'"{sys.executable}" -m orchestrator.cli {words} {redirections}'
-    # The launcher's -I does not heed it either.
+    # The launcher ignores this variable, because of -I.
     environment = {**os.environ, "PYTHONUNBUFFERED": unbuffered}
-    return subprocess.Popen(  # type: ignore[call-overload, no-any-return] # settings are Popen's
-        ["sh", "-c", script], cwd=ROOT, env=environment, text=True, **settings
-    )
+    return subprocess.Popen(["sh", "-c", script], cwd=ROOT, env=environment, text=True, **settings)
 
 
-@pytest.mark.parametrize("words", ["--help", "up --help", "check", "check --json"])
-@pytest.mark.parametrize("both", [False, True], ids=["stdout", "stdout and stderr"])
+def with_command(body: str) -> str:
+    """Return a program that runs the command line with this code in place of any command."""
+    return f"""
+import signal, sys, time, weakref
+import orchestrator.cli, orchestrator.cli.dispatch
+from orchestrator.cli.console import Console
+
+def command(_arguments):{textwrap.indent(body, "    ")}
+orchestrator.cli.dispatch.run = command
+sys.exit(orchestrator.cli.main([]))
+"""
+
+
+@pytest.mark.parametrize(
+    ("words", "both"),
+    [("--help", False), ("up --help", True), ("check", False), ("frobnicate", True)],
+)
 def test_broken_pipe_exits_silently(words: str, *, both: bool) -> None:
-    """`bin/cluster … | head -1`: the exit code that a shell gives to SIGPIPE, and silence."""
     read_end, write_end = os.pipe()
     os.close(read_end)
 
@@ -42,26 +56,16 @@ def test_broken_pipe_exits_silently(words: str, *, both: bool) -> None:
     assert not err
 
 
-SWALLOWED = """
-import signal, sys, time, weakref
-import orchestrator.cli, orchestrator.cli.dispatch
-
-class Lock: pass
-
-def verb(_arguments):
-    lock = Lock()
-    watch = weakref.ref(lock, lambda _: signal.raise_signal(signal.SIGINT))
-    del lock
-    time.sleep(60)
-    return 0
-
-orchestrator.cli.dispatch.run = verb
-sys.exit(orchestrator.cli.main([]))
-"""
+SWALLOWED = with_command("""
+target = set()
+watch = weakref.ref(target, lambda _: signal.raise_signal(signal.SIGINT))
+del target
+time.sleep(60)
+""")
 
 
 def test_a_ctrl_c_that_falls_into_a_callback_is_not_lost() -> None:
-    """Each import has such callbacks; Python complained there, and the verb went on."""
+    """Python ignores exceptions in callbacks of weak references, and each import has some."""
     done = subprocess.run(
         [sys.executable, "-c", SWALLOWED],
         cwd=ROOT,
@@ -74,20 +78,8 @@ def test_a_ctrl_c_that_falls_into_a_callback_is_not_lost() -> None:
     assert (done.returncode, done.stdout, done.stderr) == (130, "", "\n")
 
 
-def test_broken_pipe_on_an_error_message_exits_141() -> None:
-    read_end, write_end = os.pipe()
-    os.close(read_end)
-
-    process = run("frobnicate", stdout=write_end, stderr=write_end)
-    os.close(write_end)
-
-    assert process.wait(timeout=60) == BROKEN_PIPE
-
-
+@needs_dev_full
 def test_unwritable_output_is_reported_and_exits_74() -> None:
-    """A script that keeps the output in a file on a full disk must hear of it."""
-    if not Path("/dev/full").exists():
-        pytest.skip("no /dev/full here")
     process = run("check", ">/dev/full", stderr=subprocess.PIPE)
     _, err = process.communicate(timeout=60)
 
@@ -98,12 +90,9 @@ def test_unwritable_output_is_reported_and_exits_74() -> None:
     )
 
 
-@pytest.mark.parametrize("unbuffered", ["", "1"])
-@pytest.mark.parametrize("words", ["schema", "check --json"])
+@pytest.mark.parametrize(("words", "unbuffered"), [("schema", ""), ("check --json", "1")])
+@needs_dev_full
 def test_write_failure_during_a_command_is_reported_once(words: str, unbuffered: str) -> None:
-    """Where Python does not buffer it, or it is longer than the buffer."""
-    if not Path("/dev/full").exists():
-        pytest.skip("no /dev/full here")
     process = run(f"{words} >/dev/full", unbuffered=unbuffered, stderr=subprocess.PIPE)
     _, err = process.communicate(timeout=60)
 
@@ -112,29 +101,19 @@ def test_write_failure_during_a_command_is_reported_once(words: str, unbuffered:
     assert err.count("\n") == 1
 
 
-WORKS = """
-import sys
-import orchestrator.cli, orchestrator.cli.dispatch
-from orchestrator.cli.console import Console
-
-def verb(_arguments):
-    console = Console("scale", as_json=False)
-    console.note("half done")
-    console.say_now("a line of a log")
-    console.note("still at work")
-    open(sys.argv[1], "w").write("done")
-    return 3
-
-orchestrator.cli.dispatch.run = verb
-sys.exit(orchestrator.cli.main([]))
-"""
+WORKS = with_command("""
+console = Console("scale", as_json=False)
+console.note("half done")
+console.say_now("a line of a log")
+console.note("still at work")
+open(sys.argv[1], "w").write("done")
+return 3
+""")
 
 
 @pytest.mark.parametrize("full", ["2>/dev/full", ">/dev/full 2>&1", "2>&1 >/dev/null | true"])
+@needs_dev_full
 def test_command_completes_although_its_output_is_unwritable(full: str, tmp_path: Path) -> None:
-    """As when a job of cron changes the cluster, and its log is on a full disk."""
-    if not Path("/dev/full").exists():
-        pytest.skip("no /dev/full here")
     script = f'"{sys.executable}" -c "$1" "$2" {full}'
     subprocess.run(["sh", "-c", script, "sh", WORKS, tmp_path / "file"], cwd=ROOT, check=False)
 
@@ -145,21 +124,19 @@ def test_command_completes_although_its_output_is_unwritable(full: str, tmp_path
     ("words", "full", "code"),
     [("check", ">/dev/full 2>&1", 74), ("frobnicate", "2>/dev/full", 64)],
 )
+@needs_dev_full
 def test_exit_codes_are_the_same_when_stderr_is_full(words: str, full: str, code: int) -> None:
-    if not Path("/dev/full").exists():
-        pytest.skip("no /dev/full here")
     assert run(words, full).wait(timeout=60) == code
 
 
-@pytest.mark.parametrize("closed", ["<&-", ">&-", "2>&-", "<&- >&- 2>&-"])
+@pytest.mark.parametrize("closed", [">&-", "2>&-", "<&- >&- 2>&-"])
 def test_closed_standard_streams_do_not_change_exit_codes(closed: str) -> None:
-    """As daemons leave them; a socket that got their number would get our words."""
+    """A socket could get the descriptor of a closed stream, and then our output."""
     assert run("check", closed, stdout=subprocess.DEVNULL).wait(timeout=60) == 0
     assert run("frobnicate", closed, stderr=subprocess.DEVNULL).wait(timeout=60) == 64
 
 
 def test_set_from_closed_stdin_is_refused() -> None:
-    """A script whose standard input is closed by mistake would store an empty value."""
     process = run("set greeting -", "<&-", stderr=subprocess.PIPE)
     _, err = process.communicate(timeout=60)
 
@@ -167,23 +144,16 @@ def test_set_from_closed_stdin_is_refused() -> None:
     assert "standard input, which is closed; nothing was written" in err
 
 
-MUCH = """
-import sys
-import orchestrator.cli, orchestrator.cli.dispatch
-
-def verb(_arguments):
-    sys.stderr.write("e" * 200_000 + "\\n")
-    sys.stdout.write("o" * 200_000)
-    return 0
-
-orchestrator.cli.dispatch.run = verb
-sys.exit(orchestrator.cli.main())
-"""
+MUCH = with_command("""
+sys.stderr.write("e" * 200_000 + "\\n")
+sys.stdout.write("o" * 200_000)
+return 0
+""")
 
 
 @pytest.mark.parametrize("unbuffered", ["", "1"])
 def test_output_to_a_full_nonblocking_pipe_is_not_lost(unbuffered: str) -> None:
-    """As Node.js leaves the pipes that its children inherit."""
+    """Children of Node.js inherit such pipes."""
     read_end, write_end = os.pipe()
     os.set_blocking(write_end, False)
     room = select.poll()
@@ -204,20 +174,16 @@ def test_output_to_a_full_nonblocking_pipe_is_not_lost(unbuffered: str) -> None:
     assert got == b"e" * 200_000 + b"\n" + b"o" * 200_000
 
 
-SAYS = """
-import sys
-import orchestrator.cli, orchestrator.cli.dispatch
-
-orchestrator.cli.dispatch.run = lambda _arguments: print("k\u00fcrbis") or 0
-sys.exit(orchestrator.cli.main([]))
-"""
+SAYS = with_command("""
+print("k\u00fcrbis")
+return 0
+""")
 
 
 @pytest.mark.parametrize(
-    ("encoding", "told"), [("ascii", b"k\\xfcrbis\n"), ("utf-8", "k\u00fcrbis\n".encode())]
+    ("encoding", "printed"), [("ascii", b"k\\xfcrbis\n"), ("utf-8", "k\u00fcrbis\n".encode())]
 )
-def test_unencodable_character_is_escaped(encoding: str, told: bytes) -> None:
-    """`keys` under an old locale was a defect of ours, with exit code 70."""
+def test_unencodable_character_is_escaped(encoding: str, printed: bytes) -> None:
     done = subprocess.run(
         [sys.executable, "-c", SAYS],
         cwd=ROOT,
@@ -226,4 +192,4 @@ def test_unencodable_character_is_escaped(encoding: str, told: bytes) -> None:
         check=False,
     )
 
-    assert (done.returncode, done.stdout, done.stderr) == (0, told, b"")
+    assert (done.returncode, done.stdout, done.stderr) == (0, printed, b"")

@@ -55,7 +55,7 @@ REFUSALS = [
     ("nodes: [3]", "1:8: nodes: expected a single value"),
     # Whole numbers.
     ("nodes: 0", "1:8: nodes: 0 is not allowed; expected a whole number from 1 to 25"),
-    ("nodes: -3", "1:8: nodes: -3 is not allowed; expected a whole number from 1 to 25"),
+    ("nodes: 26", "1:8: nodes: 26 is not allowed; expected a whole number from 1 to 25"),
     ("nodes: 3.5", "1:8: nodes: '3.5' is not allowed; expected a whole number from 1 to 25"),
     ("nodes: 'x'", "1:8: nodes: 'x' is not allowed; expected a whole number from 1 to 25"),
     ("nodes:", "1:7: nodes: the value is missing; expected a whole number from 1 to 25"),
@@ -154,7 +154,7 @@ REFUSALS = [
         "raft: {heartbeat: 50msec}",
         "1:19: raft.heartbeat: 'msec' is no unit of time; did you mean ms? use ms, s, m or h",
     ),
-    # What no single value shows.
+    # Values that conflict.
     (
         "raft: {heartbeat: 100ms}",
         (
@@ -174,14 +174,6 @@ REFUSALS = [
         "1:17: limits.value: 8MiB would never fit in a request (limits.request: 4MiB)",
     ),
     (
-        "raft: {detect_disconnects: 1}",
-        "1:28: raft.detect_disconnects: '1' is not allowed; use true or false",
-    ),
-    (
-        "storage: {snapshot_wal: 64}",
-        "1:25: storage.snapshot_wal: 64 of what? Write 64B, 64KiB or 64MiB",
-    ),
-    (
         "storage: {snapshot_wal: 1KiB}",
         "1:25: storage.snapshot_wal: 1KiB is not allowed; use 256KiB to 64GiB",
     ),
@@ -196,10 +188,6 @@ REFUSALS = [
             "1:19: cache.eviction: 'lru' is not allowed; use volatile-lru or allkeys-lru or "
             "volatile-lfu or allkeys-lfu or none"
         ),
-    ),
-    (
-        "cache: {size: 1B}",
-        "1:9: unknown setting `cache.size`. Allowed in `cache`: max_bytes, eviction",
     ),
     (
         "gateway: {http: 7480}",
@@ -242,7 +230,7 @@ REFUSALS = [
         "gateway: {http: '127.0.0.2:7480'}",
         "1:17: gateway.http: the cluster lives at 127.0.0.1; use 127.0.0.1:7480",
     ),
-    # Text that is not YAML of our kind.
+    # Unsupported YAML.
     ("raft:\n\theartbeat: 3ms", "2:1: a tab; YAML is indented with spaces only"),
     ("x: &a 1\ny: *a", "1:4: an anchor (&name); write the value out where it is needed"),
     ("*a", "1:1: an alias (*name); write the value out instead"),

@@ -1,4 +1,4 @@
-"""What was broken is put right, however the block is left."""
+"""Clean-up steps run however a block ends."""
 
 import os
 import signal
@@ -11,27 +11,26 @@ from orchestrator.hosting.lifecycle.cleanup import CleanupStack
 def test_cleanups_run_in_reverse_order() -> None:
     done: list[str] = []
 
-    with CleanupStack() as undoing:
-        undoing.callback(lambda: done.append("first"))
-        undoing.callback(lambda: done.append("second"))
+    with CleanupStack() as cleanup:
+        cleanup.callback(lambda: done.append("first"))
+        cleanup.callback(lambda: done.append("second"))
 
     assert done == ["second", "first"]
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_signal_runs_the_cleanups_and_restores_the_handler(number: signal.Signals) -> None:
-    """A deed between its undo's registration and its own end is undone."""
     done: list[str] = []
     before = signal.getsignal(number)
 
-    def strike() -> None:
-        with CleanupStack() as undoing:
-            undoing.callback(lambda: done.append("undone"))
+    def run_block() -> None:
+        with CleanupStack() as cleanup:
+            cleanup.callback(lambda: done.append("undone"))
             os.kill(os.getpid(), number)
             done.append("not reached")
 
     with pytest.raises(KeyboardInterrupt):
-        strike()
+        run_block()
 
     assert done == ["undone"]
     assert signal.getsignal(number) is before
@@ -40,9 +39,9 @@ def test_signal_runs_the_cleanups_and_restores_the_handler(number: signal.Signal
 def test_ctrl_c_does_not_interrupt_the_cleanups() -> None:
     done: list[str] = []
 
-    with CleanupStack() as undoing:
-        undoing.callback(lambda: done.append("undone"))
-        undoing.callback(lambda: os.kill(os.getpid(), signal.SIGINT))
+    with CleanupStack() as cleanup:
+        cleanup.callback(lambda: done.append("undone"))
+        cleanup.callback(lambda: os.kill(os.getpid(), signal.SIGINT))
 
     assert done == ["undone"]
 
@@ -53,12 +52,12 @@ def test_failing_cleanup_does_not_skip_the_others() -> None:
     def fail() -> None:
         raise OSError("no such process")
 
-    def strike() -> None:
-        with CleanupStack() as undoing:
-            undoing.callback(lambda: done.append("undone"))
-            undoing.callback(fail)
+    def run_block() -> None:
+        with CleanupStack() as cleanup:
+            cleanup.callback(lambda: done.append("undone"))
+            cleanup.callback(fail)
 
     with pytest.raises(OSError, match="no such process"):
-        strike()
+        run_block()
 
     assert done == ["undone"]

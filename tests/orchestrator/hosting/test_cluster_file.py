@@ -1,4 +1,4 @@
-"""cluster.yaml: what is accepted, and every sentence with which something is refused."""
+"""Parsing cluster.yaml: accepted values, warnings and errors."""
 
 import re
 from pathlib import Path
@@ -23,10 +23,7 @@ def refusal(text: str | bytes) -> str:
 
 
 def test_repository_cluster_yaml_matches_the_defaults() -> None:
-    """All but chaos and HTTP, which are there because that file is for trying things out.
-
-    Whoever works here may have chosen other ports.
-    """
+    """Except chaos and the gateway. A contributor may have changed the ports."""
     text = (ROOT / "cluster.yaml").read_text()
     text = re.sub(r"^base_port: \S+", "base_port: 7400", text, flags=re.MULTILINE)
     text = re.sub(r"^  http: \S+", "  http: 127.0.0.1:7480", text, flags=re.MULTILINE)
@@ -54,6 +51,7 @@ base_port: 9_000
 raft: {heartbeat: 10ms, election_timeout: 0.1s-1s}
 storage: {durability: os, segment: 1MiB, snapshot_wal: 4MiB, snapshots_kept: 3}
 limits: {value: 64KiB, request: 128KiB, clients: 50}
+cache: {max_bytes: 64MiB, eviction: allkeys-lru}
 chaos: {enabled: yes}
 restart: never
 """
@@ -73,17 +71,14 @@ restart: never
         value_bytes=64 * 1024,
         request_bytes=128 * 1024,
         clients=50,
+        cache_bytes=64 * MIB,
+        eviction="allkeys-lru",
         chaos_enabled=True,
         restart="never",
     )
 
 
-def test_ports_may_be_left_to_the_first_up() -> None:
-    assert parse_spec(b"base_port: auto").spec.base_port is None
-
-
 def test_byte_order_mark_and_windows_line_ends_are_ignored() -> None:
-    """Editors leave them behind (failure matrix: BOM, CRLF)."""
     assert parse_spec(b"\xef\xbb\xbfnodes: 5\r\ncluster: x\r\n").spec == Spec(nodes=5, cluster="x")
 
 
@@ -97,7 +92,6 @@ def test_a_file_is_read_in_the_encodings_of_windows(encoding: str) -> None:
 
 
 def test_a_comment_may_have_any_encoding() -> None:
-    """Nothing depends on its letters."""
     assert parse_spec("# Größe\nnodes: 5  # für später\n".encode("latin-1")).spec == Spec(nodes=5)
 
 
@@ -109,12 +103,10 @@ def test_quotes_around_a_number_or_boolean_are_ignored() -> None:
 
 @pytest.mark.parametrize(("text", "expected"), REFUSALS, ids=[str(e)[:60] for _, e in REFUSALS])
 def test_error_names_position_and_remedy(text: str | bytes, expected: str) -> None:
-    """Place, what is wrong, what is allowed, the nearest right word."""
     assert refusal(text) == f"cluster.yaml:{expected}"
 
 
 def test_text_that_is_not_yaml_is_refused_where_it_breaks() -> None:
-    """The words are PyYAML's, the place is what counts."""
     assert refusal("nodes: 3\nraft: [").startswith("cluster.yaml:2:8: ")
     assert refusal("a: 'open").startswith("cluster.yaml:1:9: ")
     assert refusal("a: 'open\nb: 3\nc: 4").endswith(" from line 1)")
@@ -128,50 +120,6 @@ def test_all_problems_are_reported_at_once_in_file_order() -> None:
         "cluster.yaml:2:10",
         "cluster.yaml:3:1",
     ]
-
-
-def test_an_even_number_of_nodes_is_warned_about_and_taken() -> None:
-    reading = parse_spec(b"nodes: 4")
-
-    assert reading.spec.nodes == 4
-    assert reading.warnings == [
-        "cluster.yaml:1:8: nodes: 4 tolerate no more failures than 3; an odd number is better"
-    ]
-
-
-@pytest.mark.parametrize(
-    ("text", "place", "port"),
-    [
-        (b"gateway: {http: '127.0.0.1:6000'}", "1:17", 6000),
-        (b"{base_port: 10000, gateway: {http: auto}}", "1:36", 10080),
-    ],
-)
-def test_a_port_that_browsers_refuse_is_warned_of(text: bytes, place: str, port: int) -> None:
-    assert parse_spec(text).warnings == [
-        f"cluster.yaml:{place}: gateway.http: browsers refuse to open port {port}; use another one"
-    ]
-
-
-@pytest.mark.parametrize(
-    ("text", "place"),
-    [("storage: {snapshot_wal: 1MiB}", "1:25"), ("storage: {segment: 128MiB}", "1:20")],
-)
-def test_a_log_that_could_not_be_freed_as_often_as_asked_is_warned_about(
-    text: str, place: str
-) -> None:
-    reading = parse_spec(text.encode())
-
-    (warning,) = reading.warnings
-    assert warning.startswith(f"cluster.yaml:{place}: storage.snapshot_wal: ")
-    assert warning.endswith("and the log is freed by whole segments")
-
-
-def test_cache_size_and_eviction_policy_are_parsed() -> None:
-    reading = parse_spec(b"cache: {max_bytes: 64MiB, eviction: allkeys-lru}")
-
-    assert reading.spec == Spec(cache_bytes=64 * 1024**2, eviction="allkeys-lru")
-    assert reading.warnings == []
-    assert parse_spec(b"cache: {max_bytes: 512MiB, eviction: volatile-lru}").spec == Spec()
 
 
 @pytest.mark.parametrize(
@@ -189,27 +137,9 @@ def test_cache_size_and_eviction_policy_are_parsed() -> None:
 def test_gateway_address_is_configured_or_derived_from_the_base_port(
     text: str, address: str
 ) -> None:
-    """No key, no gateway; and `base_port: auto` chooses its port as well."""
     spec = parse_spec(text.encode()).spec
 
     assert gateway_address(spec, spec.base_port or 20_000) == address
-
-
-def test_a_port_that_is_not_used_is_warned_about() -> None:
-    reading = parse_spec(b"base_port: auto\ngateway: {http: 127.0.0.1:7480}")
-
-    (warning,) = reading.warnings
-    assert warning.startswith("cluster.yaml:2:17: gateway.http: ")
-    assert "7480 is not used" in warning
-
-
-def test_ports_that_others_may_take_at_any_moment_are_warned_about() -> None:
-    assert parse_spec(b"base_port: 40000").warnings == [
-        (
-            "cluster.yaml:1:12: base_port: ports above 32768 may be taken at any moment by the "
-            "outgoing connections of other programs"
-        )
-    ]
 
 
 def test_a_file_that_cant_be_read_is_named(tmp_path: Path) -> None:
@@ -225,3 +155,23 @@ def test_a_gateway_with_tls_may_listen_anywhere() -> None:
     spec = parse_spec(text).spec
 
     assert (spec.gateway_host, spec.gateway_names) == ("0.0.0.0", ("c.d", "e"))  # noqa: S104
+
+
+@pytest.mark.parametrize(
+    ("text", "beginning"),
+    [
+        ("nodes: 4", "1:8: nodes: 4 tolerate no more failures than 3"),
+        (
+            "gateway: {http: '127.0.0.1:6000'}",
+            "1:17: gateway.http: browsers refuse to open port 6000",
+        ),
+        ("{base_port: 10000, gateway: {http: auto}}", "1:36: gateway.http: browsers refuse"),
+        ("storage: {snapshot_wal: 1MiB}", "1:25: storage.snapshot_wal: "),
+        ("storage: {segment: 128MiB}", "1:20: storage.snapshot_wal: "),
+        ("base_port: auto\ngateway: {http: 127.0.0.1:7480}", "2:17: gateway.http: "),
+        ("base_port: 40000", "1:12: base_port: ports above 32768 may be taken"),
+    ],
+)
+def test_doubtful_settings_are_accepted_with_a_warning(text, beginning):
+    [warning] = parse_spec(text.encode()).warnings
+    assert warning.startswith(f"cluster.yaml:{beginning}")

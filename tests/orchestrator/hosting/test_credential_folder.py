@@ -85,7 +85,6 @@ def test_clients_know_the_key_of_the_cluster_before_nodes_use_it(folder: Credent
 def test_the_file_of_a_client_may_have_been_moved(
     folder: CredentialFolder, capsys: Captured
 ) -> None:
-    """The secret of a client stays where it is used."""
     folder.add_client("web", "write")
     (folder.path / "client-web.json").unlink()
 
@@ -138,9 +137,7 @@ def test_a_revoked_key_is_gone(folder: CredentialFolder, capsys: Captured) -> No
 
 
 @pytest.mark.parametrize("name", ["../n1", "", "cluster", "a b", ".n1", "n1"])
-def test_names_that_no_node_can_have_are_refused(
-    name: str, folder: CredentialFolder, capsys: Captured
-) -> None:
+def test_names_that_no_node_can_have_are_refused(name: str, folder: CredentialFolder) -> None:
     assert main(["keys", "add", str(folder.path), name]) == 64
 
 
@@ -203,13 +200,6 @@ def test_other_files_are_refused_without_showing_them(text: str, tmp_path: Path)
     assert "short" not in str(caught.value)
 
 
-def test_a_missing_file_names_the_command_that_creates_it(tmp_path: Path) -> None:
-    with pytest.raises(
-        KeyFileError, match=r"node-n1\.json does not exist.*raftcache credentials create"
-    ):
-        read_node_keys(tmp_path, "n1")
-
-
 @pytest.mark.parametrize("name", ["client-other.json", "trusted.json", "node-n1.json"])
 def test_wrong_credential_file_error_names_the_file_a_client_needs(
     folder: CredentialFolder, name: str
@@ -218,15 +208,14 @@ def test_wrong_credential_file_error_names_the_file_a_client_needs(
         read_client_keys(folder.path / name)
 
 
-def test_missing_node_credential_error_names_the_command_to_add_it(
-    folder: CredentialFolder,
-) -> None:
+def test_a_missing_node_file_names_the_command_that_creates_it(folder, tmp_path):
+    with pytest.raises(KeyFileError, match=r"node-n1\.json does not exist.*credentials create"):
+        read_node_keys(tmp_path, "n1")
     with pytest.raises(KeyFileError, match=r"raftcache credentials add .*keys n9 --node"):
         read_node_keys(folder.path, "n9")
 
 
 def test_a_node_is_added_where_only_one_other_has_its_file(folder: CredentialFolder) -> None:
-    """On the host of a node, the files of the others are missing."""
     (folder.path / "node-n1.json").unlink()
     folder.add_node("n3")
     assert read_node_keys(folder.path, "n3").cluster == read_node_keys(folder.path, "n2").cluster

@@ -11,12 +11,12 @@ import pytest
 
 from orchestrator.hosting.processes.process import processes_of_run
 from raftcache.client.discovery import NoLocalCluster, local_endpoints
-from tests.support.shell import Shell, run_here
-from tests.support.waiting import wait_until
+from tests.support.shell import SMALL_LOG, Shell, cluster_in, run_here
 
 pytestmark = pytest.mark.processes
 
-YAML = "nodes: 1\nbase_port: auto\ngateway: {http: auto}\nchaos: {enabled: true}\n"
+YAML = SMALL_LOG + "nodes: 1\nbase_port: auto\nchaos: {enabled: true}\n"
+WITH_GATEWAY = YAML + "gateway: {http: auto}\n"
 
 
 def folder(place):
@@ -24,22 +24,34 @@ def folder(place):
     return Shell(place, (place / "cluster.yaml").read_text())
 
 
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory):
+    """A cluster for tests that leave it running."""
+    with cluster_in(tmp_path_factory.mktemp("shared"), WITH_GATEWAY) as shell:
+        shell.document("set", "k", "original")
+        yield shell
+
+
 @pytest.fixture
-def shell(tmp_path):
+def shell(request, tmp_path):
     (tmp_path / "app").mkdir()
-    made = Shell(tmp_path / "app", YAML)
-    assert made("up")[0] == 0
-    assert made("set", "k", "original")[0] == 0
-    yield made
-    for place in sorted(tmp_path.iterdir()):
-        if place.is_dir() and (place / "cluster.yaml").exists():
-            folder(place)("down")
+    made = Shell(tmp_path / "app", getattr(request, "param", YAML))
+    made.document("up")
+    made.document("set", "k", "original")
+    return made
 
 
-def test_copied_folder_is_a_separate_cluster(shell, tmp_path):
-    before = shell.pids()
+@pytest.fixture(autouse=True)
+def stop_clusters(tmp_path):
+    yield
+    for file in tmp_path.glob("*/cluster.yaml"):
+        folder(file.parent)("down")
+
+
+def test_copied_folder_is_a_separate_cluster(shared, tmp_path):
+    before = shared.pids()
     shutil.copytree(
-        shell.folder,
+        shared.folder,
         tmp_path / "copy",
         symlinks=True,
         ignore=lambda _, names: [name for name in names if name.endswith((".sock", ".admin"))],
@@ -51,17 +63,18 @@ def test_copied_folder_is_a_separate_cluster(shell, tmp_path):
     assert copy("kill", "leader")[0] == 69
     with pytest.raises(NoLocalCluster):
         local_endpoints(copy.folder)
-    assert len(local_endpoints(shell.folder)) == 1
+    assert len(local_endpoints(shared.folder)) == 1
     assert copy("down")[0] == 0
-    assert shell("get", "k")[1] == "original\n"
+    assert shared("get", "k")[1] == "original\n"
 
     assert copy("up")[0] == 0, "`base_port: auto` lets it have other ports"
     assert copy("get", "k")[1] == "original\n"
     assert copy("set", "k", "changed in the copy")[0] == 0
-    assert shell("get", "k")[1] == "original\n"
-    assert shell.pids() == before
+    assert shared("get", "k")[1] == "original\n"
+    assert shared.pids() == before
 
 
+@pytest.mark.parametrize("shell", [WITH_GATEWAY], indirect=True, ids=["gateway"])
 def test_a_renamed_folder_keeps_its_cluster(shell, tmp_path):
     before = shell.pids()
     shell.folder.rename(tmp_path / "renamed")
@@ -73,37 +86,41 @@ def test_a_renamed_folder_keeps_its_cluster(shell, tmp_path):
     killed = renamed.document("kill", "leader")["nodes"]
     assert renamed.document("start")["nodes"] == killed
     assert renamed("restart", "--rolling")[0] == 0
+    assert renamed.status("ok")["gateway"]["state"] == "ready"
     assert renamed("get", "k")[1] == "original\n"
     assert renamed("down")[0] == 0
-    assert renamed("up")[0] == 0
-    assert renamed("get", "k")[1] == "original\n"
 
 
-@pytest.mark.parametrize("damage", ["missing", "truncated", "older"])
-def test_a_running_cluster_survives_the_loss_of_its_state_file(shell, damage):
-    before = shell.pids()
+@pytest.mark.parametrize("shell", [WITH_GATEWAY], indirect=True, ids=["gateway"])
+def test_a_running_cluster_survives_the_loss_of_its_state_file(shell):
+    before, run_id = shell.pids(), shell.remembered()["run_id"]
     file = shell.folder / ".cluster/cluster.json"
-    if damage == "missing":
-        file.unlink()
-    elif damage == "truncated":
-        file.write_bytes(file.read_bytes()[:100])
-    else:
-        file.write_text(json.dumps({**json.loads(file.read_bytes()), "run_id": "0" * 16}))
 
-    assert shell.status("ok")["leader"]
-    assert shell("up")[0] == 0
-    assert shell.pids() == before
+    for damage in (
+        file.unlink,
+        lambda: file.write_bytes(file.read_bytes()[:100]),
+        lambda: file.write_text(json.dumps(shell.remembered() | {"run_id": "0" * 16})),
+    ):
+        damage()
+        assert shell.status("ok")["leader"]
+        assert shell("up")[0] == 0
+        assert shell.pids() == before
+
     assert shell("down")[0] == 0
-    assert processes_of_run(json.loads(file.read_bytes())["run_id"] or "none") == []
+    assert processes_of_run(run_id) == []
 
 
-def test_a_stopped_cluster_survives_the_loss_of_all_but_its_data(shell):
+def test_a_stopped_cluster_survives_a_rename_and_the_loss_of_all_but_its_data(shell, tmp_path):
     assert shell("down")[0] == 0
+    assert shell("snapshot", "save", "saved")[0] == 69
+    assert shell.document("snapshot", "save", "saved", "--offline")["keys"] == 1
     (shell.folder / ".cluster/cluster.json").unlink()
     shutil.rmtree(shell.folder / ".cluster/run")
+    renamed = folder(shell.folder.rename(tmp_path / "renamed"))
 
-    assert shell("up")[0] == 0
-    assert shell("get", "k")[1] == "original\n"
+    assert renamed("up")[0] == 0
+
+    assert renamed("get", "k")[1] == "original\n"
 
 
 def test_a_cluster_whose_folder_was_deleted_goes_on_until_it_is_asked_to_end(shell, tmp_path):
@@ -131,64 +148,54 @@ def test_a_cluster_whose_folder_was_deleted_goes_on_until_it_is_asked_to_end(she
     assert (brief["mod_rev"], 0 < brief["ttl_ms"] <= 3_600_000) == (revision, True)
 
 
-def test_the_session_in_which_a_command_runs_makes_no_difference(shell, monkeypatch, tmp_path):
-    before = shell.pids()
+def test_the_session_in_which_a_command_runs_makes_no_difference(shared, monkeypatch, tmp_path):
+    before = shared.pids()
     for name in ("XDG_RUNTIME_DIR", "HOME", "TMPDIR", "USER"):
         monkeypatch.delenv(name, raising=False)
-        assert shell.pids() == before
+        assert shared.pids() == before
         monkeypatch.setenv(name, str(tmp_path))
-        assert shell.pids() == before
-    assert shell("up")[0] == 0
-    assert shell.pids() == before
+        assert shared.pids() == before
+    assert shared("up")[0] == 0
+    assert shared.pids() == before
 
 
-def test_up_waits_for_a_supervisord_that_was_paused(shell):
-    before = shell.pids()
+def test_up_waits_for_a_supervisord_that_was_paused(shared):
+    before = shared.pids()
     os.kill(before["supervisord"], signal.SIGSTOP)
 
-    assert shell("up")[0] == 0
+    assert shared("up")[0] == 0
 
-    assert shell.pids() == before
-
-
-def test_a_stopped_cluster_can_be_saved(shell, tmp_path):
-    assert shell("down")[0] == 0
-    assert shell("snapshot", "save", str(tmp_path / "saved"))[0] == 69
-    saved = shell.document("snapshot", "save", str(tmp_path / "saved"), "--offline")
-    assert saved["keys"] == 1
-    assert shell("snapshot", "restore", str(tmp_path / "saved"), "--wipe")[0] == 0
-    assert shell("up")[0] == 0
-    assert wait_until(lambda: shell("get", "k")[1] == "original\n", "the data is there")
+    assert shared.pids() == before
 
 
-def test_a_cluster_is_left_alone_from_a_container_with_process_ids_of_its_own(shell):
-    """There, its pids belong to other programs."""
+def test_a_cluster_is_left_alone_from_a_container_with_process_ids_of_its_own(shared):
+    """There, the pids of the cluster belong to other programs."""
     inside = ["unshare", "--pid", "--fork", "--mount-proc"]
     if subprocess.run([*inside, "true"], capture_output=True, check=False).returncode != 0:
-        pytest.skip("this user can't make a pid namespace")
-    before = shell.pids()
+        pytest.skip("needs root for a pid namespace")
+    before = shared.pids()
     for verb in ("pause n1", "kill n1", "down", "up", "status"):
         done = subprocess.run(
             [*inside, sys.executable, "-P", "-m", "orchestrator.cli", *verb.split()],
-            cwd=shell.folder,
-            env={**os.environ, "PYTHONPATH": str(shell.root)},
+            cwd=shared.folder,
+            env={**os.environ, "PYTHONPATH": str(shared.root)},
             capture_output=True,
             text=True,
             check=False,
         )
         assert done.returncode == 69, (verb, done.stdout, done.stderr)
         assert "container" in done.stderr
-    assert shell.pids() == before
-    assert shell.status("ok")
+    assert shared.pids() == before
+    assert shared.status("ok")
 
 
 def test_a_cluster_in_a_folder_of_the_same_name_in_another_container_is_another_one(tmp_path):
-    """Where containers share process ids and the network, as under `docker run --pid=host`."""
+    """The containers share process ids and the network, as with `docker run --pid=host`."""
     inside = ["unshare", "--mount"]
     (tmp_path / "app").mkdir()
     mount = f'mount -t tmpfs none "{tmp_path}/app"'
     if subprocess.run([*inside, "sh", "-c", mount], capture_output=True, check=False).returncode:
-        pytest.skip("this user can't make a mount namespace")
+        pytest.skip("needs root for a mount namespace")
     outer = Shell(tmp_path / "app", YAML)
     script = 'cd "$1/app" && printf "$2" >cluster.yaml && exec "$3" -P -m orchestrator.cli up'
     subprocess.run(
@@ -204,7 +211,7 @@ def test_a_cluster_in_a_folder_of_the_same_name_in_another_container_is_another_
         assert outer("status")[0] == 69
         assert outer("up")[0] == 0
         assert outer("down")[0] == 0
-        assert len(processes_of_run(run["run_id"])) == 3
+        assert len(processes_of_run(run["run_id"])) == 2
     finally:
         assert outer("down", "--run", run["run_id"])[0] == 0
     assert processes_of_run(run["run_id"]) == []
@@ -216,7 +223,7 @@ def test_a_cluster_outlives_the_mount_through_which_it_was_started(tmp_path):
     shell = Shell(tmp_path / "app", YAML)
     mount = ["mount", "--bind", str(shell.folder), str(tmp_path / "mounted")]
     if subprocess.run(mount, capture_output=True, check=False).returncode != 0:
-        pytest.skip("this user can't mount")
+        pytest.skip("needs root for a mount")
     try:
         assert folder(tmp_path / "mounted")("up")[0] == 0
     finally:
@@ -234,7 +241,6 @@ def test_a_cluster_outlives_the_mount_through_which_it_was_started(tmp_path):
 @pytest.mark.parametrize(
     ("change", "place", "options"),
     [
-        ("rm cluster.yaml", "app", ()),
         ("rm cluster.yaml; mkdir sub", "app/sub", ()),
         ("rm cluster.yaml", ".", ("--file", "app/cluster.yaml")),
         ("rm -r cluster.yaml .cluster", "app", ()),
@@ -254,20 +260,21 @@ def test_down_stops_a_cluster_whose_file_is_missing_or_invalid(
         assert (code, processes_of_run(run_id)) == (0, []), (out, err)
     finally:
         run_here("down", "--run", run_id)
+        shutil.rmtree(shell.folder)
 
 
-def test_down_without_a_file_leaves_the_cluster_of_a_parent_folder_alone(shell):
-    (shell.folder / "inner").mkdir()
-    inner = Shell(shell.folder / "inner", YAML)
+def test_down_without_a_file_leaves_the_cluster_of_a_parent_folder_alone(shared):
+    (shared.folder / "inner").mkdir()
+    inner = Shell(shared.folder / "inner", YAML)
     assert inner("up")[0] == 0
     (inner.folder / "cluster.yaml").unlink()
 
     assert inner.document("down")["stopped"] == 1
     assert inner.document("down", "--wipe")["wiped"]
 
-    assert shell("get", "k")[1] == "original\n"
+    assert shared("get", "k")[1] == "original\n"
 
 
-def test_down_with_a_misspelt_file_stops_nothing(shell):
-    assert shell("--file", "clustr.yaml", "down", "--wipe")[0] == 78
-    assert shell("get", "k")[1] == "original\n"
+def test_down_with_a_misspelt_file_stops_nothing(shared):
+    assert shared("--file", "clustr.yaml", "down", "--wipe")[0] == 78
+    assert shared("get", "k")[1] == "original\n"

@@ -2,25 +2,17 @@
 
 import socket
 import threading
-from pathlib import Path
 
 import pytest
 
 from orchestrator.errors import BadConfiguration
-from orchestrator.hosting.config.spec import GATEWAY, GATEWAY_OFFSET, Spec
+from orchestrator.hosting.config.spec import GATEWAY, Spec
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import ClusterState, new_state
 from orchestrator.hosting.supervision import gateway
 from raftcache.gateway.settings import Settings, SettingsError, read_settings
 
 SPEC = Spec(gateway_host="127.0.0.1", gateway_port=7480)
-
-
-@pytest.fixture
-def paths(tmp_path: Path) -> Paths:
-    made = Paths(tmp_path / ".cluster", None)
-    made.make()
-    return made
 
 
 def state_of(spec: Spec, nodes: int = 3) -> ClusterState:
@@ -34,7 +26,7 @@ def written(paths: Paths) -> Settings:
 
 
 def test_write_settings_reports_a_change_only_if_they_differ(paths: Paths) -> None:
-    """A gateway is started anew when they are: each time, and not once too often."""
+    """The result decides whether the gateway is restarted."""
     other = Spec(gateway_host="127.0.0.1", gateway_port=7480, value_bytes=1)
     state = state_of(SPEC)
 
@@ -104,7 +96,7 @@ def test_requests_wait_longer_where_elections_take_longer(paths: Paths) -> None:
 
 def test_write_nodes_replaces_only_the_node_list(paths: Paths) -> None:
     gateway.write_nodes(paths, state_of(SPEC))
-    assert not paths.settings(GATEWAY).exists(), "without a gateway there is nothing to tell"
+    assert not paths.settings(GATEWAY).exists(), "without a gateway no file is written"
     spec = Spec(gateway_host="127.0.0.1", value_bytes=17)
     gateway.write_settings(paths, state_of(spec), spec)
 
@@ -113,14 +105,6 @@ def test_write_nodes_replaces_only_the_node_list(paths: Paths) -> None:
         gateway.write_nodes(paths, state)
         assert [node.id for node in written(paths).nodes] == [node.name for node in state.nodes]
         assert written(paths).value_bytes == 17
-
-
-def test_the_address_follows_the_base_port_unless_it_is_fixed() -> None:
-    assert gateway.gateway_address(Spec(), 7400) == ""
-    assert gateway.gateway_address(SPEC, 9000) == "127.0.0.1:7480"
-    for base_port in (7400, 9000):
-        expected = f"127.0.0.1:{base_port + GATEWAY_OFFSET}"
-        assert gateway.gateway_address(Spec(gateway_host="127.0.0.1"), base_port) == expected
 
 
 # The token
@@ -159,11 +143,11 @@ def test_an_empty_token_and_a_link_are_refused(paths: Paths) -> None:
         gateway.load_token(paths)
 
 
-# Whether it works
+# The health check
 
 
 @pytest.mark.parametrize(
-    ("said", "works"),
+    ("reply", "works"),
     [
         (b"HTTP/1.1 200 OK\r\n\r\n", True),
         (b"HTTP/1.1 503 Service Unavailable\r\n\r\n", False),
@@ -172,14 +156,14 @@ def test_an_empty_token_and_a_link_are_refused(paths: Paths) -> None:
         (b"", False),
     ],
 )
-def test_only_a_gateway_that_answers_200_works(said: bytes, works: bool) -> None:  # noqa: FBT001
+def test_only_a_gateway_that_answers_200_works(reply: bytes, works: bool) -> None:  # noqa: FBT001
     with socket.create_server(("127.0.0.1", 0)) as server:
 
         def serve() -> None:
             connection, _ = server.accept()
             with connection:
                 connection.recv(4_096)
-                connection.sendall(said)
+                connection.sendall(reply)
 
         thread = threading.Thread(target=serve)
         thread.start()

@@ -1,7 +1,5 @@
 """What `up` reports when too many voters have lost their data."""
 
-from pathlib import Path
-
 import pytest
 
 from orchestrator.admin.observe.view import ClusterView
@@ -25,11 +23,9 @@ def view(**statuses: dict[str, object] | None) -> ClusterView:
     return view_of(*nodes, leader=None, term=None)
 
 
-def hint_after(views: list[ClusterView], folder: Path, monkeypatch: pytest.MonkeyPatch) -> str:
+def hint_after(views: list[ClusterView], paths: Paths, monkeypatch: pytest.MonkeyPatch) -> str:
     """Return the hint of `up` when the cluster looks like this, one view after the other."""
     monkeypatch.setattr(readiness, "observe", lambda *_: views.pop(0))
-    paths = Paths(folder, None)
-    paths.make()
     state = new_state(Spec(), 3, 7400)
     with pytest.raises(TryAgain, match="n1, n3 lost their state") as caught:
         readiness.await_ready(paths, state, seconds=60, names=["n1", "n2", "n3"])
@@ -37,14 +33,11 @@ def hint_after(views: list[ClusterView], folder: Path, monkeypatch: pytest.Monke
     return caught.value.hint
 
 
-def test_a_slow_node_with_data_is_waited_for(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The user needs its name to save what it has."""
+def test_a_slow_node_with_data_is_waited_for(paths: Paths, monkeypatch: pytest.MonkeyPatch) -> None:
     views = [view(n1=LOST, n2=None, n3=LOST), view(n1=LOST, n2=HAS_DATA, n3=LOST)]
 
-    assert "--from n2 --offline" in hint_after(views, tmp_path / "s", monkeypatch)
+    assert "--from n2 --offline" in hint_after(views, paths, monkeypatch)
 
 
-def test_no_node_is_named_if_none_has_data(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert hint_after([view(n1=LOST, n2=LOST, n3=LOST)], tmp_path / "s", monkeypatch) == ""
+def test_no_node_is_named_if_none_has_data(paths: Paths, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert hint_after([view(n1=LOST, n2=LOST, n3=LOST)], paths, monkeypatch) == ""

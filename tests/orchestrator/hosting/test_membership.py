@@ -1,8 +1,4 @@
-"""A change of the membership, killed at every step and finished or undone by whoever comes next.
-
-The world here is a model: a cluster that agrees at once, processes and directories that are names
-in a set. What is killed is the command, between any two things that it does to that world.
-"""
+"""Membership changes in a model of a cluster, with the command killed at every step."""
 
 import itertools
 from collections.abc import Callable
@@ -37,22 +33,22 @@ EMPTY = 0
 
 
 class Killed(BaseException):
-    """What kill -9 is to the command: nothing of it runs any more."""
+    """Ends the command as SIGKILL would."""
 
 
 class World:
-    """A cluster, its processes and its directories; and the state file."""
+    """A cluster that commits at once, with its processes, directories and state file."""
 
     def __init__(self, size: int = 3) -> None:
         state = new_state(Spec(), size, 7400)
         state.bootstrapped = True
         names = [record.name for record in state.nodes]
         self.votes = dict.fromkeys(names, 1)  # the incarnation that votes
-        self.learns: dict[str, int] = {}  # the incarnation that will
+        self.learns: dict[str, int] = {}  # the incarnation of a learner
         self.mark = 1
         self.running = {*names}
         self.kept_by_supervisord = {*names}
-        self.directories = dict.fromkeys(names, 1)  # of which incarnation
+        self.directories = dict.fromkeys(names, 1)  # the incarnation of each
         self.archived: dict[str, int] = {}
         self.leader = "n1"
         self.broken: set[str] = set()
@@ -63,22 +59,19 @@ class World:
         self.happened: list[str] = []
 
     def write(self, state: ClusterState) -> None:
-        """Keep the state, as the file does."""
         self.file = msgspec.json.encode(state)
 
     def read(self) -> ClusterState:
-        """Read the state back."""
         return msgspec.json.decode(self.file, type=ClusterState)
 
     def event(self, what: str) -> None:
-        """Count an event; the one at which the command is to die is its last."""
+        """Count an event, and kill the command if it is the last one."""
         self.happened.append(what)
         if self.left == 0:
             raise Killed(what)
         self.left -= 1
 
     def members(self) -> Members:
-        """Let those that have a process learn, and tell who takes part."""
         for name in list(self.learns):
             if name in self.running and self.directories.get(name) == EMPTY:
                 self.votes[name] = self.learns.pop(name)
@@ -100,29 +93,25 @@ class World:
         )
 
     def view(self) -> ClusterView:
-        """Look at the nodes."""
         state = self.read()
         return seen(state, *{one.name for one in state.nodes} - self.running, leader=self.leader)
 
 
 class FakeEffects:
-    """Effects on that world; the command can die before and after each of them."""
+    """Effects on a `World`; the command can be killed before and after each of them."""
 
     def __init__(self, world: World, state: ClusterState) -> None:
         self._world = world
         self._state = state
 
     def save(self) -> None:
-        """Write the state down."""
         self._world.event("save")
         self._world.write(self._state)
 
     def members(self) -> Members:
-        """Ask the model."""
         return self._world.members()
 
     def commit(self, fields: dict[str, Any]) -> Members:
-        """Agree at once."""
         world = self._world
         world.event(fields["op"])
         if fields["op"] == "member_replace":
@@ -140,18 +129,16 @@ class FakeEffects:
     def _learn(self, name: str, *, replaces: int | None) -> None:
         world = self._world
         if name in world.learns or (name in world.votes and world.votes[name] != replaces):
-            return  # so it was asked for before
+            return  # a repeated request
         world.mark += 1
         world.learns[name] = world.mark
 
     def transfer_leadership_from(self, leaving: list[str]) -> None:
-        """Have another node lead."""
         self._world.event("hand over")
         if self._world.leader in leaving:
             self._world.leader = next(name for name in self._world.votes if name not in leaving)
 
     def start(self, names: list[str]) -> None:
-        """Start processes."""
         self._world.kept_by_supervisord = {record.name for record in self._state.nodes}
         for name in names:
             self._world.event(f"start {name}")
@@ -160,18 +147,15 @@ class FakeEffects:
                 self._world.directories.setdefault(name, EMPTY)
 
     def stop(self, name: str) -> None:
-        """End one."""
         self._world.event(f"stop {name}")
         self._world.running.discard(name)
 
     def unregister(self, names: list[str]) -> None:
-        """Keep only the nodes of the state."""
         self._world.event(f"forget {names}")
         self._world.kept_by_supervisord = {record.name for record in self._state.nodes}
-        assert not self._world.running & {*names}, "supervisord keeps what runs"
+        assert not self._world.running & {*names}, "only stopped nodes can be removed"
 
     def archive(self, name: str, where: str) -> None:
-        """Move a directory."""
         world = self._world
         world.event(f"set archived {name}")
         assert name not in world.running, "its directory is in use"
@@ -180,32 +164,25 @@ class FakeEffects:
         world.event("was set archived")
 
     def archived_path(self, where: str) -> str | None:
-        """Say where it is."""
         return where if where in self._world.archived else None
 
     def delete_data(self, name: str) -> None:
-        """Delete one."""
         self._world.event(f"drop {name}")
         self._world.directories.pop(name, None)
 
     def update_gateway(self) -> None:
-        """Tell the gateway."""
         self._world.gateway = [record.name for record in self._state.nodes]
 
     def unrecoverable(self, names: list[str]) -> dict[str, str]:
-        """Name those that are broken."""
         return {name: "it refused to start" for name in names if name in self._world.broken}
 
     def last_log_lines(self, _name: str) -> list[str]:
-        """Say nothing."""
         return []
 
     def observe(self) -> ClusterView:
-        """Show the nodes."""
         return self._world.view()
 
     def have_caught_up(self, names: list[str]) -> bool:
-        """All that run are."""
         return {*names} <= self._world.running
 
 
@@ -228,13 +205,13 @@ def replacing(state: ClusterState, view: ClusterView) -> tuple[MembershipChange,
     return plan_replacement(state, view, "n2", "replace n2"), []
 
 
-AFTERWARDS: dict[Plan, set[str]] = {
+MEMBERS_AFTER: dict[Plan, set[str]] = {
     adding: {"n1", "n2", "n3", "n4"},
     growing: {"n1", "n2", "n3", "n4", "n5"},
     removing: {"n2", "n3"},
     replacing: {"n1", "n2", "n3"},
 }
-ALL: list[Plan] = list(AFTERWARDS)
+ALL: list[Plan] = list(MEMBERS_AFTER)
 
 
 def begin(world: World, plan: Plan) -> None:
@@ -246,7 +223,7 @@ def begin(world: World, plan: Plan) -> None:
 
 
 def next_command(world: World, *, given_up: tuple[str, ...] = ()) -> list[str]:
-    """Do what the next command does; return what it says."""
+    """Resolve an interrupted change as the next command does; return its messages."""
     messages: list[str] = []
     state = world.read()
     work = LocalExecutor(
@@ -258,7 +235,7 @@ def next_command(world: World, *, given_up: tuple[str, ...] = ()) -> list[str]:
 
 
 def killed_after(world: World, events: int, does: Callable[[], object]) -> bool:
-    """Do something with a command that dies after so many events; tell whether it did."""
+    """Run a command that is killed after so many events; return whether it was."""
     world.left = events
     try:
         does()
@@ -270,18 +247,18 @@ def killed_after(world: World, events: int, does: Callable[[], object]) -> bool:
 
 
 def check(world: World, plan: Plan) -> bool:
-    """See that all agree on who takes part; tell whether the change was done."""
+    """Check that all parts agree on the members; return whether the change was made."""
     state = world.read()
     names = {record.name for record in state.nodes}
     assert state.change is None
-    assert names in (AFTERWARDS[plan], {"n1", "n2", "n3"})
+    assert names in (MEMBERS_AFTER[plan], {"n1", "n2", "n3"})
     assert {*world.votes} == names
     assert world.learns == {}
     assert world.running == names
     assert world.kept_by_supervisord == names
     assert {record.name: record.incarnation for record in state.nodes} == world.votes
     assert all(record.voter for record in state.nodes)
-    assert world.directories == world.votes, "each has the directory of its own life"
+    assert world.directories == world.votes
     assert world.leader in names
     return world.votes != {"n1": 1, "n2": 1, "n3": 1}
 
@@ -293,12 +270,11 @@ def test_uninterrupted_change_completes(plan: Plan) -> None:
     begin(world, plan)
 
     assert check(world, plan)
-    assert {*world.gateway} == AFTERWARDS[plan]
+    assert {*world.gateway} == MEMBERS_AFTER[plan]
     assert len(world.archived) == (1 if plan in (removing, replacing) else 0)
 
 
 def test_remove_stops_a_node_that_already_left_the_configuration() -> None:
-    """The cluster does without it already; its process and directory are what is left to do."""
     world = World()
     del world.votes["n1"]
 
@@ -309,7 +285,6 @@ def test_remove_stops_a_node_that_already_left_the_configuration() -> None:
 
 @pytest.mark.parametrize("plan", ALL)
 def test_next_command_finishes_or_undoes_a_change_killed_at_any_point(plan: Plan) -> None:
-    """What the cluster never heard of is undone, all else is finished, and it says which."""
     outcomes = set()
     for events in range(NEVER):
         world = World()
@@ -366,7 +341,6 @@ def test_add_is_rolled_back_if_the_new_node_cannot_start(plan: Plan) -> None:
 
 
 def test_rollback_of_an_add_survives_a_kill_at_any_point() -> None:
-    """By `remove`, for a node that would never come up."""
     for events in range(NEVER):
         world = World()
         killed_after(world, 8, partial(begin, world, adding))
@@ -389,7 +363,7 @@ def test_rollback_of_an_add_survives_a_kill_at_any_point() -> None:
 def test_new_node_is_awaited_while_it_progresses_unless_a_timeout_is_given(
     monkeypatch, seconds, says, lasts
 ):
-    """It applies entries for 300 s, and then no more."""
+    """The node applies entries for 300 s, and then stalls."""
     world, clock = World(), SimpleNamespace(now=0)
     for module in (progress, start_progress):
         monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: clock.now))
@@ -415,16 +389,15 @@ def test_new_node_is_awaited_while_it_progresses_unless_a_timeout_is_given(
 def test_add_stays_pending_if_the_new_node_catches_up_slowly() -> None:
     world = World()
     original = world.members
-    world.members = lambda: Members(members=[])  # type: ignore[method-assign]
+    world.members = lambda: Members(members=[])
 
     with pytest.raises(TryAgain, match=r"n4 did not catch up within 0 s; `add` continues"):
         begin(world, adding)
 
     change = world.read().change
-    assert change is not None
     assert change.added == ["n4"]
     assert "n4" in world.gateway
-    world.members = original  # type: ignore[method-assign]
+    world.members = original
     assert next_command(world)[-1] == "`add` is finished"
     assert check(world, adding)
 
@@ -483,7 +456,7 @@ def test_a_replacement_needs_a_quorum_of_others(
             plan_replacement(state, seen(state, *down), "n3", "replace")
 
 
-def test_the_names_of_nodes_that_went_are_used_again_up_to_the_last() -> None:
+def test_names_of_removed_nodes_are_reused_up_to_the_limit() -> None:
     state = new_state(Spec(), NODES_MAX, 7400)
     state.nodes = [one for one in state.nodes if one.name not in {"n2", "n5"}]
 
@@ -493,15 +466,8 @@ def test_the_names_of_nodes_that_went_are_used_again_up_to_the_last() -> None:
     assert [record.client.rpartition(":")[2] for record in records] == ["7402", "7405"]
     with pytest.raises(UsageError, match=f"at most {NODES_MAX} nodes; this one has 23"):
         plan_addition(state, 3, "add", free=lambda _host, _port: True)
-
-
-def test_a_gap_in_the_names_is_filled_before_new_ones_are_used() -> None:
-    state = new_state(Spec(), 3, 7400)
-    state.nodes = [one for one in state.nodes if one.name != "n2"]
-
-    change, _ = plan_addition(state, 3, "add", free=lambda _host, _port: True)
-
-    assert change.added == ["n2", "n4", "n5"]
+    del state.nodes[2:]
+    assert growing(state, None)[0].added == ["n2", "n4"]
 
 
 def test_removal_picks_down_nodes_first_then_the_highest_numbers() -> None:
@@ -516,7 +482,6 @@ def test_removal_picks_down_nodes_first_then_the_highest_numbers() -> None:
 def test_successive_changes_keep_state_and_incarnations_consistent(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """The same ones again too: each life of a node has a directory of its own."""
     numbers = itertools.count()
     monkeypatch.setattr(execute, "archive_name", lambda name, why: f"{name}.{why}-{next(numbers)}")
     world = World()
@@ -536,7 +501,6 @@ def test_successive_changes_keep_state_and_incarnations_consistent(
 
 
 def test_replacement_targets_the_older_of_two_incarnations() -> None:
-    """While it is replaced, a node has two incarnations: the one that goes is the older."""
     world = World()
     begin(world, replacing)
     old = world.votes["n2"]

@@ -1,21 +1,17 @@
-"""What `up` writes for the nodes: settings that a node reads as they were meant."""
+"""The settings files that `up` writes for the nodes."""
 
 import json
-from pathlib import Path
 
 import pytest
 
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.node_settings import extend_settings, write_settings
-from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import new_record, new_state
 from raftcache.node.settings import SettingsError, read_settings
 from raftcache.settings import MIB, to_sections
 
 
-def test_a_node_reads_what_cluster_yaml_says_of_its_storage(tmp_path: Path) -> None:
-    paths = Paths(tmp_path / ".cluster", None)
-    paths.make()
+def test_a_node_reads_what_cluster_yaml_says_of_its_storage(paths) -> None:
     spec = Spec(durability="os", segment_bytes=MIB, snapshot_wal_bytes=3 * MIB, snapshots_kept=5)
 
     changed = write_settings(paths, new_state(spec, 3, 7400), spec)
@@ -27,10 +23,7 @@ def test_a_node_reads_what_cluster_yaml_says_of_its_storage(tmp_path: Path) -> N
         assert (read.snapshot_wal_bytes, read.snapshots_kept) == (3 * MIB, 5)
 
 
-def test_settings_that_did_not_change_are_left_alone(tmp_path: Path) -> None:
-    """`up` on a running cluster tells who runs with old ones."""
-    paths = Paths(tmp_path / ".cluster", None)
-    paths.make()
+def test_settings_that_did_not_change_are_left_alone(paths) -> None:
     state = new_state(Spec(), 3, 7400)
     write_settings(paths, state, Spec())
 
@@ -38,10 +31,7 @@ def test_settings_that_did_not_change_are_left_alone(tmp_path: Path) -> None:
     assert write_settings(paths, state, Spec(snapshots_kept=1)) == ["n1", "n2", "n3"]
 
 
-def test_new_node_gets_the_same_settings_as_the_others(tmp_path: Path) -> None:
-    """Not what cluster.yaml says by now, and not the defaults."""
-    paths = Paths(tmp_path / ".cluster", None)
-    paths.make()
+def test_new_node_gets_the_same_settings_as_the_others(paths) -> None:
     state = new_state(Spec(), 3, 7400)
     spec = Spec(
         heartbeat_ms=70,
@@ -58,7 +48,6 @@ def test_new_node_gets_the_same_settings_as_the_others(tmp_path: Path) -> None:
     old, new = (read_settings(str(paths.settings(name))) for name in ("n1", "n4"))
     assert to_sections(new) == to_sections(old) == to_sections(spec)
     assert new.chaos_enabled
-    assert new.join is not None
     assert new.join.peers == [node.peer for node in state.nodes[:3]]
 
 
@@ -87,9 +76,7 @@ def test_default_settings_have_only_the_fields_that_the_first_release_reads() ->
         ({"storage": {"durability": "paper"}}, "durability"),
     ],
 )
-def test_a_node_refuses_a_wrong_field_in_its_settings(tmp_path, change, message) -> None:
-    paths = Paths(tmp_path / ".cluster", None)
-    paths.make()
+def test_a_node_refuses_a_wrong_field_in_its_settings(paths, change, message) -> None:
     write_settings(paths, new_state(Spec(), 1, 7400), Spec())
     file = paths.settings("n1")
     file.write_text(json.dumps(json.loads(file.read_text()) | change))

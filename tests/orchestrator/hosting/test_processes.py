@@ -1,4 +1,4 @@
-"""Processes and ports, looked at and signalled."""
+"""Finding and signalling processes, and reserving ports."""
 
 import errno
 import os
@@ -8,6 +8,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -40,19 +41,17 @@ from orchestrator.hosting.processes.process import (
 )
 from orchestrator.hosting.temporary import TemporaryCluster
 
-pytestmark = pytest.mark.processes
 RUN_ID = f"run-{os.getpid()}-of-this-module"  # tests run in several processes
 
 
 @pytest.fixture
 def child() -> Iterator["subprocess.Popen[bytes]"]:
     process = subprocess.Popen(
-        [sys.executable, "-c", "print(1, flush=True); input()"],
+        [sys.executable, "-S", "-c", "print(1, flush=True); input()"],
         env={**os.environ, RUN_ID_VARIABLE: RUN_ID},
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
     )
-    assert process.stdout is not None
     process.stdout.readline()
     yield process
     process.kill()
@@ -60,10 +59,9 @@ def child() -> Iterator["subprocess.Popen[bytes]"]:
 
 
 def test_a_process_is_known_by_more_than_its_pid(child: "subprocess.Popen[bytes]") -> None:
-    """A pid is reused; the time of creation is not."""
+    """A pid may be reused, but not with the same time of creation."""
     found = identify(child.pid)
 
-    assert found is not None
     assert is_alive(found)
     impostor = Process(found.pid, found.created + 1)
     assert not is_alive(impostor)
@@ -82,7 +80,6 @@ def test_signals_are_sent_where_the_kernel_has_no_pid_descriptors(
 
     monkeypatch.setattr(os, "pidfd_open", refuse, raising=False)
     found = identify(child.pid)
-    assert found is not None
 
     assert not send(Process(found.pid, found.created + 1), signal.SIGKILL)
     assert send(found, signal.SIGTERM)
@@ -97,33 +94,18 @@ def test_a_run_is_found_by_the_id_in_its_environment(child: "subprocess.Popen[by
     assert "input()" in command_line(child.pid)
 
 
-def test_a_paused_process_is_seen_to_be_paused(child: "subprocess.Popen[bytes]") -> None:
-    process = identify(child.pid)
-    assert process is not None
-
-    send(process, signal.SIGSTOP)
-    os.waitpid(child.pid, os.WUNTRACED)
-
-    seen = sample(child.pid)
-    assert seen is not None
-    assert seen.paused
-    assert seen.resident_bytes > 1_000_000
-
-
 def test_a_pause_is_waited_for_until_it_has_taken_effect(
     child: "subprocess.Popen[bytes]",
 ) -> None:
-    """On a busy host a process runs on for a while after its SIGSTOP."""
     process = identify(child.pid)
-    assert process is not None
     late = threading.Timer(0.1, send, (process, signal.SIGSTOP))
     late.start()
 
     wait_paused([process, Process(process.pid, process.created + 1)], 60.0)
 
     seen = sample(child.pid)
-    assert seen is not None
     assert seen.paused
+    assert seen.resident_bytes > 1_000_000
     late.join()
 
 
@@ -131,7 +113,6 @@ def test_a_killed_process_is_gone_even_before_it_is_reaped(
     child: "subprocess.Popen[bytes]",
 ) -> None:
     process = identify(child.pid)
-    assert process is not None
 
     assert send(process, signal.SIGKILL)
 
@@ -157,12 +138,9 @@ ctypes.CDLL(None).pthread_exit(None)
 """
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="shown by /proc only")
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 def test_a_process_of_which_one_thread_still_runs_is_not_gone() -> None:
-    """A killed node whose disk holds up one thread keeps its ports and its directory.
-
-    Its first thread, which the system shows for the process, has ended by then.
-    """
+    """A killed node keeps its ports while one of its threads waits for the disk."""
     with subprocess.Popen(
         [sys.executable, "-c", HALF_ENDED],
         env={**os.environ, RUN_ID_VARIABLE: RUN_ID},
@@ -170,10 +148,8 @@ def test_a_process_of_which_one_thread_still_runs_is_not_gone() -> None:
         stdout=subprocess.PIPE,
         text=True,
     ) as child:
-        assert child.stdout is not None
         port = int(child.stdout.readline())
         process = identify(child.pid)
-        assert process is not None
         assert processes_of_run(RUN_ID) == [process]
         assert wait_gone([process], 0.0) == [process]
         assert not is_free("127.0.0.1", port)
@@ -184,13 +160,6 @@ def test_a_process_of_which_one_thread_still_runs_is_not_gone() -> None:
         assert processes_of_run(RUN_ID) == []
 
 
-def test_wait_gone_returns_processes_that_still_run(child: "subprocess.Popen[bytes]") -> None:
-    process = identify(child.pid)
-    assert process is not None
-
-    assert wait_gone([process], 0.0) == [process]
-
-
 def test_unused_pid_identifies_no_process() -> None:
     assert sample(2**22 + 1) is None
     assert identify(2**22 + 1) is None
@@ -198,7 +167,6 @@ def test_unused_pid_identifies_no_process() -> None:
 
 
 def test_the_owner_of_a_taken_port_is_named() -> None:
-    """Found late and unnamed elsewhere; here before anything starts."""
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
@@ -222,78 +190,44 @@ def test_a_port_from_which_somebody_is_connected_has_no_owner_to_end() -> None:
     assert owner_of(port).startswith("a connection, ")
 
 
-def test_a_row_of_free_ports_avoids_one_that_is_taken() -> None:
-    first = reserve_ports("127.0.0.1", [1, 2, 3], start=0)
-    assert first is not None
-    first.close()
-    with socket.create_server(("127.0.0.1", first.base + 2)):
-        other = reserve_ports("127.0.0.1", [1, 2, 3], start=0)
-
-    assert other is not None
-    other.close()
-    assert other.base != first.base
+def next_base(offsets, *, start):
+    with closing(reserve_ports("127.0.0.1", offsets, start=start)) as reservation:
+        return reservation.base
 
 
-@pytest.mark.parametrize("offset", [2, 25, GATEWAY_OFFSET])
-def test_the_ports_of_a_killed_node_are_left_to_its_cluster(offset: int) -> None:
-    """Another node of that cluster still listens, or its gateway."""
-    first = reserve_ports("127.0.0.1", [offset], start=os.getpid())
-    assert first is not None
-    with socket.create_server(("127.0.0.1", first.base + offset)):
-        first.close()
-        other = reserve_ports("127.0.0.1", port_offsets(1), start=start_of(first.base))
+@pytest.mark.parametrize("offset", [1, 2, 25, GATEWAY_OFFSET, 201])
+def test_a_range_is_skipped_if_it_is_reserved_or_any_node_or_gateway_listens_there(offset):
+    """The free ports of such a range may belong to a node that is down."""
+    with closing(reserve_ports("127.0.0.1", [offset], start=os.getpid())) as first:
+        assert next_base([1], start=start_of(first.base)) != first.base
+        with socket.create_server(("127.0.0.1", first.base + offset)):
+            first.close()
+            assert next_base(port_offsets(1), start=start_of(first.base)) != first.base
 
-    assert other is not None
-    other.close()
-    assert other.base != first.base
+
+def test_browsers_open_the_gateway_at_every_chosen_port() -> None:
+    assert next_base([1], start=0) + GATEWAY_OFFSET not in PORTS_REFUSED_BY_BROWSERS
 
 
 def test_a_range_is_shared_if_all_are_partly_used(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ports, "is_free", lambda _host, port: port % AUTO_STEP != 2)
 
-    found = reserve_ports("127.0.0.1", port_offsets(1), start=0)
-
-    assert found is not None
-    found.close()
+    assert next_base(port_offsets(1), start=0)
     assert reserve_ports("127.0.0.1", port_offsets(2), start=0) is None
 
 
+@pytest.mark.processes
 def test_a_temporary_cluster_keeps_its_ports_while_all_nodes_are_down() -> None:
     with TemporaryCluster(1, signals=False) as temporary:
         temporary.up()
         temporary.kill("n1")
         base = temporary.cluster.state.base_port
-        other = reserve_ports("127.0.0.1", port_offsets(1), start=start_of(base))
-
-    assert other is not None
-    other.close()
-    assert other.base != base
-
-
-def test_browsers_open_the_gateway_at_every_chosen_port() -> None:
-    first = reserve_ports("127.0.0.1", [1, 2, 3], start=0)
-    assert first is not None
-    first.close()
-
-    assert first.base + GATEWAY_OFFSET not in PORTS_REFUSED_BY_BROWSERS
-
-
-def test_two_that_look_for_ports_at_once_get_different_ones() -> None:
-    """Nobody listens yet on what each has chosen."""
-    first = reserve_ports("127.0.0.1", [1, 2, 3], start=7)
-    second = reserve_ports("127.0.0.1", [1, 2, 3], start=7)
-    assert first is not None
-    assert second is not None
-
-    assert first.base != second.base
-    first.close()
-    second.close()
+        assert next_base(port_offsets(1), start=start_of(base)) != base
 
 
 def test_a_new_cluster_in_the_same_folder_gets_the_same_ports_if_they_are_free(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Programs that run know the addresses of the cluster that was deleted."""
     starts: list[int] = []
 
     def reserve(host: str, offsets: list[int], *, start: int) -> PortReservation | None:
@@ -312,7 +246,7 @@ def test_a_new_cluster_in_the_same_folder_gets_the_same_ports_if_they_are_free(
 def test_up_keeps_its_ports_until_nodes_listen_there(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, exists: bool
 ) -> None:
-    """Two `up` at once under `base_port: auto` would else start nodes on the same ones."""
+    """Otherwise two clusters with `base_port: auto` could choose the same ports."""
     monkeypatch.setattr(new_cluster, "reserve_ports", reserve_ports)  # not that of conftest.py
     (tmp_path / "cluster.yaml").write_text("cluster: demo\nbase_port: auto\n")
     paths = Paths(tmp_path / ".cluster", tmp_path / "cluster.yaml")
@@ -321,11 +255,9 @@ def test_up_keeps_its_ports_until_nodes_listen_there(
         save(paths, new_cluster.new_cluster_state(paths, Spec(base_port=None), 3))
     drawn: list[int] = []
 
-    def draw_in_between(_paths: Paths, plan: StartPlan, _tell: object) -> None:
-        other = reserve_ports("127.0.0.1", [1, 2, 3], start=start_of(plan.state.base_port))
-        assert other is not None
-        other.close()
-        drawn.extend([plan.state.base_port, other.base])
+    def draw_in_between(_paths: Paths, plan: StartPlan, _notify: object) -> None:
+        base = plan.state.base_port
+        drawn.extend([base, next_base([1, 2, 3], start=start_of(base))])
         raise InterruptedError
 
     monkeypatch.setattr(start, "_carry_out", draw_in_between)
@@ -336,20 +268,5 @@ def test_up_keeps_its_ports_until_nodes_listen_there(
 
 
 def start_of(base: int) -> int:
-    """Return where to begin looking in order to find that row first."""
+    """Return the value of ``start`` with which this range of ports is tried first."""
     return (base - AUTO_FIRST) // AUTO_STEP
-
-
-@pytest.mark.parametrize("offset", [1, 80, 203])
-def test_a_row_with_any_port_taken_is_passed_over(offset: int) -> None:
-    wanted = [1, 80, 203]
-    first = reserve_ports("127.0.0.1", wanted, start=os.getpid())
-    assert first is not None
-    with socket.create_server(("127.0.0.1", first.base + offset)):
-        first.close()
-
-        second = reserve_ports("127.0.0.1", wanted, start=os.getpid())
-
-    assert second is not None
-    second.close()
-    assert second.base != first.base

@@ -1,30 +1,28 @@
-"""A real supervisord by our configuration, with small programs in place of nodes."""
+"""A real supervisord with our configuration, and small programs in place of nodes."""
 
 import os
 import shlex
 import signal
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
-import psutil
 import pytest
 
 from orchestrator.hosting.folder.paths import Paths
-from orchestrator.hosting.processes.process import Process, send, wait_gone
+from orchestrator.hosting.processes.process import Process, identify, send, wait_gone
 from orchestrator.hosting.supervision import supervisor
 from orchestrator.hosting.supervision.supervisor import LOG_BACKUPS, Supervisor
+from tests.support.waiting import BOUND_S, wait_until
 
 pytestmark = pytest.mark.processes
 
-BOUND_S = 60.0
 LOG_BYTES = 20_000
 LINE = "one of very many lines\n"
 PROGRAM = f"""
 import os, subprocess, sys, time
 if sys.argv[1] == "n1.json":
-    child = subprocess.Popen([sys.executable, "-c", "import time; time.sleep(600)"])
+    child = subprocess.Popen(["sleep", "600"])
     open("child", "w").write(str(child.pid))
     os.rename("child", "child.pid")
 else:
@@ -53,8 +51,8 @@ def paths(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Paths]:
     yield paths
     daemon = Supervisor(paths).process()
     if daemon is not None:
-        send(daemon, signal.SIGTERM)
-        assert not wait_gone([daemon], BOUND_S), "supervisord ended when it was told to"
+        Supervisor(paths).shutdown()
+        assert not wait_gone([daemon], BOUND_S)
 
 
 def launch(paths: Paths, *nodes: str) -> Process:
@@ -63,20 +61,12 @@ def launch(paths: Paths, *nodes: str) -> Process:
     return supervisor.launch("a run", descriptors=256)
 
 
-def wait_until(condition: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + BOUND_S
-    while not condition():
-        assert time.monotonic() < deadline, what
-        time.sleep(0.02)
-
-
 def test_supervisord_starts_despite_a_stale_socket_and_pid_file(paths: Paths) -> None:
-    """Its socket and its pid file are still there."""
     first = launch(paths)
     send(first, signal.SIGKILL)
     wait_gone([first], BOUND_S)
     left = [paths.supervisor_socket, paths.run / "supervisord.pid"]
-    assert all(path.exists() for path in left), "else this shows nothing"
+    assert all(path.exists() for path in left)
 
     second = launch(paths)
 
@@ -85,7 +75,6 @@ def test_supervisord_starts_despite_a_stale_socket_and_pid_file(paths: Paths) ->
 
 
 def test_a_deleted_socket_is_made_again(paths):
-    """Whatever cleans up temporary files must not make the nodes unreachable."""
     daemon = launch(paths, "n1")
     for _ in range(2):
         paths.supervisor_socket.unlink()
@@ -95,27 +84,18 @@ def test_a_deleted_socket_is_made_again(paths):
 
 
 def test_a_nodes_own_children_die_with_it(paths: Paths) -> None:
-    """None runs on without anybody who knows of it."""
     launch(paths, "n1")
-    told = paths.run / "child.pid"
-    wait_until(told.exists, "the program has a child")
-    child = int(told.read_text())
-    assert psutil.pid_exists(child)
+    pid_file = paths.run / "child.pid"
+    wait_until(pid_file.exists, "the program has a child")
+    child = int(pid_file.read_text())
+    assert identify(child)
 
     Supervisor(paths).stop_program("n1")
 
-    wait_until(lambda: not _runs(child), "the child of a killed node ends")
-
-
-def _runs(pid: int) -> bool:
-    try:
-        return psutil.Process(pid).status() != psutil.STATUS_ZOMBIE
-    except psutil.NoSuchProcess:
-        return False
+    wait_until(lambda: not identify(child), "the child of a killed node ends")
 
 
 def test_node_log_size_is_bounded(paths: Paths) -> None:
-    """Ten times as much as is kept: the newest of it is."""
     launch(paths, "n2")
     log = paths.log("n2")
     wait_until(
@@ -125,14 +105,14 @@ def test_node_log_size_is_bounded(paths: Paths) -> None:
 
     files = [Path(entry) for entry in os.scandir(paths.logs) if entry.name.startswith(log.name)]
 
-    # Rotated when it is over the bound: by what was read in one go at most.
+    # A file is rotated after the write that exceeds the limit.
     assert all(path.stat().st_size <= LOG_BYTES + 256 * 1024 for path in files)
     assert len(files) <= 1 + LOG_BACKUPS
     assert log.read_text().endswith(LINE + "the last of them\n")
 
 
 def test_a_node_can_be_started_as_soon_as_it_was_killed(paths: Paths) -> None:
-    """A start is ignored by supervisord for a child whose end it has not noticed yet."""
+    """Until supervisord has noticed the end of a child, it ignores commands to start it."""
     launch(paths, "n1")
     daemon = Supervisor(paths)
     for _ in range(5):

@@ -1,4 +1,4 @@
-"""The schema of cluster.yaml says what the checks say: both come from one table."""
+"""The JSON Schema of cluster.yaml agrees with the parser."""
 
 import json
 from contextlib import suppress
@@ -9,7 +9,6 @@ import yaml
 from jsonschema import Draft202012Validator
 
 from orchestrator.cli import main
-from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.config.schema import schema
 from orchestrator.hosting.config.spec import SECTIONS, Spec
@@ -58,7 +57,7 @@ def invalid_documents():
 
 
 def defaults(rule: dict[str, Any]) -> dict[str, Any]:
-    """Return a file that says all defaults."""
+    """Return a document with the default of every setting."""
     return {
         key: defaults(each) if "properties" in each else each["default"]
         for key, each in rule["properties"].items()
@@ -78,7 +77,6 @@ def test_repository_cluster_yaml_matches_the_schema() -> None:
 
 
 def test_the_defaults_in_the_schema_are_the_defaults() -> None:
-    """An editor writes them into files."""
     text = yaml.safe_dump(defaults(schema()))
 
     reading = parse_spec(text.encode())
@@ -110,13 +108,6 @@ def test_the_schema_is_printed_as_it_is(capsys: pytest.CaptureFixture[str]) -> N
 
     assert main(["schema", "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["json_schema"] == schema()
-
-
-def test_a_value_out_of_bounds_is_refused_by_both() -> None:
-    with pytest.raises(BadConfiguration):
-        parse_spec(b"nodes: 26")
-
-    assert [error.validator for error in VALIDATOR.iter_errors({"nodes": 26})] == ["maximum"]
 
 
 @pytest.mark.parametrize("name", [name for name, row in SETTINGS.items() if row.setting.bounds])

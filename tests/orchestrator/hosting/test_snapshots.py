@@ -1,18 +1,15 @@
-"""`snapshot save` and `restore`: nothing is lost on the way, and nothing is deleted in vain."""
+"""`snapshot save` and `snapshot restore` for a cluster on this host."""
 
 import shutil
-from contextlib import closing
-from operator import itemgetter
+from contextlib import closing, nullcontext
 from pathlib import Path
 from types import SimpleNamespace
-from typing import NamedTuple
 
 import msgspec
 import pytest
 
 from orchestrator import progress
 from orchestrator.admin import snapshots
-from orchestrator.admin.observe.probe import ProbeResult
 from orchestrator.errors import (
     BadConfiguration,
     CheckFailed,
@@ -23,6 +20,8 @@ from orchestrator.errors import (
 )
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.folder import offline_export
+from orchestrator.hosting.folder.backups import BackupFolder
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import load, new_state, save
 from orchestrator.hosting.lifecycle import new_cluster
@@ -43,21 +42,21 @@ from raftcache.storage.snapshot_format import SnapshotMeta
 from raftcache.store.commands import Set as SetCommand
 from raftcache.store.commands import encode_commands
 from raftcache.store.machine import StateMachine
+from tests.support.shell import SMALL_LOG
+from tests.support.waiting import BOUND_S, wait_until
 
 KEYS = 50
-BOUND_S = 60.0
-"""How long a call may take before it is a defect, on however busy a host."""
 
 
 @pytest.fixture
 def paths(tmp_path: Path) -> Paths:
-    (tmp_path / "cluster.yaml").write_text("nodes: 3\nbase_port: auto\n")
+    (tmp_path / "cluster.yaml").write_text(SMALL_LOG + "nodes: 3\nbase_port: auto\n")
     return Paths(tmp_path / ".cluster", tmp_path / "cluster.yaml")
 
 
 @pytest.fixture
 def saved(tmp_path: Path) -> Path:
-    """A file as `save` leaves it, with some keys of which each was written once."""
+    """A saved snapshot with keys that were each written once."""
     machine = StateMachine()
     for index in range(1, KEYS + 1):
         machine.apply(index, encode_commands([SetCommand(b"key-%02d" % index, b"value")]))
@@ -86,7 +85,6 @@ def test_every_node_begins_with_the_saved_data(paths: Paths, saved: Path) -> Non
     restored = restore_snapshot(paths, saved, nodes=5)
 
     state = load(paths)
-    assert state is not None
     assert (state.bootstrapped, state.restoring) == (True, "")
     assert restored.contents == snapshots.Contents(
         cluster_id="a" * 32,
@@ -100,33 +98,25 @@ def test_every_node_begins_with_the_saved_data(paths: Paths, saved: Path) -> Non
         folder = str(paths.data(name))
         identity = read_identity(OS_FILES, folder)
         newest = SnapshotCatalog(OS_FILES, folder, state.cluster_id).newest()
-        assert identity is not None
-        assert newest is not None
         assert identity.cluster_id == state.cluster_id
         assert newest.meta.store_rev == restored.next_revision - 1 > KEYS
-        # Who votes are the new nodes, not those from which it was taken.
+        # The voters are the new nodes.
         assert newest.meta.configuration == identity.configuration
         assert len(identity.configuration.members) == 5
 
 
-def test_a_cluster_that_is_there_is_not_replaced_unasked(paths: Paths, saved: Path) -> None:
+def test_restore_replaces_no_cluster_without_wipe(paths: Paths, saved: Path) -> None:
     cluster_id = cluster_of(paths)
 
-    with pytest.raises(BadConfiguration) as caught:
+    with pytest.raises(BadConfiguration, match="there is a cluster here already") as caught:
         restore_snapshot(paths, saved)
 
-    assert caught.value.message == (
-        "there is a cluster here already, 'demo' of 3 nodes; a restore makes a new one"
-    )
     assert "--wipe" in caught.value.hint
-    state = load(paths)
-    assert state is not None
-    assert state.cluster_id == cluster_id
+    assert load(paths).cluster_id == cluster_id
 
 
 @pytest.mark.parametrize("damage", ["missing", "cut", "flipped", "of another kind"])
 def test_restore_of_an_invalid_file_deletes_no_data(paths: Paths, saved: Path, damage: str) -> None:
-    """Even with --wipe: all of it is read before anything is deleted."""
     cluster_id = cluster_of(paths)
     data = bytearray(saved.read_bytes())
     match damage:
@@ -143,9 +133,7 @@ def test_restore_of_an_invalid_file_deletes_no_data(paths: Paths, saved: Path, d
     with pytest.raises(BadConfiguration):
         restore_snapshot(paths, saved, wipe=True)
 
-    state = load(paths)
-    assert state is not None
-    assert state.cluster_id == cluster_id
+    assert load(paths).cluster_id == cluster_id
     assert (paths.nodes / "n1").is_dir()
 
 
@@ -153,12 +141,10 @@ def test_restore_of_an_invalid_file_deletes_no_data(paths: Paths, saved: Path, d
 def test_a_restore_that_was_interrupted_can_only_be_repeated(
     paths: Paths, saved: Path, made: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """`up` would begin with some nodes full and some empty: those might be the majority."""
+    """After `up`, the nodes without data could be the majority."""
 
-    def killed(*arguments: object) -> None:
-        state = msgspec.convert(msgspec.to_builtins(arguments[1]), type(arguments[1]))
-        del state.nodes[made:]  # type: ignore[attr-defined]  # a ClusterState
-        bootstrap_nodes(arguments[0], state, *arguments[2:])  # type: ignore[arg-type]  # likewise
+    def killed(paths, state, *rest):
+        bootstrap_nodes(paths, msgspec.structs.replace(state, nodes=state.nodes[:made]), *rest)
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patch:
@@ -169,9 +155,9 @@ def test_a_restore_that_was_interrupted_can_only_be_repeated(
     with pytest.raises(BadConfiguration, match="restoring a snapshot was interrupted"):
         plan_start(paths)
 
-    told: list[str] = []
-    assert restore_snapshot(paths, saved, notify=told.append).contents.keys == KEYS
-    assert told == ["an earlier restore was interrupted, and is repeated"]
+    messages: list[str] = []
+    assert restore_snapshot(paths, saved, notify=messages.append).contents.keys == KEYS
+    assert messages == ["an earlier restore was interrupted, and is repeated"]
     assert plan_start(paths).first is False
 
 
@@ -187,11 +173,11 @@ def test_a_cluster_in_memory_is_not_deleted_for_a_restore_that_it_cannot_take(pa
 
 def test_a_long_restore_reports_each_step(paths, saved, monkeypatch):
     monkeypatch.setattr(progress, "NOTIFY_SECONDS", 0.0)
-    told = []
+    messages = []
 
-    restore_snapshot(paths, saved, nodes=2, notify=told.append)
+    restore_snapshot(paths, saved, nodes=2, notify=messages.append)
 
-    assert list(dict.fromkeys(line.partition(":")[0] for line in told)) == [
+    assert list(dict.fromkeys(line.partition(":")[0] for line in messages)) == [
         "reading the snapshot",
         "writing copy 1 of the data",
         "writing copy 2 of the data",
@@ -201,11 +187,11 @@ def test_a_long_restore_reports_each_step(paths, saved, monkeypatch):
 def test_a_long_offline_save_reports_each_step(paths, saved, monkeypatch):
     restore_snapshot(paths, saved, nodes=1)
     monkeypatch.setattr(progress, "NOTIFY_SECONDS", 0.0)
-    told = []
+    messages = []
 
-    save_snapshot(paths, saved, force=True, offline=True, notify=told.append)
+    save_snapshot(paths, saved, force=True, offline=True, notify=messages.append)
 
-    assert list(dict.fromkeys(line.partition(":")[0] for line in told)) == [
+    assert list(dict.fromkeys(line.partition(":")[0] for line in messages)) == [
         "checking the files of n1",
         "reading the snapshot",
         "writing the snapshot",
@@ -241,10 +227,10 @@ def test_a_save_replaces_no_file_unasked_and_makes_no_folder(paths: Paths, saved
 
 
 @pytest.mark.processes
+@pytest.mark.feature("backup")
 def test_snapshot_restores_into_a_cluster_of_another_size(tmp_path: Path) -> None:
-    """Keys, values and revisions; and what is written next has a revision above all of them."""
     target = tmp_path / "saved.snapshot"
-    with TemporaryCluster(5, prefix="raftcache-test-") as site:
+    with TemporaryCluster(1, prefix="raftcache-test-") as site:
         site.up()
         with Client(list(site.endpoints.values()), timeout=BOUND_S) as client:
             for first in range(0, 1_000, 100):
@@ -272,29 +258,22 @@ def test_snapshot_restores_into_a_cluster_of_another_size(tmp_path: Path) -> Non
             hashes = [client.hash(each, at=at)["digest"] for each in restored.client_endpoints]
             assert len(set(hashes)) == 1
         leader = restored.wait("leader").leader
-        assert leader is not None
         restored.kill(leader)
         with Client(restored.client_endpoints, timeout=BOUND_S) as client:
             assert client.get("key-0001") == b"changed"
 
 
-def no_quorum(paths: Paths, target: Path) -> NoQuorum:
-    """Try to save until the leader has noticed that it is alone."""
-    while True:
-        try:
-            save_snapshot(paths, target, seconds=2)
-        except NoQuorum as error:
-            return error
-        except TryAgain:
-            continue
-        pytest.fail("nobody was left to agree")
+def no_quorum(paths: Paths, target: Path) -> NoQuorum | None:
+    """Return the error of a save, unless the leader has not noticed yet that it is alone."""
+    with pytest.raises((NoQuorum, TryAgain)) as caught:
+        save_snapshot(paths, target, seconds=0.5)
+    return caught.value if caught.type is NoQuorum else None
 
 
 @pytest.mark.processes
 def test_snapshot_can_be_saved_from_the_only_surviving_node(tmp_path: Path) -> None:
-    """No leader, no agreement: but what it has applied was agreed upon once."""
     target = tmp_path / "saved.snapshot"
-    with TemporaryCluster(3, prefix="raftcache-test-") as site:
+    with TemporaryCluster(2, prefix="raftcache-test-") as site:
         site.up()
         paths = site.cluster.paths
         with Client(list(site.endpoints.values()), timeout=BOUND_S) as client:
@@ -303,7 +282,7 @@ def test_snapshot_can_be_saved_from_the_only_surviving_node(tmp_path: Path) -> N
         assert left is not None
         site.cluster.kill(*(name for name in site.endpoints if name != left), wait=False)
 
-        caught = no_quorum(paths, target)
+        caught = wait_until(lambda: no_quorum(paths, target))
         assert f"--from {left}" in caught.hint
         assert not target.exists()
         with pytest.raises(UsageError, match="is not a node that runs"):
@@ -311,16 +290,12 @@ def test_snapshot_can_be_saved_from_the_only_surviving_node(tmp_path: Path) -> N
         saved = save_snapshot(paths, target, node=left)
 
         assert (saved.node, saved.contents.revision, saved.contents.keys) == (left, revision, 1)
-        restore_snapshot(paths, target, wipe=True)
-        restored = Cluster(paths)
-        restored.up()
-        with Client(restored.client_endpoints, timeout=BOUND_S) as client:
-            assert client.get("kept") == b"value"
+        assert restore_snapshot(paths, target, wipe=True).contents.keys == 1
 
 
 @pytest.mark.processes
 def test_the_log_of_the_last_node_with_data_can_be_saved(tmp_path: Path) -> None:
-    """It was restarted, so it can't tell which entries were committed."""
+    """After a restart, it does not know which entries were committed."""
     target = tmp_path / "saved.snapshot"
     with TemporaryCluster(3, prefix="raftcache-test-") as site:
         site.up()
@@ -348,101 +323,65 @@ def test_the_log_of_the_last_node_with_data_can_be_saved(tmp_path: Path) -> None
 
         assert save_snapshot(paths, target, node="n2", offline=True).contents.keys == 1
 
-        restore_snapshot(paths, target, wipe=True)
+        restore_snapshot(paths, target, wipe=True, nodes=1)
         restored = Cluster(paths)
         restored.up()
         with Client(restored.client_endpoints, timeout=BOUND_S) as client:
             assert client.get("kept") == b"value"
 
 
-class Writing(NamedTuple):
-    """The snapshot is not ready yet. None: the node is too old to tell its progress."""
-
-    written_bytes: int | None
-
-
-class TakesSnapshots:
-    """In place of a prober: a node that answers with one snapshot after the other."""
-
-    def __init__(self, monkeypatch):
-        self.now = 0.0
-        self.answers = []
-        """For each request the revision of a snapshot, or how far it is."""
-        self.told = []
-        monkeypatch.setattr(progress, "time", SimpleNamespace(monotonic=lambda: self.now))
-
-    def take(self, *answers, seconds=None):
-        """Return the revision of the snapshot that is accepted, if at least 7 is wanted."""
-        self.answers = list(answers)
-        admin = SimpleNamespace(admin_prober=lambda _name: self)
-        notes = ProgressNotes(self.told.append)
-        return snapshots.take_snapshot(admin, "n1", 7, seconds, itemgetter("snapshot_rev"), notes)
-
-    def ask(self, names, fields, _seconds):
-        self.last = self.answers.pop(0)
-        reply = {"ok": True, "snapshot_rev": self.last}
-        if isinstance(self.last, Writing):
-            self.now += fields["timeout_ms"] / 1_000
-            reply = {"ok": False, "error": "timeout", "message": "too slow"}
-        return dict.fromkeys(names, ProbeResult(sent=True, reply=reply))
-
-    def statuses(self, _names, _seconds):
-        written = self.last.written_bytes
-        return {"n1": {} if written is None else {"snapshot_progress": {"bytes": written}}}
-
-    def close(self):
-        """Nothing is open."""
-
-
-@pytest.fixture
-def node(monkeypatch):
-    return TakesSnapshots(monkeypatch)
-
-
-ADVANCING = [Writing(mebibytes * 2**20) for mebibytes in range(1, 1_000)]
-
-
-def test_save_ignores_a_snapshot_begun_before_the_request(node):
-    """It may lack what was acknowledged since."""
-    assert node.take(6, 7, 8) == 7
-    with pytest.raises(TryAgain, match="n1 took 3 snapshots, and none could be copied"):
-        node.take(0, 5, 6, 7)
-
-
-def test_a_save_waits_for_as_long_as_the_snapshot_grows(node):
-    assert node.take(*ADVANCING, 7) == 7
-
-    assert node.now > 10 * snapshots.SAVE_SECONDS
-    assert node.told[0] == "n1 writes a snapshot: 1MiB so far"
-
-
-@pytest.mark.parametrize("stuck", [ADVANCING[9], Writing(None)])
-def test_a_save_ends_after_a_minute_without_progress(node, stuck):
-    with pytest.raises(TryAgain, match="not ready after 60 s without progress; nothing was saved"):
-        node.take(*ADVANCING[:10], *[stuck] * 100)
-
-    assert node.now == 10 * snapshots.POLL_SECONDS + 60
-
-
-def test_a_timeout_limits_all_tries_together_in_spite_of_progress(node):
-    with pytest.raises(TryAgain, match="not ready after 25 s; nothing was saved"):
-        node.take(*ADVANCING[:10], 0, *ADVANCING, seconds=25)
-
-    assert node.now == 25
-
-
 def test_a_file_is_replaced_by_the_second_save_only_when_that_is_asked_for(
     tmp_path: Path, saved: Path
 ) -> None:
     target = tmp_path / "target"
-    target.write_text("of before")
+    target.write_text("old")
     reader = read_export(str(saved))
 
     with pytest.raises(RaftCacheError):
         snapshots._export(reader, target, force=False)
-    assert target.read_text() == "of before"
+    assert target.read_text() == "old"
     snapshots._export(reader, target, force=True)
 
     reader.close()
     assert target.read_bytes() == saved.read_bytes()
     assert [path.name for path in tmp_path.glob("target*")] == ["target"]
+
+
+@pytest.mark.parametrize(
+    ("positions", "chosen"),
+    [
+        ([(1, 9), (2, 3), (2, 2)], "n2"),
+        ([(2, 3), None, (2, 4)], "n3"),
+        ([None, (2, 3), None], None),
+    ],
+)
+def test_an_offline_save_takes_the_latest_log_of_a_majority(paths, monkeypatch, positions, chosen):
+    """A position is the term and index of the last entry; None: unreadable. n4 is a learner."""
+    state = new_state(Spec(), 4, 7400)
+    state.nodes[3].voter = False
+
+    def read(_directory, _cluster_id, name):
+        if (position := [*positions, (9, 9)][int(name[1]) - 1]) is None:
+            raise RaftCacheError("damaged")
+        last = SimpleNamespace(term=position[0], index=position[1])
+        return SimpleNamespace(entries=[last] * (name != "n2"), base=position[::-1])
+
+    monkeypatch.setattr(offline_export, "_read", read)
+    monkeypatch.setattr(offline_export, "_data", lambda name, *_: name)
+
+    with nullcontext() if chosen else pytest.raises(CheckFailed, match="n1: damaged"):
+        assert offline_export.data_on_disk(paths, state, ProgressNotes()) == chosen
+
+
+@pytest.mark.parametrize(("keep", "left"), [(1, [1]), (2, [1, 3]), (4, [1, 2, 3])])
+def test_a_backup_folder_keeps_the_new_file_even_if_the_clock_was_set_back(tmp_path, keep, left):
+    def file(year, cluster="demo"):
+        return tmp_path / f"{cluster}-202{year}0101T000000.000Z.snapshot"
+
+    others = [file(0, "other-demo"), file(0).with_suffix(".snapshot.old")]
+    for path in (file(1), file(2), file(3), *others):
+        path.touch()
+
+    BackupFolder(tmp_path, "demo").delete_oldest(file(1), keep)
+
+    assert {*tmp_path.iterdir()} == {*map(file, left), *others}

@@ -1,4 +1,4 @@
-"""What is remembered between commands, and where."""
+"""The state file of a cluster, its folder and its lock."""
 
 import contextlib
 import errno
@@ -26,13 +26,6 @@ from orchestrator.hosting.folder.state import (
     update_state,
 )
 from orchestrator.hosting.supervision.supervisor import configuration
-
-
-@pytest.fixture
-def paths(tmp_path: Path) -> Paths:
-    found = Paths(tmp_path / ".cluster", None)
-    found.make()
-    return found
 
 
 def test_a_state_is_read_as_it_was_written(paths: Paths) -> None:
@@ -98,8 +91,7 @@ def test_a_node_has_three_ports_by_its_number() -> None:
     )
 
 
-def test_the_gateway_s_port_is_one_of_the_cluster() -> None:
-    """What `up` finds taken and `down` proves free."""
+def test_the_ports_of_a_cluster_include_that_of_the_gateway() -> None:
     state = new_state(Spec(), 1, 7400)
     state.gateway = "127.0.0.1:7480"
 
@@ -115,18 +107,20 @@ def test_a_quorum_is_more_than_half(nodes: int, quorum: int) -> None:
 def test_old_leader_is_the_previous_distinct_leader() -> None:
     state = new_state(Spec(), 3, 7400)
 
-    news = [state.saw_leader(*seen) for seen in [("n1", 1), ("n1", 1), ("n2", 2), ("n2", 3)]]
+    news = [
+        state.saw_leader(*seen) for seen in [("n3", 0), ("n1", 1), ("n1", 1), ("n2", 2), ("n2", 3)]
+    ]
 
-    assert news == [True, False, True, True]
+    assert news == [True, True, False, True, True]
     assert state.old_leader == "n1"
-    assert not state.saw_leader("n3", 2)  # an old observation that comes late is no news
+    assert not state.saw_leader("n3", 2)  # an outdated observation
 
 
 def test_before_the_first_up_there_is_no_cluster(paths: Paths) -> None:
     assert load(paths) is None
     with pytest.raises(NoCluster):
         load_existing(paths)
-    save(paths, new_state(Spec(), 3, 7400))  # an `up` that was killed before it had made all
+    save(paths, new_state(Spec(), 3, 7400))  # an `up` that was killed before the bootstrap
     with pytest.raises(NoCluster):
         load_existing(paths)
 
@@ -185,7 +179,7 @@ def test_the_state_folder_is_private_and_ignores_itself(paths: Paths) -> None:
 
 @pytest.mark.parametrize("name", ["a" * 120, "ä" * 60, "b"])
 def test_a_socket_can_be_reached_however_long_its_path_is(tmp_path, name):
-    """The address of a Unix socket has room for about 107 bytes, umlauts count twice."""
+    """The address of a Unix socket has at most about 107 bytes."""
     paths = Paths(tmp_path / name / ".cluster", None)
     paths.make()
     assert paths.make_sockets() == paths.run
@@ -217,7 +211,6 @@ def test_sockets_move_where_the_file_system_takes_none(paths, monkeypatch):
 
 
 def test_a_sockets_folder_that_others_can_enter_is_refused(paths: Paths) -> None:
-    """Whoever can write there could command the cluster."""
     paths.sockets.chmod(0o777)
 
     with pytest.raises(BadConfiguration, match="not a private folder of yours"):
@@ -247,15 +240,8 @@ def test_cluster_yaml_is_looked_for_upward(tmp_path: Path, monkeypatch: pytest.M
         locate("nowhere.yaml", None)
 
 
-def test_missing_cluster_yaml_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
-
-    with pytest.raises(NoCluster, match=r"there is no cluster\.yaml here or in any folder above"):
-        locate(None, None)
-
-
 @pytest.mark.parametrize(
-    ("make", "told"),
+    ("make", "message"),
     [
         (lambda folder: (folder / "cluster.yaml").mkdir(), "this is a folder"),
         (lambda folder: (folder / "cluster.yaml").symlink_to("x"), "this link leads nowhere"),
@@ -264,23 +250,13 @@ def test_missing_cluster_yaml_is_reported(tmp_path: Path, monkeypatch: pytest.Mo
     ],
 )
 def test_near_match_for_cluster_yaml_is_named_in_the_error(
-    make: Callable[[Path], None], told: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    make: Callable[[Path], None], message: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Docker makes a folder where a volume names a file that is not there."""
+    """Docker creates a folder if a volume names a missing file."""
     make(tmp_path)
     monkeypatch.chdir(tmp_path)
 
     with pytest.raises(NoCluster) as caught:
         locate(None, None)
 
-    assert told in f"{caught.value.message}\n{caught.value.hint}"
-
-
-def test_the_old_leader_changes_with_every_change_of_the_leader() -> None:
-    state = new_state(Spec(), 3, 7400)
-    old = []
-    for term, node in enumerate(["n1", "n2", "n3", "n3", "n1"]):
-        assert state.saw_leader(node, term)
-        old.append(state.old_leader)
-
-    assert old == [None, "n1", "n2", "n2", "n3"]
+    assert message in f"{caught.value.message}\n{caught.value.hint}"

@@ -25,7 +25,7 @@ from orchestrator.hosting.supervision.xmlrpc import Fault, Unreachable, call
 def test_supervisord_reads_odd_paths_as_they_are(
     tmp_path: Path, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its parser gives a meaning to %, and to ; and # after a space."""
+    """Its parser interprets %, and ; and # after a space."""
     paths = Paths(tmp_path / name / ".cluster", None)
     paths.make()
     monkeypatch.setenv("RAFTCACHE_NODE_COMMAND", "'/py thon%d' -P -m raftcache.node")
@@ -50,22 +50,11 @@ def test_supervisord_reads_odd_paths_as_they_are(
     assert server["chmod"] == 0o700
 
 
-def test_restart_never_disables_autorestart_and_retries(tmp_path: Path) -> None:
-    text = configuration(
-        Paths(tmp_path / ".cluster", None), ["n1"], restart="never", sockets=tmp_path
-    )
-
-    assert "autorestart=false" in text
-    assert "startretries=0" in text
-
-
-def test_a_node_is_only_ever_stopped_by_force(tmp_path: Path) -> None:
-    """A process that supervisord itself stops is the only one it does not start again."""
-    paths = Paths(tmp_path / ".cluster", None)
-    text = configuration(paths, ["n1"], restart="on-crash", sockets=paths.run)
-
-    assert "stopsignal=KILL" in text.split("[program:gateway]")[0]
-    assert "inet_http_server" not in text  # nobody commands it over TCP
+def test_nodes_are_stopped_by_force_and_not_restarted_with_restart_never(paths):
+    text = configuration(paths, ["n1"], restart="never", sockets=paths.run)
+    node = text.split("[program:gateway]")[0].splitlines()
+    assert {"stopsignal=KILL", "autorestart=false", "startretries=0"} <= {*node}
+    assert "inet_http_server" not in text  # no control over TCP
 
 
 def test_more_clients_than_this_host_has_file_descriptors_for_are_refused(
@@ -91,10 +80,8 @@ def test_querying_an_absent_supervisord_does_not_raise(tmp_path: Path) -> None:
     gone.shutdown()
 
 
-def test_the_code_of_a_quick_exit_is_found_in_the_log(tmp_path: Path) -> None:
+def test_the_code_of_a_quick_exit_is_found_in_the_log(paths):
     """Supervisord forgets the code of a process that ended within its first second."""
-    paths = Paths(tmp_path / ".cluster", None)
-    paths.make()
     paths.supervisor_log.write_text(
         "INFO exited: n1 (exit status 1; not expected)\n"
         "WARN exited: n11 (exit status 5; not expected)\n"

@@ -1,6 +1,4 @@
-"""``durability: memory``: what is gone with the last node, and what must not be."""
-
-from pathlib import Path
+"""``durability: memory``: when the data is reset, and when that is refused."""
 
 import pytest
 
@@ -21,28 +19,25 @@ from orchestrator.hosting.lifecycle.volatile_data import (
 )
 
 
-def remembered(tmp_path: Path, durability: str) -> tuple[Paths, ClusterState]:
-    """Return a cluster of three that was made and does not run, and had grown to four."""
-    paths = Paths(tmp_path / ".cluster", None)
-    paths.make()
+def stopped_cluster(paths: Paths, durability: str) -> ClusterState:
+    """Return a stopped cluster that has grown from three nodes to four."""
     state = new_state(Spec(durability=durability), 3, 7400)
     state.nodes.append(new_record("n4", "127.0.0.1", 7404, incarnation=7))
     state.bootstrapped = True
     state.saw_leader("n2", 9)
     (paths.data("n1")).mkdir()
     save(paths, state)
-    return paths, state
+    return state
 
 
-def test_stopped_in_memory_cluster_restarts_with_a_new_id(tmp_path: Path) -> None:
-    """With the old id, a node that is left somewhere would take it for its own."""
-    paths, before = remembered(tmp_path, "memory")
-    said: list[str] = []
+def test_stopped_in_memory_cluster_restarts_with_a_new_id(paths: Paths) -> None:
+    """With the old id, a leftover node could join it."""
+    before = stopped_cluster(paths, "memory")
+    messages: list[str] = []
 
-    reset_if_data_lost(paths, Spec(durability="memory"), said.append)
+    reset_if_data_lost(paths, Spec(durability="memory"), messages.append)
 
     after = load(paths)
-    assert after is not None
     assert after.cluster_id != before.cluster_id
     assert not after.bootstrapped
     assert [(node.name, node.incarnation) for node in after.nodes] == [
@@ -53,14 +48,14 @@ def test_stopped_in_memory_cluster_restarts_with_a_new_id(tmp_path: Path) -> Non
     ]
     assert after.leader is None  # its term was another cluster's
     assert list(paths.nodes.iterdir()) == []
-    assert said == [
+    assert messages == [
         "no node was running, so the data in memory is lost: this is a new, empty cluster"
     ]
 
 
 @pytest.mark.parametrize("durability", ["fsync", "os"])
-def test_data_on_disk_is_never_reset(tmp_path: Path, durability: str) -> None:
-    paths, before = remembered(tmp_path, durability)
+def test_data_on_disk_is_never_reset(paths: Paths, durability: str) -> None:
+    before = stopped_cluster(paths, durability)
 
     reset_if_data_lost(paths, Spec(durability="fsync"), pytest.fail)
     with pytest.raises(BadConfiguration, match="does not use the data that the nodes have on disk"):
@@ -70,8 +65,8 @@ def test_data_on_disk_is_never_reset(tmp_path: Path, durability: str) -> None:
     assert paths.data("n1").is_dir()
 
 
-def test_a_restart_of_too_many_at_once_is_refused(tmp_path: Path) -> None:
-    _, state = remembered(tmp_path, "memory")
+def test_a_restart_of_too_many_at_once_is_refused(paths: Paths) -> None:
+    state = stopped_cluster(paths, "memory")
 
     require_surviving_majority(state, ["n1"], "restart")
     with pytest.raises(UsageError, match="would lose all data") as caught:
@@ -81,8 +76,8 @@ def test_a_restart_of_too_many_at_once_is_refused(tmp_path: Path) -> None:
     require_surviving_majority(state, ["n1", "n2", "n3", "n4"], "restart")
 
 
-def test_a_node_that_was_still_learning_is_not_part_of_the_new_cluster(tmp_path: Path) -> None:
-    paths, before = remembered(tmp_path, "memory")
+def test_a_node_that_was_still_learning_is_not_part_of_the_new_cluster(paths: Paths) -> None:
+    before = stopped_cluster(paths, "memory")
     before.nodes[-1].voter = False
     before.change = MembershipChange(words="add", added=["n4"], step=ASKED)
     save(paths, before)
@@ -90,6 +85,5 @@ def test_a_node_that_was_still_learning_is_not_part_of_the_new_cluster(tmp_path:
     reset_if_data_lost(paths, Spec(durability="memory"), lambda _: None)
 
     after = load(paths)
-    assert after is not None
     assert [node.name for node in after.nodes] == ["n1", "n2", "n3"]
     assert after.change is None

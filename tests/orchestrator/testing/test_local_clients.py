@@ -1,15 +1,12 @@
 """`Client.local()` in the tests of a service that makes its clients when it is imported."""
 
 import json
-import os
-import subprocess
-import sys
-from pathlib import Path
 
 import pytest
 
 from tests.support.nowhere import NOWHERE
-from tests.support.paths import ROOT
+
+from .suites import run_suite
 
 pytestmark = pytest.mark.processes
 
@@ -25,11 +22,6 @@ states = []
 cache.add_listener(states.append)
 """
 
-CONFTEST = """
-import service  # before pytest knows of the plugin
-
-pytest_plugins = ["orchestrator.testing"]
-"""
 
 SUITE = '''
 import asyncio
@@ -119,9 +111,9 @@ def test_back_to_the_one_of_the_module(mine, started):
 
 
 def test_a_value_that_a_test_has_set_itself_counts(raft_cluster, monkeypatch):
-    monkeypatch.setenv("RAFTCACHE_ENDPOINTS", "tcp://127.0.0.1:9")
+    monkeypatch.setenv("RAFTCACHE_ENDPOINTS", os.environ["NOWHERE"])
     with Client.local() as client:
-        assert repr(client) == "<Client of tcp://127.0.0.1:9: no session yet>"
+        assert repr(client) == f"<Client of {os.environ['NOWHERE']}: no session yet>"
 
 
 def test_a_test_may_replace_a_method(monkeypatch):
@@ -142,38 +134,17 @@ def test_a_client_that_was_closed_stays_closed(raft_cluster):
 '''
 
 
-def start_suite(folder: Path, *, has_cluster: bool) -> "subprocess.Popen[str]":
-    """Start pytest in a folder; the cluster that seems to run there could not be reached."""
-    folder.mkdir()
-    (folder / "service.py").write_text(SERVICE)
-    (folder / "conftest.py").write_text(CONFTEST)
-    (folder / "test_suite.py").write_text(SUITE)
-    (folder / "pytest.ini").write_text(
-        "[pytest]\naddopts = -ra -p no:cacheprovider\nfilterwarnings = error\n"
-        "raft_cluster_nodes = 1\n"
-    )
+@pytest.mark.parametrize("has_cluster", [False, True])
+def test_clients_find_the_cluster_of_each_test(tmp_path, has_cluster):
+    """The service is imported before the plugin. The cluster of the folder is unreachable."""
+    (tmp_path / "service.py").write_text(SERVICE)
+    gone, options, summary = f"tcp://{NOWHERE}", [], "14 passed"
     if has_cluster:
-        (folder / ".cluster").mkdir()
-        state = {"format": 1, "run_id": "r", "nodes": [{"client": f"tcp://{NOWHERE}"}]}
-        (folder / ".cluster" / "cluster.json").write_text(json.dumps(state))
-    environment = {**os.environ, "PYTHONPATH": f"{ROOT}{os.pathsep}{folder}"}
-    environment.pop("RAFTCACHE_ENDPOINTS", None)
-    return subprocess.Popen(
-        [sys.executable, "-P", "-m", "pytest", folder],
-        cwd=folder,
-        env=environment,
-        stdout=subprocess.PIPE,
-        text=True,
-    )
+        (tmp_path / ".cluster").mkdir()
+        state = {"format": 1, "run_id": "r", "nodes": [{"client": gone}]}
+        (tmp_path / ".cluster" / "cluster.json").write_text(json.dumps(state))
+        options, summary = ["-k", "without_a_cluster or its_own"], " 4 passed, 10 deselected"
 
+    done = run_suite(tmp_path, SUITE, *options, conftest="import service", NOWHERE=gone)
 
-def test_clients_find_the_cluster_of_each_test(tmp_path: Path) -> None:
-    """With and without a cluster in the folder, by processes at the same time, as pytest-xdist."""
-    suites = [
-        start_suite(tmp_path / "without", has_cluster=False),
-        start_suite(tmp_path / "with", has_cluster=True),
-    ]
-    told = [suite.communicate()[0] for suite in suites]
-
-    for text in told:
-        assert "14 passed" in text, text
+    assert summary in done.stdout, done.stdout

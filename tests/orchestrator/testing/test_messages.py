@@ -1,4 +1,4 @@
-"""What a person reads whose test has failed."""
+"""The messages of the fixture for a failed test."""
 
 from pathlib import Path
 from types import SimpleNamespace
@@ -13,7 +13,7 @@ from orchestrator.testing.recording import Recording
 
 
 def cluster_of(folder: Path, **cluster: Any) -> RaftCluster:
-    """Return one that a test may ask things, and that runs nothing."""
+    """Return a `RaftCluster` without processes."""
     paths = SimpleNamespace(log=lambda name: folder / f"{name}.log")
     inner = SimpleNamespace(paths=paths, **cluster)
     endpoints = {"n1": "tcp://127.0.0.1:7401"}
@@ -22,7 +22,6 @@ def cluster_of(folder: Path, **cluster: Any) -> RaftCluster:
 
 
 def test_error_message_includes_its_hint(tmp_path: Path) -> None:
-    """The hint is for the command line's second line; a test that fails has only one."""
 
     def kill(*_: str) -> None:
         raise UsageError("no node is called 'n9'", hint="there are n1, n2")

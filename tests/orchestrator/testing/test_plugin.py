@@ -1,20 +1,16 @@
-"""`orchestrator.testing`, used as people use it: by a test suite of its own."""
+"""`orchestrator.testing` in a separate test suite."""
 
-import os
 import signal
-import subprocess
-import sys
 import tempfile
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from orchestrator.hosting.processes.ports import is_free
-from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
 
-BOUND_S = 120.0
+from .suites import run_suite
 
 pytestmark = pytest.mark.processes
 
@@ -52,14 +48,14 @@ class TestThree:
         raft_cluster.assert_linearizable()
         seen["folder"] = raft_cluster.folder
 
-    def test_the_next_finds_it_whole_and_empty_again(self, raft_cluster: RaftCluster) -> None:
+    def test_the_next_test_gets_it_healed_and_empty(self, raft_cluster: RaftCluster) -> None:
         assert raft_cluster.folder == seen["folder"]
         assert raft_cluster.status().ready
         assert list(raft_cluster.client(timeout=60.0).keys()) == []
         with pytest.raises(AssertionError, match="nothing was recorded"):
             raft_cluster.assert_linearizable()
 
-    def test_what_can_be_done_to_it(self, raft_cluster: RaftCluster) -> None:
+    def test_faults(self, raft_cluster: RaftCluster) -> None:
         cache = raft_cluster.client(timeout=60.0)
         cache.set("a", "1")
         paused = raft_cluster.pause().old_leader
@@ -97,11 +93,11 @@ def test_a_wrong_marker(raft_cluster: RaftCluster) -> None:
     raise AssertionError("never run")
 
 
-def test_the_session_s_own(raft_cluster_session: RaftCluster) -> None:
+def test_the_session_cluster(raft_cluster_session: RaftCluster) -> None:
     raft_cluster_session.client(timeout=60.0).set("stays", "1")
 
 
-def test_the_session_s_own_is_left_as_it_is(raft_cluster_session: RaftCluster) -> None:
+def test_the_session_cluster_keeps_its_data(raft_cluster_session: RaftCluster) -> None:
     assert raft_cluster_session.client(timeout=60.0).get("stays") == b"1"
 
 
@@ -132,43 +128,22 @@ def temporary() -> Iterator[Path]:
         yield Path(folder)
 
 
-def run_suite(folder: Path, temporary: Path, text: str) -> "subprocess.CompletedProcess[str]":
-    """Run pytest on a suite as somebody would who names the plugin."""
-    (folder / "conftest.py").write_text('pytest_plugins = ["orchestrator.testing"]\n')
-    (folder / "pytest.ini").write_text(
-        "[pytest]\naddopts = --strict-markers -ra -p no:cacheprovider\nfilterwarnings = error\n"
-        "raft_cluster_nodes = 1\n"
-    )
-    (folder / "test_suite.py").write_text(text)
-    return subprocess.run(
-        [sys.executable, "-P", "-m", "pytest", folder],
-        cwd=folder,
-        env={**os.environ, "PYTHONPATH": str(ROOT), "TMPDIR": str(temporary)},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-
-
+@pytest.mark.feature("pytest fixture")
 def test_a_suite_runs_its_tests_against_real_clusters(tmp_path: Path, temporary: Path) -> None:
-    done = run_suite(tmp_path, temporary, SUITE)
+    done = run_suite(tmp_path, SUITE, TMPDIR=str(temporary))
 
     assert "1 failed, 8 passed, 1 error" in done.stdout, done.stdout + done.stderr
     assert "has no `node`: did you mean nodes? it takes nodes, durability" in done.stdout
-    assert "cluster of raft_cluster" in done.stdout, "a failure tells of the cluster"
+    assert "cluster of raft_cluster" in done.stdout, "a failure describes the cluster"
     assert "pause leader\n" in done.stdout
     assert " leads in term " in done.stdout
-    left = [path for path in temporary.iterdir() if path.name.startswith("raftcache-")]
-    assert left == [], "a cluster that was ended has no folder left"
+    assert not [*temporary.glob("raftcache-*")]
 
 
 def test_killed_test_suite_leaves_no_cluster_behind(tmp_path: Path, temporary: Path) -> None:
-    done = run_suite(tmp_path, temporary, KILLED)
+    done = run_suite(tmp_path, KILLED, TMPDIR=str(temporary))
 
     assert done.returncode == -signal.SIGKILL, done.stdout + done.stderr
     port = int((tmp_path / "endpoint").read_text().rpartition(":")[2])
-    deadline = time.monotonic() + BOUND_S
-    while any(path.name.startswith("raftcache-") for path in temporary.iterdir()):
-        assert time.monotonic() < deadline, "the cluster's folder is still there"
-        time.sleep(0.05)
+    wait_until(lambda: not [*temporary.glob("raftcache-*")], "the folder is deleted")
     assert is_free("127.0.0.1", port)

@@ -1,4 +1,4 @@
-"""Recording clients, around a client that may lie."""
+"""Recording clients, around a client that may lose writes."""
 
 from pathlib import Path
 
@@ -18,43 +18,23 @@ class Dictionary:
         self.revision = 0
 
     def get_record(self, key: Text) -> Record | None:
-        """Read a key."""
         return self.store.get(key)
 
-    def write(
-        self,
-        key: Text,
-        value: Text,
-        *,
-        if_mod_rev: int | None = None,
-        if_value: Text | None = None,
-    ) -> Written:
-        """Write a key."""
-        before = self._check(key, if_mod_rev, if_value)
+    def write(self, key, value, *, if_mod_rev=None, **_):
+        before = self.store.get(key)
+        if before and if_mod_rev not in {None, before.mod_rev}:
+            raise Conflict("not so", mod_rev=before.mod_rev, value=before.value)
         self.revision += 1
         data = value.encode() if isinstance(value, str) else value
         if not self.forgets:
             self.store[key] = Record(data, self.revision, self.revision, 1)
         return Written(self.revision, created=before is None)
 
-    def delete(
-        self, key: Text, *, if_mod_rev: int | None = None, if_value: Text | None = None
-    ) -> bool:
-        """Delete a key."""
-        self._check(key, if_mod_rev, if_value)
+    def delete(self, key, **_):
         return self.store.pop(key, None) is not None
 
     def incr(self, key: Text, by: int = 1) -> int:
-        """Say nothing."""
         raise OutcomeUnknown(f"no answer came to {by} more for {key!r}")
-
-    def _check(self, key: Text, if_mod_rev: int | None, if_value: Text | None) -> Record | None:
-        assert if_value is None, "no test needs it"
-        before = self.store.get(key)
-        if if_mod_rev is not None and if_mod_rev != (before.mod_rev if before else 0):
-            assert before is not None, "no test needs it"
-            raise Conflict("not so", mod_rev=before.mod_rev, value=before.value)
-        return before
 
 
 @pytest.fixture
@@ -96,7 +76,7 @@ def test_a_lost_write_fails_the_test_and_leaves_the_history(
 
 
 def test_history_is_refused_while_an_operation_is_in_flight(recording: Recording) -> None:
-    """What is left out could be the write that explains a read."""
+    """The missing operation could be the write that explains a read."""
     with pytest.raises(AssertionError, match=r"still at work .c1: set 'a'.: join the threads"):
         recording.record("c1", "set", "a", Arguments(), recording.history, lambda _: Result())
 

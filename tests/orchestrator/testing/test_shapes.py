@@ -1,4 +1,4 @@
-"""What a marker may ask for, and how it is told what it may not."""
+"""The options of the marker `raft_cluster`."""
 
 from typing import Any
 
@@ -23,7 +23,6 @@ def test_a_shape_becomes_a_part_of_cluster_yaml() -> None:
 
 
 def test_equal_options_give_equal_shapes() -> None:
-    """Tests that want the same share the processes."""
     one = read_shape(Shape(), (), {"settings": {"raft": {"heartbeat": "20ms"}, "cache": {}}})
     other = read_shape(Shape(), (), {"settings": {"cache": {}, "raft": {"heartbeat": "20ms"}}})
 

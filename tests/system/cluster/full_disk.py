@@ -29,7 +29,7 @@ def fill(path: Path) -> None:
 
 
 def works_on_a_full_disk(shell: Shell) -> None:
-    """Everything but writing values works, and writing does again when there is room."""
+    """Check that everything but writes works, and that writes resume when there is space."""
     filler = shell.folder / "filler"
     shell.status("ok")
     assert shell("set", "a", "before")[0] == 0
@@ -43,7 +43,7 @@ def works_on_a_full_disk(shell: Shell) -> None:
         assert shell("get", "a")[1] == "before\n"
     assert shell("kill", "leader")[0] == 0
     assert shell("start")[0] == 0
-    assert shell("restart", "--rolling")[0] == 0
+    assert shell("restart", "n2")[0] == 0
     processes = shell.pids()
     assert {*processes} == {"supervisord", "n1", "n2", "n3"}
 

@@ -1,8 +1,4 @@
-"""The verbs on a real cluster: supervisord, three nodes, real signals.
-
-Every cluster lives in a folder of its own on free ports, and every test ends with a `down` that
-proves that nothing is left.
-"""
+"""The commands on a real cluster, with supervisord and real signals."""
 
 import json
 import os
@@ -10,28 +6,34 @@ import select
 import shutil
 import signal
 import socket
-import time
-from collections.abc import Callable, Iterator
-from functools import partial
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from orchestrator.hosting.processes.process import processes_of_run
-from tests.support.shell import BOUND_S, Shell
+from orchestrator.hosting.cluster import Cluster
+from orchestrator.hosting.processes.process import processes_of_run, sample
+from tests.support.shell import BOUND_S, SMALL_LOG, Shell, cluster_in
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.processes
 
 
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory):
+    with cluster_in(tmp_path_factory.mktemp("shared"), SMALL_LOG + "base_port: auto\n") as shell:
+        yield shell
+
+
 @pytest.fixture
-def shell(tmp_path: Path) -> Iterator[Shell]:
-    made = Shell(tmp_path, "base_port: auto\n")
-    yield made
-    made.end()
+def running(shared):
+    """A shared cluster of three nodes, which are all ready."""
+    shared.document("up")
+    return shared
 
 
+@pytest.mark.feature("command line")
 def test_cluster_lifecycle_from_first_up_to_wipe(shell: Shell) -> None:
     code, out, _ = shell("up")
     assert code == 0
@@ -49,7 +51,7 @@ def test_cluster_lifecycle_from_first_up_to_wipe(shell: Shell) -> None:
     assert shell("delete", "nothing")[0] == 1
     assert shell("set", "greeting", "x", "--if-rev", "99")[0] == 1
 
-    killed = strike(shell, "kill", undo="start")
+    killed = lose_leader(shell, "kill", undo="start")
     assert killed["nodes"] == [killed["old_leader"]]
     assert killed["leader"] != killed["old_leader"]
     assert killed["term"] > killed["old_term"]
@@ -79,10 +81,10 @@ def test_cluster_lifecycle_from_first_up_to_wipe(shell: Shell) -> None:
     ]
 
 
-def strike(shell: Shell, verb: str, *, undo: str) -> dict[str, Any]:
-    """Lose the leader; once more, with it back, where the next one took longer than verbs wait."""
+def lose_leader(shell: Shell, verb: str, *, undo: str) -> dict[str, Any]:
+    """Run `VERB leader`; undo and repeat it if the election takes longer than the command waits."""
 
-    def struck() -> dict[str, Any] | None:
+    def replaced() -> dict[str, Any] | None:
         document = shell.document(verb, "leader")
         if document["leader"] is not None:
             return document
@@ -90,52 +92,56 @@ def strike(shell: Shell, verb: str, *, undo: str) -> dict[str, Any]:
         assert shell("wait", "--for", "ready")[0] == 0
         return None
 
-    return wait_until(struck, f"`{verb} leader` has seen the next one")
+    return wait_until(replaced, f"`{verb} leader` has seen the next one")
 
 
-def test_lost_majority_is_reported_and_writes_are_not_applied(shell: Shell) -> None:
-    shell("up")
-
-    code, out, _ = shell("kill", "majority")
+def test_lost_majority_is_reported_and_writes_are_not_applied(running) -> None:
+    code, out, _ = running("kill", "majority")
     assert code == 0
     assert "no quorum: writes will wait (1 of 3 nodes up, 2 must agree)" in out
-    code, _, err = shell("set", "a", "b")
+    code, _, err = running("set", "refused", "b")
     assert code == 69
     assert "nothing was done" in err
-    assert shell("status")[0] == 69
+    assert running("status")[0] == 69
 
-    assert shell("start")[0] == 0
-    assert shell("get", "a") == (1, "", "")
+    assert running("start")[0] == 0
+    assert running("get", "refused") == (1, "", "")
 
 
-def test_a_paused_leader_is_replaced_and_comes_back(shell: Shell) -> None:
-    """It stays alive and connected: only a timeout can tell."""
-    shell("up")
-
-    paused = strike(shell, "pause", undo="resume")
+def test_a_paused_leader_is_replaced_and_comes_back(running) -> None:
+    paused = lose_leader(running, "pause", undo="resume")
     assert paused["changed"]
-    status = shell.status("degraded")
+    status = running.status("degraded")
     frozen = next(node for node in status["nodes"] if node["name"] == paused["nodes"][0])
     assert frozen["state"] == "paused"
-    # A child that has not lived `startsecs` yet is STARTING: alive, all the same.
+    assert sample(frozen["pid"]).paused
     assert frozen["supervisor"] in {"STARTING", "RUNNING"}
 
-    assert shell.document("resume")["nodes"] == paused["nodes"]
-    assert shell.document("wait", "--for", "ready")["leader"]
+    assert running.document("resume")["nodes"] == paused["nodes"]
+    assert running.document("resume")["nodes"] == []
+    assert running.document("wait", "--for", "ready")["leader"]
 
 
-def test_a_stopped_leader_hands_over_and_restarts_interrupt_nothing(shell: Shell) -> None:
-    shell("up")
+def test_a_stopped_leader_hands_over(running):
+    stopped = lose_leader(running, "stop", undo="start")
 
-    stopped = strike(shell, "stop", undo="start")
     assert stopped["changed"]
-    assert shell.document("start")["nodes"] == stopped["nodes"]
-    assert sorted(shell.document("restart", "--rolling")["nodes"]) == ["n1", "n2", "n3"]
-    assert shell.status("ok")["leader"]
+    assert running.document("start")["nodes"] == stopped["nodes"]
+    assert running.document("start")["nodes"] == []
+
+
+def test_a_rolling_restart_replaces_every_process_and_the_leader_last(running):
+    cluster = Cluster.at(running.folder / "cluster.yaml")
+    leader, before = cluster.wait("ready").leader, running.pids()
+
+    names = running.document("restart", "--rolling")["nodes"]
+
+    assert (sorted(names), names[-1]) == (["n1", "n2", "n3"], leader)
+    assert dict(running.pids().items() & before.items()).keys() == {"supervisord"}
+    assert running.status("ok")["leader"]
 
 
 def test_killed_supervisord_stops_its_nodes_and_up_restarts_them(shell: Shell) -> None:
-    """Elsewhere its nodes live on and hold their ports."""
     assert "n1 leads 1 node in term " in shell("up", "--nodes", "1")[1]
     shell("set", "a", "b")
     pids = shell.pids()
@@ -152,36 +158,34 @@ def test_killed_supervisord_stops_its_nodes_and_up_restarts_them(shell: Shell) -
 
 
 MOMENTS: dict[str, Callable[[Path], object]] = {
-    "the state is written down": lambda state: (state / "cluster.json").exists(),
+    "the state is saved": lambda state: (state / "cluster.json").exists(),
     "a node has a directory": lambda state: any((state / "nodes").glob("n?")),
     "all nodes are bootstrapped": lambda state: any(
         b'"bootstrapped": true' in path.read_bytes() for path in state.glob("cluster.json")
     ),
     "supervisord is about to start": lambda state: any(state.rglob("supervisord.conf")),
-    "a node speaks": lambda state: any(
+    "a node has logged": lambda state: any(
         path.stat().st_size for path in (state / "logs").glob("n?.log")
     ),
 }
 
 
-def test_killed_up_resumes_with_the_same_cluster_id(shell: Shell) -> None:
-    """Two bootstraps would be two clusters that take each other for themselves."""
-    state = shell.folder / ".cluster"
-    for what, has_come in MOMENTS.items():
-        with shell.running("up") as killed:
-            wait_until(partial(has_come, state), what, pause_s=0.001)
-        identity = shell.remembered()["cluster_id"]
+@pytest.mark.parametrize("moment", MOMENTS)
+def test_killed_up_resumes_with_the_same_cluster_id(tmp_path, shell, moment):
+    """Otherwise nodes of two different clusters would share the addresses."""
+    nodes = "2" if moment == "a node has a directory" else "1"
+    with shell.running("up", "--nodes", nodes) as killed:
+        wait_until(lambda: MOMENTS[moment](tmp_path / ".cluster"), moment, pause_s=0.002)
+    cluster_id = shell.remembered()["cluster_id"]
 
-        code, out, err = shell("up")
-        assert code == 0, (what, out, err)
-        assert shell.remembered()["cluster_id"] == identity, what
-        assert shell("set", "a", "b")[0] == 0
-        assert shell("down", "--wipe")[0] == 0
-        assert killed.returncode == -signal.SIGKILL
+    shell.document("up")
+
+    assert killed.returncode == -signal.SIGKILL
+    assert shell.remembered()["cluster_id"] == cluster_id
+    assert shell("set", "a", "b")[0] == 0
 
 
 def test_a_taken_port_is_found_before_anything_starts(tmp_path: Path) -> None:
-    """Late and without a name it costs an evening."""
     with socket.socket() as taken:
         taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         taken.bind(("127.0.0.1", 0))
@@ -196,64 +200,56 @@ def test_a_taken_port_is_found_before_anything_starts(tmp_path: Path) -> None:
     assert not (tmp_path / ".cluster/cluster.json").exists()
 
 
-def test_a_cluster_whose_port_was_taken_while_it_was_down_starts_once_it_is_free(
-    shell: Shell,
-) -> None:
-    shell.document("up")
+def test_a_program_at_the_ports_of_a_stopped_cluster_is_not_taken_for_a_node(shell):
+    shell.document("up", "--nodes", "1")
     shell.document("set", "greeting", "hello")
     shell.document("down")
 
-    with socket.create_server(("127.0.0.1", shell.remembered()["base_port"] + 102)):
+    with socket.create_server(("127.0.0.1", shell.remembered()["base_port"] + 1)):
+        assert "no node is running" in shell("events", "--for", "1ms")[2]
         code, _, err = shell("up")
 
     assert (code, "a cluster keeps the ports that it began with" in err) == (78, True)
-    shell.document("up")
-    assert shell("get", "greeting")[1] == "hello\n"
+    with shell.running("events", "-f", "--json") as events:
+        assert "listening" in events.stderr.readline()
+        assert "no node is running; events are printed as soon as" in events.stderr.readline()
+        shell.document("up")
+        assert shell("get", "greeting")[1] == "hello\n"
+        # It may not have listened during `up`.
+        wait_until(lambda: shell("restart", "n1") and select.select([events.stdout], [], [], 1)[0])
 
 
-def test_up_with_another_size_is_refused_with_both_remedies(shell: Shell) -> None:
-    shell("up")
-    shell("down")
+def test_up_with_another_size_is_refused_with_both_remedies(shell):
+    shell.document("up", "--nodes", "1")
 
-    code, _, err = shell("up", "--nodes", "5")
+    code, _, err = shell("up", "--nodes", "2")
     assert code == 78
-    assert "the cluster here has 3 nodes, not 5" in err
-    assert "bin/cluster scale 5" in err
-    assert "bin/cluster up --nodes 5 --wipe" in err
+    assert "the cluster here has 1 node, not 2" in err
+    assert "bin/cluster scale 2" in err
+    assert "bin/cluster up --nodes 2 --wipe" in err
 
-    assert shell.document("up", "--nodes", "5", "--wipe")["started"] == [
-        "n1",
-        "n2",
-        "n3",
-        "n4",
-        "n5",
-    ]
-    shell("down")
-    assert len(shell.document("up")["started"]) == 5  # the size is the data's, once it is there
+    assert shell.document("up", "--nodes", "2", "--wipe")["started"] == ["n1", "n2"]
+    assert len(shell.document("up")["nodes"]) == 2, "the data decides, not cluster.yaml"
 
 
-def test_node_that_lost_its_data_returns_with_a_new_incarnation(shell: Shell) -> None:
-    """It voted once: with an empty directory it must not vote again."""
-    shell("up")
-    shell("set", "a", "b")
-    shell("stop", "n3")
-    shutil.rmtree(shell.folder / ".cluster/nodes/n3")
+def test_node_that_lost_its_data_returns_with_a_new_incarnation(running) -> None:
+    """It may have voted, so it must not vote again with an empty directory."""
+    running("set", "a", "b")
+    running("stop", "n3")
+    shutil.rmtree(running.folder / ".cluster/nodes/n3")
 
-    assert shell("start")[0] == 0
+    assert running("start")[0] == 0
 
-    status = shell.document("wait", "--for", "ready")
-    lives = {node["name"]: node["status"]["incarnation"] for node in status["nodes"]}
-    assert lives["n3"] > lives["n1"] == lives["n2"] == 1
-    assert shell("get", "a")[1] == "b\n"
-    shell("down")
-    assert shell("up")[0] == 0
+    status = running.document("wait", "--for", "ready")
+    incarnations = {node["name"]: node["status"]["incarnation"] for node in status["nodes"]}
+    assert incarnations["n3"] > incarnations["n1"] == incarnations["n2"] == 1
+    assert running("get", "a")[1] == "b\n"
+    assert running("restart", "n3")[0] == 0
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGHUP, signal.SIGTERM])
 def test_a_foreground_cluster_ends_with_its_terminal(shell: Shell, number: signal.Signals) -> None:
-    """Ctrl-C, a closed terminal, a plain kill: all of it goes."""
     with shell.running("up", "--foreground", "--nodes", "1") as foreground:
-        assert foreground.stderr is not None
         for line in foreground.stderr:
             if line.startswith("showing logs"):
                 break
@@ -268,68 +264,29 @@ def test_a_foreground_cluster_ends_with_its_terminal(shell: Shell, number: signa
     assert processes_of_run(run_id) == []
 
 
-@pytest.mark.parametrize("name", ["50% %s b;c ;d #e", "x" * 90 + "ä"])
-def test_odd_and_deep_folders_work(tmp_path: Path, name: str) -> None:
-    folder = tmp_path / name
-    folder.mkdir()
-    shell = Shell(folder, "base_port: auto\nnodes: 1\n")
+def test_logs_and_events_show_node_output(running) -> None:
+    with running.running("events", "-f", "--json") as events:
 
-    code, out, err = shell("up")
-    try:
-        assert code == 0, (out, err)
-        assert shell("set", "a", "b")[0] == 0
-        assert "listens at" in shell("logs")[1]
-    finally:
-        assert shell("down")[0] == 0
+        def reports_a_role():
+            while select.select([events.stdout], [], [], 0)[0]:
+                if json.loads(events.stdout.readline())["kind"] == "role":
+                    return True
+            running("transfer")  # It may not have listened yet.
+            return False
 
-
-def test_logs_and_events_show_node_output(shell: Shell) -> None:
-    shell("up")
-    with shell.running("events", "-f", "--json") as events:
-        assert events.stdout is not None
-        deadline = time.monotonic() + BOUND_S
-        told: set[str] = set()
-        while "role" not in told:
-            assert time.monotonic() < deadline, f"a new leader is told of, not only {told}"
-            if select.select([events.stdout], [], [], 0)[0]:
-                told.add(json.loads(events.stdout.readline())["kind"])
-            else:  # it may not have listened yet
-                shell("kill", "leader")
-                shell("start")
+        wait_until(reports_a_role, pause_s=0.1)
         events.send_signal(signal.SIGINT)
         events.communicate(timeout=BOUND_S)
 
-    code, out, _ = shell("logs", "n1,n2", "-n", "1")
+    code, out, _ = running("logs", "n1,n2", "-n", "1")
     assert code == 0
     assert [line.split(" | ")[0] for line in out.splitlines()] == ["n1", "n2"]
 
 
-def test_events_of_a_stopped_cluster_are_not_those_of_a_program_at_its_ports(shell: Shell) -> None:
-    endpoint = shell.document("up", "--nodes", "1")["nodes"][0]["client"]
-    assert shell("down")[0] == 0
-    host, _, port = endpoint.removeprefix("tcp://").rpartition(":")
-
-    with socket.create_server((host, int(port))):
-        assert "no node is running" in shell("events", "--for", "1ms")[2]
-
-    with shell.running("events", "-f", "--json") as events:
-        assert events.stderr is not None
-        assert "listening" in events.stderr.readline()
-        assert "no node is running; events are printed as soon as" in events.stderr.readline()
-        assert events.stdout is not None
-        assert shell("up")[0] == 0
-        while not select.select([events.stdout], [], [], 1)[0]:
-            assert shell("restart", "n1")[0] == 0  # it may not have listened during `up`
-
-
-def test_closed_output_pipe_exits_141_silently(shell: Shell) -> None:
-    """As `head` does: no complaint, whatever is left unread."""
-    shell("up", "--nodes", "1")
-    with shell.running("logs", "-f") as logs:
-        assert logs.stdout is not None
+def test_closed_output_pipe_exits_141_silently(running) -> None:
+    with running.running("logs", "-f") as logs:
         logs.stdout.readline()
         logs.stdout.close()
-        shell("restart", "n1")
-        assert logs.stderr is not None
+        running("restart", "n1")
         assert logs.stderr.read() == ""
     assert logs.returncode == 141

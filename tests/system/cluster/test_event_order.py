@@ -10,12 +10,12 @@ import pytest
 
 from orchestrator.hosting.cluster import Cluster
 from tests.support.causes import assert_causes_come_first
-from tests.support.shell import Shell
+from tests.support.shell import SMALL_LOG
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.processes
 
-YAML = "base_port: auto\nnodes: 3\ngateway: {http: auto}\nchaos: {enabled: true}\n"
+YAML = SMALL_LOG + "base_port: auto\nnodes: 3\ngateway: {http: auto}\nchaos: {enabled: true}\n"
 COMMANDS = [
     ["kill", "leader"],
     ["start"],
@@ -24,25 +24,19 @@ COMMANDS = [
     ["isolate", "leader"],
     ["heal"],
     ["transfer"],
-    ["restart", "--rolling"],
+    ["restart", "one-follower"],
     ["add"],
     ["remove", "--by-name", "n4"],
     ["stop", "leader"],
 ]
 REGULAR = {"state", "status", "messages", "log", "commit", "slow_turn", "election", "history"}
-"""An `election` also tells of the past, and so does `history`."""
+"""`election` and `history` also describe the past."""
 EXPECTED = {"leader_gone", "leader_lost", "fault_set", "transfer", "member_change"}
 
 
-@pytest.fixture(scope="module")
-def shell(tmp_path_factory):
-    made = Shell(tmp_path_factory.mktemp("order"), YAML)
-    assert made("up")[0] == 0
-    yield made
-    made.end()
-
-
 def test_causes_come_before_their_effects(shell):
+    (shell.folder / "cluster.yaml").write_text(YAML)
+    shell.document("up")
     live, printed, is_over = [], [], threading.Event()
     port = Cluster.at(shell.folder / "cluster.yaml").state.gateway_port
     page = threading.Thread(target=follow, args=(port, live, is_over), daemon=True)
@@ -53,6 +47,7 @@ def test_causes_come_before_their_effects(shell):
         wait_until(
             lambda: shell("set", "a", "b") and hears_all(parsed(printed), "commit"),
             "`events` is connected",
+            pause_s=0.2,
         )
         before = len(live)
 
@@ -64,9 +59,9 @@ def test_causes_come_before_their_effects(shell):
     page.join()
 
     for events in (live[before:], parsed(printed)):
-        told = [one for one in events if one["kind"] not in REGULAR]
-        assert {one["kind"] for one in told} >= EXPECTED
-        assert_causes_come_first(told, with_processes=events[0] is live[before])
+        irregular = [one for one in events if one["kind"] not in REGULAR]
+        assert {one["kind"] for one in irregular} >= EXPECTED
+        assert_causes_come_first(irregular, with_processes=events[0] is live[before])
 
 
 def follow(port, events, is_over):

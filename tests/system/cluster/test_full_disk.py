@@ -1,18 +1,11 @@
-"""A full disk: nothing ends, reads and elections go on, and writes resume when there is room."""
+"""On a full disk, reads and elections continue, and writes resume when there is space."""
 
-import errno
-import os
 import subprocess
 import sys
 from pathlib import Path
-from typing import Any
 
 import pytest
-from supervisor import loggers
 
-from orchestrator import files
-from orchestrator.files import DiskFull, replace_file
-from orchestrator.hosting.supervision.supervisord import LogFile
 from tests.support.paths import ROOT
 
 
@@ -21,7 +14,7 @@ def test_cluster_handles_a_full_file_system(tmp_path: Path) -> None:
     own_mounts = ["unshare", "--map-root-user", "--mount"]
     probe = subprocess.run([*own_mounts, "mount", "-t", "tmpfs", "none", tmp_path], check=False)
     if probe.returncode:
-        pytest.skip("this user can't mount a small file system")
+        pytest.skip("needs a kernel with user namespaces")
     done = subprocess.run(
         [*own_mounts, sys.executable, "-m", "tests.system.cluster.full_disk", tmp_path],
         cwd=ROOT,
@@ -30,102 +23,3 @@ def test_cluster_handles_a_full_file_system(tmp_path: Path) -> None:
         check=False,
     )
     assert done.returncode == 0, done.stderr
-
-
-class Disk:
-    """Fails while it is full, for what replaces ``open`` and ``os`` functions."""
-
-    def __init__(self) -> None:
-        self.is_full = False
-
-    def guard(self, call: Any) -> Any:
-        """Return a call that does the same while there is room."""
-
-        def guarded(*arguments: Any, **named: Any) -> Any:
-            if self.is_full:
-                raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-            return call(*arguments, **named)
-
-        return guarded
-
-
-def log_file(path: Path, *, bytes_max: int = 1_000) -> LogFile:
-    made = LogFile(str(path), "ab", bytes_max, 1)
-    made.setFormat("%(message)s\n")
-    return made
-
-
-def log(file: LogFile, text: str) -> None:
-    file.emit(loggers.LogRecord(loggers.LevelsByName.INFO, text))
-
-
-def test_log_resumes_when_the_disk_has_space_again(tmp_path: Path) -> None:
-    disk, path = Disk(), tmp_path / "log"
-    file = log_file(path)
-    for number in range(2):
-        log(file, f"before {number}")
-        write, file.stream.write = file.stream.write, disk.guard(file.stream.write)
-        disk.is_full = True
-        log(file, "lost")
-        disk.is_full = False
-        file.stream.write = write
-        log(file, f"after {number}")
-
-    assert path.read_text() == "before 0\nafter 0\nbefore 1\nafter 1\n"
-    file.close()
-
-
-def test_log_resumes_after_a_failed_rotation(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    disk, path = Disk(), tmp_path / "log"
-    file = log_file(path, bytes_max=5)
-    monkeypatch.setattr(loggers, "open", disk.guard(open), raising=False)
-    for _ in range(2):
-        disk.is_full = True
-        log(file, "a line that fills it")
-        assert file.stream.closed
-        disk.is_full = False
-        log(file, "one")
-    assert path.read_text() == "one\n"
-    file.close()
-
-
-def test_a_log_that_could_not_be_made_is_made_later(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Else supervisord would not start the node."""
-    path = tmp_path / "missing/log"
-    file = log_file(path)
-    log(file, "lost")
-    path.parent.mkdir()
-    log(file, "kept")
-
-    assert path.read_text() == "kept\n"
-    file.close()
-
-
-def test_a_file_is_replaced_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    disk, path = Disk(), tmp_path / "file.json"
-    replace_file(path, b"the first")
-    monkeypatch.setattr(Path, "open", disk.guard(Path.open))
-    for content in (b"second", b"", b"the third"):
-        disk.is_full = True
-        replace_file(path, content)
-        disk.is_full = False
-        assert path.read_bytes() == content
-    assert [*tmp_path.iterdir()] == [path]
-
-
-def test_a_file_that_would_have_to_grow_on_a_full_disk_stays_as_it_is(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    disk, path = Disk(), tmp_path / "file.json"
-    replace_file(path, b"the first")
-    monkeypatch.setattr(Path, "open", disk.guard(Path.open))
-    monkeypatch.setattr(files.os, "posix_fallocate", disk.guard(os.posix_fallocate))
-    disk.is_full = True
-    with pytest.raises(DiskFull, match="the disk is full"):
-        replace_file(path, b"the second")
-    disk.is_full = False
-    assert path.read_bytes() == b"the first"

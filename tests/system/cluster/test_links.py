@@ -1,8 +1,6 @@
-"""Partitions and one-way cuts of real nodes, and the heal that brings all back."""
+"""Partitions and one-way cuts between real nodes, and healing them."""
 
-import json
 import signal
-import time
 from collections.abc import Iterator
 from contextlib import closing
 from typing import Any
@@ -11,20 +9,18 @@ import pytest
 
 from orchestrator.admin.cluster import endpoints
 from orchestrator.admin.observe.probe import Prober, Reply
-from orchestrator.cli import main
 from orchestrator.hosting.cluster import Cluster
-from tests.support.shell import BOUND_S, Shell
+from tests.support.shell import BOUND_S, SMALL_LOG, Shell, cluster_in
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.processes
 
 
 @pytest.fixture(scope="module")
-def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
-    made = Shell(tmp_path_factory.mktemp("links"), "base_port: auto\nchaos: {enabled: true}\n")
-    Cluster.at(made.folder / "cluster.yaml").up(seconds=BOUND_S)
-    yield made
-    made.end()
+def shell(tmp_path_factory):
+    yaml = SMALL_LOG + "base_port: auto\nchaos: {enabled: true}\n"
+    with cluster_in(tmp_path_factory.mktemp("links"), yaml) as shell:
+        yield shell
 
 
 @pytest.fixture
@@ -43,18 +39,11 @@ def ask(cluster: Cluster, node: str, **fields: Any) -> Reply:
 
 
 def new_leader(cluster: Cluster, old: str) -> str:
-    """Return who leads instead of ``old``; wait for it, however slow the host is."""
-    deadline = time.monotonic() + BOUND_S
-    while True:
-        leader = cluster.wait("leader", seconds=BOUND_S).leader
-        if leader not in {None, old}:
-            assert leader is not None
-            return leader
-        assert time.monotonic() < deadline
+    return wait_until(lambda: {cluster.status().leader} - {None, old}, "a new leader").pop()
 
 
 def heal(cluster: Cluster) -> None:
-    """Heal, and see that every node has the same state."""
+    """Heal all links, and check that all nodes have the same data."""
     healed = cluster.heal()
     assert not healed.left
     nodes = cluster.wait("ready", seconds=BOUND_S).nodes
@@ -63,8 +52,8 @@ def heal(cluster: Cluster) -> None:
     assert len(set(found.values())) == 1, found
 
 
+@pytest.mark.feature("faults")
 def test_a_leader_cut_off_is_replaced_and_nothing_acknowledged_is_lost(cluster: Cluster) -> None:
-    """What it takes on meanwhile is acknowledged to nobody."""
     assert ask(cluster, "n1", op="incr", key="hits")["ok"]
     seen = cluster.wait("ready", seconds=BOUND_S)
     old = seen.leader
@@ -72,10 +61,10 @@ def test_a_leader_cut_off_is_replaced_and_nothing_acknowledged_is_lost(cluster: 
     others = [node.name for node in seen.nodes if node.name != old]
 
     cluster.partition(f"{old}|{','.join(others)}", wait=False)
-    cut_off = ask(cluster, old, op="incr", key="hits", timeout_ms=1_000)
+    cut_off = ask(cluster, old, op="incr", key="hits", timeout_ms=300)
     leader = new_leader(cluster, old)
     assert ask(cluster, leader, op="incr", key="hits")["ok"]
-    stale = ask(cluster, old, op="get", key="hits", timeout_ms=500)
+    stale = ask(cluster, old, op="get", key="hits", timeout_ms=200)
 
     assert (cut_off["ok"], stale["ok"]) == (False, False)
     assert (cut_off["error"], cut_off["applied"]) in {("timeout", "unknown"), ("no_leader", "no")}
@@ -84,7 +73,7 @@ def test_a_leader_cut_off_is_replaced_and_nothing_acknowledged_is_lost(cluster: 
 
 
 def test_leader_that_can_send_but_not_receive_steps_down(cluster: Cluster) -> None:
-    """By CheckQuorum: nobody could tell it of a later term (thesis §6.2)."""
+    """By CheckQuorum, because it hears of no later term (thesis §6.2)."""
     before = cluster.wait("ready", seconds=BOUND_S)
     assert before.leader is not None
 
@@ -99,30 +88,22 @@ def test_leader_that_can_send_but_not_receive_steps_down(cluster: Cluster) -> No
 
 
 def test_link_commands_report_their_effect_and_an_interrupt_undoes_it(
-    shell: Shell, cluster: Cluster, capsys: pytest.CaptureFixture[str]
+    shell: Shell, cluster: Cluster
 ) -> None:
-    def verb(*words: str) -> tuple[int, str]:
-        # Without a process of its own: only the one that is interrupted needs that.
-        code = main(["--file", str(shell.folder / "cluster.yaml"), *words])
-        return code, capsys.readouterr().out
-
     cluster.wait("ready", seconds=BOUND_S)
     with shell.running("isolate", "n1", "--for", "1h") as process:
-        assert process.stdout is not None
-        said = process.stdout.readline()
+        first_line = process.stdout.readline()
         process.send_signal(signal.SIGINT)
         rest, _ = process.communicate(timeout=3 * BOUND_S)
 
-    assert said.startswith("cut: ")
+    assert first_line.startswith("cut: ")
     assert "healed: no link has a fault" in rest
-    assert verb("faults") == (0, "no link has a fault\n")
+    assert shell("faults") == (0, "no link has a fault\n", "")
 
-    document = json.loads(
-        verb("link", "n1", "n2", "--drop", "0.5", "--type", "answer", "--json")[1]
-    )
+    document = shell.document("link", "n1", "n2", "--drop", "0.5", "--type", "answer")
     assert [(one["from"], one["to"], one["types"]) for one in document["links"]] == [
         ("n1", "n2", ["Answer"]),
         ("n2", "n1", ["Answer"]),
     ]
-    wait_until(lambda: "1 link is disturbed" in verb("status")[1], "the status tells of it")
-    assert json.loads(verb("heal", "n1", "--json")[1])["links"] == []
+    wait_until(lambda: "1 link is disturbed" in shell("status")[1], "`status` reports it")
+    assert shell.document("heal", "n1")["links"] == []

@@ -1,16 +1,11 @@
-"""add, remove, replace, scale and transfer on a real cluster, under load, and killed midway.
-
-The load is the client library in a thread: every write must be answered, and none is repeated here
-that the client did not repeat by itself.
-"""
+"""add, remove, replace, scale and transfer on a real cluster, under load and interrupted."""
 
 import shutil
 import signal
 import threading
-from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
-from types import TracebackType
-from typing import Self
 
 import pytest
 
@@ -20,68 +15,43 @@ from orchestrator.hosting.membership import commands
 from orchestrator.hosting.membership.effects import MembershipEffects
 from orchestrator.hosting.membership.execute import LocalExecutor
 from raftcache.client import Client
-from raftcache.errors import RaftCacheError
-from tests.support.shell import BOUND_S, Shell
+from tests.support.shell import BOUND_S, SMALL_LOG, Shell, cluster_in
 from tests.support.waiting import wait_until
 
-YAML = "base_port: auto\nlimits: {clients: 300}\nchaos: {enabled: true}\n"
+YAML = SMALL_LOG + "base_port: auto\nlimits: {clients: 300}\nchaos: {enabled: true}\n"
 
 pytestmark = pytest.mark.processes
 
 
-class Load:
-    """Writes without a pause, and counts what was not acknowledged."""
+@contextmanager
+def writing(shell):
+    """Write in a thread before, during and after the block; no write may fail or be lost."""
+    stop, written = threading.Event(), []
 
-    def __init__(self, shell: Shell) -> None:
-        places = [node["client"] for node in shell.remembered()["nodes"]]
-        self._client = Client(places, timeout=BOUND_S)
-        self._stop = threading.Event()
-        self._thread = threading.Thread(target=self._run)
-        self.written = 0
-        self.failed: list[str] = []
+    def write():
+        while not stop.wait(0.005):
+            written.append(client.incr("counter"))
 
-    def __enter__(self) -> Self:
-        """Begin, and return once a write was acknowledged."""
-        self._thread.start()
-        self.go_on()
-        return self
+    def await_a_write():
+        before = len(written)
+        wait_until(lambda: len(written) > before or writer.done(), "a write is acknowledged")
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        """End; all that was acknowledged is there."""
+    endpoints = [node["client"] for node in shell.remembered()["nodes"]]
+    with Client(endpoints, timeout=BOUND_S) as client, ThreadPoolExecutor(1) as pool:
+        client.delete("counter")
+        writer = pool.submit(write)
         try:
-            if kind is None:
-                self.go_on()
+            await_a_write()
+            yield
+            await_a_write()
         finally:
-            self._stop.set()
-            self._thread.join(2 * BOUND_S)
-        try:
-            if kind is None:
-                assert self.failed == []
-                assert self._client.get("counter") == str(self.written).encode()
-        finally:
-            self._client.close()
-
-    def go_on(self) -> None:
-        """Wait until more writes are acknowledged."""
-        wait_until(lambda before=self.written: self.written > before or bool(self.failed), "writes")  # type: ignore[misc]
-
-    def _run(self) -> None:
-        while not self._stop.is_set():
-            try:
-                self._client.set("counter", str(self.written + 1))
-            except RaftCacheError as error:
-                self.failed.append(f"{type(error).__name__}: {error}")
-                return
-            self.written += 1
+            stop.set()
+        writer.result()
+        assert written == [*range(1, int(client.get("counter")) + 1)]
 
 
 def roles(shell: Shell) -> dict[str, str]:
-    """Return who takes part, by the leader's word."""
+    """Return the role of each member according to the leader."""
     cluster = Cluster.at(shell.folder / "cluster.yaml")
     members = MembershipEffects(cluster.paths, cluster.state).members()
     assert members.quiet
@@ -89,30 +59,25 @@ def roles(shell: Shell) -> dict[str, str]:
 
 
 def settle(shell: Shell) -> str:
-    """Repeat `status` until it has settled an interrupted change; return what it said then.
+    """Repeat `status` until it has resolved an interrupted change; return its messages."""
 
-    Each time it tries for a few seconds only, which may be too short on a busy host.
-    """
-
-    def said() -> str | None:
+    def messages() -> str | None:
         _, _, err = shell("status")
         return err if shell.remembered()["change"] is None else None
 
-    return wait_until(said, "the change is settled")
+    return wait_until(messages, "the change is settled")
 
 
 @pytest.fixture(scope="module")
-def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
-    """Return a command line whose cluster of three is up; a test leaves it at three."""
-    made = Shell(tmp_path_factory.mktemp("members"), YAML)
+def shell(tmp_path_factory):
     # Slower elections: a busy host must not hold one in the middle of a write.
-    assert made("up", "--slow", "4")[0] == 0
-    yield made
-    made.end()
+    with cluster_in(tmp_path_factory.mktemp("members"), YAML, "--slow", "3") as shell:
+        yield shell
 
 
+@pytest.mark.feature("membership")
 def test_a_cluster_grows_and_shrinks_under_load_without_a_failed_write(shell: Shell) -> None:
-    with Load(shell):
+    with writing(shell):
         code, out, err = shell("add")
         assert code == 0, err
         assert "added n4: 4 nodes vote now, 3 must agree" in out
@@ -135,7 +100,7 @@ def test_a_cluster_grows_and_shrinks_under_load_without_a_failed_write(shell: Sh
 
 
 def test_removed_leader_is_added_again_with_a_new_incarnation(shell: Shell) -> None:
-    with Load(shell):
+    with writing(shell):
         leader = shell.document("wait", "--for", "leader")["leader"]
         removed = shell.document("remove", "leader")
         assert removed["changes"][0]["removed"] == [leader]
@@ -145,14 +110,13 @@ def test_removed_leader_is_added_again_with_a_new_incarnation(shell: Shell) -> N
 
         added = shell.document("add")
         assert added["changes"][0]["added"] == [leader]
-    [life] = [one for one in added["changes"][0]["members"] if one["id"] == leader]
-    assert life["incarnation"] > 1
+    [member] = [one for one in added["changes"][0]["members"] if one["id"] == leader]
+    assert member["incarnation"] > 1
     assert shell("wait", "--for", "ready")[0] == 0
 
 
 def test_a_node_whose_directory_is_gone_is_replaced(shell: Shell) -> None:
-    """It voted once, so it may only come back with a new life."""
-    with Load(shell):
+    with writing(shell):
         [victim] = shell.document("kill", "one-follower")["nodes"]
         shutil.rmtree(shell.folder / ".cluster/nodes" / victim)
 
@@ -201,7 +165,6 @@ def test_change_that_would_lose_the_quorum_is_refused_with_a_remedy(shell: Shell
 
 
 def test_a_command_that_is_killed_midway_is_finished_by_the_next(shell: Shell) -> None:
-    """The newcomer's seat is agreed upon, its process perhaps started, and nobody waits for it."""
     with shell.running("add") as adding:
         wait_until(
             lambda: (shell.remembered()["change"] or {}).get("step") == "committed", "agreed"
@@ -216,9 +179,28 @@ def test_a_command_that_is_killed_midway_is_finished_by_the_next(shell: Shell) -
     assert shell("wait", "--for", "ready")[2] == ""
 
 
+def ensure_four_nodes(shell):
+    if len(shell.remembered()["nodes"]) == 3:
+        shell.document("add")
+
+
+def test_membership_survives_down_and_up(shell: Shell) -> None:
+    assert shell("set", "kept", "value")[0] == 0
+    ensure_four_nodes(shell)
+    assert shell("down")[0] == 0
+
+    code, out, err = shell("up")
+
+    assert code == 0, err
+    assert "leads 4 nodes" in out
+    assert "cluster.yaml says nodes: 3, but the cluster has 4" in err
+    assert "bin/cluster scale 3" in err
+    assert roles(shell) == dict.fromkeys(["n1", "n2", "n3", "n4"], "voter")
+    assert shell("get", "kept")[1] == "value\n"
+
+
 @pytest.mark.parametrize("point", ["planned", "stopped"])
 def test_a_removal_that_dies_is_settled_by_the_next(shell: Shell, point: str) -> None:
-    """Each step there is, in a model: test_membership.py."""
 
     class Died(BaseException):
         pass
@@ -227,8 +209,7 @@ def test_a_removal_that_dies_is_settled_by_the_next(shell: Shell, point: str) ->
         if where == point:
             raise Died
 
-    if len(shell.remembered()["nodes"]) == 3:
-        assert shell("add")[0] == 0
+    ensure_four_nodes(shell)
     cluster = Cluster.at(shell.folder / "cluster.yaml")
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(
@@ -248,18 +229,3 @@ def test_a_removal_that_dies_is_settled_by_the_next(shell: Shell, point: str) ->
     assert ("is finished" if done else "undone") in err
     assert {node.name for node in load_existing(cluster.paths).nodes} == {*roles(shell)}
     assert ("n4" in shell.pids()) == (not done)
-
-
-def test_membership_survives_down_and_up(shell: Shell) -> None:
-    assert shell("set", "kept", "over it")[0] == 0
-    assert shell("add")[0] == 0
-    assert shell("down")[0] == 0
-
-    code, out, err = shell("up")
-
-    assert code == 0, err
-    assert "leads 4 nodes" in out
-    assert "cluster.yaml says nodes: 3, but the cluster has 4" in err
-    assert "bin/cluster scale 3" in err
-    assert roles(shell) == dict.fromkeys(["n1", "n2", "n3", "n4"], "voter")
-    assert shell("get", "kept")[1] == "over it\n"

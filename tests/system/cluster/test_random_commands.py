@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import tempfile
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from hypothesis import HealthCheck, Phase, settings
@@ -26,13 +27,12 @@ from hypothesis.stateful import (
 from orchestrator.hosting.processes.process import identify
 from orchestrator.hosting.processes.runs import find_runs
 from tests.support.effort import scaled
-from tests.support.paths import ROOT
 from tests.support.shell import Shell
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.processes
 
-YAML = "base_port: auto\nchaos: {enabled: true}\nstorage: {durability: os}\n"
+YAML = "base_port: auto\nchaos: {enabled: true}\nstorage: {durability: os, segment: 256KiB}\n"
 NODES = {"n1", "n2", "n3"}
 ENVIRONMENTS = (
     {},
@@ -44,26 +44,8 @@ ENVIRONMENTS = (
 )
 
 
-class User(Shell):
-    """Runs `bin/cluster` as a user does, in an environment."""
-
-    def __init__(self, folder, environment):
-        super().__init__(folder, YAML)
-        self.environment = environment
-
-    def start(self, *arguments):
-        return subprocess.Popen(
-            [ROOT / "bin" / "cluster", *arguments],
-            cwd=self.folder,
-            env={**os.environ, **self.environment},
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            text=True,
-        )
-
-
 class Folder:
-    """A folder with a cluster.yaml, and what its cluster must be like."""
+    """A folder with a cluster.yaml, and the expected state of its cluster."""
 
     def __init__(self, path):
         self.path = path
@@ -92,12 +74,13 @@ class Commands(RuleBasedStateMachine):
         return self.all[-1]
 
     def run(self, folder, *words, environment=None, codes=(0,)):
-        code, out, err = User(folder.path, environment or {})(*words)
+        with patch.dict(os.environ, environment or {}):
+            code, out, err = Shell(folder.path, YAML)(*words)
         assert code in codes, (folder, words, code, out, err)
         return out
 
     def note(self, folder):
-        """Note which nodes run now; those that ran before and were not stopped must be the same."""
+        """Record the running nodes, and check that none has ended by itself."""
         document = Shell(folder.path, YAML).document("ps")
         found = {one["name"]: identify(one["pid"]) for one in document["processes"]}
         found = {name: process for name, process in found.items() if name in NODES}

@@ -1,17 +1,16 @@
-"""Clients that run on through a restore learn that their sessions and positions are gone."""
+"""Clients that keep running during a restore lose their sessions and watch positions."""
 
 import asyncio
 import http.client
 import time
 from contextlib import closing
 from types import SimpleNamespace
-from urllib.parse import urlsplit
 
 import pytest
 
 from raftcache.client import AsyncClient, Client, Compacted, Fenced, State
 from raftcache.client.recipes import Lock
-from tests.support.shell import BOUND_S, Shell
+from tests.support.shell import BOUND_S, SMALL_LOG, cluster_in
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.processes
@@ -20,21 +19,19 @@ DAY_S = 86_400
 """No session or key ends by itself during a test."""
 
 
+ONE_NODE = "nodes: 1\nbase_port: auto\n"
+
+
 @pytest.fixture
-def shell(tmp_path):
-    shell = Shell(tmp_path, "nodes: 1\nbase_port: auto\ngateway: {http: auto}\n")
-    try:
-        shell.url = shell.document("up")["gateway"]["url"]
+def shell(request, tmp_path):
+    with cluster_in(tmp_path, ONE_NODE + getattr(request, "param", SMALL_LOG)) as shell:
         yield shell
-    finally:
-        shell.end()
 
 
 def restore(shell, *more):
     """Restore the file `saved` at the same ports; return the document of the command."""
-    port = shell.remembered()["base_port"]
-    yaml = f"nodes: 1\nbase_port: {port}\ngateway: {{http: auto}}\n"
-    (shell.folder / "cluster.yaml").write_text(yaml)
+    file, port = shell.folder / "cluster.yaml", shell.remembered()["base_port"]
+    file.write_text(file.read_text().replace("base_port: auto", f"base_port: {port}"))
     document = shell.document("snapshot", "restore", "saved", "--wipe", *more)
     shell.document("up")
     return document
@@ -42,7 +39,8 @@ def restore(shell, *more):
 
 def get(shell, path, **headers):
     """Return the status of a request, and its first event or its whole body."""
-    with closing(http.client.HTTPConnection(urlsplit(shell.url).netloc, timeout=BOUND_S)) as link:
+    address = shell.remembered()["gateway"]
+    with closing(http.client.HTTPConnection(address, timeout=BOUND_S)) as link:
         link.request("GET", f"/api/v1/{path}", headers=headers)
         reply = link.getresponse()
         if path.startswith("watch"):
@@ -51,11 +49,11 @@ def get(shell, path, **headers):
 
 
 def test_both_clients_lose_their_sessions_and_locks(shell):
-    heard, heard_async = [], []
+    states, states_async = [], []
 
     async def run_through_a_restore(service):
         async with AsyncClient.local(shell.folder, timeout=BOUND_S, session_ttl=DAY_S) as other:
-            other.add_listener(heard_async.append)
+            other.add_listener(states_async.append)
             await other.set("workers/7", "here", bind=True)
             with Lock(service, "given back"):
                 shell.document("snapshot", "save", "saved")
@@ -65,14 +63,16 @@ def test_both_clients_lose_their_sessions_and_locks(shell):
 
             await other.set("a", "b")
             service.set("a", "b")
-            await asyncio.to_thread(wait_until, lambda: State.LOST in heard_async, "it is told")
+            await asyncio.to_thread(
+                wait_until, lambda: State.LOST in states_async, "the session is lost"
+            )
             return held
 
     with Client.local(shell.folder, timeout=BOUND_S, session_ttl=DAY_S) as service:
-        service.add_listener(heard.append)
+        service.add_listener(states.append)
         held = asyncio.run(run_through_a_restore(service))
 
-        wait_until(lambda: State.LOST in heard, "it is told")
+        wait_until(lambda: State.LOST in states, "the session is lost")
         assert held.lost
         assert service.get("workers/7") is None
         for name in ("given back", "taken later"):
@@ -81,6 +81,9 @@ def test_both_clients_lose_their_sessions_and_locks(shell):
             service.set("a", "c", fence=held.fence)
 
 
+@pytest.mark.parametrize(
+    "shell", [SMALL_LOG + "gateway: {http: auto}"], indirect=True, ids=["gateway"]
+)
 def test_positions_from_before_a_restore_are_compacted_also_after_a_second_one(shell):
     with Client.local(shell.folder, timeout=BOUND_S) as client:
         saved_rev = client.set("price", "10", ttl=DAY_S)
@@ -122,15 +125,10 @@ def test_a_key_that_expired_after_the_save_is_restored_only_with_keep_ttl(shell,
     assert 0 < shell.document("get", "token")["ttl_ms"] <= 3_600_000
 
 
-def test_cluster_in_memory_is_saved_and_restored_to_disk(tmp_path):
-    shell = Shell(tmp_path, "nodes: 1\nbase_port: auto\nstorage: {durability: memory}\n")
-    try:
-        shell.document("up")
-        shell.document("set", "greeting", "hello")
-
-        shell.document("snapshot", "save", "saved")
-        restore(shell)
-
-        assert shell("get", "greeting")[1] == "hello\n"
-    finally:
-        shell.end()
+@pytest.mark.parametrize("shell", ["storage: {durability: memory}"], indirect=True, ids=["memory"])
+def test_cluster_in_memory_is_saved_and_restored_to_disk(shell):
+    shell.document("set", "greeting", "hello")
+    shell.document("snapshot", "save", "saved")
+    (shell.folder / "cluster.yaml").write_text(ONE_NODE)
+    restore(shell)
+    assert shell("get", "greeting")[1] == "hello\n"

@@ -1,55 +1,47 @@
-"""What a first use leaves behind must not be in the way of the second: one cluster, used again."""
+"""A cluster that is started again keeps only what it should from its last run."""
 
 import pytest
 
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.lifecycle.start import start_cluster
-from orchestrator.hosting.processes.process import processes_of_run, sample
+from orchestrator.hosting.processes.process import processes_of_run
 from raftcache.client import Client, Compacted
 from raftcache.client.recipes import Lock
 
 pytestmark = pytest.mark.processes
 
 NAMES = ["n1", "n2", "n3"]
+WITH_GATEWAY = "nodes: 1\ngateway: {http: auto}\n"
 
 
 @pytest.fixture
-def cluster(tmp_path):
-    (tmp_path / "cluster.yaml").write_text("base_port: auto\ngateway: {http: auto}\n")
-    cluster = Cluster.at(tmp_path / "cluster.yaml")
-    yield cluster
-    if cluster.paths.cluster_json.exists():
-        assert not cluster.down().leftovers.found
-
-
-def value_of(cluster, key):
-    with Client(",".join(cluster.client_endpoints)) as cache:
-        return cache.get(key)
+def cluster(shell):
+    return Cluster.at(shell.folder / "cluster.yaml")
 
 
 def test_a_run_has_nothing_of_the_run_before(cluster):
-    first = start_cluster(cluster.paths, slow=3)
+    first = start_cluster(cluster.paths, slow=2)
     with Client(",".join(cluster.client_endpoints)) as cache:
         cache.set("key", "value")
     run_id = cluster.state.run_id
     assert first.started == NAMES
-    assert cluster.state.slowness == 3
+    assert cluster.state.slowness == 2
 
     cluster.kill("n1", wait=False)
     cluster.pause("n2", wait=False)
-    told = []
-    again = start_cluster(cluster.paths, notify=told.append)
+    notes = []
+    again = start_cluster(cluster.paths, notify=notes.append)
 
     assert again.started == ["n1"]
-    assert "n2 was paused, and was resumed" in told
-    assert cluster.state.slowness == 3, "what runs goes on at its own pace"
+    assert "n2 was paused, and was resumed" in notes
+    assert cluster.state.slowness == 2, "running nodes keep their timings"
     assert cluster.state.run_id == run_id
 
     cluster.stop("n3", wait=False)
     cluster.pause("n2", wait=False)
     ended = cluster.down()
 
-    assert (ended.stopped, ended.killed) == (2, 0), "a paused node is let go on, to end in order"
+    assert (ended.stopped, ended.killed) == (2, 0), "a paused node is resumed, and stops cleanly"
     assert processes_of_run(run_id) == []
     assert cluster.down().stopped == 0
     assert {node.name: node.state for node in cluster.status().nodes} == {
@@ -63,62 +55,32 @@ def test_a_run_has_nothing_of_the_run_before(cluster):
     assert state.slowness == 1
     assert state.run_id not in {"", run_id}
     assert [node.wanted for node in state.nodes] == ["up"] * 3
-    assert value_of(cluster, "key") == b"value"
+    with Client(cluster.client_endpoints) as cache:
+        assert cache.get("key") == b"value"
 
 
-def test_a_cluster_after_a_wipe_has_nothing_of_the_one_before(cluster):
+def test_nothing_is_left_after_a_wipe_and_clients_notice_the_new_cluster(cluster, tmp_path):
+    (tmp_path / "cluster.yaml").write_text(f"base_port: auto\n{WITH_GATEWAY}")
     cluster.up()
-    with Client(",".join(cluster.client_endpoints)) as cache:
-        cache.set("key", "value")
-    before, token = cluster.state, cluster.paths.token.read_text()
-
-    assert cluster.down(wipe=True).wiped
-    assert not cluster.paths.cluster_json.exists()
-    assert not cluster.paths.token.exists()
-
-    cluster.up()
-    assert cluster.state.cluster_id != before.cluster_id
-    assert cluster.paths.token.read_text() != token
-    assert value_of(cluster, "key") is None
-
-
-def test_clients_of_a_wiped_cluster_notice_the_next_one(cluster, tmp_path):
-    cluster.up()
-    endpoints = ",".join(cluster.client_endpoints)
-    base_port = cluster.state.base_port
+    endpoints, state, token = cluster.client_endpoints, cluster.state, cluster.paths.token
     with Client(endpoints) as old, Client(endpoints) as new, Client(endpoints) as third:
-        before = Lock(old, "job").acquire()
+        before, old_token = Lock(old, "job").acquire(), token.read_text()
         watch = third.watch(prefix="", from_rev=1)
         watch.next()
-        cluster.down(wipe=True)
-        (tmp_path / "cluster.yaml").write_text(f"base_port: {base_port}\ngateway: {{http: auto}}\n")
+
+        assert cluster.down(wipe=True).wiped
+        assert not cluster.paths.cluster_json.exists()
+        assert not token.exists()
+        (tmp_path / "cluster.yaml").write_text(f"base_port: {state.base_port}\n{WITH_GATEWAY}")
         cluster.up()
 
+        assert cluster.state.cluster_id != state.cluster_id
+        assert token.read_text() != old_token
+        assert new.count("") == 0
         with Lock(new, "job") as held:
             old.close()
-
             assert not Lock(third, "job").acquire(timeout=0)
             assert not held.lost
             with pytest.raises(Compacted):
                 watch.next()
     assert before.lost
-
-
-def test_nodes_are_started_and_restarted_again_and_again(cluster):
-    cluster.up()
-    for _ in range(2):
-        lost = cluster.kill("one-follower").nodes
-        assert cluster.start()[0] == lost
-        assert cluster.start()[0] == []
-        leader = cluster.wait("ready").leader
-        pids = {node.name: node.pid for node in cluster.status().nodes}
-
-        names, view = cluster.restart(rolling=True)
-
-        assert sorted(names) == NAMES
-        assert names[-1] == leader or leader is None
-        assert all(view.node(name).pid != pids[name] for name in NAMES)
-        paused = cluster.pause("one-follower").nodes
-        assert sample(cluster.status().node(paused[0]).pid).paused
-        assert cluster.resume() == paused
-        assert cluster.resume() == []

@@ -1,4 +1,4 @@
-"""Single requests to nodes of other hosts: what is sent once, and how often nodes are looked up."""
+"""Requests to nodes on other hosts: when they are repeated, and when nodes are looked up."""
 
 from collections.abc import Iterator
 from contextlib import closing
@@ -12,7 +12,7 @@ from tests.support.fake_node import FakeNode, Fields, Request, found
 
 
 def answer(node: FakeNode, request: Request) -> Fields | None:
-    """Answer as the only node of a cluster, which dies of a write."""
+    """Answer as the only node of a cluster, and die on a write."""
     header = {"node": "n1", "term": 1, "leader": {"id": "n1", "client": node.endpoint}}
     match request["op"]:
         case "status":
@@ -42,7 +42,6 @@ def test_write_is_unknown_if_its_node_dies(alone: FakeNode) -> None:
 
 
 def test_nodes_that_answer_are_not_looked_up_again(alone: FakeNode) -> None:
-    """A listing of many keys sends many requests."""
     with closing(RemoteAccess([alone.endpoint], "").client(FOREVER_SECONDS)) as client:
         for _ in range(3):
             assert client.get(b"k") == b"value"

@@ -1,4 +1,4 @@
-"""Commands for nodes that run elsewhere do what they do for a cluster of this host."""
+"""Commands for nodes on other hosts, which are given by their endpoints."""
 
 import json
 import subprocess
@@ -13,31 +13,58 @@ from orchestrator.hosting.config.spec import PORT_BAND
 from raftcache.node.snapshots.download import PART_BYTES
 from raftcache.storage.snapshot_export import read_export
 from raftcache.store.snapshots.reader import Restorer
-from tests.support.nodes import Nodes, new_node
+from tests.support.nodes import Nodes, let_join, new_node, write_settings
 from tests.support.paths import ROOT
+from tests.support.shell import run_here
 from tests.support.waiting import wait_until
-
-from .conftest import Run
 
 pytestmark = pytest.mark.processes
 
 
-def document(run: Run, *arguments: str, code: int = 0) -> dict[str, Any]:
-    found, said, error = run(*arguments, "--json")
-    assert found == code, (said, error)
-    shown: dict[str, Any] = json.loads(said)
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory):
+    """Three nodes that accept administration on their sockets for clients."""
+    with Nodes(tmp_path_factory.mktemp("remote")) as nodes:
+        for node in nodes:
+            node.values["client_role"] = "admin"
+            write_settings(node)
+        let_join(nodes)
+        yield nodes
+
+
+@pytest.fixture
+def nodes(shared):
+    shared.start()
+    shared.done("n1", "delete_range", prefix=b"")
+    yield shared
+    if (added := shared.by_name.pop("n9", None)) and added.is_running():
+        added.kill()
+
+
+@pytest.fixture
+def run(nodes, tmp_path, monkeypatch):
+    """Runs a command that knows the first two nodes."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("RAFTCACHE_ENDPOINTS", ",".join(nodes.endpoints[:2]))
+    return run_here
+
+
+def document(run, *arguments: str, code: int = 0) -> dict[str, Any]:
+    found, out, error = run(*arguments, "--json")
+    assert found == code, (out, error)
+    shown: dict[str, Any] = json.loads(out)
     return shown
 
 
-def test_data_is_read_and_written(run: Run) -> None:
-    assert run("set", "greeting", "hello")[:2] == (0, "created at revision 1\n")
+def test_data_is_read_and_written(run) -> None:
+    rev = str(document(run, "set", "greeting", "hello")["mod_rev"])
     assert run("get", "greeting")[1] == "hello\n"
     assert run("incr", "hits", "3")[1] == "3\n"
     assert run("expire", "greeting", "1h")[0] == 0
     assert 3_590 < float(run("ttl", "greeting")[1]) <= 3_600
     assert run("keys", "--values")[1] == "greeting  hello\nhits  3\n"
-    assert run("watch", "greeting", "--from-rev", "1", "-n", "1")[1].split() == [
-        *("1", "set", "greeting", "hello")
+    assert run("watch", "greeting", "--from-rev", rev, "-n", "1")[1].split() == [
+        *(rev, "set", "greeting", "hello")
     ]
     assert run("lock", "job", "--", "sh", "-c", "exit 3")[0] == 3
     assert run("append", "greeting", "!")[:2] == (0, "6\n")
@@ -51,7 +78,7 @@ def test_data_is_read_and_written(run: Run) -> None:
     assert run("get", "greeting")[0] == 1
 
 
-def test_status_and_wait_report_unreachable_nodes(run: Run, nodes: Nodes) -> None:
+def test_status_and_wait_report_unreachable_nodes(run, nodes: Nodes) -> None:
     assert run("wait")[0] == 0
     healthy = document(run, "status")
     lost = nodes.followers()[0]
@@ -67,16 +94,16 @@ def test_status_and_wait_report_unreachable_nodes(run: Run, nodes: Nodes) -> Non
     assert states == {name: "unreachable" if name == lost else "ready" for name in nodes.by_name}
     assert f"{address}: Connection refused" in run("status")[1]
     assert run("wait", "--for", "caught-up")[0] == 0
-    code, _, said = run("wait", "--timeout", "100ms")
+    code, _, err = run("wait", "--timeout", "100ms")
     assert code == 75
-    assert f"{lost} unreachable" in said
+    assert f"{lost} unreachable" in err
 
 
 def test_without_a_majority_the_exit_codes_are_those_of_a_local_cluster(
-    run: Run, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
+    run, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("RAFTCACHE_ENDPOINTS", ",".join(nodes.endpoints))
-    assert run("set", "greeting", "hello")[0] == 0
+    rev = str(document(run, "set", "greeting", "hello")["mod_rev"])
     for name in nodes.followers():
         nodes[name].kill()
     (left,) = [node.name for node in nodes if node.is_running()]
@@ -85,14 +112,20 @@ def test_without_a_majority_the_exit_codes_are_those_of_a_local_cluster(
     assert document(run, "status", code=69)["health"] == "no quorum"
     assert run("set", "k", "v")[0] == 69
     assert run("get", "greeting", "--local")[1] == "hello\n"
-    assert "hello" in run("watch", "greeting", "--from-rev", "1", "-n", "1")[1]
+    assert "hello" in run("watch", "greeting", "--from-rev", rev, "-n", "1")[1]
     nodes[left].kill()
-    code, _, said = run("status")
+    code, _, err = run("status")
     assert code == 69
-    assert "no node answers at the addresses in RAFTCACHE_ENDPOINTS" in said
+    assert "no node answers at the addresses in RAFTCACHE_ENDPOINTS" in err
+
+    nodes["n1"].start()
+    wait_until(lambda: nodes.status("n1"), "it answers")
+    code, _, err = run("snapshot", "save", "saved", "--from", "n1")
+    assert (code, "does not know which of its" in err) == (1, True)
+    assert "raftcache node --restore DIR" in err
 
 
-def test_a_node_is_admitted_runs_leads_and_is_removed(run: Run, nodes: Nodes) -> None:
+def test_a_node_is_admitted_runs_leads_and_is_removed(run, nodes: Nodes) -> None:
     newcomer = new_node(nodes, 9)
     address = newcomer.client_endpoint.removeprefix("tcp://")
 
@@ -115,32 +148,17 @@ def test_a_node_is_admitted_runs_leads_and_is_removed(run: Run, nodes: Nodes) ->
     assert run("remove", "n9")[0] == 64
 
 
-def test_a_node_that_never_joined_is_removed_as_a_learner(run: Run) -> None:
-    assert run("add", "n9", "--address", "127.0.0.1:9")[0] == 0
+def test_a_node_that_never_joined_is_removed_as_a_learner(run, nodes):
+    assert run("add", "n9", "--address", new_node(nodes, 9).client_endpoint)[0] == 0
 
-    code, said, _ = run("remove", "n9")
+    code, out, _ = run("remove", "n9")
 
     assert code == 0
-    assert "learner, incarnation" in said
-    assert "voter, incarnation" not in said
+    assert "learner, incarnation" in out
+    assert "voter, incarnation" not in out
 
 
-def test_a_restarted_node_without_a_leader_saves_nothing(run: Run, nodes: Nodes) -> None:
-    assert run("set", "greeting", "hello")[0] == 0
-    for node in nodes:
-        node.kill()
-    nodes["n1"].start()
-    wait_until(lambda: nodes.status("n1"), "it answers")
-
-    code, _, said = run("snapshot", "save", "saved", "--from", "n1")
-
-    assert code == 1
-    assert "does not know which of its" in said
-    assert "raftcache node --restore DIR" in said
-
-
-def test_a_snapshot_is_copied_to_this_host(run: Run, nodes: Nodes, tmp_path: Path) -> None:
-    """One that takes several replies; it has all that was written before."""
+def test_a_snapshot_is_copied_to_this_host(run, nodes: Nodes, tmp_path: Path) -> None:
     for number in range(20):
         nodes.done("n1", "set", key=b"key-%d" % number, value=bytes(100_000))
 
@@ -161,12 +179,11 @@ def test_a_snapshot_is_copied_to_this_host(run: Run, nodes: Nodes, tmp_path: Pat
 
 
 def test_events_are_followed(nodes: Nodes) -> None:
-    """Elections go on until the subscription has begun, and one was told."""
     command = [sys.executable, "-m", "orchestrator.cli", "events", "--follow", "--json"]
-    told = threading.Event()
+    reported = threading.Event()
 
     def elect() -> None:
-        while not told.is_set():
+        while not reported.wait(0.1):
             nodes.ask("n1", "leader_transfer")
 
     with subprocess.Popen(
@@ -175,10 +192,9 @@ def test_events_are_followed(nodes: Nodes) -> None:
         electing = threading.Thread(target=elect)
         electing.start()
         try:
-            assert listening.stdout is not None
             kinds = (json.loads(line)["kind"] for line in listening.stdout)
             assert "leader" in kinds
         finally:
-            told.set()
+            reported.set()
             listening.kill()
             electing.join()

@@ -1,4 +1,4 @@
-"""All nodes are found from some of them, and the reason is status if none answers."""
+"""Finding all nodes from some of them, and the reasons if none answers."""
 
 import socket
 from contextlib import ExitStack, closing
@@ -57,7 +57,6 @@ def test_one_node_is_enough_and_keeps_the_address_at_which_it_answers(stack: Exi
         "n2": place,
     }
     assert (state.cluster, state.cluster_id, state.quorum()) == ("c", CLUSTER_ID, 2)
-    assert state.leader is not None
     assert state.leader.node == "n1"
 
 

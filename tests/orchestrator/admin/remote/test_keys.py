@@ -17,7 +17,7 @@ pytestmark = pytest.mark.processes
 def test_commands_use_a_key_also_while_that_of_the_cluster_is_replaced(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Then some nodes have the old one and others the new one."""
+    """Meanwhile some nodes have the old key and others the new one."""
     monkeypatch.chdir(tmp_path)
     folder = CredentialFolder.create(tmp_path / "keys", ["n1", "n2", "n3"])
     reader = str(folder.add_client("reader", "read"))
@@ -53,9 +53,9 @@ def test_commands_use_a_key_also_while_that_of_the_cluster_is_replaced(
             ["snapshot", "save", "s"],
         ):
             assert run_here(*refused, "--key", reader)[0] == 64, refused
-        code, said, _ = run_here("status", "--json")
+        code, out, _ = run_here("status", "--json")
         assert code == 69
-        assert "require a credential" in json.loads(said)["message"]
+        assert "require a credential" in json.loads(out)["message"]
 
 
 def test_status_reports_a_node_that_still_trusts_a_revoked_key(tmp_path, monkeypatch):
@@ -64,12 +64,10 @@ def test_status_reports_a_node_that_still_trusts_a_revoked_key(tmp_path, monkeyp
     folder.add_client("web", "write")
     shutil.copytree(folder.path, tmp_path / "copy")
 
-    def status(health, differing):
-        code, said, _ = run_here("status", "--json")
-        found = json.loads(said)
-        return (found.get("health"), found.get("trusted_keys_differ")) == (health, differing) and [
-            code
-        ]
+    def status():
+        code, out, _ = run_here("status", "--json")
+        found = json.loads(out)
+        return code, found.get("health"), found.get("trusted_keys_differ")
 
     with Nodes(tmp_path) as nodes:
         for node in nodes:
@@ -78,12 +76,12 @@ def test_status_reports_a_node_that_still_trusts_a_revoked_key(tmp_path, monkeyp
             node.start()
         monkeypatch.setenv("RAFTCACHE_KEY", str(folder.path / "client-admin.json"))
         monkeypatch.setenv("RAFTCACHE_ENDPOINTS", ",".join(nodes.endpoints))
-        assert wait_until(lambda: status("ok", []), "all is well") == [0]
+        wait_until(lambda: status() == (0, "ok", []), pause_s=0.1)
 
         folder.revoke("web")
 
-        assert wait_until(lambda: status("degraded", ["n3"]), "n3 differs") == [1]
+        wait_until(lambda: status() == (1, "degraded", ["n3"]), pause_s=0.1)
         line = "n3: trusted_keys_differ: they are not those of n1, n2. Copy the newest"
         wait_until(lambda: line in run_here("status")[1], "the alarm is printed")
         shutil.copy(folder.path / "trusted.json", tmp_path / "copy")
-        wait_until(lambda: status("ok", []), "the alarm has ended")
+        wait_until(lambda: status() == (0, "ok", []), "the alarm has ended", pause_s=0.1)

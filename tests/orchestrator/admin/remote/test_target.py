@@ -1,7 +1,6 @@
 """Which cluster a command is for: that of the folder, or the one at given endpoints."""
 
 import argparse
-from collections.abc import Callable
 from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
@@ -24,16 +23,15 @@ from tests.support.shell import run_here
 OTHER = f"tcp://{NOWHERE}"
 
 
-@pytest.fixture
-def call(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., Call]:
-    """Return the call of ``get`` with these options, in an empty folder."""
+@pytest.fixture(autouse=True)
+def in_empty_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
-    def call(*options: str) -> Call:
-        parser = build_parser("get", find_command("get"))
-        return Call(parser.parse_args(["key", *options]), Console("get", as_json=False))
 
-    return call
+def call(*options: str) -> Call:
+    """Return the call of ``get`` with these options."""
+    parser = build_parser("get", find_command("get"))
+    return Call(parser.parse_args(["key", *options]), Console("get", as_json=False))
 
 
 @pytest.fixture
@@ -52,12 +50,12 @@ def seeds(call: Call) -> object:
     return None if call.remote is None else call.remote.seeds
 
 
-def test_endpoints_option_always_takes_precedence(call: Callable[..., Call], local: str) -> None:
+def test_endpoints_option_always_takes_precedence(local: str) -> None:
     assert seeds(call("--endpoints", NOWHERE)) == (OTHER,)
 
 
 def test_the_variable_counts_only_without_a_cluster_here(
-    call: Callable[..., Call], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("RAFTCACHE_ENDPOINTS", OTHER)
     elsewhere = tmp_path / "elsewhere.yaml"
@@ -74,7 +72,6 @@ def test_the_variable_counts_only_without_a_cluster_here(
 
 
 def test_warning_names_the_cluster_used_if_the_variable_names_another(
-    call: Callable[..., Call],
     local: str,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
@@ -116,8 +113,7 @@ def test_invalid_arguments_are_refused(arguments: list[str], message: str) -> No
     assert message in err
 
 
-def test_a_wrong_variable_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
+def test_a_wrong_variable_is_named(monkeypatch):
     monkeypatch.setenv("RAFTCACHE_ENDPOINTS", "http://n1")
 
     code, _, err = run_here("get", "k")
@@ -138,13 +134,7 @@ def test_advice_is_for_the_cluster_at_the_endpoints() -> None:
 
 
 @pytest.mark.parametrize("verb", ["kill", "restart", "logs"])
-def test_a_command_for_processes_is_not_for_the_variable(
-    verb: str,
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    monkeypatch.chdir(tmp_path)
+def test_a_command_for_processes_is_not_for_the_variable(verb, monkeypatch, capsys):
     monkeypatch.setenv("RAFTCACHE_ENDPOINTS", OTHER)
 
     assert run([verb, "n1"]) == 69
@@ -154,23 +144,16 @@ def test_a_command_for_processes_is_not_for_the_variable(
     assert "init" not in printed
 
 
-def test_bench_says_that_it_measures_another_cluster(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_bench_says_that_it_measures_another_cluster(monkeypatch):
     site = SimpleNamespace(own=True, pids=[], durability="fsync")
     monkeypatch.setattr("orchestrator.cli.commands.bench.site", lambda _: nullcontext(site))
     monkeypatch.setattr("orchestrator.cli.commands.bench.run_suite", lambda *_, **__: [])
-    monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("RAFTCACHE_ENDPOINTS", OTHER)
 
     assert "measured, not that of RAFTCACHE_ENDPOINTS" in run_here("bench", "--mix", "set")[2]
 
 
-def test_without_any_cluster_the_option_for_other_hosts_is_named(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv("RAFTCACHE_ENDPOINTS", raising=False)
+def test_without_any_cluster_the_option_for_other_hosts_is_named():
 
     assert "bin/cluster get --endpoints HOST" in run_here("get", "k")[2]
     assert "--endpoints" not in run_here("kill", "n1")[2]

@@ -20,7 +20,6 @@ pytestmark = pytest.mark.processes
 
 
 def test_keys_show_the_help_kill_the_selected_node_and_quit(raft_cluster: RaftCluster) -> None:
-    """The leader is chosen at first."""
     terminal, inside = pty.openpty()
     fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", 40, 120, 0, 0))
     os.set_blocking(terminal, False)

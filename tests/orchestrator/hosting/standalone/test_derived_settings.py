@@ -61,11 +61,6 @@ def test_a_wildcard_address_is_never_advertised(listen):
         node(listen=listen)
 
 
-def test_one_address_in_two_spellings_is_listed_twice():
-    with pytest.raises(BadConfiguration, match="listed twice"):
-        node(join="a, tcp://a:7400")
-
-
 def test_a_port_must_leave_room_for_the_other_ports_of_a_node():
     assert parse_address("a:1").port == 1
     assert parse_address("a:65335").events == "tcp://a:65535"

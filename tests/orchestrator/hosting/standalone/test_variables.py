@@ -4,7 +4,7 @@ import pytest
 
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.standalone import gateway, options
-from tests.support.shell import Shell
+from tests.support.shell import cluster_in
 
 NAMES = [
     *("raftcache", "raftcache-node", "raftcache-nodes", "raftcache-node-0", "raftcache-gateway"),
@@ -72,10 +72,10 @@ def test_an_unknown_variable_causes_a_warning(read, module, ending):
     ],
 )
 def test_a_variable_without_its_last_letter_is_refused(read, name):
-    with pytest.raises(BadConfiguration, match=f"{name[:-1]}: there is no such setting") as raised:
+    with pytest.raises(BadConfiguration, match=f"{name[:-1]}: there is no such setting") as caught:
         read({name[:-1]: "1"}, pytest.fail)
 
-    assert raised.value.hint == f"did you mean {name}?"
+    assert caught.value.hint == f"did you mean {name}?"
 
 
 @pytest.mark.processes
@@ -92,9 +92,5 @@ def test_a_node_starts_beside_services(hosts):
 def test_commands_work_beside_services(tmp_path, monkeypatch):
     for name, text in ALL_LINKS.items():
         monkeypatch.setenv(name, text)
-    shell = Shell(tmp_path, "nodes: 1\nbase_port: auto\ngateway: {http: auto}\n")
-    try:
-        assert shell("up")[0] == 0
+    with cluster_in(tmp_path, "nodes: 1\nbase_port: auto\ngateway: {http: auto}\n") as shell:
         assert shell.status("ok")["gateway"]["state"] == "ready"
-    finally:
-        shell.end()

@@ -16,7 +16,7 @@ from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import load
 
 OTHER = 54_321
-is_root = pytest.mark.skipif(os.getuid() != 0, reason="only root can become another user")
+is_root = pytest.mark.skipif(os.getuid() != 0, reason="needs root")
 
 
 @pytest.fixture

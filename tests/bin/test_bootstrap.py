@@ -1,0 +1,141 @@
+"""bin/bootstrap.py on hosts that lack locks, permissions, venv or pip."""
+
+import errno
+import importlib.util
+import subprocess
+import sys
+from pathlib import Path
+from types import ModuleType
+from typing import BinaryIO
+
+import pytest
+
+from tests.support.paths import ROOT
+
+
+@pytest.fixture
+def bootstrap(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ModuleType:
+    """The bootstrap as a module, with its environment elsewhere."""
+    found = importlib.util.spec_from_file_location(
+        "bootstrap_under_test", ROOT / "bin/bootstrap.py"
+    )
+    module = importlib.util.module_from_spec(found)
+    found.loader.exec_module(module)
+    venv = tmp_path / ".venv"
+    for name, path in {
+        "VENV": venv,
+        "MARKER": venv / "marker",
+        "PYTHON": venv / "bin" / "python",
+        "LOG": venv / "log",
+    }.items():
+        monkeypatch.setattr(module, name, path)
+    return module
+
+
+def test_the_lock_works_where_only_writable_files_are_locked(
+    bootstrap: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As on NFS."""
+
+    def lock_as_nfs(file: BinaryIO, _operation: int) -> None:
+        if not file.writable():
+            raise OSError(errno.EBADF, "Bad file descriptor")
+
+    monkeypatch.setattr(bootstrap.fcntl, "flock", lock_as_nfs)
+    path = tmp_path / "file"
+    path.write_text("as it was")
+
+    with bootstrap.open_for_lock(path) as file:
+        bootstrap.lock_or_wait(file)
+
+    assert path.read_text() == "as it was"
+
+
+def test_a_file_system_without_locks_does_not_stop_the_first_run(
+    bootstrap: ModuleType,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    def refuse(_file: BinaryIO, _operation: int) -> None:
+        raise OSError(errno.ENOLCK, "No locks available")
+
+    monkeypatch.setattr(bootstrap.fcntl, "flock", refuse)
+    (tmp_path / "file").touch()
+
+    with bootstrap.open_for_lock(tmp_path / "file") as file:
+        bootstrap.lock_or_wait(file)
+
+    assert "without a lock (No locks available)" in capsys.readouterr().err
+
+
+def test_a_python_that_only_its_owner_may_start_is_named(
+    bootstrap: ModuleType, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+
+    def refuse(_kind: str, _command: str) -> None:
+        raise PermissionError(errno.EACCES, "Permission denied")
+
+    bootstrap.PYTHON.parent.mkdir(parents=True)
+    bootstrap.PYTHON.symlink_to("/nowhere/python3.12")
+    monkeypatch.setattr(bootstrap, "bring_up_to_date", refuse)
+    monkeypatch.setattr(sys, "argv", ["bootstrap.py", "run", "bin/cluster"])
+
+    with pytest.raises(SystemExit) as ended:
+        bootstrap.main()
+
+    assert ended.value.code == 75
+    err = capsys.readouterr().err
+    assert "you may not start /nowhere/python3.12" in err
+    assert "RAFTCACHE_PYTHON=/usr/bin/python3 bin/cluster" in err
+
+
+def test_a_command_that_starts_meanwhile_finds_the_project(bootstrap: ModuleType) -> None:
+    site_packages = bootstrap.VENV / "lib" / "python3.11" / "site-packages"
+    site_packages.mkdir(parents=True)
+    path = site_packages / "raftcache-project.pth"
+    path.write_text("as it was")
+
+    with path.open() as read_by_python:
+        bootstrap.add_project()
+
+        assert read_by_python.read() == "as it was"
+    assert (site_packages / path.read_text().strip()).resolve() == ROOT
+
+
+def failing(words: str) -> object:
+    def call(arguments: list[str], **_: object) -> "subprocess.CompletedProcess[str]":
+        return subprocess.CompletedProcess(arguments, 1, stdout=words)
+
+    return call
+
+
+def test_missing_venv_module_is_reported(
+    bootstrap: ModuleType, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(bootstrap, "call", failing("x\npython3: No module named venv\n"))
+    monkeypatch.setattr(bootstrap.shutil, "which", lambda name: name == "apt-get")
+
+    with pytest.raises(SystemExit) as ended:
+        bootstrap.make_venv("bin/cluster")
+
+    assert ended.value.code == 69
+    err = capsys.readouterr().err
+    assert "cannot make environments: python3: No module named venv" in err
+    assert "What helps:  sudo apt-get install python3-venv python3-pip" in err
+
+
+@pytest.mark.parametrize("words", ["No module named pip", "pip 20.0.1 from somewhere"])
+def test_missing_pip_and_ensurepip_are_reported(
+    words: str,
+    bootstrap: ModuleType,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    monkeypatch.setattr(bootstrap, "call", failing(words))
+
+    with pytest.raises(SystemExit) as ended:
+        bootstrap.pip("bin/cluster")
+
+    assert ended.value.code == 69
+    assert "has neither pip nor ensurepip" in capsys.readouterr().err

@@ -1,0 +1,3 @@
+from tests.support.standalone_nodes import hosts
+
+__all__ = ["hosts"]
