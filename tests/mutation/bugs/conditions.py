@@ -1,4 +1,4 @@
-"""Mistakes with fences, transactions and ranges; with keys that slide, or go to make room."""
+"""Mistakes with fences, transactions, ranges, sliding TTLs and eviction."""
 
 from orchestrator.verification.simulation.world.planting import Edit, bug
 

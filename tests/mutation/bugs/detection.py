@@ -1,4 +1,4 @@
-"""Mistakes about the dead and the living: who is noticed too early, too often, or wrongly back."""
+"""Mistakes in detecting a dead leader, and in the early elections that follow."""
 
 from orchestrator.verification.simulation.world.planting import Edit, bug
 

@@ -1,4 +1,4 @@
-"""Mistakes about who is who: joining, incarnations, lives in memory, members that were removed."""
+"""Mistakes with the identity of nodes: joining, incarnations and removed members."""
 
 from orchestrator.verification.simulation.world.planting import Edit, bug
 

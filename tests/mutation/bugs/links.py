@@ -1,4 +1,4 @@
-"""Mistakes in handing the leadership over, and in the faults that are made on purpose."""
+"""Mistakes in leadership transfers and in fault injection."""
 
 from orchestrator.verification.simulation.world.planting import Edit, bug
 

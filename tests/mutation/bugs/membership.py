@@ -1,4 +1,4 @@
-"""Mistakes in configuration changes, each a rule of thesis chapter 4 that is missed (§6)."""
+"""Mistakes in configuration changes (§6, thesis chapter 4)."""
 
 from orchestrator.verification.simulation.world.planting import Edit, bug
 
@@ -22,7 +22,7 @@ MEMBERSHIP_BUGS = (
             "if state.commit_index < state.term_start_index:",
             "if False:",
         ),
-        # A node lets such changes wait, and the rule is looked at once more below.
+        # The rule is checked in several places.
         Edit(f"{_NODE}.start", "if state.commit_index < state.term_start_index:", "if False:"),
         world="reconfiguration",
     ),

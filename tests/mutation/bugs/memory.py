@@ -1,10 +1,10 @@
-"""Mistakes of what a server keeps in mind: answers to numbers, a fence's key, what is to tell."""
+"""Mistakes with saved replies, fences and undelivered events."""
 
 from orchestrator.verification.simulation.world.planting import Edit, bug
 
 _SESSIONS = "raftcache.store.sessions:Sessions"
 
-# With these a restored state is believed although its digest is another one's.
+# These edits let a restore accept a state with a wrong digest.
 _UNCHECKED = (
     Edit(
         "raftcache.store.snapshots.reader:Restorer._on_end",

@@ -1,4 +1,4 @@
-"""Mistakes between the core and the world: replies, hand-ons, snapshots on their way (§7, §8)."""
+"""Mistakes of a node around the Raft core: replies, forwarding, snapshot transfers (§7, §8)."""
 
 from orchestrator.verification.simulation.world.planting import Edit, bug
 

@@ -1,4 +1,4 @@
-"""Mistakes of reads at followers: whom is asked, about what, and when it holds (thesis §6.4)."""
+"""Mistakes in reads at followers (thesis §6.4)."""
 
 from orchestrator.verification.simulation.world.planting import Edit, bug
 

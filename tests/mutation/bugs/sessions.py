@@ -1,4 +1,4 @@
-"""Mistakes with sessions: what is done once, how long they live, which keys die with them."""
+"""Mistakes with sessions: deduplication, expiry and bound keys."""
 
 from orchestrator.verification.simulation.world.planting import Edit, bug
 

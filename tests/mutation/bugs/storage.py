@@ -1,4 +1,4 @@
-"""Mistakes in what the disk is asked for, and in what is read back from it (Figure 2)."""
+"""Mistakes in writing and recovering the data on disk (Figure 2)."""
 
 from orchestrator.verification.simulation.world.planting import Edit, bug
 

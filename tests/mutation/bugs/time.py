@@ -1,4 +1,4 @@
-"""Mistakes about time: the cluster's clock, keys with deadlines, ticks that were slept through."""
+"""Mistakes with the cluster's clock, deadlines of keys and missed ticks."""
 
 from orchestrator.verification.simulation.world.planting import Edit, bug
 

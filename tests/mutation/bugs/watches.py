@@ -1,4 +1,4 @@
-"""Mistakes with watches: what is told of the past and of the present, and when."""
+"""Mistakes with watches: missing, repeated, wrong or late events."""
 
 from orchestrator.verification.simulation.world.planting import Edit, bug
 
