@@ -365,7 +365,7 @@ def _draw_kinds(random: Random, kinds: tuple[str, ...] = tuple(GENERAL)) -> tupl
 
 
 def _within_durability(profile: Profile) -> Profile:
-    """Remove faults that would lose data with this durability (seed 3000031)."""
+    """Remove faults that would lose data with this durability."""
     if profile.durability == "fsync":
         return profile
     is_memory = profile.durability == "memory"

@@ -28,7 +28,7 @@ class ProcessHistory:
     sent: tuple[Term, Role] | None = None
     """Its term and role after the last turn whose output has left completely.
 
-    A node that is paused while it sends, sends the rest later (seed 2000025).
+    A node that is paused while it sends, sends the rest later.
     """
     members_sent: KnownMembers | None = None
     """The members that it knew then."""

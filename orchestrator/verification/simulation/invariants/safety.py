@@ -196,7 +196,7 @@ class Checks:
         for process in processes:
             before, state = process.history.whole_state, process.server.raft.state
             if before is not None:
-                # Another transfer to the same target may have begun since (seed 8200271), or
+                # Another transfer to the same target may have begun since, or
                 # another leadership, with changes of its log in between. Turns check these.
                 is_same_term = state.current_term == before.current_term
                 role = before.role if is_same_term else Role.FOLLOWER

@@ -35,7 +35,7 @@ def fail_call(faults: FaultInjector, random: Random, name: str) -> None:
     call, code = random.choice(CALLS), random.choice((errno.EIO, errno.ENOSPC))
     if call == "read" and code == errno.EIO:
         # An unreadable sector is like a damaged one: at most one node has them, and only while no
-        # other node has lost data (seed 50000286).
+        # other node has lost data.
         others_lose = {"lose_state", "corrupt_all_snapshots"} & {*faults.cluster.profile.faults}
         if others_lose or (faults.unreadable or name) != name:
             code = errno.ENOSPC
@@ -68,8 +68,8 @@ def corrupt_snapshot(faults: FaultInjector, random: Random, name: str) -> bool:
     """Kill a process, and damage its newest snapshot if an older one can replace it.
 
     The log must continue from the older one. It doesn't if it has restarted after the newest one,
-    even by a write that is not synced yet (seed 30000249), or if it was freed up to the newest one
-    and a power cut then restored the older one (seed 50000492).
+    even by a write that is not synced yet, or if it was freed up to the newest one
+    and a power cut then restored the older one.
     """
     if faults.cluster.profile.snapshots_kept < 2:
         return False
@@ -182,7 +182,7 @@ def swap_directories(faults: FaultInjector, random: Random, name: str) -> bool:
     if not others:
         return False
     other = faults.cluster.hosts[random.choice(others)]
-    # A node joins anew if its directory has no identity (seed 160179).
+    # A node joins anew if its directory has no identity.
     if IDENTITY_NAME not in other.files():
         return False
     faults.cluster.kill(name)

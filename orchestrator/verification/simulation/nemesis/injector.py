@@ -110,7 +110,7 @@ class FaultInjector:
         assert name not in self.misplaced, f"{name} starts with what is not its own"
         self.repairs.pop(name, None)
         if not self.running:
-            process.end_disk_faults()  # After the faults, no node gets a slow disk (seed 1006040).
+            process.end_disk_faults()  # After the faults, no node gets a slow disk.
         if name in self.with_older_snapshot and process.is_open:
             self.with_older_snapshot.discard(name)
             lacks = process.recovered.lacks_snapshot

@@ -15,7 +15,7 @@ from ..world.calls import Call
 from ..world.io_threads import SLOW_FACTOR
 
 FOUND_MAX = 10
-REST_MS = 2_500  # A watch of a second may have another one of grace (seed 5100020).
+REST_MS = 2_500  # A watch of a second may have another one of grace.
 """How long a node may keep state of ended requests."""
 REST_STEP_MS = 20
 LATE_TICKS = 5
@@ -48,7 +48,7 @@ def _check_past(cluster: SimulatedCluster) -> None:
     """Check that all nodes have the same history: past revisions, and digests of past indexes.
 
     All have applied the same entries. Late requests of clients may add entries that some nodes know
-    earlier than others (seed 7003834), so the newest index is read once, at the start.
+    earlier than others, so the newest index is read once, at the start.
     """
     store = cluster.process(cluster.names[0]).server.store
     newest_rev, newest = store.store_rev, store.last_applied
@@ -71,7 +71,7 @@ def check_rest(cluster: SimulatedCluster) -> None:
 
     A node counts the timeout from when it reads the request, perhaps after a pause. If it has
     forwarded the request and the frame was lost, it waits for the whole timeout: three seconds for
-    a membership change (seed 7002054).
+    a membership change.
     """
     profile = cluster.profile
     # One write may be the slowest that this profile allows.

@@ -31,7 +31,7 @@ def heal_cluster(faults: FaultInjector) -> None:
         AssertionError: it took too long.
     """
     cluster = faults.cluster
-    # Nodes that are stopping end first, and those whose disk has failed (seed 3000053).
+    # Nodes that are stopping end first, and those whose disk has failed.
     cluster.run_until(
         lambda: not any(process.stopping or _has_failed(process) for process in cluster.alive),
         within_ms=STOPS_MS,
@@ -121,7 +121,7 @@ def settle_members(faults: FaultInjector) -> None:
     """Wait for the end of membership changes, and retire hosts that are no members.
 
     A change may still begin when all seems quiet: the request may be on its way, or wait until the
-    leader has committed an entry of its term (seed 7002390). So first wait for the reply, or until
+    leader has committed an entry of its term. So first wait for the reply, or until
     the request has certainly timed out.
     """
     cluster = faults.cluster

@@ -67,7 +67,7 @@ class WatchClients:
         if entry.kind is EntryKind.COMMANDS:
             self._machine.apply(entry.index, entry.data)
         else:
-            # A new leader restarts the TTL of sessions, here as on the nodes (seed 20040).
+            # A new leader restarts the TTL of sessions, here as on the nodes.
             self._machine.apply_empty(entry.index, begins_term=entry.kind is EntryKind.NOOP)
 
     def verify(self) -> None:
@@ -184,7 +184,7 @@ class _WatchClient(Client):
         is_gone = self._next_rev is not None and self._next_rev < oldest
         assert is_gone, f"revision {self._next_rev} is kept, the oldest is {oldest}"
         # As in `_take`, the node may know of an entry that no other node knows, and which has no
-        # revision: a compaction (seed 20001248).
+        # revision: a compaction.
         self._oldest = max(self._oldest, oldest)
         self._next_rev = oldest
 
