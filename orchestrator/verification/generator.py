@@ -23,7 +23,10 @@ ADOPT = 0.6
 """The probability that a client uses another client's lock as its fence."""
 RELEASE = 0.4
 """The probability that a client releases its lock, and continues to use it."""
-_SAME_NAMES = ("value", "by", "if_mod_rev", "if_value", "sliding", "prefix")
+_SAME_NAMES = (
+    *("value", "by", "if_mod_rev", "if_value", "sliding", "prefix"),
+    *("offset", "target", "move", "replace", "if_ttl", "only"),
+)
 """The fields that a history has as they are in a request."""
 
 
@@ -136,12 +139,15 @@ def arguments_of(
     ttl_ms, fence = request.get("ttl_ms"), request.get("fence")
     if ttl_ms is not None:
         ttl_ms = 0 if clock_rate is None else ttl_ms * 1_000 // clock_rate
+    same = {name: request[name] for name in _SAME_NAMES if name in request}
+    if isinstance(same.get("by"), str):
+        same["value"] = same.pop("by")
     return Arguments(
         ttl_ms=ttl_ms,
         session=session if request.get("bind") else None,
         fence=None if fence is None else Fence(**fence),
         compare=tuple(Compare(**one) for one in request.get("compare", ())),
-        then=parts("then"),
+        then=parts("then") or parts("do"),
         otherwise=parts("else"),
-        **{name: request[name] for name in _SAME_NAMES if name in request},
+        **same,
     )

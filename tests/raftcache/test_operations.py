@@ -90,7 +90,6 @@ def in_batch(row):
 PROTOCOL_ONLY = {"set_deadline", "mark", "stat", "group"}
 """The Redis gateway sends these itself."""
 NOT_IN_CLIENT_BATCHES = {"range", "delete_range", *PROTOCOL_ONLY}
-EDITS = {"incr_float", "append", "copy"}
 LAYERS = [
     Layer("raftcache/protocol/operations.py", of_store, lambda row: row.request in BUILDERS),
     Layer("raftcache/store/commands.py", executed, is_in_log_format),
@@ -137,7 +136,6 @@ LAYERS = [
         "orchestrator/verification/checker/history.py",
         lambda row: row.writes and row.role == "write",
         lambda row: row.name in get_args(get_type_hints(history.Operation)["op"]),
-        PROTOCOL_ONLY | EDITS,  # No history has them; the model of the simulator checks them.
     ),
     Layer(
         "docs/protocol.md",

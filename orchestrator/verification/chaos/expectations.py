@@ -6,7 +6,7 @@ from ..checker.history import Operation
 from ..report.report import Expectation
 from .scenario import Limits
 
-_ANSWERS = frozenset({"conflict", "fenced", "aborted"})
+_ANSWERS = frozenset({"conflict", "fenced", "aborted", "wrong_type"})
 """Errors that are the answer to a condition, and no failure of the request."""
 
 

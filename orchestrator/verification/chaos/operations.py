@@ -31,8 +31,9 @@ from raftcache.client import Operation as ClientOperation
 from ..checker.history import Arguments, Part, Result, text
 from ..checker.projection import bytes_of
 from ..generator import Fields, RequestGenerator, arguments_of
+from .edits import draw_edit, send_edit
 from .recording import HistoryRecorder, result_of, written_result
-from .scenario import MIXED, Load
+from .scenario import EDITS, MIXED, Load
 
 LOCKS = 2
 TTLS_MS = (300, 1_000, 3_000)
@@ -70,13 +71,18 @@ class RandomOperations:
             ttls_ms=TTLS_MS,
         )
         self._new_value = unique_values(self._name, chance, load).__next__
+        self._marks: dict[str, int] = {}
         self._session = 0
         self._since_ns = time.monotonic_ns()
         """The earliest time at which the next new session may have been opened."""
 
     def perform(self) -> None:
         """Do the next operation."""
-        op, request = self._generator.draw(*self._draw_kind_and_key(), self._new_value)
+        kind, key = self._draw_kind_and_key()
+        if kind in EDITS:
+            self._edit(kind, key)
+            return
+        op, request = self._generator.draw(kind, key, self._new_value)
         if request.get("bind") and not self._has_session():
             return
         key, args = request.get("key", ""), arguments_of(request, session=self._session)
@@ -104,6 +110,15 @@ class RandomOperations:
         if self._load.mixed and self._has_session():
             with suppress(OutcomeUnknown):
                 self._record("session_close", "", Arguments(session=self._session), close)
+
+    def _edit(self, op: str, key: str) -> None:
+        other = draw_key(self._chance, self._load, op)
+        request = draw_edit(self._chance, op, key, other, self._marks)
+        key, args = request.get("key", ""), arguments_of(request)
+        with suppress(RequestError):
+            result = self._record(op, key, args, lambda: send_edit(self._client, op, request))
+            if result.mark is not None:
+                self._marks = {key: result.mark}
 
     def _draw_kind_and_key(self) -> tuple[str, str]:
         chance, load, generator = self._chance, self._load, self._generator
@@ -165,7 +180,7 @@ def draw_kind(chance: random.Random, load: Load) -> tuple[str, str]:
 def draw_key(chance: random.Random, load: Load, write: str) -> str:
     """Draw a key for a kind of write."""
     group = "mixed" if write in MIXED else "counter" if write == "incr" else "register"
-    return f"{group}/{chance.randrange(load.keys)}"
+    return f"{'edited' if write in EDITS else group}/{chance.randrange(load.keys)}"
 
 
 def unique_values(client: str, chance: random.Random, load: Load) -> Iterator[str]:

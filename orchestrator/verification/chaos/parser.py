@@ -154,7 +154,7 @@ class _Reading:
         if values.get("protocol") == "redis":
             self.shape += "gateway: {redis: auto}\n"
             for word in filter(given.get, NATIVE_ONLY):
-                what = f"load.mix.{word}: the Redis protocol has no such operation"
+                what = f"load.mix.{word}: is only sent with `protocol: native`"
                 self._problem(marks[f"mix_{word}"], what)
         largest = values.get("value_bytes_max", 0)
         if largest > self.spec.value_bytes:

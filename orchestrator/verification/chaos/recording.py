@@ -66,7 +66,8 @@ class HistoryRecorder:
     def keys(self) -> list[Text]:
         """The keys of all operations, in the order of their first use."""
         with self._lock:
-            found = dict.fromkeys(one.key for one in self.operations if one.key)
+            singles = [one for whole in self.operations for one in history.executed(whole)]
+        found = dict.fromkeys(key for one in singles for key in (one.key, one.args.target) if key)
         return [key if isinstance(key, str) else key.b64 for key in found]
 
     def record(

@@ -27,9 +27,11 @@ ACTIONS = (*BREAKING, "restart", *CUTTING, *MENDING, *ADMINISTERING, "run")
 MIX = {"get": 4, "set": 3, "cas": 1, "incr": 2, "delete": 0}
 MIXED = ("ttl", "sliding", "bind", "expire", "delete_range", "txn", "fence")
 """Operations, and fields of a set, as they are called on the wire; on keys of their own."""
-OPERATIONS = (*MIX, *MIXED)
-NATIVE_ONLY = ("sliding", "bind", "delete_range", "fence")
-"""What the Redis protocol has no command for."""
+EDITS = ("append", "incr_float", "copy", "set_deadline", "group", "mark")
+"""Operations that share another set of keys."""
+OPERATIONS = (*MIX, *MIXED, *EDITS)
+NATIVE_ONLY = ("sliding", "bind", "delete_range", "fence", *EDITS)
+"""What the load does not send through the Redis protocol."""
 
 
 class Load(msgspec.Struct, frozen=True, kw_only=True):
@@ -56,7 +58,7 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def mixed(self) -> bool:
         """Whether it does more than reading, setting, counting and deleting single keys."""
-        return any(self.mix.get(word) for word in MIXED)
+        return any(self.mix.get(word) for word in (*MIXED, *EDITS))
 
 
 class Step(msgspec.Struct, frozen=True, kw_only=True):

@@ -2,10 +2,12 @@
 
 - ``history``: the file format of recorded operations.
 - ``model``: the sequential specification of one key.
+- ``simplify``: rewrites copies, deadlines and groups as simpler operations.
 - ``projection``, ``expiry``: splits a history by key, and adds expiry as possible deletes.
 - ``moves``, ``search``: the search for a linearization.
 - ``linearizability``: the verdict for each key and for the history.
 - ``revisions``: checks across keys, by revisions.
+- ``marks``: checks that marks end with a change, and only then.
 - ``explain``: the smallest contradiction, in a sentence.
 - ``summary``: statistics of the writes.
 - ``check``: all of this in one call.

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from .history import Arguments, Compare, Operation, Part, Result, Text
+from .history import DERIVING, Arguments, Compare, Operation, Part, Result, Text
 
 MS = 1_000_000
 _EXPIRED = "session_expired"
@@ -55,12 +55,16 @@ class Lifetimes:
         """The operations on each key that may affect its TTL, by their name."""
         self._limited: dict[Text, None] = {}
         """Keys that may expire."""
+        self._copies: dict[tuple[Text, Text], None] = {}
+        """Sources and targets."""
 
     def note(self, key: Text, op: str, args: Arguments, operation: Operation) -> None:
         """Record an operation on a key, or a part of a transaction."""
         if operation.outcome == "failed" or op in {"get", "delete"}:
             return
-        self._changes[key, op].append((operation, args))
+        self._changes[key, "derive" if op in {"incr", *DERIVING} else op].append((operation, args))
+        if op == "copy":
+            self._copies[args.target, key] = None
         if args.ttl_ms is not None or args.session is not None:
             self._limited[key] = None
 
@@ -86,18 +90,23 @@ class Lifetimes:
 
     def endings(self, keys: Mapping[Text, object]) -> Iterator[Operation]:
         """Yield a delete for each expiry that is possible, or certain because a session ended."""
+        while more := [
+            target
+            for source, target in self._copies
+            if source in self._limited and target not in self._limited
+        ]:
+            self._limited |= dict.fromkeys(more)
         for key in self._limited:
             if key not in keys:
                 continue
-            sets, increments = self._changes[key, "set"], self._changes[key, "incr"]
-            for operation, args in (*sets, *increments):
+            sets, derived = self._changes[key, "set"], self._changes[key, "derive"]
+            for operation, args in (*sets, *derived):
                 moment_ns = self._earliest_ns(key, operation, args)
                 if moment_ns is not None:
-                    # Increments change the value but keep the TTL, so the delete applies to any
-                    # value.
-                    value = None if increments else args.value
+                    # A derived value keeps the TTL, so the delete applies to any value.
+                    value = None if derived else args.value
                     yield _ending(key, Arguments(if_value=value), moment_ns)
-            if not increments:
+            if not derived:
                 yield from self._ended(key, sets)
 
     def _earliest_ns(self, key: Text, operation: Operation, args: Arguments) -> int | None:
@@ -105,6 +114,8 @@ class Lifetimes:
         moments: list[int] = []
         if args.ttl_ms is not None:
             moments.append(operation.call_ns + _time_ns(args.ttl_ms, sliding=args.sliding))
+        if args.target in self._limited:  # A copy has the deadline of its source.
+            moments.append(operation.call_ns)
         slides = any(one.sliding for _, one in self._changes[key, "set"])
         for other, asked in self._changes[key, "expire"]:
             after = other.return_ns is None or other.outcome == "unknown"

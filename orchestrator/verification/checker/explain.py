@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Sequence
 
 import msgspec
 
-from .history import Binary, Operation, Text, number
+from .history import DERIVING, Binary, Operation, Text, number
 from .linearizability import DEFAULT_BUDGET, Budget
 from .model import Value, value_of
 from .moves import moves_of
@@ -172,7 +172,13 @@ def _asked(operation: Operation) -> str:
         return f"set {show(operation.args.value)} in"
     if operation.op == "incr" and operation.args.by != 1:
         return f"incr by {operation.args.by} of"
-    return operation.op
+    if operation.op == "copy":
+        return f"copy of {show(operation.args.target)} to"
+    return (
+        f"{operation.op} {show(operation.args.value)} to"
+        if operation.op in DERIVING
+        else operation.op
+    )
 
 
 def _answered(operation: Operation, when: str) -> str:
@@ -182,9 +188,9 @@ def _answered(operation: Operation, when: str) -> str:
     if operation.outcome == "failed":
         found = "" if operation.error != "conflict" else f", finding {show(result.value)}{revision}"
         return f"was refused with {operation.error}{when}{found}"
-    if operation.op in {"get", "incr"}:
+    if operation.op in {"get", "incr", "incr_float"}:
         return f"returned {show(result.value)}{when}{revision}"
-    was = ""
+    was = "" if result.size is None else f", with the size {result.size}"
     if operation.op == "delete" and result.deleted is not None:
         was = ", deleting the key" if result.deleted else ", finding no key"
     if operation.op == "set" and result.created:
@@ -223,7 +229,7 @@ def _alone(last: Operation, operations: Sequence[Operation], clock: _Clock) -> s
         most = sum(max(0, o.args.by) for o in sent)
         if most < total:
             return f"although all increments sent by then add up to no more than {most}"
-    if last.op == "get" and value is not None:
+    if last.op == "get" and value is not None and all(o.op not in DERIVING for o in operations):
         return_ns = last.return_ns or 0
         writers = [o for o in operations if o.args.value == value and o.op == "set"]
         effective = [o for o in writers if o.mutates]

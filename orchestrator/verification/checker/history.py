@@ -10,7 +10,7 @@ would make the verdict worthless.
 
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import BinaryIO, Literal, TypeAlias
+from typing import BinaryIO, Literal, TypeAlias, get_args
 
 import msgspec
 
@@ -23,8 +23,19 @@ EARLY_MS = 2
 OBSERVING_ERRORS = frozenset({"conflict", "wrong_type", "out_of_range"})
 """Refusals that depend on the key's state, and so reveal it as a read does."""
 
-UNCHANGING = frozenset({"get", "expire", "session_open", "session_keepalive", "session_close"})
+UNCHANGING = frozenset(
+    {"get", "expire", "mark", "session_open", "session_keepalive", "session_close"}
+)
 """Operations that change no value and no revision."""
+
+DERIVING = frozenset({"append", "incr_float", "copy"})
+"""Operations that can write a value that is in no request, other than an integer."""
+
+COMPOUND = frozenset({"txn", "group"})
+
+KeyOp: TypeAlias = Literal[
+    "get", "set", "delete", "incr", "expire", "append", "incr_float", "copy", "set_deadline", "mark"
+]
 
 
 class HistoryError(Exception):
@@ -70,10 +81,10 @@ class Fence(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Compare(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """One comparison of a ``txn``."""
+    """One comparison of a ``txn`` or a ``group``."""
 
     key: Text
-    field: Literal["value", "mod_rev", "create_rev", "key_version", "exists"]
+    field: Literal["value", "mod_rev", "create_rev", "key_version", "exists", "deadline_ms", "mark"]
     cmp: Literal["=", "!=", "<", ">"] = "="
     to: Text | int | bool
 
@@ -84,7 +95,7 @@ class Arguments(
     """The arguments of an operation. Each operation uses some of them."""
 
     value: Text | None = None
-    """What a ``set`` writes."""
+    """What a ``set`` or an ``append`` writes, or what an ``incr_float`` adds."""
     by: int = 1
     """What an ``incr`` adds."""
     if_mod_rev: int | None = None
@@ -106,13 +117,22 @@ class Arguments(
     compare: tuple[Compare, ...] = ()
     then: tuple["Part", ...] = ()
     otherwise: tuple["Part", ...] = msgspec.field(default=(), name="else")
+    offset: int | None = None
+    """Where an ``append`` writes; None: at the end."""
+    target: Text = ""
+    """For ``copy``, like ``move`` and ``replace``."""
+    move: bool = False
+    replace: bool = True
+    if_ttl: bool | None = None
+    """Condition of a ``set_deadline``, like ``only``."""
+    only: Literal["later", "earlier"] | None = None
 
 
 class Part(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """One operation of a ``txn``."""
+    """One operation of a ``txn`` or a ``group``."""
 
-    op: Literal["get", "set", "delete", "incr", "expire"]
-    key: Text
+    op: Literal[KeyOp, "group"]
+    key: Text = ""
     args: Arguments = Arguments()
 
 
@@ -145,9 +165,17 @@ class Result(
     session: int | None = None
     """For ``session_open``."""
     succeeded: bool | None = None
-    """For ``txn``: whether all comparisons held."""
+    """For ``txn`` and ``group``: whether all comparisons held."""
     results: tuple["Result", ...] = ()
-    """For ``txn``: the results of the operations that were done."""
+    """For ``txn`` and ``group``: the results of the operations that were done."""
+    error: str | None = None
+    """For an operation of a ``group`` that failed."""
+    size: int | None = None
+    """For ``append``: the new length."""
+    copied: bool | None = None
+    changed: bool | None = None
+    """For ``set_deadline``: the key existed, and the conditions held."""
+    mark: int | None = None
 
 
 class Operation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -155,16 +183,7 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     client: str
     op: Literal[
-        "get",
-        "set",
-        "delete",
-        "incr",
-        "expire",
-        "delete_range",
-        "txn",
-        "session_open",
-        "session_keepalive",
-        "session_close",
+        KeyOp, "delete_range", "txn", "group", "session_open", "session_keepalive", "session_close"
     ]
     key: Text = ""
     """Empty if there are several keys, or none."""
@@ -186,7 +205,7 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def observes(self) -> bool:
         """Whether the answer reveals the key's state."""
         if self.outcome == "failed":
-            return self.error in OBSERVING_ERRORS and self.op != "txn"
+            return self.error in OBSERVING_ERRORS and self.op not in COMPOUND
         return self.outcome == "ok"
 
     @property
@@ -195,7 +214,30 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         if self.outcome == "failed" or self.op in UNCHANGING:
             return False
         parts = (*self.args.then, *self.args.otherwise)
-        return self.op != "txn" or any(part.op not in UNCHANGING for part in parts)
+        return self.op not in COMPOUND or any(part.op not in UNCHANGING for part in parts)
+
+
+def executed(operation: Operation) -> Iterator[Operation]:
+    """Yield the operations that a ``txn`` or ``group`` did or may have done; any other as it is."""
+    if operation.op not in COMPOUND:
+        yield operation
+        return
+    args, result = operation.args, operation.result
+    if operation.outcome == "ok":
+        parts, results = args.then if result.succeeded else args.otherwise, result.results
+    else:
+        parts = (*args.then, *args.otherwise)
+        results = (Result(),) * len(parts)
+    for part, own in zip(parts, results, strict=True):
+        yield from executed(as_operation(part, own, operation))
+
+
+def as_operation(part: Part, result: Result, whole: Operation) -> Operation:
+    """Return a part of a ``txn`` or a ``group`` as an operation with the same client and times."""
+    outcome = whole.outcome if result.error is None else "failed"
+    return msgspec.structs.replace(
+        whole, op=part.op, key=part.key, args=part.args, result=result, outcome=outcome
+    )
 
 
 class History(msgspec.Struct, frozen=True):
@@ -304,52 +346,67 @@ def _fault(operation: Operation) -> str | None:
             return f"`return_ns` is missing, though the outcome is `{operation.outcome}`"
     elif operation.return_ns < operation.call_ns:
         return "`return_ns` is before `call_ns`: the times must be of one monotonic clock"
-    if operation.op == "set" and operation.args.value is None:
-        return "a `set` needs `args.value`"
-    if operation.op in _KEYED and not operation.key:
-        return f"a `{operation.op}` needs `key`"
-    args = operation.args
-    if any(part.op == "set" and part.args.value is None for part in (*args.then, *args.otherwise)):
-        return "a `set` of a `txn` needs `args.value`"
-    if operation.op == "delete_range" and args.prefix is None and args.start is None:
+    return _fault_of_request(operation) or _fault_of_result(operation)
+
+
+def _fault_of_request(one: Operation | Part) -> str | None:
+    op, args = one.op, one.args
+    if op in {"set", "append", "incr_float"} and args.value is None:
+        return f"{_a(op)} needs `args.value`"
+    if op in _KEYED and not one.key:
+        return f"{_a(op)} needs `key`"
+    if op == "copy" and not args.target:
+        return "a `copy` needs `args.target`"
+    if args.offset is not None and args.offset < 0:
+        return "`args.offset` is negative"
+    if op == "delete_range" and args.prefix is None and args.start is None:
         return "a `delete_range` needs `args.prefix`, or `args.start` and `args.end`"
-    if operation.outcome == "ok":
-        return _fault_of_ok(operation)
-    return None
+    return _first_in(op, map(_fault_of_request, (*args.then, *args.otherwise)))
 
 
-def _fault_of_ok(operation: Operation) -> str | None:
-    result = operation.result
-    if operation.op == "get" and result.found is None:
-        return "a `get` that is ok needs `result.found`"
-    if operation.op == "get" and result.found and result.value is None:
+def _fault_of_result(operation: Operation) -> str | None:
+    if operation.outcome != "ok":
+        return None
+    op, args, result = operation.op, operation.args, operation.result
+    for name in _REQUIRED.get(op, ()):
+        if getattr(result, name) is None:
+            return f"{_a(op)} that is ok needs `result.{name}`"
+    if op == "get" and result.found and result.value is None:
         return "a `get` that found something needs `result.value`"
-    if operation.op == "incr" and number(result.value) is None:
+    if op == "incr" and number(result.value) is None:
         return "an `incr` that is ok needs its sum in `result.value`, as decimal text"
-    if operation.op == "expire" and result.found is None:
-        return "an `expire` that is ok needs `result.found`"
-    if operation.op == "session_open" and (result.session is None or operation.args.ttl_ms is None):
+    if op == "session_open" and (result.session is None or args.ttl_ms is None):
         return "a `session_open` that is ok needs `args.ttl_ms` and `result.session`"
-    if operation.op == "txn":
-        return _fault_of_txn(operation)
-    return None
-
-
-def _fault_of_txn(operation: Operation) -> str | None:
-    result, args = operation.result, operation.args
-    if result.succeeded is None:
-        return "a `txn` that is ok needs `result.succeeded`"
+    if op not in COMPOUND:
+        return None
     parts = args.then if result.succeeded else args.otherwise
     if len(parts) != len(result.results):
-        return f"a `txn` that did {len(parts)} operations has {len(result.results)} results"
-    for part, told in zip(parts, result.results, strict=True):
-        fault = _fault_of_ok(Operation(client="", op=part.op, outcome="ok", call_ns=0, result=told))
-        if fault is not None:
-            return f"in a `txn`: {fault}"
-    return None
+        return f"a `{op}` that did {len(parts)} operations has {len(result.results)} results"
+    done = (as_operation(*pair, operation) for pair in zip(parts, result.results, strict=True))
+    return _first_in(op, map(_fault_of_result, done))
 
 
-_KEYED = frozenset({"get", "set", "delete", "incr", "expire"})
+def _first_in(op: str, faults: Iterable[str | None]) -> str | None:
+    return next((f"in a `{op}`: {fault}" for fault in faults if fault is not None), None)
+
+
+def _a(op: str) -> str:
+    return f"{'an' if op[0] in 'aei' else 'a'} `{op}`"
+
+
+_KEYED = frozenset(get_args(KeyOp))
+_REQUIRED = {
+    "get": ("found",),
+    "expire": ("found",),
+    "append": ("size",),
+    "incr_float": ("value",),
+    "copy": ("found", "copied"),
+    "set_deadline": ("changed",),
+    "mark": ("mark",),
+    "txn": ("succeeded",),
+    "group": ("succeeded",),
+}
+"""The fields that the result of a successful operation must have."""
 _DIGITS_MAX = 20
 """The longest spelling of a signed 64-bit integer."""
 

@@ -8,14 +8,17 @@ of the others. When the budget ends, the verdict is ``unknown``.
 import enum
 import time
 from collections.abc import Callable, Iterable, Sequence
+from itertools import islice
 
 import msgspec
 
 from .history import EARLY_MS, Operation, Text
+from .marks import check_marks
 from .moves import moves_of
 from .projection import by_key
-from .revisions import Breach, find_breaches
+from .revisions import BREACHES_MAX, Breach, find_breaches
 from .search import Evidence, search
+from .simplify import simplify
 
 SECONDS_MAX = 60.0
 NODES_MAX = 2_000_000
@@ -78,7 +81,8 @@ def check(
     ``early_ms``: keys and sessions may expire this much before their TTL ends.
     """
     all_of_them = list(operations)
-    keys = by_key(all_of_them, early_ms)
+    simple = simplify(all_of_them)
+    keys = by_key(simple, early_ms)
     deadline = budget.clock() + budget.seconds
     faults = []
     nodes = 0
@@ -88,7 +92,8 @@ def check(
         if checked.verdict is not Verdict.VALID:
             faults.append(checked)
     faults.sort(key=lambda fault: fault.verdict is Verdict.UNKNOWN)
-    breaches = find_breaches(all_of_them, early_ms)
+    breaches = find_breaches(simple, early_ms)
+    breaches += tuple(islice(check_marks(simple, keys), BREACHES_MAX))
     verdict = faults[0].verdict if faults else Verdict.VALID
     return Check(
         Verdict.INVALID if breaches else verdict,

@@ -3,7 +3,8 @@
 A key is a register with revisions (get, set, delete, conditions) and a counter. The store's
 revision rises with every change of any key, so for one key it only tells the order. A state knows
 the key's revision, or after a change with unknown outcome only a lower bound. A missing key has
-revision 0, and the bound stays.
+revision 0, and the bound stays. After a copy of an unknown value, or an ``append`` or
+``incr_float`` without an answer, the value is ``UNKNOWN`` until an answer shows it.
 
 Revisions also give the order of the acknowledged changes. ``Step.low`` is the last revision before
 the step's own that any answer mentions. If the key has not reached it yet, the step would make that
@@ -14,15 +15,21 @@ answer impossible, so it is refused. This keeps the search almost linear.
 names this operation.
 """
 
-from collections.abc import Iterator
+import math
+import re
+from collections.abc import Iterable, Iterator
 from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from .history import Binary, Compare, Operation, Result, number
+from .history import DERIVING, Binary, Compare, Operation, Result, as_operation, number, text
 
 INTEGER_MIN = -(2**63)
 INTEGER_MAX = 2**63 - 1
+_SIZE_MAX = 64 * 1024 * 1024
+"""Longer values are not built."""
+_ORDINARY = re.compile(rb"[+-]?(?=\.?\d)\d{0,99}(\.\d{0,99})?(e[+-]?\d\d?)?", re.IGNORECASE)
+_UNUSUAL = re.compile(rb"[+-]?(inf.*|0x.*|[\d.]+(e[+-]?\d+)?)", re.IGNORECASE)
 
 
 class NotThisValue(msgspec.Struct, frozen=True):
@@ -33,10 +40,15 @@ class AnyValue(msgspec.Struct, frozen=True):
     """Stands for any value, or a missing key, where no certain value is needed."""
 
 
+class UnknownValue(msgspec.Struct, frozen=True):
+    """The value of an existing key, which may turn out to be any."""
+
+
+UNKNOWN: Final = UnknownValue()
 OTHER: Final = NotThisValue()
 ANYTHING: Final = AnyValue()
 
-Value: TypeAlias = str | int | Binary | NotThisValue | None
+Value: TypeAlias = str | int | Binary | NotThisValue | UnknownValue | None
 """The value of a key; None: no key. Decimal numbers are ints, so that ``incr`` and ``set`` agree.
 """
 
@@ -79,7 +91,10 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
         """Return the next state (the same object if nothing changes), or None: impossible."""
         value, revision, floor = state
         if self.value is not ANYTHING and self.value != value:
-            return None
+            if value is not UNKNOWN or self.value is None or isinstance(self.value, AnyValue):
+                return None
+            value = self.value
+            state = (value, revision, floor)
         if self.present is not None and self.present is (value is None):
             return None
         needed = self.revision
@@ -117,6 +132,8 @@ class NotCounted(Step, frozen=True):
 
     def effect(self, state: State) -> State | None:
         """The value was no number, or the sum would have been out of range."""
+        if state[0] is UNKNOWN:
+            return state
         before = counted(state[0])
         if before is None:
             return None if self.out_of_range else state
@@ -168,6 +185,8 @@ class Increment(Change, frozen=True, kw_only=True):
 
     def effect(self, state: State) -> State | None:
         """Add to the number. A missing key counts as 0."""
+        if state[0] is UNKNOWN:
+            return self.put(UNKNOWN if self.total is None else self.total, state[2])
         before = counted(state[0])
         if before is None:
             return None
@@ -175,6 +194,56 @@ class Increment(Change, frozen=True, kw_only=True):
         if self.total is not None and self.total != after:
             return None
         return self.put(after, state[2]) if INTEGER_MIN <= after <= INTEGER_MAX else None
+
+
+class Append(Change, frozen=True, kw_only=True):
+    """An ``append`` that was answered."""
+
+    part: bytes
+    offset: int | None
+    size: int
+
+    def effect(self, state: State) -> State | None:
+        """Write the bytes. A missing key counts as empty, and a gap is filled with zero bytes."""
+        if state[0] is UNKNOWN or self.size > _SIZE_MAX:
+            return self.put(UNKNOWN, state[2])
+        old = b"" if state[0] is None else _bytes_of(state[0])
+        start = len(old) if self.offset is None else self.offset
+        end = start + len(self.part)
+        if self.size != max(len(old), end):
+            return None
+        new = old[:start].ljust(start, b"\0") + self.part + old[end:]
+        return self.put(value_of(text(new)), state[2])
+
+
+class AddFloat(Change, frozen=True, kw_only=True):
+    """An ``incr_float`` that was answered."""
+
+    by: Value
+    total: Value
+    """None: it was refused."""
+
+    def effect(self, state: State) -> State | None:
+        """Compare the sum, to the precision of a double."""
+        before, by = _decimal(state[0]), _decimal(self.by)
+        if self.total is None:
+            return state if before is None or by is None or math.isnan(before + by) else None
+        total = _decimal(self.total)
+        if before is None or by is None or total is None:
+            return None
+        if abs(before + by - total) > (abs(before) + abs(by)) * 2**-50 + 1e-17:
+            return None
+        return self.put(self.total, state[2])
+
+
+def _decimal(value: Value) -> float | None:
+    """Return the number that ``incr_float`` reads; None: no number; NaN: it may be any, or none."""
+    if value is UNKNOWN:
+        return math.nan
+    data = b"0" if value is None else _bytes_of(value)
+    if _ORDINARY.fullmatch(data):
+        return float(data)
+    return math.nan if _UNUSUAL.fullmatch(data) else None
 
 
 class Comparison(msgspec.Struct, frozen=True):
@@ -188,6 +257,8 @@ class Comparison(msgspec.Struct, frozen=True):
         """Return whether it holds; None: the model doesn't know."""
         if self.field == "exists":
             return compared(value is not None, self.cmp, self.to)
+        if self.field in {"deadline_ms", "mark"} or (self.field == "value" and value is UNKNOWN):
+            return None
         if self.field == "value":
             if value is None:
                 return False  # A missing key has no value: nothing holds of it, not even "!=".
@@ -282,6 +353,8 @@ def step_of(operation: Operation, *, answered: bool = True, conditional: bool = 
         answered: require its answer; otherwise only the request counts.
         conditional: require its condition.
     """
+    if operation.op in DERIVING:
+        return _derived(operation) if answered else Write(to=UNKNOWN)
     if answered and operation.outcome == "failed":
         return _refused(operation)
     if operation.op == "get":
@@ -295,6 +368,18 @@ def step_of(operation: Operation, *, answered: bool = True, conditional: bool = 
         mod_rev = operation.result.mod_rev if answered else None
         return Increment(by=operation.args.by, total=total, mod_rev=mod_rev)
     return _change(operation, answered=answered, conditional=conditional)
+
+
+def _derived(operation: Operation) -> Step:
+    """Return the step of an ``append``, an ``incr_float``, or a ``copy`` to its key."""
+    args, result = operation.args, operation.result
+    if operation.op == "append":
+        return Append(part=_bytes_of(args.value), offset=args.offset, size=result.size or 0)
+    if operation.op == "copy":
+        to = UNKNOWN if result.value is None else _value(result)
+        return Write(value=ANYTHING if args.replace else None, to=to)
+    total = _value(result) if operation.outcome == "ok" else None
+    return AddFloat(by=args.value, total=total, mod_rev=result.mod_rev)
 
 
 def _get(result: Result) -> Step:
@@ -348,9 +433,12 @@ def parts_of(operation: Operation) -> Iterator[Operation]:
     parts = operation.args.then
     results = operation.result.results or (Result(),) * len(parts)
     for part, result in zip(parts, results, strict=True):
-        yield msgspec.structs.replace(
-            operation, op=part.op, key=part.key, args=part.args, result=result
-        )
+        yield as_operation(part, result, operation)
+
+
+def singles_of(operation: Operation) -> Iterable[Operation]:
+    """Return an operation on one key, or those of a transaction's part on one key."""
+    return parts_of(operation) if operation.op == "txn" else (operation,)
 
 
 def _test(compare: Compare) -> Comparison:

@@ -12,27 +12,27 @@ optional moves differ only in their call.
 - **Equal optional moves are used in the order of their calls.** In any linearization, two equal
 moves can be swapped. So their number says which ones were used.
 
+The first two do not apply to a key whose values are derived from others, as by ``append``.
 ``search`` has a fourth rule: an optional move must affect the next move.
 """
 
 from bisect import bisect_left
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Sequence
 
 import msgspec
 
-from .history import Binary, Operation, Result
+from .history import DERIVING, Binary, Operation, Result
 from .model import (
     OTHER,
     Change,
-    Conflict,
     Delete,
-    NotCounted,
     Read,
     Step,
     Transaction,
     Value,
     Write,
     parts_of,
+    singles_of,
     step_of,
     value_of,
 )
@@ -95,8 +95,9 @@ class _Preparation:
                 self.required.append((position, operation))
             elif operation.mutates:
                 self.optional.append((position, operation))
-        changes = [one for _, o in (*self.required, *self.optional) for one in _singles(o)]
+        changes = [one for _, o in (*self.required, *self.optional) for one in singles_of(o)]
         self.counting = any(one.op == "incr" for one in changes)
+        self.deriving = any(one.op in DERIVING for one in changes)
         self.writers: dict[Value, int] = {}
         """How many operations may have written each value."""
         for one in changes:
@@ -149,7 +150,7 @@ class _Preparation:
             type(step) is Delete
             and step.present is True
             and step.value is not OTHER
-            and not (self.counting and isinstance(step.value, int))
+            and not self._may_be_computed(step.value)
             and self.writers.get(step.value, 2) == 1  # type: ignore[arg-type]  # not Anything
         )
 
@@ -228,11 +229,7 @@ class _Preparation:
                 continue
             value = value_of(operation.args.value)
             observation = self.sightings.get(value)
-            if (
-                observation is None
-                or self.writers[value] > 1
-                or (self.counting and isinstance(value, int))
-            ):
+            if observation is None or self.writers[value] > 1 or self._may_be_computed(value):
                 continue
             # A value that was read before it was sent: the search finds this contradiction at the
             # read.
@@ -242,9 +239,8 @@ class _Preparation:
 
     def _move(self, operation: Operation, return_ns: int, observation: Observation | None) -> Move:
         step = self._step(operation, observation, answered=observation is None)
-        reads = isinstance(step, Read | Conflict | NotCounted) or (
-            isinstance(step, Transaction) and not step.changes
-        )
+        changes = step.changes if isinstance(step, Transaction) else not isinstance(step, Read)
+        reads = operation.outcome == "failed" or not changes
         return Move(step, operation.call_ns, return_ns, reads)
 
     def _step(
@@ -280,13 +276,11 @@ class _Preparation:
         return self.order[position - 1] if position else 0
 
     def _is_other(self, value: Value) -> bool:
-        # Increments may change a number to one that is mentioned.
-        return value not in self.values and not (self.counting and isinstance(value, int))
+        return value not in self.values and not self._may_be_computed(value)
 
-
-def _singles(operation: Operation) -> Iterable[Operation]:
-    """Return an operation, or those of a transaction."""
-    return parts_of(operation) if operation.op == "txn" else (operation,)
+    def _may_be_computed(self, value: object) -> bool:
+        """Whether an operation may compute this value, or another one from it."""
+        return self.deriving or (self.counting and isinstance(value, int))
 
 
 def _without_own_revision(one: Operation) -> Result:

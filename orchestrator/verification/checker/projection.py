@@ -10,16 +10,27 @@ from collections.abc import Iterable, Sequence
 import msgspec
 
 from .expiry import Lifetimes
-from .history import Arguments, Binary, Compare, Operation, Part, Result, Text
+from .history import (
+    COMPOUND,
+    DERIVING,
+    Arguments,
+    Binary,
+    Compare,
+    Operation,
+    Part,
+    Result,
+    Text,
+    executed,
+)
 
-_SINGLE = frozenset({"get", "set", "delete", "incr", "expire"})
+_SINGLE = frozenset({"get", "set", "delete", "incr", "expire", *DERIVING})
 
 
 def by_key(operations: Iterable[Operation], early_ms: int = 0) -> dict[Text, list[Operation]]:
     """Return the operations on each key.
 
     Args:
-        operations: a whole history.
+        operations: a whole history, simplified.
         early_ms: keys may expire this much before their TTL ends.
     """
     found: dict[Text, list[Operation]] = {}
@@ -56,7 +67,7 @@ def _take_apart(operation: Operation, found: dict[Text, list[Operation]]) -> Non
     if operation.op == "delete_range" and operation.outcome != "failed":
         for key in [key for key in found if _is_within(key, operation.args)]:
             found[key].append(_deleted(operation, key))
-    elif operation.op == "txn" and operation.outcome == "ok":
+    elif operation.op in COMPOUND and operation.outcome == "ok":
         _add_parts(operation, found, succeeded=bool(operation.result.succeeded))
     elif operation.op == "txn" and operation.outcome == "unknown":
         _add_parts(operation, found, succeeded=True)
@@ -106,8 +117,16 @@ def _add_parts(
             continue
         results = tuple(result.results[number] for number in chosen) if result.results else ()
         one = _part(operation, key, compares, parts)
-        told = Result(succeeded=succeeded, results=results, mod_rev=revision_of(result.results))
-        found[key].append(msgspec.structs.replace(one, result=told))
+        one = msgspec.structs.replace(one, result=Result(succeeded=True, results=results))
+        revision = _last_revision(one) if operation.op == "group" else revision_of(result.results)
+        answer = Result(succeeded=succeeded, results=results, mod_rev=revision)
+        found[key].append(msgspec.structs.replace(one, result=answer))
+
+
+def _last_revision(part: Operation) -> int | None:
+    """Return the revision of a group's last change of one key: each change has its own."""
+    changes = [one for one in executed(part) if one.mutates and one.result.deleted is not False]
+    return changes[-1].result.mod_rev if changes else None
 
 
 def _part(

@@ -12,7 +12,7 @@ from itertools import islice, pairwise
 import msgspec
 
 from .expiry import MS, Lifetimes
-from .history import UNCHANGING, Operation, Text
+from .history import COMPOUND, UNCHANGING, Operation, Text, executed
 from .projection import revision_of
 
 BREACHES_MAX = 20
@@ -42,7 +42,8 @@ def _breaches(operations: Sequence[Operation], early_ms: int) -> Iterator[Breach
     changes = sorted(_changes(operations), key=lambda change: change.revision)
     yield from _shared(changes)
     yield from _out_of_order(changes)
-    if any(operation.op == "txn" for operation in operations):
+    yield from _interrupted(operations, changes)
+    if any(operation.op in COMPOUND for operation in operations):
         yield from _torn(operations, _by_key(changes))
     if any(operation.args.fence is not None for operation in operations):
         yield from _unfenced(operations)
@@ -50,20 +51,35 @@ def _breaches(operations: Sequence[Operation], early_ms: int) -> Iterator[Breach
 
 
 def _changes(operations: Sequence[Operation]) -> Iterator[_Change]:
-    for operation in operations:
-        if operation.outcome != "ok" or operation.op in UNCHANGING:
-            continue
-        result = operation.result
-        revision = result.mod_rev or revision_of(result.results)
-        if revision:
-            yield _Change(revision, operation)
+    for whole in operations:
+        for operation in executed(whole) if whole.op == "group" else (whole,):
+            if operation.outcome != "ok" or operation.op in UNCHANGING:
+                continue
+            result = operation.result
+            revision = result.mod_rev or revision_of(result.results)
+            if revision:
+                yield _Change(revision, operation)
+
+
+def _interrupted(operations: Sequence[Operation], changes: Sequence[_Change]) -> Iterator[Breach]:
+    """No other change comes between those of a group."""
+    for group in (one for one in operations if one.op == "group"):
+        for before, after in pairwise(_changes([group])):
+            other = _next(changes, before.revision)
+            if other is not None and other.revision != after.revision:
+                yield breach(
+                    f"revision {other.revision} came between revisions {before.revision} and "
+                    f"{after.revision} of a group",
+                    other.operation,
+                    group,
+                )
 
 
 def _shared(changes: Sequence[_Change]) -> Iterator[Breach]:
     """Each revision belongs to one operation, and a transaction has one revision."""
     for before, change in pairwise(changes):
         if before.revision == change.revision:
-            yield _breach(
+            yield breach(
                 f"two operations were told the same revision, {change.revision}",
                 before.operation,
                 change.operation,
@@ -75,7 +91,7 @@ def _shared(changes: Sequence[_Change]) -> Iterator[Breach]:
             if one.found is None and one.mod_rev
         }
         if len(told) > 1:
-            yield _breach(
+            yield breach(
                 f"one transaction changed keys at several revisions, {sorted(told)}",
                 change.operation,
             )
@@ -85,14 +101,14 @@ def _out_of_order(changes: Sequence[_Change]) -> Iterator[Breach]:
     """An operation that returned before another was sent has the lower revision."""
     first: _Change | None = None
     for change in reversed(changes):
-        if first is not None and _returned(first.operation) < change.operation.call_ns:
-            yield _breach(
+        if first is not None and returned(first.operation) < change.operation.call_ns:
+            yield breach(
                 f"revision {first.revision} was told before the change was sent that was given "
                 f"revision {change.revision}",
                 first.operation,
                 change.operation,
             )
-        if first is None or _returned(change.operation) < _returned(first.operation):
+        if first is None or returned(change.operation) < returned(first.operation):
             first = change
 
 
@@ -100,13 +116,9 @@ def _by_key(changes: Sequence[_Change]) -> dict[Text, list[_Change]]:
     """Return the changes of each key, sorted by revision."""
     found: dict[Text, list[_Change]] = {}
     for change in changes:
-        operation = change.operation
-        if operation.op != "txn":
-            found.setdefault(operation.key, []).append(change)
-            continue
-        args = operation.args
-        branch = args.then if operation.result.succeeded else args.otherwise
-        for key in {part.key: None for part in branch if part.op in {"set", "incr"}}:
+        whole = change.operation
+        writes = [one for one in executed(whole) if one.mutates and one.op != "delete"]
+        for key in dict.fromkeys(one.key for one in (writes if whole.op == "txn" else [whole])):
             found.setdefault(key, []).append(change)
     return found
 
@@ -114,7 +126,7 @@ def _by_key(changes: Sequence[_Change]) -> dict[Text, list[_Change]]:
 def _torn(operations: Sequence[Operation], known: dict[Text, list[_Change]]) -> Iterator[Breach]:
     """A transaction sees all of its keys at one revision."""
     for operation in operations:
-        if operation.op != "txn" or operation.outcome != "ok":
+        if operation.op not in COMPOUND or operation.outcome != "ok":
             continue
         seen = dict(_seen(operation))
         own = revision_of(operation.result.results)
@@ -122,7 +134,7 @@ def _torn(operations: Sequence[Operation], known: dict[Text, list[_Change]]) -> 
         for key, revision in seen.items():
             newer = _next(known.get(key, []), revision)
             if newer is not None and newer.revision <= moment:
-                yield _breach(
+                yield breach(
                     f"a transaction at revision {moment} or later saw revision {revision} of a "
                     f"key that had been changed at revision {newer.revision}",
                     newer.operation,
@@ -130,17 +142,21 @@ def _torn(operations: Sequence[Operation], known: dict[Text, list[_Change]]) -> 
                     key=key,
                 )
         if own is not None and any(revision >= own for revision in seen.values()):
-            yield _breach(f"a transaction of revision {own} saw what came after it", operation)
+            yield breach(f"a transaction of revision {own} saw what came after it", operation)
 
 
 def _seen(operation: Operation) -> Iterator[tuple[Text, int]]:
     """Yield the revisions that a transaction saw before its own changes, with their keys."""
     args, result = operation.args, operation.result
-    branch = args.then if result.succeeded else args.otherwise
     changed: set[Text] = set()
-    for part, told in zip(branch, result.results, strict=True):
-        if part.op == "get" and told.found and told.mod_rev and part.key not in changed:
-            yield part.key, told.mod_rev
+    for part in executed(operation):
+        if (
+            part.op == "get"
+            and part.result.found
+            and part.result.mod_rev
+            and part.key not in changed
+        ):
+            yield part.key, part.result.mod_rev
         elif part.op not in UNCHANGING:
             changed.add(part.key)
     for compare in args.compare if result.succeeded else ():
@@ -171,13 +187,13 @@ def _unfenced(operations: Sequence[Operation]) -> Iterator[Breach]:
             continue
         newer = _next(created.get(fence.key, []), fence.create_rev)
         if moment <= fence.create_rev:
-            yield _breach(
+            yield breach(
                 f"a write of revision {moment} was done behind a fence that was created later, at "
                 f"{fence.create_rev}",
                 operation,
             )
         elif newer is not None and newer.revision < moment:
-            yield _breach(
+            yield breach(
                 f"a write of revision {moment} was done behind a fence of {fence.create_rev}, "
                 f"though its key was created anew at {newer.revision}",
                 newer.operation,
@@ -189,18 +205,12 @@ def _creations(operation: Operation) -> Iterator[tuple[Text, int]]:
     """Yield the revisions at which keys were created, with the keys."""
     if operation.outcome != "ok":
         return
-    result, args = operation.result, operation.args
-    pairs = [(operation.op, operation.key, result)]
-    if operation.op == "txn":
-        branch = args.then if result.succeeded else args.otherwise
-        pairs = [
-            (part.op, part.key, told) for part, told in zip(branch, result.results, strict=True)
-        ]
-    for op, key, told in pairs:
-        if op == "set" and told.created and told.mod_rev:
-            yield key, told.mod_rev
-        elif op == "get" and told.found and told.create_rev:
-            yield key, told.create_rev
+    for one in executed(operation):
+        result = one.result
+        if one.op == "set" and result.created and result.mod_rev:
+            yield one.key, result.mod_rev
+        elif one.op == "get" and result.found and result.create_rev:
+            yield one.key, result.create_rev
 
 
 def _sessions(operations: Sequence[Operation], early_ms: int) -> Iterator[Breach]:
@@ -210,27 +220,29 @@ def _sessions(operations: Sequence[Operation], early_ms: int) -> Iterator[Breach
         lifetimes.note_session(operation)
     for number, session in sorted(lifetimes.sessions.items()):
         if len(session.opened) > 1:
-            yield _breach(f"two sessions have the number {number}", *session.opened[:2])
+            yield breach(f"two sessions have the number {number}", *session.opened[:2])
         end_ns = session.end_ns(early_ms * MS)
         for gone in session.gone:
-            closed = any(one.call_ns <= _returned(gone) for one in session.closes)
-            if end_ns is not None and not closed and _returned(gone) < end_ns:
-                left_ms = (end_ns - _returned(gone)) // MS
-                yield _breach(
+            closed = any(one.call_ns <= returned(gone) for one in session.closes)
+            if end_ns is not None and not closed and returned(gone) < end_ns:
+                left_ms = (end_ns - returned(gone)) // MS
+                yield breach(
                     f"session {number} had ended at least {left_ms} ms before its time", gone
                 )
         ended = [*session.gone, *(one for one in session.closes if one.outcome == "ok")]
-        ended_ns = min(map(_returned, ended), default=None)
+        ended_ns = min(map(returned, ended), default=None)
         for kept in session.kept:
             if ended_ns is not None and kept.call_ns > ended_ns:
-                yield _breach(f"session {number} was kept alive after its end", kept)
+                yield breach(f"session {number} was kept alive after its end", kept)
 
 
-def _returned(operation: Operation) -> int:
+def returned(operation: Operation) -> int:
+    """Return the time of the answer, or of the call if there was none."""
     return operation.call_ns if operation.return_ns is None else operation.return_ns
 
 
-def _breach(sentence: str, *operations: Operation, key: Text | None = None) -> Breach:
+def breach(sentence: str, *operations: Operation, key: Text | None = None) -> Breach:
+    """Return a contradiction; by default its key is that of the last operation."""
     of = operations[-1]
     if key is None:
         key = of.key

@@ -45,7 +45,10 @@ from .history import Operation
 from .model import (
     ANYTHING,
     INITIAL,
+    UNKNOWN,
+    AddFloat,
     AnyValue,
+    Append,
     Change,
     Conflict,
     Increment,
@@ -315,6 +318,8 @@ class SearchState:
         """Return the optional moves that the state may allow."""
         value, revision, floor = state
         pools = self._anywhere + self._by_value.get(value, [])
+        if value is UNKNOWN:
+            pools += [pool for of_value in self._by_value.values() for pool in of_value]
         if revision is not None:
             return pools + self._by_revision.get(revision, [])
         for needed in self._revisions[bisect_right(self._revisions, floor) :]:
@@ -364,7 +369,9 @@ def _needs_another(step: Step) -> bool:
     if isinstance(step, NotCounted):
         return step.out_of_range
     if isinstance(step, Transaction):
-        return bool(step.tests) or _counts(step)
+        return bool(step.tests) or _counts(step) or any(map(_needs_another, step.parts))
+    if isinstance(step, Append | AddFloat):
+        return True
     return isinstance(step, Conflict) and step.value is ANYTHING
 
 

@@ -9,8 +9,11 @@ from collections.abc import Sequence
 
 import msgspec
 
-from .history import UNCHANGING, History, Operation, Text, number
+from .history import DERIVING, UNCHANGING, History, Operation, Text, number
 from .projection import by_key
+from .simplify import simplify
+
+_STORING = frozenset({"set", "incr", *DERIVING})
 
 
 class Writes(msgspec.Struct, frozen=True):
@@ -40,7 +43,8 @@ class Summary(msgspec.Struct, frozen=True):
 def summarize(history: History) -> Summary:
     """Count the writes of a history."""
     outcomes = [one.outcome for one in history.operations if one.op not in UNCHANGING]
-    counts = {key: _count(of_key) for key, of_key in by_key(history.operations).items()}
+    keys = by_key(simplify(history.operations))
+    counts = {key: _count(of_key) for key, of_key in keys.items()}
     return Summary(
         Writes(
             acknowledged=outcomes.count("ok"),
@@ -57,7 +61,7 @@ def summarize(history: History) -> Summary:
 
 def _count(operations: Sequence[Operation]) -> Writes:
     """Count the writes of one key that its last read proves to be lost or applied twice."""
-    writes = [one for one in operations if one.op in {"set", "incr"} and one.outcome == "ok"]
+    writes = [one for one in operations if one.op in _STORING and one.outcome == "ok"]
     reads = [one for one in operations if one.op == "get" and one.outcome == "ok"]
     if not reads:
         return Writes(unread=bool(writes))

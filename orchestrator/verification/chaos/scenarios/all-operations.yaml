@@ -1,6 +1,6 @@
-# Every operation that changes something, at the same time: sets with a time to live, that slide, that
-# are bound to a session or behind a fence; ranges that are deleted; transactions. Each client numbers
-# its writes and repeats them, over deaths and cuts, and the history of it all must fit one order.
+# Every operation that changes something, at the same time: sets with a time to live, sliding, bound to a
+# session or behind a fence; deleted ranges; transactions and groups; appends, copies, deadlines and marks.
+# Each client numbers its writes and repeats them across faults, and the whole history must fit one order.
 
 name: all-operations
 about: Leaders die and are cut off while clients do everything that there is.
@@ -13,7 +13,7 @@ load:
   clients: 6
   rate: 240/s
   mix:
-    get: 8
+    get: 11
     set: 1
     cas: 1
     incr: 1
@@ -25,6 +25,12 @@ load:
     delete_range: 1
     txn: 3
     fence: 3
+    append: 1
+    incr_float: 1
+    copy: 1
+    set_deadline: 1
+    group: 2
+    mark: 1
   keys: 8
 
 steps:

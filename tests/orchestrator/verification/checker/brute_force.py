@@ -1,38 +1,31 @@
-"""The definition of linearizability, spelled out: try every order of every choice of operations.
+"""Checks the history of one key by trying every order of every choice of operations.
 
-Shares nothing with the checker but the record of an operation. Revisions are settled afterwards: an
-order is walked with a number for each change, answers tie numbers to revisions, and in the end the
-tied ones must rise.
+It shares only the type of operations with the checker. Each change gets a number, answers tie these
+numbers to revisions, and the tied revisions must rise.
 """
 
 import itertools
 from collections.abc import Iterator, Sequence
+from decimal import Decimal, InvalidOperation
 
 import msgspec
 
 from orchestrator.verification.checker.history import Operation
 
 MISSING = 0
+REFUSALS = {"conflict", "wrong_type", "out_of_range"}
 INTEGERS = range(-(2**63), 2**63)
 
 
 def explained(operations: Sequence[Operation]) -> bool:
     """Whether some order explains every answer about one key."""
-    certain = [o for o in operations if o.outcome == "ok" or _tells(o)]
+    certain = [o for o in operations if o.outcome == "ok" or o.error in REFUSALS]
     unknown = [o for o in operations if o.outcome == "unknown" and o.op != "get"]
     for count in range(len(unknown) + 1):
         for chosen in itertools.combinations(unknown, count):
             if any(_fits(order) for order in _orders([*certain, *chosen])):
                 return True
     return False
-
-
-def _tells(operation: Operation) -> bool:
-    return operation.outcome == "failed" and operation.error in {
-        "conflict",
-        "wrong_type",
-        "out_of_range",
-    }
 
 
 def _orders(operations: Sequence[Operation]) -> Iterator[tuple[Operation, ...]]:
@@ -53,7 +46,7 @@ class _Walk:
         self.tied: dict[int, int] = {}
 
     def tie(self, revision: int | None) -> bool:
-        """Say that the current value has this revision."""
+        """Record that the current value has this revision."""
         if revision is None:
             return True
         if revision == 0 or self.value is None:
@@ -69,7 +62,9 @@ class _Walk:
 def _fits(order: Sequence[Operation]) -> bool:
     walk = _Walk()
     for operation in order:
-        if operation.outcome == "failed":
+        if operation.op in {"append", "incr_float", "set_deadline"}:
+            good = _edit(walk, operation)
+        elif operation.outcome == "failed":
             good = _refused(walk, operation)
         elif operation.op == "get":
             good = _get(walk, operation)
@@ -103,6 +98,23 @@ def _incr(walk: _Walk, operation: Operation) -> bool:
     return operation.outcome != "ok" or walk.tie(operation.result.mod_rev)
 
 
+def _edit(walk: _Walk, operation: Operation) -> bool:
+    args, result, old = operation.args, operation.result, walk.value
+    if operation.op == "set_deadline":
+        walk.put(None)
+        return result.changed is (old is not None)
+    if operation.op == "append":
+        old = old or ""
+        walk.put(old + args.value if args.offset is None else args.value + old[len(args.value) :])
+        return result.size in {None, len(walk.value)}
+    try:
+        total = Decimal(old or 0) + Decimal(args.value)
+    except InvalidOperation:
+        return operation.outcome == "failed"
+    walk.put(result.value)
+    return operation.outcome == "ok" and total == Decimal(result.value) and walk.tie(result.mod_rev)
+
+
 def _change(walk: _Walk, operation: Operation) -> bool:
     args, result, known = operation.args, operation.result, operation.outcome == "ok"
     if args.if_mod_rev is not None and not walk.tie(args.if_mod_rev):
@@ -126,7 +138,7 @@ def _change(walk: _Walk, operation: Operation) -> bool:
 
 
 def _refused(walk: _Walk, operation: Operation) -> bool:
-    """What a conflict tells of the key has to be so, and its condition must not hold."""
+    """The state in a conflict must be that of the key, and the condition must not hold."""
     args, result = operation.args, operation.result
     if operation.error != "conflict":
         try:
@@ -134,8 +146,8 @@ def _refused(walk: _Walk, operation: Operation) -> bool:
         except ValueError:
             return operation.error == "wrong_type"
         return operation.error == "out_of_range" and total not in INTEGERS
-    told_value = result.value is not None or result.found is False or result.mod_rev == 0
-    if told_value and result.value != walk.value:
+    has_value = result.value is not None or result.found is False or result.mod_rev == 0
+    if has_value and result.value != walk.value:
         return False
     if result.mod_rev is not None and not walk.tie(result.mod_rev):
         return False

@@ -1,39 +1,40 @@
-"""Operations in a few words, for tables; times in milliseconds."""
+"""Builds and draws operations for histories. Times are in milliseconds."""
 
 import random
 from collections.abc import Sequence
-from typing import Any, Literal
+from typing import Any
 
-from orchestrator.verification.checker.history import OBSERVING_ERRORS, Arguments, Operation, Result
+from msgspec.structs import replace
+
+from orchestrator.verification.checker.history import Arguments, Operation, Result
 
 MS = 1_000_000
-Outcome = Literal["ok", "failed", "unknown"]
+SHORT_NAMES = {"rev": "mod_rev", "if_rev": "if_mod_rev"}
 
 
 def op(client: str, words: str, call: int, end: int | None, **answer: Any) -> Operation:
     """Build an operation on key k: ``set v``, ``get v``, ``get -``, ``delete``, ``incr`` ``5``.
 
-    Keywords: ``rev``, ``if_rev``, ``if_value``, ``unknown``, ``error``, and fields of a result.
+    Keywords: ``rev``, ``if_rev``, ``unknown``, ``error``, and fields of arguments and results.
     """
     kind, _, word = words.partition(" ")
     error = answer.pop("error", None)
     unknown = answer.pop("unknown", False)
-    args = {"if_mod_rev": answer.pop("if_rev", None), "if_value": answer.pop("if_value", None)}
-    args = {name: value for name, value in args.items() if value is not None}
-    if "rev" in answer:
-        answer["mod_rev"] = answer.pop("rev")
-    if kind == "set":
+    answer = {SHORT_NAMES.get(name, name): value for name, value in answer.items()}
+    names = set(Arguments.__struct_fields__) - {"value"}
+    args = {name: answer.pop(name) for name in names & answer.keys()}
+    if kind in {"set", "append", "incr_float"}:
         args["value"] = word
     elif kind == "get" and not unknown:
         answer |= {"found": False} if word == "-" else {"found": True, "value": word}
     elif kind == "incr" and word:
         answer["value"] = word
-    outcome: Outcome = "unknown" if unknown else "failed" if error is not None else "ok"
+    outcome = "unknown" if unknown else "failed" if error is not None else "ok"
     return Operation(
         client=client,
         op=kind,  # type: ignore[arg-type]
         key=answer.pop("key", "k"),
-        args=Arguments(**{"by": answer.pop("by", 1), **args}),
+        args=Arguments(**args),
         outcome=outcome,
         call_ns=call * MS,
         return_ns=None if end is None else end * MS,
@@ -61,10 +62,7 @@ def draw(rng: random.Random) -> list[Operation]:
 
 
 def draw_counts(rng: random.Random) -> list[Operation]:
-    """Return up to six answers about a number near its limits, as they came or one of them not.
-
-    What refuses here tells nothing of the sum that it found.
-    """
+    """Return up to six operations on a number near its limits; one answer may be wrong."""
     steps = rng.choice([(5, 2**62, 2**63 - 1), (5, 2**62, 2**63 - 1, -(2**62), -(2**63)), (1, 2)])
     value, operations = 0, []
     for i in range(rng.randint(2, 6)):
@@ -136,27 +134,34 @@ def _draw_change(
     return answer
 
 
-def tells(operation: Operation) -> bool:
-    """Whether its answer says something about the key."""
-    return operation.outcome == "ok" or operation.error in OBSERVING_ERRORS
+def draw_edits(rng: random.Random) -> list[Operation]:
+    """Return up to five operations with arbitrary answers, among them appends and floats."""
+    operations = []
+    for i in range(rng.randint(2, 5)):
+        value, revision = rng.choice(["1", "2", "11", "1.5", "x"]), rng.choice([None, None, i + 1])
+        words, answer = rng.choice(
+            [
+                ("append 1", {"size": rng.randint(1, 2), "offset": rng.choice([None, 0])}),
+                ("incr_float 0.5", {"value": rng.choice(["0.5", "1.5", "2"]), "rev": revision}),
+                ("incr_float 0.5", {"error": "wrong_type"}),
+                ("set_deadline", {"ttl_ms": 0, "changed": rng.random() < 0.5}),
+                (f"set {value}", {"rev": revision}),
+                (f"get {value}", {"rev": revision}),
+                (f"incr {rng.choice([1, 2, 12])}", {}),
+                (rng.choice([f"set {value}", "incr", "delete", "append 1"]), {"unknown": True}),
+            ]
+        )
+        operations.append(op(f"c{i}", words, i, i + rng.randrange(6), **answer))
+    return operations
 
 
 def loosened(operations: Sequence[Operation], believed: Sequence[Operation]) -> list[Operation]:
-    """Return the history in which only some answers are believed."""
+    """Return the history in which all other answers are unknown."""
     loose = []
     for one in operations:
         if any(one is other for other in believed) or one.outcome == "unknown":
             loose.append(one)
         elif one.op != "get" and one.outcome != "failed":
             args = Arguments(value=one.args.value, by=one.args.by)
-            loose.append(
-                Operation(
-                    client=one.client,
-                    op=one.op,
-                    key=one.key,
-                    args=args,
-                    outcome="unknown",
-                    call_ns=one.call_ns,
-                )
-            )
+            loose.append(replace(one, args=args, outcome="unknown", result=Result()))
     return loose

@@ -31,23 +31,17 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     latency_ms: float = 2.0
     think_ms: float = 1.0
     revisions: bool = True
-    """Whether answers tell revisions."""
+    """Whether answers have revisions."""
 
 
 class Store:
-    """The plainest correct store."""
+    """A minimal correct store."""
 
     def __init__(self) -> None:
         self.revision = 0
         self.keys: dict[str, tuple[str, int]] = {}
 
-    def apply(
-        self,
-        operation: Operation,
-        *,
-        answered: bool = True,  # noqa: ARG002 - for FaultyStore
-    ) -> tuple[str | None, Result]:
-        """Do it; return the error's code, and the answer."""
+    def apply(self, operation: Operation, **_) -> tuple[str | None, Result]:
         before = self.keys.get(operation.key)  # type: ignore[arg-type]
         args = operation.args
         value, mod_rev = before if before is not None else (None, 0)
@@ -78,19 +72,18 @@ class Store:
 
 
 class FaultyStore(Store):
-    """One that breaks its promise once: at the first chance after ``nth`` operations."""
+    """A store that misbehaves once, at the first chance after ``nth`` operations."""
 
     def __init__(self, fault: str, nth: int) -> None:
         super().__init__()
         self.fault = fault
         self.nth = nth
         self.count = 0
-        self.spoilt: Operation | None = None
-        """What it lied about."""
+        self.affected: Operation | None = None
+        """The operation that was affected."""
         self.old: dict[str, Result] = {}
 
     def apply(self, operation: Operation, *, answered: bool = True) -> tuple[str | None, Result]:
-        """Do it, or not quite; never lie to nobody."""
         key = operation.key
         assert isinstance(key, str)
         before = self.keys.get(key)
@@ -100,19 +93,19 @@ class FaultyStore(Store):
             return error, result
         if operation.op == "get" and result.found:
             self.old.setdefault(key, result)
-        if self.spoilt is not None or self.count < self.nth or error is not None:
+        if self.affected is not None or self.count < self.nth or error is not None:
             return error, result
         if self.fault == "lost write" and operation.op == "set" and before is not None:
             self.keys[key] = before
-            self.spoilt = operation
+            self.affected = operation
         elif self.fault == "double incr" and operation.op == "incr":
             super().apply(operation)
-            self.spoilt = operation
+            self.affected = operation
         elif self.fault == "stale read" and operation.op == "get" and result.found:
             # The first answer it ever gave about the key.
             old = self.old[key]
             if old.mod_rev != result.mod_rev:
-                self.spoilt = operation
+                self.affected = operation
                 return None, old
         return error, result
 
@@ -147,7 +140,10 @@ class Recording:
         if self._begun == self.load.operations:
             return
         self._begun += 1
-        operation = self._draw(now, client)
+        op, key, args = self.draw()
+        operation = Operation(
+            client=client, op=op, key=key, args=args, outcome="unknown", call_ns=now
+        )
         if self.random.random() < self.load.unknown:
             self._begin_unknown(now, operation)
         else:
@@ -155,31 +151,30 @@ class Recording:
             self._after(now, latency, lambda then: self._effect(then, operation))
 
     def _effect(self, now: int, operation: Operation) -> None:
-        error, result = self.store.apply(operation)
+        error, result = self.apply(now, operation)
         if not self.load.revisions:
             result = msgspec.structs.replace(result, mod_rev=None)
-        done = msgspec.structs.replace(
-            operation, outcome="ok" if error is None else "failed", error=error, result=result
-        )
+        outcome = {None: "ok", "session_expired": "unknown"}.get(error, "failed")
+        done = msgspec.structs.replace(operation, outcome=outcome, error=error, result=result)
         self._after(now, self.load.latency_ms / 2, lambda then: self._end(then, done))
 
     def _begin_unknown(self, now: int, operation: Operation) -> None:
         kind = self.random.random()
         if kind < 0.7:
             mean = self.load.latency_ms * (1 if kind < 0.4 else 50)
-            self._after(now, mean, lambda _then: self._discard(operation))
+            self._after(now, mean, lambda then: self.apply(then, operation, answered=False))
         self._after(now, self.load.latency_ms * 5, lambda then: self._end(then, operation))
 
-    def _discard(self, operation: Operation) -> None:
-        """Have an effect whose answer nobody gets."""
-        self.store.apply(operation, answered=False)
+    def apply(self, _now: int, operation: Operation, *, answered: bool = True):
+        """Execute an operation; return the code of its error, and its result."""
+        return self.store.apply(operation, answered=answered)
 
     def _end(self, now: int, operation: Operation) -> None:
         self.operations.append(msgspec.structs.replace(operation, return_ns=now))
         client = operation.client
         self._after(now, self.load.think_ms, partial(self._begin, client))
 
-    def _draw(self, now: int, client: str) -> Operation:
+    def draw(self) -> tuple[str, str, Arguments]:
         mix = dict(self.load.mix)
         kind = self.random.choices(list(mix), list(mix.values()))[0]
         key = f"k{self.random.randrange(self.load.keys)}"
@@ -195,15 +190,7 @@ class Recording:
                 args = msgspec.structs.replace(args, if_mod_rev=mod_rev)
             else:
                 args = msgspec.structs.replace(args, if_value=value)
-        return Operation(
-            client=client,
-            op="set" if kind == "cas" else kind,  # type: ignore[arg-type]
-            key=key,
-            args=args,
-            outcome="unknown",
-            call_ns=now,
-            error="timeout",
-        )
+        return "set" if kind == "cas" else kind, key, args
 
 
 def record(load: Load, seed: int) -> list[Operation]:

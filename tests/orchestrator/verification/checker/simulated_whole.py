@@ -1,7 +1,7 @@
-"""A store of all that there is, under virtual time; and one that breaks a promise again and again.
+"""A simulated store with transactions, ranges, expiry, sessions and fences, and faults of it.
 
-As in ``simulated``, each operation has its effect at one instant between its call and its return;
-keys and sessions end by the store's own clock, some time after they are due.
+As in ``simulated``, each operation takes effect at one instant between its call and its return.
+Keys and sessions end some time after they are due.
 """
 
 import random
@@ -49,12 +49,7 @@ class _Record(msgspec.Struct):
 
 
 class WholeStore(Store):
-    """A correct store of everything; with a ``fault``, one that is not.
-
-    Args:
-        fault: one of ``FAULTS``, or "".
-        chance: decides how late what is due goes.
-    """
+    """``fault`` is one of ``FAULTS``, or empty. ``chance`` decides how late things expire."""
 
     def __init__(self, fault: str, chance: random.Random) -> None:
         super().__init__()
@@ -67,14 +62,8 @@ class WholeStore(Store):
         self._chance = chance
         self._last_session = 0
 
-    def apply(
-        self,
-        operation: Operation,
-        *,
-        answered: bool = True,  # noqa: ARG002 - it lies to whoever asks
-    ) -> tuple[str | None, Result]:
-        """Do it."""
-        self._let_go()
+    def apply(self, operation: Operation, **_) -> tuple[str | None, Result]:
+        self._expire()
         before = {key: msgspec.structs.replace(one) for key, one in self.records.items()}
         revision = self.revision
         error, result = self._do(operation)
@@ -86,8 +75,7 @@ class WholeStore(Store):
             self.past.append(before)
         return error, result
 
-    def _let_go(self) -> None:
-        """End what is due; early, if that is the fault."""
+    def _expire(self) -> None:
         late = self._chance.random() < 0.5
         session_now = self.now * 2 if self.fault == "a session that ends early" else self.now
         for number_, (_, end) in list(self.sessions.items()):
@@ -161,8 +149,7 @@ class WholeStore(Store):
             if self.fault == "a txn at two moments" and position == 1 and part.op == "get":
                 was = old.get(str(part.key))
                 if was is not None:
-                    told = Result(found=True, value=was.value, mod_rev=was.mod_rev)
-                    results.append(told)
+                    results.append(Result(found=True, value=was.value, mod_rev=was.mod_rev))
                     continue
             error, result = self._do_one(part.op, str(part.key), part.args, revision)
             if error is not None:
@@ -240,40 +227,21 @@ class WholeStore(Store):
 
 
 class WholeRecording(Recording):
-    """Clients that do all of it."""
+    """Clients that use all operations of the store."""
 
     def __init__(self, load: Load, seed: int, fault: str = "") -> None:
         self.whole = WholeStore(fault, random.Random(f"{seed}/late"))
         super().__init__(load, seed, self.whole)
         self._sessions: list[int] = []
 
-    def _effect(self, now: int, operation: Operation) -> None:
+    def apply(self, now: int, operation: Operation, *, answered: bool = True):
         self.whole.now = now
-        error, _ = result = self.whole.apply(operation)
-        answer = result[1]
-        if answer.session is not None:
-            self._sessions.append(answer.session)
-        unknown = error == "session_expired"
-        outcome = "ok" if error is None else "unknown" if unknown else "failed"
-        done = msgspec.structs.replace(
-            operation,
-            outcome=outcome,
-            error=error,
-            result=answer,
-        )
-        self._after(now, self.load.latency_ms / 2, lambda then: self._end(then, done))
+        error, result = self.whole.apply(operation)
+        if answered and result.session is not None:
+            self._sessions.append(result.session)
+        return error, result
 
-    def _begin_unknown(self, now: int, operation: Operation) -> None:
-        if self.random.random() < 0.6:
-            mean = self.load.latency_ms * self.random.choice((1, 50))
-            self._after(now, mean, lambda then: self._late(then, operation))
-        self._after(now, self.load.latency_ms * 5, lambda then: self._end(then, operation))
-
-    def _late(self, now: int, operation: Operation) -> None:
-        self.whole.now = now
-        self._discard(operation)
-
-    def _draw(self, now: int, client: str) -> Operation:
+    def draw(self) -> tuple[str, str, Arguments]:
         chance = self.random
         kind = chance.choice(_KINDS)
         key, args = "", Arguments()
@@ -285,7 +253,7 @@ class WholeRecording(Recording):
             args = Arguments(ttl_ms=chance.choice((20, 100)))
         elif kind.startswith("session_"):
             if not self._sessions:
-                return self._draw(now, client)
+                return self.draw()
             args = Arguments(session=chance.choice(self._sessions[-3:]))
         elif kind == "incr":
             key = chance.choice(COUNTERS)
@@ -294,15 +262,7 @@ class WholeRecording(Recording):
             kind, key, args = self._lock()
         else:
             kind, key, args = self._plain(kind)
-        return Operation(
-            client=client,
-            op=kind,  # type: ignore[arg-type]  # one that there is
-            key=key,
-            args=args,
-            outcome="unknown",
-            call_ns=now,
-            error="timeout",
-        )
+        return kind, key, args
 
     def _plain(self, kind: str) -> tuple[str, str, Arguments]:
         chance, value = self.random, f"v{self._begun}"

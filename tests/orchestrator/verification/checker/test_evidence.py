@@ -55,8 +55,8 @@ def test_late_contradiction_is_found_without_exhaustive_search() -> None:
     checked = check(history)
 
     assert checked.verdict is Verdict.INVALID
-    assert store.spoilt is not None
-    assert checked.faults[0].stuck_ns >= store.spoilt.call_ns
+    assert store.affected is not None
+    assert checked.faults[0].stuck_ns >= store.affected.call_ns
     exhaustive = search.search(moves_of(history), lambda _nodes: True)
     assert checked.nodes < exhaustive.nodes // 2
 

@@ -106,6 +106,12 @@ REFUSED = {
     "backwards in time": (FOUND | {"return_ns": 4}, "`return_ns` is before `call_ns`"),
     "a get that says nothing": (OK, "a `get` that is ok needs `result.found`"),
     "a get without the value": (OK | {"result": {"found": True}}, "needs `result.value`"),
+    "a copy without a target": (OK | {"op": "copy"}, "a `copy` needs `args.target`"),
+    "a mark without its number": (OK | {"op": "mark"}, "needs `result.mark`"),
+    "a group with an empty append": (
+        OK | {"op": "group", "args": {"then": [{"op": "append", "key": "k"}]}},
+        "in a `group`: an `append` needs `args.value`",
+    ),
     "a set of nothing": (OK | {"op": "set"}, "a `set` needs `args.value`"),
     "an incr without a sum": (
         OK | {"op": "incr", "result": {"value": "01"}},

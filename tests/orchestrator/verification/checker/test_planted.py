@@ -53,14 +53,14 @@ def test_history_of_a_correct_store_is_valid(load: Load, seed: int) -> None:
 def test_a_planted_stale_read_is_found(seed: int, nth: int, unknown: float) -> None:
     store = FaultyStore("stale read", nth)
     history = Recording(Load(operations=120, unknown=unknown), seed, store).run()
-    assume(store.spoilt is not None and _later_known(history, store.spoilt))
+    assume(store.affected is not None and _later_known(history, store.affected))
 
     assert check(history).verdict is Verdict.INVALID
 
 
-def _later_known(history: list[Operation], spoilt: Operation) -> bool:
+def _later_known(history: list[Operation], affected: Operation) -> bool:
     """Whether a revision above the one that was read had been answered before it was asked for."""
-    read = _recorded(history, spoilt)
+    read = _recorded(history, affected)
     return any(
         o.key == read.key
         and o.observes
@@ -75,14 +75,14 @@ def _later_known(history: list[Operation], spoilt: Operation) -> bool:
 def test_a_planted_lost_write_is_found(seed: int, nth: int, unknown: float) -> None:
     store = FaultyStore("lost write", nth)
     history = Recording(Load(operations=120, unknown=unknown), seed, store).run()
-    assume(store.spoilt is not None and _older_seen(history, store.spoilt))
+    assume(store.affected is not None and _older_seen(history, store.affected))
 
     assert check(history).verdict is Verdict.INVALID
 
 
-def _older_seen(history: list[Operation], spoilt: Operation) -> bool:
+def _older_seen(history: list[Operation], affected: Operation) -> bool:
     """Whether somebody asked after the write's answer, and was shown an older revision."""
-    write = _recorded(history, spoilt)
+    write = _recorded(history, affected)
     return write.outcome == "ok" and any(
         o.key == write.key
         and o.op == "get"
@@ -99,20 +99,20 @@ def test_a_planted_double_incr_is_found(seed: int, nth: int, unknown: float) -> 
     store = FaultyStore("double incr", nth)
     mix = (("get", 2.0), ("incr", 3.0))
     history = Recording(Load(operations=90, unknown=unknown, mix=mix), seed, store).run()
-    assume(store.spoilt is not None and _too_high(history, store.spoilt))
+    assume(store.affected is not None and _too_high(history, store.affected))
 
     assert check(history).verdict is Verdict.INVALID
 
 
-def _too_high(history: list[Operation], spoilt: Operation) -> bool:
+def _too_high(history: list[Operation], affected: Operation) -> bool:
     """Whether the key was seen above the number of increments that can have been made."""
-    of_key = [o for o in history if o.key == spoilt.key]
+    of_key = [o for o in history if o.key == affected.key]
     seen = max((number(o.result.value) or 0 for o in of_key if o.outcome == "ok"), default=0)
     return seen > sum(o.op == "incr" and o.mutates for o in of_key)
 
 
-def _recorded(history: list[Operation], spoilt: Operation) -> Operation:
-    return next(o for o in history if o.client == spoilt.client and o.call_ns == spoilt.call_ns)
+def _recorded(history: list[Operation], affected: Operation) -> Operation:
+    return next(o for o in history if o.client == affected.client and o.call_ns == affected.call_ns)
 
 
 NOTICED = {"stale read": _later_known, "lost write": _older_seen, "double incr": _too_high}
@@ -128,7 +128,7 @@ def test_planted_fault_in_a_long_history_shrinks_to_three_operations(fault: str)
     for seed in range(20):
         store = FaultyStore(fault, 3000)
         history = Recording(load, seed, store).run()
-        if store.spoilt is not None and NOTICED[fault](history, store.spoilt):
+        if store.affected is not None and NOTICED[fault](history, store.affected):
             break
 
     checked = check(history)
@@ -145,8 +145,8 @@ def test_without_revisions_a_stale_read_is_found_too() -> None:
     """For histories of other stores, and so that not everything hangs on revisions."""
     store = FaultyStore("stale read", 300)
     history = Recording(Load(operations=400, clients=6), 3, store).run()
-    assert store.spoilt is not None
-    assert _later_known(history, store.spoilt)
+    assert store.affected is not None
+    assert _later_known(history, store.affected)
     plain = [
         msgspec.structs.replace(o, result=msgspec.structs.replace(o.result, mod_rev=None))
         for o in history
