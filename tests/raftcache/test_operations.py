@@ -20,8 +20,6 @@ from raftcache.store import commands, results
 from raftcache.store.machine import StateMachine
 from tests.support.protocol_page import examples
 
-from .node.test_roles import ALLOWED
-
 SESSIONS = {"session_open", "session_keepalive", "session_close"}
 CLIENT_OPERATIONS = {kind.op: kind for kind in get_args(client.Operation)}
 GATEWAY_OPERATIONS = {kind.__struct_config__.tag for kind in get_args(gateway.AnyOperation)}
@@ -141,11 +139,6 @@ LAYERS = [
         "docs/protocol.md",
         every,
         lambda row: row.name in EXAMPLES and row.result in {"", *EXAMPLES[row.name].reply},
-    ),
-    Layer(
-        "tests/raftcache/node/test_roles.py",
-        lambda row: row.role != "admin",
-        lambda row: row.name in ALLOWED["write"],
     ),
 ]
 

@@ -23,7 +23,7 @@ def draw_edit(chance: Random, op: str, key: str, other: str, marks: Mapping[str,
     """Return the fields of a request. ``marks`` has the marks that the client got last."""
     if op == "group":
         return _group(chance, key, other, marks)
-    required, optional = {
+    fields: dict[str, tuple[Fields, Fields]] = {
         "set": ({"value": str(chance.randrange(1_000))}, {}),
         "append": ({"value": str(chance.randrange(10))}, {"offset": chance.randrange(3)}),
         "incr_float": ({"by": chance.choice(("0.5", "-1.25", "3"))}, {}),
@@ -32,7 +32,8 @@ def draw_edit(chance: Random, op: str, key: str, other: str, marks: Mapping[str,
             {"ttl_ms": chance.choice((None, 0, 1_000, 3_000))},
             {"if_ttl": chance.random() < 0.5, "only": chance.choice(("later", "earlier"))},
         ),
-    }.get(op, ({}, {}))
+    }
+    required, optional = fields.get(op, ({}, {}))
     chosen = {name: value for name, value in optional.items() if chance.random() < 0.25}
     return {"key": key, **required, **chosen}
 

@@ -31,7 +31,7 @@ def simplify(operations: Sequence[Operation]) -> list[Operation]:
 
 def _simplified(operation: Operation, copied: _CopiedValues) -> Iterator[Operation]:
     args = operation.args
-    if _REWRITTEN.isdisjoint(one.op for one in (operation, *args.then, *args.otherwise)):
+    if _REWRITTEN.isdisjoint([operation.op, *(one.op for one in (*args.then, *args.otherwise))]):
         yield operation
         return
     done = [one for one in executed(operation) if one.outcome != "failed"]

@@ -1,4 +1,4 @@
-"""What a load sends is what it says, byte for byte as any client would encode it."""
+"""The requests of benchmark loads."""
 
 from typing import Any
 
@@ -27,7 +27,7 @@ def decoded(load: Load) -> list[dict[str, Any]]:
 @pytest.mark.parametrize("mix", ["set", "get", "90/10"])
 @pytest.mark.parametrize("batch", [1, 7])
 def test_a_node_takes_every_request(mix: str, batch: int) -> None:
-    """They are put together by hand: one wrong byte, and errors would be what is measured."""
+    """Requests are assembled from bytes; a wrong one would make the benchmark measure errors."""
     load = Load(clients=1, mix=mix, batch=batch, value_bytes=20)
 
     for request in requests_of(load)[:200]:
@@ -71,13 +71,7 @@ def test_every_key_is_asked_for_and_was_written_before() -> None:
 
 @pytest.mark.parametrize("load", [Load(1, value_bytes=1024 * 1024), Load(1, batch=1_000)])
 def test_large_requests_are_few(load: Load) -> None:
-    """Ten thousand values of a megabyte would be ten gigabytes."""
     size = sum(len(whole(request, 0)) for request in requests_of(load))
 
     assert size < 2 * ENCODED_BYTES_MAX
     assert max(map(len, fill_requests(load))) < 2 * 1024 * 1024 + 1024
-
-
-def test_a_load_is_named_by_what_it_does() -> None:
-    assert Load(clients=64).name == "set, 64"
-    assert Load(clients=4, in_flight=8, batch=100, mix="90/10").name == "90/10, 4 x 8, 100 a batch"

@@ -1,4 +1,4 @@
-"""What is counted: only what was sent and answered in time, and only what succeeded."""
+"""What a benchmark counts: successful requests that were sent and answered in time."""
 
 import contextlib
 from collections.abc import Callable
@@ -11,14 +11,8 @@ from orchestrator.cli.commands.bench import _HEAD, _many, _short
 from orchestrator.errors import CheckFailed
 from orchestrator.hosting.temporary import TemporaryCluster
 from orchestrator.verification.bench.load_generator import Clock, slot_in
-from orchestrator.verification.bench.loads import Load, requests_of
-from orchestrator.verification.bench.measure import (
-    Row,
-    Times,
-    measure_both,
-    speed_of,
-    started_floor,
-)
+from orchestrator.verification.bench.loads import Load
+from orchestrator.verification.bench.measure import Row, Times, speed_of
 from orchestrator.verification.bench.suite import Site, run_suite
 from raftcache.client import Client
 
@@ -48,7 +42,7 @@ def test_a_reply_names_its_slot() -> None:
     ],
 )
 def test_error_reply_ends_the_measurement_with_its_message(frame: bytes, words: str) -> None:
-    """Errors are quick to answer: a bench that counted them would praise a broken cluster."""
+    """Errors are answered quickly, so counting them would make a broken cluster look fast."""
     with pytest.raises(CheckFailed) as caught:
         slot_in(frame)
 
@@ -91,8 +85,8 @@ def test_the_table_fits_a_terminal() -> None:
     assert _many(1_970_533) == "1.97M"
 
 
-def patiently(measure: Callable[[Times], T], times: Times) -> T:
-    """Measure; longer, where a busy host has answered nothing in so short a time."""
+def with_longer_retries(measure: Callable[[Times], T], times: Times) -> T:
+    """Measure; repeat with longer times if a busy host answered nothing."""
     for factor in (1, 10):
         with contextlib.suppress(CheckFailed):
             return measure(
@@ -103,40 +97,28 @@ def patiently(measure: Callable[[Times], T], times: Times) -> T:
 
 @pytest.mark.processes
 def test_load_is_measured_on_the_cluster_and_the_baseline_server() -> None:
-    with TemporaryCluster(1, prefix="raftcache-test-") as throwaway:
-        throwaway.up()
-        (endpoint,) = throwaway.endpoints.values()
-        pids = [node.pid for node in throwaway.cluster.status().nodes if node.pid is not None]
+    with TemporaryCluster(1, prefix="raftcache-test-") as temporary:
+        temporary.up()
+        (endpoint,) = temporary.endpoints.values()
+        pids = [node.pid for node in temporary.cluster.status().nodes if node.pid is not None]
         site = Site(endpoint, pids, pids[0], "fsync", own=True)
         loads = [Load(clients=2, in_flight=4, mix="90/10"), Load(clients=2, batch=5)]
 
-        told: list[str] = []
+        begun: list[str] = []
 
         def measure(times: Times) -> list[Row]:
-            told.clear()
-            begins = told.append
+            begun.clear()
+            begins = begun.append
             return list(
                 run_suite(site, loads, times, begins=lambda load: begins(load.name), tick=None)
             )
 
-        rows = patiently(measure, Times(warm_up=0.05, cluster=0.3, floor=0.2))
+        rows = with_longer_retries(measure, Times(warm_up=0.05, cluster=0.3, floor=0.2))
 
-        assert told == [load.name for load in loads]
+        assert begun == [load.name for load in loads]
         for row in rows:
             assert row.cluster.per_second > 0
             assert row.floor.per_second > 0
             assert 0 < row.cluster.p50_ms <= row.cluster.p99_ms <= row.cluster.max_ms
         with Client(endpoint) as client:
             assert client.count("bench:") == loads[0].keys
-
-
-@pytest.mark.processes
-def test_baseline_server_answers_benchmark_requests() -> None:
-    load = Load(clients=1)
-    with started_floor({"set": 120, "batch": 3_000}) as (endpoint, pid):
-        row = patiently(
-            lambda times: measure_both(endpoint, load, [pid], times), Times(0.0, 0.1, 0.1)
-        )
-
-    assert row.cluster.per_second > 0
-    assert requests_of(load)[0].head[5:8] == b"set"

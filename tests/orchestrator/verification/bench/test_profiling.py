@@ -1,4 +1,4 @@
-"""Stacks are sorted by what the loop was doing, and a missing py-spy is said in a sentence."""
+"""The classification of sampled stacks, and errors of py-spy."""
 
 import sys
 from pathlib import Path
@@ -48,9 +48,9 @@ def test_shares_cover_only_the_loop_thread_and_sum_to_one() -> None:
         f"{LOOP};Server.apply_and_reply (raftcache/node/server.py:204) 1",
         "thread (0x2): wal;fdatasync (raftcache/storage/files.py:20) 90",
     ]
-    told = shares(stacks)
-    assert tuple(told) == KINDS
-    assert {kind: share for kind, share in told.items() if share} == pytest.approx(
+    found = shares(stacks)
+    assert tuple(found) == KINDS
+    assert {kind: share for kind, share in found.items() if share} == pytest.approx(
         {"idle": 0.6, "decode": 0.3, "other": 0.1}
     )
 

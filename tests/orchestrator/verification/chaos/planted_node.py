@@ -1,4 +1,4 @@
-"""A node with a planted bug: started in a node's place by the tests, never shipped.
+"""A node with a planted bug, which tests start instead of a real one.
 
     python planted_node.py lost|stale SETTINGS.json
 
@@ -28,16 +28,16 @@ def plant_lost_write() -> None:
     """Lose writes when they are applied: the same on every node, so that their states agree."""
     numbers = itertools.count(1)
 
-    def set_astray(original: Any) -> Any:
+    def set_elsewhere(original: Any) -> Any:
         def execute(context: Any, command: Any) -> Any:
             if next(numbers) % 30 == 0:
-                command = msgspec.structs.replace(command, key=b"astray")
+                command = msgspec.structs.replace(command, key=b"elsewhere")
             return original(context, command)
 
         return execute
 
     for kind in (Set, SetExpiring, SetFully):
-        replace_handler(kind, set_astray)
+        replace_handler(kind, set_elsewhere)
 
 
 def plant_stale_read() -> None:

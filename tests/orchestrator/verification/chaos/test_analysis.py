@@ -1,22 +1,16 @@
 """Times without an acknowledged write, each with the fault that caused it."""
 
-from orchestrator.verification.chaos.analysis import describe, find_windows, gaps_ms
+from msgspec.structs import replace
+
+from orchestrator.verification.chaos.analysis import find_windows, gaps_ms
 from orchestrator.verification.chaos.faults import Fault
-from orchestrator.verification.checker.history import Operation, Result
+from orchestrator.verification.checker.history import Operation
 from raftcache.narration.elections import Election
 from tests.orchestrator.verification.checker.builders import op
 
 
 def at(seconds: float) -> Operation:
-    return Operation(
-        client="c1",
-        op="incr",
-        key="a",
-        outcome="ok",
-        call_ns=int((seconds - 0.001) * 1e9),
-        return_ns=int(seconds * 1e9),
-        result=Result(value="1"),
-    )
+    return replace(op("c1", "incr 1", 0, 0), return_ns=int(seconds * 1e9))
 
 
 def kill(number: int, at_s: float, undone_s: float | None = None) -> Fault:
@@ -99,10 +93,6 @@ def test_a_slow_load_is_not_taken_for_unavailability() -> None:
     times = [10 + k / 2 for k in range(40)]
 
     assert find_windows(map(at, times), [], [], began_ms=10_000, ended_ms=29_900) == []
-
-
-def test_fault_description_names_its_target() -> None:
-    assert describe(kill(1, 0)) == "kill n2 (the leader of term 4)"
 
 
 def test_gaps_lie_between_acknowledged_writes() -> None:

@@ -1,4 +1,4 @@
-"""What steps do and how it is undone, on a cluster of names: registered first, undone whatever."""
+"""How steps inject and undo faults, on a fake cluster."""
 
 import random
 import time
@@ -18,8 +18,6 @@ NAMES = ["n1", "n2", "n3"]
 
 
 class World:
-    """Three nodes, as far as their names and what was done to them go."""
-
     def __init__(self) -> None:
         self.state = dict.fromkeys(NAMES, "ready")
         self.log: list[str] = []
@@ -28,12 +26,10 @@ class World:
         self.changed_ms = 0.0
 
     def node(self, name: str) -> SimpleNamespace:
-        """Return a node's view."""
         state = self.state[name]
         return SimpleNamespace(state=state, has_process=state in {"ready", "paused"})
 
     def observe(self, *_: object) -> SimpleNamespace:
-        """Return the cluster's view."""
         up = [name for name in NAMES if self.node(name).has_process]
         paused = [name for name in NAMES if self.state[name] == "paused"]
         found = Candidates(NAMES, up, paused, "n1" if "n1" in up else None, None)
@@ -41,8 +37,8 @@ class World:
             leader=found.leader, term=1, candidates=lambda _state: found, node=self.node
         )
 
-    def deed(self, word: str, before: set[str], after: str) -> Callable[..., SimpleNamespace]:
-        """Return a verb that does this to nodes in one of these states."""
+    def action(self, word: str, before: set[str], after: str) -> Callable[..., SimpleNamespace]:
+        """Return a command that changes the state of nodes."""
 
         def do(_paths: object, names: list[str], **_: object) -> SimpleNamespace:
             if word in self.fail:
@@ -60,14 +56,14 @@ class World:
 @pytest.fixture
 def world(monkeypatch: pytest.MonkeyPatch) -> World:
     made = World()
-    deeds = SimpleNamespace(
-        kill=made.deed("kill", {"ready", "paused"}, "down"),
-        stop=made.deed("stop", {"ready", "paused"}, "down"),
-        pause=made.deed("pause", {"ready"}, "paused"),
-        resume=made.deed("resume", {"paused"}, "ready"),
-        start=made.deed("start", {"down"}, "ready"),
+    actions = SimpleNamespace(
+        kill=made.action("kill", {"ready", "paused"}, "down"),
+        stop=made.action("stop", {"ready", "paused"}, "down"),
+        pause=made.action("pause", {"ready"}, "paused"),
+        resume=made.action("resume", {"paused"}, "ready"),
+        start=made.action("start", {"down"}, "ready"),
     )
-    monkeypatch.setattr(module, "process_control", deeds)
+    monkeypatch.setattr(module, "process_control", actions)
     monkeypatch.setattr(module, "observe", made.observe)
     monkeypatch.setattr(module, "endpoints", lambda _state: {})
     monkeypatch.setattr(module, "LEADER_SECONDS_MAX", 0.0)
@@ -117,8 +113,8 @@ def test_a_fault_lasts_as_long_as_asked_however_long_its_injection_took(world: W
 
 
 def test_a_step_that_earlier_ones_delayed_until_the_end_is_recorded(world: World) -> None:
-    told: list[str] = []
-    faults = FaultInjector(world, random.Random(1), lambda fault: told.append(fault.skipped))
+    reported: list[str] = []
+    faults = FaultInjector(world, random.Random(1), lambda fault: reported.append(fault.skipped))
     turns = iter([True, False])
 
     drive(
@@ -130,7 +126,7 @@ def test_a_step_that_earlier_ones_delayed_until_the_end_is_recorded(world: World
     )
 
     assert world.log == ["kill n1"]
-    assert told == ["", "the run ended before its turn"]
+    assert reported == ["", "the run ended before its turn"]
 
 
 @pytest.mark.parametrize(("word", "undo"), [("kill", "start"), ("pause", "resume")])
@@ -149,7 +145,7 @@ def test_the_end_of_a_fault_is_no_later_than_its_effects(
 
 @pytest.mark.parametrize("word", ["kill", "stop", "pause", "restart"])
 def test_undo_is_registered_before_the_fault_is_injected(world: World, word: str) -> None:
-    """A Ctrl-C within the deed must find it, whether anything had happened yet or not."""
+    """Ctrl-C may come at any point of the injection."""
     faults = faults_of(world)
     world.fail = {"kill": KeyboardInterrupt(), "stop": TryAgain("x"), "pause": TryAgain("x")}
     with pytest.raises((KeyboardInterrupt, TryAgain)):
@@ -186,7 +182,7 @@ def test_node_under_two_faults_is_restored_by_the_later_one(world: World) -> Non
 
 
 def test_a_start_settles_the_faults_that_it_ends(world: World) -> None:
-    """Else an old undo would revive a node that a later fault has killed again."""
+    """Otherwise an old undo would start a node that a later fault has killed."""
     faults = faults_of(world)
     first = faults.fire(step("kill", "n2", for_ms=0))
     faults.fire(step("start", "down"))

@@ -1,4 +1,4 @@
-"""Steps about links: what a file may say, what is in force at any moment, how it is told."""
+"""Steps on links: their syntax, their effect and their descriptions."""
 
 import random
 from types import SimpleNamespace
@@ -20,7 +20,6 @@ from raftcache.health.links import cuts_between
 from raftcache.protocol.fault_rules import FaultRule
 
 NAMES = ["n1", "n2", "n3"]
-LOSSY = FaultRule(peer="", direction="out", drop=0.1)
 
 
 def step_of(text: str) -> Step:
@@ -39,10 +38,8 @@ def planned(text: str) -> tuple[Step, LinkPlan, list[str]]:
 
 
 class World:
-    """What the nodes were told last."""
-
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.told: list[LinkState] = []
+        self.sent: list[LinkState] = []
         monkeypatch.setattr(
             module, "control", SimpleNamespace(set_links=lambda _, links, __: self.set_links(links))
         )
@@ -50,8 +47,7 @@ class World:
         self.links = Links(paths)
 
     def set_links(self, links: LinkState) -> float:
-        """Note the links."""
-        self.told.append(links)
+        self.sent.append(links)
         return 5.0
 
 
@@ -109,10 +105,6 @@ def test_all_mistakes_of_a_step_are_named_at_once_and_only_those() -> None:
 def test_a_cluster_of_one_has_no_links() -> None:
     with pytest.raises(BadConfiguration, match="a cluster of one node has no links"):
         parse_scenario(b"cluster: {nodes: 1}\nsteps: [{at: 1s, isolate: n1}]")
-
-
-def test_heal_defaults_to_all_nodes() -> None:
-    assert step_of("heal: ").selector == "all"
 
 
 @pytest.mark.parametrize(
@@ -188,8 +180,8 @@ def test_ending_one_fault_keeps_the_cuts_of_another(world: World) -> None:
     world.links.end(1)
     world.links.end(1)
 
-    assert world.told[-1] == LinkState(cuts_around(["n2"], NAMES), lossy.faults)
-    assert len(world.told) == 4
+    assert world.sent[-1] == LinkState(cuts_around(["n2"], NAMES), lossy.faults)
+    assert len(world.sent) == 4
 
 
 def test_partition_replaces_earlier_cuts_and_ends_their_faults(world: World) -> None:
@@ -201,26 +193,26 @@ def test_partition_replaces_earlier_cuts_and_ends_their_faults(world: World) -> 
     assert world.links.take_ended() == [1]
     assert world.links.take_ended() == []
     world.links.end(1)
-    assert world.told[-1] == LinkState(split.cuts)
+    assert world.sent[-1] == LinkState(split.cuts)
 
 
 def test_a_heal_of_some_nodes_leaves_the_rest_of_a_fault(world: World) -> None:
     world.links.apply(1, LinkPlan(cuts=cuts_around(NAMES, NAMES)))
 
     world.links.heal(["n1"])
-    assert (world.links.take_ended(), world.told[-1].cuts) == ([], cuts_between([["n2"], ["n3"]]))
+    assert (world.links.take_ended(), world.sent[-1].cuts) == ([], cuts_between([["n2"], ["n3"]]))
     world.links.heal(NAMES)
 
-    assert (world.links.take_ended(), world.told[-1]) == ([1], LinkState())
+    assert (world.links.take_ended(), world.sent[-1]) == ([1], LinkState())
 
 
 def test_resend_does_nothing_before_the_first_link_fault(world: World) -> None:
     world.links.resend()
-    assert world.told == []
+    assert world.sent == []
     world.links.apply(1, LinkPlan(cuts=cuts_around(["n1"], NAMES)))
     world.links.end(1)
 
     world.links.resend()
 
-    assert world.told[-1] == LinkState()
-    assert len(world.told) == 3
+    assert world.sent[-1] == LinkState()
+    assert len(world.sent) == 3

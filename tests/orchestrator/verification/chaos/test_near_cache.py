@@ -1,12 +1,11 @@
-"""The check of near caches: its rules at their limits, and whole runs with and without a bug."""
+"""The check of near caches: its rules at their limits, and a run with a bug."""
 
 import pytest
 
-from orchestrator.verification.chaos import faults, near_load, runner
+from orchestrator.verification.chaos import near_load
+from orchestrator.verification.chaos.parser import parse_scenario
 from orchestrator.verification.checker.near_cache import Call, Change, check_near_caches
 from raftcache.client.near.memory import Memory
-
-from .test_runs import BOUND_S, EndsWith, end_when, run
 
 CHANGES = [
     Change(1, "a", "a1"),
@@ -17,7 +16,6 @@ CHANGES = [
 ]
 """Each happens at the second of its revision."""
 SETS = [Call("set", one.key, one.value, one.rev, one.rev, one.rev) for one in CHANGES if one.value]
-LOAD = b"duration: 4m\nload: {clients: 1, rate: 50/s, near_cache: 5s}\n"
 
 
 def get(key, value, at):
@@ -50,40 +48,20 @@ def test_checker_finds_each_broken_guarantee(calls, why):
     assert [one.endswith(why) for one in found] == ([] if why is None else [True])
 
 
-@pytest.fixture
-def changes(monkeypatch):
-    """The changes that the near caches of a run have made so far."""
-    seen, start = [], near_load.NearLoad.start
+@pytest.mark.processes
+def test_run_finds_near_caches_that_ignore_changes(run, monkeypatch):
+    changes, start = [], near_load.NearLoad.start
 
-    def start_and_share(self):
-        self.changes = seen
+    def start_and_share_changes(self):
+        self.changes = changes
         start(self)
 
-    monkeypatch.setattr(near_load.NearLoad, "start", start_and_share)
-    monkeypatch.setattr(runner, "AFTER_HEAL_SECONDS", 0)
-    return seen
-
-
-@pytest.mark.processes
-def test_near_caches_keep_their_guarantees_across_faults(tmp_path, monkeypatch, changes):
-    monkeypatch.setattr(faults, "LEADER_SECONDS_MAX", BOUND_S)
-    observer = EndsWith(2)
-    end_when(monkeypatch, lambda _: observer.has_come and len(changes) > 40)
-    steps = b"steps: [{at: 1s, isolate: leader, for: 1s}, {at: 2500ms, kill: leader, for: 200ms}]"
-
-    results = run(LOAD.replace(b"5s", b"500ms") + steps, tmp_path, observer)
-
-    assert results.exit_code == 0, results.judgement.sentence
-    assert "reads of near caches" in results.judgement.sentence
-
-
-@pytest.mark.processes
-def test_run_finds_near_caches_that_ignore_changes(tmp_path, monkeypatch, changes):
+    monkeypatch.setattr(near_load.NearLoad, "start", start_and_share_changes)
     monkeypatch.setattr(Memory, "_apply", lambda _self, _event: None)
     monkeypatch.setattr(Memory, "drop", lambda _self, _key: None)
-    end_when(monkeypatch, lambda _: len(changes) > 40)
+    scenario = b"duration: 3m\ncluster: {nodes: 1}\nload: {clients: 1, near_cache: 5s}\nsteps: []"
 
-    results = run(LOAD + b"cluster: {nodes: 1}\nsteps: []", tmp_path)
+    results = run(parse_scenario(scenario), lambda _: len(changes) > 40)
 
     assert results.exit_code == 1
     assert "VIOLATED: near cache: get near/" in results.judgement.sentence

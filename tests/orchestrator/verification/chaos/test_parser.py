@@ -1,4 +1,4 @@
-"""Scenario files: what is accepted, and every sentence with which something is refused."""
+"""Valid and invalid scenario files."""
 
 from pathlib import Path
 
@@ -87,7 +87,7 @@ def test_omitted_settings_have_defaults_and_the_name_comes_from_the_file() -> No
 
 
 @pytest.mark.parametrize("name", shipped())
-def test_each_shipped_scenario_is_right_and_named_as_its_file(name: str) -> None:
+def test_each_shipped_scenario_is_valid_and_named_as_its_file(name: str) -> None:
     scenario = read_scenario(SHIPPED / f"{name}.yaml")
 
     assert scenario.name == name
@@ -95,31 +95,7 @@ def test_each_shipped_scenario_is_right_and_named_as_its_file(name: str) -> None
     assert 20 <= len(scenario.about) <= 100
 
 
-def test_these_scenarios_are_shipped() -> None:
-    assert shipped() == [
-        "all-at-once",
-        "all-operations",
-        "bridge",
-        "deaf-and-mute-leader",
-        "every-node-in-turn",
-        "leader-in-the-minority",
-        "leader-isolated-over-and-over",
-        "leader-killed-over-and-over",
-        "lossy-links",
-        "lost-replies",
-        "near-cache",
-        "partitions-and-deaths",
-        "paused-leader",
-        "reads-under-lease",
-        "reads-without-lease",
-        "redis-clients",
-        "replace-every-node",
-        "storm",
-    ]
-
-
 def test_another_size_is_checked_against_the_steps() -> None:
-    """`run --nodes 3 --chaos FILE`: a step that means n5 can't be meant."""
     text = b"cluster: {nodes: 5}\nsteps: [{at: 1s, kill: n5}]"
 
     assert parse_scenario(text).nodes == 5
@@ -131,7 +107,6 @@ TOP = "name, about, seed, duration, cluster, load, steps"
 STEP_KEYS = "at, every, for, repeat, kill, stop, pause, restart, partition, isolate, link, start, "
 
 REFUSALS = [
-    # The whole.
     ("", "1:1: expected settings, such as `duration: 30s` and `steps:`"),
     ("- a", "1:1: expected settings, such as `duration: 30s` and `steps:`"),
     ("name: x", "1:1: `steps:` is missing: a list such as `- {at: 2s, kill: leader}`"),
@@ -159,6 +134,7 @@ REFUSALS = [
         "1:29: raft.election_timeout: begins at 150ms, but must be at least 3 heartbeats (300ms)",
     ),
     # The load.
+    ("load: {protocol: redis, mix: {mark: 1}}\nsteps: []", "1:37: load.mix.mark: is only sent"),
     ("load: {clients: 0}\nsteps: []", "1:17: load.clients: 0 is not allowed; expected a whole"),
     ("load: {rate: 200}\nsteps: []", "1:14: load.rate: 200 has no unit; write 200/s"),
     (

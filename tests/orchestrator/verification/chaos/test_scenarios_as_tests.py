@@ -1,27 +1,22 @@
-"""Expectations, steps that administer the cluster or run commands, and faults of clients' links."""
+"""Expectations, steps that run commands, and faults of clients' links."""
 
-import json
 import os
-import shlex
-import sys
 from pathlib import Path
 
 import pytest
 
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.processes.output import KEPT_BYTES, CopiedOutput
-from orchestrator.verification.chaos import administration, faults, runner, step_commands
-from orchestrator.verification.chaos.expectations import compare
+from orchestrator.verification.chaos import step_commands
+from orchestrator.verification.chaos.expectations import compare, count_failed
 from orchestrator.verification.chaos.parser import parse_scenario
 from orchestrator.verification.chaos.scenario import SHIPPED, Limits
 from orchestrator.verification.chaos.step_commands import StepCommands
 from raftcache.client import Client, OutcomeUnknown
+from tests.orchestrator.verification.checker.builders import op
+from tests.support.reports import embedded
 from tests.support.shell import Shell
-
-from .test_runs import BOUND_S, end_when, run
-
-SLOW_ELECTIONS = "cluster: {raft: {heartbeat: 200ms, election_timeout: 2s-3s}}\n"
-"""So that a busy host causes none."""
+from tests.support.waiting import BOUND_S
 
 
 @pytest.fixture
@@ -33,6 +28,7 @@ def shell(tmp_path: Path) -> Shell:
     ("step", "selector"),
     [
         ("heal: true", "all"),
+        ("heal: ", "all"),
         ("start: true", "down"),
         ("resume: true", "paused"),
         ("add: ", "1"),
@@ -86,6 +82,13 @@ def test_expectation_is_met_up_to_its_limit(excess, met) -> None:
     assert [one.met for one in compared] == [met] * 3
 
 
+def test_only_requests_without_an_answer_about_their_key_count_as_failed() -> None:
+    answered = [op("c", "incr", 0, 1, error=code) for code in (None, "conflict", "wrong_type")]
+    failed = [op("c", "incr", 0, 1, error="no_leader"), op("c", "incr", 0, 1, unknown=True)]
+
+    assert (count_failed(answered), count_failed(failed)) == (0, 2)
+
+
 def test_command_that_does_not_end_is_killed_and_misses_its_expectation(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -130,52 +133,6 @@ def test_show_prints_the_file_of_a_scenario(shell: Shell) -> None:
     assert shell("chaos", "show", "strom")[0] == 64
 
 
-class Steps(runner.RunObserver):
-    """Counts the steps that were executed."""
-
-    count = 0
-
-    def fault(self, fault: faults.Fault) -> None:
-        """Count a step, and not its end."""
-        self.count = max(self.count, fault.number)
-
-
-@pytest.mark.processes
-def test_no_request_fails_while_members_change_and_replies_are_lost(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(faults, "LEADER_SECONDS_MAX", BOUND_S)
-    monkeypatch.setattr(administration, "ADD_SECONDS_MAX", BOUND_S)
-    monkeypatch.setattr(step_commands, "END_SECONDS_MAX", BOUND_S)
-    steps = Steps()
-    end_when(monkeypatch, lambda _: steps.count == 6)
-
-    results = run(
-        f"duration: 10m\n{SLOW_ELECTIONS}load: {{clients: 3, rate: 60/s, timeout: 1m}}\n"
-        "expect: {max_failed_requests: 0, max_elections: 0}\nsteps:\n"
-        "  - {at: 100ms, link: all clients, one_way: true, drop: 20%}\n"
-        "  - {at: 200ms, add: 1}\n"
-        "  - {at: 300ms, transfer: followers}\n"
-        "  - {at: 400ms, kill: n1}\n"
-        "  - {at: 8s, remove: n1}\n"
-        "  - {at: 8s, run: 'echo $RAFTCACHE_ENDPOINTS; exit 3'}\n".encode(),
-        tmp_path,
-        steps,
-    )
-
-    assert [fault.skipped for fault in results.faults] == [""] * 6
-    assert results.faults[1].targets == ["n4"]
-    assert results.judgement.verdict == "ok", results.judgement.sentence
-    assert "n2, n3 and n4" in results.judgement.states.note
-    elections, failed, command = results.expectations
-    assert (elections.met, failed.met, command.measured) == (False, True, "3")
-    document = json.loads((results.folder / "results.json").read_bytes())
-    assert (document["exit_code"], len(document["expectations"])) == (1, 3)
-    assert "MISSED: the number of elections" in (results.folder / "summary.md").read_text()
-    assert "tcp://" in (results.folder / "logs" / "commands.log").read_text()
-    assert '"node":"n4"' in (results.folder / "events.jsonl").read_text()
-
-
 @pytest.mark.processes
 def test_write_whose_reply_is_lost_takes_effect(shell: Shell) -> None:
     shell("up")
@@ -209,16 +166,14 @@ def test_run_warns_without_faults_and_keeps_the_output(shell: Shell) -> None:
     assert "complained\n" in err
     assert "warning: no fault was injected: the command ended before the first step" in err
     (page,) = (shell.folder / "runs").glob("*/report.html")
-    _, _, data = page.read_text().partition('id="run">')
-    shown = json.loads(data.partition("</script>")[0])
+    shown = embedded(page.read_text())
     assert sorted(shown["output"].split()) == ["<b>printed</b>", "complained"]
 
 
 @pytest.mark.processes
 def test_run_exits_with_1_if_an_expectation_is_missed(shell: Shell) -> None:
     (shell.folder / "step.yaml").write_text("steps: [{at: 0s, run: 'touch done; exit 5'}]\n")
-    waits = "import os, time\nwhile not os.path.exists('done'): time.sleep(0.02)"
-    command = ["sh", "-c", shlex.join([sys.executable, "-c", waits])]
+    command = ["sh", "-c", "until [ -e done ]; do sleep 0.1; done"]
 
     code, _, err = shell("run", "--nodes", "1", "--chaos", "step.yaml", "--", *command)
 

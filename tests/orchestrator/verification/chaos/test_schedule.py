@@ -1,4 +1,4 @@
-"""When steps fire: exactly, around a period, so often, and always the same for a seed."""
+"""The times of steps."""
 
 from orchestrator.verification.chaos.parser import parse_scenario
 from orchestrator.verification.chaos.scenario import plan

@@ -2,45 +2,14 @@
 
 import msgspec
 
-from orchestrator.verification.chaos.analysis import (
-    Judgement,
-    States,
-    judge,
-)
+from orchestrator.verification.chaos.analysis import Judgement, States, judge
 from orchestrator.verification.checker.check import judge as verify
-from orchestrator.verification.checker.history import Arguments, Header, History, Operation, Result
+from orchestrator.verification.checker.history import Header, History, Operation
 from orchestrator.verification.checker.summary import Summary, Writes
+from tests.orchestrator.verification.checker.builders import op
 
 EQUAL = States(True, "the same on n1 and n2")
-SECOND = 1_000_000_000
-
-
-def set_to(value: str, mod_rev: int, *, begin: int, end: int) -> Operation:
-    return Operation(
-        client="c1",
-        op="set",
-        key="register/1",
-        args=Arguments(value=value),
-        outcome="ok",
-        call_ns=begin * SECOND,
-        return_ns=end * SECOND,
-        result=Result(mod_rev=mod_rev),
-    )
-
-
-def read(value: str, mod_rev: int, *, begin: int, end: int) -> Operation:
-    return Operation(
-        client="c2",
-        op="get",
-        key="register/1",
-        outcome="ok",
-        call_ns=begin * SECOND,
-        return_ns=end * SECOND,
-        result=Result(found=True, value=value, mod_rev=mod_rev),
-    )
-
-
-GOOD = [set_to("a", 1, begin=1, end=2), set_to("b", 2, begin=3, end=4)]
+GOOD = [op("c1", "set a", 1, 2, rev=1), op("c1", "set b", 3, 4, rev=2)]
 
 
 def verdict(
@@ -56,19 +25,18 @@ def verdict(
 
 
 def test_linearizable_history_is_ok() -> None:
-    found = verdict([*GOOD, read("b", 2, begin=5, end=6)])
+    found = verdict([*GOOD, op("c2", "get b", 5, 6, rev=2)])
 
     assert (found.verdict, found.linearizable) == ("ok", "valid")
     assert "all 3 operations are linearizable" in found.sentence
 
 
 def test_stale_read_is_a_violation_with_an_explanation() -> None:
-    found = verdict([*GOOD, read("a", 1, begin=5, end=6)])
+    found = verdict([*GOOD, op("c2", "get a", 5, 6, rev=1)])
 
     assert (found.verdict, found.linearizable) == ("violated", "invalid")
     assert found.sentence.startswith("VIOLATED: ")
-    assert "register/1" in found.sentence
-    assert "by c2 at 5.000 s" in found.sentence
+    assert "get k by c2 at 0.005 s" in found.sentence
 
 
 def test_a_lost_write_is_a_violation() -> None:
@@ -76,6 +44,10 @@ def test_a_lost_write_is_a_violation() -> None:
 
     assert found.verdict == "violated"
     assert "1 acknowledged write was lost (register/1)" in found.sentence
+
+
+def test_a_write_that_was_applied_twice_is_a_violation() -> None:
+    assert "1 write was applied twice" in verdict(GOOD, Writes(acknowledged=2, twice=1)).sentence
 
 
 def test_states_that_differ_and_a_failed_heal_are_violations() -> None:

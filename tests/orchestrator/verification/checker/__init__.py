@@ -1,1 +1,1 @@
-"""The checker of histories: known verdicts, a brute-force twin, and planted faults."""
+"""Tests of the checker of histories."""

@@ -12,7 +12,7 @@ MS = 1_000_000
 SHORT_NAMES = {"rev": "mod_rev", "if_rev": "if_mod_rev"}
 
 
-def op(client: str, words: str, call: int, end: int | None, **answer: Any) -> Operation:
+def op(client: str, words: str, call: int, end: int | None, /, **answer: Any) -> Operation:
     """Build an operation on key k: ``set v``, ``get v``, ``get -``, ``delete``, ``incr`` ``5``.
 
     Keywords: ``rev``, ``if_rev``, ``unknown``, ``error``, and fields of arguments and results.

@@ -18,8 +18,6 @@ MILLISECOND = 1_000_000
 
 
 class Load(msgspec.Struct, frozen=True, kw_only=True):
-    """What the clients do."""
-
     clients: int = 4
     keys: int = 2
     operations: int = 60

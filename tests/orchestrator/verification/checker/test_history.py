@@ -1,4 +1,4 @@
-"""The format: what is written can be read, and what cannot be relied on is refused by line."""
+"""Writing and reading history files."""
 
 import io
 import json
@@ -23,7 +23,8 @@ from orchestrator.verification.checker.history import (
 )
 
 from .builders import op
-from .simulated import Load, record
+from .simulated import Load
+from .simulated_whole import WholeRecording
 
 HEADER = b'{"schema":1,"kind":"history"}\n'
 OK = {"client": "a", "op": "get", "key": "k", "outcome": "ok", "call_ns": 5, "return_ns": 6}
@@ -39,7 +40,7 @@ def written(operations: list[Operation]) -> bytes:
 
 
 def test_history_round_trips_through_its_file(tmp_path: Path) -> None:
-    operations = record(Load(operations=200), seed=1)
+    operations = WholeRecording(Load(operations=200), seed=1).run()
     path = tmp_path / "history.jsonl"
     path.write_bytes(written(operations))
 

@@ -1,4 +1,4 @@
-"""Small histories with known verdicts, and the brute-force twin."""
+"""Small histories with known verdicts, and the comparison with a brute-force checker."""
 
 import random
 
@@ -174,7 +174,7 @@ INVALID = {
         op("a", "set 5", 0, 1),
         op("b", "incr", 2, 3, error="wrong_type"),
     ],
-    "an increment that had room, and was told it had none": [
+    "an increment that had room, but was refused": [
         op("a", "incr 5", 0, 1, by=5, rev=1),
         op("b", "incr", 2, None, by=2**62, unknown=True),
         op("c", "incr", 4, 5, by=2**62 - 6, error="out_of_range"),
@@ -226,7 +226,6 @@ def test_the_order_of_the_lines_does_not_matter() -> None:
 
 @pytest.mark.slow
 def test_search_beyond_its_budget_gives_an_unknown_verdict() -> None:
-    """An honest unknown; and the keys that were judged in time are not dragged along."""
     history = record(Load(operations=9000, clients=32, keys=1), seed=5)
     small = [op("a", "set v", 0, 1, key="small"), op("a", "get -", 2, 3, key="small")]
 
@@ -241,7 +240,7 @@ def test_search_beyond_its_budget_gives_an_unknown_verdict() -> None:
 
 
 def test_hundreds_of_unknown_writes_on_one_key_cost_nothing() -> None:
-    """They stay open to the end, and would double the search each; nobody saw them."""
+    """They stay open until the end, so each could double the search."""
     unknown = [op("u", f"set u{i}", i, None, unknown=True) for i in range(500)]
     known = [op("a", f"set v{i}", 10 * i, 10 * i + 1) for i in range(200)]
     reads = [op("b", f"get v{i}", 10 * i + 2, 10 * i + 3) for i in range(200)]

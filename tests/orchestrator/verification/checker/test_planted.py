@@ -1,7 +1,6 @@
-"""Histories of a simulated store: valid as they are, invalid once the store broke a promise.
+"""Histories of a simulated store, with and without a planted fault.
 
-A broken promise can be one that nobody was in a position to notice. The tests compute from the
-history itself, by a condition that is enough and plain to see, whether someone was.
+Not every fault shows in the answers, so the tests use a simple sufficient condition for that.
 """
 
 import msgspec
@@ -12,17 +11,12 @@ from hypothesis import strategies as st
 from orchestrator.verification.checker.explain import explain, shrink
 from orchestrator.verification.checker.history import Operation, number
 from orchestrator.verification.checker.linearizability import Verdict, check
-from tests.support.effort import scaled
 
 from .simulated import FaultyStore, Load, Recording, record
 
 SEEDS = st.integers(0, 2**32)
-# Many faults are noticed by nobody; those draws are thrown away.
-PLANTED = settings(
-    max_examples=scaled(100),
-    deadline=None,
-    suppress_health_check=[HealthCheck.filter_too_much],
-)
+# Examples in which no answer shows the fault are discarded.
+PLANTED = settings(suppress_health_check=[HealthCheck.filter_too_much, HealthCheck.too_slow])
 LOADS = st.builds(
     Load,
     clients=st.integers(1, 12),
@@ -44,18 +38,7 @@ LOADS = st.builds(
 
 @given(load=LOADS, seed=SEEDS)
 def test_history_of_a_correct_store_is_valid(load: Load, seed: int) -> None:
-    """No false alarm: delays, overlaps, and outcomes unknown, late or never."""
     assert check(record(load, seed)).verdict is Verdict.VALID
-
-
-@given(seed=SEEDS, nth=st.integers(1, 100), unknown=st.sampled_from([0.0, 0.1]))
-@PLANTED
-def test_a_planted_stale_read_is_found(seed: int, nth: int, unknown: float) -> None:
-    store = FaultyStore("stale read", nth)
-    history = Recording(Load(operations=120, unknown=unknown), seed, store).run()
-    assume(store.affected is not None and _later_known(history, store.affected))
-
-    assert check(history).verdict is Verdict.INVALID
 
 
 def _later_known(history: list[Operation], affected: Operation) -> bool:
@@ -70,18 +53,8 @@ def _later_known(history: list[Operation], affected: Operation) -> bool:
     )
 
 
-@given(seed=SEEDS, nth=st.integers(1, 100), unknown=st.sampled_from([0.0, 0.1]))
-@PLANTED
-def test_a_planted_lost_write_is_found(seed: int, nth: int, unknown: float) -> None:
-    store = FaultyStore("lost write", nth)
-    history = Recording(Load(operations=120, unknown=unknown), seed, store).run()
-    assume(store.affected is not None and _older_seen(history, store.affected))
-
-    assert check(history).verdict is Verdict.INVALID
-
-
 def _older_seen(history: list[Operation], affected: Operation) -> bool:
-    """Whether somebody asked after the write's answer, and was shown an older revision."""
+    """Whether a read after the write's answer returned an older revision."""
     write = _recorded(history, affected)
     return write.outcome == "ok" and any(
         o.key == write.key
@@ -91,17 +64,6 @@ def _older_seen(history: list[Operation], affected: Operation) -> bool:
         and o.call_ns > (write.return_ns or 0)
         for o in history
     )
-
-
-@given(seed=SEEDS, nth=st.integers(1, 60), unknown=st.sampled_from([0.0, 0.1]))
-@PLANTED
-def test_a_planted_double_incr_is_found(seed: int, nth: int, unknown: float) -> None:
-    store = FaultyStore("double incr", nth)
-    mix = (("get", 2.0), ("incr", 3.0))
-    history = Recording(Load(operations=90, unknown=unknown, mix=mix), seed, store).run()
-    assume(store.affected is not None and _too_high(history, store.affected))
-
-    assert check(history).verdict is Verdict.INVALID
 
 
 def _too_high(history: list[Operation], affected: Operation) -> bool:
@@ -116,13 +78,25 @@ def _recorded(history: list[Operation], affected: Operation) -> Operation:
 
 
 NOTICED = {"stale read": _later_known, "lost write": _older_seen, "double incr": _too_high}
+MIXES = {"double incr": (("get", 2.0), ("incr", 3.0))}
+
+
+@pytest.mark.parametrize("fault", NOTICED)
+@given(seed=SEEDS, nth=st.integers(1, 60), unknown=st.sampled_from([0.0, 0.1]))
+@PLANTED
+def test_a_planted_fault_is_found(fault: str, seed: int, nth: int, unknown: float) -> None:
+    store = FaultyStore(fault, nth)
+    load = Load(operations=90, unknown=unknown, mix=MIXES.get(fault, Load().mix))
+    history = Recording(load, seed, store).run()
+    assume(store.affected is not None and NOTICED[fault](history, store.affected))
+
+    assert check(history).verdict is Verdict.INVALID
 
 
 @pytest.mark.parametrize("fault", NOTICED)
 def test_planted_fault_in_a_long_history_shrinks_to_three_operations(fault: str) -> None:
-    """Out of thousands of operations, one sentence: that is what a person can check."""
     counting = fault == "double incr"
-    mix = (("get", 2.0), ("incr", 3.0)) if counting else Load().mix
+    mix = MIXES.get(fault, Load().mix)
     # Any unknown increment could be the second one.
     load = Load(clients=16, keys=8, operations=4000, unknown=0 if counting else 0.01, mix=mix)
     for seed in range(20):
@@ -142,7 +116,6 @@ def test_planted_fault_in_a_long_history_shrinks_to_three_operations(fault: str)
 
 
 def test_without_revisions_a_stale_read_is_found_too() -> None:
-    """For histories of other stores, and so that not everything hangs on revisions."""
     store = FaultyStore("stale read", 300)
     history = Recording(Load(operations=400, clients=6), 3, store).run()
     assert store.affected is not None

@@ -1,18 +1,14 @@
-"""The smallest contradiction, and the sentence about it."""
+"""The smallest contradiction and its explanation."""
 
 import random
 
 import msgspec
 import pytest
 
-from orchestrator.verification.checker.explain import (
-    Contradiction,
-    explain,
-    show,
-    shrink,
-)
+from orchestrator.verification.checker.explain import Contradiction, explain, show, shrink
 from orchestrator.verification.checker.history import Binary, Operation
 from orchestrator.verification.checker.linearizability import Budget, Verdict, check
+from tests.support.effort import scaled
 
 from .brute_force import explained
 from .builders import draw, loosened, op
@@ -24,11 +20,9 @@ def contradiction_of(history: list[Operation]) -> Contradiction:
     return shrink(checked.faults[0].operations, checked.faults[0].stuck_ns)
 
 
-@pytest.mark.parametrize("block", range(4))
-def test_shrunk_contradiction_is_minimal(block: int) -> None:
-    """By the brute-force twin: the other answers disbelieved, then one more."""
+def test_shrunk_contradiction_is_minimal() -> None:
     seen = 0
-    for seed in range(block * 500, block * 500 + 500):
+    for seed in range(scaled(2000)):
         history = draw(random.Random(seed))
         if check(history).verdict is Verdict.VALID:
             continue
@@ -44,7 +38,7 @@ def test_shrunk_contradiction_is_minimal(block: int) -> None:
 
 
 def test_shrink_keeps_the_write_that_a_read_depends_on() -> None:
-    """Leaving out the write of v would leave a read of a value nobody wrote, and prove nothing."""
+    """Without the write of v, the read of v would be a contradiction that the history lacks."""
     history = [
         op("a", "set v", 0, 1),
         op("a", "set w", 2, 3),
@@ -130,7 +124,6 @@ SENTENCES: dict[str, list[Operation]] = {
 
 @pytest.mark.parametrize(("sentence", "history"), SENTENCES.items())
 def test_violation_is_explained_in_one_sentence(sentence: str, history: list[Operation]) -> None:
-    """Who, what, when, and what stands against it."""
     assert explain(contradiction_of(history), history, 0) == sentence
 
 

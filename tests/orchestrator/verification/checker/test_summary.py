@@ -1,4 +1,4 @@
-"""The counts, and the whole judgement."""
+"""The counts of lost and repeated writes."""
 
 import msgspec
 import pytest
@@ -30,10 +30,6 @@ def test_writes_are_counted_by_their_outcome() -> None:
     )
 
     assert counted == Summary(Writes(acknowledged=1, unknown=1, refused=1), ())
-
-
-def test_an_empty_history_has_nothing_to_count() -> None:
-    assert summarize(history()) == Summary(Writes(), ())
 
 
 def final_read(mod_rev: int, changes: int) -> Operation:
@@ -83,6 +79,8 @@ def test_a_key_that_was_not_read_after_its_last_write_is_counted_apart() -> None
 
 
 LOST = {
+    "an empty history": (0, []),
+    "an append is gone": (1, [op("a", "append v", 0, 1, size=1), op("b", "get -", 2, 3)]),
     "the last read is older": (
         2,
         [

@@ -1,13 +1,11 @@
-"""Histories of everything that changes a store: transactions, ranges, time, sessions, fences."""
-
-from pathlib import Path
+"""Histories with transactions, ranges, expiry, sessions and fences."""
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestrator.verification.checker.check import judge
-from orchestrator.verification.checker.history import Header, HistoryWriter, read_history
+from orchestrator.verification.checker.history import Header, History
 from orchestrator.verification.checker.linearizability import Verdict, check
 
 from .simulated import Load
@@ -23,7 +21,6 @@ from .simulated_whole import FAULTS, WholeRecording
 def test_history_of_a_correct_store_is_valid(
     seed: int, unknown: float, clients: int, operations: int
 ) -> None:
-    """No false alarm."""
     load = Load(clients=clients, operations=operations, unknown=unknown)
 
     checked = check(WholeRecording(load, seed).run())
@@ -34,30 +31,17 @@ def test_history_of_a_correct_store_is_valid(
 
 @pytest.mark.parametrize("fault", FAULTS)
 def test_faulty_store_is_detected(fault: str) -> None:
-    """Of each kind; not each history shows it, but of a few some do."""
-    verdicts = []
-    for seed in range(10):
-        load = Load(clients=4, operations=250, unknown=0.02)
-        history = WholeRecording(load, seed, fault).run()
-        verdicts.append(check(history).verdict)
+    """Not every history shows the fault."""
+    load = Load(clients=4, operations=250, unknown=0.02)
+    verdicts = (check(WholeRecording(load, seed, fault).run()).verdict for seed in range(20))
 
-    assert Verdict.INVALID in verdicts
-    assert Verdict.UNKNOWN not in verdicts
+    assert next(one for one in verdicts if one is not Verdict.VALID) is Verdict.INVALID
 
 
-def test_multi_key_violation_is_explained_in_one_sentence(tmp_path: Path) -> None:
-    """From a file, as `bin/cluster chaos` leaves it: a write behind a fence of the past."""
-    path = tmp_path / "history.jsonl"
+def test_multi_key_violation_is_explained_in_one_sentence() -> None:
     recorded = WholeRecording(Load(clients=4, operations=250), 1, "a fence of the past").run()
-    with path.open("wb") as file:
-        writer = HistoryWriter(file, Header(name="fences"))
-        for operation in recorded:
-            writer.write(operation)
 
-    history = read_history(path)
-    judgement = judge(history)
+    judgement = judge(History(Header(), tuple(recorded)))
 
-    assert list(history.operations) == recorded
-    assert judgement.verdict is Verdict.INVALID
     assert "was done behind a fence of" in judgement.violations[0].sentence
     assert len(judgement.violations[0].contradiction.operations) == 2

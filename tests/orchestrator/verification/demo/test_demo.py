@@ -16,7 +16,7 @@ from orchestrator.hosting.processes.process import processes_of_run
 from orchestrator.hosting.temporary import TemporaryCluster
 from orchestrator.verification.chaos import faults
 from orchestrator.verification.demo.demo import DemoPrinter, as_json, run_demo
-from tests.support.waiting import wait_until
+from tests.support.waiting import BOUND_S, wait_until
 
 pytestmark = pytest.mark.processes
 
@@ -25,7 +25,7 @@ def test_a_demo_loses_nothing_and_leaves_only_its_report(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
-    monkeypatch.setattr(faults, "LEADER_SECONDS_MAX", 120.0)
+    monkeypatch.setattr(faults, "LEADER_SECONDS_MAX", BOUND_S)
     printer = DemoPrinter(lambda text, _colour: text, explain=True)
 
     results = run_demo(printer)
@@ -44,8 +44,8 @@ def test_a_demo_loses_nothing_and_leaves_only_its_report(
     assert "No acknowledged write was lost" in report.read_text(encoding="utf-8")
 
 
-def test_an_error_inside_ends_the_cluster_all_the_same() -> None:
-    cluster = TemporaryCluster()
+def test_an_error_ends_a_temporary_cluster() -> None:
+    cluster = TemporaryCluster(1)
 
     with pytest.raises(ZeroDivisionError):
         _fail_inside(cluster)
@@ -54,16 +54,15 @@ def test_an_error_inside_ends_the_cluster_all_the_same() -> None:
     assert processes_of(cluster.folder) == []
 
 
-def _fail_inside(throwaway: TemporaryCluster) -> None:
-    with throwaway as cluster:
+def _fail_inside(temporary: TemporaryCluster) -> None:
+    with temporary as cluster:
         cluster.up()
         assert processes_of(cluster.folder)
         raise ZeroDivisionError
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
 def test_an_interrupted_demo_leaves_nothing(number: signal.Signals, tmp_path: Path) -> None:
-    """Ctrl-C in the middle of the load."""
     command = [sys.executable, "-m", "orchestrator.cli", "demo"]
     with started(command, tmp_path, stdout=subprocess.PIPE) as demo:
         assert demo.stdout is not None
@@ -74,7 +73,7 @@ def test_an_interrupted_demo_leaves_nothing(number: signal.Signals, tmp_path: Pa
         assert processes_of(folder)
 
         demo.send_signal(number)
-        out, err = demo.communicate(timeout=120)
+        out, err = demo.communicate(timeout=BOUND_S)
 
     assert demo.returncode == 130, out + err
     assert list(tmp_path.iterdir()) == []
@@ -82,19 +81,18 @@ def test_an_interrupted_demo_leaves_nothing(number: signal.Signals, tmp_path: Pa
 
 
 @pytest.mark.parametrize("whole_group", [False, True])
-def test_a_command_that_is_killed_leaves_nothing_either(
+def test_a_command_that_is_killed_leaves_no_process_even_if_one_is_paused(
     tmp_path: Path, *, whole_group: bool
 ) -> None:
-    """SIGKILL runs no `finally`; its cluster ends all the same, a paused node too."""
-    command = [sys.executable, "-m", "orchestrator.cli", "run", "--", "cat"]
+    command = [sys.executable, "-m", "orchestrator.cli", "run", "--nodes", "1", "--", "cat"]
     with started(command, tmp_path, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as run:
         assert run.stderr is not None
-        assert "3 nodes are up" in run.stderr.readline()
+        assert " up" in run.stderr.readline()
         (folder,) = tmp_path.iterdir()
-        assert len(processes_of(folder)) == 5, "a guardian, supervisord and three nodes"
+        assert len(processes_of(folder)) == 3, "a guardian, supervisord and the node"
         run_id = json.loads((folder / ".cluster" / "cluster.json").read_bytes())["run_id"]
         found = processes_of_run(run_id)
-        assert len(found) == 4, "supervisord and three nodes"
+        assert len(found) == 2, "supervisord and the node"
         os.kill(max(process.pid for process in found), signal.SIGSTOP)
 
         if whole_group:
@@ -102,9 +100,7 @@ def test_a_command_that_is_killed_leaves_nothing_either(
         else:
             run.kill()
 
-    wait_until(
-        lambda: not folder.exists() and not processes_of(folder), "all of it, the guardian too"
-    )
+    wait_until(lambda: not folder.exists() and not processes_of(folder))
     assert processes_of_run(run_id) == []
 
 

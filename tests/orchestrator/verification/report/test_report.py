@@ -1,11 +1,11 @@
-"""The page has what was recorded, in a bounded size, and nothing recorded can change the page."""
+"""The content and the size of the HTML report."""
 
 import re
 from typing import Any
 
 import pytest
 
-from orchestrator.verification.checker.history import Arguments, Operation, Result
+from orchestrator.verification.checker.history import Operation
 from orchestrator.verification.report.report import (
     Expectation,
     Fault,
@@ -13,24 +13,14 @@ from orchestrator.verification.report.report import (
     page_data,
     render,
 )
+from tests.orchestrator.verification.checker.builders import op
 from tests.support.reports import embedded, run
 
 MS = 1_000_000
 
 
-def write(
-    client: str, key: str, value: str, call_ms: float, return_ms: float, rev: int
-) -> Operation:
-    return Operation(
-        client=client,
-        op="set",
-        key=key,
-        args=Arguments(value=value),
-        outcome="ok",
-        call_ns=int(call_ms * MS),
-        return_ns=int(return_ms * MS),
-        result=Result(mod_rev=rev),
-    )
+def write(client: str, key: str, value: str, call_ms: int, return_ms: int, rev: int) -> Operation:
+    return op(client, f"set {value}", call_ms, return_ms, key=key, rev=rev)
 
 
 def test_keys_values_and_titles_stay_text() -> None:
@@ -55,7 +45,7 @@ def test_the_page_needs_no_other_file_and_no_network() -> None:
 @pytest.mark.slow
 def test_100_000_operations_take_less_than_5_mb() -> None:
     operations = [
-        write(f"c{n % 8}", f"key-{n % 100}", f"value-{n}", 1_000 + n / 50, 1_000.3 + n / 50, n + 1)
+        write(f"c{n % 8}", f"key-{n % 100}", f"value-{n}", 1_000 + n // 50, 1_001 + n // 50, n + 1)
         for n in range(100_000)
     ]
 

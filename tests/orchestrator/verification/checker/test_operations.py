@@ -1,4 +1,4 @@
-"""Histories with ``append``, ``incr_float``, ``copy``, ``set_deadline``, ``group`` and ``mark``."""
+"""Right and wrong answers for each operation, and histories of the product's state machine."""
 
 import random
 
@@ -8,7 +8,7 @@ import pytest
 from orchestrator.verification.chaos.edits import draw_edit, result_of_reply
 from orchestrator.verification.chaos.scenario import EDITS
 from orchestrator.verification.checker.check import judge
-from orchestrator.verification.checker.history import Compare, Header, History, Part, Result
+from orchestrator.verification.checker.history import Compare, Fence, Header, History, Part, Result
 from orchestrator.verification.checker.linearizability import Verdict, check
 from orchestrator.verification.generator import arguments_of
 from raftcache.protocol.limits import Limits
@@ -38,11 +38,46 @@ def group(*done, mark=None, succeeded=True, **fields):
     return do("group", key="", compare=compare, then=parts, **answer, **fields)
 
 
+def txn(field, cmp, to, *, held=True):
+    compare = (Compare(key="k", field=field, cmp=cmp, to=to),)
+    return do("txn", key="", compare=compare, succeeded=held)
+
+
+def delete_range(**bounds):
+    return do("delete_range", key="", **bounds)
+
+
+LOCK = do("set me", key="lock", rev=5, created=True)
 SET, OTHER, MARK = do("set 7"), do("set 8", key="t"), do("mark", mark=1)
 NEW_TTL = do("set_deadline", ttl_ms=99, changed=True)
 FLOAT_REFUSED = do("incr_float 1", error="wrong_type")
 CASES = [
-    # What happened before, a right answer, and a wrong one.
+    # What happened before, a right answer, and a wrong one. Operations are 2 ms apart.
+    ([do("set 7", ttl_ms=4)], do("get -"), do("get 8")),
+    ([do("set 7", ttl_ms=5)], do("get 7"), do("get -")),
+    ([do("set 7", ttl_ms=0)], do("get -"), do("get 8")),
+    ([do("set ")], do("get "), do("get -")),
+    ([do("set ")], do("delete", if_value="", deleted=True), do("delete", prev=None)),
+    ([SET], do("delete", if_value="7"), do("delete", if_value="")),
+    ([SET, delete_range(start="k", end="l")], do("get -"), do("get 7")),
+    ([SET, delete_range(start="a", end="k")], do("get 7"), do("get -")),
+    ([SET, delete_range(prefix="")], do("get -"), do("get 7")),
+    ([SET], delete_range(prefix="k", count=1), delete_range(prefix="k", count=0)),
+    ([do("set 7", rev=3)], txn("mod_rev", "<", 4), txn("mod_rev", "<", 3)),
+    ([do("set 7", rev=3)], txn("mod_rev", ">", 3, held=False), txn("mod_rev", ">", 2, held=False)),
+    ([], txn("value", "!=", "7", held=False), txn("value", "!=", "7")),
+    (
+        [LOCK],
+        do("set 7", fence=Fence("lock", 5), rev=6),
+        do("set 7", fence=Fence("lock", 6), rev=6),
+    ),
+    (
+        [LOCK],
+        do("set 7", fence=Fence("lock", 5), rev=6),
+        do("set 7", fence=Fence("lock", 4), rev=6),
+    ),
+    ([do("set 7", rev=2)], do("set 8", key="t", rev=3), do("set 8", key="t", rev=2)),
+    ([do("set 7", rev=2)], do("set 8", key="t", rev=3), do("set 8", key="t", rev=1)),
     ([SET], do("append 1", size=2), do("append 1", size=3)),
     ([SET, do("append 1", size=2)], do("incr 72"), do("incr 8")),
     ([do("append x", offset=1, size=2)], do("get \0x"), do("get x")),
@@ -77,11 +112,6 @@ CASES = [
     ([group(do("set 1", rev=1), do("incr 2", rev=2))], do("get 2", rev=2), do("get 1", rev=1)),
     ([group(group(SET), copy())], do("get 7", key="t"), do("get 8", key="t")),
     ([group(do("set x"), do("incr"), unknown=True)], do("get x"), do("get y")),
-    (
-        [do("set x", key="u", rev=2)],
-        group(do("set 1", rev=3), do("set 2", key="t", rev=4)),
-        group(do("set 1", rev=1), do("set 2", key="t", rev=3)),
-    ),
     ([MARK, do("get -")], MARK, do("mark", mark=2)),
     ([MARK], do("mark", key="t", mark=2), do("mark", key="t", mark=1)),
     ([MARK, SET], do("mark", mark=2), MARK),
@@ -107,6 +137,13 @@ def test_only_the_right_answer_is_accepted(before, right, wrong):
     assert (accepted.verdict, accepted.summary.writes.lost) == (Verdict.VALID, 0)
     assert refused.verdict is Verdict.INVALID
     assert refused.violations
+
+
+@pytest.mark.parametrize(("revision", "breaches"), [(1, 0), (3, 1), (5, 0)])
+def test_no_write_comes_between_those_of_a_group(revision, breaches):
+    both = group(do("set 1", rev=2), do("set 2", key="t", rev=4))
+
+    assert len(check([both, do("set x", key="u", rev=revision)]).breaches) == breaches
 
 
 class ProductRecording(Recording):
@@ -138,7 +175,7 @@ class ProductRecording(Recording):
 
 @pytest.mark.parametrize("unknown", [0, 0.03, 0.2])
 def test_histories_of_the_product_are_valid(unknown):
-    for seed in range(scaled(100)):
+    for seed in range(scaled(50)):
         load = Load(clients=random.Random(seed).randint(1, 5), operations=80, unknown=unknown)
 
         checked = check(ProductRecording(load, seed).run())

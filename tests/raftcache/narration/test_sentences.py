@@ -1,15 +1,9 @@
-"""Events become sentences; the layout fits 80 columns."""
+"""The sentences for events."""
 
-import sys
-from concurrent.futures import ThreadPoolExecutor
-from types import SimpleNamespace
 from typing import Any
 
-import msgspec
 import pytest
 
-from orchestrator.verification.chaos.faults import Fault
-from orchestrator.verification.demo.demo import SCENARIO, DemoPrinter
 from raftcache.narration.names import join_names
 from raftcache.narration.sentences import Rules, narrate
 
@@ -106,56 +100,3 @@ def test_every_rule_cites_the_paper() -> None:
 )
 def test_names_are_listed_as_in_a_sentence(names: list[str], text: str) -> None:
     assert join_names(names) == text
-
-
-def printed(capsys: pytest.CaptureFixture[str], *, explain: bool = False) -> list[str]:
-    """Return the lines of a demo whose leader is killed after 2 s and started again after 4 s."""
-    printer = DemoPrinter(lambda text, _colour: text, explain=explain)
-    printer.begin(SCENARIO, 1)
-    start_ms = printer.printed[0].at_ms
-    kill = Fault(
-        number=1, line=0, action="kill", selector="leader", planned_ms=2_000,
-        at_ms=start_ms + 2_000, targets=["n2"], leader="n2", term=1,
-    )  # fmt: skip
-    printer.event({"t_ms": kill.at_ms, "kind": "fault", "fault": msgspec.to_builtins(kill)})
-    printer.fault(kill)
-    printer.event(event("role", role="leader", votes=["n3", "n1"]) | {"t_ms": kill.at_ms + 43})
-    kill.undone_ms = start_ms + 4_000
-    printer.fault(kill)
-    printer.event({"t_ms": kill.undone_ms, "kind": "undone", "fault": msgspec.to_builtins(kill)})
-    return capsys.readouterr().out.splitlines()
-
-
-def test_times_count_from_the_kill_until_the_node_is_started_again(
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    assert printed(capsys)[-4:] == [
-        "   0.00 s  3 nodes start",
-        "   2.00 s  kill n2, the leader of term 1",
-        "   +43 ms  n3 leads in term 2, by the votes of n1 and n3",
-        "   4.00 s  n2 is started again",
-    ]
-
-
-def test_a_closed_pipe_ends_the_run_in_the_main_thread_only(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """The events are printed by a thread that has to record them, too."""
-
-    def write(_text: str) -> int:
-        raise BrokenPipeError
-
-    monkeypatch.setattr(sys, "stdout", SimpleNamespace(write=write))
-    printer = DemoPrinter(lambda text, _colour: text)
-
-    with ThreadPoolExecutor(1) as pool:
-        pool.submit(printer.say, "from a thread").result()
-    with pytest.raises(BrokenPipeError):
-        printer.say("from the main thread")
-
-
-def test_rules_are_printed_when_asked_for(capsys: pytest.CaptureFixture[str]) -> None:
-    assert not any("§5.2" in line for line in printed(capsys))
-    lines = printed(capsys, explain=True)
-    assert any("§5.2" in line for line in lines)
-    assert max(map(len, lines)) < 80

@@ -1,0 +1,43 @@
+"""Fixtures for runs on real clusters."""
+
+import pytest
+
+from orchestrator.verification.chaos import administration, analysis, faults, runner, step_commands
+from tests.support.waiting import BOUND_S
+
+
+@pytest.fixture
+def run(tmp_path, monkeypatch):
+    """A function that runs a scenario until a condition holds for its `Progress`."""
+    monkeypatch.setattr(faults, "LEADER_SECONDS_MAX", BOUND_S)
+    monkeypatch.setattr(administration, "ADD_SECONDS_MAX", BOUND_S)
+    monkeypatch.setattr(analysis, "STATES_SECONDS_MAX", BOUND_S)
+    monkeypatch.setattr(step_commands, "END_SECONDS_MAX", BOUND_S)
+    monkeypatch.setattr(runner, "AFTER_HEAL_SECONDS", 0)
+    go_on = runner._Run._go_on
+
+    def run(scenario, until):
+        monkeypatch.setattr(
+            runner._Run, "_go_on", lambda self, *rest: go_on(self, *rest) and not until(progress)
+        )
+        return runner.run_scenario(scenario, seed=1, runs=tmp_path / "runs", observer=progress)
+
+    run.progress = progress = Progress()
+    return run
+
+
+class Progress(runner.RunObserver):
+    """The faults of a run so far, by number, and the recorder of its operations."""
+
+    def __init__(self):
+        self.faults, self.recorder = {}, None
+
+    def fault(self, fault):
+        self.faults[fault.number] = fault
+
+    def progress(self, recorder, _seconds, _total_seconds):
+        self.recorder = recorder
+
+    def has_ended(self, number):
+        fault = self.faults.get(number)
+        return fault is not None and bool(fault.undone_ms or fault.skipped)
