@@ -2,13 +2,9 @@
 
 from collections import Counter
 
-import pytest
-
 from tests.support.effort import COVERS_THE_USUAL, scaled
 
 from .swarm import Swarm
-
-pytestmark = pytest.mark.slow
 
 SEEDS = scaled(20)
 SEEDS_OF_CHANGES = scaled(10)

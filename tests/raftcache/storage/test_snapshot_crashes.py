@@ -25,8 +25,6 @@ from .builders import (
 from .power_cuts import SEEDS, cut_at_every_step
 from .snapshots import empty_disk, meta, path_of, receiver_of, shelf_of, slices_of, take
 
-pytestmark = pytest.mark.slow
-
 COUNT = 14
 
 

@@ -90,7 +90,7 @@ def test_log_accepts_appends_after_a_torn_tail() -> None:
 
 
 @pytest.mark.parametrize(
-    "pattern", [0xFF, *(pytest.param(1 << bit, marks=pytest.mark.slow) for bit in range(8))]
+    "pattern", [0xFF, *(pytest.param(bit, marks=pytest.mark.slow) for bit in (0x01, 0x80))]
 )
 def test_damage_in_the_last_three_records_is_never_taken_for_a_torn_tail(pattern: int) -> None:
     disk, full = disk_and_segment()

@@ -61,8 +61,8 @@ print((resident() - begun) / machine.data_bytes)
 """
 
 
-@pytest.mark.slow
-@pytest.mark.skipif(not Path("/proc/self/statm").exists(), reason="needs Linux' /proc")
+@pytest.mark.processes
+@pytest.mark.skipif(not Path("/proc/self/statm").exists(), reason="needs Linux")
 @pytest.mark.parametrize(
     ("count", "size", "timed", "sessions"),
     [

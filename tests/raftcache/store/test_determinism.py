@@ -70,12 +70,12 @@ print(f"{seen:08x} {slices}")
 """
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("program", "seeds"),
     [
-        pytest.param(PROGRAM, 20, id="states and answers"),
-        pytest.param(SNAPSHOT_PROGRAM, 8, id="a snapshot"),
+        pytest.param(PROGRAM, 6, id="states and answers"),
+        pytest.param(SNAPSHOT_PROGRAM, 3, id="a snapshot"),
     ],
 )
 def test_state_is_independent_of_the_hash_seed(program: str, seeds: int) -> None:

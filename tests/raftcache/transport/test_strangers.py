@@ -26,9 +26,6 @@ from .peers import (
     listening,
 )
 
-pytestmark = pytest.mark.slow
-
-
 GREETING = b"\xff" + bytes(8) + b"\x7f"
 HTTP = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Length: 11\r\n\r\nBad Request"
 ANSWERS = {
@@ -60,6 +57,7 @@ def answer_all(listener: sockets.socket, answer: bytes, opened: ExitStack, *, ke
                 connection.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keep", [True, False], ids=["stays connected", "hangs up"])
 @pytest.mark.parametrize("answer", ANSWERS.values(), ids=ANSWERS)
 def test_peer_is_reached_after_a_non_zeromq_program_used_its_port(
@@ -83,6 +81,7 @@ def test_peer_is_reached_after_a_non_zeromq_program_used_its_port(
                 is_reached(clock, peer)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [zmq.PUB, zmq.PULL, zmq.REP, zmq.DEALER])
 def test_peer_is_reached_after_another_zeromq_socket_used_its_port(
     context: zmq.Context[Socket], clock: Clock, kind: int
@@ -173,6 +172,7 @@ def test_sockets_are_replaced_at_a_bounded_rate_and_leave_nothing_open(
     stranger.close(linger=0)
 
 
+@pytest.mark.processes
 def test_no_socket_connects_to_itself() -> None:
     """The kernel may choose the port of a peer that is down for the connection to it."""
     unshare = ["unshare", "--map-root-user", "--net", sys.executable]

@@ -15,8 +15,6 @@ from raftcache.protocol.join import JoinRequest, encode_join_frame
 from tests.raftcache.node.membership.changes import add, administer, configuration, joinable, settle
 from tests.support.simulated_nodes import SNAPPY, base_index, commit_index, elected, fill
 
-pytestmark = pytest.mark.slow
-
 MEMORY = Profile(durability="memory")
 
 
@@ -218,7 +216,7 @@ def test_in_memory_cluster_reports_data_loss_after_all_nodes_stop() -> None:
     assert "data_is_gone" in cluster.ask("n1", "status")["alarms"][0]
 
 
-@pytest.mark.parametrize("power", [False, True])
+@pytest.mark.parametrize("power", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_join_resumes_after_a_crash_at_any_step(*, power: bool) -> None:
     steps = 0
     while join_and_die(steps, power=power):

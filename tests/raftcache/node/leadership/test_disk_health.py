@@ -9,8 +9,6 @@ from raftcache.raft.types import Role
 from raftcache.storage.wal_format import NEXT_NAME
 from tests.support.simulated_nodes import alarms, counter, elected, pause_disk, resume_disk
 
-pytestmark = pytest.mark.slow
-
 
 def test_a_leader_whose_disk_hangs_hands_over() -> None:
     cluster, leader, followers = elected()

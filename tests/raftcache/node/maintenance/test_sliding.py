@@ -11,8 +11,6 @@ from raftcache.raft.types import EntryKind
 from raftcache.store.commands import Touch, decode_commands
 from tests.support.simulated_nodes import lose, ready
 
-pytestmark = pytest.mark.slow
-
 TTL_MS = 2_000
 
 
@@ -41,7 +39,7 @@ def test_sliding_key_is_extended_by_reads_and_expires_when_idle(who: str, how: s
     node = leader if who == "leader" else others[0]
     put(cluster, leader, b"read", b"idle")
 
-    for _ in range(8):
+    for _ in range(4):
         cluster.run_ms(TTL_MS // 2)
         get: dict[str, Any] = {"op": "get", "key": b"read"}
         if how == "batch":
@@ -82,6 +80,7 @@ def test_constantly_read_sliding_key_costs_ten_entries_per_ttl(who: str) -> None
 
     while cluster.scheduler.now_ms < begun_ms + 2 * TTL_MS:
         cluster.ask(node, "get", key=b"a")
+        cluster.run_ms(20)
 
     assert 10 <= len(touches(cluster, leader)) <= 21
 

@@ -14,8 +14,6 @@ from tests.support.simulated_nodes import SNAPPY, elected, fill, keep_copies, lo
 
 from .changes import add, administer, configuration, endpoints, joinable, settle, voters
 
-pytestmark = pytest.mark.slow
-
 
 def test_a_node_that_was_added_joins_catches_up_and_votes() -> None:
     """Thesis §4.2.1."""

@@ -68,6 +68,7 @@ def test_lru_is_close_to_exact_lru_in_a_cache_that_is_sampled():
     assert misses(cache("allkeys-lru", 2 * KEYS), trace) <= 1.08 * read.cache_info().misses
 
 
+@pytest.mark.slow
 def test_a_new_leader_begins_no_worse_than_lru_and_soon_recovers():
     lru, steady, changed = caches = cache("allkeys-lru"), cache(), cache()
     for local in caches:

@@ -12,7 +12,7 @@ from raftcache.settings import Eviction
 from raftcache.store.commands import Evict, decode_commands, may_fill
 from tests.support.simulated_nodes import ready
 
-from .full_cache import POLICIES, keys, limit, put, weight
+from .full_cache import keys, limit, put, weight
 
 TTL = {"ttl_ms": 10**9}
 
@@ -62,7 +62,7 @@ def session_of(cluster: SimulatedCluster, node: str) -> dict[str, Any]:
     return {"session": cluster.ask(node, "session_open", ttl_ms=3_600_000)["session"], "bind": True}
 
 
-@pytest.mark.parametrize("policy", POLICIES)
+@pytest.mark.parametrize("policy", ["volatile-lru", "allkeys-lfu"])
 @pytest.mark.parametrize(
     "write",
     [

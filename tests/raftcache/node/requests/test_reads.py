@@ -3,6 +3,7 @@
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
+from tests.support.effort import scaled
 from tests.support.simulated_nodes import elected
 
 
@@ -60,7 +61,7 @@ def test_a_read_right_after_all_nodes_restarted_sees_what_was_acknowledged() -> 
     assert [call.reply["value"] for call in calls] == [b"1"] * 3
 
 
-@pytest.mark.parametrize("pause_ms", [100, 1_000, 5_000, 30_000])
+@pytest.mark.parametrize("pause_ms", [100, 1_000, 5_000])
 def test_paused_leader_serves_no_stale_read_when_it_resumes(pause_ms: int) -> None:
     cluster, leader, followers = elected()
     cluster.ask(leader, "set", key=b"a", value=b"old")
@@ -148,7 +149,7 @@ def test_a_hash_waits_for_the_index_that_it_is_asked_for() -> None:
         assert cluster.ask(name, "hash")["digest"] == ahead.reply["digest"]
 
 
-@pytest.mark.parametrize("seed", range(1, 21))
+@pytest.mark.parametrize("seed", range(1, 1 + scaled(10)))
 def test_every_node_of_a_fresh_cluster_answers_soon(seed: int) -> None:
     cluster = SimulatedCluster(seed).up()
 

@@ -10,6 +10,8 @@ from raftcache.node.snapshots import download
 from raftcache.storage.snapshot_export import read_export
 from tests.support.simulated_nodes import SNAPPY, elected, fill
 
+ALONE = msgspec.structs.replace(SNAPPY, nodes=1)
+
 
 def read_all(cluster: SimulatedCluster, node: str, index: int, offset: int = 0) -> bytes:
     data = b""
@@ -29,7 +31,7 @@ def test_the_parts_are_the_whole_file_even_if_it_is_replaced_meanwhile(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(download, "PART_BYTES", 1_000)
-    cluster, leader, _ = elected(profile=SNAPPY)
+    cluster, leader, _ = elected(profile=ALONE)
     fill(cluster, leader, 10)
     taken = cluster.ask(leader, "snapshot", admin=True)
     first = cluster.ask(leader, "snapshot_read", admin=True, index=taken["index"])
@@ -45,7 +47,7 @@ def test_the_parts_are_the_whole_file_even_if_it_is_replaced_meanwhile(
 
 def test_a_snapshot_that_nobody_reads_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(download, "IDLE_MS", 500)
-    cluster, leader, _ = elected(profile=SNAPPY)
+    cluster, leader, _ = elected(profile=ALONE)
     fill(cluster, leader, 10)
     taken = cluster.ask(leader, "snapshot", admin=True)
     assert cluster.ask(leader, "snapshot_read", admin=True, index=taken["index"])["ok"]
@@ -59,7 +61,7 @@ def test_a_snapshot_that_nobody_reads_is_closed(monkeypatch: pytest.MonkeyPatch)
 
 def test_only_a_few_snapshots_stay_open(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(download, "OPEN_MAX", 2)
-    cluster, leader, _ = elected(profile=SNAPPY)
+    cluster, leader, _ = elected(profile=ALONE)
     indexes = []
     for _ in range(3):
         fill(cluster, leader, 30)

@@ -11,8 +11,6 @@ from raftcache.node.snapshots import catch_up
 from raftcache.raft.messages import AppendEntries
 from tests.support.simulated_nodes import alarms, commit_index, elected, keep_copies
 
-pytestmark = pytest.mark.slow
-
 KIB = 1024
 VALUE = bytes(4 * KIB)
 KEYS = 40
@@ -31,6 +29,7 @@ SMALL = Profile(
     job_us=(2_000, 4_000),
 )
 """Clients can write many times faster than the throttle allows a snapshot to advance."""
+ALONE = msgspec.structs.replace(SMALL, nodes=1)
 
 
 class Writer:
@@ -69,9 +68,9 @@ def started(profile=SMALL, capacity_bytes=None):
     return Writer(cluster), cluster, leader, followers
 
 
-@pytest.mark.parametrize("kept", [1, 2, 5])
-def test_writers_are_slowed_so_that_the_disk_stays_within_its_bound(kept) -> None:
-    writer, *_ = started(msgspec.structs.replace(SMALL, snapshots_kept=kept))
+@pytest.mark.parametrize(("kept", "nodes"), [(1, 1), (2, 3), (5, 1)])
+def test_writers_are_slowed_so_that_the_disk_stays_within_its_bound(kept, nodes) -> None:
+    writer, *_ = started(msgspec.structs.replace(SMALL, snapshots_kept=kept, nodes=nodes))
 
     assert writer.write(80) == {"ok"}
     assert writer.sizing.disk_bytes // 2 < writer.disk_peak <= writer.sizing.disk_bytes
@@ -79,7 +78,7 @@ def test_writers_are_slowed_so_that_the_disk_stays_within_its_bound(kept) -> Non
 
 
 def test_small_writes_count_with_the_sectors_that_they_take_on_disk() -> None:
-    profile = msgspec.structs.replace(SMALL, cache_bytes=64 * KIB, snapshot_log_bytes=128 * KIB)
+    profile = msgspec.structs.replace(ALONE, cache_bytes=64 * KIB, snapshot_log_bytes=128 * KIB)
     writer, cluster, leader, _ = started(profile)
 
     for _ in range(900):
@@ -164,6 +163,7 @@ def test_follower_catches_up_with_one_snapshot_while_clients_write(monkeypatch) 
     assert cluster.published[away, "snapshot_installed"] == 1
 
 
+@pytest.mark.slow
 def test_follower_that_cannot_catch_up_slows_writes_only_once(monkeypatch) -> None:
     monkeypatch.setattr(catch_up, "WRITE_BYTES_PER_MS", 5)
     monkeypatch.setattr(catch_up, "FOLLOWER_BYTES_PER_MS_MIN", 20)
@@ -184,7 +184,7 @@ def test_follower_that_cannot_catch_up_slows_writes_only_once(monkeypatch) -> No
 
 
 def test_volume_below_the_bound_is_enough_if_two_snapshots_fit() -> None:
-    writer, *_ = started(capacity_bytes=560 * KIB)
+    writer, *_ = started(ALONE, capacity_bytes=560 * KIB)
 
     assert writer.sizing.disk_bytes > 1_000 * KIB
     assert writer.write(100) == {"ok"}
@@ -203,6 +203,7 @@ def test_volume_too_small_for_the_data_refuses_more_and_accepts_deletes() -> Non
     assert writer.write(2) == {"ok"}
 
 
+@pytest.mark.slow
 def test_node_whose_disk_is_filled_by_others_frees_old_files_and_continues() -> None:
     writer, cluster, _, _ = started(msgspec.structs.replace(SMALL, snapshots_kept=3))
     writer.write(100)
@@ -217,10 +218,11 @@ def test_node_whose_disk_is_filled_by_others_frees_old_files_and_continues() -> 
 
 
 def test_older_snapshot_is_not_removed_for_space_if_the_newest_is_damaged() -> None:
-    writer, cluster, leader, _ = started()
-    writer.write(100)
+    writer, cluster, leader, _ = started(ALONE)
+    writer.write(30)
     cluster.run_ms(10_000)
     host = cluster.hosts[leader]
+    assert len(host.snapshots()) == 2
     older = min(host.snapshots())
     host.damage_snapshot(cluster.random)
 
@@ -231,7 +233,7 @@ def test_older_snapshot_is_not_removed_for_space_if_the_newest_is_damaged() -> N
 
 
 def test_session_survives_while_the_log_has_no_room_for_its_renewal() -> None:
-    writer, cluster, leader, _ = started(msgspec.structs.replace(SMALL, nodes=1))
+    writer, cluster, leader, _ = started(ALONE)
     session = cluster.ask(leader, "session_open", ttl_ms=3_000)["session"]
     cluster.process(leader).worker.paused = True
     while writer.write(1, timeout_ms=200) == {"ok"}:
@@ -244,7 +246,7 @@ def test_session_survives_while_the_log_has_no_room_for_its_renewal() -> None:
 
 
 def test_completed_download_does_not_hold_up_writes_that_need_its_space() -> None:
-    profile = msgspec.structs.replace(SMALL, nodes=1, snapshots_kept=1, cache_bytes=184 * KIB)
+    profile = msgspec.structs.replace(ALONE, snapshots_kept=1, cache_bytes=184 * KIB)
     writer, cluster, leader, _ = started(profile)
     writer.write(30)
     assert cluster.ask(leader, "snapshot", admin=True)["ok"]

@@ -12,8 +12,6 @@ from raftcache.node.snapshots.log_trim import (
 )
 from tests.support.simulated_nodes import SNAPPY, base_index, commit_index, elected, fill
 
-pytestmark = pytest.mark.slow
-
 SHORT = msgspec.structs.replace(CALM, applied_bytes=1_000)
 """Some six entries of these tests stay in memory, and no snapshot is due."""
 

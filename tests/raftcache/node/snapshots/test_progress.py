@@ -1,10 +1,6 @@
 """`status` reports the progress of snapshots."""
 
-import pytest
-
 from tests.support.simulated_nodes import left_behind
-
-pytestmark = pytest.mark.slow
 
 
 def test_a_follower_reports_the_bytes_that_it_has_received_and_loaded():

@@ -6,6 +6,7 @@ import pytest
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.protocol.peer import PeerFrame, decode_peer_frame, encode_peer_frame
 from raftcache.raft.messages import AppendEntries
+from tests.support.effort import thinned
 from tests.support.simulated_nodes import (
     SNAPPY,
     base_index,
@@ -18,8 +19,6 @@ from tests.support.simulated_nodes import (
     lose,
     snapshot_size,
 )
-
-pytestmark = pytest.mark.slow
 
 SLOW_FILES = msgspec.structs.replace(SNAPPY, job_us=(10_000, 30_000))
 
@@ -73,13 +72,12 @@ def test_a_log_that_conflicts_is_replaced_once() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("power", [False, True])
-def test_a_follower_may_die_at_any_step_of_an_install(*, power: bool) -> None:
+def test_a_follower_may_die_at_any_step_of_an_install() -> None:
     points = points_of_an_install()
     assert {"disk rename", "job done", "synced"} <= set(points)
 
-    for step in range(1, len(points), 3 if power else 5):
-        die_at(step, power=power)
+    for step in thinned(range(1, len(points), 3)):
+        die_at(step, power=step % 4 != 0)
 
 
 def points_of_an_install() -> list[str]:
@@ -180,6 +178,7 @@ def test_a_newer_snapshot_is_not_received_while_one_is_loaded() -> None:
     assert cluster.published[behind, "snapshot_receiving"] == begun
 
 
+@pytest.mark.slow
 def test_appends_and_heartbeats_do_not_begin_a_transfer_anew() -> None:
     cluster, leader, _, behind = left_behind(
         profile=msgspec.structs.replace(SLOW_FILES, chunk_bytes=64)

@@ -1,6 +1,7 @@
 """When snapshots start, and how they are throttled."""
 
 import msgspec
+import pytest
 
 from orchestrator.verification.simulation.profile import CALM
 from raftcache.node.snapshots.in_progress import BUSY_BYTES, SnapshotThrottle
@@ -31,6 +32,7 @@ def test_a_snapshot_takes_many_ticks_and_writes_go_on_meanwhile() -> None:
     assert len(set(cluster.digests().values())) == 1
 
 
+@pytest.mark.slow
 def test_the_larger_a_snapshot_the_more_log_comes_before_the_next() -> None:
     cluster, leader, _ = elected(profile=SNAPPY)
     for number in range(100):
