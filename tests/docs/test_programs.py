@@ -1,17 +1,22 @@
 """The Python programs of the pages, from top to bottom, against a real cluster."""
 
+import ast
+import json
 import os
 import re
 import subprocess
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
+import zmq
 
 from orchestrator.testing import RaftCluster
 from raftcache import client
 from raftcache.client import recipes
+from tests.support.pages import programs
 from tests.support.paths import ROOT
 
 pytest_plugins = ["orchestrator.testing"]
@@ -21,13 +26,10 @@ SHOWN = "tcp://127.0.0.1:7401,tcp://127.0.0.1:7402,tcp://127.0.0.1:7403"
 
 
 @pytest.mark.parametrize("name", ["client.md", "migration.md", "queue.md", "web-services.md"])
-def test_the_programs_run_as_they_stand(
-    name: str, raft_cluster: RaftCluster, tmp_path: Path
-) -> None:
-    page = (ROOT / "docs" / name).read_text(encoding="utf-8")
-    programs = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
+def test_the_programs_of_a_page_run(name: str, raft_cluster: RaftCluster, tmp_path: Path) -> None:
+    shown = programs(ROOT / "docs" / name)
     file = tmp_path / "page.py"
-    text = "\n".join(programs).replace(SHOWN, ",".join(raft_cluster.endpoints))
+    text = "\n".join(shown).replace(SHOWN, ",".join(raft_cluster.endpoints))
     file.write_text(text, encoding="utf-8")
 
     done = subprocess.run(
@@ -39,19 +41,53 @@ def test_the_programs_run_as_they_stand(
         check=False,
     )
 
-    assert programs
+    assert shown
     assert done.returncode == 0, done.stderr
 
 
-def test_readme_program_with_a_job_queue_runs(
-    raft_cluster: RaftCluster, capsys: pytest.CaptureFixture[str]
-) -> None:
-    section = (ROOT / "README.md").read_text(encoding="utf-8").partition("## A job queue")[2]
-    program = re.findall(r"```python\n(.*?)```", section, re.DOTALL)[0]
+def readme_program(words: str) -> str:
+    [program] = [text for text in programs(ROOT / "README.md") if words in text]
+    return program
 
-    exec(program.replace("local(", "local(timeout=120, "), {})  # noqa: S102 - our own page
 
-    assert capsys.readouterr().out.endswith(" 5000\n")
+@pytest.fixture
+def run(raft_cluster: RaftCluster, capsys: pytest.CaptureFixture[str]) -> Callable[[str], str]:
+    """Return a function that runs a program with this cluster, and returns its output."""
+
+    def run(program: str) -> str:
+        for shown, endpoint in zip(SHOWN.split(","), raft_cluster.endpoints, strict=True):
+            program = program.replace(shown, endpoint)
+        names: dict[str, Any] = {}
+        exec(program, names)  # noqa: S102 - our own page
+        for value in names.values():
+            if isinstance(value, zmq.Socket):
+                value.context.destroy(linger=0)
+        return capsys.readouterr().out
+
+    return run
+
+
+@pytest.mark.feature("protocol")
+def test_readme_program_with_a_req_socket_writes(run, raft_cluster: RaftCluster) -> None:
+    reply = json.loads(ast.literal_eval(run(readme_program("zmq.REQ"))))
+
+    record = raft_cluster.client(timeout=120).get_record("greeting")
+    assert (record.value, record.mod_rev) == (b"hello", reply["mod_rev"])
+
+
+@pytest.mark.smoke
+@pytest.mark.feature("quick start")
+def test_readme_program_with_a_client_runs(run, raft_cluster: RaftCluster) -> None:
+    run(readme_program("with Client("))
+
+    assert raft_cluster.client(timeout=120).count() > 0
+
+
+@pytest.mark.feature("quick start")
+def test_readme_program_with_a_job_queue_runs(run, raft_cluster: RaftCluster) -> None:
+    output = run(readme_program("5000").replace("local(", "local(timeout=120, "))
+
+    assert output.endswith(" 5000\n")
     assert raft_cluster.client(timeout=120).get("sent") == b"1"
 
 

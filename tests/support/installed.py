@@ -18,12 +18,12 @@ import sys
 from raftcache_orchestrator.cli import main
 sys.exit(main())
 """
-"""What pip makes of the entry point `raftcache`."""
+"""The script that pip generates for the entry point `raftcache`."""
 
 
 @pytest.fixture(scope="session")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The wheel, built without a network by the backend that is here."""
+    """Build the wheel with the installed build backend, without a network."""
     folder = tmp_path_factory.mktemp("wheel")
     subprocess.run(
         [sys.executable, "-m", "build", "--wheel", "--no-isolation", "--outdir", folder, ROOT],

@@ -1,7 +1,6 @@
-"""A stretch of wire in front of a node's port for peers, which tests can let go dead.
+"""A TCP proxy in front of a node's peer port, which tests can cut.
 
-Bytes towards the node are then read and dropped, as by a broken network; what the node sends goes
-out as ever, since that runs over connections of its own.
+A cut link drops the bytes sent to the node. The node's own connections to others still work.
 """
 
 import selectors
@@ -30,21 +29,19 @@ class Link(threading.Thread):
         self.endpoint = f"tcp://{host}:{self._listener.getsockname()[1]}"
 
     def cut(self) -> None:
-        """Drop what goes to the node from now on; its connections seem to live."""
+        """Drop everything sent to the node, but keep the connections open."""
         self._dead.set()
 
     def mend(self) -> None:
-        """Forward again, over new connections: what was cut in the middle makes no sense."""
+        """Forward again. Existing connections are closed, because they have lost bytes."""
         self._must_reset.set()
         self._dead.clear()
 
     def close(self) -> None:
-        """End all connections, and the thread."""
         self._closed.set()
         self.join()
 
     def run(self) -> None:
-        """Move bytes until closed."""
         while not self._closed.is_set():
             if self._must_reset.is_set():
                 self._must_reset.clear()

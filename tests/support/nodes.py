@@ -1,8 +1,4 @@
-"""Node processes, started by hand: killed, paused, stopped and asked by the tests.
-
-Rules: every wait is for a condition, with a bound that only a defect reaches; a process that is
-started here is ended here, by its own handle.
-"""
+"""Node processes without an orchestrator, which tests start, pause, kill and send requests to."""
 
 import random
 import signal
@@ -10,7 +6,6 @@ import subprocess
 import sys
 from collections.abc import Iterable
 from pathlib import Path
-from types import TracebackType
 from typing import Any, Self
 
 import msgspec
@@ -29,7 +24,6 @@ from .waiting import BOUND_S, wait_until
 Reply = dict[str, Any]
 
 ANSWER_MS = int(BOUND_S * 1_000)
-POLL_S = 0.005
 HOST = "127.0.0.1"
 _WITHOUT_LEADER = {"no_leader", "not_leader", "timeout"}
 SEGMENT_BYTES = 2 * 1024 * 1024
@@ -47,22 +41,19 @@ class Node:
 
     @property
     def client_endpoint(self) -> str:
-        """Where it takes clients."""
         return str(self.values["client_endpoint"])
 
     @property
     def directory(self) -> Path:
-        """Its data directory."""
         return Path(self.values["directory"])
 
     @property
     def pid(self) -> int:
-        """The process's pid; assumes that it has one."""
         assert self.process is not None, f"{self.name} has no process"
         return self.process.pid
 
     def is_running(self) -> bool:
-        """Tell whether its process lives (a paused one does)."""
+        """Return whether the process exists, even if it is paused."""
         return self.process is not None and self.process.poll() is None
 
     def start(self, command: Iterable[str] = ("-m", "raftcache.node")) -> None:
@@ -78,24 +69,22 @@ class Node:
             )
 
     def send(self, number: signal.Signals) -> None:
-        """Send a signal."""
         assert self.process is not None
         self.process.send_signal(number)
 
     def kill(self) -> None:
-        """SIGKILL, and see it gone."""
+        """Send SIGKILL, and wait until the process has ended."""
         if self.is_running():
             self.send(signal.SIGKILL)
         self.exit_code()
 
     def pause(self) -> None:
-        """SIGSTOP: alive, connected and silent."""
+        """Send SIGSTOP, and wait until the process is stopped."""
         self.send(signal.SIGSTOP)
         pid = self.pid
         wait_until(lambda: _process_state(pid) == b"T", f"{self.name} is stopped")
 
     def resume(self) -> None:
-        """SIGCONT."""
         self.send(signal.SIGCONT)
 
     def copy(self, settings: Path) -> "Node":
@@ -108,7 +97,6 @@ class Node:
         return self.process.wait(BOUND_S)
 
     def log_text(self) -> str:
-        """Return all that it has said so far."""
         return self.log.read_text(errors="replace") if self.log.exists() else ""
 
 
@@ -139,7 +127,7 @@ class Nodes:
         """Kept until the end, because other tests look for free ports meanwhile."""
         base = ports.base
         self.links: dict[str, Link] = {}
-        """What the nodes' peers connect to, when it is not the nodes themselves."""
+        """With ``linked``, peers connect to these proxies instead of the nodes."""
         if linked:
             self.links = {f"n{number}": Link(HOST, base + 100 + number) for number in numbers}
             for link in self.links.values():
@@ -185,40 +173,25 @@ class Nodes:
             bootstrap(str(node.directory), identity, segment_bytes=SEGMENT_BYTES)
 
     def __enter__(self) -> Self:
-        """Start nothing yet."""
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        """Kill what still runs."""
+    def __exit__(self, *_: object) -> None:
         self._ports.close()
         try:
-            for node in self:
-                if node.is_running():
-                    node.send(signal.SIGKILL)
-            for node in self:
-                if node.process is not None:
-                    node.exit_code()
+            self.kill()
         finally:
             for link in self.links.values():
                 link.close()
             self._context.destroy(linger=0)
 
     def __iter__(self) -> Any:
-        """Yield the nodes, by name."""
         return iter(self.by_name.values())
 
     def __getitem__(self, name: str) -> Node:
-        """Return a node by its name."""
         return self.by_name[name]
 
     @property
     def endpoints(self) -> list[str]:
-        """Where the nodes take clients."""
         return [node.client_endpoint for node in self]
 
     def start(self) -> None:
@@ -228,8 +201,16 @@ class Nodes:
                 node.start()
         self.wait_ready()
 
+    def kill(self) -> None:
+        """Kill all nodes at the same moment."""
+        started = [node.process for node in self if node.process is not None]
+        for process in started:
+            process.kill()
+        for process in started:
+            process.wait(BOUND_S)
+
     def wait_ready(self) -> str:
-        """Wait until one node leads and every node has caught up; return who leads."""
+        """Wait until there is a leader and all nodes have caught up; return the leader."""
 
         def condition() -> str | None:
             found = [self.status(node.name) for node in self]
@@ -239,7 +220,7 @@ class Nodes:
             return leaders.pop() if len(leaders) == 1 else None
 
         try:
-            return wait_until(condition, "a leader, and all nodes caught up")
+            return wait_until(condition, "a leader, and all nodes caught up", pause_s=0.03)
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.logs()}") from None
 
@@ -260,7 +241,6 @@ class Nodes:
         return wait_until(condition, f"a leader other than {but or 'none'}")
 
     def followers(self) -> list[str]:
-        """Return all but the leader."""
         leader = self.leader()
         return [node.name for node in self if node.name != leader]
 
@@ -270,10 +250,7 @@ class Nodes:
         return reply if reply and reply["ok"] else None
 
     def done(self, name: str, op: str, **fields: Any) -> Reply:
-        """Have something done; what was refused for want of a leader is asked for once more.
-
-        A busy host may hold an election at any moment.
-        """
+        """Send a request that must succeed. Repeat it if an election has refused it."""
 
         def condition() -> Reply | None:
             reply = self.ask(name, op, **fields)
@@ -282,28 +259,26 @@ class Nodes:
                 return None
             return reply
 
-        reply = wait_until(condition, f"{name} has an answer to {op}")
+        reply = wait_until(condition, f"{name} replies to {op}")
         assert reply["ok"], reply
         return reply
 
     def ask(self, name: str, op: str, *, wait_ms: int = ANSWER_MS, **fields: Any) -> Reply | None:
-        """Ask one node over a connection of its own; None when nothing comes back in time."""
+        """Send a request over a new connection; return None if there is no reply in time."""
         endpoint = self[name].client_endpoint
         return self.ask_at(endpoint, op, wait_ms=wait_ms, **fields)
 
     def ask_at(
         self, endpoint: str, op: str, *, wait_ms: int = ANSWER_MS, **fields: Any
     ) -> Reply | None:
-        """As :meth:`ask`, at any endpoint, such as an administration's."""
+        """Like :meth:`ask`, for any endpoint."""
         self._last_id += 1
         request = {"op": op, "id": self._last_id, **fields}
         with self.dealer(endpoint) as dealer:
-            dealer.send_multipart([b"", msgspec.msgpack.encode(request)])
+            send_request(dealer, **request)
             if not dealer.poll(wait_ms):
                 return None
-            _, frame = dealer.recv_multipart()
-        reply = msgspec.msgpack.decode(frame)
-        assert isinstance(reply, dict)
+            reply = receive_reply(dealer)
         assert reply["id"] == request["id"]
         return reply
 
@@ -311,13 +286,14 @@ class Nodes:
         """Return a connected socket; a ``with`` block closes it."""
         socket = self._context.socket(kind)
         socket.setsockopt(zmq.LINGER, 0)
+        socket.setsockopt(zmq.RECONNECT_IVL, 20)
         socket.connect(endpoint)
         return socket
 
     def assert_equal_hashes(self) -> None:
         """Check that all nodes hold the same state at the same index."""
         first, *others = [node.name for node in self]
-        # A connection that is cut, as when the node has too many, loses the question unheard.
+        # A node with too many connections closes new ones without a reply.
         reply = wait_until(lambda: self.ask(first, "hash", wait_ms=6_000), f"{first} answers")
         assert reply["ok"], reply
         for name in others:
@@ -342,13 +318,13 @@ def write_settings(node: Node, **changes: Any) -> None:
 
 
 def _process_state(pid: int) -> bytes:
-    """Return the letter that Linux gives to what a process does."""
+    """Return the state letter of a process in Linux."""
     stat = Path(f"/proc/{pid}/stat").read_bytes()
     return stat[stat.rindex(b")") + 2 :].split()[0]
 
 
 def let_join(nodes: Nodes) -> None:
-    """Tell every node whom to ask for a place, should it have no state."""
+    """Configure every node to join the others if it has no data."""
     for node in nodes:
         peers = [other.values["peer_endpoint"] for other in nodes if other is not node]
         node.values["join"] = {"peers": peers}
@@ -374,3 +350,17 @@ def new_node(nodes: Nodes, number: int) -> Node:
     node = nodes.by_name[name] = Node(name, nodes.folder / f"{name}.json", values)
     write_settings(node)
     return node
+
+
+def send_request(dealer: "zmq.Socket[bytes]", **request: Any) -> None:
+    dealer.send_multipart([b"", msgspec.msgpack.encode(request)])
+
+
+def receive_reply(dealer: "zmq.Socket[bytes]") -> Reply:
+    assert dealer.poll(ANSWER_MS), "no reply"
+    return msgspec.msgpack.decode(dealer.recv_multipart()[1])
+
+
+def exchange(dealer: "zmq.Socket[bytes]", **request: Any) -> Reply:
+    send_request(dealer, **request)
+    return receive_reply(dealer)

@@ -1,9 +1,9 @@
-"""What the pages show: fenced blocks of commands, and of commands with their output.
+"""Reads the commands in the fenced blocks of the documentation.
 
-``sh`` blocks are run, all of a page in their order. In ``console`` blocks a command begins with a
-dollar, and its output follows; ``...`` stands for any lines. A block whose first line says
-``example`` after its kind is not run: the command needs a network, another program, or minutes.
-A ``yaml`` block that begins with the name of a file is that file.
+``sh`` blocks are run in their order. In ``console`` blocks a command begins with a dollar, and its
+output follows; ``...`` stands for any lines. Blocks marked ``example`` are not run, because they
+need a network, another program, or minutes. A ``yaml`` block that begins with a file name is
+written to that file.
 """
 
 import re
@@ -65,3 +65,9 @@ def _words(line: str) -> list[str]:
     lexer = shlex.shlex(line, posix=True, punctuation_chars=True)
     lexer.whitespace_split = True
     return [*lexer]
+
+
+def programs(page: Path, language: str = "python") -> list[str]:
+    """Return the programs that a page shows in a language."""
+    block = rf"^```{language}\n(.*?)^```$"
+    return re.findall(block, page.read_text(encoding="utf-8"), re.MULTILINE | re.DOTALL)

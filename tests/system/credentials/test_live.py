@@ -25,10 +25,11 @@ from raftcache.client import (
 )
 from raftcache.key_files import encrypt, read_client_keys
 from raftcache.transport.authenticated_connections import UNAUTHENTICATED_MAX
+from tests.support.pages import programs
 from tests.support.paths import ROOT
 from tests.support.programs import NODE_MODULES, node_js
+from tests.support.protocol_page import PAGE
 from tests.support.waiting import wait_until
-from tests.system.nodes.test_protocol_page import shown
 
 pytestmark = pytest.mark.processes
 
@@ -293,7 +294,7 @@ def test_the_programs_that_the_protocol_page_shows_use_a_key(cluster, language, 
         program = [node_js(), "-e"]
     with cluster.client(timeout=60) as client:
         client.set("greeting", "hello")
-    text = shown(language)[1].replace("tcp://n1.example:7400", cluster.endpoints["n1"])
+    text = programs(PAGE, language)[1].replace("tcp://n1.example:7400", cluster.endpoints["n1"])
 
     done = subprocess.run(
         [*program, text],

@@ -1,1 +1,1 @@
-"""Whole clusters of real processes, sockets and disks: what only these can show."""
+"""Clusters of real node processes, with real sockets and disks."""

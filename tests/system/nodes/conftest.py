@@ -1,28 +1,32 @@
-"""One cluster for all tests that throw things at nodes, which must not mind."""
-
-from collections.abc import Iterator
+"""One cluster for all tests that send invalid input, which must not harm it."""
 
 import pytest
 
 from tests.support.nodes import Nodes
 
-from .bystander import Bystander
-
-LIMITS = {"value_bytes": 256 * 1024, "request_bytes": 1024 * 1024, "clients": 5_000}
-
-
-@pytest.fixture(scope="package")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
-    """Three nodes for the tests of this folder."""
-    with Nodes(tmp_path_factory.mktemp("bystander"), limits=LIMITS) as nodes:
-        nodes.start()
-        yield nodes
+from .target import LIMITS, Target
 
 
 @pytest.fixture
-def target(request: pytest.FixtureRequest, cluster: Nodes) -> Iterator[Bystander]:
-    """A node to throw things at; afterwards the cluster is looked over."""
-    cluster.wait_ready()
-    bystander = Bystander(cluster, role=getattr(request, "param", "leader"))
-    yield bystander
-    bystander.assert_unharmed()
+def nodes(tmp_path):
+    """Three nodes of the test's own, not started yet."""
+    with Nodes(tmp_path) as nodes:
+        yield nodes
+
+
+@pytest.fixture(scope="module")
+def targets(tmp_path_factory):
+    with Nodes(tmp_path_factory.mktemp("targets"), limits=LIMITS) as nodes:
+        nodes.start()
+        names = {"leader": nodes.leader(), "follower": nodes.followers()[0]}
+        yield {role: Target(nodes, name) for role, name in names.items()}
+        nodes.wait_ready()
+        nodes.assert_equal_hashes()
+
+
+@pytest.fixture
+def target(request, targets):
+    """The node that led at the start, or with the parameter "follower" another one."""
+    target = targets[getattr(request, "param", "leader")]
+    yield target
+    target.assert_unharmed()

@@ -1,8 +1,7 @@
-"""Starts a node whose disk fails once a file says so: ``failing_disk.py TRIGGER SETTINGS.json``.
+"""Starts a node with a disk that can fail: ``failing_disk.py TRIGGER SETTINGS.json``.
 
-While the file ``TRIGGER.full`` exists, the disk is full, and even overwriting takes new space.
-
-The product has no hook for it. What stands between it and the disk is replaced before it starts.
+While the file ``TRIGGER`` exists, every sync fails. While ``TRIGGER.full`` exists, the disk is
+full, and even overwriting takes new space.
 """
 
 import errno

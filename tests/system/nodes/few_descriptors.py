@@ -1,4 +1,4 @@
-"""Starts a node that may open so many files and no more: ``few_descriptors.py COUNT SETTINGS``."""
+"""Starts a node with a limit on open files: ``few_descriptors.py COUNT SETTINGS``."""
 
 import resource
 import sys

@@ -1,34 +1,30 @@
-"""Clients that load a cluster and remember what they were told, and the verdict over it all.
+"""Clients that write to a cluster, and a check of the data against their replies.
 
-Each writes keys of its own and counts in one counter with all the others. Whatever was
-acknowledged must be there in the end, whatever was refused must not be, and what is unknown may
-be either: once.
+Each writes its own keys, and increments a shared counter. In the end, acknowledged writes must be
+stored, refused ones must not, and those with an unknown outcome may have taken effect once.
 """
 
 import threading
 import time
 from collections.abc import Callable, Sequence
-from types import TracebackType
-from typing import Self
 
 from raftcache.client import Client, DefiniteError, IndefiniteError, RequestError
 from tests.support.waiting import BOUND_S, wait_until
 
+from .threads import ClientThreads
+
 CALL_TIMEOUT_S = 5.0
-FINAL_TIMEOUT_S = 60.0
+PAUSE_S = 0.005
 
 
-class Writer(threading.Thread):
+class Writer:
     """One client in a closed loop; its lists are read once it has ended."""
 
-    def __init__(
-        self, endpoints: Sequence[str], name: str, *, timeout_s: float, stop: threading.Event
-    ) -> None:
-        super().__init__(name=name, daemon=True)
+    def __init__(self, endpoints: Sequence[str], name: str, counter: str, timeout_s: float) -> None:
+        self.name = name
         self._timeout_s = timeout_s
         self._endpoints = endpoints
-        self._stop_asked = stop
-        self.counter = "hits"
+        self.counter = counter
         self.acknowledged: dict[str, int] = {}
         """Key to the number that was written to it."""
         self.refused: set[str] = set()
@@ -38,16 +34,15 @@ class Writer(threading.Thread):
         self.counted_unknown = 0
         self.register = f"r/{name}/0"
         self.register_value: bytes | None = None
-        """What is in the register, for certain: nobody else writes it."""
-        self.successes: list[tuple[float, float]] = []
-        """When each acknowledged mutation was begun and when it was answered."""
-        self.complaints: list[str] = []
+        """The value of the register, which only this client writes."""
+        self.successes: list[float] = []
+        """When each acknowledged write began."""
+        self.stale_reads: list[str] = []
 
-    def run(self) -> None:
-        """Write until told to stop."""
+    def run(self, stopping: threading.Event) -> None:
         with Client(self._endpoints, timeout=self._timeout_s, exactly_once=False) as client:
             number = 0
-            while not self._stop_asked.is_set():
+            while not stopping.wait(PAUSE_S):
                 number += 1
                 self._set_new_key(client, number)
                 self._count(client)
@@ -75,22 +70,21 @@ class Writer(threading.Thread):
         value = str(number).encode()
         outcome = self._mutate(lambda: client.set(self.register, value))
         if outcome is None:
-            # It may still be on its way, and overwrite what comes next: this register is spoilt.
+            # The write may still take effect after later ones, so continue with a new register.
             self.register, self.register_value = f"r/{self.name}/{number}", None
         elif outcome > 0:
             self.register_value = value
 
     def _read_register(self, client: Client) -> None:
-        """Read back what was acknowledged, wherever the leader is now."""
         try:
             found = client.get(self.register)
-        except RequestError:  # a read may be without an answer, at the deadline
+        except RequestError:  # A read may time out.
             return
         if found != self.register_value:
-            self.complaints.append(f"{self.register}: {found!r}, not {self.register_value!r}")
+            self.stale_reads.append(f"{self.register}: {found!r}, not {self.register_value!r}")
 
     def _mutate(self, call: Callable[[], int]) -> int | None:
-        """Return the result, -1 when it was refused, None when nobody knows."""
+        """Return the result, -1 if the write was refused, or None if its outcome is unknown."""
         begun = time.monotonic()
         try:
             result = call()
@@ -98,11 +92,11 @@ class Writer(threading.Thread):
             return -1
         except IndefiniteError:
             return None
-        self.successes.append((begun, time.monotonic()))
+        self.successes.append(begun)
         return result
 
 
-class Load:
+class Load(ClientThreads):
     """Several writers at once; leaving the ``with`` block stops them."""
 
     def __init__(
@@ -114,77 +108,42 @@ class Load:
         timeout_s: float = CALL_TIMEOUT_S,
     ) -> None:
         self._endpoints = endpoints
-        self._timeout_s = timeout_s
-        self._stop_asked = threading.Event()
         self.writers = [
-            Writer(endpoints, f"{name}-{number}", timeout_s=timeout_s, stop=self._stop_asked)
+            Writer(endpoints, f"{name}-{number}", f"hits/{name}", timeout_s)
             for number in range(writers)
         ]
-        for writer in self.writers:
-            writer.counter = f"hits/{name}"
+        super().__init__(writer.run for writer in self.writers)
 
-    def __enter__(self) -> Self:
-        """Start the writers."""
-        for writer in self.writers:
-            writer.start()
-        return self
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        """Stop the writers."""
-        self.stop()
-
-    def stop(self) -> None:
-        """Stop the writers and wait for the end of their last calls."""
-        self._stop_asked.set()
-        for writer in self.writers:
-            writer.join(2 * self._timeout_s + BOUND_S)
-            assert not writer.is_alive(), "a call has not come back long after its deadline"
-
-    def wait_for_success(self, since: float) -> float:
-        """Wait for an acknowledged write begun after ``since``; return when it was answered.
-
-        Times are of ``time.monotonic``.
-        """
-
-        def condition() -> float | None:
-            found = []
-            for writer in self.writers:
-                for begun, answered in reversed(writer.successes):
-                    if begun <= since:
-                        break
-                    found.append(answered)
-            return min(found) if found else None
-
-        return wait_until(condition, "an acknowledged write")
+    def wait_for_success(self) -> None:
+        """Wait until a write that begins after this call is acknowledged."""
+        now = time.monotonic()
+        wait_until(
+            lambda: any(one.successes and one.successes[-1] > now for one in self.writers),
+            "an acknowledged write",
+        )
 
     def verify(self) -> None:
-        """Check the cluster against what the writers were told. Assumes that they have ended."""
-        with Client(self._endpoints, timeout=FINAL_TIMEOUT_S) as client:
+        """Check the data against the replies. The writers must have stopped."""
+        with Client(self._endpoints, timeout=BOUND_S) as client:
             for writer in self.writers:
                 self._verify_writer(client, writer)
             self._verify_counter(client)
 
     def summary(self) -> str:
-        """Return how much was done."""
         acknowledged = sum(len(writer.successes) for writer in self.writers)
         unknown = sum(len(writer.unknown) + writer.counted_unknown for writer in self.writers)
         refused = sum(len(writer.refused) for writer in self.writers)
         return f"{acknowledged} acknowledged, {unknown} unknown, {refused} refused"
 
     def _verify_writer(self, client: Client, writer: Writer) -> None:
-        assert writer.complaints == []
+        assert writer.stale_reads == []
         found = {item.key.decode(): int(item.value) for item in client.items(f"w/{writer.name}/")}
         lost = writer.acknowledged.keys() - found.keys()
         assert not lost, f"acknowledged and lost: {sorted(lost)[:10]} of {self.summary()}"
-        risen = writer.refused & found.keys()
-        assert not risen, f"refused as not applied, and there: {sorted(risen)[:10]}"
-        strange = found.keys() - writer.acknowledged.keys() - writer.unknown
-        assert not strange, f"there, though nobody wrote it: {sorted(strange)[:10]}"
+        applied = writer.refused & found.keys()
+        assert not applied, f"refused, but stored: {sorted(applied)[:10]}"
+        unexpected = found.keys() - writer.acknowledged.keys() - writer.unknown
+        assert not unexpected, f"stored, but never written: {sorted(unexpected)[:10]}"
         for key, number in writer.acknowledged.items():
             assert found[key] == number, key
         assert client.get(writer.register) == writer.register_value, writer.register

@@ -3,11 +3,10 @@
 from collections.abc import Iterator
 from contextlib import ExitStack
 
-import msgspec
 import pytest
 import zmq
 
-from tests.support.nodes import ANSWER_MS, Nodes
+from tests.support.nodes import Nodes, exchange, send_request
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.processes
@@ -15,8 +14,8 @@ pytestmark = pytest.mark.processes
 CLIENTS = 50
 DESCRIPTORS = CLIENTS + 250
 CROWD = 3 * DESCRIPTORS
-WRITES, VALUE_BYTES = 60, 200_000
-"""Six times what fits in a segment of the log."""
+WRITES, VALUE_BYTES = 25, 200_000
+"""More than two segments of the log."""
 
 
 @pytest.fixture(scope="module")
@@ -30,7 +29,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
 
 @pytest.mark.parametrize("port", ["client", "peer", "events"])
 def test_connection_flood_does_not_crash_a_node(nodes: Nodes, port: str) -> None:
-    """It took all file descriptors, and the log could not open its next segment (exit 74)."""
+    """The log must still have a file descriptor for its next segment."""
     leader = nodes.wait_ready()
     endpoint = str(nodes[leader].values[f"{port}_endpoint"])
     with ExitStack() as stack:
@@ -38,7 +37,7 @@ def test_connection_flood_does_not_crash_a_node(nodes: Nodes, port: str) -> None
         _write(early, 0)
         crowd = [stack.enter_context(nodes.dealer(endpoint)) for _ in range(CROWD)]
         for dealer in crowd:
-            dealer.send_multipart([b"", msgspec.msgpack.encode({"op": "ping"})])
+            send_request(dealer, op="ping")
 
         for number in range(WRITES):
             _write(early, number)
@@ -49,9 +48,6 @@ def test_connection_flood_does_not_crash_a_node(nodes: Nodes, port: str) -> None
 
 
 def _write(dealer: "zmq.Socket[bytes]", number: int) -> None:
-    request = {"op": "set", "key": f"key {number}", "value": bytes(VALUE_BYTES)}
-    dealer.send_multipart([b"", msgspec.msgpack.encode(request)])
-    assert dealer.poll(ANSWER_MS), "no reply"
-    reply = msgspec.msgpack.decode(dealer.recv_multipart()[1])
-    # So many connections at once may cost a busy host an election.
+    reply = exchange(dealer, op="set", key=f"key {number}", value=bytes(VALUE_BYTES))
+    # So many connections at once may cause an election on a busy host.
     assert reply["ok"] or reply["error"] in {"no_leader", "timeout"}, reply

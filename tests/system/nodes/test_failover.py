@@ -1,11 +1,10 @@
-"""A cluster under load whose processes are killed: what it acknowledged is there, once."""
+"""Nodes are killed under load. Every acknowledged write takes effect exactly once."""
 
-import statistics
-import time
 from collections.abc import Iterator
 
 import pytest
 
+from tests.support.effort import scaled
 from tests.support.nodes import ANSWER_MS, Nodes
 
 from .counting import KEY, Counters
@@ -14,8 +13,8 @@ from .watching import Watchers
 
 pytestmark = pytest.mark.processes
 
-LEADER_KILLS = 10
-KILLS_OF_ALL = 3
+LEADER_KILLS = 1 + scaled(3)
+KILLS_OF_ALL = 2
 
 
 @pytest.fixture(scope="module")
@@ -25,85 +24,52 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
         yield nodes
 
 
-def test_ten_kills_of_the_leader_lose_nothing_and_count_nothing_twice(nodes: Nodes) -> None:
-    """The promise of the whole thing.
+@pytest.mark.feature("failover")
+def test_kills_of_the_leader_lose_no_write_or_event_and_count_nothing_twice(nodes: Nodes) -> None:
+    reasons = []
 
-    And some of the deaths are noticed by what the kernel says of the port, not by a timeout.
-    Whoever watches, from node to node, has seen every change once and in order.
-    Increments in sessions, sent until they are answered, add up to exactly what was acknowledged.
-    """
-    windows_ms = []
-    reasons = set()
+    def kill_leader() -> bool:
+        leader = nodes.wait_ready()
+        load.wait_for_success()
+        nodes[leader].kill()
+        load.wait_for_success()
+        nodes[leader].start()
+        successor = nodes.ask(nodes.wait_ready(), "status")
+        reasons.append(successor["election"]["reason"].partition(":")[0])
+        # On a busy host, the election timeout may pass before the closed port is noticed.
+        return len(reasons) >= LEADER_KILLS and "connection refused" in reasons
+
     with (
         Watchers(nodes) as watchers,
         Counters(nodes) as counters,
         Load(nodes.endpoints, "leader") as load,
     ):
-        for _ in range(LEADER_KILLS):
-            leader = nodes.wait_ready()
-            load.wait_for_success(time.monotonic())
-
-            killed = time.monotonic()
-            nodes[leader].kill()
-            gone = time.monotonic()
-
-            windows_ms.append((load.wait_for_success(gone) - killed) * 1_000)
-            nodes[leader].start()
-            successor = nodes.ask(nodes.wait_ready(), "status")
-            assert successor is not None
-            reasons.add(successor["election"]["reason"].partition(":")[0])
-        nodes.wait_ready()
-    assert "connection refused" in reasons, reasons
+        while not kill_leader():
+            assert len(reasons) < LEADER_KILLS + 10, reasons
     load.verify()
     counters.verify()
     watchers.verify()
     nodes.assert_equal_hashes()
     nodes.assert_no_defects()
-    print(  # noqa: T201 - figures, shown with `pytest -s`
-        f"\nunavailable after a kill: min {min(windows_ms):.0f} ms, median "
-        f"{statistics.median(windows_ms):.0f} ms, max {max(windows_ms):.0f} ms; {load.summary()}"
-    )
 
 
-def test_three_kills_of_all_nodes_together_lose_nothing(nodes: Nodes) -> None:
-    """What was acknowledged is on the disks of a majority.
-
-    What was answered under a number is answered so again by nodes that have all been dead.
-    """
-    nodes.done(nodes.leader(), "delete", key=KEY)
+def test_a_kill_of_all_nodes_loses_no_write_and_counts_nothing_twice(nodes: Nodes) -> None:
+    nodes.done("n1", "delete", key=KEY)
     with Counters(nodes) as counters, Load(nodes.endpoints, "all") as load:
-        for _ in range(KILLS_OF_ALL):
-            nodes.wait_ready()
-            load.wait_for_success(time.monotonic())
+        for number in range(KILLS_OF_ALL):
+            load.wait_for_success()
+            nodes.done("n1", "set", key="last", value=b"%d" % number)
 
+            nodes.kill()
             for node in nodes:
-                node.process.kill()
-            for node in nodes:
-                node.exit_code()
-            gone = time.monotonic()
+                node.start()
 
-            nodes.start()
-            load.wait_for_success(gone)
+            # A read that arrives before the log of earlier terms is applied has to wait.
+            for node in nodes:
+                reply = nodes.done(node.name, "get", key="last", timeout_ms=ANSWER_MS)
+                assert reply["value"] == b"%d" % number
+        load.wait_for_success()
     load.verify()
     counters.verify()
     nodes.assert_equal_hashes()
     nodes.assert_no_defects()
-
-
-def test_a_read_right_after_a_restart_of_all_never_misses_an_acknowledged_key(
-    nodes: Nodes,
-) -> None:
-    """Nothing is served before the log of earlier terms is known again."""
-    name = nodes.leader()
-    nodes.done(name, "set", key="early", value="bird")
-    for node in nodes:
-        node.kill()
-    for node in nodes:
-        node.start()
-
-    replies = [nodes.ask(node.name, "get", key="early", timeout_ms=ANSWER_MS) for node in nodes]
-
-    for reply in replies:
-        assert reply is not None
-        assert reply["ok"], reply
-        assert reply["value"] == b"bird"

@@ -1,4 +1,4 @@
-"""Members of real processes: one is added, one loses its disk, and some live in memory."""
+"""Real nodes are added, lose their disk and are removed, without a restart of the others."""
 
 import shutil
 from pathlib import Path
@@ -17,7 +17,6 @@ pytestmark = pytest.mark.processes
 def test_cluster_survives_member_add_disk_loss_and_removal(
     tmp_path: Path, durability: Durability
 ) -> None:
-    """Connections follow the configuration, without a restart of anybody."""
     with Nodes(tmp_path, durability=durability) as nodes:
         let_join(nodes)
         nodes.start()
@@ -34,7 +33,7 @@ def test_cluster_survives_member_add_disk_loss_and_removal(
         nodes[lost].kill()
         shutil.rmtree(nodes[lost].directory)
         nodes[lost].start()
-        assert wait_until(lambda: f"{lost}#3" in voters(nodes), f"{lost} is a member anew")
+        assert wait_until(lambda: f"{lost}#3" in voters(nodes), f"{lost} is a member again")
         write(nodes, "c")
         nodes.wait_ready()
         nodes.assert_equal_hashes()
@@ -47,7 +46,7 @@ def test_cluster_survives_member_add_disk_loss_and_removal(
 
 
 def administer(nodes: Nodes, op: str, **fields: Any) -> None:
-    """Have a change begun, by any node's administration socket."""
+    """Send a request to the admin socket of n1 until it succeeds."""
 
     def is_done() -> bool:
         endpoint = nodes["n1"].values["admin_endpoint"]
@@ -73,7 +72,6 @@ def voters(nodes: Nodes) -> list[str]:
 
 
 def write(nodes: Nodes, key: str) -> None:
-    """Have a write done; nobody refuses it."""
     nodes.done("n1", "set", key=key, value="x")
 
 

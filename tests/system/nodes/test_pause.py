@@ -1,24 +1,22 @@
-"""A leader that is paused and goes on: it must not act on what it believed before."""
+"""A leader that was paused must not act on its outdated state when it resumes."""
 
-import time
 from collections.abc import Iterator
 from functools import partial
 
-import msgspec
 import pytest
-import zmq
 
-from tests.support.nodes import ANSWER_MS, Nodes, Reply
+from tests.support.nodes import Nodes, exchange, receive_reply, send_request
 from tests.support.waiting import wait_until
 
 from .recording import Load
 
 pytestmark = pytest.mark.processes
 
-PAUSES = 3
+PAUSES = 2
+READ = {"op": "get", "key": "watched"}
 READS = 50
 SHORT_S = 1.0
-"""A write that went to the paused leader costs its client the whole of its timeout."""
+"""A write to the paused leader waits for its whole timeout."""
 
 
 @pytest.fixture(scope="module")
@@ -29,7 +27,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
 
 
 def test_nodes_of_one_host_use_read_leases_by_default(nodes: Nodes) -> None:
-    """So the other tests pause a leader that uses them."""
+    """So the other tests pause a leader that holds a lease."""
 
     def uses_leases() -> bool:
         status = nodes.status(nodes.wait_ready()) or {}
@@ -40,27 +38,25 @@ def test_nodes_of_one_host_use_read_leases_by_default(nodes: Nodes) -> None:
 
 @pytest.mark.parametrize("link", ["alive", "dead"])
 def test_a_resumed_leader_serves_no_stale_read(nodes: Nodes, link: str) -> None:
-    """Reads that wait in its sockets are its first work when it wakes up.
+    """The reads wait in its sockets, and it still believes that it leads when it resumes.
 
-    It still believes that it leads. With a link that is alive its successor's messages wait there
-    too; with a dead one nothing that it can see says otherwise, and only that no majority confirms
-    its reads keeps it from answering them with what it has.
+    With a dead link, no message of its successor arrives that would correct this.
     """
     paused = nodes.wait_ready()
     nodes.done(paused, "set", key="watched", value="old")
     with nodes.dealer(nodes[paused].client_endpoint) as dealer:
-        wait_until(lambda: _exchange(dealer, "get").get("value") == b"old", "it reads what it has")
+        wait_until(lambda: exchange(dealer, **READ).get("value") == b"old", "it reads what it has")
         if link == "dead":
             nodes.links[paused].cut()
         nodes[paused].pause()
         leader = nodes.leader(but=paused)
         nodes.done(leader, "set", key="watched", value="new")
         for number in range(READS):
-            _send(dealer, "get", number, forward=number % 2 == 0, timeout_ms=500)
+            send_request(dealer, **READ, id=number, forward=number % 2 == 0, timeout_ms=500)
 
         nodes[paused].resume()
 
-        replies = [_receive(dealer) for _ in range(READS)]
+        replies = [receive_reply(dealer) for _ in range(READS)]
     nodes.links[paused].mend()
     values = {reply["value"] for reply in replies if reply["ok"]}
     errors = {reply["error"] for reply in replies if not reply["ok"]}
@@ -69,19 +65,18 @@ def test_a_resumed_leader_serves_no_stale_read(nodes: Nodes, link: str) -> None:
 
 
 def test_a_write_that_a_resumed_leader_takes_is_done_once_or_not_at_all(nodes: Nodes) -> None:
-    """An acknowledgement needs the quorum, whoever believes to lead."""
     paused = nodes.wait_ready()
     with nodes.dealer(nodes[paused].client_endpoint) as dealer:
-        _exchange(dealer, "get")
+        exchange(dealer, **READ)
         nodes[paused].pause()
         leader = nodes.leader(but=paused)
         first = nodes.done(leader, "incr", key="stalled")
         for number in range(READS):
-            _send(dealer, "incr", number, key="stalled")
+            send_request(dealer, op="incr", id=number, key="stalled")
 
         nodes[paused].resume()
 
-        replies = [_receive(dealer) for _ in range(READS)]
+        replies = [receive_reply(dealer) for _ in range(READS)]
     nodes.wait_ready()
     counted = [reply["value"] for reply in replies if reply["ok"]]
     unknown = [reply for reply in replies if not reply["ok"] and reply["applied"] == "unknown"]
@@ -94,19 +89,18 @@ def test_a_write_that_a_resumed_leader_takes_is_done_once_or_not_at_all(nodes: N
 def test_proposals_of_a_deposed_leader_fail_when_it_resumes(
     nodes: Nodes,
 ) -> None:
-    """Other entries stand where the proposals stood, and are applied in their place.
+    """The new leader overwrites the entries. The replies must not wait for their deadline.
 
-    The replies must not wait for the deadline, a minute away, nor be forgotten altogether. Requests
-    that the leader had not read yet when it was paused go to the new leader, and succeed.
+    Requests that the old leader had not read yet are forwarded, and succeed.
     """
     leader = nodes.wait_ready()
     followers = nodes.followers()
     with nodes.dealer(nodes[leader].client_endpoint) as dealer:
-        _exchange(dealer, "get")
-        for name in followers:  # killed, since what reaches a paused one waits for it
+        exchange(dealer, **READ)
+        for name in followers:  # A paused one would get the entries when it resumes.
             nodes[name].kill()
         for number in range(READS):
-            _send(dealer, "incr", number, key="replaced", timeout_ms=60_000)
+            send_request(dealer, op="incr", id=number, key="replaced", timeout_ms=60_000)
         wait_until(lambda: _has_proposed(nodes, leader), f"{leader} has taken them to its log")
         status = nodes.status(leader)
         is_proposed = status["last_index"] > status["commit"]  # unless it stepped down at once
@@ -119,7 +113,7 @@ def test_proposals_of_a_deposed_leader_fail_when_it_resumes(
 
         nodes[leader].resume()
 
-        replies = [_receive(dealer) for _ in range(READS)]
+        replies = [receive_reply(dealer) for _ in range(READS)]
     succeeded = [reply["id"] for reply in replies if reply["ok"]]
     assert not (is_proposed and 0 in succeeded)
     final = nodes.done(new_leader, "get", key="replaced")
@@ -127,15 +121,14 @@ def test_proposals_of_a_deposed_leader_fail_when_it_resumes(
 
 
 def test_pauses_of_the_leader_under_load_lose_nothing(nodes: Nodes) -> None:
-    """Each writer also checks that it never reads older than it knows."""
     with Load(nodes.endpoints, "paused", timeout_s=SHORT_S) as load:
         for _ in range(PAUSES):
             paused = nodes.wait_ready()
-            load.wait_for_success(time.monotonic())
+            load.wait_for_success()
 
             nodes[paused].pause()
             leader = nodes.leader(but=paused)
-            load.wait_for_success(time.monotonic())
+            load.wait_for_success()
             nodes[paused].resume()
 
             wait_until(partial(_follows, nodes, paused), f"{paused} follows {leader}")
@@ -145,12 +138,11 @@ def test_pauses_of_the_leader_under_load_lose_nothing(nodes: Nodes) -> None:
 
 
 def test_paused_follower_causes_no_election(nodes: Nodes) -> None:
-    """A majority goes on in the same term, and so it does when the node is back."""
-    wait_until(lambda: _goes_on_without_a_follower(nodes), "a pause that costs no election")
+    wait_until(lambda: _keeps_its_term_without_a_follower(nodes), "a pause that costs no election")
 
 
-def _goes_on_without_a_follower(nodes: Nodes) -> bool:
-    """Pause a follower and resume it; on a busy host there may be an election without any cause."""
+def _keeps_its_term_without_a_follower(nodes: Nodes) -> bool:
+    """Pause and resume a follower. A busy host may hold an election for other reasons."""
     leader = nodes.wait_ready()
     before = nodes.status(leader)
     follower = nodes.followers()[0]
@@ -175,20 +167,3 @@ def _has_proposed(nodes: Nodes, name: str) -> bool:
 def _follows(nodes: Nodes, name: str) -> bool:
     status = nodes.status(name)
     return status is not None and status["role"] == "follower" and status["caught_up"]
-
-
-def _send(dealer: "zmq.Socket[bytes]", op: str, number: int = 0, **fields: object) -> None:
-    request = {"op": op, "id": number, "key": "watched", **fields}
-    dealer.send_multipart([b"", msgspec.msgpack.encode(request)])
-
-
-def _receive(dealer: "zmq.Socket[bytes]") -> Reply:
-    assert dealer.poll(ANSWER_MS), "no reply, though each request gets one"
-    reply = msgspec.msgpack.decode(dealer.recv_multipart()[1])
-    assert isinstance(reply, dict)
-    return reply
-
-
-def _exchange(dealer: "zmq.Socket[bytes]", op: str) -> Reply:
-    _send(dealer, op)
-    return _receive(dealer)

@@ -1,9 +1,8 @@
-"""docs/protocol.md from its first to its last example, by ZeroMQ, in Python and in JavaScript."""
+"""All examples of docs/protocol.md, sent over ZeroMQ from Python and from JavaScript."""
 
 import itertools
 import json
 import os
-import re
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -16,11 +15,12 @@ import zmq
 
 from orchestrator.testing import RaftCluster
 from tests.support.nodes import ANSWER_MS
+from tests.support.pages import programs
 from tests.support.programs import NODE_MODULES, node_js
 from tests.support.protocol_page import PAGE, Example, SessionIds, differences, examples
 
 pytest_plugins = ["orchestrator.testing"]
-# New, for the revisions of the page; and with a leader that a busy host does not depose.
+# The revisions on the page need a new cluster. Long timeouts prevent elections on a busy host.
 PATIENT = {"raft": {"heartbeat": "100ms", "election_timeout": "1s-2s"}}
 pytestmark = [
     pytest.mark.processes,
@@ -31,11 +31,10 @@ Ask: TypeAlias = Callable[[str, dict[str, Any]], dict[str, Any]]
 """Sends a request to an endpoint and returns the reply."""
 SHOWN_ENDPOINT = "tcp://127.0.0.1:7401"
 PROGRAM = Path(__file__).parent / "ask.js"
-"""Set to ``required`` where Node.js is known to be there: then its absence is a failure."""
 
 
 def compare(cluster: RaftCluster, ask: Ask) -> list[str]:
-    """Send all examples in their order; say what of the replies is otherwise than on the page."""
+    """Send all examples in their order; return how the replies differ from the page."""
     found, ids = [], SessionIds()
     for example in examples():
         reply = ask(endpoint_for(cluster, example), ids.request_of(example))
@@ -52,6 +51,7 @@ def endpoint_for(cluster: RaftCluster, example: Example) -> str:
     return cluster.endpoint(node)
 
 
+@pytest.mark.feature("protocol")
 def test_a_req_socket_with_json_gets_what_the_page_says(raft_cluster: RaftCluster) -> None:
     with zmq.Context() as context:
 
@@ -68,26 +68,23 @@ def test_a_req_socket_with_json_gets_what_the_page_says(raft_cluster: RaftCluste
     assert "'ok': True" in run_shown("python", [sys.executable, "-c"], raft_cluster)
 
 
-@pytest.mark.parametrize("encoding", ["json", "msgpack"])
-def test_node_js_gets_what_the_page_says(raft_cluster: RaftCluster, encoding: str) -> None:
-    """With the npm package `zeromq`, over REQ and DEALER in turn."""
+def test_node_js_gets_what_the_page_says(raft_cluster: RaftCluster) -> None:
+    """With the npm package `zeromq`, and both socket types and encodings in turn."""
     sockets = itertools.cycle(["REQ", "DEALER"])
+    encodings = itertools.cycle(["msgpack", "msgpack", "json"])
     with program() as process:
 
         def ask(endpoint: str, request: dict[str, Any]) -> dict[str, Any]:
             line = {
                 "endpoint": endpoint,
                 "socket": next(sockets),
-                "encoding": encoding,
+                "encoding": next(encodings),
                 "request": request,
             }
-            assert process.stdin is not None
-            assert process.stdout is not None
             process.stdin.write(json.dumps(line) + "\n")
             process.stdin.flush()
             answer = process.stdout.readline()
             if not answer:
-                assert process.stderr is not None
                 pytest.fail(f"{request}: {process.stderr.read()}")
             reply: dict[str, Any] = json.loads(answer)
             return reply
@@ -96,15 +93,9 @@ def test_node_js_gets_what_the_page_says(raft_cluster: RaftCluster, encoding: st
     assert run_shown("js", [node_js(), "-e"], raft_cluster) == "hallo\n"
 
 
-def shown(language: str) -> list[str]:
-    """Return the programs that the page shows in a language; the second one uses a key."""
-    block = rf"^```{language}\n(.*?)^```$"
-    return re.findall(block, PAGE.read_text(), re.MULTILINE | re.DOTALL)
-
-
 def run_shown(language: str, command: list[str], cluster: RaftCluster) -> str:
     """Run the program that the page shows in a language; return what it prints."""
-    text = shown(language)[0]
+    text = programs(PAGE, language)[0]
     assert SHOWN_ENDPOINT in text
     done = subprocess.run(
         [*command, text.replace(SHOWN_ENDPOINT, cluster.endpoints[0])],

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 import msgspec
 import pytest
 
-from tests.support.nodes import ANSWER_MS, Nodes
+from tests.support.nodes import ANSWER_MS, Nodes, exchange, receive_reply
 
 pytestmark = pytest.mark.processes
 
@@ -20,10 +20,6 @@ def test_copies_of_a_batch_are_dropped_under_overload(tmp_path):
             stack.enter_context(nodes.dealer(nodes["n1"].client_endpoint)) for _ in range(CLIENTS)
         ]
 
-        def exchange(dealer, **fields):
-            dealer.send_multipart([b"", msgspec.msgpack.encode(fields)])
-            return answer_of(dealer)
-
         sessions = [
             exchange(dealer, op="session_open", ttl_ms=600_000)["session"] for dealer in dealers
         ]
@@ -37,7 +33,7 @@ def test_copies_of_a_batch_are_dropped_under_overload(tmp_path):
 
         answered = 0
         for dealer in dealers:
-            while (reply := answer_of(dealer))["id"] == 0:
+            while (reply := receive_reply(dealer))["id"] == 0:
                 assert reply["ok"], reply
                 answered += 1
             assert reply["ok"], reply
@@ -53,8 +49,3 @@ def batch(session, written):
     ]
     fields = {"session": session, "ack": written, "timeout_ms": ANSWER_MS}
     return {"op": "batch", "id": written, **fields, "ops": ops}
-
-
-def answer_of(dealer):
-    assert dealer.poll(ANSWER_MS), "no reply"
-    return msgspec.msgpack.decode(dealer.recv_multipart()[1])

@@ -1,4 +1,4 @@
-"""Snapshots between real processes: sockets, threads and signals, which virtual time can't show."""
+"""Snapshots between real processes, with sockets, threads and signals."""
 
 import signal
 from collections.abc import Callable, Iterator
@@ -12,8 +12,6 @@ from tests.support.waiting import wait_until
 pytestmark = pytest.mark.processes
 
 VALUE = b"x" * 100_000
-WRITES = 100
-"""Ten megabytes: far more than the four of log that stay in memory."""
 
 
 @pytest.fixture
@@ -27,7 +25,7 @@ def nodes(tmp_path: Path) -> Iterator[Nodes]:
         yield nodes
 
 
-def fill(nodes: Nodes, name: str, count: int = WRITES) -> None:
+def fill(nodes: Nodes, name: str, count: int) -> None:
     """Write twenty large values over and over, through one node."""
     for number in range(count):
         nodes.done(name, "set", key=f"key-{number % 20}", value=VALUE)
@@ -36,17 +34,12 @@ def fill(nodes: Nodes, name: str, count: int = WRITES) -> None:
 def fill_until(
     nodes: Nodes, leader: str, condition: Callable[[Nodes, str], bool], name: str, what: str
 ) -> None:
-    """Fill, and go on writing until ``condition`` is true of a node.
-
-    How much log that takes depends on how fast snapshots are taken and on how large they are: a
-    snapshot also contains the recent events, up to several times the size of the keys.
-    """
-    fill(nodes, leader)
+    """Write until ``condition`` is true of a node. That depends on how fast snapshots are."""
 
     def is_met() -> bool:
         if condition(nodes, name):
             return True
-        fill(nodes, leader, 5)
+        fill(nodes, leader, 20)
         return False
 
     wait_until(is_met, what)
@@ -62,13 +55,13 @@ def snapshots_of(nodes: Nodes, name: str) -> list[Path]:
     return sorted(nodes[name].directory.glob("snapshot-0*"))
 
 
-def stands_on_two_snapshots(nodes: Nodes, name: str) -> bool:
-    """Tell whether the beginning of a node's log is gone, so that it needs its snapshots."""
+def needs_its_snapshots(nodes: Nodes, name: str) -> bool:
+    """Return whether a node has two snapshots, and has deleted the beginning of its log."""
     is_freed = not (nodes[name].directory / "wal-00000001.seg").exists()
     return is_freed and len(snapshots_of(nodes, name)) >= 2
 
 
-def keeps_little(nodes: Nodes, name: str) -> bool:
+def is_compacted(nodes: Nodes, name: str) -> bool:
     """Return whether the beginning of the log is gone, in memory and on disk."""
     status = nodes.status(name)
     if status is None or not status["snapshot_index"]:
@@ -77,92 +70,50 @@ def keeps_little(nodes: Nodes, name: str) -> bool:
     return in_memory > 100 and not (nodes[name].directory / "wal-00000001.seg").exists()
 
 
-def test_a_node_that_was_away_gets_a_snapshot_and_leaders_may_die_after_that(nodes: Nodes) -> None:
-    """The leader keeps little log for it, and all keys remain."""
+def test_a_lagging_node_gets_a_snapshot_after_an_interrupted_transfer(nodes: Nodes) -> None:
     leader = nodes.wait_ready()
     away = nodes.followers()[0]
     nodes[away].kill()
-    fill_until(nodes, leader, keeps_little, leader, "a snapshot has taken the place of the log")
-
-    nodes[away].start()
-    nodes.wait_ready()
-
-    assert "snapshot_installed" in nodes[away].log_text()
-    nodes.assert_equal_hashes()
-    for _ in range(3):
-        leader = nodes.leader()
-        nodes[leader].kill()
-        successor = nodes.leader(but=leader)
-        reply = nodes.done(successor, "range", prefix="key-", keys_only=True)
-        assert len(reply["items"]) == 20
-        nodes[leader].start()
-        nodes.wait_ready()
-    nodes.assert_equal_hashes()
-    nodes.assert_no_defects()
-
-
-def test_a_node_stops_at_once_while_snapshots_are_taken_sent_and_received(nodes: Nodes) -> None:
-    """SIGTERM: exit code 0, whatever lies in the queue for the snapshots' thread."""
-    leader = nodes.wait_ready()
-    away = nodes.followers()[0]
-    nodes[away].kill()
-    fill_until(nodes, leader, keeps_little, leader, "a snapshot has taken the place of the log")
+    fill_until(nodes, leader, is_compacted, leader, "the log is compacted")
     nodes[away].start()
     wait_until(lambda: "snapshot_receiving" in nodes[away].log_text(), "a transfer has begun")
 
     for name in (away, leader):
         nodes[name].send(signal.SIGTERM)
         assert nodes[name].exit_code() == 0
-
     nodes.start()
+
+    assert snapshot_index(nodes, away) > 0
+    assert [path for node in nodes for path in node.directory.glob("incoming-*")] == []
     nodes.assert_equal_hashes()
+    leader = nodes.leader()
+    nodes[leader].kill()
+    reply = nodes.done(nodes.leader(but=leader), "range", prefix="key-", keys_only=True)
+    assert len(reply["items"]) == 20
     nodes.assert_no_defects()
-    for node in nodes:
-        names = [path.name for path in node.directory.iterdir()]
-        assert not any(name.startswith("incoming-") for name in names)
 
 
-def test_a_damaged_newest_snapshot_is_set_aside_at_the_start(nodes: Nodes) -> None:
-    """The older one and the log since then stand in, and the file is kept."""
+def test_damaged_snapshots_are_set_aside_and_replaced(nodes: Nodes) -> None:
+    """A node falls back to its older snapshot. If all are damaged, it asks the leader for one."""
     leader = nodes.wait_ready()
-    victim = nodes.followers()[0]
-    what = "two snapshots stand for the log"
-    fill_until(nodes, leader, stands_on_two_snapshots, victim, what)
-    nodes[victim].kill()
-    found = snapshots_of(nodes, victim)
-    data = bytearray(found[-1].read_bytes())
-    data[len(data) // 2] ^= 1
-    found[-1].write_bytes(data)
+    names = nodes.followers()
+    for name in names:
+        fill_until(nodes, leader, needs_its_snapshots, name, "two snapshots replace the log")
 
-    nodes[victim].start()
-    nodes.wait_ready()
+    for name, damaged in zip(names, (slice(-1, None), slice(None)), strict=True):
+        nodes[name].kill()
+        paths = snapshots_of(nodes, name)[damaged]
+        for path in paths:
+            data = bytearray(path.read_bytes())
+            data[len(data) // 2] ^= 1
+            path.write_bytes(data)
 
-    assert (nodes[victim].directory / f"damaged-{found[-1].name}").exists()
-    nodes.assert_equal_hashes()
-    nodes.assert_no_defects()
-    assert snapshot_index(nodes, victim) > 0
+        nodes[name].start()
+        nodes.wait_ready()
 
-
-def test_a_node_with_nothing_but_damaged_snapshots_asks_a_peer_for_one(nodes: Nodes) -> None:
-    """It comes back by itself, and the damaged files are kept aside."""
-    leader = nodes.wait_ready()
-    victim = nodes.followers()[0]
-    what = "two snapshots stand for the log"
-    fill_until(nodes, leader, stands_on_two_snapshots, victim, what)
-    nodes[victim].kill()
-    found = snapshots_of(nodes, victim)
-    for path in found:
-        data = bytearray(path.read_bytes())
-        data[len(data) // 2] ^= 1
-        path.write_bytes(data)
-
-    nodes[victim].start()
-    nodes.wait_ready()
-
-    for path in found:
-        assert (nodes[victim].directory / f"damaged-{path.name}").exists()
-    assert "this node asks the leader for one" in nodes[victim].log_text()
-    assert "snapshot_installed" in nodes[victim].log_text()
-    assert snapshot_index(nodes, victim) > 0
+        assert all(path.with_name(f"damaged-{path.name}").exists() for path in paths)
+        assert snapshot_index(nodes, name) > 0
+    assert "this node asks the leader for one" in nodes[names[1]].log_text()
+    assert "snapshot_installed" in nodes[names[1]].log_text()
     nodes.assert_equal_hashes()
     nodes.assert_no_defects()

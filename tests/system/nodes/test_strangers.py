@@ -1,21 +1,13 @@
 """Another program answers at the port of a node that is down: the node takes part again later."""
 
 import socket
-from collections.abc import Iterator
 from contextlib import suppress
-from pathlib import Path
 
 import pytest
 
 from tests.support.nodes import Nodes
 
 pytestmark = pytest.mark.processes
-
-
-@pytest.fixture
-def nodes(tmp_path: Path) -> Iterator[Nodes]:
-    with Nodes(tmp_path) as nodes:
-        yield nodes
 
 
 def answer_as_publisher(port: int) -> None:
@@ -28,7 +20,7 @@ def answer_as_publisher(port: int) -> None:
             connection, _ = listener.accept()
             with connection, suppress(ConnectionError):
                 if not connection.recv(1_000):
-                    continue  # it only looks whether anybody listens
+                    continue  # It only checks whether the port is open.
                 heard += 1
                 connection.sendall(greeting + b"\x04" + bytes([len(ready)]) + ready)
                 while connection.recv(1_000):

@@ -1,8 +1,7 @@
-"""Under supervisord: what becomes of the nodes when their keeper is killed."""
+"""Nodes under supervisord, when they or supervisord are killed."""
 
 import signal
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -21,9 +20,9 @@ from tests.support.waiting import BOUND_S
 pytestmark = pytest.mark.processes
 
 
-@pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    file = tmp_path / "cluster.yaml"
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    file = tmp_path_factory.mktemp("supervised") / "cluster.yaml"
     file.write_text("cluster: supervised\nbase_port: auto\nlimits:\n  clients: 500\n")
     cluster = Cluster.at(file)
     cluster.up()
@@ -37,16 +36,16 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 def test_a_killed_supervisord_takes_its_nodes_along_and_up_brings_all_back(
     cluster: Cluster,
 ) -> None:
-    """A node that outlived its keeper would hold port and directory, and nobody it."""
+    """A node that outlived supervisord would keep its ports and its directory locked."""
     with Client(cluster.client_endpoints) as client:
         client.set("greeting", "hello")
     run_id = cluster.state.run_id
-    keeper = Supervisor(cluster.paths).process()
-    assert keeper is not None
+    supervisord = Supervisor(cluster.paths).process()
+    assert supervisord is not None
     processes = processes_of_run(run_id)
     assert len(processes) == 4, "supervisord and three nodes"
 
-    send(keeper, signal.SIGKILL)
+    send(supervisord, signal.SIGKILL)
 
     assert wait_gone(processes, BOUND_S) == []
     assert processes_of_run(run_id) == []
@@ -58,7 +57,6 @@ def test_a_killed_supervisord_takes_its_nodes_along_and_up_brings_all_back(
 
 
 def test_externally_killed_node_is_restarted(cluster: Cluster) -> None:
-    """`restart: on-crash` means that nobody has to look after it."""
     view = cluster.status()
     assert view.leader is not None
     pid = view.node(view.leader).pid

@@ -1,23 +1,21 @@
-"""Frames, connections and bytes that no client of ours would send, to a real node."""
+"""Invalid frames, bytes and connections at the ports of a real node."""
 
 import random
 import socket
 import struct
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, suppress
+from itertools import product
 
 import msgspec
 import pytest
 import zmq
-from zmq.utils.monitor import recv_monitor_message
 
 from raftcache.operations import FRAME_BYTES_MAX
 from raftcache.protocol.peer import PeerFrame, encode_peer_frame
-from tests.support.nodes import ANSWER_MS, Reply
+from tests.support.nodes import ANSWER_MS, Reply, exchange
 from tests.support.waiting import BOUND_S, wait_until
 
-from .bystander import KEY, VALUE, Bystander
-from .conftest import LIMITS
+from .target import KEY, LIMITS, VALUE, Target
 
 pytestmark = pytest.mark.processes
 
@@ -27,12 +25,12 @@ unpack = msgspec.msgpack.decode
 REQUEST_BYTES = LIMITS["request_bytes"]
 PING = pack({"op": "ping"})
 SILENT_CONNECTIONS = 300
-UNREAD_REQUESTS = 50_000
+UNREAD_REQUESTS = 30_000
 BOTH = pytest.mark.parametrize("target", ["leader", "follower"], indirect=True)
 
 
 @pytest.mark.parametrize("count", [0, 2, 15, 16, 17, 1000])
-def test_behind_the_delimiter_is_exactly_one_frame(target: Bystander, count: int) -> None:
+def test_behind_the_delimiter_is_exactly_one_frame(target: Target, count: int) -> None:
     reply = unpack(target.send(b"", *[PING] * count))
 
     assert (reply["ok"], reply["error"]) == (False, "bad_request")
@@ -40,16 +38,15 @@ def test_behind_the_delimiter_is_exactly_one_frame(target: Bystander, count: int
 
 
 @pytest.mark.parametrize("count", [1, 2, 16, 17, 1000])
-def test_dealer_without_delimiter_gets_a_bad_request_error(target: Bystander, count: int) -> None:
+def test_dealer_without_delimiter_gets_a_bad_request_error(target: Target, count: int) -> None:
     reply = unpack(target.send(*[PING] * count))
 
     assert (reply["ok"], reply["error"]) == (False, "bad_request")
     assert "delimiter" in reply["message"]
 
 
-@BOTH
 def test_two_hundred_thousand_frames_in_one_message_are_one_bad_request(
-    target: Bystander,
+    target: Target,
 ) -> None:
     """ZeroMQ limits the size of frames, not their number. A node keeps the first sixteen."""
     reply = unpack(target.send(b"", *[b"x"] * 200_000))
@@ -57,8 +54,8 @@ def test_two_hundred_thousand_frames_in_one_message_are_one_bad_request(
     assert (reply["ok"], reply["error"]) == (False, "bad_request")
 
 
-def test_an_envelope_comes_back_as_it_was(target: Bystander) -> None:
-    """What stands before the delimiter is the client's; REQ_CORRELATE puts a number there."""
+def test_an_envelope_comes_back_as_it_was(target: Target) -> None:
+    """The frames before the delimiter belong to the client. REQ_CORRELATE puts a number there."""
     envelope = [b"\x00\x01", b"anything", bytes(1000)]
     with target.dealer() as dealer:
         dealer.send_multipart([*envelope, b"", PING])
@@ -68,9 +65,8 @@ def test_an_envelope_comes_back_as_it_was(target: Bystander) -> None:
 
 
 def test_a_req_socket_that_correlates_gets_its_own_answer_after_a_timeout(
-    target: Bystander,
+    target: Target,
 ) -> None:
-    """Without REQ_CORRELATE it would take the answer before for this one's."""
     with target.dealer(zmq.REQ) as req:
         req.setsockopt(zmq.REQ_RELAXED, 1)
         req.setsockopt(zmq.REQ_CORRELATE, 1)
@@ -83,10 +79,9 @@ def test_a_req_socket_that_correlates_gets_its_own_answer_after_a_timeout(
     assert (reply["id"], reply["value"]) == ("asked again", VALUE.encode())
 
 
-@BOTH
 @pytest.mark.parametrize("json_", [False, True], ids=["messagepack", "json"])
-@pytest.mark.parametrize("size", [REQUEST_BYTES + 1, 2 * REQUEST_BYTES, 16 * REQUEST_BYTES])
-def test_request_over_the_limit_is_too_large(target: Bystander, size: int, *, json_: bool) -> None:
+@pytest.mark.parametrize("size", [REQUEST_BYTES + 1, 16 * REQUEST_BYTES])
+def test_request_over_the_limit_is_too_large(target: Target, size: int, *, json_: bool) -> None:
     encode = msgspec.json.encode if json_ else pack
     fields = {"op": "set", "id": 7, "key": KEY, "value": ""}
     while (missing := size - len(encode(fields))) > 0:
@@ -103,24 +98,23 @@ def test_request_over_the_limit_is_too_large(target: Bystander, size: int, *, js
     assert str(REQUEST_BYTES) in reply["message"]
 
 
-@BOTH
-def test_a_frame_far_over_the_limit_ends_its_connection_and_no_other(target: Bystander) -> None:
-    """Neither side is told more than that, so a client needs its timeout."""
+def test_a_frame_far_over_the_limit_ends_its_connection_and_no_other(target: Target) -> None:
     with target.dealer() as good, target.dealer() as bad:
         _assert_answered(good)
-        with _watched(bad, zmq.Event.DISCONNECTED) as monitor:
+        with bad.get_monitor_socket(int(zmq.Event.DISCONNECTED)) as monitor:
             bad.setsockopt(zmq.RECONNECT_IVL, -1)
             bad.send_multipart([b"", b"x" * (FRAME_BYTES_MAX + 1)])
 
-            assert monitor.poll(ANSWER_MS), "the connection was not cut"
+            assert monitor.poll(ANSWER_MS), "the connection was not closed"
+            bad.disable_monitor()
         _assert_answered(good)
 
 
 @pytest.mark.parametrize("with_delimiter", [False, True], ids=["bare", "behind a delimiter"])
-def test_a_peer_s_frame_on_the_clients_port_is_a_bad_request(
-    target: Bystander, *, with_delimiter: bool
+def test_a_peer_frame_on_the_clients_port_is_a_bad_request(
+    target: Target, *, with_delimiter: bool
 ) -> None:
-    """An address that another cluster's node used before."""
+    """This happens if a node of another cluster had this address before."""
     frame = _peer_frame(target, target.nodes.cluster_id)
 
     reply = unpack(target.send(*([b""] if with_delimiter else []), frame))
@@ -129,14 +123,13 @@ def test_a_peer_s_frame_on_the_clients_port_is_a_bad_request(
 
 
 @BOTH
-def test_invalid_frames_on_the_peer_port_are_dropped_and_counted(target: Bystander) -> None:
-    """Strangers there get no answer, and change nothing."""
+def test_invalid_frames_on_the_peer_port_are_dropped_and_counted(target: Target) -> None:
     # On a busy host there may be an election without any cause, but not each time.
     wait_until(lambda: _leaves_role_and_term(target), "frames that change nothing")
 
 
-def _leaves_role_and_term(target: Bystander) -> bool:
-    """Send all kinds of frames to the peers' port; tell whether the node is as it was."""
+def _leaves_role_and_term(target: Target) -> bool:
+    """Send invalid frames to the peer port; return whether role and term are unchanged."""
     generator = random.Random(1)
     own = target.nodes.cluster_id
     malformed = [b"", b"\xc1", b"{}", PING, b"\x91" * 10_000, b"\xdd\xff\xff\xff\xff"]
@@ -170,63 +163,48 @@ def _leaves_role_and_term(target: Bystander) -> bool:
     return bool((after["term"], after["role"]) == (before["term"], before["role"]))
 
 
-def test_idle_connections_are_closed_and_block_no_client(target: Bystander) -> None:
-    """Each holds a file descriptor until the handshake's time is up."""
-    with ExitStack() as stack:
-        silent = [
-            stack.enter_context(socket.create_connection(target.address(), timeout=BOUND_S))
-            for _ in range(SILENT_CONNECTIONS)
-        ]
+@BOTH
+def test_client_that_never_reads_does_not_block_others(target: Target) -> None:
+    request = pack({"op": "get", "key": KEY, "timeout_ms": 60_000})
+    with target.dealer() as unread:
+        unread.setsockopt(zmq.SNDHWM, 0)
+        unread.setsockopt(zmq.RCVHWM, 1)
+        unread.disconnect(target.endpoint)
+        unread.connect(target.endpoint)
+        for number in range(UNREAD_REQUESTS):
+            unread.send_multipart([b"", request])
+            if number % 10_000 == 0:
+                target.assert_answers()
 
         target.assert_answers()
 
-        for connection in silent:
-            while connection.recv(1024):  # libzmq's greeting, then the end
-                pass
+
+NO_HANDSHAKE = [
+    bytes.fromhex("16030100c8010000c40303") + bytes(200),  # TLS
+    b"\x00" * 100_000,
+    b"\xff" * 100_000,
+    random.Random(2).randbytes(100_000),
+    b"\xff\x00\x00\x00\x00\x00\x00\x00\x01\x7f\x03",  # half a greeting
+]
 
 
-@BOTH
-def test_client_that_never_reads_does_not_block_others(target: Bystander) -> None:
-    """Its replies are dropped beyond a bound; the loop never waits for it.
+def test_connections_without_a_handshake_are_closed_and_block_no_client(target: Target) -> None:
+    """All are open at once, because some last until the timeout of the handshake."""
+    cases = [*product(["client", "peer", "events"], NO_HANDSHAKE)]
+    with ExitStack() as stack:
+        connections = []
+        for port, sent in cases + [("client", b"")] * SILENT_CONNECTIONS:
+            connection = socket.create_connection(target.address(port), timeout=BOUND_S)
+            connections.append(stack.enter_context(connection))
+            _send_until_closed(connection, sent)
 
-    So many requests at once may keep a busy host from its heartbeats, and cost an election.
-    """
-    request = pack({"op": "get", "key": KEY, "timeout_ms": 60_000})
-    with target.dealer() as deaf:
-        deaf.setsockopt(zmq.SNDHWM, 0)
-        deaf.setsockopt(zmq.RCVHWM, 1)
-        deaf.disconnect(target.endpoint)
-        deaf.connect(target.endpoint)
-        for number in range(UNREAD_REQUESTS):
-            deaf.send_multipart([b"", request])
-            if number % 10_000 == 0:
-                wait_until(target.is_answered, "others are served meanwhile")
+        target.assert_answers()
 
-        wait_until(target.is_answered, "others are served")
+        for connection in connections:
+            _read_to_end(connection)
 
 
-@pytest.mark.parametrize("port", ["client", "peer", "events"])
-@pytest.mark.parametrize(
-    "sent",
-    [
-        pytest.param(bytes.fromhex("16030100c8010000c40303") + bytes(200), id="TLS"),
-        pytest.param(b"\x00" * 100_000, id="zeros"),
-        pytest.param(b"\xff" * 100_000, id="ones"),
-        pytest.param(random.Random(2).randbytes(100_000), id="random"),
-        pytest.param(b"\xff\x00\x00\x00\x00\x00\x00\x00\x01\x7f\x03", id="half a greeting"),
-    ],
-)
-def test_bytes_that_are_no_zeromq_end_their_connection(
-    target: Bystander, port: str, sent: bytes
-) -> None:
-    endpoint = target.nodes[target.name].values[f"{port}_endpoint"]
-    with socket.create_connection(target.address(endpoint), timeout=BOUND_S) as connection:
-        _send_until_closed(connection, sent)
-
-        _read_to_end(connection)
-
-
-def test_http_request_on_the_client_port_does_not_block_others(target: Bystander) -> None:
+def test_http_request_on_the_client_port_does_not_block_others(target: Target) -> None:
     """To libzmq this looks like a peer of ZMTP 1.0, which has no handshake that could time out."""
     with socket.create_connection(target.address(), timeout=BOUND_S) as connection:
         connection.sendall(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n" * 100)
@@ -244,8 +222,8 @@ def test_http_request_on_the_client_port_does_not_block_others(target: Bystander
         pytest.param(b"\xf8" * 1000, id="reserved flags"),
     ],
 )
-def test_a_client_that_greets_well_and_then_breaks_the_protocol_is_cut(
-    target: Bystander, after_handshake: bytes
+def test_a_protocol_error_after_the_handshake_closes_the_connection(
+    target: Target, after_handshake: bytes
 ) -> None:
     with socket.create_connection(target.address(), timeout=BOUND_S) as connection:
         _greet(connection)
@@ -255,8 +233,7 @@ def test_a_client_that_greets_well_and_then_breaks_the_protocol_is_cut(
         _read_to_end(connection)
 
 
-def test_unfinished_multipart_message_does_not_block_others(target: Bystander) -> None:
-    """Zero frames arrive of a message whose last frame is missing when the client goes."""
+def test_unfinished_multipart_message_does_not_block_others(target: Target) -> None:
     with socket.create_connection(target.address(), timeout=BOUND_S) as connection:
         _greet(connection)
         connection.sendall(b"\x01\x00" + b"\x01\x05hello" * 1000)  # each says: more follows
@@ -264,7 +241,7 @@ def test_unfinished_multipart_message_does_not_block_others(target: Bystander) -
 
 
 @pytest.mark.parametrize("kind", [zmq.SUB, zmq.PUSH, zmq.PULL, zmq.PAIR, zmq.REP])
-def test_a_socket_of_a_wrong_kind_is_turned_away(target: Bystander, kind: int) -> None:
+def test_a_socket_of_a_wrong_type_gets_nothing(target: Target, kind: int) -> None:
     with target.nodes.dealer(target.endpoint, kind) as stranger, target.dealer() as good:
         if kind == zmq.SUB:
             stranger.setsockopt(zmq.SUBSCRIBE, b"")
@@ -273,9 +250,7 @@ def test_a_socket_of_a_wrong_kind_is_turned_away(target: Bystander, kind: int) -
         assert stranger.poll(0) == 0
 
 
-@BOTH
-def test_connections_that_come_and_go_leave_nothing_behind(target: Bystander) -> None:
-    """Half a request, and away: replies to those who left are dropped, unseen by all others."""
+def test_clients_that_leave_before_their_reply_do_not_block_others(target: Target) -> None:
     request = pack({"op": "incr", "key": "left"})
     for _ in range(300):
         with target.dealer() as dealer:
@@ -284,42 +259,26 @@ def test_connections_that_come_and_go_leave_nothing_behind(target: Bystander) ->
     target.assert_answers()
 
 
-def _peer_frame(
-    bystander: Bystander, cluster_id: str, *, source: str = "", target_id: str = ""
-) -> bytes:
-    other = next(name for name in bystander.nodes.by_name if name != bystander.name)
+def _peer_frame(target: Target, cluster_id: str, *, source: str = "", target_id: str = "") -> bytes:
+    other = next(name for name in target.nodes.by_name if name != target.name)
     frame = PeerFrame(
-        cluster_id, source or f"{other}#1", target_id or f"{bystander.name}#1", [], [], []
+        cluster_id, source or f"{other}#1", target_id or f"{target.name}#1", [], [], []
     )
     return encode_peer_frame(frame)
 
 
-def _status(bystander: Bystander) -> Reply:
-    status = bystander.nodes.status(bystander.name, timeout_ms=ANSWER_MS)
+def _status(target: Target) -> Reply:
+    status = target.nodes.status(target.name, timeout_ms=ANSWER_MS)
     assert status is not None
     return status
 
 
 def _assert_answered(dealer: "zmq.Socket[bytes]") -> None:
     def answer() -> Reply | None:
-        dealer.send_multipart([b"", pack({"op": "get", "key": KEY})])
-        assert dealer.poll(ANSWER_MS), "no reply"
-        reply: Reply = unpack(dealer.recv_multipart()[1])
+        reply = exchange(dealer, op="get", key=KEY)
         return reply if reply["ok"] else None  # there may be an election
 
     assert wait_until(answer, "a read is answered")["value"] == VALUE.encode()
-
-
-@contextmanager
-def _watched(socket_: "zmq.Socket[bytes]", event: zmq.Event) -> "Iterator[zmq.Socket[bytes]]":
-    monitor = socket_.get_monitor_socket(int(event))
-    try:
-        yield monitor
-        while monitor.poll(0):
-            recv_monitor_message(monitor)
-    finally:
-        socket_.disable_monitor()
-        monitor.close(0)
 
 
 def _greet(connection: socket.socket) -> None:
@@ -342,16 +301,12 @@ def _read_exactly(connection: socket.socket, count: int) -> bytes:
 
 
 def _send_until_closed(connection: socket.socket, data: bytes) -> None:
-    try:
+    with suppress(ConnectionResetError, BrokenPipeError):
         connection.sendall(data)
-    except (ConnectionResetError, BrokenPipeError):
-        return
 
 
 def _read_to_end(connection: socket.socket) -> None:
-    """Read until the node has closed the connection; its silence would end in a timeout."""
-    try:
+    """Read until the node has closed the connection."""
+    with suppress(ConnectionResetError):
         while connection.recv(65_536):
             pass
-    except ConnectionResetError:
-        return

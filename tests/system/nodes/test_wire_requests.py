@@ -1,7 +1,4 @@
-"""Requests that are no requests, to a real node: each is answered, names its fault, harms nobody.
-
-The decoder has its own tests; here the whole way from the socket counts.
-"""
+"""Invalid requests to a real node get an error that names the fault, and change nothing."""
 
 import json
 import struct
@@ -10,7 +7,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from .bystander import Bystander
+from tests.support.nowhere import NOWHERE
+
+from .target import KEY, LIMITS, Target
 
 pytestmark = pytest.mark.processes
 
@@ -36,7 +35,7 @@ NO_MESSAGEPACK = [
     pytest.param(b"hello", id="text"),
     pytest.param(bytes(range(256)) * 40, id="all bytes"),
     pytest.param(b"\x00" * 10_000, id="zeros"),
-    pytest.param(pack({"op": "get", "key": "bystander"})[:-3], id="truncated"),
+    pytest.param(pack({"op": "get", "key": KEY})[:-3], id="truncated"),
     pytest.param(b"\x82" + pack("op"), id="ends after a name"),
     pytest.param(pack({"op": "ping"}) + b"more", id="trailing bytes"),
     pytest.param(pack([1, 2, 3]), id="an array"),
@@ -84,15 +83,15 @@ NO_JSON = [
 
 
 @pytest.mark.parametrize("frame", NO_MESSAGEPACK)
-def test_invalid_messagepack_request_is_refused(target: Bystander, frame: bytes) -> None:
+def test_invalid_messagepack_request_is_refused(target: Target, frame: bytes) -> None:
     reply = msgspec.msgpack.decode(target.send(b"", frame))
 
     _assert_refused(reply, {"bad_request", "unsupported"})
 
 
 @pytest.mark.parametrize("frame", NO_JSON)
-def test_invalid_json_request_is_refused_in_json(target: Bystander, frame: bytes) -> None:
-    """``json`` is the standard library's: what we answer is JSON to others as well."""
+def test_invalid_json_request_is_refused_in_json(target: Target, frame: bytes) -> None:
+    """The reply is parsed by the standard library, not by the encoder's own library."""
     reply = json.loads(target.send(b"", frame), parse_constant=_no_json)
 
     _assert_refused(reply, {"bad_request", "unsupported"})
@@ -114,63 +113,63 @@ def test_invalid_json_request_is_refused_in_json(target: Bystander, frame: bytes
         pytest.param({"op": "get", "key": None}, "bad_request", "key", id="key is null"),
         pytest.param({"op": "get", "key": ""}, "bad_request", "key", id="empty key"),
         pytest.param({"op": "get", "key": "k" * 1025}, "too_large", "key", id="key too long"),
-        pytest.param({"op": "set", "key": "bystander"}, "bad_request", "value", id="no value"),
+        pytest.param({"op": "set", "key": KEY}, "bad_request", "value", id="no value"),
         pytest.param(
-            {"op": "set", "key": "bystander", "value": ["x"]},
+            {"op": "set", "key": KEY, "value": ["x"]},
             "bad_request",
             "value",
             id="value of a wrong type",
         ),
         pytest.param(
-            {"op": "set", "key": "bystander", "value": "x" * (256 * 1024 + 1)},
+            {"op": "set", "key": KEY, "value": "x" * (256 * 1024 + 1)},
             "too_large",
             "value",
             id="value too large",
         ),
         pytest.param(
-            {"op": "set", "key": "bystander", "value": "x", "if_mod_rev": -1},
+            {"op": "set", "key": KEY, "value": "2", "if_mod_rev": -1},
             "bad_request",
             "if_mod_rev",
             id="negative revision",
         ),
         pytest.param(
-            {"op": "set", "key": "bystander", "value": "x", "if_mod_rev": None},
+            {"op": "set", "key": KEY, "value": "2", "if_mod_rev": None},
             "bad_request",
             "if_mod_rev",
             id="condition is null",
         ),
         pytest.param(
-            {"op": "set", "key": "bystander", "value": "x", "if_modrev": 0},
+            {"op": "set", "key": KEY, "value": "2", "if_modrev": 0},
             "unsupported",
             "if_modrev",
             id="condition misspelt",
         ),
         pytest.param(
-            {"op": "set", "key": "bystander", "value": "x", "bind": True},
+            {"op": "set", "key": KEY, "value": "2", "bind": True},
             "bad_request",
             "bind",
             id="bound to no session",
         ),
         pytest.param(
-            {"op": "set", "key": "bystander", "value": "x", "ttl_ms": 0},
+            {"op": "set", "key": KEY, "value": "2", "ttl_ms": 0},
             "bad_request",
             "ttl_ms",
-            id="no time to live",
+            id="time to live of 0",
         ),
         pytest.param(
-            {"op": "watch", "key": "bystander", "seq": -1},
+            {"op": "watch", "key": KEY, "seq": -1},
             "bad_request",
             "seq",
-            id="a number that is none",
+            id="negative sequence number",
         ),
         pytest.param(
-            {"op": "incr", "key": "bystander/count", "by": 0.5},
+            {"op": "incr", "key": KEY, "by": 0.5},
             "bad_request",
             "by",
             id="half an increment",
         ),
         pytest.param(
-            {"op": "incr", "key": "bystander/count", "by": 2**63},
+            {"op": "incr", "key": KEY, "by": 2**63},
             "bad_request",
             "by",
             id="increment beyond 64 bits",
@@ -186,7 +185,7 @@ def test_invalid_json_request_is_refused_in_json(target: Bystander, frame: bytes
         pytest.param({"op": "ping", "id": [1]}, "bad_request", "id", id="id is no scalar"),
         pytest.param({"op": "ping", "id": "i" * 1025}, "bad_request", "id", id="id too long"),
         pytest.param(
-            {"op": "ping", "timeout_ms": 0}, "bad_request", "timeout_ms", id="no time at all"
+            {"op": "ping", "timeout_ms": 0}, "bad_request", "timeout_ms", id="timeout of 0"
         ),
         pytest.param(
             {"op": "ping", "timeout_ms": 10**12}, "bad_request", "timeout_ms", id="30 years"
@@ -198,9 +197,9 @@ def test_invalid_json_request_is_refused_in_json(target: Bystander, frame: bytes
     ],
 )
 def test_a_wrong_field_is_named(
-    target: Bystander, fields: dict[str, Any], code: str, named: str, *, json_: bool
+    target: Target, fields: dict[str, Any], code: str, named: str, *, json_: bool
 ) -> None:
-    """An unknown field is refused and not ignored: it may have been a condition."""
+    """An unknown field is refused, because it may be a misspelt condition."""
     encode = msgspec.json.encode if json_ else pack
     decode = msgspec.json.decode if json_ else msgspec.msgpack.decode
 
@@ -215,7 +214,7 @@ def test_a_wrong_field_is_named(
     [
         {"op": "leader_transfer"},
         {"op": "member_remove", "id": "n1"},
-        {"op": "member_add", "id": "n9", "peer": "tcp://x:1", "client": "tcp://x:2"},
+        {"op": "member_add", "id": "n9", "peer": f"tcp://{NOWHERE}", "client": f"tcp://{NOWHERE}"},
         {"op": "fault_set", "rules": []},
         {"op": "snapshot"},
         {"op": "compact"},
@@ -223,9 +222,8 @@ def test_a_wrong_field_is_named(
     ids=lambda fields: fields["op"],
 )
 def test_administration_on_the_clients_socket_is_forbidden(
-    target: Bystander, fields: dict[str, Any]
+    target: Target, fields: dict[str, Any]
 ) -> None:
-    """Its authentication is who may open the other socket."""
     reply = msgspec.msgpack.decode(target.send(b"", pack(fields)))
 
     _assert_refused(reply, {"forbidden"})
@@ -234,11 +232,10 @@ def test_administration_on_the_clients_socket_is_forbidden(
 @pytest.mark.parametrize("target", ["follower"], indirect=True)
 @pytest.mark.parametrize("value", [float("nan"), float("inf"), 1e300, -0.0])
 def test_non_json_float_is_refused_as_a_field_but_echoed_as_id(
-    target: Bystander, value: float
+    target: Target, value: float
 ) -> None:
-    """Only MessagePack can carry it; as an id it is a scalar like any other, and comes back."""
     by = msgspec.msgpack.decode(
-        target.send(b"", pack({"op": "incr", "key": "bystander/count", "by": value}))
+        target.send(b"", pack({"op": "incr", "key": KEY, "by": value}))
         if value
         else target.send(b"", pack({"op": "get", "key": value}))
     )
@@ -250,7 +247,7 @@ def test_non_json_float_is_refused_as_a_field_but_echoed_as_id(
 
 
 @pytest.mark.parametrize("target", ["leader", "follower"], indirect=True)
-def test_a_batch_of_wrong_operations_fails_each_alone(target: Bystander) -> None:
+def test_a_batch_of_wrong_operations_fails_each_alone(target: Target) -> None:
     ops: list[Any] = [
         {"op": "set", "key": "batched", "value": "1"},
         {"op": "set", "key": "batched", "value": "2", "nonsense": 1},
@@ -267,12 +264,20 @@ def test_a_batch_of_wrong_operations_fails_each_alone(target: Bystander) -> None
     assert results[-1]["value"] == b"1"
 
 
+def test_a_key_and_a_value_of_exactly_the_limit_are_stored(target: Target) -> None:
+    key, value = "k" * 1024, bytes(LIMITS["value_bytes"])
+
+    target.nodes.done(target.name, "set", key=key, value=value)
+
+    assert target.nodes.done(target.name, "get", key=key)["value"] == value
+
+
 def _assert_refused(reply: dict[str, Any], codes: set[str]) -> None:
     assert reply["ok"] is False, reply
     assert reply["error"] in codes, reply
     assert reply["applied"] == "no"
     assert reply["message"]
-    assert len(reply["message"]) < 500, "a message is for a person"
+    assert len(reply["message"]) < 500, "a message does not repeat the input"
 
 
 def _no_json(constant: str) -> None:
