@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.nowhere import NOWHERE
 from tests.support.paths import ROOT
 
 pytest_plugins = ["tests.support.installed"]
@@ -17,6 +18,13 @@ pytestmark = pytest.mark.processes
 
 
 MANUAL = "raftcache_orchestrator/manual"
+OTHER_PLUGINS = ("anyio", "hypothesispytest", "schemathesis", "timeout", "xdist")
+
+
+@pytest.fixture(autouse=True)
+def without_other_plugins(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Importing them would take most of the time of each pytest that these tests start."""
+    monkeypatch.setenv("PYTEST_ADDOPTS", " ".join(f"-p no:{name}" for name in OTHER_PLUGINS))
 
 
 def run(python: Path, *arguments: str, cwd: Path) -> "subprocess.CompletedProcess[str]":
@@ -25,23 +33,24 @@ def run(python: Path, *arguments: str, cwd: Path) -> "subprocess.CompletedProces
     )
 
 
+@pytest.mark.feature("package")
 def test_the_client_is_imported_without_the_extra(fresh: Path, tmp_path: Path) -> None:
-    """Who only uses a cache installs neither supervisord nor psutil nor PyYAML."""
     program = """
-import importlib.util
+import importlib.util, sys
 from raftcache.client import Client
 import raftcache
 assert "site-packages" in raftcache.__file__, raftcache.__file__
 for absent in ("aiohttp", "prometheus_client", "psutil", "yaml", "supervisor", "sortedcontainers"):
     assert importlib.util.find_spec(absent) is None, absent
-with Client("tcp://127.0.0.1:9", timeout=0.1):
+with Client(f"tcp://{sys.argv[1]}", timeout=0.1):
     print("ready")
 """
-    done = run(fresh, "-c", program, cwd=tmp_path)
+    done = run(fresh, "-c", program, NOWHERE, cwd=tmp_path)
 
     assert (done.returncode, done.stdout) == (0, "ready\n"), done.stderr
 
 
+@pytest.mark.feature("package")
 def test_the_wheel_holds_the_product_and_nothing_else(wheel: Path) -> None:
     with zipfile.ZipFile(wheel) as archive:
         names = archive.namelist()
@@ -188,9 +197,9 @@ def test_messages_of_the_package_say_where_a_page_is(complete: Path, tmp_path: P
     def command(*words: str) -> "subprocess.CompletedProcess[str]":
         return run(complete, "-m", "raftcache_orchestrator.cli", *words, cwd=tmp_path)
 
-    told = [command("chaos", "list").stdout, command("simulate", "--with", "[]").stderr]
+    messages = [command("chaos", "list").stdout, command("simulate", "--with", "[]").stderr]
 
-    for message in told:
+    for message in messages:
         (page,) = re.findall(r"\S+\.md", message)
         assert Path(page).is_absolute()
         assert Path(page).exists()
@@ -210,18 +219,13 @@ def test_without_the_extra_a_command_says_what_to_install(
     assert "which is not installed\n  pip install 'raftcache[cluster]'\n" in done.stderr
 
 
-def test_the_installed_command_line_starts_a_cluster(complete: Path, tmp_path: Path) -> None:
-    """Under its other name, where nothing may say `orchestrator` any more."""
+@pytest.mark.feature("package")
+def test_the_installed_command_line_starts_a_cluster(programs: Path, tmp_path: Path) -> None:
+    """Its messages call it `raftcache`."""
     (tmp_path / "cluster.yaml").write_text("base_port: auto\nnodes: 1\n")
 
     def command(*arguments: str) -> "subprocess.CompletedProcess[str]":
-        return run(
-            complete,
-            "-c",
-            "import sys; from raftcache_orchestrator.cli import main; sys.exit(main())",
-            *arguments,
-            cwd=tmp_path,
-        )
+        return run(programs / "python", str(programs / "raftcache"), *arguments, cwd=tmp_path)
 
     try:
         page = command("--help")
@@ -231,7 +235,7 @@ def test_the_installed_command_line_starts_a_cluster(complete: Path, tmp_path: P
         assert up.returncode == 0, up.stderr
         assert "raftcache set greeting hello" in up.stdout
         assert command("set", "bin/cluster", "b").returncode == 0
-        assert command("keys").stdout == "bin/cluster\n", "keys are no text of this program"
+        assert command("keys").stdout == "bin/cluster\n", "the name is not replaced in data"
     finally:
         down = command("down")
     assert down.returncode == 0, (down.stdout, down.stderr)

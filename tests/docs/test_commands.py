@@ -21,7 +21,7 @@ pytestmark = pytest.mark.processes
 SHOWN_BASE = 7400
 SHOWN_PORT = re.compile(r"\b7[456]\d\d\b")
 PATIENT = {"heartbeat: 50ms": "heartbeat: 100ms", "150ms-300ms": "1s-2s"}
-"""A leader that a busy host does not depose between two commands."""
+"""Timeouts with which a busy host holds no election between two commands."""
 LEFT_OUT = re.compile(r"^(bin/test|benchmarks/run)\b.*", re.MULTILINE)
 """The tests themselves, and what takes minutes."""
 OWN_TEST = {"http.md"}
@@ -32,14 +32,13 @@ WITH_COMMANDS = [
     if page.name not in OWN_TEST and any(block.is_run for block in blocks(page))
 ]
 
-INSTALLED = [
-    page for page in WITH_COMMANDS if page.name in {"README.md", "install.md"} or scaled(1) > 1
-]
-"""The first steps; the other pages only with ``bin/test --full``, for it is the same program."""
+INSTALLED = [page for page in WITH_COMMANDS if page.name == "README.md" or scaled(1) > 1]
+"""It is the same program as in a clone, so only ``bin/test --full`` repeats all pages."""
+QUICK_START = {"README.md": pytest.mark.feature("quick start")}
 
 
 class Reader:
-    """Somebody who types what a page says, in a folder of their own."""
+    """Runs the commands of a page in a folder of its own."""
 
     def __init__(self, folder: Path, base_port: int, *, installed: Path | None) -> None:
         """``installed`` is the folder of the installed programs; None: this is a clone."""
@@ -85,7 +84,7 @@ class Reader:
         )
 
     def follow(self, block: Block) -> None:
-        """Do what a block says; compare the output where it is shown."""
+        """Run a block, and compare the output if the page shows it."""
         if not block.is_transcript:
             done = self.type(block.text)
             assert done.returncode == 0, f"{block.text}\n{done.stdout}"
@@ -116,7 +115,10 @@ def base_port(tmp_path: Path) -> Iterator[int]:
     claim.close()
 
 
-@pytest.mark.parametrize("page", WITH_COMMANDS, ids=lambda page: page.name)
+@pytest.mark.parametrize(
+    "page",
+    [pytest.param(one, id=one.name, marks=QUICK_START.get(one.name, ())) for one in WITH_COMMANDS],
+)
 def test_documented_commands_work_in_a_clone(page: Path, tmp_path: Path, base_port: int) -> None:
     follow_all(page, Reader(tmp_path, base_port, installed=None))
 

@@ -67,7 +67,7 @@ def messages() -> list[str]:
 
 @pytest.fixture(scope="module")
 def texts() -> str:
-    """All texts in the source, each in one piece; what is filled in is left out."""
+    """All string constants of the source."""
     constants = [
         text
         for path in SOURCES

@@ -85,7 +85,7 @@ def test_readme_program_with_a_client_runs(run, raft_cluster: RaftCluster) -> No
 
 @pytest.mark.feature("quick start")
 def test_readme_program_with_a_job_queue_runs(run, raft_cluster: RaftCluster) -> None:
-    output = run(readme_program("5000").replace("local(", "local(timeout=120, "))
+    output = run(readme_program("cache.queue(").replace("local(", "local(timeout=120, "))
 
     assert output.endswith(" 5000\n")
     assert raft_cluster.client(timeout=120).get("sent") == b"1"

@@ -250,14 +250,13 @@ class Nodes:
         return reply if reply and reply["ok"] else None
 
     def done(self, name: str, op: str, **fields: Any) -> Reply:
-        """Send a request that must succeed. Repeat it if an election has refused it."""
+        """Send a request that must succeed. After an election, repeat it if that is harmless."""
 
         def condition() -> Reply | None:
             reply = self.ask(name, op, **fields)
             assert reply is not None, f"{name} does not answer\n{self.logs()}"
-            if not reply["ok"] and reply["error"] in _WITHOUT_LEADER and reply["applied"] == "no":
-                return None
-            return reply
+            may_repeat = op == "set" or reply.get("applied") == "no"
+            return None if may_repeat and reply.get("error") in _WITHOUT_LEADER else reply
 
         reply = wait_until(condition, f"{name} replies to {op}")
         assert reply["ok"], reply

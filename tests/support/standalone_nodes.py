@@ -10,9 +10,16 @@ import pytest
 
 from raftcache.client import Client, RequestError
 from tests.support.paths import ROOT
-from tests.support.waiting import wait_until
+from tests.support.waiting import BOUND_S, wait_until
 
+PAUSE_S = 0.05
 COMMAND = [sys.executable, "-m", "orchestrator.cli", "node"]
+
+
+def own_network():
+    """Return the first three parts of loopback addresses that no other test uses."""
+    random = SystemRandom()
+    return f"127.{random.randrange(1, 255)}.{random.randrange(1, 255)}"
 
 
 class Host:
@@ -23,12 +30,16 @@ class Host:
         self.data = folder / address
         self.log = folder / f"{address}.log"
         self.process = None
+        self.arguments = ()
+        self.key = None
+        """The credential with which its status is read."""
 
     @property
     def endpoint(self):
         return f"tcp://{self.address}:7400"
 
     def start(self, *arguments, environment=None, before=()):
+        self.arguments = arguments
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
                 [*before, *COMMAND, "--data", str(self.data), "--listen", self.address, *arguments],
@@ -40,14 +51,14 @@ class Host:
 
     def stop(self, number=signal.SIGTERM):
         self.process.send_signal(number)
-        return self.process.wait(60)
+        return self.process.wait(BOUND_S)
 
     def kill(self):
         if self.process is not None and self.process.poll() is None:
             self.stop(signal.SIGKILL)
 
     def status(self):
-        with Client(self.endpoint, exactly_once=False) as client:
+        with Client(self.endpoint, key=self.key, exactly_once=False) as client:
             try:
                 return client.status(self.endpoint, timeout=1)
             except RequestError:
@@ -57,15 +68,15 @@ class Host:
         return wait_until(
             lambda: (found := self.status()).get("role") in {role, *more} and found,
             f"{self.address} is {role}",
+            pause_s=PAUSE_S,
         )
 
 
 class Hosts:
-    """Hosts that no other test uses: Linux accepts all of 127.0.0.0/8."""
+    """Hosts on loopback addresses: Linux accepts all of 127.0.0.0/8."""
 
     def __init__(self, folder):
-        random = SystemRandom()
-        self._prefix = f"127.{random.randrange(1, 255)}.{random.randrange(1, 255)}"
+        self._prefix = own_network()
         self._folder = folder
         self.all = []
 
@@ -75,13 +86,28 @@ class Hosts:
         self.all += new
         return new
 
-    def cluster(self, count=3):
-        """Start hosts that create a cluster, and return them once it has a leader."""
+    def cluster(self, count=3, *arguments, keys=None):
+        """Start the nodes n1, n2 and so on, and return their hosts once all have caught up."""
         hosts = self.add(count)
-        for host in hosts:
-            host.start("--join", self.addresses(hosts))
-        wait_until(lambda: any(host.status().get("role") == "leader" for host in hosts), "a leader")
+        if keys:
+            arguments += ("--keys", str(keys))
+        for number, host in enumerate(hosts, 1):
+            host.key = keys and keys / "client-admin.json"
+            host.start("--join", self.addresses(hosts), "--name", f"n{number}", *arguments)
+        self.wait_ready(hosts)
         return hosts
+
+    @staticmethod
+    def wait_ready(hosts):
+        wait_until(
+            lambda: all(host.status().get("caught_up") for host in hosts),
+            "all nodes have caught up",
+            pause_s=PAUSE_S,
+        )
+
+    def kill(self):
+        for host in self.all:
+            host.kill()
 
     @staticmethod
     def addresses(hosts):
@@ -89,12 +115,11 @@ class Hosts:
 
     @staticmethod
     def client(hosts):
-        return Client([host.endpoint for host in hosts])
+        return Client([host.endpoint for host in hosts], key=hosts[0].key, timeout=BOUND_S)
 
 
 @pytest.fixture
 def hosts(tmp_path):
     found = Hosts(tmp_path)
     yield found
-    for host in found.all:
-        host.kill()
+    found.kill()

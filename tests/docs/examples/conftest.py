@@ -17,7 +17,7 @@ LINE_SECONDS_MAX = 120.0
 
 
 class Program:
-    """A program that runs, and what it prints."""
+    """A running program and its output."""
 
     def __init__(self, name: str, arguments: tuple[str, ...], endpoints: list[str]) -> None:
         self.process = subprocess.Popen(
@@ -41,7 +41,7 @@ class Program:
         return line
 
     def wait_for(self, condition: Callable[[str], bool]) -> list[str]:
-        """Return the next lines up to the first that is as wanted."""
+        """Return the next lines, up to the first one that meets the condition."""
         lines = [self.line()]
         while not condition(lines[-1]):
             lines.append(self.line())
@@ -52,16 +52,14 @@ class Program:
         return list(iter(lambda: self._lines.get(timeout=LINE_SECONDS_MAX), None))
 
     def end(self) -> int:
-        """Ask it to end; return its exit code."""
+        """Send SIGTERM, and return the exit code."""
         self.process.terminate()
         return self.process.wait(LINE_SECONDS_MAX)
 
     def __enter__(self) -> Self:
-        """Return the program itself."""
         return self
 
     def __exit__(self, *_: object) -> None:
-        """See it gone."""
         self.process.kill()
         self.process.wait()
         self._reader.join()

@@ -1,10 +1,8 @@
-"""Each program of docs/examples does what it says, over a failover where that is its point."""
+"""The programs of docs/examples work, also during a failover."""
 
-import importlib.util
 import json
 import os
 import subprocess
-from typing import Any
 
 import pytest
 
@@ -12,31 +10,15 @@ from orchestrator.testing import RaftCluster
 from raftcache.client import Client
 from raftcache.client.recipes import Election
 from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
 
 from .conftest import Start
+from .sources import commands, example
 
 pytest_plugins = ["orchestrator.testing"]
 pytestmark = pytest.mark.processes
 
 CALL_SECONDS = 60.0
-
-
-def example(name: str) -> Any:
-    """Import a program, to use its parts."""
-    specification = importlib.util.spec_from_file_location(name, ROOT / f"docs/examples/{name}.py")
-    assert specification is not None
-    assert specification.loader is not None
-    module = importlib.util.module_from_spec(specification)
-    specification.loader.exec_module(module)
-    return module
-
-
-def commands(name: str) -> list[str]:
-    """Return the commands with which a program begins, without `bin/cluster up`."""
-    page = (ROOT / "docs/examples" / name).read_text(encoding="utf-8").split('"""')[1]
-    lines = [line.strip() for line in page.splitlines() if line.startswith("    ")]
-    assert lines.pop(0) == "bin/cluster up"
-    return lines
 
 
 @pytest.mark.parametrize(
@@ -106,10 +88,7 @@ def test_the_config_watcher_shows_settings_beyond_the_first_page(
     assert json.loads(watcher.line()) == settings
 
 
-def test_rate_limiter_enforces_one_limit_across_processes(
-    raft_cluster: RaftCluster, start: Start
-) -> None:
-    """One count for all processes; the other customer has one of its own."""
+def test_rate_limiter_enforces_one_limit_across_processes(raft_cluster: RaftCluster) -> None:
     module = example("rate_limiter")
     module.ANSWER_SECONDS = CALL_SECONDS
     limiter = module.RateLimiter
@@ -120,13 +99,10 @@ def test_rate_limiter_enforces_one_limit_across_processes(
 
     assert allowed == [True, True, True, False, False]
     assert first.allows("grace")
-    assert raft_cluster.client(timeout=CALL_SECONDS).expire("calls/ada", 0.001), "the window ends"
-    while raft_cluster.client(timeout=CALL_SECONDS).get("calls/ada") is not None:
-        pass
+    cache = raft_cluster.client(timeout=CALL_SECONDS)
+    assert cache.expire("calls/ada", 0.001)
+    wait_until(lambda: cache.get("calls/ada") is None, "the window has ended")
     assert second.allows("ada")
-    program = start("rate_limiter.py", "ada", endpoints=raft_cluster.endpoints)
-    assert program.rest() == ["ada is served"]
-    assert program.process.wait() == 0
 
 
 def test_the_rate_limiter_serves_when_the_cache_does_not(raft_cluster: RaftCluster) -> None:
@@ -144,7 +120,7 @@ def test_the_rate_limiter_serves_when_the_cache_does_not(raft_cluster: RaftClust
 def test_the_cron_job_goes_on_when_its_process_and_the_leader_die(
     raft_cluster: RaftCluster, start: Start
 ) -> None:
-    """Each run is counted once; who takes over goes on where the dead one has ended."""
+    """Each run is counted once, and the next process continues the count."""
     programs = {
         name: start("cron.py", name, "0.1", endpoints=raft_cluster.endpoints) for name in ("a", "b")
     }
@@ -152,8 +128,7 @@ def test_the_cron_job_goes_on_when_its_process_and_the_leader_die(
     await_runs(cache, 2)
     raft_cluster.kill_leader()
     await_runs(cache, int(cache.get("cron/runs") or 0) + 2)
-    while not (leader := Election(cache, "cron").leader()):
-        pass
+    leader = wait_until(Election(cache, "cron").leader, "a process is elected")
     dead = programs.pop(leader.decode())
     dead.process.kill()
     seen = dead.rest()
@@ -168,13 +143,11 @@ def test_the_cron_job_goes_on_when_its_process_and_the_leader_die(
 
 
 def await_runs(cache: Client[bytes], count: int) -> None:
-    """Wait until the job has run so often."""
-    while int(cache.get("cron/runs") or 0) < count:
-        pass
+    wait_until(lambda: int(cache.get("cron/runs") or 0) >= count, f"{count} runs")
 
 
 def run_of(line: str) -> int:
-    """Return the number of the run that a line tells of; 0: none."""
+    """Return the number of the run in a line, or 0."""
     return int(line.rpartition(" ")[2]) if ": run " in line else 0
 
 
@@ -188,4 +161,4 @@ def test_cached_function_is_computed_by_only_one_worker(
     printed = [program.rest() for program in programs]
 
     assert [lines[-1] for lines in printed] == ["tea: 314 cents"] * 3
-    assert sum(len(lines) for lines in printed) == 4, "one has computed, and said so"
+    assert sum(len(lines) for lines in printed) == 4, "only one prints that it computes"

@@ -19,8 +19,9 @@ from fastapi.testclient import TestClient
 
 from orchestrator.testing import RaftCluster
 from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
 
-from .test_examples import commands, example
+from .sources import commands, example
 
 pytest_plugins = ["orchestrator.testing"]
 pytestmark = pytest.mark.processes
@@ -57,17 +58,21 @@ def server(name: str, endpoints: list[str]) -> Iterator[str]:
 
 
 def buy(address: str) -> int:
-    """Buy a ticket, and try again while the service can't sell one."""
-    while True:
+    """Buy a ticket. Try again while the service is starting or unavailable."""
+
+    def attempt() -> int | None:
         try:
             with urllib.request.urlopen(f"{address}/tickets", b"") as answer:  # noqa: S310 - ours
-                return int(json.load(answer)["ticket"])
+                return json.load(answer)["ticket"]
         except urllib.error.HTTPError as error:
             error.close()
             if error.code != HTTPStatus.SERVICE_UNAVAILABLE:
                 raise
         except OSError:
-            pass  # it is about to start
+            pass
+        return None
+
+    return wait_until(attempt, "a ticket is sold", pause_s=0.05)
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -82,8 +87,8 @@ def test_no_ticket_is_sold_twice_when_the_leader_dies(name: str, raft_cluster: R
     assert len(set(numbers)) == 30
 
 
-def test_test_clients_of_fastapi_may_come_and_go(raft_cluster: RaftCluster) -> None:
-    """Each has an event loop of its own; without a block, each request has."""
+def test_the_fastapi_service_works_with_several_test_clients(raft_cluster: RaftCluster) -> None:
+    """Each test client has its own event loop. Outside a ``with`` block, each request has."""
     service = example("fastapi_service")
     numbers = [TestClient(service.app).post("/tickets").json()["ticket"] for _ in range(2)]
     for _ in range(2):

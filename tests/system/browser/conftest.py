@@ -2,7 +2,6 @@
 
 import shutil
 from collections.abc import Iterator
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
@@ -51,9 +50,3 @@ def page(browser: "Browser", shell: Shell) -> Iterator[LivePage]:
     address = shell.document("up")["page"]
     with LivePage(browser, address) as page:
         yield page
-
-
-@pytest.fixture
-def downloads(tmp_path: Path) -> Path:
-    """Return a folder for saved files."""
-    return tmp_path

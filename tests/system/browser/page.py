@@ -1,15 +1,19 @@
 """What tests do with the live page. Every wait is for something that the page shows."""
 
-from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
-from tests.support.shell import BOUND_S
+from tests.support.waiting import BOUND_S
 
 if TYPE_CHECKING:
     from playwright.sync_api import Browser, Locator
 
-BOUND_MS = 4_000 * BOUND_S
+BOUND_MS = 2_000 * BOUND_S
 """A command starts several programs, which takes long on a busy host."""
+FEWER_FRAMES = """{
+    const later = setTimeout;
+    window.setTimeout = (call, ms, ...rest) => later(call, ms === 20 ? 500 : ms, ...rest);
+}"""
+"""Raises IDLE_FRAME_MS of page.js. Without a GPU, animating heartbeats takes a whole processor."""
 
 
 class LivePage:
@@ -18,6 +22,7 @@ class LivePage:
     def __init__(self, browser: "Browser", address: str, **options: Any) -> None:
         self._context = browser.new_context(**options)
         self._context.set_default_timeout(BOUND_MS)
+        self._context.add_init_script(FEWER_FRAMES)
         self.tab = self._context.new_page()
         self.errors: list[str] = []
         """Errors that scripts or the browser have reported."""
@@ -33,15 +38,10 @@ class LivePage:
         self.see("#summary", "leads in term")
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         """Close the page. Its errors fail a test that has passed otherwise."""
         self._context.close()
-        if error is None:
+        if kind is None:
             assert self.errors == []
 
     def _on_message(self, message: Any) -> None:

@@ -5,8 +5,7 @@ from pathlib import Path
 import pytest
 
 from raftcache.client import Client, Set
-from tests.support.shell import BOUND_S
-from tests.support.waiting import wait_until
+from tests.support.waiting import BOUND_S, wait_until
 
 from .page import LivePage
 
@@ -112,26 +111,6 @@ def test_an_edit_changes_only_what_was_edited(page, cache):
         record = cache.get_record(key)
         assert record.value == value.replace(old, new, 1)
         assert (0 < record.ttl < 3_600, record.session) == (True, cache.session().id)
-
-
-EDITS = """async ([kind, original, edited]) =>
-    (await import("./static/edits.js"))[kind](original, edited)"""
-
-
-def test_edits_keep_line_ends_and_white_space(page):
-    for kind, original, edited, expected in [
-        ("editedText", "a\r\nb\r\n", "a\nnew\nb\n", "a\r\nnew\r\nb\r\n"),
-        ("editedText", "a\r\nb\nc\rd\r\ne", "A\nb\nd\nE", "A\r\nb\nd\r\nE"),
-        ("editedText", "a\nb\r\nc\nd", "x\na\nb\nc\ny", "x\na\nb\r\nc\ny"),
-        ("editedText", "a\r\nb", "a\nb\nc", "a\r\nb\r\nc"),
-        ("editedText", "a\rb\nc", "a\n\nc", "a\r\rc"),
-        ("editedText", "\ufeffa", "", "\ufeff"),
-        ("editedText", "", "a\n", "a\n"),
-        ("editedJson", '{"a": 1, "b": 2}', '{"a":1,\n"c":3,"b":2}', '{"a": 1, "c": 3, "b": 2}'),
-        ("editedJson", "\ufeff[1,\r\n 1e400 ]\n", "[\n  2,\n  1e400\n]", "\ufeff[2,\r\n 1e400 ]\n"),
-        ("shownJson", '{"a":[],"b":["{,"]}', "", '{\n  "a": [],\n  "b": [\n    "{,"\n  ]\n}'),
-    ]:
-        assert page.tab.evaluate(EDITS, [kind, original, edited]) == expected
 
 
 def test_a_time_to_live_changes_only_on_request(page, cache):

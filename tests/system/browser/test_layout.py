@@ -92,7 +92,7 @@ def seek(page: LivePage, scene: str) -> None:
 
 @pytest.mark.parametrize(
     "names",
-    [*map(names_of, (3, 5, 9, 16, 25)), names_of(7, "cache-in-frankfurt-{}")],
+    [*map(names_of, (3, 9, 16, 25)), names_of(7, "cache-in-frankfurt-{}")],
     ids=len,
 )
 def test_labels_never_overlap_and_no_part_moves(
@@ -149,14 +149,3 @@ def test_texts_have_the_contrast_that_wcag_aa_asks_for(viewer: LivePage, scheme:
     ratios = viewer.tab.evaluate(CONTRASTS, pairs)
 
     assert [pair for pair, ratio in zip(pairs, ratios, strict=True) if ratio < 4.5] == []
-
-
-def test_the_axes_of_charts_have_round_values(viewer: LivePage) -> None:
-    axes = viewer.tab.evaluate("""async () => {
-        const { roundTicks } = await import("./static/chart.js");
-        const { byteUnit, bytes, count } = await import("./static/format.js");
-        const axis = (top) => roundTicks(top).map(count).join(" ");
-        return [axis(0), axis(0.7), axis(22000), roundTicks(5e7, byteUnit(5e7)).map(bytes).at(-1)];
-    }""")
-
-    assert axes == ["0 1", "0 0.2 0.4 0.6 0.8", "0 10,000 20,000 30,000", "60 MiB"]

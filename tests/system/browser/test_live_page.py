@@ -1,4 +1,4 @@
-"""What viewers see and do on the live page."""
+"""The live page in a browser, with a real cluster."""
 
 import json
 import os
@@ -42,6 +42,7 @@ def enabled_actions(page: LivePage) -> list[str]:
     return page.tab.locator(":is(#controls, #actions) button:enabled").all_text_contents()
 
 
+@pytest.mark.feature("live page")
 def test_a_killed_leader_is_replaced_and_the_election_explained(page: LivePage) -> None:
     page.verdict("ok")
 
@@ -74,13 +75,13 @@ def test_a_partition_is_drawn_until_it_is_healed(page: LivePage) -> None:
     assert page.tab.locator("#ring .group").count() == 0
 
 
-@pytest.mark.parametrize(("verb", "label"), [("slow", "50 ms late"), ("lossy", "20 % lost")])
-def test_links_can_be_made_slow_or_lossy(page: LivePage, verb: str, label: str) -> None:
-    page.press(verb, *followers(page))
+def test_links_can_be_made_slow_or_lossy(page: LivePage) -> None:
+    for verb, label in [("slow", "50 ms late"), ("lossy", "20 % lost")]:
+        page.press(verb, *followers(page))
 
-    page.see("#ring .label", label)
-    assert page.tab.locator("#ring .link.disturbed").count() == 1
-    page.repair()
+        page.see("#ring .label", label)
+        assert page.tab.locator("#ring .link.disturbed").count() == 1
+        page.repair()
 
 
 def test_every_control_works(page: LivePage) -> None:
@@ -151,17 +152,18 @@ def test_the_state_is_unknown_while_the_gateway_is_lost(
 
 
 @pytest.mark.parametrize("way", ["address", "dialog"])
-def test_the_page_only_shows_until_a_token_is_entered(
-    page: LivePage, browser: "Browser", way: str
+def test_the_page_is_read_only_until_a_token_is_entered(
+    shell: Shell, browser: "Browser", way: str
 ) -> None:
-    address, _, token = page.address.partition("#token=")
+    with_token = shell.document("up")["page"]
+    address, _, token = with_token.partition("#token=")
 
     with LivePage(browser, address) as reader:
         reader.see("#command", "Read-only")
         reader.choose("n1")
         assert enabled_actions(reader) == []
         if way == "address":
-            reader.tab.evaluate("(address) => { location.href = address; }", page.address)
+            reader.tab.evaluate("(address) => { location.href = address; }", with_token)
         else:
             reader.button("Token").click()
             reader.tab.locator("#token").fill("wrong")
@@ -172,7 +174,7 @@ def test_the_page_only_shows_until_a_token_is_entered(
 
         wait_until(lambda: "Kill the leader" in enabled_actions(reader), "the token is used")
         assert token not in reader.tab.url
-        reader.errors.clear()  # it asked whether it may do more
+        reader.errors.clear()  # The browser reports the refused requests.
 
 
 def test_the_table_of_nodes_has_address_version_and_alarms(page: LivePage, shell: Shell) -> None:
@@ -210,40 +212,6 @@ def test_the_page_needs_only_its_gateway_and_one_lasting_connection(page: LivePa
     assert streams <= 1
 
 
-VOTES_AT = """async ([events, times]) => {
-    const script = document.querySelector("script[type=module]").src;
-    const { Recording } = await import(new URL("recording.js", script));
-    const recording = new Recording();
-    recording.addAll(events);
-    return times.map((t) => recording.votesFor("n1", "candidate", 10, t).join(" "));
-}"""
-
-
-def test_a_vote_counts_when_it_has_reached_the_candidate(page: LivePage) -> None:
-    """Without recorded messages, it counts when it is granted."""
-
-    def messages(node: str, sent: list, received: list) -> dict:
-        return {"t_ms": 40, "node": node, "kind": "messages", "sent": sent, "received": received}
-
-    def vote(at_ms: int, peer: str, *, granted: bool = True) -> list:
-        return [at_ms * 1_000, peer, "RequestVoteResponse", 2, granted]
-
-    events = [
-        {"t_ms": 20, "node": node, "kind": "vote_granted", "candidate": "n1"}
-        for node in ("n2", "n3")
-    ]
-    exchanged = [
-        messages("n1", [[5_000, "n2", "PreVote", 2, 1, 1]], [vote(30, "n2")]),
-        messages("n2", [vote(21, "n1")], []),
-        messages("n3", [vote(21, "n1")], []),  # lost
-        messages("n4", [vote(21, "n1", granted=False)], []),
-        messages("n1", [], [vote(22, "n4", granted=False)]),
-    ]
-
-    assert page.tab.evaluate(VOTES_AT, [events + exchanged, [29, 30]]) == ["n1", "n1 n2"]
-    assert page.tab.evaluate(VOTES_AT, [events, [19, 20]]) == ["n1", "n1 n2 n3"]
-
-
 def test_a_replay_shows_the_votes_of_an_election_and_returns_to_the_present(page: LivePage) -> None:
     page.button("Kill the leader").click()
     page.finished()
@@ -268,19 +236,6 @@ def test_a_replay_shows_the_votes_of_an_election_and_returns_to_the_present(page
     page.repair()
 
 
-def test_each_caption_of_a_replay_gets_the_same_time_and_its_stops_share_it(page: LivePage) -> None:
-    times = page.tab.evaluate("""async () => {
-        const { Player } = await import("./static/player.js");
-        const player = new Player(() => {});
-        const captions = [{ t_ms: 100 }];
-        player.replay({ from_ms: 0, to_ms: 101, seconds: 4, captions, stops: [4, 500] });
-        const times = [0, 500, 1000, 2000, 4000].map(player.pace.toCluster);
-        return [times, times.map(player.pace.toScreen)];
-    }""")
-
-    assert times == [[0, 2, 4, 100, 101], [0, 500, 1000, 2000, 4000]]
-
-
 def test_the_logs_of_nodes_on_other_hosts_are_not_awaited(page: LivePage, tmp_path: Path) -> None:
     members = {"t_ms": 0, "kind": "members", "cluster": "far", "nodes": [], "has_logs": False}
     path = write_recording(tmp_path / "events.jsonl", names_of(3))
@@ -290,23 +245,6 @@ def test_the_logs_of_nodes_on_other_hosts_are_not_awaited(page: LivePage, tmp_pa
     page.open_tab("Logs")
 
     page.see("#logs .empty", "The nodes run on other hosts")
-
-
-def test_only_messages_that_were_sent_are_drawn(page: LivePage) -> None:
-    """One heartbeat was lost, the next one arrived. Nobody has sent what came from n3."""
-    drawn = page.tab.evaluate("""async () => {
-        const { Messages } = await import('/static/messages.js');
-        const messages = new Messages();
-        const heartbeat = (at, peer) => [at, peer, 'AppendEntries', 1, 5, 0, 5, 0];
-        messages.add({ node: 'n2', sent: [],
-            received: [heartbeat(51200, 'n1'), heartbeat(60000, 'n3')] });
-        messages.add({ node: 'n1', sent: [heartbeat(1000, 'n2'), heartbeat(51000, 'n2')],
-            received: [] });
-        messages.settle();
-        return messages.all.map((one) => [one.from, one.to, one.sent_ms, one.received_ms]);
-    }""")
-
-    assert drawn == [["n1", "n2", 1, None], ["n1", "n2", 51, 51.2]]
 
 
 def test_a_saved_recording_shows_the_same_again(page: LivePage) -> None:

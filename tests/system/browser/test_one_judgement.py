@@ -10,7 +10,7 @@ import tempfile
 import time
 from collections import Counter
 from contextlib import ExitStack, closing
-from itertools import product
+from itertools import islice, product
 from typing import NamedTuple
 
 import pytest
@@ -22,7 +22,9 @@ from orchestrator.verification.chaos.faults import FaultInjector
 from orchestrator.verification.chaos.html_report import faults_of_report
 from orchestrator.verification.chaos.scenario import Planned, Step
 from orchestrator.verification.report.report import Run, render
-from tests.support.shell import BOUND_S, Shell
+from tests.support.effort import scaled
+from tests.support.shell import Shell
+from tests.support.waiting import BOUND_S, wait_until
 
 from .page import LivePage
 
@@ -38,7 +40,6 @@ gateway: {http: auto}
 chaos: {enabled: true}
 raft: {election_timeout: 1s-2s}
 """
-LIMIT_S = 4 * BOUND_S
 EFFECTS = {"kill": "down", "stop": "down", "pause": "paused"}
 READ_PAGE = """() => ({
   ...document.querySelector("[data-verdict]").dataset,
@@ -48,7 +49,7 @@ READ_PAGE = """() => ({
 
 
 class Shown(NamedTuple):
-    """What one of the four shows."""
+    """The state of the cluster as one of the observers shows it."""
 
     verdict: str
     may_fail: int | None
@@ -155,14 +156,21 @@ class Observers:
 
 def eventually(check):
     """Repeat a check until its assertions hold; return its result."""
-    deadline = time.monotonic() + LIMIT_S
-    while True:
+    outcome = None
+
+    def holds():
+        nonlocal outcome
         try:
-            return check()
-        except AssertionError:
-            if time.monotonic() > deadline:
-                raise
-        time.sleep(0.2)
+            outcome = check()
+        except AssertionError as error:
+            outcome = error
+        return not isinstance(outcome, AssertionError)
+
+    try:
+        wait_until(holds, "all show the same", pause_s=0.2)
+    except AssertionError as timeout:
+        raise outcome from timeout
+    return outcome
 
 
 def await_agreement(observers, injector, expected):
@@ -230,7 +238,7 @@ def test_status_top_page_and_report_show_the_injected_faults(watched):
         assert all(now - old for now, old in zip(observers.histories(line), before, strict=True))
 
     leader = await_agreement(observers, injector, Faults().expected())
-    for kinds in episodes(rng):
+    for kinds in islice(episodes(rng), scaled(2)):
         faults = Faults()
         for kind in kinds:
             step, line = faults.draw(kind, leader, rng)
@@ -238,5 +246,5 @@ def test_status_top_page_and_report_show_the_injected_faults(watched):
             assert not injector.fire(Planned(0, step)).skipped
             leader = await_agreement(observers, injector, faults.expected())
             eventually(lambda line=line, before=before: is_listed(line, before))
-        injector.heal(LIMIT_S)
+        injector.heal(BOUND_S)
         leader = await_agreement(observers, injector, Faults().expected())

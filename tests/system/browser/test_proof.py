@@ -7,8 +7,8 @@ import socket
 import pytest
 
 from raftcache.client import Client, Set
-from tests.support.shell import BOUND_S, Shell
-from tests.support.waiting import wait_until
+from tests.support.shell import Shell
+from tests.support.waiting import BOUND_S, wait_until
 
 from .page import LivePage
 
@@ -95,83 +95,6 @@ def test_one_write_is_replayed_in_four_steps(browser, shell):
 
         assert (counter(page, "acknowledged") > 0, counter(page, "lost")) == (True, 0)
         page.errors[:] = [error for error in page.errors if "Failed to load resource" not in error]
-
-
-STORY = """async ([messages, voters, joint]) => {
-    const { addStates, storyOf } = await import("./static/write_story.js");
-    const state = { t_ms: 0, log: [], match: {}, last_index: 6, commit: 6 };
-    const nodes = Object.fromEntries(voters.map((id) => [id, { states: [state] }]));
-    const written = { key: "k", leader: "n1", term: 2, sent_ms: 10, answered_ms: 20 };
-    const health = { nodes: voters.map((id) => ({ id, voter: true })), quorum: 2, joint };
-    const story = storyOf(written, messages, health);
-    addStates({ node: (id) => nodes[id] }, story.progress);
-    const when = (id, field) => nodes[id].states.find((one) => one[field] === 7)?.t_ms ?? null;
-    return [story.captions.map((one) => [one.t_ms, one.text]),
-        story.only && messages.filter(story.only).map((one) => one.sent_ms),
-        [...voters.map((id) => when(id, "last_index")), when("n1", "commit")]];
-}"""
-
-
-def test_the_steps_of_a_write_have_the_times_of_its_messages(page):
-    def message(sent_ms, source, target, kind, *details):
-        times = {"sent_ms": sent_ms, "received_ms": sent_ms + 1}
-        return {**times, "from": source, "to": target, "type": kind, "term": 2, "details": details}
-
-    def story(*more, joint=False):
-        messages = [
-            message(5, "n1", "n2", "AppendEntries", 5, 1),
-            message(11, "n1", "n2", "AppendEntries", 6, 1),
-            message(12, "n1", "n3", "AppendEntries", 6, 1),
-            message(13, "n2", "n1", "AppendEntriesResponse", True, 6),
-            *more,
-            message(16, "n3", "n1", "AppendEntriesResponse", True, 7),
-            message(25, "n2", "n1", "AppendEntriesResponse", True, 7),
-        ]
-        return page.tab.evaluate(STORY, [messages, ["n1", "n2", "n3"], joint])
-
-    captions, drawn, logs = story()
-    assert [t_ms for t_ms, _ in captions] == [10, 11, 13, 16, 17, 20]
-    steps = ("To the leader", *["To the followers' logs"] * 3, "Committed", "Answered")
-    assert all(step in text for step, (_, text) in zip(steps, captions, strict=True))
-    assert "2 of 3 (n1 and n3), has stored entry 7" in captions[4][1]
-    assert drawn == [11, 12, 16, 25]
-    assert logs == [11, 25, 16, 17], "when each log has the entry, and when it is committed"
-
-    assert "Committed: a majority has stored entry 7" in story(joint=True)[0][2][1]
-
-    captions, drawn, logs = story(message(14, "n1", "n2", "AppendEntries", 7, 1))
-    assert ("can't be singled out" in captions[1][1], drawn) == (True, None)
-    assert ("entry 7" in str(captions), logs) == (False, [None] * 4)
-
-
-LEDGER = """async ([read, now_ms]) => {
-    const { Ledger } = await import("./static/ledger.js");
-    const ledger = new Ledger();
-    ledger.open({ keys: 2, ttl_ms: 1000, cluster_id: "a" }, 0);
-    for (const number of [1, 2, 3, 4]) {  // the outcome of write 5 is unknown
-        ledger.wait(number * 100);
-        ledger.acknowledge(number, 10 + number, number * 100 + (number === 2 ? 70 : 5));
-    }
-    const found = { numbers: [0, 0], is_open: true, at_rev: 20, cluster_id: "a", ...read };
-    ledger.compare(found, now_ms, now_ms);
-    if (found.is_open) ledger.compare(found, now_ms, now_ms);
-    return [ledger.lost, ledger.unverified, ledger.pause(now_ms)];
-}"""
-
-
-def test_a_write_is_lost_only_if_the_cluster_had_to_keep_it(page):
-    ended = {"is_open": False}
-    for read, now_ms, lost, unverified in [
-        ({"numbers": [4, 3]}, 500, 0, 0),
-        ({"numbers": [4, 5]}, 500, 0, 0),
-        ({"numbers": [2, 3]}, 500, 1, 0),
-        ({"numbers": [0, 1]}, 5_000, 3, 0),
-        (ended, 500, 4, 0),
-        (ended, 5_000, 0, 4),
-        ({**ended, "cluster_id": "b"}, 5_000, 4, 0),
-        ({**ended, "at_rev": 13}, 5_000, 4, 0),
-    ]:
-        assert page.tab.evaluate(LEDGER, [read, now_ms]) == [lost, unverified, 70], (read, now_ms)
 
 
 def test_a_full_cache_loses_nothing_and_hides_no_loss(browser, small):

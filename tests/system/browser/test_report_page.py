@@ -17,6 +17,8 @@ from tests.support.reports import run as recorded
 if TYPE_CHECKING:
     from playwright.sync_api import Browser, Page
 
+pytestmark = pytest.mark.slow
+
 OVERLAPS = """() => {
     const boxes = [...document.querySelectorAll("figure svg text")].map((text) => text.getBBox());
     const meet = (a, b) => a.x < b.x + b.width && b.x < a.x + a.width
@@ -77,8 +79,7 @@ def opened(browser: "Browser", folder: Path, shown: Run, width: int = 1400) -> "
         yield tab
 
 
-@pytest.mark.parametrize("width", [1400, 390])
-@pytest.mark.parametrize("count", [5, 30])
+@pytest.mark.parametrize(("width", "count"), [(1400, 30), (390, 5), (390, 30)])
 def test_every_fault_has_a_label_and_no_two_overlap(
     browser: "Browser", tmp_path: Path, width: int, count: int
 ) -> None:

@@ -1,4 +1,4 @@
-"""Keys in a running cluster: roles, revocation and replacement."""
+"""Credentials in a running cluster: roles, revocation and replacement."""
 
 import asyncio
 import contextlib
@@ -29,6 +29,7 @@ from tests.support.pages import programs
 from tests.support.paths import ROOT
 from tests.support.programs import NODE_MODULES, node_js
 from tests.support.protocol_page import PAGE
+from tests.support.standalone_nodes import own_network
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.processes
@@ -43,12 +44,13 @@ def web(cluster):
         cluster.keys.revoke("web")
 
 
+@pytest.mark.feature("several hosts")
 def test_read_role_can_read_but_not_write(cluster):
     cluster.keys.add_client("reader", "read")
     with cluster.client() as admin:
         admin.set("greeting", "hello")
 
-    with cluster.client("reader", timeout=60) as reader:
+    with cluster.client("reader") as reader:
         assert reader.get("greeting") == b"hello"
         with pytest.raises(Forbidden, match="needs the role write"):
             reader.set("greeting", "bye")
@@ -62,7 +64,7 @@ def test_read_role_can_read_but_not_write(cluster):
 def test_client_without_a_valid_credential_gets_an_explanatory_error(
     cluster, web, tmp_path, monkeypatch
 ):
-    endpoints = [*cluster.endpoints.values()]
+    endpoints = cluster.endpoints
     monkeypatch.delenv("RAFTCACHE_KEY", raising=False)
     with (
         Client(endpoints, timeout=1) as client,
@@ -74,10 +76,10 @@ def test_client_without_a_valid_credential_gets_an_explanatory_error(
     cluster.file(web).rename(revoked)
     cluster.keys.revoke(web)
     with Client(endpoints, timeout=1, key=revoked) as client:
-        wait_until(lambda: says(client, "revoked"), "the node has read the file")
+        wait_until(lambda: fails_with(client, "revoked"), "the node has read the file")
 
 
-def says(client, text):
+def fails_with(client, text):
     try:
         client.get("greeting", timeout=1)
     except RequestError as error:
@@ -85,23 +87,25 @@ def says(client, text):
     return False
 
 
+@pytest.mark.feature("several hosts")
 def test_environment_variable_selects_the_credential(cluster, monkeypatch):
     monkeypatch.setenv("RAFTCACHE_KEY", str(cluster.file()))
-    monkeypatch.setenv("RAFTCACHE_ENDPOINTS", ",".join(cluster.endpoints.values()))
+    monkeypatch.setenv("RAFTCACHE_ENDPOINTS", ",".join(cluster.endpoints))
 
     with Client.local(timeout=60) as client:
         client.set("greeting", "hello")
 
     async def read():
-        async with AsyncClient([*cluster.endpoints.values()], timeout=60) as client:
+        async with AsyncClient(cluster.endpoints, timeout=60) as client:
             return await client.get("greeting")
 
     assert asyncio.run(read()) == b"hello"
 
 
+@pytest.mark.feature("several hosts")
 def test_a_revoked_key_loses_its_connections(cluster, web):
-    """Also that of a subscriber, who never sends anything again."""
-    keys, endpoint = read_client_keys(cluster.file(web)), cluster.endpoints["n1"]
+    """That includes a subscriber, which never sends anything."""
+    keys, endpoint = read_client_keys(cluster.file(web)), cluster.endpoints[0]
     with (
         Client(endpoint, key=cluster.file(web), timeout=60) as client,
         zmq.Context() as context,
@@ -119,7 +123,7 @@ def test_a_revoked_key_loses_its_connections(cluster, web):
         cluster.keys.revoke(web)
 
         assert kind_of(events) == zmq.Event.DISCONNECTED
-        wait_until(lambda: says(client, "revoked"), "the client is refused")
+        wait_until(lambda: fails_with(client, "revoked"), "the client is refused")
 
 
 def read_all(stream):
@@ -131,16 +135,16 @@ def read_all(stream):
     return b"".join(parts).decode()
 
 
-def test_events_tell_that_a_key_was_revoked_and_continue_later(cluster, web):
+def test_events_report_that_a_key_was_revoked_and_continue_later(cluster, web):
     trusted = cluster.keys.path / "trusted.json"
     before = trusted.read_bytes()
     key = shutil.copy(cluster.file(web), cluster.path)
     command = [
         *(sys.executable, "-m", "orchestrator.cli", "events", "-f", "--all"),
-        *("--endpoints", ",".join(cluster.endpoints.values()), "--key", key),
+        *("--endpoints", ",".join(cluster.endpoints), "--key", key),
     ]
     with (
-        cluster.client(timeout=60) as admin,
+        cluster.client() as admin,
         subprocess.Popen(command, cwd=ROOT, stdout=-1, stderr=-1, bufsize=0) as process,
     ):
 
@@ -148,23 +152,23 @@ def test_events_tell_that_a_key_was_revoked_and_continue_later(cluster, web):
             admin.set("greeting", "hello")
             return "commit" in read_all(process.stdout)
 
-        def says_all(*texts):
-            said.append(read_all(process.stderr))
-            return all(text in "".join(said) for text in texts)
+        def has_printed(*texts):
+            printed.append(read_all(process.stderr))
+            return all(text in "".join(printed) for text in texts)
 
         try:
             wait_until(prints_events, "events arrive")
-            said = []
+            printed = []
             cluster.keys.revoke(web)
             reason = (
                 "no node answers",
                 "does not accept the credential",
                 "as soon as a node can be reached",
             )
-            wait_until(lambda: says_all(*reason), "the reason")
+            wait_until(lambda: has_printed(*reason), "the reason")
             read_all(process.stdout)
             trusted.write_bytes(before)
-            wait_until(lambda: says_all("connected again"), "it is connected again")
+            wait_until(lambda: has_printed("connected again"), "it is connected again")
             wait_until(prints_events, "events arrive again")
         finally:
             process.kill()
@@ -174,7 +178,7 @@ def test_a_status_that_is_watched_continues_with_the_new_key(cluster, web):
     old = shutil.copy(cluster.file(web), cluster.path)
     command = [
         *(sys.executable, "-m", "orchestrator.cli", "status", "--watch", "--key"),
-        *(str(cluster.file(web)), "--endpoints", ",".join(cluster.endpoints.values())),
+        *(str(cluster.file(web)), "--endpoints", ",".join(cluster.endpoints)),
     ]
     with subprocess.Popen(command, cwd=ROOT, stdout=-1, bufsize=0) as process:
 
@@ -185,9 +189,11 @@ def test_a_status_that_is_watched_continues_with_the_new_key(cluster, web):
             wait_until(shows_leader, "the status")
             cluster.keys.replace(web, proceed=False)
             cluster.keys.replace(web, proceed=True)
-            for endpoint in cluster.endpoints.values():
+            for endpoint in cluster.endpoints:
                 with Client(endpoint, key=old) as client:
-                    wait_until(lambda client=client: says(client, "revoked"), "an outdated key")
+                    wait_until(
+                        lambda client=client: fails_with(client, "revoked"), "an outdated key"
+                    )
             read_all(process.stdout)
             for _ in range(2):  # the first may be from before
                 wait_until(shows_leader, "the status, with the new key")
@@ -196,12 +202,12 @@ def test_a_status_that_is_watched_continues_with_the_new_key(cluster, web):
 
 
 def test_join_at_a_wrong_port_is_reported(cluster, tmp_path):
-    """That for other nodes, to which the node adds 100 once more."""
+    """It names the peer port, to which the node adds 100 again."""
     cluster.keys.add_node("n9")
     command = [
         *(sys.executable, "-m", "orchestrator.cli", "node", "--data", str(tmp_path / "n9")),
-        *("--name", "n9", "--keys", str(cluster.keys.path), "--listen", "127.90.90.9"),
-        *("--join", f"{cluster.addresses['n1']}:7500"),
+        *("--name", "n9", "--keys", str(cluster.keys.path), "--listen", f"{own_network()}.9"),
+        *("--join", f"{cluster.hosts[0].address}:7500"),
     ]
     with subprocess.Popen(command, cwd=ROOT, stdout=-1, text=True) as process:
         try:
@@ -227,13 +233,12 @@ def many_files():
 
 @pytest.mark.usefixtures("many_files")
 def test_unauthenticated_connections_are_closed_and_counted(cluster):
-    """Silent ones, and others that send something else than a handshake."""
-    address, port = cluster.addresses["n1"], 7400
+    address, port = cluster.hosts[0].address, 7400
 
-    with cluster.client(timeout=60) as client, contextlib.ExitStack() as strangers:
+    with cluster.client() as client, contextlib.ExitStack() as strangers:
 
         def rejected():
-            status = client.status(cluster.endpoints["n1"], timeout=60)
+            status = client.status(cluster.endpoints[0], timeout=60)
             return status["metrics"]["rejected_connections"]
 
         before = rejected()
@@ -246,7 +251,7 @@ def test_unauthenticated_connections_are_closed_and_counted(cluster):
                     stranger.send(b"GET / HTTP/1.1\r\n\r\n")
 
         assert client.get("greeting") == b"hello"
-        with cluster.client(timeout=60) as another:
+        with cluster.client() as another:
             assert another.get("greeting") == b"hello"
         wait_until(lambda: rejected() >= before + UNAUTHENTICATED_MAX, "a count")
 
@@ -256,9 +261,9 @@ def test_every_key_is_replaced_while_a_client_writes(cluster, web):
     written, failures, is_done = [], [], threading.Event()
 
     def write():
-        with cluster.client(web, timeout=60) as client:
+        with cluster.client(web) as client:
             before = int(client.get("hits") or 0)
-            while not is_done.is_set():
+            while not is_done.wait(0.002):
                 try:
                     written.append(client.incr("hits") - before)
                 except RaftCacheError as error:
@@ -270,31 +275,32 @@ def test_every_key_is_replaced_while_a_client_writes(cluster, web):
 
     writer = threading.Thread(target=write)
     writer.start()
-    some_writes()
-    for name in (web, "n1", "cluster"):
-        step = cluster.keys.replace(name, proceed=False)
-        while step != "removed":
-            some_writes()
-            if step == "used":
-                for node in cluster.addresses:
-                    cluster.restart(node)
-            step = cluster.keys.replace(name, proceed=True)
+    try:
         some_writes()
-    is_done.set()
-    writer.join()
+        for name in (web, "n1", "cluster"):
+            step = cluster.keys.replace(name, proceed=False)
+            while step != "removed":
+                some_writes()
+                if step == "used":
+                    cluster.restart_each_node()
+                step = cluster.keys.replace(name, proceed=True)
+            some_writes()
+    finally:
+        is_done.set()
+        writer.join()
 
     assert failures == []
     assert written == [*range(1, len(written) + 1)]
 
 
 @pytest.mark.parametrize("language", ["python", "js"])
-def test_the_programs_that_the_protocol_page_shows_use_a_key(cluster, language, request):
+def test_the_programs_that_the_protocol_page_shows_use_a_key(cluster, language):
     program = [sys.executable, "-c"]
     if language == "js":
         program = [node_js(), "-e"]
-    with cluster.client(timeout=60) as client:
+    with cluster.client() as client:
         client.set("greeting", "hello")
-    text = programs(PAGE, language)[1].replace("tcp://n1.example:7400", cluster.endpoints["n1"])
+    text = programs(PAGE, language)[1].replace("tcp://n1.example:7400", cluster.endpoints[0])
 
     done = subprocess.run(
         [*program, text],

@@ -8,6 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from orchestrator.hosting.credentials.folder import CredentialFolder
 from raftcache.client import Client, RequestError
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
@@ -21,9 +22,9 @@ _libc = ctypes.CDLL(None, use_errno=True)
 def missing():
     """Return why this machine can't have such hosts; empty if it can."""
     if os.geteuid() != 0:
-        return "network namespaces need root"
+        return "a network namespace needs root"
     if not Path("/dev/net/tun").exists():
-        return "there is no /dev/net/tun"
+        return "needs a kernel with /dev/net/tun"
     if shutil.which("ip") is None:
         return "ip is not installed: run `tests/install.sh system`"
     return ""
@@ -61,11 +62,11 @@ class Host:
             ["ip", "netns", "exec", self.namespace, *command], cwd=self.folder, **settings
         )
 
-    def start(self, *arguments, by_name=False):
+    def start(self, *arguments, by_name=False, module="orchestrator.cli"):
         """Start the node. Others reach it by its address, or by its name."""
         hosts = self.network.hosts
         shown = {host: host.dns_name if by_name else host.address for host in hosts}
-        command = [sys.executable, "-m", "orchestrator.cli", "node", "--data", "data"]
+        command = [sys.executable, "-m", module, "node", "--data", "data"]
         command += ["--listen", "*", "--advertise", shown[self], "--name", self.name]
         command += ["--join", ",".join(list(shown.values())[:3]), *self.network.arguments]
         with self.log.open("ab") as log:
@@ -103,9 +104,7 @@ class Network:
         self.folder = folder
         keys = folder / "keys"
         self.client_key = keys / "client-admin.json"
-        names = ",".join(f"n{number + 1}" for number in range(count))
-        create = [sys.executable, "-m", "orchestrator.cli", "keys", "create", str(keys)]
-        subprocess.run([*create, "--nodes", names], cwd=ROOT, check=True, capture_output=True)
+        CredentialFolder.create(keys, [f"n{number + 1}" for number in range(count)])
         self.arguments = ("--keys", str(keys), *arguments)
         """Further arguments of all nodes."""
         self.prefix = f"rc{os.getpid()}"
@@ -156,7 +155,7 @@ class Network:
         def find():
             return next((host for host in running if host.status().get("role") == "leader"), None)
 
-        return wait_until(find, "a leader")
+        return wait_until(find, "a leader", pause_s=0.05)
 
     def link(self, first, second, link):
         """Change both directions between two hosts."""
@@ -177,7 +176,7 @@ class Network:
         self.switch.set_plugged(host.name, plugged=True)
 
     def move(self, host, address):
-        """Give a host another address, and change its name."""
+        """Give a host another address, to which its name resolves from now on."""
         _ip("-n", host.namespace, "address", "flush", "dev", "eth0")
         _ip("-n", host.namespace, "address", "add", f"{address}/24", "dev", "eth0")
         self.addresses[host.name] = address

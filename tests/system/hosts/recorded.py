@@ -12,7 +12,7 @@ from tests.support.waiting import wait_until
 
 @contextmanager
 def recorded(cluster, folder):
-    """Let clients work meanwhile; then check the history."""
+    """Run clients during the block, and check their history afterwards."""
     endpoints = [host.endpoint for host in cluster.hosts[:3]]
     recorder = HistoryRecorder()
     with working(recorder, endpoints, str(cluster.client_key)):
@@ -22,7 +22,7 @@ def recorded(cluster, folder):
 
 @contextmanager
 def working(recorder, endpoints, key="", value_bytes=12):
-    """Let clients work meanwhile. Values of another length differ from those of other clients."""
+    """Run clients during the block. Clients with another ``value_bytes`` write other values."""
     load = Load(clients=4, value_bytes_min=value_bytes, value_bytes_max=value_bytes)
     workload = Workload(load, endpoints, recorder, seed=1, key_file=key)
     workload.start()
@@ -40,10 +40,10 @@ def check(recorder, endpoints, key, folder):
 
 
 def wait_for_more(recorder, count=50):
-    """Wait until the clients have got so many further replies."""
+    """Wait for ``count`` more successful operations."""
 
     def acknowledged():
         return sum(operation.outcome == "ok" for operation in recorder.operations)
 
     before = acknowledged()
-    wait_until(lambda: acknowledged() >= before + count, "the clients go on")
+    wait_until(lambda: acknowledged() >= before + count, "the clients go on", pause_s=0.05)

@@ -1,12 +1,8 @@
 """A cluster on several hosts: cables, links and hosts fail, and no acknowledged write is lost."""
 
-import shutil
-import subprocess
-import sys
-
 import pytest
 
-from tests.support.paths import ROOT
+from tests.support.shell import run_here
 from tests.support.waiting import wait_until
 
 from .network import CUT, Link
@@ -15,38 +11,37 @@ from .recorded import recorded, wait_for_more
 pytestmark = pytest.mark.processes
 
 
-def test_cluster_fails_over_when_the_leader_is_unplugged(cluster, tmp_path):
+def test_the_leader_is_unplugged_and_another_host_is_replaced(cluster, tmp_path):
     with recorded(cluster, tmp_path) as recorder:
         wait_for_more(recorder)
         first = cluster.leader()
+        others = [host for host in cluster.hosts[:3] if host is not first]
 
         cluster.unplug(first)
 
-        others = [host for host in cluster.hosts[:3] if host is not first]
         cluster.leader(others)
         wait_for_more(recorder)
         cluster.plug(first)
         wait_until(lambda: first.status().get("role") == "follower", "it follows again")
 
-
-def test_a_lost_host_is_replaced_by_another(cluster, tmp_path):
-    with recorded(cluster, tmp_path) as recorder:
+        others[0].kill()
+        cluster.unplug(others[0])
         wait_for_more(recorder)
-        lost = cluster.hosts[0]
-        lost.kill()
-        cluster.unplug(lost)
-        shutil.rmtree(lost.folder / "data")
-        wait_for_more(recorder)
-
         cluster.hosts[3].start()
 
         wait_until(lambda: cluster.hosts[3].status().get("role") == "follower", "it has joined")
         wait_for_more(recorder)
 
 
-def test_cluster_makes_progress_over_slow_and_lossy_links(cluster, tmp_path):
-    first, second, third = cluster.hosts[:3]
+def test_cluster_makes_progress_over_one_way_slow_and_lossy_links(cluster, tmp_path):
     with recorded(cluster, tmp_path) as recorder:
+        first = cluster.leader()
+        second, third = (host for host in cluster.hosts[:3] if host is not first)
+        for source, target in ((second, first), (first, second)):
+            cluster.switch.set_link(source.name, target.name, CUT)
+            wait_for_more(recorder, 200)
+            cluster.link(first, second, Link())
+
         cluster.link(first, second, Link(delay_ms=20, loss=0.1))
         cluster.link(second, third, Link(delay_ms=5, loss=0.2))
         wait_for_more(recorder, 200)
@@ -68,19 +63,8 @@ def test_commands_work_over_high_latency_links(cluster, tmp_path):
         ["snapshot", "save", saved],
         ["remove", "n3"],
     ):
-        arguments = [sys.executable, "-m", "orchestrator.cli", *command, "--endpoints", endpoints]
-        assert subprocess.run(arguments, cwd=ROOT, check=False).returncode == 0, command
-
-
-def test_cluster_makes_progress_with_a_one_way_link_cut(cluster, tmp_path):
-    with recorded(cluster, tmp_path) as recorder:
-        first = cluster.leader()
-        other = next(host for host in cluster.hosts[:3] if host is not first)
-        cluster.switch.set_link(other.name, first.name, CUT)
-        wait_for_more(recorder, 200)
-        cluster.switch.set_link(first.name, other.name, CUT)
-        cluster.switch.set_link(other.name, first.name, Link())
-        wait_for_more(recorder, 200)
+        code, _, error = run_here(*command, "--endpoints", endpoints)
+        assert code == 0, (command, error)
 
 
 def test_node_rejoins_after_its_host_gets_another_address(network, tmp_path):
@@ -109,9 +93,9 @@ def test_returning_host_catches_up_after_many_writes(network, tmp_path):
     network.unplug(away)
     with network.client() as client:
         number = 0
-        while leader.status()["snapshot_index"] <= before + 500:
-            for _ in range(500):
-                client.set(f"key {number}", b"x" * 1_000, timeout=60)
+        while leader.status()["snapshot_index"] <= before + 100:
+            for _ in range(50):
+                client.set(f"key {number}", b"x" * 10_000, timeout=60)
                 number += 1
         network.plug(away)
         wait_until(

@@ -11,9 +11,12 @@ from orchestrator.admin.observe.probe import Prober
 from raftcache.client import RequestError
 from raftcache.client.connections.event_subscription import EventSubscription
 from raftcache.key_files import read_client_keys
+from raftcache.lost_hosts import limit_silence
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.processes, pytest.mark.slow]
+from . import short_silence
+
+pytestmark = pytest.mark.processes
 
 ESTABLISHED = "01"
 PORTS = {"clients": 7400, "peers": 7500, "events": 7600}
@@ -39,15 +42,18 @@ def table_of(host=None):
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout
 
 
-def test_idle_and_full_connections_to_a_lost_host_end_on_both_sides(cluster):
-    leader = cluster.leader()
-    lost = next(host for host in cluster.hosts[:3] if host is not leader)
-    keys = read_client_keys(cluster.client_key)
+def test_idle_and_full_connections_to_a_lost_host_end_on_both_sides(network, monkeypatch):
+    monkeypatch.setattr(limit_silence, "__defaults__", (short_silence.SECONDS,))
+    for host in network.hosts[:3]:
+        host.start(module=short_silence.__name__)
+    leader = network.leader()
+    lost = next(host for host in network.hosts[:3] if host is not leader)
+    keys = read_client_keys(network.client_key)
     with (
-        cluster.client([lost], timeout=60) as idle,
-        cluster.client([lost], timeout=60) as writer,
+        network.client([lost], timeout=60) as idle,
+        network.client([lost], timeout=60) as writer,
         closing(Prober({lost.name: lost.endpoint}, keys)) as prober,
-        closing(EventSubscription([b"raft"], str(cluster.client_key))) as subscription,
+        closing(EventSubscription([b"raft"], str(network.client_key))) as subscription,
     ):
         idle.ping(lost.endpoint)
         writer.set("k", "v")
@@ -58,10 +64,10 @@ def test_idle_and_full_connections_to_a_lost_host_end_on_both_sides(cluster):
         assert connections(table_of(lost), observer) == {"clients", "events"}
         assert connections(table_of(lost), leader.address) == {"peers"}
 
-        cluster.unplug(lost)
+        network.unplug(lost)
         for _ in range(3):
             with suppress(RequestError):
-                writer.set("k", bytes(1_000_000))
+                writer.set("k", bytes(1_000_000), timeout=1)
 
         def remaining():
             return [
@@ -71,4 +77,4 @@ def test_idle_and_full_connections_to_a_lost_host_end_on_both_sides(cluster):
                 connections(table_of(leader), lost.address),
             ]
 
-        wait_until(lambda: not any(remaining()), "the end of all connections", 90)
+        wait_until(lambda: not any(remaining()), "the end of all connections", pause_s=0.5)

@@ -7,10 +7,10 @@ import subprocess
 import pytest
 
 from raftcache.gateway.api.metrics import exposition
+from tests.support.paths import ROOT
 from tests.support.programs import program
 
-from .test_prometheus import DOCS
-
+DOCS = ROOT / "docs" / "monitoring"
 NODES = ("n1", "n2", "n3")
 HEALTHY = {
     "up": "1x30",
@@ -108,6 +108,7 @@ def situations():
     yield "other program down", two | target("web", GOES_DOWN, {}, job="web"), []
 
 
+@pytest.mark.slow
 def test_exactly_the_expected_alerts_fire(tmp_path):
     tests = [
         {

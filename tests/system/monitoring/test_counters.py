@@ -10,16 +10,18 @@ from tests.support.simulated_nodes import ready
 PAGE = ROOT / "docs" / "monitoring.md"
 
 
-@pytest.mark.parametrize("name", counter_descriptions())
-def test_a_counter_is_exported_with_its_value_and_description(name):
+def test_every_counter_is_exported_with_its_own_value_and_description():
     cluster, leader, _ = ready()
+    values = {name: value for value, name in enumerate(counter_descriptions(), 100)}
     for process in cluster.running:
-        setattr(process.server.counters, name, 7)
+        for name, value in values.items():
+            setattr(process.server.counters, name, value)
 
     text = exposition({"n1": cluster.ask(leader, "status")}).decode()
 
-    assert f'raftcache_{name}_total{{node="n1"}} 7.0\n' in text
-    assert f"# HELP raftcache_{name}_total {counter_descriptions()[name]}\n" in text
+    for name, description in counter_descriptions().items():
+        assert f'raftcache_{name}_total{{node="n1"}} {values[name]}.0\n' in text
+        assert f"# HELP raftcache_{name}_total {description}\n" in text
 
 
 @pytest.mark.parametrize("name", counter_descriptions())

@@ -22,6 +22,7 @@ from tests.support.programs import program
 from tests.support.waiting import wait_until
 
 DOCS = ROOT / "docs" / "monitoring"
+pytestmark = pytest.mark.processes
 
 
 def free_port() -> int:
@@ -64,13 +65,13 @@ def use(endpoints: list[str], is_over: threading.Event) -> None:
                 client.set("colour", b"blue", if_mod_rev=0)
 
 
-@pytest.mark.processes
+@pytest.mark.feature("metrics")
 def test_each_node_is_shown_and_a_stopped_one_as_down(gateway: int) -> None:
     def written() -> str | None:
         text = get(gateway, "/metrics")
         return text if re.search(r'operation="set",result="ok"\} [1-9]', text) else None
 
-    text = wait_until(written, "a write is counted")
+    text = wait_until(written, "a write is counted", pause_s=0.1)
 
     up = re.findall(r'^raftcache_up\{node="n\d"\} (\S+)$', text, re.MULTILINE)
     assert sorted(up) == ["0.0", "1.0", "1.0"]
@@ -79,9 +80,8 @@ def test_each_node_is_shown_and_a_stopped_one_as_down(gateway: int) -> None:
     assert re.search(r'raftcache_fsync_duration_seconds_count\{node="n\d"\} [1-9]', text)
 
 
-@pytest.mark.processes
 def test_every_query_of_the_dashboard_returns_data(gateway: int, tmp_path: Path) -> None:
-    config = (DOCS / "prometheus.yml").read_text().replace("15s", "2s")
+    config = (DOCS / "prometheus.yml").read_text().replace("15s", "1s")
     config = config.replace("127.0.0.1:7480", f"127.0.0.1:{gateway}")
     (tmp_path / "prometheus.yml").write_text(config)
     shutil.copy(DOCS / "alerts.yml", tmp_path)
@@ -103,7 +103,7 @@ def test_every_query_of_the_dashboard_returns_data(gateway: int, tmp_path: Path)
     )
     try:
         for query in sorted(queries):
-            wait_until(lambda query=query: has_data(port, query), f"data of {query}")
+            wait_until(lambda query=query: has_data(port, query), f"data of {query}", pause_s=0.2)
     finally:
         process.send_signal(signal.SIGTERM)
         process.wait()

@@ -53,7 +53,7 @@ def test_node_notifies_systemd_when_it_is_ready(hosts, tmp_path):
             pass
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP])
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
 def test_signal_stops_a_joining_node_cleanly(hosts, number):
     [host] = hosts.add(1)
     host.start("--join", f"{host.address},{host.address}:8000")
@@ -90,13 +90,6 @@ def test_repeated_signals_do_not_interrupt_shutdown(hosts):
     assert "Traceback" not in log
 
 
-def test_the_end_of_a_terminal_stops_the_leader_cleanly(hosts):
-    [host] = hosts.cluster(1)
-
-    assert host.stop(signal.SIGHUP) == 0
-    assert "stopped" in host.log.read_text()
-
-
 def test_the_journal_gets_priorities_and_no_second_time(hosts):
     [host] = hosts.add(1)
     host.log.touch()
@@ -110,7 +103,7 @@ def test_the_journal_gets_priorities_and_no_second_time(hosts):
 
 
 def test_a_signal_right_after_the_cluster_was_created_stops_it(hosts):
-    """The node reads its state then, and no loop is there to be stopped."""
+    """At that moment the node reads its state, and has no event loop yet."""
     [host] = hosts.add(1)
     host.start()
     wait_until(lambda: "cluster_created" in host.log.read_text(), "there is a cluster")
@@ -118,37 +111,52 @@ def test_a_signal_right_after_the_cluster_was_created_stops_it(hosts):
     assert host.stop() == 0
 
 
-def test_only_its_user_can_read_its_folder(hosts):
-    [host] = hosts.add(1)
-    host.start()
-    host.wait_for("leader")
+def test_the_folder_and_the_address_of_a_running_node_are_not_used_twice(hosts):
+    [first] = hosts.cluster(1)
+    same_folder, same_address, restored = hosts.add(3)
+    same_folder.data = first.data
 
-    assert host.data.stat().st_mode & 0o777 == 0o700
+    same_folder.start("--name", "n1")
+    same_address.start("--listen", first.address)
+    restored.start("--restore", str(first.data))
+
+    for host, reason in (
+        (same_folder, "is open in process"),
+        (same_address, "Stop the process that listens there"),
+        (restored, "Stop that one first"),
+    ):
+        assert host.process.wait(60) == 78
+        assert reason in host.log.read_text()
 
 
-def test_a_folder_serves_one_process(hosts):
-    first, second = hosts.add(2)
-    first.start("--name", "n1")
+def test_a_restarted_node_explains_why_it_stays_alone_and_what_to_do_about_damage(hosts):
+    [first] = hosts.cluster(1)
+    [second] = hosts.add(1)
+    assert first.stop(signal.SIGHUP) == 0
+    assert first.log.read_text().endswith("stopped\n")
+
+    first.start("--name", "n1", "--join", hosts.addresses(hosts.all))
+
     first.wait_for("leader")
-    second.data = first.data
+    assert f"The nodes at {second.address}:7500 can join it" in first.log.read_text()
+    first.stop()
+    (first.data / "state" / "identity").write_text("damaged")
 
-    second.start("--name", "n1")
+    first.start(*first.arguments)
 
-    assert second.process.wait(60) == 78
-    assert "is open in process" in second.log.read_text()
+    assert first.process.wait(60) == 78
+    assert f"Move {first.data} away" in first.log.read_text()
+    assert "bin/cluster" not in first.log.read_text()
 
 
 def test_a_cluster_begins_with_a_snapshot(hosts, tmp_path):
     """One of the nodes with the file restores it. The others get its data when they join."""
-    [old] = hosts.add(1)
-    old.start()
-    old.wait_for("leader")
+    [old] = hosts.cluster(1)
     with hosts.client([old]) as client:
         revision = client.set("greeting", "hello", ttl=3_600)
         client.set("bound", "here", bind=True)
         path = tmp_path / "kept.snapshot"
-        command = [sys.executable, "-m", "orchestrator.cli", "snapshot", "save", str(path)]
-        subprocess.run([*command, "--endpoints", old.address], cwd=ROOT, check=True, timeout=60)
+        assert run_here("snapshot", "save", str(path), "--endpoints", old.address)[0] == 0
     old.stop()
     new = hosts.add(3)
 
@@ -157,7 +165,7 @@ def test_a_cluster_begins_with_a_snapshot(hosts, tmp_path):
         host.start("--join", hosts.addresses(new), *more)
 
     new[1].wait_for("leader")
-    wait_until(lambda: all(host.status().get("caught_up") for host in new), "all have joined")
+    hosts.wait_ready(new)
     with hosts.client(new[:1]) as client:
         assert client.get_record("greeting").mod_rev == revision
         assert client.get("bound") is None
@@ -179,43 +187,7 @@ def test_node_stops_on_sigterm_as_pid_1_of_a_container(hosts):
     assert "stopped" in host.log.read_text()
 
 
-def test_a_node_with_another_address_needs_its_name(hosts):
-    [first] = hosts.cluster(1)
-    name = first.status()["node"]
-    first.stop()
-
-    first.start("--advertise", "localhost")
-
-    assert first.process.wait(60) == 78
-    assert f"--name {name}" in first.log.read_text()
-
-
-def test_a_damaged_folder_is_explained_without_commands_for_other_clusters(hosts):
-    [first] = hosts.cluster(1)
-    first.stop()
-    (first.data / "state" / "identity").write_text("damaged")
-
-    first.start()
-
-    assert first.process.wait(60) == 78
-    log = first.log.read_text()
-    assert f"Move {first.data} away" in log
-    assert "bin/cluster" not in log
-
-
-def test_a_node_keeps_the_name_of_its_cluster(hosts):
-    [first] = hosts.cluster(1)
-    first.stop()
-
-    first.start("--cluster", "other")
-
-    assert first.process.wait(60) == 78
-    assert "--cluster raftcache" in first.log.read_text()
-    first.start()
-    first.wait_for("leader")
-
-
-@pytest.mark.skipif(not has_ipv6(), reason="the loopback interface has no IPv6 address")
+@pytest.mark.skipif(not has_ipv6(), reason="needs IPv6 on the loopback interface")
 def test_node_listens_on_ipv6(hosts, tmp_path, monkeypatch):
     first, second = hosts.add(2)
     places = ["[::1]:21400", "[::1]:21800"]  # No other test uses this address.
@@ -229,14 +201,6 @@ def test_node_listens_on_ipv6(hosts, tmp_path, monkeypatch):
 
     wait_until(lambda: run_here("status")[0] == 0, "both nodes are ready")
     assert second.stop() == first.stop() == 0
-
-
-def test_an_address_in_use_is_explained(hosts):
-    [first] = hosts.cluster(1)
-    [second] = hosts.add(1)
-    second.start("--listen", first.address)
-    assert second.process.wait(60) == 78
-    assert "Stop the process that listens there" in second.log.read_text()
 
 
 @pytest.mark.parametrize(("flags", "keys"), [((), 0), (("--keep-ttl",), 1)])

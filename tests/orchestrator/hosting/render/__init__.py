@@ -1,1 +1,1 @@
-"""Generated deployment files: their content, other programs that check them, and their commands."""
+"""Tests of the generated deployment files."""

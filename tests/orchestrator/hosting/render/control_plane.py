@@ -5,14 +5,12 @@ import os
 import secrets
 import ssl
 import subprocess
-import time
 from contextlib import closing, suppress
 from http.client import HTTPSConnection
 
 from tests.support.programs import KUBERNETES, program
+from tests.support.standalone_nodes import own_network
 from tests.support.waiting import wait_until
-
-from .loopback import own_network
 
 PATH = f"{KUBERNETES}:{os.environ['PATH']}"
 PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kubectl")
@@ -26,7 +24,7 @@ def skip_unless_installed():
 
 
 class ControlPlane:
-    """Knows only the processes that it starts. There is no scheduler, and no host for pods."""
+    """etcd, the API server and the controllers. There is no scheduler, and no host for pods."""
 
     def __init__(self, folder):
         self._folder = folder
@@ -53,7 +51,7 @@ class ControlPlane:
             "--service-account-issuer=https://test.invalid",
             "--disable-admission-plugins=ServiceAccount",
         )
-        wait_until(self._is_ready, "the API server is ready", seconds=300)
+        wait_until(self._is_ready, "the API server is ready", seconds=180, pause_s=0.3)
         self._run(
             "kube-controller-manager --kubeconfig=config --secure-port=0 --leader-elect=false",
             "--controllers=statefulset,disruption,garbagecollector",
@@ -83,7 +81,6 @@ class ControlPlane:
         with suppress(OSError, AssertionError):
             self._tls = self._tls or ssl.create_default_context(cafile=self._certificate)
             return self.request("GET", "/readyz")
-        time.sleep(0.2)  # Each attempt costs the server a handshake.
         return False
 
     def _write_files(self):

@@ -5,9 +5,10 @@ from contextlib import closing, suppress
 from http.client import HTTPConnection
 
 from raftcache import __version__
+from tests.support.standalone_nodes import own_network
 
 from .generated import pod_command
-from .loopback import Node, own_network
+from .loopback import Node
 
 PODS_MAX = 5
 POLL_S = 0.2

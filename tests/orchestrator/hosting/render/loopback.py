@@ -5,17 +5,10 @@ import re
 import signal
 import subprocess
 import sys
-from random import SystemRandom
 
 from tests.support.paths import ROOT
 
 RAFTCACHE = [sys.executable, "-m", "orchestrator.cli"]
-
-
-def own_network():
-    """Return three parts of addresses: Linux accepts 127.0.0.0/8, and no other test is there."""
-    random = SystemRandom()
-    return f"127.{random.randrange(1, 255)}.{random.randrange(1, 255)}"
 
 
 class Node:

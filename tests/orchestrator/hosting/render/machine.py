@@ -33,11 +33,11 @@ def missing():
     if not shutil.which("systemd-nspawn"):
         return "systemd-nspawn is not installed: run `tests/install.sh system`"
     if not any((folder / "cgroup.procs").exists() for folder in _CGROUPS):
-        return "there are no control groups of version 2"
+        return "needs a kernel with control groups of version 2"
     return ""
 
 
-def run_here(*command):
+def run_outside(*command):
     """Run a command outside of the machine."""
     subprocess.run(command, check=True, capture_output=True, timeout=60)
 
@@ -56,11 +56,11 @@ class Machine:
         self.root.mkdir()
         layers = folder / "layers"
         layers.mkdir()
-        run_here("mount", "-t", "tmpfs", "raftcache", layers)
+        run_outside("mount", "-t", "tmpfs", "raftcache", layers)
         (layers / "upper").mkdir()
         (layers / "work").mkdir()
         options = f"lowerdir=/,upperdir={layers}/upper,workdir={layers}/work"
-        run_here("mount", "-t", "overlay", "raftcache", "-o", options, self.root)
+        run_outside("mount", "-t", "overlay", "raftcache", "-o", options, self.root)
 
     def install(self):
         """Make the program available at /opt/raftcache, as if pip had installed it there."""
@@ -95,7 +95,7 @@ class Machine:
                 stdout=console,
                 stderr=subprocess.STDOUT,
             )
-        wait_until(self._has_booted, "systemd runs, or can't")
+        wait_until(self._has_booted, "systemd runs, or has failed", pause_s=0.2)
         ended = self._process.poll() is not None
         return (self._folder / "console").read_text() or "it ended" if ended else ""
 

@@ -5,7 +5,7 @@ import re
 import pytest
 import yaml
 
-from orchestrator.cli.commands.render import write_files
+from orchestrator.cli.commands.render import TARGETS, write_files
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.render.compose import render_compose
@@ -30,13 +30,12 @@ limits: {clients: 70}
 cache: {max_bytes: 100MiB, eviction: none}
 """
 ).spec
-RENDER = {"systemd": render_systemd, "kubernetes": render_kubernetes, "compose": render_compose}
 
 
 def options_of(target):
     """Return the settings of each node, as it reads them."""
     found = []
-    for command in COMMANDS[target](RENDER[target](SPEC)):
+    for command in COMMANDS[target](TARGETS[target](SPEC)):
         flags = dict(one.removeprefix("--").split("=", 1) for one in command.arguments[1:])
         found.append(read_options(flags, command.environment, None))
     return found
@@ -67,7 +66,7 @@ def test_each_node_expects_all_nodes_and_has_the_settings_of_the_cluster(target)
 
 @pytest.mark.parametrize("target", COMMANDS)
 def test_the_command_in_the_file_creates_a_credential_for_each_node(target):
-    text = "".join(RENDER[target](SPEC).values())
+    text = "".join(TARGETS[target](SPEC).values())
 
     [names] = re.findall(r"credentials\s+create\s+\S+\s+--nodes\s+([\w,-]+)", text)
 

@@ -6,12 +6,12 @@ import re
 import shutil
 import subprocess
 import sys
-from random import SystemRandom
 
 import pytest
 
 from raftcache import __version__
 from tests.support.paths import ROOT
+from tests.support.standalone_nodes import own_network
 from tests.support.waiting import wait_until
 
 pytest_plugins = ["tests.support.installed"]
@@ -46,8 +46,7 @@ def test_the_package_can_be_built_from_what_is_copied(tmp_path):
 
 
 def test_the_command_becomes_healthy_in_a_container_with_a_proxy(programs, tmp_path):
-    random = SystemRandom()  # Linux accepts all of 127.0.0.0/8, and no other test is there
-    address = f"127.{random.randrange(1, 255)}.{random.randrange(1, 255)}.1"
+    address = f"{own_network()}.1"
 
     def adapted(text):
         return text.replace("127.0.0.1", address).replace("/data", str(tmp_path))
@@ -76,6 +75,7 @@ def test_the_command_becomes_healthy_in_a_container_with_a_proxy(programs, tmp_p
                 == 0
             ),
             "the node is healthy",
+            pause_s=0.3,
         )
     finally:
         node.kill()

@@ -9,6 +9,7 @@ import sys
 import pytest
 import yaml
 
+from orchestrator.cli.commands.render import TARGETS
 from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.standalone.gateway import read_gateway_settings
 from raftcache.gateway.settings import Address, Tls
@@ -17,13 +18,12 @@ from tests.support.gateway import Running, Store
 
 from .checkers import complaints_of
 from .generated import COMMANDS
-from .test_consistency import RENDER
 
 pytest_plugins = ["tests.support.installed"]
 
 TEXT = b"cluster: shop\nhosts: [a.example, b.example]\nbase_port: 9000\nlimits: {value: 2MiB}\n"
 SPEC = parse_spec(TEXT + b"gateway: {redis: auto}").spec
-FILES = {target: render(SPEC) for target, render in RENDER.items()}
+FILES = {target: render(SPEC) for target, render in TARGETS.items()}
 OBJECTS = {
     (one["kind"], one["metadata"]["name"]): one["spec"]
     for one in yaml.safe_load_all(FILES["kubernetes"]["raftcache.yaml"])
@@ -49,12 +49,12 @@ def settings_of(target):
     return read_gateway_settings(flags, environment)
 
 
-@pytest.mark.parametrize("target", RENDER)
+@pytest.mark.parametrize("target", TARGETS)
 def test_there_is_no_gateway_without_the_setting(target):
-    assert "gateway" not in "".join(RENDER[target](parse_spec(TEXT).spec).values()).lower()
+    assert "gateway" not in "".join(TARGETS[target](parse_spec(TEXT).spec).values()).lower()
 
 
-@pytest.mark.parametrize("target", RENDER)
+@pytest.mark.parametrize("target", TARGETS)
 def test_a_gateway_knows_all_nodes_and_needs_tls_and_tokens(target):
     settings = settings_of(target)
     hosts = [node.host for node in COMMANDS[target](FILES[target])]

@@ -5,7 +5,6 @@ import re
 import shutil
 import subprocess
 import sys
-from random import SystemRandom
 
 import pytest
 import yaml
@@ -15,6 +14,7 @@ from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.render.kubernetes import render_kubernetes
 from raftcache.client import Client
 from tests.support.paths import ROOT
+from tests.support.standalone_nodes import own_network
 from tests.support.waiting import wait_until
 
 from .generated import kubernetes_commands
@@ -52,8 +52,7 @@ def pods(tmp_path):
     def start(program=("raftcache",)):
         """``program`` is the command of the container, without the arguments."""
         kill()
-        random = SystemRandom()  # Linux accepts all of 127.0.0.0/8, and no other test is there
-        network = f"127.{random.randrange(1, 255)}.{random.randrange(1, 255)}"
+        network = own_network()
         addresses = {command.host: f"{network}.{k}" for k, command in enumerate(commands, 1)}
         hosts.write_text("".join(f"{address} {host}\n" for host, address in addresses.items()))
         for command in commands:
@@ -73,20 +72,15 @@ def pods(tmp_path):
     kill()
 
 
-def test_all_pods_are_deleted_and_come_back_at_other_addresses(pods, tmp_path):
+def test_pods_come_back_at_other_addresses_and_two_lost_volumes_are_replaced(pods, tmp_path):
     key = tmp_path / "keys" / "client-admin.json"
     with Client(pods(), key=key, timeout=60) as client:
         client.set("greeting", "hello")
 
-    with Client(pods(), key=key, timeout=60) as client:
-        assert client.get("greeting") == b"hello"
-
-
-def test_two_lost_volumes_are_replaced_as_the_page_says(pods, tmp_path):
-    key = tmp_path / "keys" / "client-admin.json"
     endpoints = pods()
+
     with Client(endpoints, key=key, timeout=60) as client:
-        client.set("greeting", "hello")
+        assert client.get("greeting") == b"hello"
     with Client(endpoints[2], key=key, timeout=60) as client:
         wait_until(lambda: client.get("greeting", local=True), "the last pod has the write")
     page = (ROOT / "docs/deployment.md").read_text()

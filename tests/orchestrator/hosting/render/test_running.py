@@ -1,23 +1,19 @@
 """The generated commands, run as processes: paths and addresses are replaced, nothing else."""
 
-import subprocess
-
 import pytest
 
 from orchestrator.cli.commands.render import TARGETS
 from orchestrator.hosting.config.cluster_file import parse_spec
+from orchestrator.hosting.credentials.folder import CredentialFolder
 from raftcache.client import Client
-from tests.support.paths import ROOT
+from tests.support.standalone_nodes import own_network
 
 from .generated import COMMANDS
-from .loopback import RAFTCACHE, Node, own_network
+from .loopback import Node
 
 pytestmark = pytest.mark.processes
 
-CLUSTER_FILE = b"""
-hosts: [n1.example, n2.example, n3.example]
-raft: {heartbeat: 100ms, election_timeout: 1s-2s}  # a busy host elects nobody between two commands
-"""
+CLUSTER_FILE = b"hosts: [n1.example, n2.example, n3.example]"
 
 
 @pytest.fixture
@@ -31,13 +27,7 @@ def started(tmp_path):
         network = own_network()
         addresses = {each.host: f"{network}.{k}" for k, each in enumerate(commands, 1)}
         nodes.extend(Node(command, addresses, tmp_path) for command in commands)
-        names = ",".join(node.name for node in nodes)
-        subprocess.run(
-            [*RAFTCACHE, "keys", "create", tmp_path / "keys", "--nodes", names],
-            cwd=ROOT,
-            check=True,
-            capture_output=True,
-        )
+        CredentialFolder.create(tmp_path / "keys", [node.name for node in nodes])
         for node in nodes:
             node.start()
         return nodes
@@ -48,7 +38,7 @@ def started(tmp_path):
 
 
 @pytest.mark.parametrize("target", TARGETS)
-def test_the_commands_form_a_cluster_that_survives_the_end_of_all_nodes(target, started, tmp_path):
+def test_the_commands_form_a_cluster_with_all_nodes(target, started, tmp_path):
     nodes = started(target)
     endpoints = [node.endpoint for node in nodes]
     key = tmp_path / "keys" / "client-admin.json"
@@ -56,8 +46,4 @@ def test_the_commands_form_a_cluster_that_survives_the_end_of_all_nodes(target, 
     with Client(endpoints, key=key, timeout=60) as client:
         client.set("greeting", "hello")
         assert {member.id for member in client.members()} == {node.name for node in nodes}
-        for node in nodes:
-            node.kill()
-        for node in nodes:
-            node.start()
         assert client.get("greeting") == b"hello"

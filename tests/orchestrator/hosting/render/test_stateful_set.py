@@ -3,7 +3,6 @@
 import json
 import re
 import subprocess
-import time
 from contextlib import ExitStack, closing
 from pathlib import Path
 
@@ -37,7 +36,7 @@ def rendered(text=""):
 
 def soon(condition, what):
     """Wait without keeping the API server busy."""
-    return wait_until(lambda: condition() or time.sleep(POLL_S), what, seconds=180)
+    return wait_until(condition, what, seconds=180, pause_s=POLL_S)
 
 
 class Deployment:
@@ -177,7 +176,7 @@ def test_an_update_of_a_released_file_waits_for_a_pod_that_is_down(demo):
     assert demo.count_write() == 2
     demo.kubelet.down.clear()
 
-    assert script.wait(300) == 0, printed()
+    assert script.wait(180) == 0, printed()
     assert sorted(demo.kubelet.stops) == [(name, THREE - {name}) for name in ("demo-1", "demo-2")]
     for pod in demo.kubelet.pods().values():
         assert "--cache-eviction=allkeys-lru" in pod["spec"]["containers"][0]["args"]
@@ -201,7 +200,7 @@ def test_a_broken_image_with_larger_volumes_stops_one_pod_and_can_be_undone(demo
     assert demo.count_write() == 1
 
     demo.apply(larger.replace("  replicas:", "  updateStrategy: {type: OnDelete}\n  replicas:"))
-    assert script.wait(300) == 0, printed()
+    assert script.wait(180) == 0, printed()
     assert demo.kubelet.stops == [("demo-2", {"demo-0", "demo-1"})]
 
 

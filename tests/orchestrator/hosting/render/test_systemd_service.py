@@ -24,14 +24,14 @@ def host(tmp_path, request):
         binds = made.install()
         _install_service(made.root, tmp_path, getattr(request, "param", ("n1.example",)))
         if reason := made.boot("booted.target", binds):
-            pytest.skip(f"this machine can't run systemd in a container: {reason}")
+            pytest.skip(f"needs a kernel with support for systemd in a container: {reason}")
         yield made
     finally:
         made.close()
 
 
 def _install_service(root, folder, hosts):
-    machine.run_here("useradd", "--root", root, "--system", "--user-group", "raftcache")
+    machine.run_outside("useradd", "--root", root, "--system", "--user-group", "raftcache")
     assert main(["keys", "create", str(folder / "keys"), "--nodes", "n1"]) == 0
     files = render_systemd(Spec(hosts=hosts))
     (root / "etc/hosts").write_text("127.0.0.1 localhost n1.example\n")
@@ -62,12 +62,16 @@ def test_the_service_starts_restarts_and_stops(host):
         place = ("--endpoints", "n1.example", "--key", "/etc/raftcache/admin.json")
         return host.run("raftcache", *command, *place)
 
-    wait_until(lambda: shown("ActiveState") == "active", "it is ready")
+    wait_until(lambda: shown("ActiveState") == "active", "it is ready", pause_s=0.2)
     assert use("set", "greeting", "hello").returncode == 0
 
     first = shown("MainPID")
     host.run("systemctl", "kill", "--signal=KILL", "raftcache")
-    wait_until(lambda: shown("NRestarts") == "1" and shown("ActiveState") == "active", "it is back")
+    wait_until(
+        lambda: shown("NRestarts") == "1" and shown("ActiveState") == "active",
+        "it is back",
+        pause_s=0.2,
+    )
     assert shown("MainPID") != first
     assert use("get", "greeting").stdout == "hello\n"
 
@@ -82,7 +86,9 @@ def test_the_boot_completes_while_the_node_waits_for_other_hosts(host):
     def shown(name, unit):
         return host.run("systemctl", "show", "--value", "--property", name, unit).stdout[:-1]
 
-    wait_until(lambda: "waiting for an answer" in shown("StatusText", "raftcache"), "it waits")
+    wait_until(
+        lambda: "waiting for an answer" in shown("StatusText", "raftcache"), "it waits", pause_s=0.2
+    )
 
     wait_until(lambda: shown("ActiveState", "booted.target") == "active", "the boot is complete")
     assert shown("ActiveState", "raftcache") == "activating"

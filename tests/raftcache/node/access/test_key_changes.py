@@ -18,8 +18,7 @@ from raftcache.node.access import access
 from raftcache.node.access.access import Access
 from raftcache.transport.curve import CLIENTS, PEERS
 from tests.support.file_changes import chmod, run_as, write
-
-BOUND_S = 30.0
+from tests.support.waiting import BOUND_S
 
 
 class Node:

@@ -1,0 +1,193 @@
+"""The JavaScript modules of the live page that only compute. They need no cluster."""
+
+import pytest
+
+from tests.support.nowhere import NOWHERE
+from tests.support.paths import ROOT
+
+LIVE = ROOT / "raftcache/gateway/live"
+
+
+@pytest.fixture(scope="module")
+def tab(browser):
+    """An empty page that loads the modules from their files."""
+    origin = f"http://{NOWHERE}/"
+    with browser.new_page() as tab:
+        tab.route(origin, lambda route: route.fulfill(body="", content_type="text/html"))
+        tab.route(
+            f"{origin}static/*",
+            lambda route: route.fulfill(path=LIVE / route.request.url.removeprefix(origin)),
+        )
+        tab.goto(origin)
+        yield tab
+
+
+VOTES_AT = """async ([events, times]) => {
+    const { Recording } = await import("./static/recording.js");
+    const recording = new Recording();
+    recording.addAll(events);
+    return times.map((t) => recording.votesFor("n1", "candidate", 10, t).join(" "));
+}"""
+
+
+def test_a_vote_counts_when_it_has_reached_the_candidate(tab):
+    """Without recorded messages, it counts when it is granted."""
+
+    def messages(node: str, sent: list, received: list) -> dict:
+        return {"t_ms": 40, "node": node, "kind": "messages", "sent": sent, "received": received}
+
+    def vote(at_ms: int, peer: str, *, granted: bool = True) -> list:
+        return [at_ms * 1_000, peer, "RequestVoteResponse", 2, granted]
+
+    events = [
+        {"t_ms": 20, "node": node, "kind": "vote_granted", "candidate": "n1"}
+        for node in ("n2", "n3")
+    ]
+    exchanged = [
+        messages("n1", [[5_000, "n2", "PreVote", 2, 1, 1]], [vote(30, "n2")]),
+        messages("n2", [vote(21, "n1")], []),
+        messages("n3", [vote(21, "n1")], []),  # lost
+        messages("n4", [vote(21, "n1", granted=False)], []),
+        messages("n1", [], [vote(22, "n4", granted=False)]),
+    ]
+
+    assert tab.evaluate(VOTES_AT, [events + exchanged, [29, 30]]) == ["n1", "n1 n2"]
+    assert tab.evaluate(VOTES_AT, [events, [19, 20]]) == ["n1", "n1 n2 n3"]
+
+
+def test_each_caption_of_a_replay_gets_the_same_time_and_its_stops_share_it(tab):
+    times = tab.evaluate("""async () => {
+        const { Player } = await import("./static/player.js");
+        const player = new Player(() => {});
+        const captions = [{ t_ms: 100 }];
+        player.replay({ from_ms: 0, to_ms: 101, seconds: 4, captions, stops: [4, 500] });
+        const times = [0, 500, 1000, 2000, 4000].map(player.pace.toCluster);
+        return [times, times.map(player.pace.toScreen)];
+    }""")
+
+    assert times == [[0, 2, 4, 100, 101], [0, 500, 1000, 2000, 4000]]
+
+
+def test_only_messages_that_were_sent_are_drawn(tab):
+    """One heartbeat was lost, the next one arrived. Nobody has sent what came from n3."""
+    drawn = tab.evaluate("""async () => {
+        const { Messages } = await import('/static/messages.js');
+        const messages = new Messages();
+        const heartbeat = (at, peer) => [at, peer, 'AppendEntries', 1, 5, 0, 5, 0];
+        messages.add({ node: 'n2', sent: [],
+            received: [heartbeat(51200, 'n1'), heartbeat(60000, 'n3')] });
+        messages.add({ node: 'n1', sent: [heartbeat(1000, 'n2'), heartbeat(51000, 'n2')],
+            received: [] });
+        messages.settle();
+        return messages.all.map((one) => [one.from, one.to, one.sent_ms, one.received_ms]);
+    }""")
+
+    assert drawn == [["n1", "n2", 1, None], ["n1", "n2", 51, 51.2]]
+
+
+STORY = """async ([messages, voters, joint]) => {
+    const { addStates, storyOf } = await import("./static/write_story.js");
+    const state = { t_ms: 0, log: [], match: {}, last_index: 6, commit: 6 };
+    const nodes = Object.fromEntries(voters.map((id) => [id, { states: [state] }]));
+    const written = { key: "k", leader: "n1", term: 2, sent_ms: 10, answered_ms: 20 };
+    const health = { nodes: voters.map((id) => ({ id, voter: true })), quorum: 2, joint };
+    const story = storyOf(written, messages, health);
+    addStates({ node: (id) => nodes[id] }, story.progress);
+    const when = (id, field) => nodes[id].states.find((one) => one[field] === 7)?.t_ms ?? null;
+    return [story.captions.map((one) => [one.t_ms, one.text]),
+        story.only && messages.filter(story.only).map((one) => one.sent_ms),
+        [...voters.map((id) => when(id, "last_index")), when("n1", "commit")]];
+}"""
+
+
+def test_the_steps_of_a_write_have_the_times_of_its_messages(tab):
+    def message(sent_ms, source, target, kind, *details):
+        times = {"sent_ms": sent_ms, "received_ms": sent_ms + 1}
+        return {**times, "from": source, "to": target, "type": kind, "term": 2, "details": details}
+
+    def story(*more, joint=False):
+        messages = [
+            message(5, "n1", "n2", "AppendEntries", 5, 1),
+            message(11, "n1", "n2", "AppendEntries", 6, 1),
+            message(12, "n1", "n3", "AppendEntries", 6, 1),
+            message(13, "n2", "n1", "AppendEntriesResponse", True, 6),
+            *more,
+            message(16, "n3", "n1", "AppendEntriesResponse", True, 7),
+            message(25, "n2", "n1", "AppendEntriesResponse", True, 7),
+        ]
+        return tab.evaluate(STORY, [messages, ["n1", "n2", "n3"], joint])
+
+    captions, drawn, logs = story()
+    assert [t_ms for t_ms, _ in captions] == [10, 11, 13, 16, 17, 20]
+    steps = ("To the leader", *["To the followers' logs"] * 3, "Committed", "Answered")
+    assert all(step in text for step, (_, text) in zip(steps, captions, strict=True))
+    assert "2 of 3 (n1 and n3), has stored entry 7" in captions[4][1]
+    assert drawn == [11, 12, 16, 25]
+    assert logs == [11, 25, 16, 17], "when each log has the entry, and when it is committed"
+
+    assert "Committed: a majority has stored entry 7" in story(joint=True)[0][2][1]
+
+    captions, drawn, logs = story(message(14, "n1", "n2", "AppendEntries", 7, 1))
+    assert ("can't be singled out" in captions[1][1], drawn) == (True, None)
+    assert ("entry 7" in str(captions), logs) == (False, [None] * 4)
+
+
+LEDGER = """async ([read, now_ms]) => {
+    const { Ledger } = await import("./static/ledger.js");
+    const ledger = new Ledger();
+    ledger.open({ keys: 2, ttl_ms: 1000, cluster_id: "a" }, 0);
+    for (const number of [1, 2, 3, 4]) {  // the outcome of write 5 is unknown
+        ledger.wait(number * 100);
+        ledger.acknowledge(number, 10 + number, number * 100 + (number === 2 ? 70 : 5));
+    }
+    const found = { numbers: [0, 0], is_open: true, at_rev: 20, cluster_id: "a", ...read };
+    ledger.compare(found, now_ms, now_ms);
+    if (found.is_open) ledger.compare(found, now_ms, now_ms);
+    return [ledger.lost, ledger.unverified, ledger.pause(now_ms)];
+}"""
+
+
+def test_a_write_is_lost_only_if_the_cluster_had_to_keep_it(tab):
+    ended = {"is_open": False}
+    for read, now_ms, lost, unverified in [
+        ({"numbers": [4, 3]}, 500, 0, 0),
+        ({"numbers": [4, 5]}, 500, 0, 0),
+        ({"numbers": [2, 3]}, 500, 1, 0),
+        ({"numbers": [0, 1]}, 5_000, 3, 0),
+        (ended, 500, 4, 0),
+        (ended, 5_000, 0, 4),
+        ({**ended, "cluster_id": "b"}, 5_000, 4, 0),
+        ({**ended, "at_rev": 13}, 5_000, 4, 0),
+    ]:
+        assert tab.evaluate(LEDGER, [read, now_ms]) == [lost, unverified, 70], (read, now_ms)
+
+
+EDITS = """async ([kind, original, edited]) =>
+    (await import("./static/edits.js"))[kind](original, edited)"""
+
+
+def test_edits_keep_line_ends_and_white_space(tab):
+    for kind, original, edited, expected in [
+        ("editedText", "a\r\nb\r\n", "a\nnew\nb\n", "a\r\nnew\r\nb\r\n"),
+        ("editedText", "a\r\nb\nc\rd\r\ne", "A\nb\nd\nE", "A\r\nb\nd\r\nE"),
+        ("editedText", "a\nb\r\nc\nd", "x\na\nb\nc\ny", "x\na\nb\r\nc\ny"),
+        ("editedText", "a\r\nb", "a\nb\nc", "a\r\nb\r\nc"),
+        ("editedText", "a\rb\nc", "a\n\nc", "a\r\rc"),
+        ("editedText", "\ufeffa", "", "\ufeff"),
+        ("editedText", "", "a\n", "a\n"),
+        ("editedJson", '{"a": 1, "b": 2}', '{"a":1,\n"c":3,"b":2}', '{"a": 1, "c": 3, "b": 2}'),
+        ("editedJson", "\ufeff[1,\r\n 1e400 ]\n", "[\n  2,\n  1e400\n]", "\ufeff[2,\r\n 1e400 ]\n"),
+        ("shownJson", '{"a":[],"b":["{,"]}', "", '{\n  "a": [],\n  "b": [\n    "{,"\n  ]\n}'),
+    ]:
+        assert tab.evaluate(EDITS, [kind, original, edited]) == expected
+
+
+def test_the_axes_of_charts_have_round_values(tab):
+    axes = tab.evaluate("""async () => {
+        const { roundTicks } = await import("./static/chart.js");
+        const { byteUnit, bytes, count } = await import("./static/format.js");
+        const axis = (top) => roundTicks(top).map(count).join(" ");
+        return [axis(0), axis(0.7), axis(22000), roundTicks(5e7, byteUnit(5e7)).map(bytes).at(-1)];
+    }""")
+
+    assert axes == ["0 1", "0 0.2 0.4 0.6 0.8", "0 10,000 20,000 30,000", "60 MiB"]

@@ -1,0 +1,16 @@
+"""Runs ``raftcache node`` so that it ends connections to a lost host after a few seconds."""
+
+import os
+import sys
+
+from orchestrator.cli import main
+from raftcache.lost_hosts import limit_silence
+from raftcache.standalone.main import main as run_node
+
+SECONDS = 5
+
+if __name__ == "__main__":
+    limit_silence.__defaults__ = (SECONDS,)
+    # A new program would have the usual limit.
+    os.execve = lambda _program, arguments, _environment: os._exit(run_node(arguments[-1:]))
+    sys.exit(main())
