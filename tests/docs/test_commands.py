@@ -1,7 +1,9 @@
 """The commands of each page do what the page says: in a clone, and with the installed package."""
 
+import contextlib
 import os
 import re
+import shlex
 import subprocess
 import zlib
 from collections.abc import Iterator
@@ -14,6 +16,7 @@ from orchestrator.hosting.processes.ports import reserve_ports
 from tests.support.effort import scaled
 from tests.support.pages import PAGES, Block, blocks, files, steps
 from tests.support.paths import ROOT
+from tests.support.shell import run_here
 
 pytest_plugins = ["tests.support.installed"]
 pytestmark = pytest.mark.processes
@@ -24,6 +27,7 @@ PATIENT = {"heartbeat: 50ms": "heartbeat: 100ms", "150ms-300ms": "1s-2s"}
 """Timeouts with which a busy host holds no election between two commands."""
 LEFT_OUT = re.compile(r"^(bin/test|benchmarks/run)\b.*", re.MULTILINE)
 """The tests themselves, and what takes minutes."""
+NEEDS_NO_SHELL = re.compile(r"(bin/cluster( +([\w.,%-]+|'[^']*'))+)? *(#.*)?")
 OWN_TEST = {"http.md"}
 """Pages whose transcripts other tests compare byte by byte."""
 WITH_COMMANDS = [
@@ -85,15 +89,26 @@ class Reader:
 
     def follow(self, block: Block) -> None:
         """Run a block, and compare the output if the page shows it."""
-        if not block.is_transcript:
+        lines = block.text.splitlines()
+        if block.is_transcript:
+            for command, output in steps(block.text):
+                printed = self.type(command).stdout
+                assert re.fullmatch(expected(self.adapted(output)), plain(printed)), (
+                    f"{command}\nprints\n{printed}"
+                )
+        elif self._installed is None and all(map(NEEDS_NO_SHELL.fullmatch, lines)):
+            for line in lines:
+                self.call(line)
+        else:
             done = self.type(block.text)
             assert done.returncode == 0, f"{block.text}\n{done.stdout}"
-            return
-        for command, output in steps(block.text):
-            printed = self.type(command).stdout
-            assert re.fullmatch(expected(self.adapted(output)), plain(printed)), (
-                f"{command}\nprints\n{printed}"
-            )
+
+    def call(self, line: str) -> None:
+        """Run a `bin/cluster` command in this process, which takes much less processor time."""
+        if words := shlex.split(self.adapted(line), comments=True):
+            with contextlib.chdir(self.folder):
+                code, out, err = run_here(*words[1:])
+            assert code == 0, f"{line}\n{out}{err}"
 
 
 def expected(output: str) -> str:
@@ -139,4 +154,5 @@ def follow_all(page: Path, reader: Reader) -> None:
             if block.is_run:
                 reader.follow(block)
     finally:
-        reader.type("bin/cluster down")
+        with contextlib.chdir(reader.folder):
+            run_here("down")

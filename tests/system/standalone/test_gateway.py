@@ -110,6 +110,9 @@ def test_a_gateway_serves_nodes_with_keys_and_transfers_the_leadership(hosts, tm
             assert client.ask("write", "PUT", "/api/v1/key/a", b"v").status == 201
             assert client.ask("read", "GET", "/api/v1/key/a").body == b"v"
             wait_for_events(client, names)
+            check_that_a_killed_node_is_unknown(client, three[2])
+            three[2].start(*three[2].arguments)
+            hosts.wait_ready(three)
 
             offered = json.loads(client.ask("admin", "GET", "/api/v1/command").body)["commands"]
             assert offered == ["transfer", "remove"]
@@ -124,7 +127,6 @@ def test_a_gateway_serves_nodes_with_keys_and_transfers_the_leadership(hosts, tm
             body = f'{{"node_id": "n1", "addr": "{three[0].address}"}}'.encode()
             client.change("POST", "/api/v1/node", body)
             wait_until(lambda: len(client.nodes()["nodes"]) == 3, "it is a member again")
-            check_that_a_killed_node_is_unknown(client, three[2])
         finally:
             process.terminate()
             assert process.wait(60) == 0
