@@ -19,6 +19,7 @@ from .run_one import brief, run_one
 MAJORITY = "counts half of the voters as a majority"
 
 
+@pytest.mark.slow
 def test_simulator_finds_a_planted_bug_and_the_bug_is_removed_afterwards() -> None:
     catch = hunt_by_seeds(MAJORITY, run_one, range(1, 21))
 

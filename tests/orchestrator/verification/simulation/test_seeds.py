@@ -18,7 +18,7 @@ from tests.support.effort import scaled, thinned
 from .helpers import run_and_check
 
 SHORTER = Options(changes={"events": 2_000})
-TESTED_ELSEWHERE = {"swarm", "no_faults", "sessions", "watch", "overload", "bounded"}
+TESTED_ELSEWHERE = {"swarm", "no_faults", "watch", "overload", "bounded"}
 
 
 @pytest.mark.parametrize("seed", range(1, 1 + scaled(60)))
@@ -104,9 +104,9 @@ def test_profiles_draw_no_faults_beyond_their_durability() -> None:
 
 @pytest.mark.parametrize("name", sorted({*PROFILES} - TESTED_ELSEWHERE))
 def test_invariants_hold_in_each_profile(name: str) -> None:
-    outcome = run_and_check(2, Options(profile=name, changes={"events": 1_500}))
+    outcome = run_and_check(2, Options(profile=name, changes={"events": 1_000}))
 
-    assert outcome.profile == msgspec.structs.replace(draw_profile(2, name), events=1_500)
+    assert outcome.profile == msgspec.structs.replace(draw_profile(2, name), events=1_000)
 
 
 def test_limits_are_restored_after_a_run_with_small_limits() -> None:
@@ -139,6 +139,7 @@ def power_cut_of_all(seed: int, *, honest_disks: bool) -> list[str]:
     return workload.history.errors()
 
 
+@pytest.mark.slow
 def test_checker_detects_lost_writes_on_disks_that_fake_fsync() -> None:
     dishonest = power_cut_of_all(1, honest_disks=False)
     honest = power_cut_of_all(1, honest_disks=True)

@@ -16,6 +16,7 @@ SESSIONS = Options(profile="sessions", changes={"events": 2_000})
 SEEDS = range(1, 5)
 
 
+@pytest.mark.slow
 def test_retried_writes_are_applied_once() -> None:
     counts = [item for seed in SEEDS for item in run_and_check(seed, SESSIONS).counts.items()]
 

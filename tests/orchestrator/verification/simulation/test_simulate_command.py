@@ -50,6 +50,7 @@ def test_help_names_every_profile(capsys: Captured) -> None:
     assert sorted(set(PROFILES) - named) == []
 
 
+@pytest.mark.slow
 def test_single_seed_prints_a_json_document(capsys: Captured) -> None:
     assert main(["--json", "simulate", "--seed", "5"]) == 0
 

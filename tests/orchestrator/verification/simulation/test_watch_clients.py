@@ -49,6 +49,7 @@ def reports_compaction_too_early(past: Callable[..., Any]) -> Callable[..., Any]
     return gone
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "bug"),
     [
