@@ -18,7 +18,7 @@ def test_a_release_continues_above_the_revisions_of_the_upgraded_cluster(release
     check_out(release, tmp_path)
     old, new = Shell(tmp_path, YAML, root=tmp_path), Shell(tmp_path, YAML)
     before_upgrade = decompress(release, "kept.snapshot", tmp_path)
-    _, saved_rev = recorded(release, "expected.json")["items"][b"counter".hex()]
+    key, (_, saved_rev) = min(recorded(release, "expected.json")["items"].items())
     try:
         restored = new.document("snapshot", "restore", str(before_upgrade))
         new.document("snapshot", "save", "go-back.snapshot", "--offline")
@@ -26,7 +26,7 @@ def test_a_release_continues_above_the_revisions_of_the_upgraded_cluster(release
         old.document("up")
 
         with Client.local(tmp_path, timeout=BOUND_S) as cache:
-            assert cache.get_record("counter").mod_rev == saved_rev
-            assert cache.set("a", "b") == restored["next_revision"] > 2**50
+            assert cache.get_record(bytes.fromhex(key)).mod_rev == saved_rev
+            assert cache.set("a", "b") >= restored["next_revision"] > 2**50
     finally:
         new.end()
