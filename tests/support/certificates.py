@@ -1,22 +1,20 @@
 """Certificates for tests, made by OpenSSL."""
 
-import shutil
 import ssl
 import subprocess
 from pathlib import Path
 
 from raftcache.gateway.settings import Tls
-from tests.support.programs import skip_missing
+from tests.support.programs import program
 
 
 def make_certificate(folder: Path, name: str) -> Tls:
     """Return a certificate for ``name`` and 127.0.0.1, signed by its own key."""
-    if shutil.which("openssl") is None:
-        skip_missing("openssl", "system")
     made = Tls(str(folder / f"{name}.pem"), str(folder / f"{name}.key"))
     subprocess.run(
         [
-            *("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"),
+            program("openssl", "system"),
+            *("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"),
             *("-nodes", "-days", "2", "-subj", f"/CN={name}", "-out", made.certificate),
             *("-keyout", made.key, "-addext", f"subjectAltName=DNS:{name},IP:127.0.0.1"),
         ],

@@ -1,7 +1,4 @@
-"""A gateway in a thread, a node that is a real state machine, and HTTP as bytes on a socket.
-
-Every wait has a bound that only a defect reaches.
-"""
+"""A gateway in a thread, a fake node with the real state machine, and a raw HTTP client."""
 
 import asyncio
 import contextlib
@@ -32,7 +29,7 @@ VALUE_BYTES = 64 * 1024
 
 
 def patiently(check: Callable[[int], None]) -> None:
-    """Check with a time for each request, in ms; with a longer one where a busy host took it."""
+    """Run a check with a short timeout in ms, and with longer ones if a busy host makes it fail."""
     for timeout_ms in (100, 2_000):
         with contextlib.suppress(AssertionError, OSError):
             return check(timeout_ms)
@@ -66,9 +63,9 @@ class Store:
             }
         with self._lock:
             reply: Fields = msgspec.msgpack.decode(self._reply(request))
-        del reply["leader"]  # the fake node tells of itself
+        del reply["leader"]  # The fake node names itself.
         if reply.get("events") == []:
-            time.sleep(0.005)  # a node would hold it for longer
+            time.sleep(0.005)  # A real node would wait for a change.
         return reply
 
     def _reply(self, request: Request) -> bytes:
@@ -100,7 +97,7 @@ class Answer(NamedTuple):
 
     @property
     def error(self) -> tuple[str, str]:
-        """The message and the status of an error's JSON; fails when it is none."""
+        """The message and the status in the JSON body of an error."""
         assert self.headers["content-type"] == "application/json"
         document = json.loads(self.body)
         assert set(document) == {"message", "status"}
@@ -116,7 +113,7 @@ class StreamedEvent(NamedTuple):
 
 
 class Wire:
-    """One connection to a gateway; what is sent is up to the test."""
+    """One connection to a gateway, which can send any bytes."""
 
     def __init__(self, port: int, tls: ssl.SSLContext | None = None) -> None:
         self._socket = socket.create_connection(("127.0.0.1", port), timeout=BOUND_S)
@@ -259,18 +256,18 @@ class Running:
         self.stop()
 
     def stop(self) -> None:
-        """End it in order; return when it has ended."""
+        """Shut it down, and wait until it has ended."""
         if self._thread.is_alive():
             self._loop.call_soon_threadsafe(self._stop.set)
             self._thread.join(BOUND_S)
         assert not self._thread.is_alive(), "the gateway did not end"
 
     def begin_stop(self) -> None:
-        """Tell it to end, and do not wait."""
+        """Begin the shutdown without waiting."""
         self._loop.call_soon_threadsafe(self._stop.set)
 
     def use_nodes(self, endpoints: Sequence[str]) -> None:
-        """Tell it of other nodes."""
+        """Replace its nodes."""
         nodes = [NodeAddress(f"n{n}", endpoint) for n, endpoint in enumerate(endpoints, 1)]
         self._loop.call_soon_threadsafe(self._gateway.use_nodes, nodes)
 
@@ -293,3 +290,10 @@ class Running:
             self.port = gateway.port
             self._started.set()
             await self._stop.wait()
+
+
+@contextlib.contextmanager
+def gateway_with_store(**settings: Any) -> Iterator[Running]:
+    """Run a gateway in front of a fake node with an empty store."""
+    with FakeNode(Store()) as node, Running([node.endpoint], **settings) as running:
+        yield running

@@ -1,1 +1,1 @@
-"""The HTTP gateway."""
+"""Tests of the gateway."""

@@ -1,15 +1,14 @@
-"""Gateways for tests: one in front of a store that works, shared; others are made by each test."""
+"""A gateway that the tests of a module share."""
 
 from collections.abc import Iterator
 
 import pytest
 
-from tests.support.fake_node import FakeNode
-from tests.support.gateway import Running, Store
+from tests.support.gateway import Running, gateway_with_store
 
 
 @pytest.fixture(scope="module")
 def gateway() -> Iterator[Running]:
-    """Return a gateway in front of a node that works; tests of a module share its keys."""
-    with FakeNode(Store()) as node, Running([node.endpoint]) as running:
+    """Return a gateway in front of a state machine. The tests of a module share its keys."""
+    with gateway_with_store() as running:
         yield running

@@ -1,12 +1,10 @@
-"""docs/http.md is true: its transcripts, in their order, against a gateway and a state machine."""
+"""The transcripts and limits of docs/http.md match the gateway."""
 
 import json
 import re
 import shlex
-from collections.abc import Iterator
 from http import HTTPStatus
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -16,8 +14,7 @@ from raftcache.gateway.http import (
 )
 from raftcache.gateway.http.responses import _STATUS
 from raftcache.gateway.settings import Settings
-from tests.support.fake_node import FakeNode
-from tests.support.gateway import Answer, Running, Store
+from tests.support.gateway import gateway_with_store
 from tests.support.paths import ROOT
 
 from .fake_command import routes
@@ -28,13 +25,13 @@ HERE = "http://127.0.0.1:7480"
 
 
 @pytest.fixture(scope="module")
-def page_gateway(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
+def page_gateway(tmp_path_factory):
     known = routes(tmp_path_factory.mktemp("page"))
-    with FakeNode(Store()) as node, Running([node.endpoint], node_routes=known) as running:
+    with gateway_with_store(node_routes=known) as running:
         yield running
 
 
-def steps() -> list[tuple[str, str]]:
+def steps():
     """Return every command of the page with what it prints."""
     found = []
     for transcript in TRANSCRIPTS:
@@ -44,8 +41,8 @@ def steps() -> list[tuple[str, str]]:
     return found
 
 
-def curl(running: Running, command: str) -> tuple[Answer, bool]:
-    """Do what curl would; return the answer, and whether it is to be shown whole."""
+def curl(running, command):
+    """Send the request of a curl command; return the response, and whether it has `-i`."""
     name, *arguments = shlex.split(command)
     assert name == "curl"
     method, target, whole = "GET", "", False
@@ -68,7 +65,7 @@ def curl(running: Running, command: str) -> tuple[Answer, bool]:
     return running.ask(method, target, body, **headers), whole
 
 
-def test_documented_transcripts_match_real_responses(page_gateway: Running) -> None:
+def test_documented_transcripts_match_real_responses(page_gateway):
     compared = 0
     for command, printed in steps():
         answer, whole = curl(page_gateway, command)
@@ -85,7 +82,7 @@ def test_documented_transcripts_match_real_responses(page_gateway: Running) -> N
     assert compared >= 15
 
 
-def test_documented_cluster_view_matches_the_real_response(page_gateway: Running) -> None:
+def test_documented_cluster_view_matches_the_real_response(page_gateway):
     [shown] = re.findall(r"^```json cluster\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 
     answered = json.loads(page_gateway.ask("GET", "/api/v1/cluster").body)
@@ -93,14 +90,14 @@ def test_documented_cluster_view_matches_the_real_response(page_gateway: Running
     assert shape(json.loads(shown)) == shape(answered)
 
 
-def shape(value: Any) -> Any:
+def shape(value):
     """Return the names in a document, without the values."""
     if isinstance(value, dict):
         return {name: shape(inner) for name, inner in value.items()}
     return [shape(inner) for inner in value] if isinstance(value, list) else None
 
 
-def test_every_status_that_can_be_answered_is_explained() -> None:
+def test_every_status_that_can_be_answered_is_explained():
     table = PAGE[PAGE.index("| status | meaning") :].split("\n\n")[0]
     named = {int(number) for number in re.findall(r"\b[45]\d\d\b", table)}
     sources = (Path(server.__file__).parent).glob("*.py")
@@ -111,7 +108,7 @@ def test_every_status_that_can_be_answered_is_explained() -> None:
     assert {status.value for status in _STATUS.values()} <= named
 
 
-def test_the_limits_of_the_page_are_those_of_the_code() -> None:
+def test_the_limits_of_the_page_are_those_of_the_code():
     defaults = Settings(format=1, cluster="", host="", port=0, nodes=[])
     seconds = {
         "the head of a request": defaults.header_timeout_ms,

@@ -1,17 +1,12 @@
-"""What the first release answers, request by request: programs that use it rely on all of this.
-
-One conversation with an empty cluster, so that every revision is known. An error's message is for
-people and may change; its status may not.
-"""
+"""The HTTP responses of the first release. Error messages may change, but statuses may not."""
 
 import json
-from collections.abc import Iterator
 from typing import NamedTuple
 
 import pytest
 
 from tests.support.fake_node import FakeNode
-from tests.support.gateway import Answer, Running, Store
+from tests.support.gateway import Running, Store, gateway_with_store
 
 from .fake_command import BEARER, routes
 
@@ -28,7 +23,7 @@ EXACT = {"Accept": "application/octet-stream"}
 
 
 class Recorded(NamedTuple):
-    """A request, and what was answered. ``body`` of an error is the word in ``status``."""
+    """A request and its response. For an error, ``body`` is the field ``status``."""
 
     request: tuple[str, str, bytes | None, dict[str, str]]
     status: int
@@ -36,12 +31,12 @@ class Recorded(NamedTuple):
     body: bytes | str = b""
 
 
-def tag(revision: int) -> dict[str, str]:
+def tag(revision):
     """Return the header with a revision as the entity tag."""
     return {"etag": f'"{revision}"'}
 
 
-def ask(method: str, target: str, body: bytes | None = None, **headers: str) -> tuple:
+def ask(method, target, body=None, **headers):
     """Return a request; header names have ``_`` for ``-``."""
     return method, target, body, headers
 
@@ -143,15 +138,15 @@ CONVERSATION = [
 
 
 @pytest.fixture(scope="module")
-def answers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Answer]]:
-    """Hold the conversation once, each request over a connection of its own."""
+def answers(tmp_path_factory):
+    """Send all requests to an empty cluster, so that every revision is known."""
     known = routes(tmp_path_factory.mktemp("released"))
-    with FakeNode(Store()) as node, Running([node.endpoint], node_routes=known) as running:
+    with gateway_with_store(node_routes=known) as running:
         yield [running.ask(*one.request[:3], **one.request[3]) for one in CONVERSATION]
 
 
 @pytest.mark.parametrize("number", range(len(CONVERSATION)))
-def test_the_release_s_answers_are_still_given(answers: list[Answer], number: int) -> None:
+def test_responses_are_those_of_the_release(answers, number):
     recorded, answer = CONVERSATION[number], answers[number]
 
     assert answer.status == recorded.status, recorded.request
@@ -163,8 +158,8 @@ def test_the_release_s_answers_are_still_given(answers: list[Answer], number: in
         assert answer.body == recorded.body
 
 
-def test_the_cluster_is_shown_with_the_release_s_fields() -> None:
-    with FakeNode(Store()) as node, Running([node.endpoint]) as running:
+def test_the_cluster_view_has_the_fields_of_the_release():
+    with gateway_with_store() as running:
         view = json.loads(running.ask("GET", "/api/v1/cluster").body)
 
     assert set(view) == {"cluster", "leader", "term", "nodes"}
@@ -182,7 +177,7 @@ def test_the_cluster_is_shown_with_the_release_s_fields() -> None:
     }
 
 
-def test_the_cluster_shows_the_progress_of_a_node_that_gets_a_snapshot() -> None:
+def test_the_cluster_shows_the_progress_of_a_node_that_gets_a_snapshot():
     progress = {"step": "receiving", "bytes": 5, "size_bytes": 9}
     store = Store(lambda _: {"snapshot_progress": progress})
     with FakeNode(store) as node, Running([node.endpoint]) as running:

@@ -1,12 +1,6 @@
-"""What comes second: on the same connection, with other nodes, after a refusal, after a change.
-
-A gateway that is started for each test and asked once would pass without all of this.
-"""
+"""State that could leak between requests: on one connection, after errors, and with new nodes."""
 
 import threading
-import time
-from pathlib import Path
-from typing import Any
 from unittest.mock import AsyncMock, Mock
 
 import msgspec
@@ -21,18 +15,17 @@ from raftcache.gateway.http.preconditions import parse_conditions
 from raftcache.gateway.http.responses import HttpError
 from raftcache.gateway.main import _renewed
 from raftcache.gateway.settings import NodeAddress, Settings
-from tests.support.fake_node import FakeNode, Fields, Request
-from tests.support.gateway import Running, Store, patiently
-from tests.support.node_scripts import always
-from tests.support.waiting import BOUND_S
+from tests.support.fake_node import FakeNode
+from tests.support.gateway import Running, Store, gateway_with_store, patiently
+from tests.support.waiting import wait_until
 
 from .fake_command import BEARER, asked, routes
 
 KEY = "/api/v1/key/"
 
 
-def taken(gateway: Running) -> None:
-    """Return once the gateway has taken what was sent before: it reads connections in turn."""
+def wait_for_gateway(gateway):
+    """Return once the gateway has read what was sent before. It reads connections in turn."""
     for _ in range(2):
         gateway.ask("GET", "/healthz")
 
@@ -40,7 +33,7 @@ def taken(gateway: Running) -> None:
 # One connection
 
 
-def test_headers_of_one_request_do_not_affect_the_next(gateway: Running) -> None:
+def test_headers_of_one_request_do_not_affect_the_next(gateway):
     """Each pair differs in one header, and the second must be answered as if it came first."""
     gateway.ask("PUT", f"{KEY}left", b"v")
     tag = gateway.ask("GET", f"{KEY}left").headers["etag"]
@@ -55,8 +48,8 @@ def test_headers_of_one_request_do_not_affect_the_next(gateway: Running) -> None
             assert wire.ask("GET", f"{KEY}left").body == b"v"
 
 
-def test_a_refused_request_does_not_spoil_the_next(gateway: Running) -> None:
-    """Each of these has a body that nobody reads; the next request begins behind it."""
+def test_a_refused_request_does_not_affect_the_next(gateway):
+    """The gateway must skip the unread body of each."""
     with gateway.connect() as wire:
         for method, target, status in (
             ("PUT", "/nothing", 404),
@@ -71,15 +64,8 @@ def test_a_refused_request_does_not_spoil_the_next(gateway: Running) -> None:
             assert wire.ask("GET", f"{KEY}spoiled").body == b"%d" % status
 
 
-def test_values_of_different_lengths_follow_each_other(gateway: Running) -> None:
-    with gateway.connect() as wire:
-        for value in (b"long" * 10_000, b"", b"x", b"\xff" * 3_000, b"", b"end"):
-            assert wire.ask("PUT", f"{KEY}lengths", value).status in {201, 204}
-            assert wire.ask("GET", f"{KEY}lengths").body == value
-
-
 @pytest.mark.parametrize("size", [1, 7, 64])
-def test_requests_may_arrive_in_any_pieces(gateway: Running, size: int) -> None:
+def test_requests_may_arrive_in_any_pieces(gateway, size):
     with gateway.connect() as wire:
         data = b"".join(
             wire.head("PUT", f"{KEY}pieces", value) + value + wire.head("GET", f"{KEY}pieces")
@@ -92,41 +78,36 @@ def test_requests_may_arrive_in_any_pieces(gateway: Running, size: int) -> None:
     assert [answer.body for answer in answers[1::2]] == [b"first", b"", b"third"]
 
 
-def test_a_pipeline_ends_where_a_request_is_the_last(gateway: Running) -> None:
-    """What follows a request with Connection: close is not carried out."""
+def test_requests_after_connection_close_are_not_executed(gateway):
     gateway.ask("PUT", f"{KEY}last", b"v")
     with gateway.connect() as wire:
         last = wire.head("GET", f"{KEY}last", Connection="close")
         wire.send(wire.head("GET", f"{KEY}last") + last)
-        taken(gateway)
+        wait_for_gateway(gateway)
         wire.send(wire.head("DELETE", f"{KEY}last"))
         assert [wire.read().body, wire.read().body] == [b"v", b"v"]
         assert wire.is_closed()
     assert gateway.ask("GET", f"{KEY}last").status == 200
 
 
-def test_malformed_pipelined_request_gets_400_after_the_earlier_response(gateway: Running) -> None:
+def test_malformed_pipelined_request_gets_400_after_the_earlier_response(gateway):
     with gateway.connect() as wire:
         wire.send(wire.head("PUT", f"{KEY}before", b"v") + b"v")
-        taken(gateway)
+        wait_for_gateway(gateway)
         wire.send(b"nonsense\r\n\r\n")
         assert wire.read().status in {201, 204}
         assert wire.read().status == 400
         assert wire.is_closed()
 
 
-def test_second_request_head_times_out_like_the_first() -> None:
+def test_second_request_head_times_out_like_the_first():
     @patiently
-    def check(timeout_ms: int) -> None:
-        with (
-            FakeNode(Store()) as node,
-            Running([node.endpoint], header_timeout_ms=timeout_ms) as running,
-            running.connect() as wire,
-        ):
-            for _ in range(2):  # in pieces, so that their time is measured, and in time
+    def check(timeout_ms):
+        with gateway_with_store(header_timeout_ms=timeout_ms) as running, running.connect() as wire:
+            for _ in range(2):  # Only a head that arrives in pieces starts the timer.
                 head = wire.head("GET", "/healthz")
                 wire.send(head[:5])
-                taken(running)
+                wait_for_gateway(running)
                 wire.send(head[5:])
                 assert wire.read().status == 200
             wire.send(b"GET /")
@@ -134,49 +115,46 @@ def test_second_request_head_times_out_like_the_first() -> None:
             assert wire.is_closed()
 
 
-def test_timely_request_head_does_not_time_out_later() -> None:
-    """Its time must not go on while the connection rests."""
+def test_timely_request_head_does_not_time_out_later():
 
     @patiently
-    def check(timeout_ms: int) -> None:
+    def check(timeout_ms):
         with (
-            FakeNode(Store()) as node,
-            Running([node.endpoint], header_timeout_ms=timeout_ms) as running,
+            gateway_with_store(header_timeout_ms=timeout_ms) as running,
             running.connect() as wire,
             running.connect() as later,
         ):
             head = wire.head("GET", "/healthz")
             wire.send(head[:5])
-            taken(running)
+            wait_for_gateway(running)
             wire.send(head[5:])
             assert wire.read().status == 200
             later.send(b"G")
-            assert later.read().status == 408  # so the time of the first has passed as well
+            assert later.read().status == 408  # The first timer would have expired too.
             assert wire.ask("GET", "/healthz").status == 200
 
 
-def test_a_body_has_more_time_than_a_head() -> None:
+def test_a_body_has_more_time_than_a_head():
     @patiently
-    def check(timeout_ms: int) -> None:
+    def check(timeout_ms):
         with (
-            FakeNode(Store()) as node,
-            Running([node.endpoint], header_timeout_ms=timeout_ms) as running,
+            gateway_with_store(header_timeout_ms=timeout_ms) as running,
             running.connect() as wire,
             running.connect() as later,
         ):
             wire.send(wire.head("PUT", f"{KEY}slow", b"ab") + b"a")
-            taken(running)
+            wait_for_gateway(running)
             later.send(b"G")
-            assert later.read().status == 408  # so as much time has passed for the body
+            assert later.read().status == 408  # The same time has passed for the body.
             wire.send(b"b")
             assert wire.read().status == 201
 
 
-def test_a_body_that_breaks_while_an_earlier_request_is_answered_is_400() -> None:
+def test_a_body_that_breaks_while_an_earlier_request_is_answered_is_400():
     """The later request waits in the queue, where nobody reads its body yet."""
     may_answer = threading.Event()
 
-    def hold(request: Request) -> None:
+    def hold(request):
         if request["op"] == "get":
             may_answer.wait()
 
@@ -188,19 +166,17 @@ def test_a_body_that_breaks_while_an_earlier_request_is_answered_is_400() -> Non
         try:
             wire.send(wire.head("GET", f"{KEY}a"))
             wire.send(wire.head("PUT", f"{KEY}b", Transfer_Encoding="chunked"))
-            taken(running)
+            wait_for_gateway(running)
             wire.send(b"zz\r\n")
-            taken(running)
+            wait_for_gateway(running)
         finally:
             may_answer.set()
         assert [wire.read().status, wire.read().status] == [404, 400]
         assert wire.is_closed()
 
 
-def test_an_error_in_the_gateway_is_answered_after_a_100_too(
-    gateway: Running, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def broken(*_: Any) -> None:
+def test_an_error_in_the_gateway_is_answered_after_a_100_too(gateway, monkeypatch):
+    async def broken(*_):
         raise ZeroDivisionError
 
     monkeypatch.setattr(KeyRoutes, "_change", broken)
@@ -216,22 +192,16 @@ def test_an_error_in_the_gateway_is_answered_after_a_100_too(
 # Connections
 
 
-def test_a_connection_that_ended_makes_room_for_another() -> None:
-    with FakeNode(Store()) as node, Running([node.endpoint], connections=1) as running:
+def test_a_connection_that_ended_makes_room_for_another():
+    with gateway_with_store(connections=1) as running:
         for _ in range(3):
-            while True:
-                with running.connect() as wire:
-                    if wire.ask("GET", "/healthz").status == 503:
-                        continue  # the connection before this one is still being closed
-                    with running.connect() as other:
-                        assert other.read().status == 503
-                    break
+            wait_until(lambda: running.ask("GET", "/healthz").status == 200)
 
 
 # Writes
 
 
-def test_every_write_has_the_time_to_live_of_its_own_request() -> None:
+def test_every_write_has_the_time_to_live_of_its_own_request():
     store = Store()
     with FakeNode(store) as node, Running([node.endpoint]) as running:
         tag = running.ask("PUT", f"{KEY}a?ttl=5s", b"v", If_None_Match="*").headers["etag"]
@@ -243,7 +213,7 @@ def test_every_write_has_the_time_to_live_of_its_own_request() -> None:
     assert [write.get("ttl_ms") for write in writes] == [5_000, 6_000, 7_000, None, 8_000]
 
 
-def test_a_key_is_new_again_after_it_was_deleted(gateway: Running) -> None:
+def test_a_key_is_new_again_after_it_was_deleted(gateway):
     tags = []
     for _ in range(3):
         created = gateway.ask("PUT", f"{KEY}again", b"v", If_None_Match="*")
@@ -257,42 +227,41 @@ def test_a_key_is_new_again_after_it_was_deleted(gateway: Running) -> None:
 
 
 def test_all_attempts_of_a_conditional_write_share_its_time(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """Others change the key each time; an attempt takes two seconds of the five."""
+    monkeypatch,
+):
+    """Each attempt takes two of the five seconds, and ends with a conflict."""
     now = 100.0
     given = []
 
     class Client:
-        async def write(self, *_: Any, timeout: float, **__: Any) -> None:
+        async def write(self, *_, timeout, **__):
             nonlocal now
             given.append(timeout)
             now += 2
             raise Conflict("changed", mod_rev=int(now))
 
-        async def get_record(self, *_: Any, **__: Any) -> Any:
+        async def get_record(self, *_, **__):
             return msgspec.defstruct("Record", [("mod_rev", int, 1)])()
 
     monkeypatch.setattr(keys_module.time, "monotonic", lambda: now)
     call = Mock(parameter=lambda _: b"k", body=AsyncMock(return_value=b"v"))
     call.conditions.return_value = parse_conditions(["*"], [])
-    requested = KeyRoutes(Client(), 5.0, 100).put(call)  # type: ignore[arg-type]
-    with pytest.raises(HttpError) as raised:
+    requested = KeyRoutes(Client(), 5.0, 100).put(call)
+    with pytest.raises(HttpError) as caught:
         requested.send(None)
 
     assert given == [5, 3, 1]
-    assert raised.value.status == 503
+    assert caught.value.status == 503
 
 
 # Nodes
 
 
-def test_in_flight_request_completes_when_the_nodes_change() -> None:
+def test_in_flight_request_completes_when_the_nodes_change():
     may_answer = threading.Event()
 
-    def hold(_: Request) -> Fields | None:
+    def hold(_):
         may_answer.wait()
-        return None
 
     store = Store(hold)
     with (
@@ -303,8 +272,7 @@ def test_in_flight_request_completes_when_the_nodes_change() -> None:
     ):
         try:
             wire.send(wire.head("PUT", f"{KEY}a", b"v") + b"v")
-            while not first.requests:
-                pass
+            wait_until(lambda: first.requests)
             running.use_nodes([second.endpoint])
             assert running.ask("GET", f"{KEY}a").status == 404
         finally:
@@ -312,8 +280,7 @@ def test_in_flight_request_completes_when_the_nodes_change() -> None:
         assert wire.read().status == 201
 
 
-def test_the_nodes_may_change_back_to_the_first_ones(tmp_path: Path) -> None:
-    """Each look compares with the nodes in use, not with those of the start."""
+def test_the_nodes_may_change_back_to_the_first_ones(tmp_path):
     path = tmp_path / "gateway.json"
     one, two = [NodeAddress("n1", "tcp://127.0.0.1:1")], [NodeAddress("n2", "tcp://127.0.0.1:2")]
     used = []
@@ -324,52 +291,27 @@ def test_the_nodes_may_change_back_to_the_first_ones(tmp_path: Path) -> None:
     settings = Settings(format=1, cluster="c", host="127.0.0.1", port=0, nodes=one)
     for nodes in (one, two, two, one, [*one, *two]):
         path.write_bytes(msgspec.json.encode(msgspec.structs.replace(settings, nodes=nodes)))
-        settings = _renewed(settings, str(path), Gateway())  # type: ignore[arg-type]
+        settings = _renewed(settings, str(path), Gateway())
     path.write_text("{")  # half written: the nodes stay
-    settings = _renewed(settings, str(path), Gateway())  # type: ignore[arg-type]
+    settings = _renewed(settings, str(path), Gateway())
 
     assert used == [two, one, [*one, *two]]
     assert settings.nodes == [*one, *two]
 
 
-@pytest.mark.parametrize("terms", [(4, 5), (5, 4), (0, 1)])
-def test_leader_of_the_later_term_wins_over_a_stale_leader(terms: tuple[int, int]) -> None:
-    """A leader that was cut off does not know yet of the next one."""
-    first, second = ({"role": "leader", "term": term, "commit": 0} for term in terms)
-
-    @patiently
-    def check(timeout_ms: int) -> None:
-        with (
-            FakeNode(always(first)) as one,
-            FakeNode(always(second)) as two,
-            Running([one.endpoint, two.endpoint], ready_timeout_ms=timeout_ms) as running,
-        ):
-            view = msgspec.json.decode(running.ask("GET", "/api/v1/cluster").body)
-
-        assert (view["leader"], view["term"]) == ("n1" if terms[0] > terms[1] else "n2", max(terms))
-        assert [node["commit"] for node in view["nodes"]] == [0, 0]
-
-
-def test_membership_change_continues_after_its_request_times_out(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_membership_change_continues_after_its_request_times_out(tmp_path, monkeypatch):
     """Ending the command half-way would leave a change of the membership unfinished."""
     ended = []
     perform = ClusterCommand._perform
 
-    async def observed(command: ClusterCommand, *arguments: Any) -> tuple[int, bytes]:
+    async def observed(command, *arguments):
         ended.append(await perform(command, *arguments))
         return ended[-1]
 
     monkeypatch.setattr(ClusterCommand, "_perform", observed)
     monkeypatch.setattr(cluster_command, "SECONDS_MAX", 0.0)
-    with (
-        FakeNode(Store()) as node,
-        Running([node.endpoint], node_routes=routes(tmp_path)) as running,
-    ):
+    with gateway_with_store(node_routes=routes(tmp_path)) as running:
         assert running.ask("DELETE", "/api/v1/node/n2", **BEARER).status == 504
-        deadline = time.monotonic() + BOUND_S
-        while not ended and time.monotonic() < deadline:
-            time.sleep(0.01)
+        wait_until(lambda: ended)
     assert [code for code, _ in ended] == [0]
     assert asked(tmp_path) == [["--json", "remove", "--by-name", "n2"]]

@@ -1,16 +1,16 @@
 """Every route with every role, and with every setting that decides who may use it."""
 
 import json
-import time
 
 import msgspec
 import pytest
 
 from raftcache.gateway.api.routes import Route
+from raftcache.gateway.http import event_streams
 from tests.raftcache.gateway.fake_command import TOKEN, asked, routes
 from tests.raftcache.gateway.route_roles import ADMINISTRATION, ALL, PARAMETERS, PUBLIC, WRITING
 from tests.raftcache.gateway.tokens import TOKENS, gateway_with, write_tokens
-from tests.support.waiting import BOUND_S
+from tests.support.waiting import wait_until
 
 
 def refusals(running, token, wanted=ALL):
@@ -35,6 +35,13 @@ def test_the_role_of_every_route_is_tested(gateway):
     paths = json.loads(gateway.ask("GET", "/openapi.json").body)["paths"]
 
     assert {f"{method.upper()} {path}" for path in paths for method in paths[path]} == ALL
+
+
+def test_a_web_page_cannot_use_open_administration(tmp_path):
+    with gateway_with(tmp_path, routes(tmp_path, "open"), has_tokens=False) as (running, _):
+        for header in ({"Origin": "http://other.example"}, {"Host": "other.example"}):
+            assert running.ask("DELETE", "/api/v1/node/n2", **header).status == 403
+            assert running.ask("GET", "/", **header).status == 403
 
 
 def test_a_route_cannot_be_defined_without_a_role():
@@ -104,7 +111,8 @@ def test_openapi_names_the_routes_that_need_a_token(tmp_path, has_tokens):
 
 
 @pytest.mark.parametrize("path", ["/api/v1/watch", "/api/v1/events"])
-def test_a_stream_ends_when_its_token_is_removed(tmp_path, path):
+def test_a_stream_ends_when_its_token_is_removed(tmp_path, path, monkeypatch):
+    monkeypatch.setattr(event_streams, "ADMIT_SECONDS", 0.01)
     with (
         gateway_with(tmp_path, routes(tmp_path), has_tokens=True) as (running, _),
         running.connect() as wire,
@@ -113,8 +121,9 @@ def test_a_stream_ends_when_its_token_is_removed(tmp_path, path):
 
         write_tokens(tmp_path, {"read": TOKENS["write"]})
 
-        deadline = time.monotonic() + BOUND_S
-        assert all(time.monotonic() < deadline for _ in wire.lines())
+        lines = wire.lines()
+        wait_until(lambda: next(lines, None) is None, "the stream ends", pause_s=0)
+        assert running.ask("GET", path, Authorization=f"Bearer {TOKENS['read']}").status == 401
 
 
 @pytest.mark.parametrize("has_tokens", [True, False])
@@ -124,7 +133,7 @@ def test_a_request_with_two_tokens_is_refused(tmp_path, has_tokens):
     with gateway_with(tmp_path, routes(tmp_path), has_tokens=has_tokens) as (running, _):
         twice = running.ask("GET", "/api/v1/command", Authorization=value, authorization=value)
         once = running.ask(
-            "GET", "/api/v1/command", authorization=value.replace("Bearer", "bEARER")
+            "GET", "/api/v1/command", authorization=value.replace("Bearer", "bEARER  ")
         )
 
     assert (twice.status, once.status) == (401, 200)

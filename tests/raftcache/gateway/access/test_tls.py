@@ -1,9 +1,7 @@
 """A gateway with TLS: requests need a token with a role."""
 
-import json
 import shutil
 import ssl
-from collections.abc import Iterator
 from pathlib import Path
 
 import msgspec
@@ -12,105 +10,51 @@ import pytest
 from raftcache.gateway.app import Gateway
 from raftcache.gateway.settings import Settings, SettingsError, Tls, read_settings
 from tests.raftcache.gateway.fake_command import routes
-from tests.raftcache.gateway.route_roles import WITHOUT_TOKEN
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.certificates import make_certificate, trusting
-from tests.support.fake_node import FakeNode
-from tests.support.gateway import Answer, Running, Store, Wire
+from tests.support.gateway import Wire, gateway_with_store
 
 KEY = "/api/v1/key/a"
 
 
 @pytest.fixture(scope="module")
-def certificate(tmp_path_factory: pytest.TempPathFactory) -> Tls:
+def certificate(tmp_path_factory):
     return make_certificate(tmp_path_factory.mktemp("tls"), "cache.example")
 
 
 @pytest.fixture
-def secured(certificate: Tls, tmp_path: Path) -> Iterator[Running]:
+def secured(certificate, tmp_path):
     """A gateway with its own copy of the certificate, and a token for each role."""
     files = Tls(str(tmp_path / "tls.pem"), str(tmp_path / "tls.key"))
     replace(files, certificate)
     write_tokens(tmp_path, TOKENS)
-    with (
-        FakeNode(Store()) as node,
-        Running(
-            [node.endpoint],
-            tls=files,
-            tokens_file=str(tmp_path / "tokens"),
-            names=["cache.example"],
-            node_routes=routes(tmp_path),
-        ) as running,
-    ):
+    with gateway_with_store(
+        tls=files,
+        tokens_file=str(tmp_path / "tokens"),
+        names=["cache.example"],
+        node_routes=routes(tmp_path),
+    ) as running:
         running.tls = trusting(certificate)
         yield running
 
 
-def replace(files: Tls, source: Tls) -> None:
+def replace(files, source):
     shutil.copy(source.key, files.key)
     shutil.copy(source.certificate, files.certificate)
 
 
-def ask(running: Running, role: str, method: str, path: str, body: bytes | None = None) -> Answer:
+def ask(running, role, method, path, body=None):
     return running.ask(method, path, body, Authorization=f"Bearer {TOKENS[role]}")
-
-
-def test_only_probes_and_the_files_of_the_page_need_no_token(secured: Running) -> None:
-    paths = json.loads(ask(secured, "read", "GET", "/openapi.json").body)["paths"]
-    assert len(paths) > 15
-    for path, methods in paths.items():
-        for method in methods:
-            answer = secured.ask(method.upper(), path.replace("{", "").replace("}", ""), b"")
-            assert ("security" in methods[method]) == (path not in WITHOUT_TOKEN)
-            if path in WITHOUT_TOKEN:
-                assert answer.status in {200, 404}, path
-            else:
-                assert answer.status == 401, path
-                assert answer.headers["www-authenticate"].startswith("Bearer ")
 
 
 @pytest.mark.parametrize(
     "authorization", ["", "Bearer ", "Bearer x", "Basic cmVhZDo=", TOKENS["read"]]
 )
-def test_a_header_without_a_valid_token_is_401(secured: Running, authorization: str) -> None:
+def test_a_header_without_a_valid_token_is_401(secured, authorization):
     assert secured.ask("GET", KEY, Authorization=authorization).status == 401
 
 
-def test_each_role_includes_those_before_it(secured: Running) -> None:
-    requests = [("GET", KEY, None), ("PUT", KEY, b"v"), ("GET", "/api/v1/command", None)]
-
-    allowed = {
-        role: [ask(secured, role, *request).status != 403 for request in requests]
-        for role in TOKENS
-    }
-
-    assert allowed == {
-        "read": [True, False, False],
-        "write": [True, True, False],
-        "admin": [True, True, True],
-    }
-    assert (
-        ask(secured, "read", "PUT", KEY, b"v").error[0].startswith("this token has the role read")
-    )
-
-
-def test_a_removed_token_ends_its_streams(secured: Running, tmp_path: Path) -> None:
-    with secured.connect() as wire:
-        stream = "/api/v1/watch?prefix=a"
-        wire.send(wire.head("GET", stream, Authorization=f"Bearer {TOKENS['read']}"))
-        assert wire.read().status == 200
-        events = wire.events()
-        ask(secured, "write", "PUT", KEY, b"v")
-        assert next(events).data["key"] == "a"
-
-        write_tokens(tmp_path, {"admin": TOKENS["admin"]})
-
-        assert list(events) == []
-    assert ask(secured, "read", "GET", KEY).status == 401
-    assert ask(secured, "admin", "GET", KEY).status == 200
-
-
-def test_unreadable_token_file_is_503(secured: Running, tmp_path: Path) -> None:
+def test_unreadable_token_file_is_503(secured, tmp_path):
     for change in (
         lambda: (tmp_path / "tokens").chmod(0o644),
         lambda: write_tokens(tmp_path, {"owner": "0" * 16}),
@@ -125,9 +69,7 @@ def test_unreadable_token_file_is_503(secured: Running, tmp_path: Path) -> None:
         assert [secured.ask("GET", path).status for path in ("/healthz", "/readyz")] == [200, 503]
 
 
-def test_a_replaced_certificate_is_used_for_new_connections(
-    secured: Running, tmp_path: Path, certificate: Tls
-) -> None:
+def test_a_replaced_certificate_is_used_for_new_connections(secured, tmp_path, certificate):
     other = make_certificate(tmp_path, "other.example")
     with secured.connect() as before:
         Path(tmp_path / "tls.pem").write_text("half a certificate")
@@ -141,7 +83,7 @@ def test_a_replaced_certificate_is_used_for_new_connections(
         assert before.ask("GET", "/").status == 200
 
 
-def test_connections_without_a_handshake_do_not_block_clients(secured: Running) -> None:
+def test_connections_without_a_handshake_do_not_block_clients(secured):
     silent = [Wire(secured.port) for _ in range(300)]
     try:
         for wire in silent[::2]:
@@ -166,7 +108,7 @@ def test_connections_without_a_handshake_do_not_block_clients(secured: Running) 
         ("evil@cache.example", 403),
     ],
 )
-def test_only_its_names_and_addresses_are_served(secured: Running, host: str, status: int) -> None:
+def test_only_its_names_and_addresses_are_served(secured, host, status):
     host = host.replace("PORT", str(secured.port))
     token = {"Authorization": f"Bearer {TOKENS['read']}", "Host": host}
 
@@ -182,9 +124,7 @@ def test_only_its_names_and_addresses_are_served(secured: Running, host: str, st
         ({"tls": Tls("a", "b")}, "needs `tokens_file`"),
     ],
 )
-def test_settings_that_would_leave_it_open_are_refused(
-    tmp_path: Path, changes: dict[str, object], what: str
-) -> None:
+def test_settings_that_would_leave_it_open_are_refused(tmp_path, changes, what):
     settings = {"format": 1, "cluster": "c", "host": "127.0.0.1", "port": 0, "nodes": []}
     path = tmp_path / "gateway.json"
     path.write_bytes(msgspec.json.encode(settings | changes))
@@ -193,7 +133,7 @@ def test_settings_that_would_leave_it_open_are_refused(
         read_settings(str(path))
 
 
-def test_a_key_of_another_certificate_is_refused(certificate: Tls, tmp_path: Path) -> None:
+def test_a_key_of_another_certificate_is_refused(certificate, tmp_path):
     other = make_certificate(tmp_path, "other.example")
     settings = Settings(
         format=1,

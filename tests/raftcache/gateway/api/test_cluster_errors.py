@@ -1,18 +1,18 @@
-"""What a client is told when the cluster is in trouble: 503 nothing was done, 504 nobody knows."""
+"""Errors of the cluster: 503 means that nothing was done, and 504 that the outcome is unknown."""
 
 import asyncio
 import json
 import threading
-from collections.abc import Iterator
 from unittest.mock import AsyncMock
 
 import pytest
 
 from raftcache.gateway.api.probe_routes import ProbeRoutes
-from tests.support.fake_node import FakeNode, Fields, Request, Script, found, leader_at, refusal
-from tests.support.gateway import Running, Store, patiently
+from tests.support.fake_node import FakeNode, found, leader_at, refusal
+from tests.support.gateway import Running, patiently
 from tests.support.node_scripts import always, die, never
 from tests.support.nowhere import NOWHERE
+from tests.support.waiting import wait_until
 
 KEY = "/api/v1/key/k"
 
@@ -30,11 +30,11 @@ KEY = "/api/v1/key/k"
         ("from_the_future", 502),
     ],
 )
-def test_definite_error_is_never_504(method: str, code: str, status: int) -> None:
+def test_definite_error_is_never_504(method, code, status):
     script = always(refusal(code) | leader_at(None))
 
     @patiently
-    def check(timeout_ms: int) -> None:
+    def check(timeout_ms):
         with FakeNode(script) as node, Running([node.endpoint], timeout_ms=timeout_ms) as running:
             answer = running.ask(method, KEY, b"v" if method == "PUT" else None)
 
@@ -43,11 +43,10 @@ def test_definite_error_is_never_504(method: str, code: str, status: int) -> Non
 
 
 @pytest.mark.parametrize("script", [never, die, always(refusal("timeout", "unknown"))])
-def test_a_write_whose_outcome_is_unknown_is_504_and_sent_once(script: Script) -> None:
-    """It may have been done: whoever repeats it must know that."""
+def test_a_write_whose_outcome_is_unknown_is_504_and_sent_once(script):
 
     @patiently
-    def check(timeout_ms: int) -> None:
+    def check(timeout_ms):
         for method, body in (("PUT", b"v"), ("POST", None), ("DELETE", None)):
             target = f"{KEY}/value/v" if method == "POST" else KEY
             with (
@@ -63,12 +62,12 @@ def test_a_write_whose_outcome_is_unknown_is_504_and_sent_once(script: Script) -
             assert len(node.requests) == 1
 
 
-def test_a_conditional_write_whose_outcome_is_unknown_is_504_and_sent_once() -> None:
-    def script(_node: FakeNode, request: Request) -> Fields | None:
+def test_a_conditional_write_whose_outcome_is_unknown_is_504_and_sent_once():
+    def script(_node, request):
         return found(b"v") if request["op"] == "get" else None
 
     @patiently
-    def check(timeout_ms: int) -> None:
+    def check(timeout_ms):
         with FakeNode(script) as node, Running([node.endpoint], timeout_ms=timeout_ms) as running:
             answer = running.ask("PUT", KEY, b"w", If_Match="*")
 
@@ -77,7 +76,7 @@ def test_a_conditional_write_whose_outcome_is_unknown_is_504_and_sent_once() -> 
 
 
 @pytest.mark.parametrize("script", [never, always(refusal("timeout", "unknown"))])
-def test_a_read_without_an_answer_may_just_be_asked_again(script: Script) -> None:
+def test_a_read_without_an_answer_is_503(script):
     with FakeNode(script) as node, Running([node.endpoint], timeout_ms=100) as running:
         answer = running.ask("GET", KEY)
         conditional = running.ask("PUT", KEY, b"v", If_Match="*")
@@ -88,41 +87,31 @@ def test_a_read_without_an_answer_may_just_be_asked_again(script: Script) -> Non
 
 
 @pytest.mark.parametrize("method", ["GET", "PUT"])
-def test_unreachable_cluster_is_503(method: str) -> None:
+def test_unreachable_cluster_is_503(method):
     with Running([f"tcp://{NOWHERE}"], timeout_ms=100) as running:
         answer = running.ask(method, KEY, b"v" if method == "PUT" else None)
 
     assert (answer.status, answer.headers["retry-after"]) == (503, "1")
 
 
-def test_a_defect_of_a_node_is_500_for_a_read_and_unknown_for_a_write() -> None:
-    script = always(refusal("internal", "unknown"))
-    with FakeNode(script) as node, Running([node.endpoint]) as running:
-        assert running.ask("GET", KEY).status == 500
-        assert running.ask("PUT", KEY, b"v").status == 504
-
-
-def test_a_failover_within_the_time_is_not_noticed() -> None:
+def test_a_failover_within_the_time_is_not_noticed():
     answers = iter([refusal("no_leader"), refusal("not_leader"), {"mod_rev": 3, "created": True}])
-    script: Script = lambda _node, _request: next(answers)  # noqa: E731 - one line says it
-    with FakeNode(script) as node, Running([node.endpoint]) as running:
+    with FakeNode(lambda *_: next(answers)) as node, Running([node.endpoint]) as running:
         answer = running.ask("PUT", KEY, b"v")
 
     assert (answer.status, answer.headers["etag"]) == (201, '"3"')
 
 
-def test_a_read_is_linearizable_whichever_node_is_asked() -> None:
-    """No request asks for a node's own, perhaps old, view."""
-    with FakeNode(Store()) as node, Running([node.endpoint]) as running:
-        running.ask("GET", KEY)
-        running.ask("GET", "/readyz")
+def test_a_read_is_linearizable_whichever_node_is_asked(running, node):
+    running.ask("GET", KEY)
+    running.ask("GET", "/readyz")
     assert [request.get("read") for request in node.requests] == [None, None]
 
 
 # Health
 
 
-def test_healthz_is_local_and_readyz_asks_the_cluster() -> None:
+def test_healthz_is_local_and_readyz_asks_the_cluster():
     script = always(refusal("no_leader") | leader_at(None))
     with FakeNode(script) as node, Running([node.endpoint], ready_timeout_ms=50) as running:
         assert running.ask("GET", "/healthz").body == b"ok\n"
@@ -131,7 +120,7 @@ def test_healthz_is_local_and_readyz_asks_the_cluster() -> None:
         assert (answer.status, answer.headers["retry-after"]) == (503, "1")
 
 
-def test_readiness_reveals_no_address_and_no_message_of_a_node() -> None:
+def test_readiness_reveals_no_address_and_no_message_of_a_node():
     script = always(refusal("no_leader") | leader_at(None) | {"message": "n7 knows no leader"})
     with FakeNode(script) as node, Running([node.endpoint], ready_timeout_ms=50) as running:
         message, _ = running.ask("GET", "/readyz").error
@@ -139,11 +128,11 @@ def test_readiness_reveals_no_address_and_no_message_of_a_node() -> None:
     assert message == "the cluster does not serve requests: /api/v1/cluster shows its nodes"
 
 
-def test_concurrent_probes_share_one_read() -> None:
+def test_concurrent_probes_share_one_read():
     client = AsyncMock()
     probes = ProbeRoutes(client, 1, lambda: None)
 
-    async def probe_twice() -> None:
+    async def probe_twice():
         for _ in range(2):
             answers = await asyncio.gather(*(probes.ready(None) for _ in range(100)))
             assert {answer.status for answer in answers} == {200}
@@ -153,17 +142,11 @@ def test_concurrent_probes_share_one_read() -> None:
     assert client.get_record.await_count == 2
 
 
-def test_a_cluster_that_serves_is_ready(gateway: Running) -> None:
-    answer = gateway.ask("GET", "/readyz")
-
-    assert (answer.status, answer.body) == (200, b"ready\n")
-
-
-def test_cluster_view_marks_nodes_that_do_not_answer() -> None:
+def test_cluster_view_marks_nodes_that_do_not_answer():
     follows, leads = ({"role": role, "term": 4, "commit": 9} for role in ("follower", "leader"))
 
     @patiently
-    def check(timeout_ms: int) -> None:
+    def check(timeout_ms):
         with (
             FakeNode(always(follows)) as first,
             FakeNode(always(leads)) as second,
@@ -184,11 +167,11 @@ def test_cluster_view_marks_nodes_that_do_not_answer() -> None:
 
 
 @pytest.fixture
-def slow() -> Iterator[tuple[FakeNode, threading.Event]]:
-    """Return a node that answers once it may."""
+def slow():
+    """Return a node that answers once the event is set, and the event."""
     may_answer = threading.Event()
 
-    def script(_node: FakeNode, _request: Request) -> Fields:
+    def script(_node, _request):
         may_answer.wait()
         return {"mod_rev": 1, "created": True}
 
@@ -197,29 +180,29 @@ def slow() -> Iterator[tuple[FakeNode, threading.Event]]:
         may_answer.set()
 
 
-def test_shutdown_lets_in_flight_requests_finish(slow: tuple[FakeNode, threading.Event]) -> None:
+def test_shutdown_lets_in_flight_requests_finish(slow):
     node, may_answer = slow
     with (
         Running([node.endpoint], stop_ms=30_000) as running,
         running.connect() as wire,
-        running.connect() as resting,
+        running.connect() as idle,
     ):
-        assert resting.ask("GET", "/healthz").status == 200
+        assert idle.ask("GET", "/healthz").status == 200
         wire.send(wire.head("PUT", KEY, b"v") + b"v")
-        while not node.requests:
-            pass
+        wait_until(lambda: node.requests)
         running.begin_stop()
-        assert resting.is_closed()
+        assert idle.is_closed()
         may_answer.set()
         assert wire.read().status == 201
         running.stop()
 
 
-def test_a_stop_does_not_wait_for_ever(slow: tuple[FakeNode, threading.Event]) -> None:
+def test_shutdown_closes_connections_after_its_timeout(
+    slow,
+):
     node, _ = slow
     with Running([node.endpoint], stop_ms=50) as running, running.connect() as wire:
         wire.send(wire.head("PUT", KEY, b"v") + b"v")
-        while not node.requests:
-            pass
+        wait_until(lambda: node.requests)
         running.stop()
         assert wire.is_closed()

@@ -1,30 +1,22 @@
 """Lists of keys, additions, batches and transactions."""
 
 import json
-from collections.abc import Iterator
-from typing import Any
 
 import pytest
 
 from tests.support.fake_node import FakeNode, refusal
-from tests.support.gateway import Answer, Running, Store
+from tests.support.gateway import Running
 
 KEY = "/api/v1/key/"
 KEYS = "/api/v1/keys"
 INCR = "/api/v1/incr/"
 
 
-@pytest.fixture
-def running() -> Iterator[Running]:
-    with FakeNode(Store()) as node, Running([node.endpoint]) as running:
-        yield running
-
-
-def post(running: Running, path: str, document: Any) -> Answer:
+def post(running, path, document):
     return running.ask("POST", f"/api/v1/{path}", json.dumps(document).encode())
 
 
-def test_keys_are_listed_in_pages_of_one_state(running: Running) -> None:
+def test_keys_are_listed_in_pages_of_one_state(running):
     for key in ("a%2F1", "a%2F2", "a%2F%FF", "b"):
         running.ask("PUT", KEY + key, b"v")
     first = json.loads(running.ask("GET", f"{KEYS}?prefix=a/&limit=2&values=true").body)
@@ -47,14 +39,14 @@ def test_keys_are_listed_in_pages_of_one_state(running: Running) -> None:
     }
 
 
-def test_additions_return_the_sum(running: Running) -> None:
+def test_additions_return_the_sum(running):
     sums = [running.ask("POST", f"{INCR}hits{query}") for query in ("", "?by=5", "?by=-7&ttl=1h")]
 
     assert [json.loads(answer.body) for answer in sums] == [{"value": n} for n in (1, 6, -1)]
 
 
 @pytest.mark.parametrize(("value", "by"), [(b"text", 1), (b"%d" % (2**63 - 1), 1)])
-def test_failed_increment_is_409(running: Running, value: bytes, by: int) -> None:
+def test_failed_increment_is_409(running, value, by):
     running.ask("PUT", f"{KEY}k", value)
 
     answer = running.ask("POST", f"{INCR}k?by={by}")
@@ -63,7 +55,7 @@ def test_failed_increment_is_409(running: Running, value: bytes, by: int) -> Non
     assert answer.error[0].endswith("nothing was changed")
 
 
-def test_each_operation_of_a_batch_has_its_own_result(running: Running) -> None:
+def test_each_operation_of_a_batch_has_its_own_result(running):
     answer = post(
         running,
         "batch",
@@ -103,7 +95,30 @@ def test_each_operation_of_a_batch_has_its_own_result(running: Running) -> None:
     ]
 
 
-def test_a_transaction_executes_one_of_its_branches(running: Running) -> None:
+def test_empty_values_and_zeros_are_reported(running):
+    operations = [
+        {"op": "delete", "key": "a", "if_mod_rev": 7},
+        {"op": "append", "key": "a", "value": ""},
+        {"op": "get", "key": "a"},
+        {"op": "append", "key": "a", "value": "12"},
+        {"op": "append", "key": "a", "value": "0", "offset": 0},
+        {"op": "incr_float", "key": "a", "by": -2.0},
+        {"op": "set", "key": "b", "value": ""},
+        {"op": "copy", "key": "b", "target": "a", "replace": False},
+        {"op": "copy", "key": "b", "target": "a", "move": True},
+    ]
+    fields = ["mod_rev", "size", "value", "size", "size", "value", "ok", "copied", "copied"]
+
+    results = json.loads(post(running, "batch", {"ops": operations}).body)["results"]
+
+    found = [result[field] for result, field in zip(results, fields, strict=True)]
+    assert found == [0, 0, "", 2, 2, 0, True, False, True]
+    [item] = json.loads(running.ask("GET", f"{KEYS}?values=true").body)["keys"]
+    assert (item["key"], item["value"]) == ("a", "")
+    assert json.loads(running.ask("POST", f"{INCR}n?by=0").body) == {"value": 0}
+
+
+def test_a_transaction_executes_one_of_its_branches(running):
     take = {
         "compare": [
             {"key": "lock", "field": "exists", "cmp": "=", "to": False},
@@ -122,7 +137,7 @@ def test_a_transaction_executes_one_of_its_branches(running: Running) -> None:
     assert second["results"][0]["value"] == "me"
 
 
-def test_a_transaction_with_a_failing_operation_changes_nothing(running: Running) -> None:
+def test_a_transaction_with_a_failing_operation_changes_nothing(running):
     running.ask("PUT", f"{KEY}a", b"text")
     operations = [{"op": "set", "key": "b", "value": "v"}, {"op": "incr", "key": "a"}]
 
@@ -145,21 +160,19 @@ def test_a_transaction_with_a_failing_operation_changes_nothing(running: Running
         ("txn", {"or_else": []}),
     ],
 )
-def test_malformed_documents_are_refused_with_an_example(
-    running: Running, path: str, document: Any
-) -> None:
+def test_malformed_documents_are_refused_with_an_example(running, path, document):
     answer = post(running, path, document)
 
     assert answer.status == 400
     assert answer.error[0].startswith("expected a body such as {")
 
 
-def test_whole_numbers_may_have_a_fraction_of_zero(running: Running) -> None:
+def test_whole_numbers_may_have_a_fraction_of_zero(running):
     """As in JSON Schema, and as programs write them that know only one type of numbers."""
     body = b'{"ops": [{"op": "incr", "key": "n", "by": %s}]}'
     headers = {"Content_Type": "application/json"}
 
-    def answer_to(by: bytes) -> tuple[int, bytes]:
+    def answer_to(by):
         answer = running.ask("POST", "/api/v1/batch", body % by, **headers)
         return answer.status, answer.body
 
@@ -171,7 +184,7 @@ def test_whole_numbers_may_have_a_fraction_of_zero(running: Running) -> None:
 
 
 @pytest.mark.parametrize("applied", ["no", "unknown"])
-def test_an_unknown_outcome_of_a_batch_is_504(applied: str) -> None:
+def test_an_unknown_outcome_of_a_batch_is_504(applied):
     code = "timeout" if applied == "unknown" else "overloaded"
     write = {"ops": [{"op": "set", "key": "a", "value": "v"}]}
     read = {"ops": [{"op": "get", "key": "a"}]}
@@ -185,13 +198,13 @@ def test_an_unknown_outcome_of_a_batch_is_504(applied: str) -> None:
 
 
 @pytest.mark.parametrize("at_rev", [2, 2**63 - 1])
-def test_a_revision_of_the_future_is_404(running: Running, at_rev: int) -> None:
+def test_a_revision_of_the_future_is_404(running, at_rev):
     running.ask("PUT", f"{KEY}a", b"v")
 
     assert running.ask("GET", f"{KEYS}?at_rev={at_rev}").status == 404
 
 
-def test_keys_are_listed_in_reverse_and_with_their_time_to_live(running: Running) -> None:
+def test_keys_are_listed_in_reverse_and_with_their_time_to_live(running):
     for path in ("a", "b?ttl=1h", "c"):
         running.ask("PUT", KEY + path, b"v")
 

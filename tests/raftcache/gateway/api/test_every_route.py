@@ -6,7 +6,7 @@ import pytest
 
 from tests.raftcache.gateway.route_roles import PARAMETERS, WRITING_KEYS
 from tests.support.fake_node import FakeNode, refusal
-from tests.support.gateway import Running, Store
+from tests.support.gateway import Running
 from tests.support.waiting import wait_until
 
 SET, GET = {"op": "set", "key": "a", "value": "1"}, {"op": "get", "key": "a"}
@@ -22,23 +22,6 @@ STATUS = [("GET", path, None) for path in ("/api/v1/cluster", "/metrics", "/read
 def ask(running, method, path, document, query="", **headers):
     body = None if document is None else json.dumps(document).encode()
     return running.ask(method, path.format(**PARAMETERS) + query, body, **headers)
-
-
-@pytest.fixture
-def store():
-    return Store()
-
-
-@pytest.fixture
-def node(store):
-    with FakeNode(store) as made:
-        yield made
-
-
-@pytest.fixture
-def running(node):
-    with Running([node.endpoint], timeout_ms=20_000, ready_timeout_ms=20_000) as made:
-        yield made
 
 
 @pytest.mark.parametrize("route", [*WRITES, *READS, *STATUS], ids=str)
@@ -119,10 +102,10 @@ def test_a_list_may_have_1000_operations(node, running, place):
     assert ask(running, "POST", path, {place: [GET] * 1_000}).status == 200
 
 
-@pytest.mark.parametrize("terms", [(2, 3), (3, 2)])
+@pytest.mark.parametrize("terms", [(2, 3), (3, 2), (0, 3)])
 def test_of_two_nodes_that_claim_to_lead_the_one_with_the_higher_term_is_shown(terms):
     def node_with(role, term):
-        return FakeNode(lambda *_: {"role": role, "term": term})
+        return FakeNode(lambda *_: {"role": role, "term": term, "commit": 0})
 
     with (
         node_with("leader", terms[0]) as first,
@@ -138,6 +121,7 @@ def test_of_two_nodes_that_claim_to_lead_the_one_with_the_higher_term_is_shown(t
         shown = wait_until(complete_view, "all nodes answer")
 
     assert (shown["leader"], shown["term"]) == (f"n{terms.index(3) + 1}", 3)
+    assert [one["commit"] for one in shown["nodes"]] == [0, 0, 0]
 
 
 def test_metrics_count_only_writes_without_success_as_failed_proposals(store, running):

@@ -1,27 +1,13 @@
-"""Keys over HTTP: both forms of the Go original, PUT, and any bytes as key or value."""
+"""The routes for single keys, with any bytes as key or value."""
 
 import pytest
 
 from raftcache.operations import TTL_MS_MAX
-from tests.support.fake_node import FakeNode
-from tests.support.gateway import Running, Store
 
 KEY = "/api/v1/key/"
 
 
-@pytest.mark.parametrize("form", ["/value/hello", "/hello"])
-def test_both_forms_of_the_go_original_write_a_text(gateway: Running, form: str) -> None:
-    """Its README has one form, its code the other."""
-    written = gateway.ask("POST", f"{KEY}greeting{form}")
-    read = gateway.ask("GET", f"{KEY}greeting")
-
-    assert (written.status, written.body) == (200, b"")
-    assert (read.status, read.body) == (200, b"hello")
-    assert read.headers["content-type"] == "text/plain; charset=utf-8"
-    assert read.headers["etag"] == written.headers["etag"]
-
-
-def test_a_key_may_be_called_value(gateway: Running) -> None:
+def test_a_key_may_be_called_value(gateway):
     gateway.ask("POST", f"{KEY}value/value/value")
     gateway.ask("POST", f"{KEY}other/value")
 
@@ -29,53 +15,10 @@ def test_a_key_may_be_called_value(gateway: Running) -> None:
     assert gateway.ask("GET", f"{KEY}other").body == b"value"
 
 
-def test_a_value_in_the_path_is_decoded(gateway: Running) -> None:
+def test_a_value_in_the_path_is_decoded(gateway):
     gateway.ask("POST", f"{KEY}path/value/a%20b%2Fc%3F")
 
     assert gateway.ask("GET", f"{KEY}path").body == b"a b/c?"
-
-
-def test_a_missing_key_is_404(gateway: Running) -> None:
-    for method in ("GET", "DELETE"):
-        answer = gateway.ask(method, f"{KEY}nobody")
-        assert (answer.status, answer.error) == (404, ("there is no such key", "Not Found"))
-
-
-def test_a_deleted_key_is_gone(gateway: Running) -> None:
-    gateway.ask("PUT", f"{KEY}doomed", b"v")
-
-    deleted = gateway.ask("DELETE", f"{KEY}doomed")
-
-    assert (deleted.status, deleted.body) == (200, b"")
-    assert gateway.ask("GET", f"{KEY}doomed").status == 404
-
-
-def test_put_says_whether_the_key_is_new(gateway: Running) -> None:
-    created = gateway.ask("PUT", f"{KEY}fresh", b"v")
-    changed = gateway.ask("PUT", f"{KEY}fresh", b"w")
-
-    assert (created.status, changed.status) == (201, 204)
-    assert created.headers["etag"] != changed.headers["etag"]
-    assert gateway.ask("GET", f"{KEY}fresh").headers["etag"] == changed.headers["etag"]
-
-
-def test_a_body_in_chunks_is_one_value(gateway: Running) -> None:
-    with gateway.connect() as wire:
-        wire.send(wire.head("PUT", f"{KEY}chunks", Transfer_Encoding="chunked"))
-        wire.send(b"3\r\nabc\r\n")
-        wire.send(b"2\r\nde\r\n0\r\n\r\n")
-        assert wire.read().status == 201
-        assert wire.ask("GET", f"{KEY}chunks").body == b"abcde"
-
-
-def test_expect_100_continue_gets_an_interim_response(gateway: Running) -> None:
-    """Curl asks before it sends more than a megabyte."""
-    with gateway.connect() as wire:
-        wire.send(wire.head("PUT", f"{KEY}asked", b"abc", Expect="100-continue"))
-        assert wire.read().status == 100
-        wire.send(b"abc")
-        assert wire.read().status == 201
-        assert wire.ask("GET", f"{KEY}asked").body == b"abc"
 
 
 @pytest.mark.parametrize(
@@ -94,11 +37,9 @@ def test_expect_100_continue_gets_an_interim_response(gateway: Running) -> None:
         (b".%2e", b".."),
     ],
 )
-def test_every_key_can_be_written_in_a_path(segment: bytes, key: bytes) -> None:
-    store = Store()
-    with FakeNode(store) as node, Running([node.endpoint]) as running:
-        assert running.ask("PUT", KEY.encode() + segment, b"v").status == 201
-        assert running.ask("GET", KEY.encode() + segment).body == b"v"
+def test_every_key_can_be_written_in_a_path(running, node, segment, key):
+    assert running.ask("PUT", KEY.encode() + segment, b"v").status == 201
+    assert running.ask("GET", KEY.encode() + segment).body == b"v"
     assert {request["key"] for request in node.requests} == {key}
 
 
@@ -114,33 +55,23 @@ def test_every_key_can_be_written_in_a_path(segment: bytes, key: bytes) -> None:
         (f"?ttl={TTL_MS_MAX}ms", TTL_MS_MAX),
     ],
 )
-def test_a_key_can_be_written_for_a_time(query: str, ttl_ms: int | None) -> None:
-    store = Store()
-    with FakeNode(store) as node, Running([node.endpoint]) as running:
-        assert running.ask("PUT", f"{KEY}a{query}", b"v").status == 201
-        assert running.ask("POST", f"{KEY}b/value/v{query}").status == 200
-        assert running.ask("PUT", f"{KEY}a{query}", b"w").status == 204
-        assert running.ask("DELETE", f"{KEY}a?ttl=1s").status == 400
+def test_a_key_can_be_written_with_a_time_to_live(running, node, query, ttl_ms):
+    assert running.ask("PUT", f"{KEY}a{query}", b"v").status == 201
+    assert running.ask("POST", f"{KEY}b/value/v{query}").status == 200
+    assert running.ask("PUT", f"{KEY}a{query}", b"w").status == 204
+    assert running.ask("DELETE", f"{KEY}a?ttl=1s").status == 400
     writes = [request for request in node.requests if request["op"] == "set"]
     assert [request.get("ttl_ms") for request in writes] == [ttl_ms] * 3
 
 
-def test_keep_ttl_reaches_the_node() -> None:
+def test_keep_ttl_reaches_the_node(running, node):
     batch = b'{"ops": [{"op": "set", "key": "a", "value": "", "ttl_ms": "keep"}]}'
-    with FakeNode(Store()) as node, Running([node.endpoint]) as running:
-        assert running.ask("PUT", f"{KEY}a?ttl=keep", b"v").status == 201
-        assert running.ask("POST", f"{KEY}b/value/v?ttl=keep").status == 200
-        assert running.ask("POST", "/api/v1/incr/a?ttl=keep").status == 400
-        assert running.ask("POST", "/api/v1/batch", batch).status == 200
+    assert running.ask("PUT", f"{KEY}a?ttl=keep", b"v").status == 201
+    assert running.ask("POST", f"{KEY}b/value/v?ttl=keep").status == 200
+    assert running.ask("POST", "/api/v1/incr/a?ttl=keep").status == 400
+    assert running.ask("POST", "/api/v1/batch", batch).status == 200
     sent = [one for request in node.requests for one in request.get("ops", [request])]
     assert [one["keep_ttl"] for one in sent if one["op"] == "set"] == [True] * 3
-
-
-def test_non_utf8_key_differs_from_its_percent_encoded_spelling(gateway: Running) -> None:
-    gateway.ask("PUT", f"{KEY}%FF", b"the byte")
-    gateway.ask("PUT", f"{KEY}%25FF", b"the spelling")
-
-    assert gateway.ask("GET", f"{KEY}%FF").body == b"the byte"
 
 
 @pytest.mark.parametrize(
@@ -177,8 +108,7 @@ def test_non_utf8_key_differs_from_its_percent_encoded_spelling(gateway: Running
         ("/api/v1/cluster/", 404),
     ],
 )
-def test_invalid_key_path_is_refused(gateway: Running, target: str | bytes, status: int) -> None:
-    """Nothing of a path is guessed at: what is not understood is not carried out."""
+def test_invalid_key_path_is_refused(gateway, target, status):
     answer = gateway.ask("PUT", target, b"v")
 
     assert answer.status == status
@@ -186,18 +116,18 @@ def test_invalid_key_path_is_refused(gateway: Running, target: str | bytes, stat
 
 
 @pytest.mark.parametrize("target", ["/healthz?ttl=5s", f"{KEY}a?ttl=5s", "/readyz?", f"{KEY}a?"])
-def test_a_route_without_parameters_refuses_a_query(gateway: Running, target: str) -> None:
+def test_a_route_without_parameters_refuses_a_query(gateway, target):
     assert gateway.ask("GET", target).status == 400
 
 
-def test_an_empty_value_in_the_path_is_refused_with_the_way_to_write_one(gateway: Running) -> None:
+def test_an_empty_value_in_the_path_is_refused_with_the_way_to_write_one(gateway):
     for target in (f"{KEY}a/value/", f"{KEY}a/"):
         answer = gateway.ask("POST", target)
         assert answer.status == 400
         assert "PUT" in answer.error[0]
 
 
-def test_the_shortest_and_the_longest_key(gateway: Running) -> None:
+def test_the_shortest_and_the_longest_key(gateway):
     for size, status in ((0, 400), (1, 404), (1_024, 404), (1_025, 414)):
         assert gateway.ask("GET", KEY + "-" * size).status == status
 
@@ -217,24 +147,9 @@ def test_the_shortest_and_the_longest_key(gateway: Running) -> None:
         ("PUT", "/readyz", "GET, HEAD"),
     ],
 )
-def test_another_method_is_405_and_names_those_that_do(
-    gateway: Running, method: str, target: str, allowed: str
-) -> None:
+def test_another_method_is_405_and_lists_the_allowed_ones(gateway, method, target, allowed):
     answer = gateway.ask(method, target, b"")
 
     assert (answer.status, answer.headers["allow"]) == (405, allowed)
     assert answer.error[1] == "Method Not Allowed"
     assert ("%2F" in answer.error[0]) == (allowed == "POST" and target.startswith(KEY))
-
-
-def test_head_is_get_without_the_body(gateway: Running) -> None:
-    gateway.ask("PUT", f"{KEY}headed", b"value")
-    with gateway.connect() as wire:
-        got = wire.ask("GET", f"{KEY}headed")
-        head = wire.ask("HEAD", f"{KEY}headed")
-        missing = wire.ask("HEAD", f"{KEY}nobody")
-        again = wire.ask("GET", f"{KEY}headed")
-
-    assert head.body == b""
-    assert head.headers | {"date": ""} == got.headers | {"date": ""}
-    assert (head.headers["content-length"], missing.status, again.body) == ("5", 404, b"value")

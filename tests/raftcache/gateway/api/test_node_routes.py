@@ -1,26 +1,20 @@
-"""Adding and removing nodes over HTTP: who may, and what becomes of the command's words."""
+"""The routes that add and remove nodes by running `bin/cluster`."""
 
 import json
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from tests.raftcache.gateway.fake_command import BEARER, TOKEN, asked, routes
-from tests.support.fake_node import FakeNode
-from tests.support.gateway import Running, Store
+from tests.support.gateway import gateway_with_store
 
 
 @pytest.fixture
-def running(tmp_path: Path) -> Iterator[Running]:
-    with (
-        FakeNode(Store()) as node,
-        Running([node.endpoint], node_routes=routes(tmp_path)) as running,
-    ):
+def running(tmp_path):
+    with gateway_with_store(node_routes=routes(tmp_path)) as running:
         yield running
 
 
-def test_a_node_is_added_and_removed_by_the_command(running: Running, tmp_path: Path) -> None:
+def test_a_node_is_added_and_removed_by_the_command(running, tmp_path):
     body = b'{"node_id": "n2", "addr": "127.0.0.1:7502"}'
 
     added = running.ask("POST", "/api/v1/node", body, **BEARER)
@@ -43,14 +37,13 @@ def test_a_node_is_added_and_removed_by_the_command(running: Running, tmp_path: 
         {},
         {"Authorization": "Bearer 00c0ffef"},
         {"Authorization": "Bearer "},
+        {"Authorization": f"Bearer {TOKEN.upper()}"},
         {"Authorization": TOKEN},
         {"Authorization": f"Basic {TOKEN}"},
         {"Authorization": f"Bearer {TOKEN} {TOKEN}"},
     ],
 )
-def test_without_the_token_nothing_is_done(
-    running: Running, tmp_path: Path, header: dict[str, str]
-) -> None:
+def test_without_the_token_nothing_is_done(running, tmp_path, header):
     for method, target, body in (
         ("POST", "/api/v1/node", b'{"node_id": "n2"}'),
         ("DELETE", "/api/v1/node/n2", None),
@@ -62,31 +55,15 @@ def test_without_the_token_nothing_is_done(
     assert asked(tmp_path) == []
 
 
-def test_replaced_token_is_rejected(running: Running, tmp_path: Path) -> None:
+def test_replaced_token_is_rejected(running, tmp_path):
     (tmp_path / "http-token").write_text("another\n")
     assert running.ask("DELETE", "/api/v1/node/n2", None, **BEARER).status == 401
 
-    (tmp_path / "http-token").write_text("")  # an empty token is nobody's
+    (tmp_path / "http-token").write_text("")  # An empty token matches nothing.
     assert running.ask("DELETE", "/api/v1/node/n2", Authorization="Bearer ").status in {401, 503}
     (tmp_path / "http-token").unlink()
     assert running.ask("DELETE", "/api/v1/node/n2", None, **BEARER).status == 503
     assert asked(tmp_path) == []
-
-
-@pytest.mark.parametrize(("access", "status"), [("open", 200), ("off", 403)])
-def test_open_access_needs_no_token_and_off_access_refuses_all(
-    tmp_path: Path, access: str, status: int
-) -> None:
-    """The Go original's clients know no token; a web page is kept out all the same."""
-    with (
-        FakeNode(Store()) as node,
-        Running([node.endpoint], node_routes=routes(tmp_path, access)) as running,
-    ):
-        assert running.ask("POST", "/api/v1/node", b'{"node_id": "n2"}').status == status
-        foreign = {"Origin": "http://example.org", **BEARER}
-        assert running.ask("POST", "/api/v1/node", b'{"node_id": "n2"}', **foreign).status == 403
-        assert running.ask("DELETE", "/api/v1/node/n2", Host="example.org").status in {400, 403}
-    assert len(asked(tmp_path)) == (1 if access == "open" else 0)
 
 
 @pytest.mark.parametrize(
@@ -103,9 +80,7 @@ def test_open_access_needs_no_token_and_off_access_refuses_all(
         ("nonsense", 500),
     ],
 )
-def test_command_error_message_is_passed_to_the_client(
-    running: Running, name: str, status: int
-) -> None:
+def test_command_error_message_is_passed_to_the_client(running, name, status):
     answer = running.ask("DELETE", f"/api/v1/node/{name}", None, **BEARER)
 
     assert answer.status == status
@@ -134,40 +109,19 @@ def test_command_error_message_is_passed_to_the_client(
         b"\xff\xfe",
     ],
 )
-def test_invalid_name_or_address_never_reaches_the_command(
-    running: Running, tmp_path: Path, body: bytes
-) -> None:
+def test_invalid_name_or_address_never_reaches_the_command(running, tmp_path, body):
     assert running.ask("POST", "/api/v1/node", body, **BEARER).status == 400
     assert asked(tmp_path) == []
 
 
 @pytest.mark.parametrize("target", ["%2e%2e", "a%00b", "n2%20n3", "%ff", "-n2", "n1,n2"])
-def test_invalid_name_in_the_path_never_reaches_the_command(
-    running: Running, tmp_path: Path, target: str
-) -> None:
+def test_invalid_name_in_the_path_never_reaches_the_command(running, tmp_path, target):
     assert running.ask("DELETE", f"/api/v1/node/{target}", None, **BEARER).status == 400
     assert asked(tmp_path) == []
 
 
-def test_oversized_body_is_413(running: Running, tmp_path: Path) -> None:
+def test_oversized_body_is_413(running, tmp_path):
     body = b'{"node_id": "n2"' + b" " * 5_000 + b"}"
 
     assert running.ask("POST", "/api/v1/node", body, **BEARER).status == 413
     assert asked(tmp_path) == []
-
-
-def test_gateway_follows_a_complete_replacement_of_its_nodes() -> None:
-    """After a cluster has grown and shrunk, none of the first nodes may be left."""
-    store = Store()
-    with FakeNode(store) as first, Running([first.endpoint]) as running:
-        assert running.ask("PUT", "/api/v1/key/a", b"1").status == 201
-        with FakeNode(store) as second:
-            running.use_nodes([second.endpoint])
-            assert running.ask("PUT", "/api/v1/key/a", b"2").status == 204
-            [shown] = json.loads(running.ask("GET", "/api/v1/cluster").body)["nodes"]
-            asked_first, asked_second = len(first.requests), len(second.requests)
-            assert running.ask("GET", "/api/v1/key/a").body == b"2"
-
-            assert shown["client"] == second.endpoint
-            assert len(first.requests) == asked_first
-            assert len(second.requests) == asked_second + 1

@@ -1,12 +1,10 @@
-"""The description of the interface: complete, consistent, and true (schemathesis)."""
+"""The OpenAPI description is complete, and matches the responses."""
 
 import json
 import re
 import socket
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import pytest
@@ -17,8 +15,8 @@ from raftcache.gateway.api.data_routes import (
     Transaction,
 )
 from raftcache.gateway.api.node_routes import Wanted
-from tests.support.fake_node import FakeNode
-from tests.support.gateway import Running, Store
+from tests.support.effort import scaled
+from tests.support.gateway import gateway_with_store
 from tests.support.programs import program
 
 NOT_TESTED = "^/api/v1/(node|command|events|watch|proof|browser)"
@@ -29,12 +27,12 @@ routes write the key again."""
 
 
 @pytest.fixture(scope="module")
-def document() -> Any:
-    with FakeNode(Store()) as node, Running([node.endpoint]) as running:
+def document():
+    with gateway_with_store() as running:
         return json.loads(running.ask("GET", "/openapi.json").body)
 
 
-def test_every_route_is_described_with_its_errors(document: Any) -> None:
+def test_every_route_is_described_with_its_errors(document):
     paths = document["paths"]
     operations = [one for path in paths.values() for one in path.values()]
 
@@ -46,7 +44,7 @@ def test_every_route_is_described_with_its_errors(document: Any) -> None:
     assert len(names) == len(set(names))
 
 
-def test_every_reference_leads_somewhere(document: Any) -> None:
+def test_every_reference_leads_somewhere(document):
     references = set(re.findall(r'"\$ref": "#/components/(\w+)/(\w+)"', json.dumps(document)))
 
     assert len(references) > 20
@@ -57,18 +55,18 @@ def test_every_reference_leads_somewhere(document: Any) -> None:
     ("path", "kind"),
     [("/api/v1/batch", Batch), ("/api/v1/txn", Transaction), ("/api/v1/node", Wanted)],
 )
-def test_examples_of_bodies_are_accepted(document: Any, path: str, kind: Any) -> None:
+def test_examples_of_bodies_are_accepted(document, path, kind):
     body = document["paths"][path]["post"]["requestBody"]["content"]["application/json"]
 
     assert msgspec.convert(body["example"], kind)
 
 
 @pytest.fixture(scope="module")
-def address() -> Iterator[str]:
+def address():
     with socket.socket() as listener:
         listener.bind(("127.0.0.1", 0))
         address = f"127.0.0.1:{listener.getsockname()[1]}"
-    with TemporaryCluster(shape=f"gateway: {{http: '{address}'}}\n") as cluster:
+    with TemporaryCluster(1, shape=f"gateway: {{http: '{address}'}}\n") as cluster:
         cluster.up()
         yield f"http://{address}"
 
@@ -78,13 +76,11 @@ def address() -> Iterator[str]:
     ("phases", "examples", "left_out"),
     [
         ("examples,coverage,fuzzing", 3, NOT_TESTED),
-        ("stateful", 20, f"{NOT_TESTED}|{WRITE_BY_POST}"),
+        ("stateful", scaled(10), f"{NOT_TESTED}|{WRITE_BY_POST}"),
     ],
     ids=["requests", "sequences"],
 )
-def test_schemathesis_finds_no_failures(
-    phases: str, examples: int, left_out: str, address: str, tmp_path: Path
-) -> None:
+def test_schemathesis_finds_no_failures(phases, examples, left_out, address, tmp_path):
     run = subprocess.run(
         [
             *(

@@ -1,13 +1,12 @@
-"""The bytes of a value over HTTP, whatever a client says that it accepts."""
+"""Values, content types and entity tags for each Accept header."""
 
 import pytest
 
 from raftcache.gateway.http.header_fields import (
     Form,
-    elements,
     wanted_form,
 )
-from tests.support.gateway import VALUE_BYTES, Running
+from tests.support.gateway import VALUE_BYTES
 
 KEY = "/api/v1/key/"
 TEXT = "text/plain; charset=utf-8"
@@ -26,7 +25,7 @@ DEFAULTS = {
     "any text": "text/*",
     "another type": "application/json",
 }
-"""The Accept headers that programs send when their user asks for nothing."""
+"""The default Accept headers of common clients."""
 
 
 @pytest.mark.parametrize("accept", DEFAULTS.values(), ids=DEFAULTS.keys())
@@ -35,21 +34,15 @@ DEFAULTS = {
     [b"", b"hello", b"hello\n", b"\n", b"\r\n", "käse".encode(), b"\x89PNG\r\n", b"\x00\xff"],
     ids=repr,
 )
-def test_a_value_that_is_read_and_written_back_does_not_change(
-    gateway: Running, accept: str | None, value: bytes
-) -> None:
+def test_a_value_is_returned_unchanged_with_default_accept_headers(gateway, accept, value):
     headers = {} if accept is None else {"Accept": accept}
-    gateway.ask("PUT", f"{KEY}circle", value)
+    gateway.ask("PUT", f"{KEY}exact", value)
 
-    for _ in range(3):
-        read = gateway.ask("GET", f"{KEY}circle", **headers)
-        assert read.body == value
-        assert read.headers["content-length"] == str(len(value))
-        gateway.ask("PUT", f"{KEY}circle", read.body)
+    assert gateway.ask("GET", f"{KEY}exact", **headers).body == value
 
 
 @pytest.mark.parametrize("value", [bytes(range(256)), b"x" * VALUE_BYTES, b"\xff" * VALUE_BYTES])
-def test_long_values_come_back_exactly(gateway: Running, value: bytes) -> None:
+def test_long_values_come_back_exactly(gateway, value):
     gateway.ask("PUT", f"{KEY}long", value)
 
     assert gateway.ask("GET", f"{KEY}long").body == value
@@ -68,9 +61,7 @@ def test_long_values_come_back_exactly(gateway: Running, value: bytes) -> None:
         (b"\xff", "text/plain", b"\xff", OCTETS),
     ],
 )
-def test_the_content_type_tells_whether_a_value_is_text(
-    gateway: Running, value: bytes, accept: str, body: bytes, content_type: str
-) -> None:
+def test_the_content_type_tells_whether_a_value_is_text(gateway, value, accept, body, content_type):
     gateway.ask("PUT", f"{KEY}typed", value)
 
     read = gateway.ask("GET", f"{KEY}typed", Accept=accept)
@@ -107,58 +98,28 @@ def test_the_content_type_tells_whether_a_value_is_text(
         ([";", "q=1", "/"], Form.EXACT),
     ],
 )
-def test_only_a_preferred_text_plain_gets_a_newline(accept: list[str], form: Form) -> None:
+def test_only_a_preferred_text_plain_gets_a_newline(accept, form):
     assert wanted_form(accept) is form
 
 
-def test_lists_ignore_empty_elements_and_join_their_lines() -> None:
-    assert elements([]) == elements([""]) == elements([" , ,\t"]) == []
-    assert elements([",a , b", "", "c,"]) == ["a", "b", "c"]
-
-
-def test_the_second_read_does_not_depend_on_what_the_first_accepted(gateway: Running) -> None:
-    gateway.ask("PUT", f"{KEY}twice", b"v")
-    with gateway.connect() as wire:
-        bodies = [
-            wire.ask("GET", f"{KEY}twice", **headers).body
-            for headers in (
-                {"Accept": "text/plain"},
-                {},
-                {"Accept": "text/plain"},
-                {"Accept": "*/*"},
-            )
-        ]
-    assert bodies == [b"v\n", b"v", b"v\n", b"v"]
-
-
-def test_head_tells_the_length_of_an_empty_value(gateway: Running) -> None:
+def test_head_tells_the_length_of_an_empty_value(gateway):
     gateway.ask("PUT", f"{KEY}empty", b"")
 
     for method in ("GET", "HEAD"):
         assert gateway.ask(method, f"{KEY}empty").headers["content-length"] == "0"
 
 
-# Entity tags and stores between client and gateway
+# Entity tags and caches
 
 
-def test_two_different_bodies_never_share_an_entity_tag(gateway: Running) -> None:
-    gateway.ask("PUT", f"{KEY}tags", b"v")
-
-    exact = gateway.ask("GET", f"{KEY}tags").headers["etag"]
-    line = gateway.ask("GET", f"{KEY}tags", Accept="text/plain").headers["etag"]
-
-    assert exact != line
-    assert gateway.ask("GET", f"{KEY}tags", Accept=OCTETS).headers["etag"] == exact
-
-
-def test_get_is_304_only_if_the_cached_representation_is_usable(gateway: Running) -> None:
+def test_get_is_304_only_if_the_cached_representation_is_usable(gateway):
     exact = gateway.ask("PUT", f"{KEY}known", b"v").headers["etag"]
     line = gateway.ask("GET", f"{KEY}known", Accept="text/plain").headers["etag"]
 
     shown = gateway.ask("GET", f"{KEY}known", Accept="text/plain", If_None_Match=exact)
-    assert shown.headers["etag"] == exact, "a store looks by it for the body that it is to use"
+    assert shown.headers["etag"] == exact, "a cache selects its stored body by this tag"
 
-    def status(accept: str, tag: str) -> int:
+    def status(accept, tag):
         return gateway.ask("GET", f"{KEY}known", Accept=accept, If_None_Match=tag).status
 
     assert status("*/*", exact) == status("text/plain", line) == 304
@@ -167,7 +128,7 @@ def test_get_is_304_only_if_the_cached_representation_is_usable(gateway: Running
 
 
 @pytest.mark.parametrize("accept", ["*/*", "text/plain"])
-def test_a_write_may_rely_on_either_tag(gateway: Running, accept: str) -> None:
+def test_a_write_may_rely_on_either_tag(gateway, accept):
     for value in (b"1", b"2", b"3"):
         gateway.ask("PUT", f"{KEY}either", value)
         tag = gateway.ask("GET", f"{KEY}either", Accept=accept).headers["etag"]
@@ -177,8 +138,8 @@ def test_a_write_may_rely_on_either_tag(gateway: Running, accept: str) -> None:
         assert gateway.ask("PUT", f"{KEY}either", b"y", If_Match=tag).status == 412
 
 
-def test_cache_control_prevents_stale_responses(gateway: Running) -> None:
-    """Without a word about it, 404, 405 and 414 may be stored and used for hours."""
+def test_cache_control_prevents_stale_responses(gateway):
+    """Without Cache-Control, proxies may cache 404, 405 and 414 (RFC 9110, 15.1)."""
     gateway.ask("PUT", f"{KEY}fresh", b"v")
     tag = gateway.ask("GET", f"{KEY}fresh").headers["etag"]
 

@@ -1,7 +1,6 @@
-"""Changes as Server-Sent Events: complete, in order, and each once, whatever happens between."""
+"""Watches as Server-Sent Events: each change once and in order, also after a reconnection."""
 
 import threading
-from collections.abc import Callable, Iterator
 from itertools import islice
 
 import pytest
@@ -9,15 +8,16 @@ import pytest
 from raftcache.client import Client, Set
 from raftcache.gateway.api import watch_route
 from raftcache.gateway.http import event_streams
-from tests.support.fake_node import FakeNode, Fields, Request, refusal
-from tests.support.gateway import VALUE_BYTES, Running, Store, StreamedEvent, Wire
+from tests.support.fake_node import FakeNode, refusal
+from tests.support.gateway import VALUE_BYTES, Running
 from tests.support.node_scripts import always
+from tests.support.waiting import wait_until
 
 KEY = "/api/v1/key/"
 WATCH = "/api/v1/watch"
 
 
-def watch(wire: Wire, query: str = "", **headers: str) -> Iterator[StreamedEvent]:
+def watch(wire, query="", **headers):
     """Start a watch; return its events."""
     wire.send(wire.head("GET", WATCH + query, **headers))
     answer = wire.read()
@@ -27,59 +27,42 @@ def watch(wire: Wire, query: str = "", **headers: str) -> Iterator[StreamedEvent
     return wire.events()
 
 
-def rows(events: Iterator[StreamedEvent], count: int) -> list[tuple]:
-    """Return the next events in short."""
+def rows(events, count):
+    """Return the next events as tuples."""
     found = [event.data for event in islice(events, count)]
     return [(data["rev"], data["kind"], data["key"], data["value"]) for data in found]
 
 
-@pytest.fixture
-def store() -> Store:
-    return Store()
-
-
-@pytest.fixture
-def endpoint(store: Store) -> Iterator[str]:
-    with FakeNode(store) as node:
-        yield node.endpoint
-
-
-@pytest.fixture
-def running(endpoint: str) -> Iterator[Running]:
-    with Running([endpoint]) as running:
-        yield running
-
-
-def test_changes_are_sent_as_they_happen(running: Running) -> None:
+def test_changes_are_sent_as_they_happen(running):
     with running.connect() as wire:
         running.ask("PUT", f"{KEY}before", b"v")
         events = watch(wire)
         running.ask("PUT", f"{KEY}a", b"one")
         running.ask("PUT", f"{KEY}%FF", b"\xfe")
         running.ask("DELETE", f"{KEY}a")
+        running.ask("PUT", f"{KEY}a", b"")
 
-        assert rows(events, 3) == [
+        assert rows(events, 4) == [
             (2, "set", "a", "one"),
             (3, "set", {"b64": "/w=="}, {"b64": "/g=="}),
             (4, "delete", "a", None),
+            (5, "set", "a", ""),
         ]
 
 
-def test_past_changes_and_a_prefix_can_be_selected(running: Running) -> None:
+def test_past_changes_and_a_prefix_can_be_selected(running):
     for key in ("a/1", "b/1", "a%2F2", "a%2F3"):
         running.ask("PUT", f"{KEY}{key.replace('/', '%2F')}", b"v")
     with running.connect() as wire:
         assert [row[0] for row in rows(watch(wire, "?prefix=a%2F&from_rev=2"), 2)] == [3, 4]
 
 
-def test_a_client_that_is_disconnected_50_times_receives_every_change_once(
-    running: Running, endpoint: str
-) -> None:
-    """Changes go on while it is away, and some connections end in the middle of a transaction."""
+def test_a_client_that_is_disconnected_50_times_receives_every_change_once(running, node):
+    """Writes continue meanwhile, and some connections end within a transaction."""
     writes, keys_of_transactions = 300, ("k", "l", "m")
 
-    def write() -> None:
-        with Client(endpoint, exactly_once=False) as client:
+    def write():
+        with Client(node.endpoint, exactly_once=False) as client:
             for number in range(writes):
                 if number % 3:
                     client.set("k", str(number))
@@ -105,7 +88,7 @@ def test_a_client_that_is_disconnected_50_times_receives_every_change_once(
     assert received == expected
 
 
-def test_a_client_knows_its_position_before_the_first_change(running: Running) -> None:
+def test_a_client_knows_its_position_before_the_first_change(running):
     running.ask("PUT", f"{KEY}before", b"v")
     with running.connect() as wire:
         watch(wire)
@@ -116,9 +99,7 @@ def test_a_client_knows_its_position_before_the_first_change(running: Running) -
         assert rows(events, 1) == [(2, "set", "meanwhile", "v")]
 
 
-def test_the_position_moves_on_without_changes_under_the_prefix(
-    running: Running, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_position_moves_on_without_changes_under_the_prefix(running, monkeypatch):
     """Otherwise the history could end before the client connects again."""
     monkeypatch.setattr(watch_route, "POSITION_SECONDS", 0.01)
     with running.connect() as wire:
@@ -127,9 +108,7 @@ def test_the_position_moves_on_without_changes_under_the_prefix(
         assert "id: 1" in wire.lines()
 
 
-def test_compacted_changes_are_reported_with_the_resume_position(
-    running: Running, store: Store
-) -> None:
+def test_compacted_changes_are_reported_with_the_resume_position(running, store):
     for number in range(3):
         running.ask("PUT", f"{KEY}{number}", b"v")
     store.before = compacted_before(3)
@@ -142,9 +121,7 @@ def test_compacted_changes_are_reported_with_the_resume_position(
         assert rows(events, 1) == [(4, "set", "later", "v")]
 
 
-def test_a_position_of_a_replaced_cluster_is_reported(
-    running: Running, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_position_of_a_replaced_cluster_is_reported(running, monkeypatch):
     """Revisions begin again in a new cluster."""
     monkeypatch.setattr(watch_route, "POSITION_SECONDS", 0.01)
     running.ask("PUT", f"{KEY}a", b"v")
@@ -156,10 +133,10 @@ def test_a_position_of_a_replaced_cluster_is_reported(
         assert rows(events, 1) == [(2, "set", "later", "v")]
 
 
-def compacted_before(oldest: int) -> Callable[[Request], Fields | None]:
-    """Refuse watches from revisions that are older."""
+def compacted_before(oldest):
+    """Return a script that refuses watches from before this revision."""
 
-    def refuse(request: Request) -> Fields | None:
+    def refuse(request):
         if request["op"] == "watch" and request["from_rev"] < oldest:
             return refusal("compacted", oldest=oldest)
         return None
@@ -184,21 +161,19 @@ def compacted_before(oldest: int) -> Callable[[Request], Fields | None]:
         ("", {"Last-Event-ID": str(2**63)}, 400),
     ],
 )
-def test_invalid_watch_position_is_refused(
-    running: Running, query: str, headers: dict[str, str], status: int
-) -> None:
+def test_invalid_watch_position_is_refused(running, query, headers, status):
     answer = running.ask("GET", WATCH + query, **headers)
 
     assert (answer.status, bool(answer.error)) == (status, True)
 
 
-def test_head_is_answered_without_a_stream(running: Running) -> None:
+def test_head_is_answered_without_a_stream(running):
     with running.connect() as wire:
         assert wire.ask("HEAD", WATCH).headers["content-type"] == "text/event-stream"
         assert wire.ask("GET", "/healthz").status == 200
 
 
-def test_a_watch_without_a_leader_is_503() -> None:
+def test_a_watch_without_a_leader_is_503():
     with (
         FakeNode(always(refusal("no_leader"))) as node,
         Running([node.endpoint], timeout_ms=100) as running,
@@ -206,9 +181,7 @@ def test_a_watch_without_a_leader_is_503() -> None:
         assert running.ask("GET", WATCH).status == 503
 
 
-def test_streams_continue_when_the_nodes_change(
-    store: Store, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_streams_continue_when_the_nodes_change(store, monkeypatch):
     monkeypatch.setattr(watch_route, "POSITION_SECONDS", 0.05)
     with (
         FakeNode(store) as first,
@@ -221,28 +194,22 @@ def test_streams_continue_when_the_nodes_change(
         assert rows(events, 1) == [(1, "set", "a", "v")]
         running.use_nodes([second.endpoint])
         running.ask("PUT", f"{KEY}b", b"v")
-        while not any(request["op"] == "watch" for request in second.requests):
-            second.received.acquire()
+        wait_until(lambda: any(request["op"] == "watch" for request in second.requests))
         assert rows(events, 1) == [(2, "set", "b", "v")]
 
 
-def test_streams_are_limited_and_a_closed_one_frees_its_slot(store: Store) -> None:
+def test_streams_are_limited_and_a_closed_one_frees_its_slot(store):
     with FakeNode(store) as node, Running([node.endpoint], streams=1) as running:
         with running.connect() as wire:
             watch(wire)
             refused = running.ask("GET", WATCH)
             assert (refused.status, refused.headers["retry-after"]) == (503, "1")
         with running.connect() as wire:
-            while True:
-                wire.send(wire.head("GET", WATCH))
-                if wire.read().status == 200:
-                    break
+            wait_until(lambda: wire.ask("GET", WATCH).status == 200)
 
 
 @pytest.mark.parametrize("end", ["error before the first event", "HEAD", "bad request"])
-def test_a_stream_that_never_starts_does_not_count_against_the_limit(
-    store: Store, end: str
-) -> None:
+def test_a_stream_that_never_starts_does_not_count_against_the_limit(store, end):
     with FakeNode(store) as node, Running([node.endpoint], streams=1) as running:
         for _ in range(2):
             if end == "HEAD":
@@ -261,25 +228,21 @@ def test_a_stream_that_never_starts_does_not_count_against_the_limit(
             assert "too many" in running.ask("GET", WATCH).error[0]
 
 
-def test_a_stream_without_events_sends_comments(
-    running: Running, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_stream_without_events_sends_comments(running, monkeypatch):
     monkeypatch.setattr(event_streams, "HEARTBEAT_SECONDS", 0.01)
     with running.connect() as wire:
         watch(wire)
         assert ":" in wire.lines()
 
 
-def test_streams_end_when_the_gateway_stops(running: Running) -> None:
+def test_streams_end_when_the_gateway_stops(running):
     with running.connect() as wire:
         events = watch(wire)
         running.begin_stop()
         assert list(events) == []
 
 
-def test_a_client_that_does_not_read_is_disconnected(
-    running: Running, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_client_that_does_not_read_is_disconnected(running, monkeypatch):
     monkeypatch.setattr(event_streams, "STALLED_SECONDS", 0.05)
     with running.connect() as wire:
         watch(wire)

@@ -23,7 +23,7 @@ PRIVATE = {"_current_request", "_messages", "_version", "_waiter"}
 LIMITS = ConnectionLimits(connections=10, header_seconds=10, idle_seconds=75)
 
 
-def test_no_other_private_attribute_is_used() -> None:
+def test_no_other_private_attribute_is_used():
     used: set[str] = set()
     for path in Path(server.__file__).parent.glob("*.py"):
         extends = path == Path(server.__file__)  # Elsewhere, `self` is none of its classes.
@@ -37,18 +37,18 @@ def test_no_other_private_attribute_is_used() -> None:
     assert used & private_names() == PRIVATE
 
 
-def private_names() -> set[str]:
+def private_names():
     """Return the private attributes of aiohttp's classes that the gateway extends or receives."""
     own = {*vars(Connection), *vars(HttpServer)}
     names = {*RequestHandler.__slots__, *dir(RequestHandler), *BaseRequest.ATTRS, *dir(BaseRequest)}
     return {name for name in names if name.startswith("_") and not name.startswith("__")} - own
 
 
-def test_private_framework_attributes_have_the_expected_meaning() -> None:
+def test_private_framework_attributes_have_the_expected_meaning():
     """``_waiter`` waits while no request is there; ``_messages`` are those that were received."""
     seen = []
 
-    async def handle(request: BaseRequest) -> Response:
+    async def handle(request):
         connection = request.protocol
         waiting = connection._waiter is None
         seen.append((request._version, connection._current_request is request, waiting))
@@ -57,7 +57,7 @@ def test_private_framework_attributes_have_the_expected_meaning() -> None:
         request._version = HttpVersion11
         return Response()
 
-    async def run() -> bytes:
+    async def run():
         loop = asyncio.get_running_loop()
         server = await loop.create_server(HttpServer(handle, LIMITS), "127.0.0.1", 0)
         reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())

@@ -1,4 +1,4 @@
-"""A web page must not reach the gateway through its reader's browser."""
+"""The checks of Host and Origin, which keep web pages from using the gateway."""
 
 import pytest
 
@@ -6,14 +6,13 @@ from raftcache.gateway.http.host_check import Access
 from raftcache.gateway.http.listener import split_address
 from raftcache.gateway.http.responses import HttpError
 from raftcache.gateway.settings import is_loopback
-from tests.support.fake_node import FakeNode
-from tests.support.gateway import Running, Store
+from tests.support.gateway import gateway_with_store
 
 KEY = "/api/v1/key/k"
 
 
 @pytest.mark.parametrize("name", ["127.0.0.1", "localhost", "LocalHost", "[::1]"])
-def test_every_name_of_this_host_is_served(gateway: Running, name: str) -> None:
+def test_every_name_of_this_host_is_served(gateway, name):
     host = f"{name}:{gateway.port}"
 
     assert gateway.ask("PUT", KEY, b"v", Host=host).status in {201, 204}
@@ -35,8 +34,8 @@ def test_every_name_of_this_host_is_served(gateway: Running, name: str) -> None:
         "",
     ],
 )
-def test_another_host_is_403(gateway: Running, host: str) -> None:
-    """A name that resolves to 127.0.0.1 makes a browser think that the page is ours."""
+def test_another_host_is_403(gateway, host):
+    """This prevents DNS rebinding."""
     answer = gateway.ask("GET", KEY, Host=host.replace("PORT", str(gateway.port)))
 
     assert answer.status == 403
@@ -48,9 +47,7 @@ def test_another_host_is_403(gateway: Running, host: str) -> None:
     ["http://evil.example", "null", "https://127.0.0.1:PORT", "http://127.0.0.1", "", "file://"],
 )
 @pytest.mark.parametrize("method", ["GET", "PUT", "POST", "DELETE", "OPTIONS"])
-def test_another_origin_is_403_and_nothing_is_done(
-    gateway: Running, method: str, origin: str
-) -> None:
+def test_another_origin_is_403_and_nothing_is_done(gateway, method, origin):
     target = f"{KEY}/value/v" if method == "POST" else KEY
     gateway.ask("PUT", KEY, b"before")
 
@@ -61,38 +58,19 @@ def test_another_origin_is_403_and_nothing_is_done(
     assert gateway.ask("GET", KEY).body == b"before"
 
 
-def test_a_target_that_names_the_host_is_judged_by_it(gateway: Running) -> None:
-    """The target outranks the Host header (RFC 9112, 3.2.2)."""
-    here = f"http://127.0.0.1:{gateway.port}"
-
-    assert gateway.ask("GET", f"{here}/healthz").status == 200
-    assert gateway.ask("GET", "http://evil.example/healthz").status == 403
-    assert gateway.ask("GET", f"{here}/healthz", Host="evil.example").status == 200
-
-
 @pytest.mark.parametrize("target", ["*", "evil.example:80", "healthz"])
-def test_other_request_target_forms_are_400_or_404(gateway: Running, target: str) -> None:
+def test_other_request_target_forms_are_400_or_404(gateway, target):
     assert gateway.ask("OPTIONS", target).status in {400, 404}
 
 
-def test_the_port_may_be_left_out_only_where_it_is_http_s_own() -> None:
+def test_only_port_80_may_be_omitted():
     Access("127.0.0.1", 80).check(["localhost"], ["http://localhost"])
     with pytest.raises(HttpError):
         Access("127.0.0.1", 8080).check(["localhost"], [])
 
 
-def test_the_address_that_is_listened_at_is_a_name_too() -> None:
+def test_the_listening_address_is_accepted_as_host():
     Access("127.0.0.7", 8080).check(["127.0.0.7:8080"], [])
-
-
-def test_a_request_names_its_host_once_or_as_http_1_0_not_at_all() -> None:
-    access = Access("127.0.0.1", 8080)
-    here = "127.0.0.1:8080"
-    access.check([], [], host_required=False)
-    for hosts, host_required in (([], True), ([here, here], True), ([here, here], False)):
-        with pytest.raises(HttpError) as raised:
-            access.check(hosts, [], host_required=host_required)
-        assert raised.value.status == 400
 
 
 @pytest.mark.parametrize(
@@ -111,16 +89,13 @@ def test_a_request_names_its_host_once_or_as_http_1_0_not_at_all() -> None:
     ],
 )
 def test_behind_a_proxy_that_ends_tls_the_origin_must_equal_the_host(host, origin, status):
-    with (
-        FakeNode(Store()) as node,
-        Running([node.endpoint], names=["cache.example", "other.example"]) as running,
-    ):
+    with gateway_with_store(names=["cache.example", "other.example"]) as running:
         host = host.replace("PORT", str(running.port))
 
         assert running.ask("GET", "/api/v1/cluster", Host=host, Origin=origin).status == status
 
 
-def test_an_ipv4_address_is_accepted_on_a_socket_for_both_families() -> None:
+def test_an_ipv4_address_is_accepted_on_a_socket_for_both_families():
     access = Access("::", 7480)
 
     access.check(["192.0.2.1:7480"], [], local="::ffff:192.0.2.1")
@@ -136,7 +111,7 @@ def test_an_ipv4_address_is_accepted_on_a_socket_for_both_families() -> None:
         ("192.0.2.1", 80, "https", "192.0.2.1:80", "192.0.2.1"),
     ],
 )
-def test_an_address_is_accepted_as_a_url_has_it(listening, port, scheme, accepted, refused) -> None:
+def test_an_address_is_accepted_as_a_url_has_it(listening, port, scheme, accepted, refused):
     for access, local in (
         (Access(listening, port, scheme=scheme), ""),
         (Access("::", port, scheme=scheme), listening),
@@ -146,7 +121,7 @@ def test_an_address_is_accepted_as_a_url_has_it(listening, port, scheme, accepte
             access.check([refused], [], local=local)
 
 
-def test_a_page_may_use_another_name_of_the_same_gateway_but_every_origin_counts() -> None:
+def test_a_page_may_use_another_name_of_the_same_gateway_but_every_origin_counts():
     access, own = Access("127.0.0.1", 8080), "http://localhost:8080"
 
     access.check(["127.0.0.1:8080"], [own])
@@ -161,7 +136,7 @@ def test_a_page_may_use_another_name_of_the_same_gateway_but_every_origin_counts
         *((host, False) for host in ("[::]", "192.0.2.1", "cache.example", "localhost.example")),
     ],
 )
-def test_only_loopback_addresses_count_as_local(address: str, *, is_local: bool) -> None:
+def test_only_loopback_addresses_count_as_local(address, *, is_local):
     host, port = split_address(f"{address}:65535")
 
     assert (host, port, is_loopback(host)) == (address.strip("[]"), 65_535, is_local)

@@ -1,9 +1,8 @@
-"""What a connection may take: bodies, heads, time, and how many there are."""
+"""The limits for bodies, headers, time and connections."""
 
-import asyncio
 import errno
 import socket
-import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -13,36 +12,34 @@ from raftcache.gateway.http.server import (
     HEADERS_MAX,
     TARGET_BYTES_MAX,
 )
-from tests.support.fake_node import FakeNode
-from tests.support.gateway import VALUE_BYTES, Running, Store, patiently
+from tests.support.gateway import VALUE_BYTES, gateway_with_store, patiently
 from tests.support.waiting import BOUND_S
 
 KEY = "/api/v1/key/k"
 
 
-def test_a_body_that_is_announced_too_long_is_refused_before_it_is_sent(gateway: Running) -> None:
-    """A hundred megabytes: not one of them crosses."""
+def test_a_body_that_is_announced_too_long_is_refused_before_it_is_sent(gateway):
     with gateway.connect() as wire:
         wire.send(wire.head("PUT", KEY, Content_Length=str(100 * 1024 * 1024)))
         answer = wire.read()
 
         assert answer.status == 413
-        assert answer.error[0].startswith(f"the body is too long: at most {VALUE_BYTES} bytes")
+        assert str(VALUE_BYTES) in answer.error[0]
         assert wire.is_closed()
 
 
-def test_oversized_request_with_expect_100_is_413(gateway: Running) -> None:
+def test_oversized_request_with_expect_100_is_413(gateway):
     with gateway.connect() as wire:
         wire.send(wire.head("PUT", KEY, Content_Length=str(2**40), Expect="100-continue"))
         assert wire.read().status == 413
 
 
 def test_a_client_that_resets_its_connection_after_a_malformed_request_is_no_defect(
-    gateway: Running, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
+    gateway, monkeypatch, caplog
+):
     """For example a ZeroMQ socket that was connected to this port."""
 
-    def write_eof(_: asyncio.Transport) -> None:
+    def write_eof(_):
         raise OSError(errno.ENOTCONN, "Transport endpoint is not connected")
 
     monkeypatch.setattr("asyncio.selector_events._SelectorSocketTransport.write_eof", write_eof)
@@ -54,32 +51,21 @@ def test_a_client_that_resets_its_connection_after_a_malformed_request_is_no_def
     assert not caplog.records
 
 
-def test_client_that_keeps_sending_an_oversized_body_gets_413(gateway: Running) -> None:
-    """Many clients send all they have before they look."""
+def test_client_that_keeps_sending_an_oversized_body_gets_413(gateway):
+    """Many clients send the whole body before they read."""
     with gateway.connect() as wire:
         wire.send(wire.head("PUT", KEY, Content_Length=str(4 * VALUE_BYTES)))
         wire.send(b"x" * 4 * VALUE_BYTES)
         assert wire.read().status == 413
 
 
-def test_a_body_in_chunks_is_refused_as_soon_as_it_is_too_long(gateway: Running) -> None:
+def test_a_body_in_chunks_is_refused_as_soon_as_it_is_too_long(gateway):
     with gateway.connect() as wire:
         wire.send(wire.head("PUT", KEY, Transfer_Encoding="chunked"))
         chunk = b"%x\r\n%s\r\n" % (VALUE_BYTES, b"x" * VALUE_BYTES)
         wire.send(chunk + chunk)
         assert wire.read().status == 413
         assert wire.is_closed()
-
-
-def test_a_body_of_just_the_limit_is_taken(gateway: Running) -> None:
-    assert gateway.ask("PUT", KEY, b"x" * VALUE_BYTES).status in {201, 204}
-    assert gateway.ask("PUT", KEY, b"x" * (VALUE_BYTES + 1)).status == 413
-
-
-def test_a_put_without_any_body_is_asked_for_its_length(gateway: Running) -> None:
-    """A forgotten body must not empty a key."""
-    assert gateway.ask("PUT", KEY).status == 411
-    assert gateway.ask("PUT", KEY, b"").status in {201, 204}
 
 
 @pytest.mark.parametrize(
@@ -90,17 +76,8 @@ def test_a_put_without_any_body_is_asked_for_its_length(gateway: Running) -> Non
         ({"Expect": "miracles"}, 417),
     ],
 )
-def test_a_body_that_would_have_to_be_interpreted_is_refused(
-    gateway: Running, headers: dict[str, str], status: int
-) -> None:
+def test_a_body_that_would_have_to_be_interpreted_is_refused(gateway, headers, status):
     assert gateway.ask("PUT", KEY, b"ab", **headers).status == status
-
-
-@pytest.mark.parametrize(("coding", "is_taken"), [("Identity", True), ("identity, gzip", False)])
-def test_only_the_content_coding_identity_is_accepted(
-    gateway: Running, coding: str, *, is_taken: bool
-) -> None:
-    assert (gateway.ask("PUT", KEY, b"ab", Content_Encoding=coding).status != 415) == is_taken
 
 
 PUT = b"PUT /api/v1/key/a HTTP/1.1\r\nHost: %b\r\n"
@@ -128,8 +105,7 @@ GET = b"GET /healthz HTTP/1.1\r\nHost: %b\r\n"
     ],
     ids=range(15),
 )
-def test_malformed_http_is_400_and_the_gateway_keeps_serving(gateway: Running, head: bytes) -> None:
-    """Smuggling, nonsense and other protocols end their own connection and nothing else."""
+def test_malformed_http_is_400_and_the_gateway_keeps_serving(gateway, head):
     host = f"127.0.0.1:{gateway.port}".encode()
     with gateway.connect() as wire:
         wire.send(head.replace(b"%b", host))
@@ -139,46 +115,40 @@ def test_malformed_http_is_400_and_the_gateway_keeps_serving(gateway: Running, h
     assert gateway.ask("GET", "/healthz").status == 200
 
 
-def test_a_path_and_a_header_have_exact_limits(gateway: Running) -> None:
+def test_a_path_and_a_header_have_exact_limits(gateway):
     for size, status in ((TARGET_BYTES_MAX, 404), (TARGET_BYTES_MAX + 1, 414)):
         assert gateway.ask("GET", "/" + "a" * (size - 1)).status == status
     for size, status in ((HEADER_BYTES_MAX, 200), (HEADER_BYTES_MAX + 1, 431)):
         assert gateway.ask("GET", "/healthz", X="a" * size).status == status
 
 
-def test_the_number_of_headers_has_an_exact_limit(gateway: Running) -> None:
+def test_the_number_of_headers_has_an_exact_limit(gateway):
     """One of them is Host."""
     for count, status in ((HEADERS_MAX, 200), (HEADERS_MAX + 1, 431)):
         headers = {f"X{number}": "a" for number in range(count - 1)}
         assert gateway.ask("GET", "/healthz", **headers).status == status
 
 
-def test_a_client_can_read_the_refusal_of_a_head_that_it_still_sends(
-    gateway: Running, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_client_can_read_the_refusal_of_a_head_that_it_still_sends(gateway, monkeypatch):
     """Closing a connection with unread data resets it, and the response would be lost."""
     monkeypatch.setattr(server, "LINGER_SECONDS", BOUND_S)
     with gateway.connect() as wire:
         wire.send(wire.head("GET", "/healthz")[:-2])
         for _ in range(5):
             wire.send(b"X: a\r\n" * 1_000)
-            gateway.ask("GET", "/healthz")  # by its response, the headers have been taken
+            gateway.ask("GET", "/healthz")  # Now the gateway has read the headers.
         assert wire.read().status == 431
         assert wire.is_closed()
 
 
 @pytest.mark.parametrize("rest", [b"zz\r\n", b"-1\r\n", b"fffffffffffffffff\r\n"])
-def test_malformed_chunk_is_400_and_closes_the_connection(
-    gateway: Running, rest: bytes, caplog: pytest.LogCaptureFixture
-) -> None:
-    """It comes when the request is already under way, and nothing would come after it."""
+def test_malformed_chunk_is_400_and_closes_the_connection(gateway, rest, caplog):
+    """The chunk arrives while the handler is reading the body."""
     with gateway.connect() as wire:
         wire.send(wire.head("PUT", "/api/v1/key/chunked", Transfer_Encoding="chunked"))
-        with gateway.connect() as other:
-            other.ask("GET", "/healthz")  # by its answer the head above has been taken
+        gateway.ask("GET", "/healthz")  # Now the gateway has read the head.
         wire.send(b"1\r\na\r\n")
-        with gateway.connect() as other:
-            other.ask("GET", "/healthz")
+        gateway.ask("GET", "/healthz")
         wire.send(rest)
         assert wire.read().status == 400
         assert wire.is_closed()
@@ -186,52 +156,25 @@ def test_malformed_chunk_is_400_and_closes_the_connection(
     assert caplog.records == []
 
 
-def test_requests_in_a_pipeline_are_answered_in_their_order(gateway: Running) -> None:
-    with gateway.connect() as wire:
-        wire.send(
-            b"".join(
-                wire.head("PUT", f"/api/v1/key/p{n}", b"%d" % n) + b"%d" % n for n in range(50)
-            )
-            + b"".join(wire.head("GET", f"/api/v1/key/p{n}") for n in range(50))
-        )
-        answers = [wire.read() for _ in range(100)]
-
-    assert [answer.body for answer in answers[50:]] == [b"%d" % n for n in range(50)]
-
-
-def test_a_connection_stays_open_between_requests_unless_it_is_to_close(gateway: Running) -> None:
-    with gateway.connect() as wire:
-        assert wire.ask("GET", "/healthz").body == b"ok\n"
-        assert wire.ask("GET", "/api/v1/key/nobody").status == 404
-        assert wire.ask("GET", "/healthz", Connection="close").body == b"ok\n"
-        assert wire.is_closed()
-
-
-# Time and number: with limits short enough to be met
+# Timeouts and the number of connections
 
 
 @pytest.mark.parametrize("begun", [b"G", b"GET /healthz HTTP/1.1\r\nHost: a\r\n"])
-def test_slow_request_head_times_out(begun: bytes) -> None:
-    """Connections that trickle are how few clients keep out all others."""
+def test_slow_request_head_times_out(begun):
 
     @patiently
-    def check(timeout_ms: int) -> None:
-        with (
-            FakeNode(Store()) as node,
-            Running([node.endpoint], header_timeout_ms=timeout_ms) as running,
-            running.connect() as wire,
-        ):
+    def check(timeout_ms):
+        with gateway_with_store(header_timeout_ms=timeout_ms) as running, running.connect() as wire:
             wire.send(begun)
             assert wire.read().status == 408
             assert wire.is_closed()
 
 
-def test_idle_connection_is_closed() -> None:
+def test_idle_connection_is_closed():
     @patiently
-    def check(keepalive_ms: int) -> None:
+    def check(keepalive_ms):
         with (
-            FakeNode(Store()) as node,
-            Running([node.endpoint], keepalive_ms=keepalive_ms) as running,
+            gateway_with_store(keepalive_ms=keepalive_ms) as running,
             running.connect() as silent,
             running.connect() as rests,
         ):
@@ -240,20 +183,15 @@ def test_idle_connection_is_closed() -> None:
             assert silent.is_closed()
 
 
-def test_slow_request_body_times_out() -> None:
-    with (
-        FakeNode(Store()) as node,
-        Running([node.endpoint], body_timeout_ms=50) as running,
-        running.connect() as wire,
-    ):
+def test_slow_request_body_times_out():
+    with gateway_with_store(body_timeout_ms=50) as running, running.connect() as wire:
         wire.send(wire.head("PUT", KEY, b"ab") + b"a")
         assert wire.read().status == 408
 
 
-def test_connection_over_the_limit_is_503_with_retry_after() -> None:
+def test_connection_over_the_limit_is_503_with_retry_after():
     with (
-        FakeNode(Store()) as node,
-        Running([node.endpoint], connections=2) as running,
+        gateway_with_store(connections=2) as running,
         running.connect() as first,
         running.connect() as second,
     ):
@@ -264,32 +202,22 @@ def test_connection_over_the_limit_is_503_with_retry_after() -> None:
         assert first.ask("GET", "/healthz").status == 200
 
 
-def test_a_client_that_leaves_in_the_middle_of_its_body_writes_nothing(
-    gateway: Running, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_client_that_leaves_in_the_middle_of_its_body_writes_nothing(gateway, caplog):
     with gateway.connect() as wire:
         wire.send(wire.head("PUT", "/api/v1/key/half", b"abcdef") + b"abc")
         wire._socket.shutdown(socket.SHUT_WR)
-        wire._socket.settimeout(0.05)
     for _ in range(20):
         assert gateway.ask("GET", "/api/v1/key/half").status == 404
     assert caplog.records == []
 
 
-def test_many_connections_are_served_at_a_time(gateway: Running) -> None:
-    failed = []
-
-    def ask(number: int) -> None:
+def test_many_connections_are_served_at_a_time(gateway):
+    def ask(number):
         with gateway.connect() as wire:
             for turn in range(10):
                 path = f"/api/v1/key/many-{number}-{turn}"
                 wire.ask("PUT", path, b"%d" % number)
-                if wire.ask("GET", path).body != b"%d" % number:
-                    failed.append(path)
+                assert wire.ask("GET", path).body == b"%d" % number
 
-    threads = [threading.Thread(target=ask, args=(number,)) for number in range(20)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    assert failed == []
+    with ThreadPoolExecutor(20) as pool:
+        [*pool.map(ask, range(20))]

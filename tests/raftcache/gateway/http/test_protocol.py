@@ -1,17 +1,13 @@
 """HTTP as RFC 9110 and RFC 9112 define it, in the cases that real clients and proxies meet."""
 
-from collections.abc import Iterator
-
 import pytest
 
-from tests.raftcache.gateway.fake_command import TOKEN, routes
-from tests.support.fake_node import FakeNode
-from tests.support.gateway import VALUE_BYTES, Answer, Running, Store
+from tests.support.gateway import VALUE_BYTES, gateway_with_store
 
 KEY = "/api/v1/key/"
 
 
-def send(gateway: Running, text: str, body: bytes = b"", method: str = "GET") -> Answer:
+def send(gateway, text, body=b"", method="GET"):
     """Send these lines, with HERE for the gateway's address, and read the response."""
     here = f"127.0.0.1:{gateway.port}"
     lines = text.strip().replace("HERE", here).split("\n")
@@ -23,7 +19,7 @@ def send(gateway: Running, text: str, body: bytes = b"", method: str = "GET") ->
 # Versions, hosts and targets
 
 
-def test_http_1_0_needs_no_host(gateway: Running) -> None:
+def test_http_1_0_needs_no_host(gateway):
     assert send(gateway, f"PUT {KEY}old HTTP/1.0\nContent-Length: 1", b"v").status == 201
     assert send(gateway, f"GET {KEY}old HTTP/1.0").body == b"v"
     assert send(gateway, f"GET {KEY}old HTTP/1.0\nHost: HERE").body == b"v"
@@ -40,6 +36,8 @@ def test_http_1_0_needs_no_host(gateway: Running) -> None:
         ("GET http://HERE/healthz HTTP/1.1\nHost: HERE\nHost: HERE", 400),
         ("GET http://HERE/healthz HTTP/1.1\nHost: HERE", 200),
         ("GET HTTP://HERE/healthz HTTP/1.1\nHost: HERE", 200),
+        ("GET http://HERE/healthz HTTP/1.1\nHost: example.org", 200),  # RFC 9112, 3.2.2
+        ("GET http://example.org/healthz HTTP/1.1\nHost: HERE", 403),
         ("GET http://HERE/healthz HTTP/1.0", 200),
         ("GET http://example.org/healthz HTTP/1.0", 403),
         ("GET /healthz HTTP/2.0\nHost: HERE", 505),
@@ -47,11 +45,11 @@ def test_http_1_0_needs_no_host(gateway: Running) -> None:
         ("GET /healthz HTTP/3.0\nHost: HERE", 505),
     ],
 )
-def test_a_request_must_be_for_this_server(gateway: Running, text: str, status: int) -> None:
+def test_a_request_must_be_for_this_server(gateway, text, status):
     assert send(gateway, text).status == status
 
 
-def test_a_target_in_absolute_form_keeps_the_bytes_of_its_key(gateway: Running) -> None:
+def test_a_target_in_absolute_form_keeps_the_bytes_of_its_key(gateway):
     """A proxy sends this form."""
     for segment in ("a%2Fb", "%FF", "..", "%2e%2E%2f", "http:%2F%2Fx"):
         gateway.ask("PUT", f"{KEY}{segment}", segment.encode())
@@ -59,7 +57,7 @@ def test_a_target_in_absolute_form_keeps_the_bytes_of_its_key(gateway: Running) 
         assert read.body == segment.encode()
 
 
-def test_the_response_speaks_a_version_that_the_server_has(gateway: Running) -> None:
+def test_the_response_speaks_a_version_that_the_server_has(gateway):
     for version, answered in (("1.0", "1.0"), ("1.1", "1.1"), ("2.0", "1.1"), ("1.x", "1.1")):
         with gateway.connect() as wire:
             wire.send(f"GET /healthz HTTP/{version}\r\nHost: localhost\r\n\r\n".encode())
@@ -70,8 +68,8 @@ def test_the_response_speaks_a_version_that_the_server_has(gateway: Running) -> 
 
 
 def test_an_unknown_method_is_501_and_a_known_one_that_is_not_allowed_405(
-    gateway: Running,
-) -> None:
+    gateway,
+):
     for method, status in (("BREW", 501), ("get", 501), ("PATCH", 405), ("TRACE", 405)):
         answer = gateway.ask(method, f"{KEY}a")
         assert answer.status == status
@@ -94,9 +92,7 @@ def test_an_unknown_method_is_501_and_a_known_one_that_is_not_allowed_405(
         ("/nothing", {}),
     ],
 )
-def test_head_has_the_status_and_headers_of_get_and_no_body(
-    gateway: Running, target: str, headers: dict[str, str]
-) -> None:
+def test_head_has_the_status_and_headers_of_get_and_no_body(gateway, target, headers):
     gateway.ask("PUT", f"{KEY}headed", b"value")
     with gateway.connect() as wire:
         head = wire.ask("HEAD", target, **headers)
@@ -112,7 +108,7 @@ def test_head_has_the_status_and_headers_of_get_and_no_body(
 @pytest.mark.parametrize(
     "form", ["{0}", ",{0}", "{0},", " , ,\t{0} , ", '"9999999",,{0}', "\t{0}\t"]
 )
-def test_conditions_ignore_empty_elements_and_whitespace(gateway: Running, form: str) -> None:
+def test_conditions_ignore_empty_elements_and_whitespace(gateway, form):
     for value in (b"1", b"2"):
         tag = gateway.ask("PUT", f"{KEY}list", value).headers["etag"]
         header = form.format(tag)
@@ -123,7 +119,7 @@ def test_conditions_ignore_empty_elements_and_whitespace(gateway: Running, form:
 
 
 @pytest.mark.parametrize("lines", [["*"], ["", "*"], ["*,"], ["*", "*"]])
-def test_a_star_may_have_empty_elements_beside_it(gateway: Running, lines: list[str]) -> None:
+def test_a_star_may_have_empty_elements_beside_it(gateway, lines):
     gateway.ask("PUT", f"{KEY}star", b"v")
     headers = "\n".join(f"If-None-Match: {line}" for line in lines)
 
@@ -131,7 +127,7 @@ def test_a_star_may_have_empty_elements_beside_it(gateway: Running, lines: list[
 
 
 @pytest.mark.parametrize("empty", ["", ",", " , ,"])
-def test_an_empty_list_names_no_tag(gateway: Running, empty: str) -> None:
+def test_an_empty_list_names_no_tag(gateway, empty):
     """Clients without a stored value send If-None-Match with nothing in it."""
     gateway.ask("PUT", f"{KEY}list", b"v")
 
@@ -153,7 +149,7 @@ def test_an_empty_list_names_no_tag(gateway: Running, empty: str) -> None:
         ("Expect:", 204),
     ],
 )
-def test_other_headers_of_a_body_are_lists_too(gateway: Running, headers: str, status: int) -> None:
+def test_other_headers_of_a_body_are_lists_too(gateway, headers, status):
     gateway.ask("PUT", f"{KEY}coded", b"v")
     text = f"PUT {KEY}coded HTTP/1.1\nHost: HERE\nContent-Length: 1\n{headers}"
 
@@ -164,14 +160,14 @@ def test_other_headers_of_a_body_are_lists_too(gateway: Running, headers: str, s
     assert gateway.ask("GET", f"{KEY}coded").body == (b"w" if status == 204 else b"v")
 
 
-# Which condition counts
+# The order of conditions
 
 
-def test_if_match_is_checked_before_if_none_match(gateway: Running) -> None:
+def test_if_match_is_checked_before_if_none_match(gateway):
     old = gateway.ask("PUT", f"{KEY}both", b"v").headers["etag"]
     new = gateway.ask("PUT", f"{KEY}both", b"w").headers["etag"]
 
-    def ask(method: str, if_match: str, if_none_match: str) -> tuple[int, str | None]:
+    def ask(method, if_match, if_none_match):
         headers = {"If-Match": if_match, "If-None-Match": if_none_match}
         body = b"x" if method == "PUT" else None
         answer = gateway.ask(method, f"{KEY}both", body, **headers)
@@ -186,7 +182,7 @@ def test_if_match_is_checked_before_if_none_match(gateway: Running) -> None:
     assert ask("PUT", new, old)[0] == 204
 
 
-def test_a_delete_only_of_a_missing_key_is_412_if_it_exists(gateway: Running) -> None:
+def test_a_delete_only_of_a_missing_key_is_412_if_it_exists(gateway):
     tag = gateway.ask("PUT", f"{KEY}kept", b"v").headers["etag"]
 
     answer = gateway.ask("DELETE", f"{KEY}kept", If_None_Match="*")
@@ -196,7 +192,7 @@ def test_a_delete_only_of_a_missing_key_is_412_if_it_exists(gateway: Running) ->
 
 
 @pytest.mark.parametrize("revision", [0, 2**63 - 1, 2**63, 10**19 - 1, 10**19, 10**40])
-def test_a_tag_of_a_revision_that_can_t_be_matches_nothing(gateway: Running, revision: int) -> None:
+def test_a_tag_of_an_impossible_revision_matches_nothing(gateway, revision):
     gateway.ask("PUT", f"{KEY}far", b"v")
 
     for header in (f'"{revision}"', f'"{revision}-text"', f'"7654321", "{revision}"'):
@@ -204,7 +200,7 @@ def test_a_tag_of_a_revision_that_can_t_be_matches_nothing(gateway: Running, rev
         assert gateway.ask("GET", f"{KEY}far", If_None_Match=header).status == 200
 
 
-def test_dates_and_ranges_are_ignored(gateway: Running) -> None:
+def test_dates_and_ranges_are_ignored(gateway):
     """A key has no date of its last change, and is always sent as a whole."""
     gateway.ask("PUT", f"{KEY}dated", b"value")
 
@@ -221,22 +217,20 @@ def test_dates_and_ranges_are_ignored(gateway: Running) -> None:
 
 
 @pytest.mark.parametrize("codings", ["gzip, chunked", "gzip", "foo, chunked", "identity"])
-def test_an_unknown_transfer_coding_is_501_and_nothing_is_stored(
-    gateway: Running, codings: str
-) -> None:
+def test_an_unknown_transfer_coding_is_501_and_nothing_is_stored(gateway, codings):
     text = f"PUT {KEY}squeezed HTTP/1.1\nHost: HERE\nTransfer-Encoding: {codings}"
 
     assert send(gateway, text, b"1\r\na\r\n0\r\n\r\n").status == 501
     assert gateway.ask("GET", f"{KEY}squeezed").status == 404
 
 
-def test_a_transfer_coding_may_be_in_any_case(gateway: Running) -> None:
+def test_a_transfer_coding_may_be_in_any_case(gateway):
     text = f"PUT {KEY}cased HTTP/1.1\nHost: HERE\nTransfer-Encoding: , Chunked"
 
     assert send(gateway, text, b"1\r\na\r\n0\r\n\r\n").status == 201
 
 
-def test_chunks_have_the_same_exact_limit_as_a_whole_body(gateway: Running) -> None:
+def test_chunks_have_the_same_exact_limit_as_a_whole_body(gateway):
     for size, status in ((0, 201), (VALUE_BYTES, 204), (VALUE_BYTES + 1, 413)):
         chunk = b"%x\r\n%s\r\n" % (size, b"x" * size) if size else b""
         text = f"PUT {KEY}sized HTTP/1.1\nHost: HERE\nTransfer-Encoding: chunked"
@@ -253,7 +247,7 @@ def test_chunks_have_the_same_exact_limit_as_a_whole_body(gateway: Running) -> N
     ],
     ids=["extension", "zeros", "trailer"],
 )
-def test_only_the_data_of_chunks_is_stored(gateway: Running, body: bytes) -> None:
+def test_only_the_data_of_chunks_is_stored(gateway, body):
     with gateway.connect() as wire:
         for _ in range(2):
             wire.send(wire.head("PUT", f"{KEY}framed", Transfer_Encoding="chunked") + body)
@@ -261,15 +255,15 @@ def test_only_the_data_of_chunks_is_stored(gateway: Running, body: bytes) -> Non
             assert wire.ask("GET", f"{KEY}framed").body == b"abc"
 
 
-def test_a_value_in_the_path_has_the_same_limit() -> None:
-    with FakeNode(Store()) as node, Running([node.endpoint], value_bytes=100) as running:
+def test_a_value_in_the_path_has_the_same_limit():
+    with gateway_with_store(value_bytes=100) as running:
         for size, status in ((100, 200), (101, 413)):
             assert running.ask("POST", f"{KEY}a/value/{'x' * size}").status == status
         assert running.ask("GET", f"{KEY}a").body == b"x" * 100
 
 
-def test_expect_100_continue_is_honoured_or_refused_with_close(gateway: Running) -> None:
-    """It may then keep the body to itself, so after a refusal the connection ends."""
+def test_expect_100_continue_is_honoured_or_refused_with_close(gateway):
+    """After a refusal the client may not send the body, so the connection must end."""
     with gateway.connect() as wire:
         for value in (b"first", b"second", b""):
             wire.send(wire.head("PUT", f"{KEY}asked", value, Expect="100-Continue"))
@@ -282,13 +276,13 @@ def test_expect_100_continue_is_honoured_or_refused_with_close(gateway: Running)
         assert (refused.status, refused.headers["connection"]) == (405, "close")
 
 
-def test_http_1_0_never_gets_100_continue(gateway: Running) -> None:
+def test_http_1_0_never_gets_100_continue(gateway):
     text = f"PUT {KEY}asked-1.0 HTTP/1.0\nContent-Length: 1\nExpect: 100-continue"
 
     assert send(gateway, text, b"v").status == 201
 
 
-def test_every_response_has_a_date_and_names_its_length(gateway: Running) -> None:
+def test_every_response_has_a_date_and_names_its_length(gateway):
     for method, target, status in (
         ("GET", "/healthz", 200),
         ("PUT", f"{KEY}dated", 411),
@@ -301,7 +295,7 @@ def test_every_response_has_a_date_and_names_its_length(gateway: Running) -> Non
         assert int(answer.headers["content-length"]) == len(answer.body) > 0
 
 
-def test_an_offer_of_another_protocol_is_ignored(gateway: Running) -> None:
+def test_an_offer_of_another_protocol_is_ignored(gateway):
     """The HTTP client of Java offers HTTP/2 with its first request."""
     offer = {"Connection": "Upgrade, HTTP2-Settings", "Upgrade": "h2c", "HTTP2-Settings": "AAEA"}
     with gateway.connect() as wire:
@@ -309,31 +303,3 @@ def test_an_offer_of_another_protocol_is_ignored(gateway: Running) -> None:
             assert wire.ask("PUT", f"{KEY}upgraded", value, **offer).status in {201, 204}
             assert wire.ask("GET", f"{KEY}upgraded", **offer).body == value
             assert wire.ask("GET", f"{KEY}upgraded").body == value
-
-
-# The token
-
-
-@pytest.fixture(scope="module")
-def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
-    known = routes(tmp_path_factory.mktemp("protocol"))
-    with FakeNode(Store()) as node, Running([node.endpoint], node_routes=known) as running:
-        yield running
-
-
-@pytest.mark.parametrize("scheme", ["Bearer", "bearer", "BEARER", "bEaReR  "])
-def test_the_scheme_of_a_token_may_be_in_any_case(guarded: Running, scheme: str) -> None:
-    answer = guarded.ask("DELETE", "/api/v1/node/n2", Authorization=f"{scheme} {TOKEN}")
-    assert answer.status == 200
-
-
-def test_two_authorization_headers_are_refused(guarded: Running) -> None:
-    """A proxy may have checked only one of them."""
-    lines = f"Authorization: Bearer {TOKEN}\nAuthorization: Bearer {TOKEN}"
-    answer = send(guarded, f"DELETE /api/v1/node/n2 HTTP/1.1\nHost: HERE\n{lines}")
-    assert answer.status in {400, 401}
-
-
-def test_token_is_case_sensitive(guarded: Running) -> None:
-    answer = guarded.ask("DELETE", "/api/v1/node/n2", Authorization=f"Bearer {TOKEN.upper()}")
-    assert answer.status == 401

@@ -6,22 +6,21 @@ from urllib.parse import quote
 
 import pytest
 
-from orchestrator.hosting.temporary import TemporaryCluster
 from raftcache.client import Client, Set
 from raftcache.gateway.live import folders, locks, proof
 from tests.support.fake_node import FakeNode, refusal
 from tests.support.gateway import Running, Store
+from tests.support.redis_gateway import single_node
 from tests.support.waiting import BOUND_S
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, pytest.mark.feature("http")]
 MIB = 1024 * 1024
 
 
 @pytest.fixture(scope="module")
-def endpoints():
-    with TemporaryCluster(nodes=1) as cluster:
-        cluster.up()
-        yield [*cluster.endpoints.values()]
+def endpoints(tmp_path_factory):
+    with single_node(tmp_path_factory.mktemp("node")) as found:
+        yield found
 
 
 @pytest.fixture(scope="module")

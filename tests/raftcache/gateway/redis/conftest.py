@@ -2,22 +2,27 @@
 
 import pytest
 
-from orchestrator.hosting.temporary import TemporaryCluster
-from tests.support.redis_gateway import RedisGateway, redis_server
+from tests.support.redis_gateway import RedisGateway, redis_server, single_node
 
 
 @pytest.fixture(scope="module")
-def endpoints():
-    """Return the endpoints of a real cluster of one node."""
-    with TemporaryCluster(1, shape="storage: {durability: memory}\n", signals=False) as cluster:
-        cluster.up()
-        yield [*cluster.endpoints.values()]
+def endpoints(tmp_path_factory):
+    with single_node(tmp_path_factory.mktemp("node")) as found:
+        yield found
 
 
 @pytest.fixture(scope="module")
 def gateway(endpoints):
     with RedisGateway(endpoints) as running:
         yield running
+
+
+@pytest.fixture
+def wire(gateway):
+    """Return a connection to the gateway, without keys and scripts."""
+    with gateway.wire() as connection:
+        assert connection.ask_all([["FLUSHALL"], ["SCRIPT", "FLUSH"]]) == [b"+OK\r\n"] * 2
+        yield connection
 
 
 @pytest.fixture(scope="module")
@@ -28,5 +33,8 @@ def real_redis(tmp_path_factory):
 
 
 def pytest_itemcollected(item):
+    """Run tests with the shared node in plain `bin/test`, unless they are marked as slow."""
     if "endpoints" in item.fixturenames and item.path.parent.name == "redis":
         item.add_marker(pytest.mark.processes)
+        if not item.get_closest_marker("slow"):
+            item.add_marker(pytest.mark.feature("redis"))

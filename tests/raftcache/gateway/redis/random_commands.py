@@ -49,16 +49,33 @@ FORMS = [
 ]
 """A name, and the methods of :class:`RandomCommands` that make its arguments."""
 
+SCRIPTS = [
+    b"return redis.call('get', KEYS[1])",
+    b"return redis.call('set', KEYS[1], ARGV[1], 'xx', 'keepttl')",
+    b"return {redis.call('getdel', KEYS[1]), redis.call('append', 'a', ARGV[1])}",
+    b"return {redis.pcall('incrby', KEYS[1], ARGV[1]), redis.call('strlen', '')}",
+    b"return {redis.call('expire', KEYS[1], 0), redis.call('persist', 'a')}",
+    b"redis.call('select', 1) return redis.call('setnx', KEYS[1], ARGV[1])",
+    b"redis.call('setrange', KEYS[1], 0, ARGV[1]) return redis.call('nothing')",
+]
+TRANSACTION_FORMS = [
+    *["WATCH key", "WATCH key key", "MULTI", "EVAL script"] * 4,
+    *["UNWATCH", "DISCARD", "EXEC", "SELECT db", "SELECT db", "MOVE key db", "RENAME key key"],
+    *["GET key", "SET key value", "SETEX key EX value", "DEL key", "EXPIRE key EX", "TTL key"],
+]
+"""With few keys, these often change a key that another connection watches."""
+
 
 class RandomCommands:
-    def __init__(self, seed):
+    def __init__(self, seed, forms=FORMS, keys=KEYS):
+        self._forms, self._keys = forms, keys
         self.random = random.Random(seed)
         self.start_s = int(time.time())
         self._steps = self.random.sample(range(1, 100_000), 10_000)
 
     def next(self):
         """Return some commands for one connection."""
-        name, *kinds = self._one(*FORMS).split()
+        name, *kinds = self._one(*self._forms).split()
         if name == "rarely_flush":
             name, kinds = self._one("FLUSHDB", "FLUSHALL", "DBSIZE"), ["flush_option"]
         command = [self._one(name, name.lower()).encode()]
@@ -83,7 +100,10 @@ class RandomCommands:
         return [b"%d" % (seconds * (1000 if unit.startswith("P") else 1))]
 
     def key(self):
-        return [self._one(*KEYS)]
+        return [self._one(*self._keys)]
+
+    def script(self):
+        return [self._one(*SCRIPTS), b"1", *self.key(), *self.value()]
 
     def value(self):
         return [self._one(*self._one(VALUES, VALUES, ODD_NUMBERS))]
@@ -98,7 +118,7 @@ class RandomCommands:
         return [self._one(b"0", b"0", b"0", b"00", b"x", b" 0")]
 
     def db(self):
-        return [self._one(*[b"0"] * 8, b"1", b"15", b"16", b"-1", b"x", b"%d" % 2**31)]
+        return [self._one(*[b"0"] * 8, b"1", b"1", b"15", b"16", b"-1", b"x", b"%d" % 2**31)]
 
     def pattern(self):
         return [b"".join(self.random.choices(PATTERN_PARTS, k=self.random.randrange(4)))]

@@ -131,6 +131,7 @@ def test_redis_py_understands_the_commands_about_the_server(gateway, protocol):
             r.config_set("maxmemory", 1)
 
 
+@pytest.mark.slow
 def test_redis_cli_and_redis_benchmark_work_without_warnings(gateway):
     def run(name, *arguments, lines=b""):
         program = [require_program(name), "-p", str(gateway.redis_port), *arguments]
@@ -157,6 +158,7 @@ def test_each_connection_sees_its_pipeline_take_effect_in_order(gateway):
         assert [*pool.map(run, [f"order{number}" for number in range(8)])] == [expected * 3] * 8
 
 
+@pytest.mark.slow
 def test_large_values_of_many_connections_do_not_fail_each_other(gateway):
     def run(letter):
         value, key = letter.encode() * MIB, f"large-{letter}"

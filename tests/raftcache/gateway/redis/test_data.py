@@ -7,12 +7,12 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import redis
 
-from raftcache import Client
+from raftcache import Client, errors
 from raftcache.gateway.redis.backend import Backend
 from raftcache.gateway.redis.data import large
 from raftcache.gateway.redis.data.table import COMMANDS
 from raftcache.gateway.redis.server_commands import SERVER_COMMANDS
-from raftcache.operations import GROUP_OPS_MAX
+from raftcache.operations import GROUP_OPS_MAX, TTL_MS_MAX
 from tests.support.paths import ROOT
 from tests.support.redis_gateway import RedisGateway
 from tests.support.waiting import wait_until
@@ -20,13 +20,6 @@ from tests.support.waiting import wait_until
 MIB = 1024 * 1024
 OK = b"+OK\r\n"
 QUEUED = b"+QUEUED\r\n"
-
-
-@pytest.fixture
-def wire(gateway):
-    with gateway.wire() as connection:
-        assert connection.ask("FLUSHALL") == OK
-        yield connection
 
 
 @pytest.fixture
@@ -126,6 +119,7 @@ def test_mset_and_mget_exceed_the_size_of_a_request_and_a_reply(r, monkeypatch):
         r.mget(values)
 
 
+@pytest.mark.slow
 def test_only_two_commands_at_a_time_collect_values_from_several_replies(r, monkeypatch):
     check_size, collecting, counts = large._check_size, set(), []
 
@@ -142,6 +136,7 @@ def test_only_two_commands_at_a_time_collect_values_from_several_replies(r, monk
     assert max(counts) <= 2
 
 
+@pytest.mark.slow
 def test_mset_of_many_keys_is_atomic_for_readers(r):
     names = [*numbered(1_500)]
 
@@ -195,7 +190,10 @@ def test_exec_does_nothing_after_a_watch_that_has_failed(wire):
     replies = wire.ask_all([["WATCH", *numbered(5_001)], ["MULTI"], ["SET", "a", 1], ["EXEC"]])
 
     assert replies == [b"-ERR a connection can watch at most 5000 keys\r\n", OK, QUEUED, b"*-1\r\n"]
-    assert wire.ask_all([["WATCH", *numbered(5_000)], ["MULTI"], ["EXEC"]])[2] == b"*0\r\n"
+    assert wire.ask_all([["WATCH", *numbered(5_000)]] * 2) == [OK, OK]
+    assert wire.ask_all([["MULTI"], ["EXEC"]])[1] == b"*0\r\n"
+    wire.ask_all([["WATCH", *numbered(5_000)], ["WATCH", "more"], ["WATCH", "key:00000"]])
+    assert wire.ask_all([["MULTI"], ["EXEC"]])[1] == b"*-1\r\n"
 
 
 def test_watch_notices_a_write_of_a_native_client(wire, native):
@@ -206,6 +204,7 @@ def test_watch_notices_a_write_of_a_native_client(wire, native):
     assert wire.ask_all([["MULTI"], ["EXEC"]]) == [OK, b"*-1\r\n"]
 
 
+@pytest.mark.slow
 def test_transactions_with_watch_lose_no_update(r):
     def add_one(pipeline):
         number = int(pipeline.get("n") or 0)
@@ -276,6 +275,12 @@ def test_a_unix_time_is_reported_unchanged_after_writes_that_keep_it(r):
     assert (r.pexpiretime("b"), r.expiretime("b")) == (in_3021, in_3021 // 1000)
 
 
+@pytest.mark.parametrize("ttl_ms", [TTL_MS_MAX, TTL_MS_MAX + 1])
+def test_a_time_to_live_may_exceed_the_limit_of_the_native_protocol(r, ttl_ms):
+    assert r.set("a", "", px=ttl_ms)
+    assert TTL_MS_MAX // 2 < r.pttl("a") <= ttl_ms
+
+
 def test_a_key_expires(r):
     assert r.set("a", 1, px=20)
 
@@ -332,3 +337,54 @@ def test_a_write_whose_saved_result_was_dropped_says_that_it_was_applied(wire, m
     for replies in (wire.ask_all(commands), [wire.ask(*command) for command in commands]):
         assert replies[0] == OK
         assert all(one.startswith(b"-UNCERTAIN the write was applied") for one in replies[1:])
+
+
+@pytest.fixture
+def fail(monkeypatch):
+    """Return a function that lets requests fail: the next ones, where it is given an error."""
+    request, planned = Backend.request, []
+
+    async def failing(self, *arguments, **options):
+        if planned and (error := planned.pop(0)):
+            raise error
+        return await request(self, *arguments, **options)
+
+    monkeypatch.setattr(Backend, "request", failing)
+    return planned.extend
+
+
+SPLIT, REFUSED = errors.TooLarge("large"), errors.NoLeader("no leader")
+
+
+@pytest.mark.parametrize(
+    ("name", "outcomes", "reply", "left"),
+    [
+        ("DEL", [SPLIT], b":400\r\n", 0),
+        ("DEL", [SPLIT, REFUSED], b"-UNAVAILABLE", 400),
+        ("DEL", [SPLIT, None, REFUSED], b"only to the first 200 keys", 200),
+        ("DEL", [SPLIT, None, errors.Timeout("late")], b"-UNCERTAIN", 200),
+        ("EXISTS", [SPLIT], b":400\r\n", 400),
+        ("EXISTS", [SPLIT, None, REFUSED], b"nothing was read", 400),
+        ("WATCH", [errors.Timeout("late")], b"nothing was read", 400),
+    ],
+)
+def test_a_command_in_parts_says_what_it_has_done(r, wire, fail, name, outcomes, reply, left):
+    r.mset(numbered(400))
+    fail(outcomes)
+
+    assert reply in wire.ask(name, *numbered(400))
+    assert r.dbsize() == left
+    assert wire.ask_all([["MULTI"], ["EXEC"]])[1] == (b"*-1\r\n" if name == "WATCH" else b"*0\r\n")
+
+
+def test_keys_and_flushdb_of_a_large_database_handle_errors_between_parts(r, native, fail):
+    native.set_many(numbered(10_001, b"redis/0/"))
+
+    fail([None, None, errors.Compacted("compacted")])
+    assert r.keys() == [*numbered(10_001, b"")]
+    fail([None, None, None, REFUSED])
+    with pytest.raises(redis.ResponseError, match=r"UNCERTAIN .* only to some keys"):
+        r.flushdb()
+    fail([None, None, None, None, SPLIT])
+    native.set_many(numbered(10_001, b"redis/0/"))
+    assert (r.flushdb(), r.dbsize()) == (True, 0)

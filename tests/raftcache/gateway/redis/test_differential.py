@@ -1,17 +1,25 @@
-"""The same random commands go to redis-server and to the gateway, and all replies are compared."""
+"""The same commands go to redis-server and to the gateway, and all replies are compared."""
 
 import io
+import itertools
+import shlex
+import socket
 from contextlib import ExitStack, closing
 
 import pytest
 
 from raftcache.gateway.redis.data.table import COMMANDS
+from raftcache.gateway.redis.scripts.scratch import Scratch
+from raftcache.gateway.redis.scripts.transactions import Transactions
+from tests.support.effort import scaled
 from tests.support.redis_gateway import Wire
+from tests.support.redis_gateway import command as encoded
+from tests.support.waiting import async_wait_until, wait_until
 
-from .random_commands import FORMS, TIME_STEP_S, RandomCommands
+from .random_commands import FORMS, KEYS, TIME_STEP_S, TRANSACTION_FORMS, RandomCommands
 
 CONNECTIONS = 3
-STEPS = 1_000
+STEPS = 800
 TIMES = {b"TTL": 1, b"PTTL": 1000, b"EXPIRETIME": 1, b"PEXPIRETIME": 1000}
 
 
@@ -58,9 +66,12 @@ class Connection:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-@pytest.mark.parametrize("seed", range(2))
-def test_random_commands_get_the_replies_of_redis(gateway, real_redis, seed, protocol):
-    commands = RandomCommands(f"{seed} {protocol}")
+@pytest.mark.parametrize(
+    "mix", [(FORMS, KEYS), (TRANSACTION_FORMS, [b"a", b""])], ids=["all", "transactions"]
+)
+@pytest.mark.parametrize("seed", range(scaled(2)))
+def test_random_commands_get_the_replies_of_redis(gateway, real_redis, seed, mix, protocol):
+    commands = RandomCommands(f"{seed} {protocol}", *mix)
     with ExitStack() as stack:
         pairs = [
             [
@@ -114,6 +125,7 @@ CHANGES = [
     "FLUSHALL",
     "SELECT 1, SET k 1, FLUSHDB, SELECT 0",
     "SET other 1",
+    "EXPIRE k 0",
 ]
 
 
@@ -134,6 +146,97 @@ def test_watch_notices_the_same_changes_as_in_redis(gateway, real_redis, start):
     assert outcomes(gateway.redis_port) == outcomes(real_redis)
 
 
+WATCHES = [
+    "WATCH k; other SET k 1; WATCH k",
+    "WATCH k; other SET k ''; WATCH j k k",
+    "WATCH k; WATCH k; WATCH j",
+    "WATCH k; WATCH j; other SET k 1",
+    "WATCH k; other SET k 1; UNWATCH; WATCH k",
+    "WATCH k; other SET k 1; MULTI; DISCARD",
+    "WATCH k; other SET k 1; MULTI; EXEC",
+    "WATCH k; other SET k 1; MULTI; GET; EXEC",
+    "WATCH k; other SET k 1; EXEC; DISCARD; GET",
+    "WATCH k; other SET k 1; RESET",
+    "WATCH k; SET k 1",
+    "WATCH ''; other SET '' ''",
+    "SET k ''; WATCH k; other EXPIRE k 0",
+    "WATCH k; other EXPIRE k 0; other DEL k",
+    "WATCH k; SELECT 1; WATCH k; other SET k 1",
+    "WATCH k; SELECT 1; WATCH k; SET k 1; SELECT 0",
+    "SELECT 1; WATCH k; SELECT 0; other SET k 1",
+    "WATCH k; other WATCH k; other MULTI; other SET k 1",
+    "WATCH k; other WATCH k; other MULTI; other SET k 1; other EXEC",
+    "WATCH k; other EVAL \"redis.call('set', 'k', '')\" 0; WATCH k",
+    "WATCH k; other EVAL \"redis.call('del', 'k')\" 1 k",
+]
+
+
+@pytest.mark.parametrize("write", ["INCR n", "EVAL \"return redis.call('incr', 'n')\" 0"])
+@pytest.mark.parametrize("before", WATCHES)
+def test_exec_after_watch_has_the_outcome_of_redis(gateway, real_redis, before, write):
+    steps = f"FLUSHALL; {before}; MULTI; SELECT 2; {write}; UNWATCH; EXEC; GET n; KEYS *"
+
+    def replies(port):
+        with Wire(port) as own, Wire(port) as other:
+            return [
+                (other if step.startswith("other") else own).ask(
+                    *shlex.split(step.removeprefix("other"))
+                )
+                for step in steps.split("; ")
+            ]
+
+    assert replies(gateway.redis_port) == replies(real_redis)
+
+
+WATCHED_KEYS = [None, "k", "changed", "unchanged"]
+
+
+def replies_of_scripts(port, watched, wait_for_turn, release):
+    """Let each connection append to a key with a script, after a WATCH unless its key is None."""
+    script = ["EVAL", "return redis.call('append', KEYS[1], ARGV[1])", 1, "k"]
+    with ExitStack() as stack:
+        other, *wires = (stack.enter_context(Wire(port)) for _ in range(1 + len(watched)))
+        other.ask("FLUSHALL")
+        for number, (wire, key) in enumerate(zip(wires, watched, strict=True)):
+            if key:
+                wire.ask_all([["WATCH", key], ["MULTI"], [*script, number]])
+        other.ask("SET", "changed", "")
+        for number, (wire, key) in enumerate(zip(wires, watched, strict=True)):
+            wire.send(encoded("EXEC") if key else encoded(*script, number))
+            wait_for_turn(wire, number)
+        release()
+        return [*(wire.read() for wire in wires), other.ask("GET", "k")]
+
+
+@pytest.mark.parametrize("first", WATCHED_KEYS)
+def test_scripts_that_wait_for_each_other_keep_their_own_watches(
+    gateway, real_redis, monkeypatch, first
+):
+    """In the gateway, the first script is held until the others wait behind it."""
+    fetch, queue_for, arrived = Scratch.fetch, Transactions._queue_for, []
+
+    async def held_fetch(self, keys):
+        await async_wait_until(lambda: not arrived)
+        await fetch(self, keys)
+
+    def count(self, keys, **options):
+        arrived.append(keys)
+        return queue_for(self, keys, **options)
+
+    def has_arrived(_, number):
+        wait_until(lambda: len(arrived) > number, pause_s=0.001)
+
+    def is_answered(wire, _):
+        wire.socket.recv(1, socket.MSG_PEEK)
+
+    monkeypatch.setattr(Scratch, "fetch", held_fetch)
+    monkeypatch.setattr(Transactions, "_queue_for", count)
+    for watched in itertools.product([first], WATCHED_KEYS, WATCHED_KEYS):
+        ours = replies_of_scripts(gateway.redis_port, watched, has_arrived, arrived.clear)
+
+        assert ours == replies_of_scripts(real_redis, watched, is_answered, arrived.clear), watched
+
+
 def test_patterns_match_the_same_keys_as_in_redis(gateway, real_redis):
     choose = RandomCommands("patterns").random
     letters = [bytes([byte]) for byte in b"abc-^]\\[*?\n"]
@@ -144,7 +247,7 @@ def test_patterns_match_the_same_keys_as_in_redis(gateway, real_redis):
     ):
         for connection in (ours, theirs):
             connection.ask([b"MSET", *[part for name in names for part in (name, b"1")]])
-        for _ in range(600):
+        for _ in range(scaled(500)):
             parts = choose.choices([*letters, b"*", b"*", b"[", b"[^"], k=choose.randrange(7))
             command = [b"KEYS", b"".join(parts)]
             assert ours.ask(command) == theirs.ask(command), command

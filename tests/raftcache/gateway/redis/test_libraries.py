@@ -11,6 +11,12 @@ from pathlib import Path
 
 import pytest
 import redis
+from django import conf
+from django.core.cache.backends.redis import RedisCache
+from django_redis.cache import RedisCache as DjangoRedisCache
+from flask import Flask
+from flask_caching import Cache
+from flask_limiter import Limiter
 
 from tests.support.programs import DJANGO_RUNNER, NODE_MODULES, django_tests, node_js
 from tests.support.redis_gateway import RedisGateway
@@ -70,7 +76,7 @@ def repeat(kill_leader):
     return run
 
 
-@pytest.mark.parametrize("protocol", [2, 3])
+@pytest.mark.parametrize("protocol", [2, pytest.param(3, marks=pytest.mark.feature("redis"))])
 def test_redis_py_and_its_lock(gateway, repeat, protocol):
     def count_under_lock(_):
         with client.lock("lock", timeout=1_000, sleep=0.005) as lock:
@@ -118,8 +124,7 @@ def use_django_cache(cache, n):
 
 
 def test_the_redis_cache_of_django(gateway, repeat):
-    backend = pytest.importorskip("django.core.cache.backends.redis")
-    cache = backend.RedisCache(gateway.redis_url, {"OPTIONS": PATIENT})
+    cache = RedisCache(gateway.redis_url, {"OPTIONS": PATIENT})
 
     rounds = repeat(lambda n: use_django_cache(cache, n))
 
@@ -148,12 +153,10 @@ def test_django_redis(gateway, repeat, monkeypatch):
         assert cache.keys("user:*") == [*cache.iter_keys("user:*")] == [f"user:{n}"]
         assert cache.delete_pattern("user:*") == 1
 
-    backend = pytest.importorskip("django_redis.cache")
-    conf = pytest.importorskip("django.conf")
     defaults = conf.UserSettingsHolder(conf.global_settings)
     monkeypatch.setitem(vars(conf.settings), "_wrapped", defaults)  # `configure` can't be undone
     options = {name.upper(): seconds for name, seconds in PATIENT.items()}
-    cache = backend.RedisCache(f"{gateway.redis_url}/1", {"OPTIONS": options})
+    cache = DjangoRedisCache(f"{gateway.redis_url}/1", {"OPTIONS": options})
 
     assert repeat(use) == cache.get("count")
 
@@ -163,9 +166,9 @@ def patient_url(gateway):
 
 
 def test_flask_caching(gateway, repeat):
-    app = pytest.importorskip("flask").Flask(__name__)
+    app = Flask(__name__)
     config = {"CACHE_TYPE": "RedisCache", "CACHE_REDIS_URL": patient_url(gateway)}
-    cache = pytest.importorskip("flask_caching").Cache(app, config=config)
+    cache = Cache(app, config=config)
     renderings = itertools.count(1)
 
     @app.get("/")
@@ -185,8 +188,8 @@ def test_flask_caching(gateway, repeat):
 
 
 def test_flask_limiter_with_a_fixed_window(gateway, repeat):
-    app = pytest.importorskip("flask").Flask(__name__)
-    limiter = pytest.importorskip("flask_limiter").Limiter(
+    app = Flask(__name__)
+    limiter = Limiter(
         lambda: "user",
         app=app,
         storage_uri=gateway.redis_url,

@@ -4,6 +4,8 @@ import contextlib
 import logging
 import random
 
+import pytest
+
 from raftcache.gateway.redis import connection, server
 from raftcache.gateway.redis.data.table import COMMANDS
 from raftcache.gateway.redis.server_commands import SERVER_COMMANDS
@@ -47,6 +49,7 @@ def test_connections_beyond_the_limit_are_refused(endpoints):
             assert fourth.ask("PING") == PONG
 
 
+@pytest.mark.slow
 def test_a_client_that_does_not_read_holds_little_memory_and_gets_all_replies_later(endpoints):
     with RedisGateway(endpoints) as gateway, gateway.wire() as slow, gateway.wire() as other:
         slow.send(command("SET", "large", bytes(MIB)) + command("GET", "large") * 80)
@@ -86,6 +89,7 @@ def test_the_largest_connection_is_closed_when_all_hold_too_much(endpoints, monk
         assert small.ask("EXEC") == b"*1\r\n" + OK
 
 
+@pytest.mark.slow
 def test_stalled_connections_are_closed_and_idle_ones_are_not(endpoints):
     with (
         RedisGateway(endpoints, body_timeout_ms=200) as gateway,
@@ -101,6 +105,7 @@ def test_stalled_connections_are_closed_and_idle_ones_are_not(endpoints):
         assert idle.ask("PING") == PONG
 
 
+@pytest.mark.slow
 def test_damaged_commands_cause_no_error_in_the_gateway(gateway, caplog):
     chance = random.Random(1)
     names = sorted({*COMMANDS, *SERVER_COMMANDS})

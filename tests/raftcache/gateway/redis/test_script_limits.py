@@ -7,6 +7,7 @@ import sys
 
 import psutil
 import pytest
+from lupa.lua51 import LuaRuntime
 
 from raftcache.gateway.redis.scripts import sandbox, scratch
 from tests.support.redis_gateway import RedisGateway, command
@@ -14,13 +15,6 @@ from tests.support.waiting import wait_until
 
 STOPPED = b"-ERR the script was stopped, and has changed nothing: "
 WAITING = "while not redis.call('get', 'never') do end"
-
-
-@pytest.fixture
-def wire(gateway):
-    with gateway.wire() as connection:
-        connection.ask("FLUSHALL")
-        yield connection
 
 
 def interpreters():
@@ -70,7 +64,7 @@ def test_no_function_gives_a_script_an_object_of_python(wire):
 
 
 def test_compiled_code_is_not_loaded(wire):
-    lua = pytest.importorskip("lupa.lua51").LuaRuntime(encoding=None)
+    lua = LuaRuntime(encoding=None)
     compiled = lua.eval("string.dump(function() return 1 end)")
 
     for arguments in (
@@ -110,6 +104,7 @@ def test_a_script_leaves_nothing_for_the_next(wire, change):
     assert wire.ask("EVAL", state, 0) == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "loop",
     [
@@ -224,6 +219,7 @@ def test_other_connections_work_while_a_script_loops_and_can_kill_it(gateway, wi
     assert wire.ask("EXISTS", "a") == b":0\r\n"
 
 
+@pytest.mark.slow
 def test_a_script_ends_at_the_timeout_of_the_gateway(endpoints, wire, held):
     with RedisGateway(endpoints, timeout_ms=500) as impatient, impatient.wire() as other:
         reply = other.ask("EVAL", f"redis.call('set', 'a', 1) {WAITING}", 0)

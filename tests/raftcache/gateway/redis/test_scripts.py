@@ -27,13 +27,6 @@ STATE = [(name, key) for key in "abc" for name in ("GET", "PERSIST")]
 
 
 @pytest.fixture
-def wire(gateway):
-    with gateway.wire() as connection:
-        connection.ask_all([["FLUSHALL"], ["SCRIPT", "FLUSH"]])
-        yield connection
-
-
-@pytest.fixture
 def real(real_redis):
     with Wire(real_redis) as connection:
         connection.ask_all([["FLUSHALL"], ["SCRIPT", "FLUSH"]])
@@ -211,6 +204,7 @@ def test_retries_end_at_the_timeout_without_a_change(endpoints, wire, interfere)
     assert wire.ask("EXISTS", "b") == b":0\r\n"
 
 
+@pytest.mark.slow
 def test_a_commit_that_is_confirmed_at_the_timeout_is_not_denied(endpoints, wire, monkeypatch):
     execute, commits = Backend.execute, []
 
@@ -275,6 +269,7 @@ def test_50_connections_on_one_key_of_a_rate_limiter_never_conflict(gateway, wir
     assert 0 < int(wire.ask("TTL", "a")[1:]) <= 9_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("declared", "connections"), [([1, "a"], 25), ([0], 10)])
 def test_scripts_of_two_gateways_count_each_call_once(gateway, wire, declared, connections):
     script = "local n = (redis.call('get', 'a') or 0) + 1 redis.call('set', 'a', n) return n"

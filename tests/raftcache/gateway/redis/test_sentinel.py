@@ -85,6 +85,7 @@ def test_redis_py_switches_when_its_gateway_stops(endpoints, gateway):
         assert client.incr("stopped") == 2
 
 
+@pytest.mark.slow
 def test_redis_py_switches_when_its_gateway_loses_the_majority(unreliable, gateway):
     first, script = unreliable
 
@@ -102,6 +103,7 @@ def test_redis_py_switches_when_its_gateway_loses_the_majority(unreliable, gatew
         wait_until(lambda: port() == gateway.redis_port)
 
 
+@pytest.mark.processes
 def test_ioredis_with_tls_leaves_a_gateway_without_a_majority(tmp_path):
     script, spare = Minority(), Minority()
     spare.is_cut_off = True
