@@ -17,7 +17,7 @@ from ...raft.messages import (
     Message,
 )
 from ...raft.types import ServerId
-from ...store.results import GetResult, RangeResult, SingleResult
+from ...store.results import GetResult, RangeResult, SingleResult, StatResult
 
 OK = "ok"
 FORWARDED = "forwarded"
@@ -74,7 +74,7 @@ class NodeMetrics:
         reads = len(results)
         if is_mutation:
             kinds = [*map(type, results)]
-            reads = kinds.count(GetResult) + kinds.count(RangeResult)
+            reads = sum(map(kinds.count, (GetResult, RangeResult, StatResult)))
         self.batched["reads"] += reads
         self.batched["writes"] += len(results) - reads
 
