@@ -86,7 +86,8 @@ def test_the_key_of_a_client_on_this_host_is_not_used(
         assert ask(server, "/readyz").status == 200
 
 
-def test_a_silent_node_is_alive_and_not_ready(tmp_path: Path) -> None:
+def test_a_silent_node_is_alive_and_not_ready(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("raftcache.probes.routes.ANSWER_SECONDS", 0.05)
     with probes(tmp_path) as (server, _):
         assert ask(server, "/livez").status == 200
         for path in ("/readyz", "/metrics"):

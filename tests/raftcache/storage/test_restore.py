@@ -140,6 +140,7 @@ def test_the_time_since_the_snapshot_is_deducted(restored, later_ms, left, slidi
 
     assert (ttl_ms(new, b"key"), ttl_ms(new, b"plain")) == (left, None)
     assert seed.expired_keys == (left == "gone")
+    assert len(seed.warnings) == (later_ms <= 0), "the clock is behind"
 
 
 def test_a_restored_sliding_key_gets_its_whole_time_at_a_read(restored):
@@ -156,21 +157,17 @@ def test_more_keys_expire_than_one_entry_removes(restored):
     assert restored(cluster(*many), 10)[0].key_count == 1
 
 
-@pytest.mark.parametrize(("keep_ttl", "left"), [(False, 300), (True, 700)])
-def test_the_time_between_the_last_entry_and_the_snapshot_always_counts(restored, keep_ttl, left):
+@pytest.mark.parametrize(
+    ("later_ms", "keep_ttl", "left"), [(400, False, 300), (400, True, 700), (-400, False, 700)]
+)
+def test_the_time_between_the_last_entry_and_the_snapshot_always_counts(
+    restored, later_ms, keep_ttl, left
+):
     old = cluster(c.SetExpiring(b"key", b"", 1_000))
 
-    new, _ = restored(old, 400, idle_ms=300, keep_ttl=keep_ttl)
+    new, _ = restored(old, later_ms, idle_ms=300, keep_ttl=keep_ttl)
 
     assert ttl_ms(new, b"key") == left
-
-
-def test_restore_keeps_times_to_live_of_a_file_without_a_time(restored):
-    new, seed = restored(cluster(c.SetExpiring(b"key", b"", 1_000)), 5_000, has_time=False)
-
-    assert ttl_ms(new, b"key") == 1_000
-    [warning] = seed.warnings
-    assert "does not say when it was taken" in warning
 
 
 @pytest.mark.parametrize("later_ms", [1, -1, -(10**11)])
@@ -194,3 +191,14 @@ def test_the_base_revision_is_above_the_saved_one_and_leaves_room_below_2_to_the
     for used_rev, now_us in ((0, BASE_REVISION_MAX + 1), (BASE_REVISION_MAX, 1)):
         with pytest.raises(StorageError, match="correct the clock"):
             base_revision(used_rev, now_us)
+
+
+@pytest.mark.parametrize("keep_ttl", [False, True])
+def test_restore_keeps_times_to_live_of_a_file_without_a_time(restored, keep_ttl):
+    old = cluster(c.SetExpiring(b"key", b"", 1_000))
+
+    new, seed = restored(old, 5_000, has_time=False, keep_ttl=keep_ttl)
+
+    assert ttl_ms(new, b"key") == 1_000
+    assert ["when it was taken" in one for one in seed.warnings] == [True] * (not keep_ttl)
+    assert restored(cluster(), has_time=False)[1].warnings == []

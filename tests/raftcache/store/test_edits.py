@@ -75,6 +75,7 @@ def store():
         ("abc", {"value": "xy", "offset": 2}, "abxy"),
         ("abc", {"value": "x", "offset": 4}, "abc\0x"),
         ("abc", {"value": "", "offset": 9}, "abc"),
+        (None, {"value": "", "offset": 0}, None),
     ],
 )
 def test_append_writes_at_the_end_or_at_an_offset(store, old, fields, new):
@@ -328,6 +329,38 @@ def test_unix_times_are_compared_with_each_other_and_never_slide(store):
     assert not store.machine.find(b"k").is_sliding
 
 
+def test_the_longest_time_to_live_of_a_sliding_key_is_not_taken_for_a_unix_time(store):
+    store("set", "k", value="v", ttl_ms=100, sliding=True)
+
+    store("set_deadline", "k", ttl_ms=2**63 - 1)
+
+    assert (store.machine.find(b"k").ttl_ms, store("stat", "k")["unix_ms"]) == (2**62, None)
+
+
+def test_a_key_that_is_overdue_has_no_negative_time_to_live(store):
+    store("set", "k", value="v", ttl_ms=5)
+    queries = (commands.Get(b"k"), commands.Stat(b"k"), commands.Range(b"", None, 1))
+    store.machine.latest_time_ms = store.now_ms + 6
+
+    get, stat, page = map(store.machine.read, queries)
+
+    assert [get.ttl_ms, stat.ttl_ms, page.items[0].ttl_ms] == [0, 0, 0]
+
+
+@pytest.mark.parametrize("write", [op("delete", "k"), op("set", "k", value="w", keep_ttl=True)])
+@pytest.mark.parametrize("condition", [{"if_mod_rev": 0}, {"if_value": ""}])
+def test_a_condition_on_revision_0_or_an_empty_value_is_checked(store, write, condition):
+    store("set", "k", value="v")
+
+    assert store(**write, **condition)["error"] == "conflict"
+
+
+def test_a_transaction_cannot_read_revision_0(store):
+    txn = commands.Txn((), (commands.Range(b"", None, 1, at_rev=0),), ())
+
+    assert store.apply(txn)[0].error == "bad_request"
+
+
 def test_the_latest_deadline_survives_a_snapshot(store):
     store("set", "k", value="v")
     store("set_deadline", "k", ttl_ms=2**63 - 1, unix_ms=2**63 - 1)
@@ -465,6 +498,8 @@ def test_a_group_of_reads_is_not_written_to_the_log(store):
 
     assert reply["succeeded"]
     assert store.machine.last_applied == applied
+    store("group", do=[{"op": "group", "do": [op("delete", "k")]}])
+    assert store.machine.last_applied == applied + 1
 
 
 def test_a_fence_guards_a_whole_group(store):
@@ -513,6 +548,7 @@ def test_groups_are_nested_to_a_limit(store, depth):
         (op("copy", "k", target=""), "`target` is empty"),
         (op("incr_float", "k", by=1.5), "`by` must be a string"),
         (op("set_deadline", "k", ttl_ms=None, unix_ms=1), "needs `ttl_ms`"),
+        (op("set_deadline", "k", ttl_ms=1, unix_ms=0), "`unix_ms` must be"),
     ],
 )
 def test_an_invalid_request_is_explained(store, request_, message):
@@ -536,7 +572,8 @@ def test_an_invalid_request_is_explained(store, request_, message):
         op("copy", "b", target="a"),
         op("append", "a", value=""),
         op("append", "new", value=""),
-        op("append", "new", value="x", offset=0),
+        op("append", "new", value="", offset=0),
+        op("append", "a", value="x", offset=0),
         op("append", "new", value="x", offset=VALUE_MAX - 1),
     ],
 )
@@ -574,3 +611,13 @@ def test_the_estimated_growth_of_a_write_includes_its_deadline(store, key, name,
     store.apply(command)
 
     assert store.machine.data_bytes == expected
+
+
+def test_the_estimate_of_a_transaction_is_its_larger_branch_without_what_it_frees(store):
+    store("set", "k", value="x" * 900)
+    new = commands.Set(b"new", b"")
+    branch = (commands.Set(b"k", b""), new, commands.DeleteRange(b"a", b"b"))
+
+    for txn in (commands.Txn((), branch, ()), commands.Txn((), (), branch)):
+        assert txn.growth(store.machine) == new.growth(store.machine)
+        assert txn.work() == 2 + commands.RANGE_WORK

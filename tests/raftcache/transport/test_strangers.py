@@ -147,7 +147,7 @@ def test_the_socket_of_a_peer_that_is_down_or_paused_is_kept(
             paused.close()
         clock.peers.connect(PEER, f"tcp://127.0.0.1:{port}")
         first = clock.peers._connections[PEER].dealer
-        for _ in range(40):  # here, time passes as it does for libzmq
+        for _ in range(SILENCE_MS // 100 + 10):  # in real time, because libzmq has its own timers
             clock.peers.router.poll(100)
             clock.now_ms += 100
             clock.peers.replace_dead(clock.now_ms)
@@ -163,11 +163,11 @@ def test_sockets_are_replaced_at_a_bounded_rate_and_leave_nothing_open(
     seen = {id(clock.peers._connections[PEER].dealer): clock.peers._connections[PEER].dealer}
     clock.pass_by(2 * SILENCE_MS)
     before = count_descriptors()
-    for _ in range(20 * SILENCE_MS // STEP_MS):
+    for _ in range(6 * SILENCE_MS // STEP_MS):
         clock.pass_by(STEP_MS)
         seen[id(clock.peers._connections[PEER].dealer)] = clock.peers._connections[PEER].dealer
 
-    assert 2 < len(seen) <= 24
+    assert 2 < len(seen) <= 9
     clock.until(lambda: count_descriptors() <= before + 3)
     stranger.close(linger=0)
 

@@ -179,6 +179,7 @@ def test_a_node_joins_only_with_a_complete_grant_for_its_own_claim(change, is_gr
 def test_a_joining_node_also_asks_the_members_of_the_newest_configuration():
     node = joiner("ab")
 
+    node.hear(answer("wait", configuration=configuration_of("ahi"), index=7))
     node.hear(answer("wait", configuration=configuration_of("ade"), index=9))
     node.hear(answer("wait", configuration=configuration_of("afg"), index=8))
 
@@ -234,6 +235,7 @@ def test_data_is_reported_gone_while_a_majority_is_without_state(is_known, by_re
     assert alarms_after("c", 0) == alarms_after("", CALLER_MS - 1) == ["data_is_gone: a, b, c"]
     assert node.published("data_is_gone") == 1
     assert alarms_after("", CALLER_MS) == []
+    assert node.published("data_is_gone") == 1
 
 
 @pytest.mark.parametrize(("voters", "fatal"), [(1, 1), (2, 1), (3, 2), (4, 2), (5, 3)])

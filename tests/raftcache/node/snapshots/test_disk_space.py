@@ -82,7 +82,10 @@ def test_the_oldest_snapshot_and_its_log_are_freed_but_never_the_last(count, lef
 
     setup.catalog.retain.assert_called_once_with(left)
     node.storage.release.assert_called_once_with(oldest)
+    assert setup.catalog.find.called == (left == 1), "the last one is verified first"
     assert (disk.may_free, disk.can_shrink) == (left > 1, left > 1)
+    node.storage.is_releasing = True
+    assert disk.can_shrink
 
 
 def test_nothing_is_freed_for_a_while_if_the_last_snapshot_is_damaged():
