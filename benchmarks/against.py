@@ -35,7 +35,7 @@ def check_out(commit: str, folder: Path) -> str:
         check=False,
     )
     if found.returncode:
-        raise SystemExit(f"benchmarks/run against: this repository has no commit {commit!r}")
+        raise SystemExit(f"benchmarks/run: this repository has no commit {commit!r}")
     name = found.stdout.strip()
     # The index is one of its own: that of the repository stays as it is.
     environment = {**os.environ, "GIT_INDEX_FILE": str(folder / ".index")}

@@ -11,7 +11,7 @@ from importlib import import_module
 from typing import Any
 
 
-def _temporary_cluster() -> Any:
+def temporary_cluster() -> Any:
     """Return the class of temporary clusters, wherever this version has it."""
     for module in ("orchestrator.hosting.temporary", "orchestrator.temporary"):
         with suppress(ModuleNotFoundError):
@@ -21,7 +21,7 @@ def _temporary_cluster() -> Any:
 
 def main() -> None:
     """Run the cluster until the input ends."""
-    temporary = _temporary_cluster()
+    temporary = temporary_cluster()
     with temporary(shape=sys.argv[1]) as cluster:
         cluster.up()
         view = cluster.cluster.wait("ready")

@@ -32,7 +32,7 @@ class System:
     checkout = ROOT
     """The version of this project whose modules the driver imports."""
     environment: Mapping[str, str] = {}
-    """Further environment variables of the driver."""
+    """Further environment variables of the driver, and of what ``run`` starts."""
 
     def __init__(self, name: str, durability: str) -> None:
         """``durability`` is ``fsync``, or ``memory``: no operation waits for a disk."""
@@ -87,7 +87,7 @@ class System:
             [sys.executable, "-P", str(_PROGRAMS / program), *arguments],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            env=_environment(self.checkout),
+            env=self._environment(),
         )
         self.processes.append(process)
         return process
@@ -96,8 +96,7 @@ class System:
         """Measure one load, which a process of its own generates."""
         command = [sys.executable, "-P", str(_PROGRAMS / "driver.py"), driver or self.driver]
         command += [self.target, msgspec.json.encode(work).decode()]
-        environment = {**_environment(self.checkout), **self.environment}
-        with subprocess.Popen(command, stdout=subprocess.PIPE, env=environment) as process:
+        with subprocess.Popen(command, stdout=subprocess.PIPE, env=self._environment()) as process:
             try:
                 return self.listen(process.stdout)
             finally:
@@ -118,6 +117,11 @@ class System:
             server_us=spent / (sample.per_second * seconds) * 1e6,
             resident_bytes=sum(server.memory_info().rss for server in servers),
         )
+
+    def _environment(self) -> dict[str, str]:
+        """Let a program import the modules of this version, and those of the benchmarks."""
+        path = f"{self.checkout}:{ROOT / 'benchmarks'}"
+        return {**os.environ, "PYTHONPATH": path, **self.environment}
 
     def _expect(self, output: IO[bytes], word: str) -> None:
         line = output.readline().decode().strip()
@@ -185,8 +189,3 @@ def cpu_seconds(servers: Sequence[psutil.Process]) -> float:
     """
     clocks = [~server.pid << 3 | 2 for server in servers]
     return sum(time.clock_gettime_ns(clock) for clock in clocks) / 1e9
-
-
-def _environment(checkout: Path) -> dict[str, str]:
-    """Let a program import the modules of a version, and those of this folder."""
-    return {**os.environ, "PYTHONPATH": f"{checkout}:{ROOT / 'benchmarks'}"}

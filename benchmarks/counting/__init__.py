@@ -1,0 +1,1 @@
+"""Counts the work of each process of a cluster, for ``benchmarks/run cost``."""

@@ -1,0 +1,161 @@
+"""A cluster and its client with a stopped clock, and the counting of their work."""
+
+import json
+import os
+import select
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import psutil
+from peers.system import RaftCache, first_line
+
+from . import kernel
+from .cluster_process import LEADER
+from .counted_process import NEVER_NS, THREADS, Control, Counts
+
+SETTINGS: Final = "cache: {max_bytes: 4MiB}\nraft: {election_timeout: 2s-3s}\n"
+"""A busy host causes no election with this timeout."""
+WARM_UP_CALLS: Final = 5
+STUCK_SECONDS: Final = 60
+_STOP_DELAY_SECONDS: Final = 0.3
+"""The clock stops a little later than it is told to, so that it never goes back."""
+_PROGRAMS: Final = Path(__file__).parent
+
+
+class Cost(NamedTuple):
+    """The work of a process, or of both followers, for one operation. None: not counted."""
+
+    bytecodes: float
+    system_calls: float | None
+    context_switches: float
+    iterations: float
+
+
+class CountedCluster(RaftCache):
+    """Three nodes, the Redis gateway if this version has one, and a client."""
+
+    def __init__(self, name: str, checkout: Path) -> None:
+        super().__init__(name, "fsync", checkout=checkout)
+        self.environment = {"PYTHONHASHSEED": "0", "RAFTCACHE_KEY": ""}
+        self.protocols = ["native"]
+
+    def start(self) -> None:
+        """Start the processes, write the first keys, and stop the clock."""
+        self._control = Control.at(self.folder / "control")
+        self._control.pid, self._control.stop_ns = os.getpid(), NEVER_NS
+        line = first_line(
+            self.run(str(_PROGRAMS / "cluster_process.py"), str(self.folder), SETTINGS)
+        )
+        if not line:
+            raise SystemExit(f"{self.name}: the cluster did not start; see the messages above")
+        endpoint, redis_url = json.loads(line)
+        client = (str(self.folder), "client", "counting.client_process", endpoint, redis_url)
+        self._client = self.run(str(_PROGRAMS / "counted_process.py"), *client)
+        self.ask("prepare")
+        self._roles = {LEADER: "leader", "n2": "followers", "n3": "followers"}
+        """By the name of each process, in the order in which they are scheduled."""
+        if redis_url:
+            self.protocols.append("redis")
+            self._roles["gateway"] = "gateway"
+        self._roles["client"] = "client"
+        self._counts = [Counts.at(self.folder / f"{name}.counts") for name in self._roles]
+        self.pids = [counts.pid for counts in self._counts]
+        for protocol in self.protocols:
+            self.ask(f"call {protocol} set {WARM_UP_CALLS}")
+        self._control.stop_ns = time.monotonic_ns() + int(_STOP_DELAY_SECONDS * 1e9)
+        time.sleep(_STOP_DELAY_SECONDS)
+
+    def stop(self) -> None:
+        """Let the clock run, and end the processes."""
+        self._control.stop_ns = NEVER_NS
+        for client in self.processes[1:]:
+            client.kill()
+        super().stop()
+
+    def ask(self, request: str) -> None:
+        """Let the client call a method of ``client_process.Caller``, and wait for its end."""
+        self._send(request)
+        self._receive()
+
+    def count(self, protocol: str, operation: str, calls: int, *, strace: bool) -> dict[str, Cost]:
+        """Return the cost of an operation by role.
+
+        The calls are made three times, because each way of counting would disturb the others.
+        """
+        warm_up, request = (f"call {protocol} {operation} {n}" for n in (WARM_UP_CALLS, calls))
+        with self._one_at_a_time() as ask:
+            ask(warm_up)
+            for counts in self._counts:
+                counts.bytecodes = counts.iterations = 0
+            ask(request)
+            counted = [(counts.bytecodes, counts.iterations) for counts in self._counts]
+        self.ask(warm_up)
+        before = [*map(kernel.context_switches, self.pids)]
+        self.ask(request)
+        switches = [kernel.context_switches(p) - n for p, n in zip(self.pids, before, strict=True)]
+        system_calls = kernel.system_calls(self.pids, lambda: self.ask(request)) if strace else []
+
+        def cost_of(role: str) -> Cost:
+            places = [place for place, one in enumerate(self._roles.values()) if one == role]
+            return Cost(
+                sum(counted[place][0] for place in places) / calls,
+                sum(system_calls[place] for place in places) / calls if strace else None,
+                sum(switches[place] for place in places) / calls,
+                sum(counted[place][1] for place in places) / calls,
+            )
+
+        caller = "client" if protocol == "native" else "gateway"
+        return {role: cost_of(role) for role in (caller, "leader", "followers")}
+
+    @contextmanager
+    def _one_at_a_time(self) -> Iterator[Callable[[str], None]]:
+        """Count bytecodes, and yield a function like ``ask`` that schedules the processes.
+
+        Whenever all sleep, the first thread that has input runs until it waits again. Otherwise the
+        host would decide which messages arrive together, and so how many iterations there are.
+        """
+        with ExitStack() as stack:
+            paths = [self.folder / f"{name}.{kind}" for name in self._roles for kind in THREADS]
+            permits = [stack.enter_context(path.open("wb", buffering=0)) for path in paths]
+            are_asleep = stack.enter_context(kernel.sleep_check(self.pids))
+
+            def ask(request: str) -> None:
+                self._send(request)
+                deadline = time.monotonic() + STUCK_SECONDS
+                while time.monotonic() < deadline:
+                    time.sleep(0.0002)
+                    if not are_asleep():
+                        continue
+                    ready = [is_ready for counts in self._counts for is_ready in counts.ready]
+                    if any(ready):
+                        permits[ready.index(True)].write(b"\0")
+                        deadline = time.monotonic() + STUCK_SECONDS
+                    elif self._has_answered(0):
+                        break
+                self._receive(0)
+
+            self._control.is_counting = True
+            try:
+                yield ask
+            except (OSError, psutil.Error) as error:
+                raise SystemExit(f"{self.name}: a counted process has ended: {error}") from None
+            finally:
+                self._control.is_counting = False
+
+    def _send(self, request: str) -> None:
+        assert self._client.stdin is not None, "the input is a pipe"
+        self._client.stdin.write(f"{request}\n".encode())
+        self._client.stdin.flush()
+
+    def _has_answered(self, seconds: float) -> bool:
+        return bool(select.select([self._client.stdout], [], [], seconds)[0])
+
+    def _receive(self, seconds: float = 10 * STUCK_SECONDS) -> None:
+        assert self._client.stdout is not None, "the output is a pipe"
+        if not self._has_answered(seconds):
+            raise SystemExit(f"{self.name}: a call does not end while the clock is stopped")
+        if not self._client.stdout.readline():
+            raise SystemExit(f"{self.name}: the client has failed; see the messages above")

@@ -1,0 +1,17 @@
+"""Runs the programs of benchmarks/."""
+
+import subprocess
+import sys
+
+from tests.support.paths import ROOT
+
+BENCHMARKS = ROOT / "benchmarks"
+
+
+def run_benchmark(name, *arguments, code=0, env=None):
+    """Run a benchmark, check its exit code, and return the finished process."""
+    command = [sys.executable, "-P", BENCHMARKS / f"{name}.py", *arguments]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, env=env)
+    assert done.returncode == code, done.stderr
+    assert "Traceback" not in done.stderr
+    return done
