@@ -25,7 +25,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent))
 
 from peers.report import RESULTS, Result, save
 from peers.system import RaftCache
-from peers.work import Work
+from peers.work import WARM_UP_SECONDS, Work
 
 DRIVERS: Final = {"AsyncClient": "ours_async_each", "fixed timeout of 50 ms": "ours_fixed"}
 BATCH: Final = 100
@@ -50,7 +50,7 @@ def main() -> None:
     with RaftCache("raft cache", "fsync") as cluster:
 
         def measure(title: str, name: str, client: str, clients: int, seconds: float) -> None:
-            work = Work("set", clients, seconds, batch=BATCH)
+            work = Work("set", clients, seconds, min(seconds, WARM_UP_SECONDS), BATCH)
             sample = cluster.measure(work, DRIVERS[client])
             groups.setdefault(title, {})[name] = Result(client, "fsync", work, [sample])
             print(f"{title}, {name}: {sample.per_second:,.0f} writes/s", file=sys.stderr)

@@ -20,6 +20,7 @@ CACHE_MIXES: Final = {
 """Variants of the cache workload: the share of reads, and the seconds between calls."""
 CACHE_BYTES: Final = 16 * 1024 * 1024
 PROCESSES_MAX: Final = 8
+WARM_UP_SECONDS: Final = 1.0
 _STRIDE: Final = 7_919  # a prime: all keys are used, and neighbours are far apart
 
 
@@ -30,7 +31,7 @@ class Work(msgspec.Struct, frozen=True):
     """``set``, ``get`` (linearizable), ``90/10``: nine gets to a set; or of ``CACHE_MIXES``."""
     callers: int
     seconds: float
-    warm_up: float = 1.0
+    warm_up: float = WARM_UP_SECONDS
     batch: int = 1
     """Operations in a request."""
 
@@ -62,7 +63,9 @@ def works_of(mixes: str, callers: str, seconds: float, batch: int = 1) -> list[W
     for mix in mixes.split(","):
         most = PROCESSES_MAX if mix == "cache" else 1 if mix in CACHE_MIXES else math.inf
         counts = dict.fromkeys(int(min(int(count), most)) for count in callers.split(","))
-        works += [Work(mix, count, seconds, batch=batch) for count in counts]
+        works += [
+            Work(mix, count, seconds, min(seconds, WARM_UP_SECONDS), batch) for count in counts
+        ]
     return works
 
 

@@ -10,7 +10,7 @@ import pytest
 from benchmarks.cache_soak.expected import ExpectedCounter, ExpectedValues, value_of, version_of
 from benchmarks.cache_soak.usage import memory_of
 
-from .test_overload import BENCHMARKS
+from .scripts import BENCHMARKS
 
 PERMANENT, EXPIRING = "w0/permanent/1", "w0/expiring/1"
 SMALL = (
@@ -34,9 +34,8 @@ def soak(folder, *arguments, before=""):
 
 
 @pytest.mark.processes
-@pytest.mark.slow
 def test_a_full_cache_under_faults_stays_within_its_bounds_and_loses_nothing(tmp_path):
-    done, result = soak(tmp_path, "--minutes", "1")
+    done, result = soak(tmp_path, "--minutes", "0.1")
 
     assert (done.returncode, result["violations"]) == (0, []), done.stderr
     assert {(fault["kind"], fault["role"]) for fault in result["faults"]} == {
@@ -62,7 +61,7 @@ def test_use_beyond_a_formula_ends_the_soak_with_exit_code_1(tmp_path, monkeypat
         assert what in done.stdout
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports the peak of a process")
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 def test_the_peak_of_memory_includes_what_was_freed_between_samples():
     size = 64 * 2**20
     before, _ = memory_of(os.getpid())

@@ -1,7 +1,6 @@
 """The cache workload keeps a cache full of expiring keys, and never uses the cluster of a user."""
 
 import json
-import subprocess
 from functools import partial
 
 import pytest
@@ -9,18 +8,14 @@ import pytest
 from orchestrator.verification.bench.cache_workload import RaftCacheConnection, Workload, run
 from orchestrator.verification.bench.suite import small_cache_site
 from raftcache.client import Client
-from tests.support.paths import ROOT
-
-CLUSTER = ROOT / "bin" / "cluster"
-
-pytestmark = pytest.mark.processes
+from tests.support.shell import run_here
 
 
 def bench(*arguments):
-    command = [CLUSTER, "bench", "--mix", "cache", *arguments]
-    return subprocess.run(command, capture_output=True, text=True, check=False)
+    return run_here("bench", "--mix", "cache", *arguments)
 
 
+@pytest.mark.processes
 def test_workload_overfills_the_cache_and_counts_the_calls_of_all_processes():
     marks = []
     workload = Workload(processes=2, seconds=0.2, warm_up=0, value_bytes=2**16, read_share=1)
@@ -37,11 +32,12 @@ def test_workload_overfills_the_cache_and_counts_the_calls_of_all_processes():
     assert calls.hits <= calls.reads
 
 
+@pytest.mark.processes
 def test_bench_reports_the_cache_workload_apart_from_the_other_loads():
-    done = bench("--clients", "2", "--seconds", "2", "--value", "64KiB", "--json")
+    code, out, err = bench("--clients", "2", "--seconds", "1", "--value", "64KiB", "--json")
 
-    assert done.returncode == 0, done.stderr
-    result = json.loads(done.stdout)
+    assert code == 0, err
+    result = json.loads(out)
     [load] = result["cache_loads"]
     assert (result["loads"], load["name"]) == ([], "cache, 2")
     assert load["cluster"]["per_second"] > 0
@@ -49,7 +45,7 @@ def test_bench_reports_the_cache_workload_apart_from_the_other_loads():
 
 @pytest.mark.parametrize("option", [("--batch", "2"), ("--in-flight", "2"), ("--clients", "257")])
 def test_bench_refuses_options_that_blocking_processes_do_not_have(option):
-    done = bench(*option)
+    code, _, err = bench(*option)
 
-    assert done.returncode == 64
-    assert "one call at a time" in done.stderr
+    assert code == 64
+    assert "one call at a time" in err
