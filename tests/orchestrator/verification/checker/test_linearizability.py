@@ -92,6 +92,12 @@ VALID = {
         op("b", "set w", 2, None, if_rev=1, unknown=True),
         op("a", "get w", 5, 6, rev=2),
     ],
+    "a write that overlaps a copy replaces its value": [
+        op("a", "set v", 0, 1),
+        op("b", "set w", 2, 9, key="t"),
+        op("a", "copy", 3, 4, target="t", found=True, copied=True),
+        op("a", "get w", 10, 11, key="t"),
+    ],
     "other keys do not matter": [
         op("a", "set v", 0, 1, key="x"),
         op("a", "get -", 2, 3, key="y"),

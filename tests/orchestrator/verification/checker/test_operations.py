@@ -7,6 +7,7 @@ import pytest
 
 from orchestrator.verification.chaos.edits import draw_edit, result_of_reply
 from orchestrator.verification.chaos.scenario import EDITS
+from orchestrator.verification.checker import marks
 from orchestrator.verification.checker.check import judge
 from orchestrator.verification.checker.history import Compare, Fence, Header, History, Part, Result
 from orchestrator.verification.checker.linearizability import Verdict, check
@@ -55,6 +56,7 @@ CASES = [
     # What happened before, a right answer, and a wrong one. Operations are 2 ms apart.
     ([do("set 7", ttl_ms=4)], do("get -"), do("get 8")),
     ([do("set 7", ttl_ms=5)], do("get 7"), do("get -")),
+    ([do("set 7", ttl_ms=20, sliding=True), *[do("get 7")] * 7], do("get -"), do("get 8")),
     ([do("set 7", ttl_ms=0)], do("get -"), do("get 8")),
     ([do("set ")], do("get "), do("get -")),
     ([do("set ")], do("delete", if_value="", deleted=True), do("delete", prev=None)),
@@ -101,6 +103,14 @@ CASES = [
     ([SET, copy(target="k", move=True)], do("get 7"), do("get -")),
     ([SET, copy()], do("delete", key="t", deleted=True), do("get -", key="t")),
     ([do("set 7", ttl_ms=9), copy()], do("get -", key="t"), do("get 8", key="t")),
+    ([SET, do("set 8", key="t", unknown=True), copy()], do("get 8", key="t"), do("get -", key="t")),
+    (
+        [SET, copy(), do("delete", key="t", if_value="7", unknown=True)],
+        do("get -", key="t"),
+        do("get -"),
+    ),
+    ([do("set 9"), do("incr", unknown=True)], do("append x", size=3), do("append x", size=4)),
+    ([], group(do("set 1", rev=1), do("set 2", if_rev=1, rev=2)), group(do("set 2", if_rev=1))),
     ([], do("set_deadline", changed=False), NEW_TTL),
     ([SET], do("set_deadline", if_ttl=True, changed=False), do("set_deadline", changed=False)),
     ([SET, do("set_deadline", ttl_ms=0, changed=True)], do("get -"), do("get 7")),
@@ -144,6 +154,17 @@ def test_no_write_comes_between_those_of_a_group(revision, breaches):
     both = group(do("set 1", rev=2), do("set 2", key="t", rev=4))
 
     assert len(check([both, do("set x", key="u", rev=revision)]).breaches) == breaches
+
+
+def test_a_mark_is_not_lost_if_something_else_explains_the_answer(monkeypatch):
+    both = (Compare(key="k", field="mark", to=1), Compare(key="t", field="exists", to=True))
+    refused = do("group", key="", compare=both, succeeded=False)
+    replaced = one_after_another(MARK, do("mark", key="t", mark=2), do("mark", mark=3))
+
+    assert not check(one_after_another(MARK, refused)).breaches
+    for kept, verdict in ((2, Verdict.INVALID), (1, Verdict.VALID)):
+        monkeypatch.setattr(marks, "MARKS_MAX", kept)
+        assert check(replaced).verdict is verdict
 
 
 class ProductRecording(Recording):
