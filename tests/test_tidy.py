@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.paths import ROOT
+from tests.support.paths import MACHINE_TRACES, ROOT
 
 FUNCTION_LINES_MAX = 70
 FORBIDDEN_CALLS = {
@@ -30,11 +30,6 @@ SUSPICIOUS = re.compile(
         rf"\b{name.rpartition('.')[2]}\b"
         for name in [*FORBIDDEN_CALLS, *FORBIDDEN_ATTRIBUTES, *FORBIDDEN_MODULES, "shell"]
     )
-)
-# A path of the machine that something was written on, or an address of a package registry: each
-# spelled in two parts, so that this file passes.
-MACHINE_TRACES = re.compile(
-    "|".join(["/wor" + "k/", "/ro" + "ot/", "/home/" + r"\w", "/Use" + r"rs/\w", "pypi" + r"\.org"])
 )
 FEATURES = {
     *("quick start", "command line", "package", "pytest fixture", "several hosts", "upgrade"),

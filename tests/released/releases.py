@@ -48,6 +48,6 @@ def check_out(release: str, folder: Path) -> None:
         check=False,
     )
     if packed.returncode:
-        pytest.skip(f"commit {release} is not here: {packed.stderr.decode().strip()}")
+        pytest.skip(f"commit {release} is missing: run `git fetch --unshallow` in a clone")
     with tarfile.open(fileobj=io.BytesIO(packed.stdout)) as archive:
         archive.extractall(folder, filter="data")

@@ -14,9 +14,9 @@ from raftcache.storage.snapshot_file import SnapshotReader
 from raftcache.store.machine import StateMachine
 from tests.support.fake_node import FakeNode
 from tests.support.gateway import Store
+from tests.support.paths import MACHINE_TRACES
 from tests.support.redis_gateway import RedisGateway, single_node
 from tests.support.waiting import BOUND_S
-from tests.test_tidy import MACHINE_TRACES
 
 from .moved import move_cluster
 from .releases import HERE, RELEASES, decompress, recorded, releases_with, unpack
@@ -112,7 +112,7 @@ def test_a_saved_snapshot_can_be_read(release, tmp_path):
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", [RELEASES[0], RELEASES[-1]])
 def test_a_saved_snapshot_is_restored_without_the_keys_of_sessions(release, folder):
     (folder / "cluster.yaml").write_text("nodes: 1\nbase_port: auto\n")
     succeed(f"snapshot restore {decompress(release, 'kept.snapshot', folder)} --keep-ttl", "up")

@@ -41,7 +41,7 @@ def routes(folder: Path, access: str = "token") -> NodeRoutes:
     return NodeRoutes(access, str(token), [sys.executable, "-IS", str(script)])
 
 
-def asked(folder: Path) -> list[list[str]]:
+def command_calls(folder: Path) -> list[list[str]]:
     """Return the arguments of each call of the command."""
     log = folder / "asked"
     return [json.loads(line) for line in log.read_text().splitlines()] if log.exists() else []

@@ -19,7 +19,7 @@ from tests.support.fake_node import FakeNode
 from tests.support.gateway import Running, Store, gateway_with_store, patiently
 from tests.support.waiting import wait_until
 
-from .fake_command import BEARER, asked, routes
+from .fake_command import BEARER, command_calls, routes
 
 KEY = "/api/v1/key/"
 
@@ -314,4 +314,4 @@ def test_membership_change_continues_after_its_request_times_out(tmp_path, monke
         assert running.ask("DELETE", "/api/v1/node/n2", **BEARER).status == 504
         wait_until(lambda: ended)
     assert [code for code, _ in ended] == [0]
-    assert asked(tmp_path) == [["--json", "remove", "--by-name", "n2"]]
+    assert command_calls(tmp_path) == [["--json", "remove", "--by-name", "n2"]]

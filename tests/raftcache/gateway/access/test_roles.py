@@ -7,7 +7,7 @@ import pytest
 
 from raftcache.gateway.api.routes import Route
 from raftcache.gateway.http import event_streams
-from tests.raftcache.gateway.fake_command import TOKEN, asked, routes
+from tests.raftcache.gateway.fake_command import TOKEN, command_calls, routes
 from tests.raftcache.gateway.route_roles import ADMINISTRATION, ALL, PARAMETERS, PUBLIC, WRITING
 from tests.raftcache.gateway.tokens import TOKENS, gateway_with, write_tokens
 from tests.support.waiting import wait_until
@@ -65,7 +65,7 @@ def test_a_route_cannot_be_defined_without_a_role():
 def test_a_token_allows_exactly_the_routes_of_its_role(tmp_path, access, token, refused, status):
     with gateway_with(tmp_path, routes(tmp_path, access), has_tokens=True) as (running, node):
         assert refusals(running, token, refused) == dict.fromkeys(refused, status)
-        assert (node.requests, asked(tmp_path)) == ([], [])
+        assert (node.requests, command_calls(tmp_path)) == ([], [])
 
         assert refusals(running, token, ALL - refused) == {}
 
@@ -93,7 +93,7 @@ def test_no_token_allows_administration_that_is_off(tmp_path, change, has_tokens
     with gateway_with(tmp_path, node_routes, has_tokens=has_tokens) as (running, _):
         assert refusals(running, token) == dict.fromkeys(ADMINISTRATION, 403)
 
-    assert asked(tmp_path) == []
+    assert command_calls(tmp_path) == []
 
 
 @pytest.mark.parametrize("has_tokens", [True, False])

@@ -168,7 +168,7 @@ def test_malformed_documents_are_refused_with_an_example(running, path, document
 
 
 def test_whole_numbers_may_have_a_fraction_of_zero(running):
-    """As in JSON Schema, and as programs write them that know only one type of numbers."""
+    """JSON Schema counts 1.0 as an integer."""
     body = b'{"ops": [{"op": "incr", "key": "n", "by": %s}]}'
     headers = {"Content_Type": "application/json"}
 

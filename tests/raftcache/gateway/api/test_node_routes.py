@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.raftcache.gateway.fake_command import BEARER, TOKEN, asked, routes
+from tests.raftcache.gateway.fake_command import BEARER, TOKEN, command_calls, routes
 from tests.support.gateway import gateway_with_store
 
 
@@ -25,7 +25,7 @@ def test_a_node_is_added_and_removed_by_the_command(running, tmp_path):
     two = {"id": "n2", "client": "tcp://127.0.0.1:7402"}
     assert json.loads(added.body) == {"leader": "n1", "nodes": [one, two]}
     assert json.loads(removed.body) == {"leader": "n1", "nodes": [one]}
-    assert asked(tmp_path) == [
+    assert command_calls(tmp_path) == [
         ["--json", "add", "--name", "n2", "--peer-port", "7502"],
         ["--json", "remove", "--by-name", "n2"],
     ]
@@ -52,7 +52,7 @@ def test_without_the_token_nothing_is_done(running, tmp_path, header):
 
         assert answer.status == 401
         assert answer.headers["www-authenticate"].startswith("Bearer ")
-    assert asked(tmp_path) == []
+    assert command_calls(tmp_path) == []
 
 
 def test_replaced_token_is_rejected(running, tmp_path):
@@ -63,7 +63,7 @@ def test_replaced_token_is_rejected(running, tmp_path):
     assert running.ask("DELETE", "/api/v1/node/n2", Authorization="Bearer ").status in {401, 503}
     (tmp_path / "http-token").unlink()
     assert running.ask("DELETE", "/api/v1/node/n2", None, **BEARER).status == 503
-    assert asked(tmp_path) == []
+    assert command_calls(tmp_path) == []
 
 
 @pytest.mark.parametrize(
@@ -111,17 +111,17 @@ def test_command_error_message_is_passed_to_the_client(running, name, status):
 )
 def test_invalid_name_or_address_never_reaches_the_command(running, tmp_path, body):
     assert running.ask("POST", "/api/v1/node", body, **BEARER).status == 400
-    assert asked(tmp_path) == []
+    assert command_calls(tmp_path) == []
 
 
 @pytest.mark.parametrize("target", ["%2e%2e", "a%00b", "n2%20n3", "%ff", "-n2", "n1,n2"])
 def test_invalid_name_in_the_path_never_reaches_the_command(running, tmp_path, target):
     assert running.ask("DELETE", f"/api/v1/node/{target}", None, **BEARER).status == 400
-    assert asked(tmp_path) == []
+    assert command_calls(tmp_path) == []
 
 
 def test_oversized_body_is_413(running, tmp_path):
     body = b'{"node_id": "n2"' + b" " * 5_000 + b"}"
 
     assert running.ask("POST", "/api/v1/node", body, **BEARER).status == 413
-    assert asked(tmp_path) == []
+    assert command_calls(tmp_path) == []

@@ -16,7 +16,7 @@ from raftcache.gateway.live.logs import LogFollower
 from raftcache.gateway.live.processes import process_state
 from raftcache.gateway.live.recordings import NODES_MAX
 from raftcache.gateway.settings import NodeAddress
-from tests.raftcache.gateway.fake_command import BEARER, asked, routes
+from tests.raftcache.gateway.fake_command import BEARER, command_calls, routes
 from tests.support.fake_node import FakeNode
 from tests.support.gateway import Running, Store
 from tests.support.waiting import wait_until
@@ -65,7 +65,7 @@ def test_a_command_gets_the_names_of_present_nodes(running, tmp_path):
     assert done.status == split.status == 200
     assert json.loads(done.body) == {"command": "bin/cluster kill n2"}
     assert json.loads(split.body) == {"command": "bin/cluster partition 'n2|n1'"}
-    assert asked(tmp_path) == [["--json", "kill", "n2"], ["--json", "partition", "n2|n1"]]
+    assert command_calls(tmp_path) == [["--json", "kill", "n2"], ["--json", "partition", "n2|n1"]]
 
 
 def test_slow_and_lossy_apply_to_all_links_of_one_node_or_to_those_between_several(
@@ -74,7 +74,7 @@ def test_slow_and_lossy_apply_to_all_links_of_one_node_or_to_those_between_sever
     running.ask("POST", f"{COMMAND}/slow", b'{"nodes": ["n2"]}', **BEARER)
     running.ask("POST", f"{COMMAND}/lossy", b'{"nodes": ["n1", "n2"]}', **BEARER)
 
-    assert asked(tmp_path) == [
+    assert command_calls(tmp_path) == [
         ["--json", "link", "n2", "n1", "--delay", "50ms"],
         ["--json", "link", "n1,n2", "n1,n2", "--drop", "20%"],
     ]
@@ -94,7 +94,7 @@ def test_slow_and_lossy_apply_to_all_links_of_one_node_or_to_those_between_sever
 )
 def test_invalid_request_never_reaches_the_command(running, tmp_path, verb, body, status):
     assert running.ask("POST", f"{COMMAND}/{verb}", body, **BEARER).status == status
-    assert asked(tmp_path) == []
+    assert command_calls(tmp_path) == []
 
 
 def test_a_stream_continues_behind_the_last_event(gateway):

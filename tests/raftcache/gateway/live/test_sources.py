@@ -9,7 +9,7 @@ from raftcache.gateway.live import events, logs, processes
 from raftcache.gateway.live.logs import LogFollower
 from raftcache.gateway.live.processes import ProcessChange, ProcessState, ProcessWatch
 from raftcache.gateway.settings import NodeAddress, Settings
-from tests.raftcache.gateway.fake_command import BEARER, asked, routes
+from tests.raftcache.gateway.fake_command import BEARER, command_calls, routes
 from tests.support.fake_node import FakeNode
 from tests.support.gateway import Running, Store
 from tests.support.waiting import BOUND_S
@@ -93,7 +93,7 @@ def test_the_history_of_frames_is_limited_in_bytes(monkeypatch):
 
 
 def test_events_are_collected_exactly_while_somebody_follows_them(monkeypatch):
-    """Also if a frame takes longer than the time to linger, as after a pause of the process."""
+    """This also holds if a frame takes longer than LINGER_SECONDS."""
     for name, value in (("LINGER_SECONDS", 0), ("FRAME_SECONDS", 0.001), ("MEMBERS_MS", 0)):
         monkeypatch.setattr(events, name, value)
     monkeypatch.setattr(events, "HOLD_MS", 0)
@@ -154,4 +154,4 @@ def test_a_node_on_another_host_is_added_only_with_one_address(tmp_path, address
 
     command = ["--json", "add", "--name", "n4", "--address", address]
     is_valid = address in {"n4.example:7400", "[::1]"}
-    assert (status, asked(tmp_path)) == ((200, [command]) if is_valid else (400, []))
+    assert (status, command_calls(tmp_path)) == ((200, [command]) if is_valid else (400, []))
