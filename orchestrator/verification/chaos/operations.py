@@ -233,7 +233,8 @@ def _set(client: Client[bytes], key: str, args: Arguments, ttl: float | None) ->
 
 def _txn(client: Client[bytes], args: Arguments) -> Result:
     result = client.txn(
-        [Compare(bytes_of(one.key), one.field, one.cmp, one.to) for one in args.compare],
+        # Only groups compare marks and deadlines.
+        [Compare(bytes_of(one.key), one.field, one.cmp, one.to) for one in args.compare],  # type: ignore[arg-type]
         [_client_operation(part) for part in args.then],
         [_client_operation(part) for part in args.otherwise],
     )
