@@ -30,7 +30,7 @@ SEGMENT_BYTES = 2 * 1024 * 1024
 
 
 class Node:
-    """One node: its settings, and its process while it has one."""
+    """The settings of a node, and its process."""
 
     def __init__(self, name: str, settings: Path, values: dict[str, Any]) -> None:
         self.name = name
@@ -88,7 +88,7 @@ class Node:
         self.send(signal.SIGCONT)
 
     def copy(self, settings: Path) -> "Node":
-        """Return the same node once more, to be started with another settings file."""
+        """Return the same node with another settings file."""
         return Node(self.name, settings, self.values)
 
     def exit_code(self) -> int:

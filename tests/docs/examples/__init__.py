@@ -1,1 +1,1 @@
-"""The programs of docs/examples, each at a real cluster."""
+"""Tests of the programs in docs/examples."""

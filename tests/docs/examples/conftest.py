@@ -78,7 +78,7 @@ Start = Callable[..., Program]
 
 @pytest.fixture
 def start() -> Iterator[Start]:
-    """Start examples: a file's name, its arguments, ``endpoints``; all are ended."""
+    """Return a function that starts an example. All are killed after the test."""
     with contextlib.ExitStack() as stack:
 
         def started(name: str, *arguments: str, endpoints: list[str]) -> Program:

@@ -2,7 +2,6 @@
 
 import shutil
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -10,9 +9,6 @@ from tests.support.programs import package, program
 from tests.support.shell import Shell
 
 from .page import LivePage
-
-if TYPE_CHECKING:
-    from playwright.sync_api import Browser
 
 YAML = "base_port: auto\nnodes: 3\ngateway: {http: auto}\nchaos: {enabled: true}\n"
 ARGUMENTS = [
@@ -26,7 +22,7 @@ ARGUMENTS = [
 
 
 @pytest.fixture(scope="package")
-def browser() -> "Iterator[Browser]":
+def browser():
     """Return Chromium. It ends before other tests: an event loop runs as long as Playwright."""
     found = shutil.which("chromium-browser") or program("chromium", "system")
     with package("playwright.sync_api", "python").sync_playwright() as playwright:
@@ -36,7 +32,7 @@ def browser() -> "Iterator[Browser]":
 
 
 @pytest.fixture(scope="package")
-def shell(browser: "Browser", tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
+def shell(browser, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
     """Return the command line of a cluster that is up."""
     made = Shell(tmp_path_factory.mktemp("live"), YAML)
     assert made("up")[0] == 0
@@ -45,7 +41,7 @@ def shell(browser: "Browser", tmp_path_factory: pytest.TempPathFactory) -> Itera
 
 
 @pytest.fixture
-def page(browser: "Browser", shell: Shell) -> Iterator[LivePage]:
+def page(browser, shell: Shell) -> Iterator[LivePage]:
     """Return the page with the token, of a cluster without faults."""
     address = shell.document("up")["page"]
     with LivePage(browser, address) as page:

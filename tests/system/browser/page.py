@@ -1,11 +1,8 @@
 """What tests do with the live page. Every wait is for something that the page shows."""
 
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 from tests.support.waiting import BOUND_S
-
-if TYPE_CHECKING:
-    from playwright.sync_api import Browser, Locator
 
 BOUND_MS = 2_000 * BOUND_S
 """A command starts several programs, which takes long on a busy host."""
@@ -19,7 +16,7 @@ FEWER_FRAMES = """{
 class LivePage:
     """A tab with the live page. At the end, there must have been no errors in it."""
 
-    def __init__(self, browser: "Browser", address: str, **options: Any) -> None:
+    def __init__(self, browser, address: str, **options: Any) -> None:
         self._context = browser.new_context(**options)
         self._context.set_default_timeout(BOUND_MS)
         self._context.add_init_script(FEWER_FRAMES)
@@ -48,11 +45,11 @@ class LivePage:
         if message.type in {"error", "warning"}:
             self.errors.append(message.text)
 
-    def find(self, selector: str, text: str) -> "Locator":
+    def find(self, selector: str, text: str):
         """Return the elements that contain a text."""
         return self.tab.locator(selector, has_text=text)
 
-    def see(self, selector: str, text: str) -> "Locator":
+    def see(self, selector: str, text: str):
         """Wait until an element has a text."""
         found = self.find(selector, text).first
         found.wait_for()
@@ -66,11 +63,11 @@ class LivePage:
         """Show one of the tabs of the page."""
         self.tab.get_by_role("tab", name=name, exact=True).click()
 
-    def button(self, name: str) -> "Locator":
+    def button(self, name: str):
         """Return the button with this name."""
         return self.tab.get_by_role("button", name=name, exact=True)
 
-    def node(self, name: str, condition: str | None = None) -> "Locator":
+    def node(self, name: str, condition: str | None = None):
         """Return a node in the picture; with a condition, only while it has that."""
         having = "" if condition is None else f'[data-condition="{condition}"]'
         return self.tab.locator(f'#ring [data-node="{name}"]{having}')

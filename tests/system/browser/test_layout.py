@@ -3,7 +3,6 @@
 import uuid
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -11,9 +10,6 @@ from tests.support.shell import Shell
 
 from .page import LivePage
 from .recordings import SCENE_MS, SCENES, names_of, write_recording
-
-if TYPE_CHECKING:
-    from playwright.sync_api import Browser
 
 pytestmark = pytest.mark.processes
 
@@ -72,7 +68,7 @@ CONTRASTS = """(pairs) => {
 
 
 @pytest.fixture(scope="module")
-def viewer(browser: "Browser", shell: Shell) -> Iterator[LivePage]:
+def viewer(browser, shell: Shell) -> Iterator[LivePage]:
     with LivePage(browser, shell.document("up")["page"], reduced_motion="reduce") as page:
         yield page
 

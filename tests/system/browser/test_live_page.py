@@ -5,7 +5,6 @@ import os
 import re
 import signal
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -15,9 +14,6 @@ from tests.support.waiting import wait_until
 
 from .page import LivePage
 from .recordings import names_of, write_recording
-
-if TYPE_CHECKING:
-    from playwright.sync_api import Browser
 
 pytestmark = pytest.mark.processes
 
@@ -152,9 +148,7 @@ def test_the_state_is_unknown_while_the_gateway_is_lost(
 
 
 @pytest.mark.parametrize("way", ["address", "dialog"])
-def test_the_page_is_read_only_until_a_token_is_entered(
-    shell: Shell, browser: "Browser", way: str
-) -> None:
+def test_the_page_is_read_only_until_a_token_is_entered(shell: Shell, browser, way: str) -> None:
     with_token = shell.document("up")["page"]
     address, _, token = with_token.partition("#token=")
 

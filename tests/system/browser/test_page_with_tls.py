@@ -1,7 +1,6 @@
 """The live page of a gateway that needs a token for every request."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -9,9 +8,6 @@ from tests.support.certificates import make_certificate
 from tests.support.shell import Shell
 
 from .page import LivePage
-
-if TYPE_CHECKING:
-    from playwright.sync_api import Browser
 
 pytestmark = pytest.mark.processes
 
@@ -23,7 +19,7 @@ gateway: {http: auto, tls: {certificate: page.example.pem, key: page.example.key
 
 
 def test_the_page_shows_the_cluster_with_a_token_and_nothing_without(
-    browser: "Browser", tmp_path: Path
+    browser, tmp_path: Path
 ) -> None:
     make_certificate(tmp_path, "page.example")
     shell = Shell(tmp_path, YAML)

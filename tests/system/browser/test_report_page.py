@@ -1,11 +1,9 @@
 """The report of a run, drawn by a browser."""
 
 import re
-from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import combinations
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -13,9 +11,6 @@ from orchestrator.verification.demo.lessons.catalogue import BY_NAME
 from orchestrator.verification.demo.lessons.run import run_lesson
 from orchestrator.verification.report.report import Expectation, Fault, Run, render
 from tests.support.reports import run as recorded
-
-if TYPE_CHECKING:
-    from playwright.sync_api import Browser, Page
 
 pytestmark = pytest.mark.slow
 
@@ -28,31 +23,14 @@ OVERLAPS = """() => {
 
 
 @pytest.mark.parametrize("width", [1400, 390])
-def test_the_times_of_an_election_can_be_read(
-    browser: "Browser", tmp_path: Path, width: int
-) -> None:
+def test_the_times_of_an_election_can_be_read(browser, tmp_path: Path, width: int) -> None:
     started = {"kind": "election_started", "node": "n1", "term": 2, "stage": "vote"}
     won = {"node": "n1", "kind": "role", "role": "leader", "term": 2, "votes": ["n1", "n3"]}
     events = [{"t_ms": 1_100, **started}, {"t_ms": 2_800, **started}, {"t_ms": 2_900, **won}]
-    page = tmp_path / "report.html"
-    run = Run(
-        title="a run",
-        state="ok",
-        sentence="Nothing was lost.",
-        nodes=["n1", "n2", "n3"],
-        began_ms=1_000.0,
-        ended_ms=3_000.0,
-        operations=[],
-        events=events,
-    )
-    page.write_text(render(run), encoding="utf-8")
-    tab = browser.new_page(viewport={"width": width, "height": 900})
 
-    tab.goto(page.as_uri())
-
-    assert tab.locator("figure svg text", has_text="asks for votes").count() > 0
-    assert tab.evaluate(OVERLAPS) == 0
-    tab.close()
+    with opened(browser, tmp_path, recorded([], events=events), width) as tab:
+        assert tab.locator("figure svg text", has_text="asks for votes").count() > 0
+        assert tab.evaluate(OVERLAPS) == 0
 
 
 DRAWN = """
@@ -66,7 +44,7 @@ DRAWN = """
 
 
 @contextmanager
-def opened(browser: "Browser", folder: Path, shown: Run, width: int = 1400) -> "Iterator[Page]":
+def opened(browser, folder: Path, shown: Run, width: int = 1400):
     """Open a report, which must cause no error and fit the width."""
     (folder / "report.html").write_text(render(shown), encoding="utf-8")
     errors = []
@@ -81,7 +59,7 @@ def opened(browser: "Browser", folder: Path, shown: Run, width: int = 1400) -> "
 
 @pytest.mark.parametrize(("width", "count"), [(1400, 30), (390, 5), (390, 30)])
 def test_every_fault_has_a_label_and_no_two_overlap(
-    browser: "Browser", tmp_path: Path, width: int, count: int
+    browser, tmp_path: Path, width: int, count: int
 ) -> None:
     text = "partition n1, n2 | n3, n4, n5 (n1 was the leader of term 1)"
     times = [1_000 + 1_990 * number / (count - 1) for number in range(count)]
@@ -100,7 +78,7 @@ def test_every_fault_has_a_label_and_no_two_overlap(
 
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])
-def test_one_colour_has_one_meaning(browser: "Browser", tmp_path: Path, scheme: str) -> None:
+def test_one_colour_has_one_meaning(browser, tmp_path: Path, scheme: str) -> None:
     names = "good bad unsure fault step gap leader follower candidate cut-off paused down"
     names += " starting unknown read write failed unanswered term-1 term-2 term-3 term-4 term-5"
 
@@ -111,7 +89,7 @@ def test_one_colour_has_one_meaning(browser: "Browser", tmp_path: Path, scheme: 
     assert len({*colours} - {""}) == len(colours)
 
 
-def test_expectations_and_output_are_shown_as_text(browser: "Browser", tmp_path: Path) -> None:
+def test_expectations_and_output_are_shown_as_text(browser, tmp_path: Path) -> None:
     markup = "<b>bold</b>"
     missed = Expectation(markup, "1", "2", met=False)
 
@@ -121,7 +99,7 @@ def test_expectations_and_output_are_shown_as_text(browser: "Browser", tmp_path:
         assert tab.inner_text("#output") == markup
 
 
-def test_skipped_steps_are_listed_with_their_reasons(browser: "Browser", tmp_path: Path) -> None:
+def test_skipped_steps_are_listed_with_their_reasons(browser, tmp_path: Path) -> None:
     skipped = "remove n3: skipped, the run ended before its turn"
 
     with opened(browser, tmp_path, recorded([], skipped=[skipped])) as tab:
@@ -130,7 +108,7 @@ def test_skipped_steps_are_listed_with_their_reasons(browser: "Browser", tmp_pat
 
 @pytest.mark.parametrize("width", [1400, 390])
 def test_a_lesson_shows_the_logs_and_explains_its_terms(
-    browser: "Browser", tmp_path: Path, width: int
+    browser, tmp_path: Path, width: int
 ) -> None:
     lesson = BY_NAME["figure-8"]
 

@@ -81,7 +81,7 @@ def test_each_node_is_shown_and_a_stopped_one_as_down(gateway: int) -> None:
 
 
 def test_every_query_of_the_dashboard_returns_data(gateway: int, tmp_path: Path) -> None:
-    config = (DOCS / "prometheus.yml").read_text().replace("15s", "1s")
+    config = (DOCS / "prometheus.yml").read_text().replace("15s", "2s")
     config = config.replace("127.0.0.1:7480", f"127.0.0.1:{gateway}")
     (tmp_path / "prometheus.yml").write_text(config)
     shutil.copy(DOCS / "alerts.yml", tmp_path)

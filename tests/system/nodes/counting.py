@@ -2,7 +2,6 @@
 
 import itertools
 import threading
-import time
 from collections.abc import Iterator
 from functools import partial
 from typing import Any
@@ -10,7 +9,7 @@ from typing import Any
 import zmq
 
 from tests.support.nodes import Nodes, receive_reply, send_request
-from tests.support.waiting import BOUND_S
+from tests.support.waiting import wait_until
 
 from .threads import ClientThreads
 
@@ -64,18 +63,17 @@ class Counters(ClientThreads):
         request: dict[str, Any],
     ) -> dict[str, Any]:
         """Send a request to one node after the other until it succeeds."""
-        until = time.monotonic() + BOUND_S
-        for endpoint in turns:
-            assert time.monotonic() < until, f"nobody answers {request}"
+
+        def attempt() -> dict[str, Any] | None:
             with context.socket(zmq.DEALER) as dealer:
                 dealer.setsockopt(zmq.LINGER, 0)
-                dealer.connect(endpoint)
+                dealer.connect(next(turns))
                 self.sent[number] += 1
                 send_request(dealer, **request)
                 if not dealer.poll(PATIENCE_MS):
-                    continue
+                    return None
                 reply = receive_reply(dealer)
-            if reply["ok"]:
-                return reply
-            assert reply["error"] in AGAIN, reply
-        raise AssertionError("there is always another node to ask")
+            assert reply["ok"] or reply["error"] in AGAIN, reply
+            return reply if reply["ok"] else None
+
+        return wait_until(attempt, f"a reply to {request}")

@@ -1,4 +1,4 @@
-"""Another program answers at the port of a node that is down: the node takes part again later."""
+"""A node rejoins although another program has answered at its port while it was down."""
 
 import socket
 from contextlib import suppress

@@ -83,12 +83,9 @@ def test_a_req_socket_that_correlates_gets_its_own_answer_after_a_timeout(
 @pytest.mark.parametrize("size", [REQUEST_BYTES + 1, 16 * REQUEST_BYTES])
 def test_request_over_the_limit_is_too_large(target: Target, size: int, *, json_: bool) -> None:
     encode = msgspec.json.encode if json_ else pack
-    fields = {"op": "set", "id": 7, "key": KEY, "value": ""}
-    while (missing := size - len(encode(fields))) > 0:
-        fields["value"] = str(fields["value"]) + "x" * missing
-        if len(encode(fields)) > size:
-            fields["value"] = str(fields["value"])[: -(len(encode(fields)) - size)]
-    frame = encode(fields)
+    fields = {"op": "set", "id": 7, "key": KEY}
+    overhead = len(encode(fields | {"value": "x" * size})) - size
+    frame = encode(fields | {"value": "x" * (size - overhead)})
     assert len(frame) == size
 
     answer = target.send(b"", frame)
