@@ -36,7 +36,7 @@ from orchestrator.cli.console import Console
 
 def command(_arguments):{textwrap.indent(body, "    ")}
 orchestrator.cli.dispatch.run = command
-sys.exit(orchestrator.cli.main([]))
+sys.exit(orchestrator.cli.main())
 """
 
 
