@@ -10,7 +10,7 @@ import pytest
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import CALM
 from raftcache.transport.fault_injection import DelayedFrame, LinkFaults
-from tests.support.effort import scaled
+from tests.support.effort import thinned
 from tests.support.simulated_nodes import counter, elections
 
 Rules = dict[str, list[dict[str, Any]]]
@@ -134,7 +134,7 @@ def test_without_votes_there_is_no_leader_until_the_heal() -> None:
     assert cluster.elect(within_ms=3_000) in others
 
 
-@pytest.mark.parametrize("seed", range(scaled(2)))
+@pytest.mark.parametrize("seed", thinned(range(2)))
 def test_links_that_do_everything_wrong_lose_nothing_acknowledged(seed: int) -> None:
     cluster, _, _ = linked(seed)
     cluster.set_rules(

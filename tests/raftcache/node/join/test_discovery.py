@@ -13,7 +13,7 @@ from raftcache.protocol.join import (
     encode_join_frame,
 )
 from raftcache.protocol.limits import Limits
-from tests.support.effort import scaled
+from tests.support.effort import thinned
 
 TICK_MS = 10
 
@@ -227,7 +227,7 @@ def test_the_node_with_a_snapshot_creates_the_cluster_alone():
     assert restoring.found.configuration.voters == ("b#1",)
 
 
-@pytest.mark.parametrize("seed", range(scaled(50)))
+@pytest.mark.parametrize("seed", thinned(range(50)))
 def test_restarts_and_losses_never_make_two_clusters(seed):
     """A node keeps its claim when it starts again, unless its disk is lost, too.
 

@@ -4,13 +4,13 @@ import msgspec
 import pytest
 
 from orchestrator.verification.simulation.profile import CALM
-from tests.support.effort import scaled
+from tests.support.effort import thinned
 from tests.support.simulated_nodes import elected, elections
 
 ALERT = msgspec.structs.replace(CALM, detect=1000)
 
 
-@pytest.mark.parametrize("seed", range(1, 1 + scaled(10)))
+@pytest.mark.parametrize("seed", thinned(range(1, 11)))
 def test_a_killed_leader_is_replaced_long_before_a_timeout(seed: int) -> None:
     cluster, leader, followers = elected(seed, ALERT)
     cluster.kill(leader)

@@ -9,7 +9,7 @@ from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import CALM
 from raftcache.node.maintenance.cluster_clock import ClusterTime
 from raftcache.store.machine import EXPIRED_MAX
-from tests.support.effort import scaled
+from tests.support.effort import thinned
 from tests.support.simulated_nodes import ready
 
 
@@ -170,7 +170,7 @@ def test_new_leader_continues_cluster_time_from_its_log() -> None:
         cluster.elect()
 
 
-@pytest.mark.parametrize("seed", range(1, 1 + scaled(2)))
+@pytest.mark.parametrize("seed", thinned(range(1, 3)))
 def test_replicas_agree_on_expired_keys_despite_clock_drift(seed: int) -> None:
     profile = msgspec.structs.replace(CALM, clock_rates=(500, 1_000, 2_000))
     cluster, _, _ = ready(seed, profile)

@@ -12,7 +12,7 @@ from raftcache.node.maintenance.idle import WHOLE_TICK_MS
 from raftcache.node.maintenance.state_check import CHECK_TICKS, GRID
 from raftcache.node.turn import TickClock
 from raftcache.raft.types import Role
-from tests.support.effort import scaled
+from tests.support.effort import thinned
 from tests.support.simulated_nodes import commit_index, elected, elections, fill, keep_copies
 
 SLEEPY = msgspec.structs.replace(CALM, sleeps_when_idle=True, delay_us=(50, 200))
@@ -152,7 +152,7 @@ def test_a_node_takes_every_tick_while_requests_arrive() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(scaled(2)))
+@pytest.mark.parametrize("seed", thinned(range(2)))
 def test_simulations_with_faults_pass_while_idle_nodes_sleep(seed) -> None:
     assert run_seed(seed, Options(changes={"sleeps_when_idle": True})).failure is None
 

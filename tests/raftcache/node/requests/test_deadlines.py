@@ -10,7 +10,7 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.world.calls import Call, routing_id
-from tests.support.effort import scaled
+from tests.support.effort import thinned
 from tests.support.protocol_page import examples
 from tests.support.simulated_nodes import elected
 
@@ -75,7 +75,7 @@ def test_deadline_answers_and_frees_waiting_requests(asked: str) -> None:
     assert all(len(call.replies) == 1 for call in calls)
 
 
-@pytest.mark.parametrize("seed", range(scaled(2)))
+@pytest.mark.parametrize("seed", thinned(range(2)))
 def test_every_request_gets_one_answer_whatever_happens_meanwhile(seed: int) -> None:
     cluster, _, _ = elected(seed)
     chance = random.Random(seed)

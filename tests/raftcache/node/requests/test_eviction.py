@@ -8,8 +8,8 @@ import pytest
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.raft.types import EntryKind
 from raftcache.settings import Eviction
-from raftcache.store.commands import Evict, Set, decode_commands
-from tests.support.simulated_nodes import ready
+from raftcache.store.commands import Evict, decode_commands
+from tests.support.simulated_nodes import alarms, ready, versions
 
 from .full_cache import CACHE_BYTES, POLICIES, VALUE, keys, limit, put, weight
 
@@ -274,21 +274,6 @@ def test_uncommitted_writes_count_against_the_quota() -> None:
     assert second.reply["error"] == "over_quota"
 
 
-def test_memory_limit_is_not_enforced_until_the_cluster_supports_eviction() -> None:
-    cluster = SimulatedCluster(1).up()
-    cluster.process("n1").server.maintenance.versions.own = 2
-    leader = cluster.elect()
-    cluster.run_until(lambda: {p.server.store.command_version for p in cluster.running} == {2})
-    limit(cluster, "allkeys-lru", 1_000)
-
-    for number in range(20):
-        assert put(cluster, leader, b"%d" % number)["ok"]
-    assert len(keys(cluster, leader)) == 20
-    log = cluster.process(leader).server.raft.state.log.entries
-    commands = [one for e in log if e.kind is EntryKind.COMMANDS for one in decode_commands(e.data)]
-    assert sum(isinstance(one, Set) for one in commands) == 20
-
-
 def test_reads_are_counted_by_the_node_that_answers() -> None:
     cluster, leader, others = ready()
     put(cluster, leader, b"a", 50)
@@ -355,3 +340,15 @@ def test_evictable_bytes_leave_out_pinned_keys_after_every_kind_of_change() -> N
             if record.deadline_ms or one == b"plain"
         )
         assert cluster.ask(leader, "status")["sizes"]["evictable_bytes"] == expected
+
+
+@pytest.mark.parametrize("version", [2, 3])
+def test_memory_limit_is_not_enforced_until_the_cluster_supports_eviction(version) -> None:
+    cluster = SimulatedCluster(1).up()
+    cluster.process("n1").server.maintenance.versions.own = version
+    leader = cluster.elect()
+    cluster.run_until(lambda: versions(cluster) == {version})
+    limit(cluster, "none", 100)
+
+    assert put(cluster, leader, b"k").get("error") == (None if version == 2 else "over_quota")
+    assert alarms(cluster, leader) == ([] if version == 2 else ["over_quota"])

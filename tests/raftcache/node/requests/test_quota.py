@@ -293,3 +293,24 @@ def test_a_value_larger_than_the_cache_raises_no_alarm() -> None:
     assert "more than the whole cache" in reply["message"]
     assert len(keys(cluster, leader)) == 10
     assert not has_alarm(cluster, leader)
+
+
+def test_the_alarm_starts_when_a_small_key_no_longer_fits() -> None:
+    cluster, leader, _ = filled("none", sets(b"stays", 10))
+
+    for missing in (0, 1):
+        limit(cluster, "none", weight(cluster, leader) + quota.SMALL_KEY_BYTES - missing)
+        assert has_alarm(cluster, leader) == missing
+
+
+def test_a_cache_above_its_limit_accepts_writes_that_add_nothing() -> None:
+    cluster, leader, _ = filled("none", sets(b"stays", 10, 2))
+    limit(cluster, "none", 500)
+
+    replies = [cluster.ask(leader, **sets(b"stays", 1, size)[0]) for size in (2, 1, 2)]
+
+    assert [reply.get("error") for reply in replies] == [None, None, "over_quota"]
+
+
+def test_the_reserve_for_locks_is_an_eighth_of_the_cache_up_to_8_mib() -> None:
+    assert [quota.reserve_bytes(size) for size in (800, 2**30)] == [100, 8 * 2**20]

@@ -3,7 +3,7 @@
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from tests.support.effort import scaled
+from tests.support.effort import thinned
 from tests.support.simulated_nodes import elected
 
 
@@ -149,7 +149,7 @@ def test_a_hash_waits_for_the_index_that_it_is_asked_for() -> None:
         assert cluster.ask(name, "hash")["digest"] == ahead.reply["digest"]
 
 
-@pytest.mark.parametrize("seed", range(1, 1 + scaled(10)))
+@pytest.mark.parametrize("seed", thinned(range(1, 11)))
 def test_every_node_of_a_fresh_cluster_answers_soon(seed: int) -> None:
     cluster = SimulatedCluster(seed).up()
 

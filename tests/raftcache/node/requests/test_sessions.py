@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from tests.support.effort import scaled
+from tests.support.effort import thinned
 from tests.support.simulated_nodes import (
     SNAPPY,
     ask_with_retries,
@@ -182,7 +182,7 @@ def test_new_leader_resets_sessions_to_their_full_ttl() -> None:
     assert is_alive(cluster, leader, session)
 
 
-@pytest.mark.parametrize("seed", range(1, 1 + scaled(2)))
+@pytest.mark.parametrize("seed", thinned(range(1, 3)))
 def test_replicas_agree_on_expired_sessions_despite_clock_drift(seed: int) -> None:
     profile = msgspec.structs.replace(SNAPPY, clock_rates=(500, 1_000, 2_000))
     cluster, _, _ = ready(seed, profile)

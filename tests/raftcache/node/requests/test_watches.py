@@ -9,7 +9,7 @@ from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.world.calls import Call
 from raftcache.node.interfaces import CLIENT_SOCKET
 from raftcache.store.commands import COMMAND_VERSION
-from tests.support.effort import scaled
+from tests.support.effort import thinned
 from tests.support.simulated_nodes import SNAPPY, elected, fill, left_behind, ready, versions
 
 from .watching import Event, events_of, follow, is_empty, start_watch, watches_of
@@ -149,7 +149,7 @@ def test_a_watch_that_moves_to_a_node_that_is_behind_waits_there() -> None:
     assert events_of(call.reply) == [("set", 4, b"a", b"4")]
 
 
-@pytest.mark.parametrize("seed", range(1, 1 + scaled(2)))
+@pytest.mark.parametrize("seed", thinned(range(1, 3)))
 def test_watch_across_nodes_and_failovers_has_no_gaps_or_duplicates(seed: int) -> None:
     cluster, _, _ = elected(seed)
     cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})

@@ -7,7 +7,7 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.errors import CorruptRecord
-from tests.support.effort import scaled
+from tests.support.effort import thinned
 from tests.support.simulated_nodes import SNAPPY, caught_up, elected, elections, fill, lose
 
 SMALL_SEGMENTS = msgspec.structs.replace(SNAPPY, segment_bytes=4096, slice_bytes=16_384)
@@ -43,7 +43,7 @@ def needs(cluster: SimulatedCluster, name: str) -> int:
     return cluster.process(name).server.raft.state.needs_snapshot
 
 
-@pytest.mark.parametrize("seed", range(1, 1 + scaled(2)))
+@pytest.mark.parametrize("seed", thinned(range(1, 3)))
 def test_a_node_with_nothing_but_damaged_snapshots_gets_one_from_its_leader(seed: int) -> None:
     cluster, leader, (lost, _), found = with_lost_snapshots(seed)
     fill(cluster, leader, 5)

@@ -11,7 +11,7 @@ from orchestrator.verification.simulation.world.process import EXIT_DISK_FAILED
 from raftcache.node.snapshots.send import QUIET_TICKS_MAX, WINDOW_CHUNKS
 from raftcache.protocol.peer import decode_peer_frame
 from raftcache.storage.recovery import Recovered
-from tests.support.effort import scaled
+from tests.support.effort import thinned
 from tests.support.simulated_nodes import (
     SNAPPY,
     base_index,
@@ -146,7 +146,7 @@ def test_snapshot_retries_back_off_on_a_full_disk() -> None:
     assert cluster.published[leader, "snapshot_sending"] <= 20
 
 
-@pytest.mark.parametrize("seed", range(1, 1 + scaled(3)))
+@pytest.mark.parametrize("seed", thinned(range(1, 4)))
 def test_a_leader_whose_newest_snapshot_is_damaged_takes_another(seed: int) -> None:
     cluster, leader, _, behind = left_behind(seed)
     cluster.run_ms(1_000)
@@ -199,7 +199,7 @@ def test_snapshot_replaced_during_a_transfer_is_not_reported_as_damaged() -> Non
     assert cluster.published[behind, "snapshot_failed"] == 0
 
 
-@pytest.mark.parametrize("seed", range(1, 1 + scaled(2)))
+@pytest.mark.parametrize("seed", thinned(range(1, 3)))
 def test_a_follower_with_a_damaged_newest_snapshot_starts_from_an_older_one(seed: int) -> None:
     cluster, leader, (victim, _) = elected(seed, SNAPPY)
     fill(cluster, leader, 60)
