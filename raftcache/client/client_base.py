@@ -148,8 +148,12 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         return None if session is None else session.state(now_ms())
 
     def _delete_later(self, session: Session, spec: specs.RequestSpec[specs.Results]) -> None:
-        """Delete keys of the session in the background, for recipes that could not delete them."""
-        self._start_cleanup(Cleanup(session, spec, session.numbers.last))
+        """Delete keys in the background, for recipes that could not delete them.
+
+        If ``session`` has ended, their write may have been repeated in the current one.
+        """
+        if not session.is_inherited and (current := self._session) is not None:
+            self._start_cleanup(Cleanup(current, spec, current.numbers.last))
 
     def _start_cleanup(self, cleanup: Cleanup) -> None:
         raise NotImplementedError

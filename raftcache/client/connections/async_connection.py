@@ -115,6 +115,13 @@ class AsyncConnection:
         # A child shares the epoll instance of the loop: removing a reader would affect the parent.
         if self._closed or self._context.is_inherited:
             return
+        try:
+            self._close()
+        except BaseException:  # from a signal handler: later calls must not get this connection
+            self._close()
+            raise
+
+    def _close(self) -> None:
         self._closed = True
         self._loop.remove_reader(self._dealer_fd)
         self._loop.remove_reader(self._monitor_fd)
@@ -137,8 +144,8 @@ class AsyncConnection:
 
     def _retire(self) -> None:
         if not self._retired:
+            self._on_retired(self)  # first, so that it is repeated after an exception
             self._retired = True
-            self._on_retired(self)
 
     def _pump_soon(self) -> None:
         if not self._pump_is_due:
@@ -180,9 +187,10 @@ class AsyncConnection:
             # Requests whose call has ended or was cancelled are not sent.
             if entry is not None and entry.task.cancelling() == entry.cancellations:
                 entry.call.ask_for_members(self._connection.try_send, now_ms())
-                if not self._connection.try_send(entry.request):
+                entry.sent = True  # it may have been sent if an exception interrupts the next line
+                entry.sent = self._connection.try_send(entry.request)
+                if not entry.sent:
                     return
-                entry.sent = True
             waiting.popleft()
 
     def _take(self, frame: bytes) -> None:
@@ -198,13 +206,17 @@ class AsyncConnection:
             self._settle(request_id, entry, specs.outcome_of(reply), reply)
 
     def _check_end(self) -> None:
-        if self._closed or self._context.is_inherited or not self._connection.has_ended():
-            return
-        # Read all frames that arrived before the end of the connection.
-        while (frame := self._connection.receive()) is not None:
-            self._take(frame)
-        self._failure = self._connection.failure()
-        self.close()
+        try:
+            if self._closed or self._context.is_inherited or not self._connection.has_ended():
+                return
+            # Read all frames that arrived before the end of the connection.
+            while (frame := self._connection.receive()) is not None:
+                self._take(frame)
+            self._failure = self._connection.failure()
+            self.close()
+        except BaseException:  # from a signal handler: the end is signalled only once
+            self.close()
+            raise
 
     def _on_time(self, request_id: int) -> None:
         try:

@@ -127,7 +127,9 @@ class AsyncTransport:
                     self._connection(loop, endpoint)
 
     def _on_retired(self, connection: AsyncConnection) -> None:
-        del self._connections[connection.endpoint]
-        self._retired = [one for one in [*self._retired, connection] if not one.closed]
+        retired = dict.fromkeys([*self._retired, connection])
+        self._retired = [one for one in retired if not one.closed]
+        if self._connections.get(connection.endpoint) is connection:
+            del self._connections[connection.endpoint]
         if len(self._retired) > RETIRED_MAX:
             self._retired.pop(0).close()

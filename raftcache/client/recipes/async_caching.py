@@ -8,7 +8,7 @@ from ..async_client import AsyncClient
 from ..client_base import check_client
 from ..near.cache import AsyncNearCache
 from ..requests.values import Seconds
-from .caching import PATIENCE_S, WAIT_S, CachedFunction, Caching, with_invalidation
+from .caching import PATIENCE_S, WAIT_S, CachedFunction, Caching, Claim, with_invalidation
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -43,15 +43,21 @@ def async_cached(
         async def call(*args: P.args, **kwargs: P.kwargs) -> R:
             run = client._root._run  # noqa: SLF001 - for recipes
             name = caching.key_of(args, kwargs)
-            found = await run(caching.look_up(name))
-            value = found.value
-            if value is None:
-                try:
-                    value = caching.encode(await function(*args, **kwargs))
-                except BaseException as error:
-                    await run(caching.end(found, has_finished=isinstance(error, Exception)))
-                    raise
-                await run(caching.end(found, name, value))
+            claims: list[Claim] = []
+            try:
+                found = await run(caching.look_up(name, claims))
+                value = found.value
+                if value is None:
+                    try:
+                        value = caching.encode(await function(*args, **kwargs))
+                    except BaseException as error:
+                        await run(caching.end(found, has_finished=isinstance(error, Exception)))
+                        claims.clear()
+                        raise
+                    await run(caching.end(found, name, value))
+            except BaseException:
+                caching.abandon(claims)
+                raise
             result: R = caching.decode(value)  # the first caller gets the same type as the others
             return result
 

@@ -8,7 +8,7 @@ from ..async_client import AsyncClient
 from ..public_names import public
 from ..requests.records import Operation, TxnResult
 from ..requests.values import Seconds, Text, V
-from .job_store import QueueStats
+from .job_store import QueueStats, Undo
 from .queue_base import FailedJob, JobBase, WorkQueueBase
 
 
@@ -69,8 +69,13 @@ class AsyncWorkQueue(WorkQueueBase[V]):
     async def get(self, timeout: Seconds) -> AsyncJob[V] | None: ...
     async def get(self, timeout: Seconds | None = None) -> AsyncJob[V] | None:
         """Wait for the first job that no worker has, and claim it. None: the timeout passed."""
-        claim = await self._run(self._take(timeout))
-        return None if claim is None else AsyncJob(self, claim)
+        undo: Undo = []
+        try:
+            claim = await self._run(self._take(timeout, undo))
+            return None if claim is None else AsyncJob(self, claim)
+        except BaseException:
+            self._abandon(undo)
+            raise
 
     async def __aiter__(self) -> AsyncIterator[AsyncJob[V]]:
         """Claim and yield one job after the other, forever."""

@@ -127,8 +127,12 @@ class Held(NotCopyable):
 
     @property
     def is_over(self) -> bool:
-        """Whether there is nothing left to release."""
-        return self.is_gone or self.session.state(now_ms()) is State.LOST
+        """Whether there is nothing left to release.
+
+        The key of a place without an owner may have been written in a later session.
+        """
+        is_lost = self.session.state(now_ms()) is State.LOST
+        return self.is_gone or (is_lost and self.owner is not None)
 
     def _notice(self) -> State:
         state = self.state()
@@ -169,6 +173,15 @@ class Limits:
 
     def _in(self, least: float) -> float:
         return time.monotonic() + min(self._patience, max(left(self.deadline), least))
+
+
+def creation(key: bytes, value: bytes) -> RequestSpec[int]:
+    """Return the request that creates a key in the session.
+
+    It joins no batch, which could be sent after an interrupted caller has deleted the key.
+    """
+    write = REQUESTS.write(Set(key, value, if_mod_rev=0, bind=True), mod_rev_of)
+    return msgspec.structs.replace(write, joins=False)
 
 
 def _folder(name: str) -> str:
@@ -237,9 +250,7 @@ class Queue:
         key = self.prefix + b"%x-%x" % (session.id, next(_count))
         held = Held(self.name, LockFence(key, 0), session)
         begun.append(held)
-        # Not in a batch, so that its outcome is known even if this call is interrupted.
-        make = REQUESTS.write(Set(key, self._own_label(), if_mod_rev=0, bind=True), mod_rev_of)
-        mod_rev = yield Within(msgspec.structs.replace(make, joins=False), limits.seconds)
+        mod_rev = yield Within(creation(key, self._own_label()), limits.seconds)
         held.fence = LockFence(key, mod_rev)
         if held.state() is State.LOST:
             return held

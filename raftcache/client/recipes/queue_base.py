@@ -12,11 +12,11 @@ from ..client_base import ClientBase, check_client
 from ..requests import comparisons
 from ..requests.codec import decoded
 from ..requests.records import Operation, TxnResult
-from ..requests.specs import RequestSpec, Results, operations_of, parse_timeout
+from ..requests.specs import operations_of, parse_timeout
 from ..requests.steps import Steps
 from ..requests.values import Codec, Seconds, V, encoded
 from ..resources import NotCopyable
-from .job_store import Claim, JobStore
+from .job_store import Claim, JobStore, Undo
 
 
 class FailedJob(Generic[V]):
@@ -65,9 +65,9 @@ class WorkQueueBase(NotCopyable, Generic[V]):
         seconds = self._client._timeout if timeout is None else parse_timeout(timeout)  # noqa: SLF001
         return self._store.put([encoded(self._codec, value) for value in values], seconds)
 
-    def _take(self, timeout: Seconds | None) -> Steps[Claim | None]:
+    def _take(self, timeout: Seconds | None, undo: Undo) -> Steps[Claim | None]:
         deadline = math.inf if timeout is None else time.monotonic() + parse_timeout(timeout)
-        return self._store.take(deadline, self._client._timeout, self._abandon)  # noqa: SLF001
+        return self._store.take(deadline, self._client._timeout, undo)  # noqa: SLF001
 
     def _failed(self, limit: int) -> Steps[list[FailedJob[V]]]:
         if not isinstance(limit, int) or limit < 1:
@@ -75,10 +75,11 @@ class WorkQueueBase(NotCopyable, Generic[V]):
         found = yield from self._store.failed(limit)
         return [FailedJob(id_, one.key, one.value, self._codec) for id_, one in found.items()]
 
-    def _abandon(self, spec: RequestSpec[Results]) -> None:
-        """Delete a claim in the background, until it succeeds or the session has ended."""
+    def _abandon(self, undo: Undo) -> None:
+        """Delete claims in the background, until it succeeds or the session has ended."""
         if (session := self._client._session) is not None:  # noqa: SLF001 - as above
-            self._client._delete_later(session, spec)  # noqa: SLF001
+            for spec in undo:
+                self._client._delete_later(session, spec)  # noqa: SLF001
 
 
 class JobBase(NotCopyable, Generic[V]):
@@ -155,4 +156,4 @@ class JobBase(NotCopyable, Generic[V]):
                 raise
 
     def _abandon(self) -> None:
-        self._queue._abandon(self._store.unclaiming(self.id, self._claim.token))  # noqa: SLF001
+        self._queue._abandon([self._store.unclaiming(self.id, self._claim.token)])  # noqa: SLF001

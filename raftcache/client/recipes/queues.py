@@ -8,7 +8,7 @@ from ..blocking_client import Client
 from ..public_names import public
 from ..requests.records import Operation, TxnResult
 from ..requests.values import Seconds, Text, V
-from .job_store import QueueStats
+from .job_store import QueueStats, Undo
 from .queue_base import FailedJob, JobBase, WorkQueueBase
 
 
@@ -98,8 +98,13 @@ class WorkQueue(WorkQueueBase[V]):
             Unsupported: The client has no session.
             RequestError: The cluster did not answer. No job is claimed.
         """
-        claim = self._run(self._take(timeout))
-        return None if claim is None else Job(self, claim)
+        undo: Undo = []
+        try:
+            claim = self._run(self._take(timeout, undo))
+            return None if claim is None else Job(self, claim)
+        except BaseException:
+            self._abandon(undo)
+            raise
 
     def __iter__(self) -> Iterator[Job[V]]:
         """Claim and yield one job after the other, forever."""
