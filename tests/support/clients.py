@@ -1,82 +1,108 @@
-"""Both clients behind one face, so that a test is written once."""
+"""One blocking interface to both clients, so that a test is written once."""
 
 import asyncio
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from typing import Any, TypeAlias
+from contextlib import ExitStack, contextmanager
 
-import pytest
-
-from raftcache.client import AsyncClient, Client
+from raftcache.client import AsyncClient, Client, recipes
 
 from .fake_node import FakeNode
-from .fake_store import FakeStore
-
-Connect: TypeAlias = Callable[..., "Face"]
+from .waiting import BOUND_S, wait_until
 
 
-class Face:
-    """A client whose methods block, whichever it is."""
+class Blocking:
+    """Wraps a client or one of its objects, and runs its coroutine methods in ``loop``."""
 
-    def __init__(self, inner: Any, loop: asyncio.AbstractEventLoop | None) -> None:
+    def __init__(self, inner, loop):
         self.inner = inner
-        self._loop = loop
+        self.loop = loop
 
-    def __getattr__(self, name: str) -> Any:
-        """Return a method that blocks."""
+    def __getattr__(self, name):
         method = getattr(self.inner, name)
-        if self._loop is None or not asyncio.iscoroutinefunction(method):
+        if self.loop is None or not asyncio.iscoroutinefunction(method):
             return method
         return lambda *args, **kwargs: self.run(method(*args, **kwargs))
 
-    def run(self, awaitable: Any) -> Any:
-        """Wait for what the asynchronous client gives; anything else is returned as it is."""
-        return awaitable if self._loop is None else self._loop.run_until_complete(awaitable)
+    def __enter__(self):
+        return self.run(self.inner.__aenter__() if self.loop else self.inner.__enter__())
 
-    def wait(self, seconds: float) -> None:
-        """Let so much time pass, in which the client does what it does by itself."""
-        if self._loop is None:
-            time.sleep(seconds)
+    def __exit__(self, *error):
+        self.run(self.inner.__aexit__(*error) if self.loop else self.inner.__exit__(*error))
+
+    def run(self, awaitable):
+        """Await a result of the asyncio client. That of the blocking one is returned as it is."""
+        return awaitable if self.loop is None else self.loop.run_until_complete(awaitable)
+
+    def wrap(self, inner):
+        return Blocking(inner, self.loop)
+
+    def wait(self, seconds):
+        """Let time pass while the client does its background work."""
+        self.run(asyncio.sleep(seconds) if self.loop else time.sleep(seconds))
+
+    def until(self, condition, what=""):
+        """Wait for a condition while the client does its background work."""
+
+        def check():
+            if self.loop is not None:
+                self.run(asyncio.sleep(0))
+            return condition()
+
+        return wait_until(check, what or str(condition), pause_s=0.001)
+
+    def collect(self, iterator):
+        """Return the items of an iterator of either client."""
+
+        async def collect():
+            return [item async for item in iterator]
+
+        return self.run(collect()) if self.loop else [*iterator]
+
+    def recipe(self, name, *args, **options):
+        """Create the ``Lock``, ``Semaphore``, ``Election`` or ``WorkQueue`` for this client."""
+        made = getattr(recipes, f"Async{name}" if self.loop else name)
+        return self.wrap(made(self.inner, *args, **options))
+
+    def cached(self, function, **options):
+        """Decorate a plain function for this client. Its ``invalidate`` blocks, too."""
+        options = {"ttl": 600, "patience": BOUND_S, **options}
+        if self.loop is None:
+            return recipes.cached(self.inner, **options)(function)
+
+        async def awaited(*args):
+            return function(*args)
+
+        def call(*args):
+            return self.run(decorated(*args))
+
+        decorated = recipes.async_cached(self.inner, **options)(awaited)
+        call.invalidate = lambda *args: self.run(decorated.invalidate(*args))
+        return call
+
+
+@contextmanager
+def connected(kind, *nodes, **options):
+    """Create a client that starts at the first of these nodes or endpoints.
+
+    ``kind`` is "sync" or "async". If the first is a fake node, the client is connected to it.
+    """
+    endpoints = [getattr(node, "endpoint", node) for node in nodes]
+    options = {"timeout": BOUND_S, **options}
+    with ExitStack() as stack:
+        if kind == "sync":
+            client = Blocking(Client(endpoints, **options), None)
         else:
-            self._loop.run_until_complete(asyncio.sleep(seconds))
-
-    def until(self, condition: Callable[[], bool]) -> None:
-        """Wait, and let the client do what it does by itself; the test's time limit bounds it."""
-        while not condition():
-            self.wait(0.002)
-
-
-@contextmanager
-def connected(kind: str, *nodes: FakeNode, **options: Any) -> Iterator[Face]:
-    """Make a client of this kind that begins at the first of these nodes, connected to it."""
-    endpoints = [node.endpoint for node in nodes]
-    if kind == "sync":
-        with Client(endpoints, **options) as client:
-            client.ping(endpoints[0], timeout=30)
-            client._routing._position = 0
-            yield Face(client, None)
-        return
-    with asyncio.Runner() as runner:
-        loop = runner.get_loop()
-        inner = AsyncClient(endpoints, **options)
-        loop.run_until_complete(inner.ping(endpoints[0], timeout=30))
-        inner._routing._position = 0
-        try:
-            yield Face(inner, loop)
-        finally:
-            loop.run_until_complete(inner.close())
+            loop = stack.enter_context(asyncio.Runner()).get_loop()
+            client = Blocking(AsyncClient(endpoints, **options), loop)
+        stack.callback(client.close)
+        if isinstance(nodes[0], FakeNode):
+            client.ping(endpoints[0], timeout=BOUND_S)
+        client._routing._position = 0
+        yield client
 
 
 @contextmanager
-def playing(store: FakeStore, count: int = 1) -> Iterator[list[FakeNode]]:
-    """Let so many nodes play one cluster."""
-    nodes = [FakeNode(store.script) for _ in range(count)]
-    try:
-        yield nodes
-    finally:
-        for node in nodes:
-            node.close()
-
-
-BOTH_CLIENTS = pytest.mark.parametrize("kind", ["sync", "async"])
+def serving(store, count=1):
+    """Start ``count`` fake nodes that answer from one store."""
+    with ExitStack() as stack:
+        yield [stack.enter_context(FakeNode(store.script)) for _ in range(count)]

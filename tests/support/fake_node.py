@@ -1,8 +1,8 @@
-"""A ROUTER that plays a node as a test scripts it: answers, refuses, stalls, answers late, dies."""
+"""A scripted node behind a real socket: it answers, refuses, stalls or drops its connections."""
 
 import threading
 from collections.abc import Callable
-from types import TracebackType
+from contextlib import suppress
 from typing import Any, Self, TypeAlias
 
 import msgspec
@@ -10,10 +10,12 @@ import zmq
 
 from raftcache.client.requests.members import MEMBERS_ID
 
+from .waiting import wait_until
+
 Request: TypeAlias = dict[str, Any]
 Fields: TypeAlias = dict[str, Any]
 Script: TypeAlias = Callable[["FakeNode", Request], Fields | None]
-"""Takes a request, gives the reply's fields, or None for no answer now."""
+"""Returns the fields of the reply to a request, or None to leave it unanswered for now."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder().decode
@@ -35,17 +37,21 @@ def leader_at(endpoint: str | None) -> Fields:
 
 
 class FakeNode:
-    """A node of one thread; ``requests`` is what it has received, decoded, in order.
+    """A node in a thread. ``requests`` has the decoded requests that it received, in order.
 
-    It answers ``ping`` by itself, unrecorded: so a test has its connection before time counts.
-    Likewise ``members``, with the endpoints in its attribute of that name.
+    It answers ``ping`` and the client's own ``members`` requests itself, and does not record them.
     """
+
+    loses_replies = False
+    """Whether each request that may be repeated is executed, but first gets a timeout as reply."""
+    _idle_ms = None
 
     def __init__(self, script: Script, endpoint: str | None = None) -> None:
         self.requests: list[Request] = []
         self.members: list[str] = []
         self.received = threading.Semaphore(0)
         self._script = script
+        self._lost: set[bytes] = set()
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
         self._router = self._context.socket(zmq.ROUTER)
         self._router.setsockopt(zmq.LINGER, 0)
@@ -67,27 +73,30 @@ class FakeNode:
         """Send these bytes to the client whose request is being answered, from within a script."""
         self._router.send_multipart([*self._envelope, body])
 
+    def disconnect(self) -> None:
+        """Close all connections and accept new ones, from within a script."""
+        self._router.unbind(self.endpoint)
+        wait_until(self._bind_again, pause_s=0.001)
+
+    def _bind_again(self) -> bool:
+        with suppress(zmq.ZMQError):  # the port is released in the background
+            return bool(self._router.bind(self.endpoint))
+        return False
+
     def die(self) -> None:
         """Close all connections at once, from within a script, as a killed process does."""
         self._router.close(0)
 
     def close(self) -> None:
-        """End the thread and everything else."""
+        """Stop the thread and close the sockets."""
         self._commands.send(b"")
         self._thread.join()
         self._context.destroy(0)
 
     def __enter__(self) -> Self:
-        """Return the node."""
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        """Close it."""
+    def __exit__(self, *_error: object) -> None:
         self.close()
 
     def _pair(self, endpoint: str, *, bind: bool) -> "zmq.Socket[bytes]":
@@ -103,9 +112,12 @@ class FakeNode:
         poller.register(self._control, zmq.POLLIN)
         poller.register(self._router, zmq.POLLIN)
         while True:
-            ready = dict(poller.poll())
+            ready = dict(poller.poll(self._idle_ms))
             if self._control in ready:
                 return
+            if not ready:
+                self._on_idle()
+                continue
             *self._envelope, body = self._router.recv_multipart()
             request = _decode(body)
             if request["op"] == "ping":
@@ -125,7 +137,21 @@ class FakeNode:
                 self._reply(self._envelope, request, fields)
             self.received.release()
 
+    def _on_idle(self) -> None:
+        """Called after ``_idle_ms`` without a request."""
+
+    def _is_lost(self, request: Request) -> bool:
+        is_numbered = any("seq" in one for one in request.get("ops", [request]))
+        if not is_numbered and request["op"] not in {"get", "range", "watch"}:
+            return False
+        content = _encode({**request, "id": 0, "timeout_ms": 0, "wait_ms": 0})
+        self._lost ^= {content}
+        return content in self._lost
+
     def _reply(self, envelope: list[bytes], request: Request, fields: Fields) -> None:
+        is_executed = fields.get("error") in {None, "conflict", "fenced"}
+        if self.loses_replies and is_executed and self._is_lost(request):
+            fields = refusal("timeout", "unknown")
         header = {"ok": True, "id": request["id"], "node": "n1", "term": 1, "store_rev": 9}
         reply = header | leader_at(self.endpoint) | fields
         self._router.send_multipart([*envelope, _encode(reply)])

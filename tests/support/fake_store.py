@@ -1,4 +1,4 @@
-"""What scripted nodes have in common when they play a cluster: data, sessions, a history."""
+"""The data, the sessions and the history that scripted nodes share to act as one cluster."""
 
 import itertools
 import threading
@@ -8,14 +8,14 @@ from collections.abc import Callable
 from .fake_node import FakeNode, Fields, Request, refusal
 
 Trouble = Callable[[FakeNode, Request], bool]
-"""Makes trouble of a request that the store has done; True: no answer is given."""
+"""Called after the store has executed a request. True: the request gets no reply."""
 
 
 class FakeStore:
     """A store of values with sessions, in memory; ``script`` lets a node answer from it.
 
-    ``requests`` are all that were asked of any node, in order. ``trouble`` strikes after a request
-    was done, ``refuse`` before it is looked at.
+    ``requests`` has the requests to all nodes, in order. ``refuse`` is called before a request is
+    executed and may return the reply instead; ``trouble`` is called afterwards.
     """
 
     def __init__(self) -> None:
@@ -27,7 +27,7 @@ class FakeStore:
         self.sessions: dict[int, dict[int, Fields]] = {}
         self.bound: dict[bytes, int] = {}
         self.ttls_ms: dict[bytes, int | None] = {}
-        """What is left of the time of each key; it does not pass by itself."""
+        """The remaining time to live of each key. It does not decrease by itself."""
         self.events: list[Fields] = []
         self.oldest = 1
         self.cluster_id: str | None = "one"
@@ -84,8 +84,6 @@ class FakeStore:
                 }
                 results = [self._once({**common, **op}) for op in request["ops"]]
                 return {"results": [{"ok": True, **result} for result in results]}
-            case "txn":
-                return self._txn(request)
             case _:
                 return self._once(request)
 
@@ -104,6 +102,8 @@ class FakeStore:
         return recorded[seq]
 
     def _apply(self, request: Request) -> Fields:
+        if request["op"] == "txn":
+            return self._txn(request)
         key = request["key"]
         fence = request.get("fence")
         if fence is not None:
@@ -148,7 +148,7 @@ class FakeStore:
         return refusal("conflict", mod_rev=mod_rev, value=value)
 
     def _txn(self, request: Request) -> Fields:
-        """Do a transaction that compares values and ``mod_rev`` for equality."""
+        """Execute a transaction that compares values and ``mod_rev`` for equality."""
         succeeded = all(
             one["to"]
             == (

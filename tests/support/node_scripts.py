@@ -1,26 +1,23 @@
-"""What a test may let a node do, and what it looks at: for both clients' tests."""
+"""Scripts for fake nodes, and assertions about timeouts and open resources."""
 
 import contextlib
 import re
-import time
 from collections.abc import Callable
 from pathlib import Path
 
 from raftcache.client import RequestError
 
 from .fake_node import FakeNode, Fields, Request, Script
-
-LEFT_S = 30.0
-"""So long only what is never closed stays open."""
+from .waiting import wait_until
 
 
 def always(fields: Fields) -> Script:
-    """Answer every request so."""
+    """Answer every request with these fields."""
     return lambda _node, _request: fields
 
 
 def never(_node: FakeNode, _request: Request) -> None:
-    """Receive, and say nothing."""
+    """Leave every request unanswered."""
 
 
 def die(node: FakeNode, _request: Request) -> None:
@@ -39,16 +36,15 @@ def paged(_node: FakeNode, request: Request) -> Fields:
 
 
 PATIENCE_S = (0.1, 1.0, 20.0)
-"""Deadlines that end in an outcome: a host that stands still for the first leaves the second."""
+"""The timeouts that ``ends_with`` tries in turn."""
 
 
 def ends_with(
     kind: type[RequestError], call: Callable[[float], object], *, match: str = ""
 ) -> RequestError:
-    """Check that a call ends at its deadline, and how; the argument is the deadline in seconds.
+    """Assert that a call, which takes its timeout in seconds, fails with this error.
 
-    What the deadline cuts off on a busy host (the sending, an answer) makes another outcome: then
-    it is tried with a longer one.
+    On a busy host a short timeout can cause another error. Then a longer one is tried.
     """
     seen = []
     for seconds in PATIENCE_S:
@@ -73,12 +69,7 @@ def what_is_open() -> set[str]:
 
 
 def assert_nothing_is_left(before: set[str]) -> None:
-    """See that nothing is open that was not ``before``.
-
-    The other ends of the client's connections belong to this process, too, where its nodes are
-    played; libzmq closes these when it hears of it.
-    """
-    end = time.monotonic() + LEFT_S
-    while (left := what_is_open() - before) and time.monotonic() < end:
-        time.sleep(0.01)
-    assert left == set()
+    """Wait until nothing is open that was not open ``before``: libzmq closes in the background."""
+    with contextlib.suppress(AssertionError):
+        wait_until(lambda: what_is_open() <= before)
+    assert what_is_open() - before == set()

@@ -1,12 +1,64 @@
-"""Fixtures for the tests of both clients."""
+"""Fixtures for the tests of both clients.
+
+A test that uses ``client`` or ``connect`` runs with both clients, each in all ``variant``s.
+"""
 
 import socket
+from contextlib import ExitStack
 
 import pytest
 
+from raftcache.client.requests.response_times import Options
+from tests.support.clients import connected
+from tests.support.fake_node import FakeNode
+from tests.support.fake_store import FakeStore
+
+
+@pytest.fixture(params=["sync", "async"])
+def kind(request):
+    return request.param
+
+
+@pytest.fixture(params=["plain", "namespace", "lost replies"])
+def variant(request):
+    """How the client is used. With lost replies, it is a namespace, too."""
+    return request.param
+
 
 @pytest.fixture
-def dead_endpoint() -> str:
+def store():
+    return FakeStore()
+
+
+@pytest.fixture
+def node(store):
+    """A scripted node. Modules that need the real server override this with a ``MemoryNode``."""
+    with FakeNode(store.script) as made:
+        yield made
+
+
+@pytest.fixture
+def connect(kind, variant, node):
+    """Return a function that creates a client of ``node`` with options."""
+
+    def make(**options):
+        client = stack.enter_context(connected(kind, node, **{"session_ttl": 600, **options}))
+        if variant == "lost replies":
+            client._routing.options = Options(backoff_ms=0)
+        return client if variant == "plain" else client.wrap(client.namespace("shop/"))
+
+    node.loses_replies = variant == "lost replies"
+    with ExitStack() as stack:
+        yield make
+
+
+@pytest.fixture
+def client(connect):
+    return connect()
+
+
+@pytest.fixture
+def dead_endpoint():
     """Return an address where nobody listens."""
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))

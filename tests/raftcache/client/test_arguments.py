@@ -1,10 +1,8 @@
-"""What callers get wrong is said at once and clearly, and disturbs nobody else."""
+"""Invalid arguments and undecodable values raise clear errors and affect no other call."""
 
 import asyncio
 import copy
 import math
-from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -24,18 +22,16 @@ from raftcache.client import (
     Undecodable,
     local_endpoints,
 )
-from tests.support.clients import BOTH_CLIENTS, Face, connected, playing
-from tests.support.fake_store import FakeStore
+from tests.support.clients import serving
 
 _NOWHERE = "tcp://127.0.0.1:1"
 
 
 @pytest.fixture
-def store() -> FakeStore:
-    return FakeStore()
+def variant():
+    return "plain"
 
 
-@BOTH_CLIENTS
 @pytest.mark.parametrize(
     ("call", "words"),
     [
@@ -59,13 +55,10 @@ def store() -> FakeStore:
         (lambda c: c.get("k", timeout="3"), "timeout is '3': it must be a number of seconds"),
     ],
 )
-def test_invalid_call_arguments_raise_before_anything_is_sent(
-    kind: str, call: Callable[[Any], Any], words: str, store: FakeStore
-) -> None:
-    with playing(store) as nodes, connected(kind, *nodes) as client:
-        with pytest.raises((TypeError, ValueError), match=words):
-            call(client)
-        assert store.requests == []
+def test_invalid_call_arguments_raise_before_anything_is_sent(client, call, words, store):
+    with pytest.raises((TypeError, ValueError), match=words):
+        call(client)
+    assert store.requests == []
 
 
 @pytest.mark.parametrize(
@@ -79,74 +72,68 @@ def test_invalid_call_arguments_raise_before_anything_is_sent(
     ],
 )
 @pytest.mark.parametrize("client", [Client, AsyncClient])
-def test_invalid_client_options_raise(make: Callable[[Any], Any], words: str, client: Any) -> None:
+def test_invalid_client_options_raise(make, words, client):
     with pytest.raises((TypeError, ValueError), match=words):
         make(client)
 
 
-def test_invalid_call_does_not_fail_others_in_its_batch(store: FakeStore) -> None:
-    """One task's mistake is not the others': they were asked in the same moment only."""
-
+def test_invalid_call_does_not_fail_others_in_its_batch(store):
     async def main(endpoint: str) -> list[Any]:
         async with AsyncClient([endpoint]) as client:
             return [
                 *await asyncio.gather(
                     client.incr("a"),
                     client.incr("b", 1 << 70),
-                    client.set("c", "v", if_mod_rev=object()),  # type: ignore[arg-type]
+                    client.set("c", "v", if_mod_rev=object()),
                     client.incr("a"),
                     return_exceptions=True,
                 )
             ]
 
-    with playing(store) as nodes:
+    with serving(store) as nodes:
         first, *wrong, last = asyncio.run(main(nodes[0].endpoint))
 
     assert (first, last) == (1, 2)
     assert [type(one) for one in wrong] == [ValueError, TypeError]
 
 
-@BOTH_CLIENTS
-def test_buffers_are_bytes_too(kind: str, store: FakeStore) -> None:
-    with playing(store) as nodes, connected(kind, *nodes) as client:
-        client.set(bytearray(b"k"), memoryview(b"v"))
+def test_buffers_are_bytes_too(client, store):
+    client.set(bytearray(b"k"), memoryview(b"v"))
     assert store.values == {b"k": b"v"}
 
 
-@BOTH_CLIENTS
-def test_a_batch_takes_any_iterable(kind: str, store: FakeStore) -> None:
-    with playing(store) as nodes, connected(kind, *nodes) as client:
-        assert client.batch(Set(key, "v") for key in "ab") == [1, 2]
-        assert client.batch(iter(())) == []
+def test_a_batch_takes_any_iterable(client):
+    assert client.batch(Set(key, "v") for key in "ab") == [1, 2]
+    assert client.batch(iter(())) == []
 
 
-def test_codec_that_returns_no_bytes_raises_type_error() -> None:
+def test_codec_that_returns_no_bytes_raises_type_error():
     with (
-        Client(_NOWHERE, codec=Codec(str, bytes.decode)) as client,  # type: ignore[arg-type]
+        Client(_NOWHERE, codec=Codec(str, bytes.decode)) as client,
         pytest.raises(TypeError, match="encode returned str: it must return bytes"),
     ):
         client.set("k", "v")
 
 
-def test_an_endpoint_is_a_host_and_a_port() -> None:
+def test_an_endpoint_is_a_host_and_a_port():
     with Client("localhost:7401, tcp://localhost:7401,tcp://127.0.0.1:7402") as client:
         assert "localhost:7401, tcp://127.0.0.1:7402" in repr(client)
     with pytest.raises(ValueError, match="write it with host and port"):
         Client("localhost")
 
 
-def test_empty_endpoint_list_is_quoted_in_the_error(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_empty_endpoint_list_is_quoted_in_the_error(monkeypatch):
     monkeypatch.setenv("RAFTCACHE_ENDPOINTS", " , ")
     with pytest.raises(NoLocalCluster, match="RAFTCACHE_ENDPOINTS is ' , ', which names no node"):
         local_endpoints()
 
 
-def test_a_key_file_that_is_missing_is_refused_at_once(tmp_path: Path) -> None:
+def test_a_key_file_that_is_missing_is_refused_at_once(tmp_path):
     with pytest.raises(KeyFileError, match=r"raftcache credentials create"):
         Client("tcp://127.0.0.1:1", key=tmp_path / "client-web.json")
 
 
-def test_key_argument_overrides_the_environment_variable(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_key_argument_overrides_the_environment_variable(monkeypatch):
     monkeypatch.setenv("RAFTCACHE_KEY", "missing.json")
 
     with pytest.raises(KeyFileError, match=r"missing\.json does not exist"):
@@ -157,57 +144,34 @@ def test_key_argument_overrides_the_environment_variable(monkeypatch: pytest.Mon
 # Values that the codec can't read
 
 
-def strange(kind: str, store: FakeStore, client: Face) -> None:
-    """Let others, who have another codec, write."""
+def write_invalid_json(store):
     for key, value in ((b"a", b"1"), (b"b", b"{"), (b"c", b"3")):
         store._put(key, value, {})
 
 
-@BOTH_CLIENTS
-def test_decode_error_names_the_key(kind: str, store: FakeStore) -> None:
-    with playing(store) as nodes, connected(kind, *nodes, codec="json") as client:
-        strange(kind, store, client)
-        for call in (client.get, client.get_record):
-            with pytest.raises(Undecodable, match=r"value of b'b' is b'\{', which this") as told:
-                call("b")
-            again = copy.copy(told.value)  # taken apart and made anew, as between processes
-            for error in (told.value, again):
-                assert (error.key, error.stored, str(error)) == (b"b", b"{", str(told.value))
-        with pytest.raises(Undecodable, match="the value of b'b' is"):
-            client.range("")
+def test_decode_error_names_the_key(connect, kind, store):
+    client = connect(codec="json")
+    write_invalid_json(store)
+    for call in (client.get, client.get_record):
+        with pytest.raises(Undecodable, match=r"value of b'b' is b'\{', which this") as caught:
+            call("b")
+        again = copy.copy(caught.value)  # as when it is pickled
+        for error in (caught.value, again):
+            assert (error.key, error.stored, str(error)) == (b"b", b"{", str(caught.value))
+    with pytest.raises(Undecodable, match="the value of b'b' is"):
+        client.range("")
 
 
-@BOTH_CLIENTS
-def test_undecodable_value_does_not_affect_other_outcomes(kind: str, store: FakeStore) -> None:
-    """The writes of the batch were done, whatever it read."""
-    with playing(store) as nodes, connected(kind, *nodes, codec="json") as client:
-        strange(kind, store, client)
-        read, revision = client.batch([Get("b"), Set("d", 4)])
+def test_undecodable_value_does_not_affect_other_outcomes(connect, kind, store):
+    client = connect(codec="json")
+    write_invalid_json(store)
+    read, revision = client.batch([Get("b"), Set("d", 4)])
 
     assert isinstance(read, Undecodable)
     assert revision == 4
 
 
-@BOTH_CLIENTS
-def test_watch_continues_after_an_undecodable_value(kind: str, store: FakeStore) -> None:
-    with playing(store) as nodes, connected(kind, *nodes, codec="json") as client:
-        strange(kind, store, client)
-        watch = client.watch(prefix="", from_rev=1)
-        told: list[Any] = []
-        for _ in range(3):
-            try:
-                told.append(client.run(watch.next()).value)
-            except Undecodable as error:
-                told.append(error.key)
-        watch.close()
-
-    assert told == [1, b"b", 3]
-
-
-@BOTH_CLIENTS
-def test_transaction_with_an_undecodable_read_reports_that_it_was_applied(
-    kind: str, store: FakeStore
-) -> None:
+def test_transaction_with_an_undecodable_read_reports_that_it_was_applied(connect, store):
     answer = [
         {"found": True, "value": b"{", "mod_rev": 2, "create_rev": 2, "key_version": 1},
         {"mod_rev": 4},
@@ -217,11 +181,11 @@ def test_transaction_with_an_undecodable_read_reports_that_it_was_applied(
         if request["op"] == "txn"
         else None
     )
-    with playing(store) as nodes, connected(kind, *nodes, codec="json") as client:
-        with pytest.raises(Undecodable):
-            client.txn(then=[Get("b")])
-        with pytest.raises(OutcomeUnknown, match="took effect, but the value of b'b' is") as told:
-            client.txn(then=[Get("b"), Set("d", 4)])
+    client = connect(codec="json")
+    with pytest.raises(Undecodable):
+        client.txn(then=[Get("b")])
+    with pytest.raises(OutcomeUnknown, match="took effect, but the value of b'b' is") as caught:
+        client.txn(then=[Get("b"), Set("d", 4)])
 
-    assert isinstance(told.value, IndefiniteError)
-    assert told.value.applied == "yes"
+    assert isinstance(caught.value, IndefiniteError)
+    assert caught.value.applied == "yes"

@@ -1,62 +1,22 @@
 """Clients that were created before a fork: the child has its own connections, session and locks."""
 
 import asyncio
-import ctypes
 import gc
 import os
-import select
-import signal
 import threading
 import time
-import traceback
-import warnings
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from raftcache.client import AsyncClient, Client, forks
 from raftcache.client.recipes import Lock, cached
 from raftcache.client.recipes.outages import outage_of
-from tests.support.clients import BOTH_CLIENTS, Face, connected, playing
-from tests.support.fake_store import FakeStore
+from tests.support.clients import Blocking, connected, serving
 
-
-@pytest.fixture
-def store() -> FakeStore:
-    return FakeStore()
-
-
-def fork_in_c() -> int:
-    """Fork without the functions of ``os.register_at_fork``.
-
-    Nothing repairs the interpreter's own lock in the child, so the child hangs if another thread
-    was waiting for it. Then this forks again.
-    """
-    fork = ctypes.PyDLL(None).fork
-    while True:
-        time.sleep(0.005)
-        ready, is_ready = os.pipe()
-        child = fork()
-        if child == 0:
-            signal.signal(signal.SIGALRM, signal.SIG_DFL)
-            signal.alarm(2)
-            for _ in range(3):
-                thread = threading.Thread(target=time.sleep, args=(0.001,))
-                thread.start()
-                thread.join()
-            signal.alarm(0)
-            os.write(is_ready, b"!")
-        os.close(is_ready)
-        is_usable = child == 0 or (select.select([ready], [], [], 3)[0] and os.read(ready, 1))
-        os.close(ready)
-        if is_usable:
-            return child
-        os.kill(child, signal.SIGKILL)
-        os.waitpid(child, 0)
+from .forking import fork_in_c, in_child
 
 
 @pytest.fixture(params=[os.fork, fork_in_c], ids=["python", "c"])
@@ -64,27 +24,8 @@ def fork(request):
     return request.param
 
 
-def in_child(fork: Callable[[], int], work: Callable[[], object]) -> None:
-    """Run a function in a forked process, and see that it succeeds without a warning."""
-    child = fork()
-    if child == 0:
-        signal.alarm(60)
-        try:
-            with warnings.catch_warnings():
-                warnings.simplefilter("error")
-                work()
-        except BaseException:  # noqa: BLE001 - it must not run the rest of the tests
-            traceback.print_exc()
-            os._exit(1)
-        os._exit(0)
-    _, status = os.waitpid(child, 0)
-    assert os.waitstatus_to_exitcode(status) == 0
-
-
-def test_a_client_works_in_the_child_and_leaves_the_parents_session_alone(
-    store: FakeStore, fork
-) -> None:
-    with playing(store) as nodes, connected("sync", *nodes) as client:
+def test_a_client_works_in_the_child_and_leaves_the_parents_session_alone(store, fork):
+    with serving(store) as nodes, connected("sync", *nodes) as client:
         client.set("k", "v")
 
         def work() -> None:
@@ -99,10 +40,10 @@ def test_a_client_works_in_the_child_and_leaves_the_parents_session_alone(
     assert store.ops().count("session_close") == 2
 
 
-def test_a_client_that_another_thread_uses_works_in_the_child(store: FakeStore) -> None:
-    """The thread is not there, and whatever it had locked stays locked for ever."""
+def test_a_client_that_another_thread_uses_works_in_the_child(store):
+    """The thread does not exist in the child, so its locks are never released there."""
     is_over = threading.Event()
-    with playing(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
+    with serving(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
 
         def work_on() -> None:
             while not is_over.is_set():
@@ -120,10 +61,10 @@ def test_a_client_that_another_thread_uses_works_in_the_child(store: FakeStore) 
                 thread.join()
 
 
-def test_the_parents_lock_is_not_the_childs(store: FakeStore, fork) -> None:
-    told: list[Any] = []
-    with playing(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
-        lock = Lock(client, "l", on_risk=told.append)
+def test_the_parents_lock_is_not_the_childs(store, fork):
+    seen = []
+    with serving(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
+        lock = Lock(client, "l", on_risk=seen.append)
         with lock as held:
 
             def work() -> None:
@@ -134,22 +75,22 @@ def test_the_parents_lock_is_not_the_childs(store: FakeStore, fork) -> None:
                 client._session.ended = True
                 client._keepalive.check()
                 client.close()
-                assert not told
+                assert not seen
 
             in_child(fork, work)
             assert not held.lost
             assert held.fence.key in store.values
 
 
-def test_a_cached_function_uses_the_cluster_in_the_child(store: FakeStore, fork) -> None:
-    """The thread that awaits the end of an outage is not there."""
-    calls: list[int] = []
+def test_a_cached_function_uses_the_cluster_in_the_child(store, fork):
+    """The thread that probes the cluster during an outage does not exist in the child."""
+    calls = []
 
     def double(x: int) -> int:
         calls.append(x)
         return 2 * x
 
-    with playing(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
+    with serving(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
         function = cached(client, ttl=60, patience=30)(double)
         outage_of(client).is_known = True
 
@@ -160,8 +101,8 @@ def test_a_cached_function_uses_the_cluster_in_the_child(store: FakeStore, fork)
         in_child(fork, work)
 
 
-def test_a_closed_client_stays_closed(store: FakeStore, fork) -> None:
-    with playing(store) as nodes, connected("sync", *nodes) as client:
+def test_a_closed_client_stays_closed(store, fork):
+    with serving(store) as nodes, connected("sync", *nodes) as client:
         client.set("k", "v")
         client.inner.close()
 
@@ -173,9 +114,9 @@ def test_a_closed_client_stays_closed(store: FakeStore, fork) -> None:
         in_child(fork, work)
 
 
-def test_an_async_client_works_in_the_child(store: FakeStore, fork) -> None:
+def test_an_async_client_works_in_the_child(store, fork):
     """It belongs to the event loop of its first call there."""
-    with playing(store) as nodes, connected("async", *nodes) as client:
+    with serving(store) as nodes, connected("async", *nodes) as client:
         client.set("k", "v")
 
         async def work() -> None:
@@ -190,16 +131,15 @@ def test_an_async_client_works_in_the_child(store: FakeStore, fork) -> None:
     assert store.ops().count("session_close") == 2
 
 
-@BOTH_CLIENTS
 @pytest.mark.parametrize("first_use", ["state", "session", "incr", "close"])
 def test_first_action_of_a_child_never_affects_the_parents_session(store, fork, kind, first_use):
-    with playing(store) as nodes, connected(kind, *nodes, timeout=60) as client:
+    with serving(store) as nodes, connected(kind, *nodes, timeout=60) as client:
         client.set("k", "v", bind=True)
         parents = client.session().id
 
         def work():
             with asyncio.Runner() as runner:
-                own = Face(client.inner, runner.get_loop() if kind == "async" else None)
+                own = Blocking(client.inner, runner.get_loop() if kind == "async" else None)
                 if first_use == "state":
                     assert own.state is None
                 elif first_use == "session":
@@ -216,7 +156,7 @@ def test_first_action_of_a_child_never_affects_the_parents_session(store, fork, 
 
 
 def test_threads_that_make_their_first_call_at_once_share_one_new_session(store, fork, monkeypatch):
-    with playing(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
+    with serving(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
         client.incr("n")
         connect = client._connect
         monkeypatch.setattr(client, "_connect", lambda: (time.sleep(0.05), connect()))
@@ -232,7 +172,7 @@ def test_threads_that_make_their_first_call_at_once_share_one_new_session(store,
 
 def test_locks_that_another_thread_holds_during_the_fork_do_not_block_the_child(store, fork):
     is_locked, is_over = threading.Event(), threading.Event()
-    with playing(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
+    with serving(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
         client.incr("n")
 
         def hold():
@@ -255,7 +195,7 @@ def test_locks_that_another_thread_holds_during_the_fork_do_not_block_the_child(
 def test_a_child_with_the_pid_of_its_ancestor_has_its_own_session(store, fork, monkeypatch):
     """A server that became a daemon starts workers for weeks, and pids are used again."""
     monkeypatch.setattr(forks, "getpid", partial(int, os.getpid()))
-    with playing(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
+    with serving(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
         client.incr("n")
         in_child(fork, lambda: client.incr("n"))
         assert client.incr("n") == 3
@@ -279,7 +219,7 @@ def test_the_pid_shows_a_fork_if_the_kernel_wipes_no_memory(fork, monkeypatch):
 
 
 def test_the_parents_watch_continues_when_the_child_closes_it(store, fork):
-    with playing(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
+    with serving(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
         watch = client.watch("k")
         assert watch.next(0) is None
 
@@ -296,7 +236,7 @@ def test_the_parents_watch_continues_when_the_child_closes_it(store, fork):
 
 def test_the_parents_event_loop_keeps_its_readers_when_the_child_closes_them(store, fork):
     """The garbage collector does so in the child, when it ends the calls of the parent."""
-    with playing(store) as nodes, connected("async", *nodes) as client:
+    with serving(store) as nodes, connected("async", *nodes) as client:
         [connection] = client.inner._transport._connections.values()
         epoll = Path(f"/proc/self/fdinfo/{connection._loop._selector.fileno()}")
         before = epoll.read_text()
@@ -305,7 +245,7 @@ def test_the_parents_event_loop_keeps_its_readers_when_the_child_closes_them(sto
 
 
 def test_a_child_of_a_cached_function_leaves_the_parents_claim_alone(store, fork):
-    with playing(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
+    with serving(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
 
         @cached(client, ttl=60, patience=30, key=str)
         def compute():

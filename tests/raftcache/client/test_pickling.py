@@ -1,32 +1,31 @@
-"""Clients, watches and locks that somebody pickles or copies: the message says what to do."""
+"""Pickling or copying a client, a watch or a lock raises an error that says what to do."""
 
 import copy
 import pickle
-from collections.abc import Callable
 
 import pytest
 
 from raftcache.client.recipes import Held
-from tests.support.clients import BOTH_CLIENTS, connected, playing
+from tests.support.clients import connected, serving
 from tests.support.fake_store import FakeStore
-
-from .recipes.test_locks import recipe
 
 HOW = pytest.mark.parametrize("how", [pickle.dumps, copy.copy, copy.deepcopy])
 
 
 @HOW
-@BOTH_CLIENTS
-def test_process_bound_objects_cannot_be_copied(kind: str, how: Callable[[object], object]) -> None:
+def test_process_bound_objects_cannot_be_copied(kind, how):
     store = FakeStore()
-    with playing(store) as nodes, connected(kind, *nodes) as client:
-        made = {name: recipe(kind, name)(client.inner, "l") for name in ("Lock", "Election")}
-        held = client.run(made["Lock"].acquire())
+    with serving(store) as nodes, connected(kind, *nodes) as client:
+        made = {name: client.recipe(name, "l") for name in ("Lock", "Election")}
+        held = made["Lock"].acquire()
         for thing, instead in (
             (client.inner, f"create one there, with the endpoints {nodes[0].endpoint}"),
             (client.inner.watch("k", from_rev=1), "create a client there"),
-            (made["Lock"], "create a client there, and with it a .*Lock of the same name, 'l'"),
-            (made["Election"], "create a client there"),
+            (
+                made["Lock"].inner,
+                "create a client there, and with it a .*Lock of the same name, 'l'",
+            ),
+            (made["Election"].inner, "create a client there"),
             (held, "others may write with its `fence`"),
         ):
             for one in (thing, {"of a program": [thing]}):

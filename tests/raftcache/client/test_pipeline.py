@@ -1,4 +1,4 @@
-"""What a pipeline sends at a time."""
+"""How a pipeline divides its operations into batches."""
 
 from collections.abc import Sequence
 
@@ -9,9 +9,9 @@ from raftcache.client.requests import codec
 from raftcache.client.requests.values import BYTES, JSON
 
 
-def test_a_batch_ends_before_it_is_too_large_for_a_node() -> None:
-    """A request far over the limit ends the connection, with no word of why."""
-    sent: list[list[int]] = []
+def test_a_batch_ends_before_it_is_too_large_for_a_node():
+    """A node closes the connection without an error if a request is far over the limit."""
+    sent = []
 
     def perform(operations: Sequence[Operation]) -> list[Outcome]:
         sets = [operation for operation in operations if isinstance(operation, Set)]
@@ -26,8 +26,8 @@ def test_a_batch_ends_before_it_is_too_large_for_a_node() -> None:
     assert [result.result() for result in results] == sizes
 
 
-def test_a_batch_is_divided_if_the_nodes_take_smaller_requests_only() -> None:
-    sent: list[int] = []
+def test_a_batch_is_divided_if_the_nodes_take_smaller_requests_only():
+    sent = []
 
     def perform(operations: Sequence[Operation]) -> list[Outcome]:
         if len(operations) > 30:
@@ -42,7 +42,7 @@ def test_a_batch_is_divided_if_the_nodes_take_smaller_requests_only() -> None:
     assert [result.result() for result in results] == sorted(result.result() for result in results)
 
 
-def test_reads_that_did_not_fit_in_a_reply_are_repeated_unless_a_write_followed() -> None:
+def test_reads_that_did_not_fit_in_a_reply_are_repeated_unless_a_write_followed():
     record = Record(b"value", 1, 1, 1)
 
     def perform(operations: Sequence[Operation]) -> list[Outcome]:
@@ -66,8 +66,8 @@ def test_reads_that_did_not_fit_in_a_reply_are_repeated_unless_a_write_followed(
     assert last.result() == b"value"
 
 
-def test_failed_batch_discards_later_operations_and_the_pipeline_stays_usable() -> None:
-    sent: list[int] = []
+def test_failed_batch_discards_later_operations_and_the_pipeline_stays_usable():
+    sent = []
 
     def perform(operations: Sequence[Operation]) -> list[Outcome]:
         sent.append(len(operations))
@@ -87,7 +87,7 @@ def test_failed_batch_discards_later_operations_and_the_pipeline_stays_usable() 
     assert sent == [1, 1]
 
 
-def test_invalid_operation_is_refused_when_it_is_added() -> None:
+def test_invalid_operation_is_refused_when_it_is_added():
     pipe = Pipeline(JSON, lambda operations: [1] * len(operations))
 
     with pytest.raises(TypeError):
@@ -95,13 +95,12 @@ def test_invalid_operation_is_refused_when_it_is_added() -> None:
     with pytest.raises(ValueError, match="ttl is -1"):
         pipe.set("k", 1, ttl=-1)
     with pytest.raises(TypeError, match="'get k' is not an operation"):
-        pipe.add("get k")  # type: ignore[arg-type]
+        pipe.add("get k")
     assert len(pipe) == 0
 
 
 @pytest.mark.parametrize("values", [1, 3])
-def test_request_over_the_frame_limit_is_not_sent(values: int) -> None:
-    """A batch, say, that is given as a whole: it is known that nothing was done."""
+def test_request_over_the_frame_limit_is_not_sent(values):
     value = b"x" * (codec.FRAME_BYTES_MAX // values)
     fields = {"ops": [{"op": "set", "key": b"k", "value": value}] * values}
 

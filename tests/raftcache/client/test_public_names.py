@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from raftcache import client
+from raftcache import client, errors
 from raftcache.client import recipes
 from tests.support.paths import ROOT
 from tests.support.programs import program
@@ -68,3 +68,13 @@ def test_wrong_argument_names_the_class_that_was_called(dead_endpoint):
         ]:
             with pytest.raises(TypeError, match=rf"^{name}\(\)"):
                 call()
+
+
+def test_package_exports_every_error():
+    names = {
+        error.__name__
+        for error in vars(errors).values()
+        if isinstance(error, type) and issubclass(error, errors.RequestError)
+    }
+    assert names | {"RaftCacheError"} <= set(client.__all__)
+    assert all(hasattr(client, name) for name in client.__all__)

@@ -1,10 +1,10 @@
-"""Times to live in both clients: seconds here, milliseconds on the wire."""
+"""Times to live are seconds in the client and milliseconds in requests."""
 
 import pytest
 
 from raftcache.client import Expire, Incr, Record, Set
 from raftcache.client.requests import codec
-from raftcache.client.requests.specs import RequestBuilder, RequestSpec
+from raftcache.client.requests.specs import RequestBuilder
 from raftcache.client.requests.values import BYTES
 
 PLANS = RequestBuilder(BYTES)
@@ -21,13 +21,11 @@ PLANS = RequestBuilder(BYTES)
         (PLANS.write(Expire("k", None), codec.result_reader("expire")), "expire", None),
     ],
 )
-def test_seconds_become_milliseconds(
-    plan: RequestSpec[object], op: str, ttl_ms: int | None
-) -> None:
+def test_seconds_become_milliseconds(plan, op, ttl_ms):
     assert (plan.op, plan.fields["ttl_ms"]) == (op, ttl_ms)
 
 
-def test_omitted_ttl_is_not_sent() -> None:
+def test_omitted_ttl_is_not_sent():
     """A server of an older release would refuse it."""
     write = PLANS.write(Set("k", "v"), codec.mod_rev_of)
 
@@ -36,20 +34,20 @@ def test_omitted_ttl_is_not_sent() -> None:
 
 
 @pytest.mark.parametrize("ttl", [0, -1, 0.0001])
-def test_invalid_ttl_is_refused(ttl: float) -> None:
+def test_invalid_ttl_is_refused(ttl):
     for operation in (Set("k", "v", ttl=ttl), Incr("k", ttl=ttl), Expire("k", ttl)):
         with pytest.raises(ValueError, match="at least a millisecond"):
             operation.fields(BYTES)
 
 
 @pytest.mark.parametrize(("ttl_ms", "ttl"), [(None, None), (0, 0.0), (1_500, 1.5)])
-def test_remaining_ttl_is_returned_in_seconds(ttl_ms: int | None, ttl: float | None) -> None:
+def test_remaining_ttl_is_returned_in_seconds(ttl_ms, ttl):
     reply = {"found": True, "value": b"v", "mod_rev": 7, "create_rev": 3, "key_version": 2}
 
     assert codec.record_of(b"k", {**reply, "ttl_ms": ttl_ms}, BYTES) == Record(b"v", 7, 3, 2, ttl)
     assert codec.record_of(b"k", reply, BYTES) == Record(b"v", 7, 3, 2)
 
 
-def test_expire_tells_whether_there_is_such_a_key() -> None:
+def test_expire_tells_whether_there_is_such_a_key():
     assert PLANS.write(Expire("k", 1), codec.result_reader("expire")).read({"found": True}) is True
     assert codec.outcomes_of([Expire("k", 1)], [{"ok": True, "found": False}], BYTES) == [False]

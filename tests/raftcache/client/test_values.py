@@ -1,4 +1,4 @@
-"""What values are to a program, which cluster is meant, and what type checkers make of it."""
+"""Codecs, the lookup of the local cluster, and what an import loads."""
 
 import asyncio
 import json
@@ -6,7 +6,6 @@ import math
 import subprocess
 import sys
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import pytest
@@ -21,14 +20,17 @@ from raftcache.client import (
     connect,
     local_endpoints,
 )
-from tests.support.clients import BOTH_CLIENTS, connected, playing
+from tests.support.clients import connected, serving
 from tests.support.fake_store import FakeStore
 from tests.support.paths import ROOT
 
 
-class Point(msgspec.Struct):
-    """A value of a user's own."""
+@pytest.fixture
+def variant():
+    return "plain"
 
+
+class Point(msgspec.Struct):
     x: int
     y: int
 
@@ -36,7 +38,6 @@ class Point(msgspec.Struct):
 POINTS = Codec(msgspec.json.encode, msgspec.json.Decoder(Point).decode)
 
 
-@BOTH_CLIENTS
 @pytest.mark.parametrize(
     ("codec", "value", "stored"),
     [
@@ -47,11 +48,9 @@ POINTS = Codec(msgspec.json.encode, msgspec.json.Decoder(Point).decode)
         (POINTS, Point(1, 2), b'{"x":1,"y":2}'),
     ],
 )
-def test_values_go_through_the_codec_and_back(
-    kind: str, codec: Any, value: object, stored: bytes
-) -> None:
+def test_values_go_through_the_codec_and_back(kind, codec, value, stored):
     store = FakeStore()
-    with playing(store) as nodes, connected(kind, *nodes, codec=codec) as client:
+    with serving(store) as nodes, connected(kind, *nodes, codec=codec) as client:
         client.set("k", value)
         client.set("k", value, if_mod_rev=1)
 
@@ -71,12 +70,9 @@ def test_values_go_through_the_codec_and_back(
         ([{"a": {2.5: 0, "2.5": 1}}], "both '2.5' in JSON"),
     ],
 )
-@BOTH_CLIENTS
-def test_json_codec_refuses_values_it_cannot_round_trip(
-    kind: str, value: object, message: str
-) -> None:
+def test_json_codec_refuses_values_it_cannot_round_trip(kind, value, message):
     store = FakeStore()
-    with playing(store) as nodes, connected(kind, *nodes, codec="json") as client:
+    with serving(store) as nodes, connected(kind, *nodes, codec="json") as client:
         with pytest.raises(ValueError, match=message):
             client.set("k", value)
         with pytest.raises(ValueError, match=message):
@@ -87,9 +83,8 @@ def test_json_codec_refuses_values_it_cannot_round_trip(
     assert store.values == {b"k": b'{ "a": null }'}
 
 
-@BOTH_CLIENTS
-def test_a_record_tells_the_time_and_the_session_of_its_key(kind: str) -> None:
-    with playing(FakeStore()) as nodes, connected(kind, *nodes) as client:
+def test_a_record_tells_the_time_and_the_session_of_its_key(kind):
+    with serving(FakeStore()) as nodes, connected(kind, *nodes) as client:
         client.set("k", "v", ttl=1.5, bind=True)
         client.set("l", "v")
         bound, free = client.get_record("k"), client.get_record("l")
@@ -98,12 +93,12 @@ def test_a_record_tells_the_time_and_the_session_of_its_key(kind: str) -> None:
         assert (free.ttl, free.session) == (None, 0)
 
 
-def test_unknown_codec_is_refused() -> None:
+def test_unknown_codec_is_refused():
     with pytest.raises(ValueError, match="one of bytes, str, json, msgpack"):
-        Client("tcp://127.0.0.1:1", codec="yaml")  # type: ignore[call-overload]
+        Client("tcp://127.0.0.1:1", codec="yaml")
 
 
-# Which cluster
+# The local cluster
 
 
 def cluster_in(folder: Path, *, run_id: str = "r") -> None:
@@ -118,9 +113,7 @@ def unset(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("RAFTCACHE_ENDPOINTS", raising=False)
 
 
-def test_the_cluster_of_a_folder_above_is_found(
-    unset: None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_cluster_of_a_folder_above_is_found(unset, tmp_path, monkeypatch):
     cluster_in(tmp_path)
     below = tmp_path / "src" / "deep"
     below.mkdir(parents=True)
@@ -131,7 +124,7 @@ def test_the_cluster_of_a_folder_above_is_found(
         assert client._routing.endpoints == ("tcp://127.0.0.1:7401",)
 
 
-def test_the_environment_comes_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_environment_comes_first(tmp_path, monkeypatch):
     """`bin/cluster run` sets it for its command, wherever that runs."""
     cluster_in(tmp_path)
     monkeypatch.chdir(tmp_path)
@@ -141,7 +134,7 @@ def test_the_environment_comes_first(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert local_endpoints(tmp_path) == ("tcp://127.0.0.1:7401",)
 
 
-def test_the_environment_names_hosts_as_for_commands(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_environment_names_hosts_as_for_commands(monkeypatch):
     monkeypatch.setenv("RAFTCACHE_ENDPOINTS", "n1.example,tcp://n2.example,[::1],[::1]:9,n3:9")
 
     found = local_endpoints()
@@ -158,7 +151,7 @@ def test_the_environment_names_hosts_as_for_commands(monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
-def test_the_client_of_a_folder_takes_all_options(kind: Any, unset: None, tmp_path: Path) -> None:
+def test_the_client_of_a_folder_takes_all_options(kind, unset, tmp_path):
     cluster_in(tmp_path)
     client = kind.local(tmp_path, codec="json", timeout=1, session_ttl=2, exactly_once=False)
 
@@ -169,7 +162,7 @@ def test_the_client_of_a_folder_takes_all_options(kind: Any, unset: None, tmp_pa
     assert repr(client).endswith(": closed>")
 
 
-def test_local_cluster_lookup_errors_name_the_cause(unset: None, tmp_path: Path) -> None:
+def test_local_cluster_lookup_errors_name_the_cause(unset, tmp_path):
     with pytest.raises(NoLocalCluster, match=r"RAFTCACHE_ENDPOINTS is not set.*`raftcache up`"):
         local_endpoints(tmp_path)
 
@@ -182,26 +175,29 @@ def test_local_cluster_lookup_errors_name_the_cause(unset: None, tmp_path: Path)
         local_endpoints(tmp_path)
 
 
-def test_connect_makes_a_client() -> None:
+def test_connect_makes_a_client():
     with connect("tcp://127.0.0.1:1", timeout=1) as client:
         assert isinstance(client, Client)
 
 
-# What others see
+# Imports
 
 
-def test_dir_lists_lazily_imported_names() -> None:
-    """For the tab key of an interactive session."""
+def test_dir_lists_lazily_imported_names():
     assert set(raftcache.client.__all__) <= set(dir(raftcache.client))
 
 
-def test_the_client_needs_nothing_heavy_to_be_imported() -> None:
-    """What takes a script's time is left out until it is asked for."""
+def test_the_client_needs_nothing_heavy_to_be_imported():
     heavy = ["asyncio", "logging", "zmq.asyncio", "raftcache.store"]
-    program = f"import sys, raftcache.client; print([m for m in {heavy} if m in sys.modules])"
+    assert not imported_with("raftcache.client") & set(heavy)
 
-    done = subprocess.run(
-        [sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True, check=True
+
+def test_nodes_do_not_import_the_client():
+    assert "raftcache.client" not in imported_with("raftcache.node.main")
+
+
+def imported_with(module):
+    program = f"import sys, {module}; print(*sys.modules)"
+    return set(
+        subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, text=True).split()
     )
-
-    assert done.stdout.strip() == "[]"

@@ -7,7 +7,7 @@ from raftcache.client.recipes import AsyncLock, Lock
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.listeners import Notifications, WatchOutage
 from raftcache.client.requests.sessions import Session, SessionListener
-from tests.support.clients import BOTH_CLIENTS, connected
+from tests.support.clients import connected
 from tests.support.fake_node import FakeNode, leader_at, refusal
 from tests.support.fake_store import FakeStore
 
@@ -25,47 +25,48 @@ class Failing:
 
 
 def poll_until(client, watch, condition):
-    while not condition():
+    def poll():
         assert client.run(watch.next(0.05)) is None
+        return condition()
+
+    client.until(poll)
 
 
-@BOTH_CLIENTS
 @pytest.mark.parametrize("failure", [None, refusal("no_leader") | leader_at(None)])
 def test_a_watch_without_a_node_is_reported_and_continues(kind, failure):
-    script, told = Failing(failure), []
+    script, seen = Failing(failure), []
     with (
         FakeNode(script) as node,
         connected(kind, node, timeout=0.2, exactly_once=False) as client,
     ):
-        client.add_listener(told.append)
+        client.add_listener(seen.append)
         watch = client.watch("k", from_rev=client.set("k", "v", timeout=60))
         script.is_down = True
-        poll_until(client, watch, lambda: told)
+        poll_until(client, watch, lambda: seen)
 
         script.is_down = False
         assert client.run(watch.next(60)).value == b"v"
-        client.until(lambda: len(told) > 1)
-        assert told == [SUSPENDED, CONNECTED]
+        client.until(lambda: len(seen) > 1)
+        assert seen == [SUSPENDED, CONNECTED]
 
 
-@BOTH_CLIENTS
 def test_an_outage_puts_no_lock_at_risk_and_ends_with_any_answer(kind):
-    script, told, risks = Failing(None), [], []
+    script, seen, risks = Failing(None), [], []
     with FakeNode(script) as node, connected(kind, node, timeout=60, session_ttl=600) as client:
-        client.add_listener(told.append)
+        client.add_listener(seen.append)
         lock = (Lock if kind == "sync" else AsyncLock)(client.inner, "l", on_risk=risks.append)
         held = client.run(lock.acquire())
-        client.until(lambda: told)
+        client.until(lambda: seen)
         client.inner._routing.nodes.watch_outage.timeout_ms = 100
         watch = client.watch("k", from_rev=1)
         script.is_down = True
-        poll_until(client, watch, lambda: len(told) > 1)
+        poll_until(client, watch, lambda: len(seen) > 1)
         watch.close()
 
         script.is_down = False
         client.get("k")
-        client.until(lambda: len(told) > 2)
-        assert told == [CONNECTED, SUSPENDED, CONNECTED]
+        client.until(lambda: len(seen) > 2)
+        assert seen == [CONNECTED, SUSPENDED, CONNECTED]
         assert not held.at_risk
         assert not risks
 

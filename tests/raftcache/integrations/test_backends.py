@@ -1,4 +1,4 @@
-"""What the backends for Django and Flask-Caching have in common, with a real cluster."""
+"""What the backends for Django and Flask-Caching have in common, with the real server."""
 
 import hashlib
 import pickle
@@ -14,13 +14,8 @@ from raftcache.client.requests.records import TTL_S_MAX
 from raftcache.integrations.objects import seconds_of
 
 pytest_plugins = ["orchestrator.testing"]
-pytestmark = [
-    pytest.mark.processes,
-    pytest.mark.raft_cluster(nodes=1),
-    pytest.mark.filterwarnings("ignore:Cache key"),
-]
+pytestmark = pytest.mark.filterwarnings("ignore:Cache key")
 MIB = 2**20
-SMALL = pytest.mark.raft_cluster(nodes=1, settings={"cache": {"max_bytes": "4MiB"}})
 
 
 def ttl_of(cache, client, key):
@@ -48,7 +43,7 @@ def test_set_many_stores_the_other_values_and_reports_the_failures(cache):
     assert cache.get_many(values) == {"a": 1, "c": 3, "e": 5}
 
 
-@SMALL
+@pytest.mark.parametrize("node", [{"cache_bytes": 4 * MIB}], indirect=True)
 def test_a_full_cache_deletes_the_old_value_but_add_and_incr_raise(cache, client):
     forever = None if cache.is_django else 0
     cache.set_many({"a": "old", "b": "old", "number": 1}, forever)
@@ -224,6 +219,9 @@ def test_incr_of_a_text_raises_a_type_error(cache):
         cache.inc("a")
 
 
+@pytest.mark.processes
+@pytest.mark.feature("web frameworks")
+@pytest.mark.raft_cluster(nodes=1)
 def test_endpoints_are_separated_by_commas_or_semicolons_or_omitted(make, raft_cluster):
     [endpoint] = raft_cluster.endpoints
     make([endpoint]).set("a", 1)

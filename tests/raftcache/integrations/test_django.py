@@ -8,19 +8,17 @@ import sys
 
 import pytest
 
-from orchestrator.testing import RaftCluster
+from raftcache.integrations.django import RaftCache
 from tests.support.paths import ROOT
 from tests.support.programs import DJANGO_RUNNER, django_tests
 
-pytest.importorskip("django")
-backend = pytest.importorskip("raftcache.integrations.django")
 pytest_plugins = ["orchestrator.testing"]
-pytestmark = pytest.mark.raft_cluster(nodes=1)
 LARGE = b"x" * 2**20
 
 
 @pytest.mark.processes
-def test_the_tests_of_django_pass(raft_cluster: RaftCluster) -> None:
+@pytest.mark.raft_cluster(nodes=1)
+def test_the_tests_of_django_pass(raft_cluster):
     endpoints = ",".join(raft_cluster.endpoints)
     done = subprocess.run(
         [sys.executable, DJANGO_RUNNER, django_tests(), endpoints],
@@ -33,21 +31,20 @@ def test_the_tests_of_django_pass(raft_cluster: RaftCluster) -> None:
     assert done.returncode == 0, done.stderr
 
 
-@pytest.mark.processes
-def test_coroutines_add_to_the_same_integer_atomically(raft_cluster: RaftCluster) -> None:
+def test_coroutines_add_to_the_same_integer_atomically(node, client):
     async def visit() -> list[int]:
         await cache.aset("visits", 0, timeout=None)
         return await asyncio.gather(*(cache.aincr("visits") for _ in range(20)))
 
-    cache = backend.RaftCache(raft_cluster.endpoints, {"TIMEOUT": 60})
+    cache = RaftCache(node.endpoint, {"TIMEOUT": 60})
 
     assert sorted(asyncio.run(visit())) == [*range(1, 21)]
-    assert raft_cluster.client(timeout=30.0).get_record("django::1:visits").ttl is None
+    assert client.get_record("django::1:visits").ttl is None
 
 
 @pytest.fixture
-def cache(raft_cluster):
-    return backend.RaftCache(raft_cluster.endpoints, {})
+def cache(node):
+    return RaftCache(node.endpoint, {})
 
 
 def call(cache, kind, method, *arguments, **options):
@@ -60,7 +57,6 @@ def call(cache, kind, method, *arguments, **options):
 BOTH_KINDS = pytest.mark.parametrize("kind", ["sync", "async"])
 
 
-@pytest.mark.processes
 @BOTH_KINDS
 def test_every_method_uses_the_version_and_the_timeout(cache, client, kind):
     def second(method, *arguments):
@@ -89,25 +85,21 @@ def test_every_method_uses_the_version_and_the_timeout(cache, client, kind):
     assert cache.get_many("abcde") == dict.fromkeys("abcde", "first")
 
 
-@pytest.mark.processes
 @BOTH_KINDS
 def test_get_or_set_returns_a_value_that_is_too_large(cache, kind, caplog):
     assert call(cache, kind, "get_or_set", "page", LARGE) == LARGE
     assert "':1:page' was not stored" in caplog.text
 
 
-@pytest.mark.processes
 @BOTH_KINDS
 def test_get_or_set_returns_the_value_that_was_added_first(cache, kind):
     assert call(cache, kind, "get_or_set", "a", lambda: cache.set("a", "first")) == "first"
 
 
-@pytest.mark.processes
 @pytest.mark.parametrize("key_prefix", ["", "shop"])
-def test_clear_deletes_all_versions_of_its_key_prefix_only(raft_cluster, client, key_prefix):
+def test_clear_deletes_all_versions_of_its_key_prefix_only(node, client, key_prefix):
     cache, logins = (
-        backend.RaftCache(raft_cluster.endpoints, {"KEY_PREFIX": name})
-        for name in (key_prefix, "shop-logins")
+        RaftCache(node.endpoint, {"KEY_PREFIX": name}) for name in (key_prefix, "shop-logins")
     )
     for version in (1, 2, "text"):
         cache.set("a", 1, version=version)
@@ -118,17 +110,16 @@ def test_clear_deletes_all_versions_of_its_key_prefix_only(raft_cluster, client,
     assert [*client.keys()] == [b"django:shop-logins:1:a"]
 
 
-@pytest.mark.processes
-def test_clear_deletes_the_whole_prefix_if_keys_are_made_differently(raft_cluster, client):
-    class Subclass(backend.RaftCache):
+def test_clear_deletes_the_whole_prefix_if_keys_are_made_differently(node, client):
+    class Subclass(RaftCache):
         def make_key(self, key, version=None):
             return f"{version}/{key}"
 
     params = {"OPTIONS": {"prefix": "shop:"}}
     client.set("django::1:a", b"1")
     for cache in (
-        backend.RaftCache(raft_cluster.endpoints, {**params, "KEY_FUNCTION": lambda key, *_: key}),
-        Subclass(raft_cluster.endpoints, params),
+        RaftCache(node.endpoint, {**params, "KEY_FUNCTION": lambda key, *_: key}),
+        Subclass(node.endpoint, params),
     ):
         cache.set("a", 1)
         assert client.count("shop:") == 1
@@ -143,10 +134,9 @@ class Json:
     loads = staticmethod(json.loads)
 
 
-@pytest.mark.processes
 @pytest.mark.parametrize("serializer", [Json, Json(), f"{__name__}.Json"])
-def test_the_serializer_is_a_class_an_object_or_a_name(raft_cluster, client, serializer):
-    cache = backend.RaftCache(raft_cluster.endpoints, {"OPTIONS": {"serializer": serializer}})
+def test_the_serializer_is_a_class_an_object_or_a_name(node, client, serializer):
+    cache = RaftCache(node.endpoint, {"OPTIONS": {"serializer": serializer}})
 
     cache.set_many({"a": [1], "n": 1})
 
@@ -154,13 +144,12 @@ def test_the_serializer_is_a_class_an_object_or_a_name(raft_cluster, client, ser
     assert (cache.get("a"), cache.incr("n")) == ([1], 2)
 
 
-@pytest.mark.processes
-def test_incr_uses_the_serializer_even_if_its_output_looks_like_a_number(raft_cluster):
+def test_incr_uses_the_serializer_even_if_its_output_looks_like_a_number(node):
     class Hexadecimal:
         dumps = staticmethod("{:x}".format)
         loads = staticmethod(lambda data: int(data, 16))
 
-    cache = backend.RaftCache(raft_cluster.endpoints, {"OPTIONS": {"serializer": Hexadecimal}})
+    cache = RaftCache(node.endpoint, {"OPTIONS": {"serializer": Hexadecimal}})
     cache.set("n", 16)
 
     assert cache.incr("n") == cache.get("n") == 17

@@ -2,24 +2,21 @@
 
 from datetime import timedelta
 
+import flask
+import flask_caching
 import pytest
+from cachelib.serializers import JSONSerializer
 
-from orchestrator.testing import RaftCluster
 from raftcache.client import Client
+from raftcache.integrations.flask_caching import RaftCache
 
-from .conftest import flask_cache
-
-pytest_plugins = ["orchestrator.testing"]
-pytestmark = pytest.mark.raft_cluster(nodes=1)
-flask = pytest.importorskip("flask")
-flask_caching = pytest.importorskip("flask_caching")
+from .backends import flask_cache
 
 
-@pytest.mark.processes
-def test_a_flask_application_caches_objects_in_the_cluster(raft_cluster: RaftCluster) -> None:
+def test_a_flask_application_caches_objects_in_the_cluster(node):
     app = flask.Flask(__name__)
     app.config["CACHE_TYPE"] = "raftcache.integrations.flask_caching.RaftCache"
-    app.config["CACHE_RAFTCACHE_ENDPOINTS"] = ",".join(raft_cluster.endpoints)
+    app.config["CACHE_RAFTCACHE_ENDPOINTS"] = node.endpoint
     cache = flask_caching.Cache(app)
     calls = []
 
@@ -28,7 +25,7 @@ def test_a_flask_application_caches_objects_in_the_cluster(raft_cluster: RaftClu
         calls.append((one, other))
         return {"sum": one + other}
 
-    with app.app_context(), Client(raft_cluster.endpoints) as client:
+    with app.app_context(), Client(node.endpoint) as client:
         assert [add(1, 2), add(1, 2), add(2, 2)] == [{"sum": 3}, {"sum": 3}, {"sum": 4}]
         assert calls == [(1, 2), (2, 2)]
         cache.delete_memoized(add, 1, 2)
@@ -54,10 +51,9 @@ def test_a_flask_application_caches_objects_in_the_cluster(raft_cluster: RaftClu
         assert [*client.keys()] == [b"another"]
 
 
-@pytest.mark.processes
-def test_inc_creates_a_number_with_the_default_timeout(raft_cluster, client):
+def test_inc_creates_a_number_with_the_default_timeout(node, client):
     def inc(key, timeout):
-        return flask_cache(raft_cluster.endpoints, CACHE_DEFAULT_TIMEOUT=timeout).cache.inc(key, 2)
+        return flask_cache(node.endpoint, CACHE_DEFAULT_TIMEOUT=timeout).cache.inc(key, 2)
 
     assert [inc("hour", timedelta(hours=1)), inc("forever", 0), inc("never", -1)] == [2, 2, 2]
 
@@ -66,25 +62,20 @@ def test_inc_creates_a_number_with_the_default_timeout(raft_cluster, client):
     assert client.get("flask_cache_never") is None
 
 
-@pytest.mark.processes
-def test_the_key_prefix_is_a_text_or_a_function(raft_cluster, client):
-    from raftcache.integrations.flask_caching import RaftCache  # noqa: PLC0415
-
+def test_the_key_prefix_is_a_text_or_a_function(node, client):
     tenants = iter(["b/", "c/"])
-    flask_cache(raft_cluster.endpoints, CACHE_KEY_PREFIX="a/").set("k", 1)
-    cache = flask_cache(raft_cluster.endpoints, CACHE_KEY_PREFIX=lambda: next(tenants))
+    flask_cache(node.endpoint, CACHE_KEY_PREFIX="a/").set("k", 1)
+    cache = flask_cache(node.endpoint, CACHE_KEY_PREFIX=lambda: next(tenants))
     cache.set("k", 1)
     cache.set("k", 1)
-    RaftCache(raft_cluster.endpoints, key_prefix="d/", ignore_delete_many_errors=True).set("k", 1)
+    RaftCache(node.endpoint, key_prefix="d/", ignore_delete_many_errors=True).set("k", 1)
 
     assert [*client.keys()] == [b"a/k", b"b/k", b"c/k", b"d/k"]
-    assert RaftCache(raft_cluster.endpoints).default_timeout == 300
+    assert RaftCache(node.endpoint).default_timeout == 300
 
 
-@pytest.mark.processes
-def test_the_serializer_of_the_application_is_used(raft_cluster, client):
-    serializer = pytest.importorskip("cachelib.serializers").JSONSerializer
-    cache = flask_cache(raft_cluster.endpoints, CACHE_SERIALIZER=serializer)
+def test_the_serializer_of_the_application_is_used(node, client):
+    cache = flask_cache(node.endpoint, CACHE_SERIALIZER=JSONSerializer)
 
     assert cache.set("a", [1]) is True
     assert (client.get("flask_cache_a"), cache.get("a")) == (b"[1]", [1])

@@ -1,19 +1,19 @@
 """The options ``timeout`` and ``ignore_exc`` of both backends."""
 
 import logging
-import time
 
 import pytest
 
 from raftcache.client import Forbidden, NoLocalCluster, NoSpace, RequestError, TooLarge
 from raftcache.client.fixture_client import fixture
+from raftcache.client.recipes import outages
 from raftcache.client.recipes.outages import outage_of
 from raftcache.integrations import connection
-from tests.support.clients import playing
+from tests.support.clients import serving
 from tests.support.fake_node import refusal
 from tests.support.fake_store import FakeStore
+from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.slow
 DEFAULT_TIMEOUT_S = connection.TIMEOUT_S
 """Read before the fixtures raise it for a slow host."""
 
@@ -39,9 +39,11 @@ class Cluster(FakeStore):
 
 
 @pytest.fixture
-def cluster():
+def cluster(monkeypatch):
+    monkeypatch.setattr(outages, "RETRY_S", 0.005)
+    monkeypatch.setattr(outages, "ANSWER_MS", 100)
     store = Cluster()
-    with playing(store) as [node]:
+    with serving(store) as [node]:
         store.endpoint = node.endpoint
         yield store
 
@@ -64,8 +66,7 @@ def begin_outage(cache, cluster):
 
 def end_outage(cluster):
     cluster.is_silent = False
-    while outage_of(the_client()).is_known:
-        time.sleep(0.005)
+    wait_until(lambda: not outage_of(the_client()).is_known)
 
 
 def test_an_outage_raises_after_the_timeout_by_default(make, cluster):

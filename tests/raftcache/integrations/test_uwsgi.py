@@ -14,7 +14,7 @@ import pytest
 from tests.support.paths import ROOT
 
 pytest_plugins = ["orchestrator.testing"]
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, pytest.mark.raft_cluster(nodes=1)]
 
 REQUESTS = 24
 APPLICATION = """

@@ -17,10 +17,10 @@ from raftcache.client.requests import specs
 from raftcache.integrations.connection import Connection
 from raftcache.integrations.objects import ObjectCache
 from tests.support.gateway import Running
+from tests.support.waiting import BOUND_S
 
 pytestmark = pytest.mark.processes
 
-CALL_S = 120.0
 LARGE = b"\x01" * 12 * 2**20
 """As escaped JSON, it is longer than a frame between two nodes may be."""
 SHAPE = "raft: {heartbeat: 100ms, election_timeout: 1s-2s}\nstorage: {durability: os}\n"
@@ -41,7 +41,7 @@ def running(nodes, limits):
         file.write_text(file.read_text().replace("limits: {", f"limits: {{{limits}, "))
         site.up()
         cluster = RaftCluster(site, site.folder)
-        with cluster.client(timeout=CALL_S) as cache:
+        with cluster.client(timeout=BOUND_S) as cache:
             cache.set("version", "1", ttl=60)  # It waits until the version of commands is raised.
         yield cluster
 
@@ -62,17 +62,17 @@ def test_a_large_value_is_read_in_every_way_through_a_follower(large_values):
     follower = large_values.endpoint(large_values.followers[0])
 
     async def together():
-        async with AsyncClient(follower, timeout=CALL_S) as cache:
+        async with AsyncClient(follower, timeout=BOUND_S) as cache:
             return await asyncio.gather(cache.get("a"), cache.get("a"))
 
     with (
-        Client(follower, timeout=CALL_S, exactly_once=False) as cache,
+        Client(follower, timeout=BOUND_S, exactly_once=False) as cache,
         Running([follower]) as gateway,
     ):
         assert cache.get("a") is None  # Now it knows the leader, where a write may take long.
         cache.set("a", LARGE)
         rev = cache.cas("a", LARGE, if_value=LARGE)  # Together they exceed `limits.request`.
-        event = cache.watch("a", from_rev=rev, prev=True).next(CALL_S)
+        event = cache.watch("a", from_rev=rev, prev=True).next(BOUND_S)
         with pytest.raises(Conflict) as conflict:
             cache.set("a", "new", if_mod_rev=0)
         command = [
@@ -100,7 +100,7 @@ def test_a_large_value_is_read_in_every_way_through_a_follower(large_values):
     deleted = ask_in_json(follower, op="delete", key="a", prev=True)
     assert deleted["ok"], deleted["message"]
     assert b64decode(deleted.pop("prev")["b64"]) == LARGE
-    connection = Connection(follower, CALL_S)
+    connection = Connection(follower, BOUND_S)
     with connection.client:
         objects = ObjectCache(connection, "objects:")
         objects.set("a", LARGE[: 5 * 2**20], None)
@@ -115,13 +115,13 @@ def test_writes_to_other_keys_end_no_watch(small_history):
     async def with_asyncio(cache):
         async with AsyncClient(small_history.endpoints) as client, client.watch("async") as watch:
             change_twice_and_replace_history(cache, "async")
-            return [(await watch.next(CALL_S)).value for _ in range(2)]
+            return [(await watch.next(BOUND_S)).value for _ in range(2)]
 
-    with Client(small_history.endpoints, timeout=CALL_S) as cache:
+    with Client(small_history.endpoints, timeout=BOUND_S) as cache:
         watch = cache.watch(prefix="blocking")
         change_twice_and_replace_history(cache, "blocking")
 
-        assert [watch.next(CALL_S).value for _ in range(2)] == [b"1", b"2"]
+        assert [watch.next(BOUND_S).value for _ in range(2)] == [b"1", b"2"]
         assert asyncio.run(with_asyncio(cache)) == [b"1", b"2"]
 
 
@@ -135,13 +135,13 @@ def test_an_iteration_without_a_snapshot_finishes_while_its_keys_change(small_hi
 
     async def with_asyncio(cache):
         keys = []
-        async with AsyncClient(small_history.endpoints, timeout=CALL_S) as client:
+        async with AsyncClient(small_history.endpoints, timeout=BOUND_S) as client:
             async for item in client.items("k", snapshot=False):
                 keys.append(item.key)
                 change_twice_and_replace_history(cache, "k3")
         return keys
 
-    with Client(small_history.endpoints, timeout=CALL_S) as cache:
+    with Client(small_history.endpoints, timeout=BOUND_S) as cache:
         cache.batch([Set(key, "1") for key in ("k1", "k2", "k3")])
 
         assert [*iterate(cache, snapshot=False)] == [b"k1", b"k2", b"k3"]

@@ -1,8 +1,7 @@
-"""Calls of the asynchronous client that travel together, and keep their own outcomes."""
+"""Concurrent calls of the asyncio client are sent in batches, and keep their own outcomes."""
 
 import asyncio
 import threading
-from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
@@ -17,28 +16,17 @@ from raftcache.client import (
     Unsupported,
 )
 from raftcache.client.requests.specs import OPERATIONS_MAX
-from tests.raftcache.client.test_async_client import ask, client_of, until
-from tests.support.clients import playing
+from tests.raftcache.client.scripted import ask
+from tests.support.clients import serving
 from tests.support.fake_node import FakeNode, Fields, Request, found, refusal
 from tests.support.fake_store import FakeStore
+from tests.support.waiting import async_wait_until
 
 
-@pytest.fixture
-def store() -> FakeStore:
-    return FakeStore()
-
-
-def together(
-    store: FakeStore, what: Callable[[AsyncClient], Awaitable[Any]], **options: Any
-) -> Any:
-    """Let a client that coalesces do something against a store."""
-
-    async def main() -> Any:
-        with playing(store) as nodes:
-            async with client_of(*nodes, coalesce=True, **options) as client:
-                return await what(client)
-
-    return asyncio.run(main())
+def together(store, what, **options):
+    """Run a coroutine function with a client that sends batches to a store."""
+    with serving(store) as nodes:
+        return ask(*nodes, what=what, coalesce=True, **options)
 
 
 def sizes(store: FakeStore) -> list[int]:
@@ -46,7 +34,7 @@ def sizes(store: FakeStore) -> list[int]:
     return [len(request.get("ops", "1")) for request in store.requests]
 
 
-def test_a_lone_call_is_no_batch(store: FakeStore) -> None:
+def test_a_lone_call_is_no_batch(store):
     async def main(client: AsyncClient) -> None:
         await client.set("k", "v")
         assert await client.get("k") == b"v"
@@ -56,7 +44,7 @@ def test_a_lone_call_is_no_batch(store: FakeStore) -> None:
     assert store.ops() == ["set", "get"]
 
 
-def test_the_calls_of_one_turn_are_one_request(store: FakeStore) -> None:
+def test_the_calls_of_one_turn_are_one_request(store):
     async def main(client: AsyncClient) -> list[int]:
         return await asyncio.gather(*(client.incr("n") for _ in range(100)))
 
@@ -64,7 +52,7 @@ def test_the_calls_of_one_turn_are_one_request(store: FakeStore) -> None:
     assert store.ops() == ["batch"]
 
 
-def test_reads_and_writes_go_in_separate_batches(store: FakeStore) -> None:
+def test_reads_and_writes_go_in_separate_batches(store):
     """A batch that only reads needs no log."""
 
     async def main(client: AsyncClient) -> None:
@@ -76,7 +64,7 @@ def test_reads_and_writes_go_in_separate_batches(store: FakeStore) -> None:
     assert sorted(map(sorted, kinds)) == [["get"], ["set"]]
 
 
-def test_calls_made_while_a_batch_is_in_flight_are_batched(store: FakeStore) -> None:
+def test_calls_made_while_a_batch_is_in_flight_are_batched(store):
     async def main(client: AsyncClient) -> None:
         async def writer(number: int) -> None:
             for turn in range(20):
@@ -90,7 +78,7 @@ def test_calls_made_while_a_batch_is_in_flight_are_batched(store: FakeStore) -> 
     assert len(sizes(store)) < 200
 
 
-def test_failed_operation_does_not_fail_the_rest_of_its_batch(store: FakeStore) -> None:
+def test_failed_operation_does_not_fail_the_rest_of_its_batch(store):
     async def main(client: AsyncClient) -> list[Any]:
         calls = [client.set("a", "1"), client.set("b", "1", if_mod_rev=77), client.set("c", "1")]
         return await asyncio.gather(*calls, return_exceptions=True)
@@ -101,7 +89,7 @@ def test_failed_operation_does_not_fail_the_rest_of_its_batch(store: FakeStore) 
     assert isinstance(second, Conflict)
 
 
-def test_batch_is_limited_in_operations_and_bytes(store: FakeStore) -> None:
+def test_batch_is_limited_in_operations_and_bytes(store):
     async def main(client: AsyncClient) -> None:
         await asyncio.gather(*(client.set(f"k{n}", "v") for n in range(2_500)))
         await asyncio.gather(*(client.set(f"k{n}", b"v" * 100_000) for n in range(6)))
@@ -116,11 +104,10 @@ def test_batch_is_limited_in_operations_and_bytes(store: FakeStore) -> None:
 
 
 def _ops(request: Request) -> list[Request]:
-    ops: list[Request] = request.get("ops", [request])
-    return ops
+    return request.get("ops", [request])
 
 
-def test_numbers_stay_within_the_window_however_many_calls_there_are(store: FakeStore) -> None:
+def test_numbers_stay_within_the_window_however_many_calls_there_are(store):
     async def main(client: AsyncClient) -> list[int]:
         return await asyncio.gather(*(client.incr("n") for _ in range(5_000)))
 
@@ -130,9 +117,8 @@ def test_numbers_stay_within_the_window_however_many_calls_there_are(store: Fake
             assert all(request["ack"] < op["seq"] <= request["ack"] + 1_024 for op in _ops(request))
 
 
-def test_a_batch_whose_answer_was_lost_is_sent_again_and_done_once(store: FakeStore) -> None:
-    """Each of its operations kept its number."""
-    struck: list[FakeNode] = []
+def test_a_batch_whose_answer_was_lost_is_sent_again_and_done_once(store):
+    struck = []
 
     def trouble(node: FakeNode, request: Request) -> bool:
         if request["op"] != "batch" or struck:
@@ -143,15 +129,15 @@ def test_a_batch_whose_answer_was_lost_is_sent_again_and_done_once(store: FakeSt
 
     store.trouble = trouble
 
-    async def main() -> list[int]:
-        with playing(store, 2) as nodes:
-            async with client_of(*nodes, coalesce=True, exactly_once=True) as client:
-                return await asyncio.gather(*(client.incr("n") for _ in range(50)))
+    async def main(client):
+        return await asyncio.gather(*(client.incr("n") for _ in range(50)))
 
-    assert sorted(asyncio.run(main())) == list(range(1, 51))
+    with serving(store, 2) as nodes:
+        counts = ask(*nodes, what=main, coalesce=True, exactly_once=True)
+    assert sorted(counts) == list(range(1, 51))
 
 
-def test_lost_batch_reply_without_a_session_makes_only_writes_unknown() -> None:
+def test_lost_batch_reply_without_a_session_makes_only_writes_unknown():
     def dies(node: FakeNode, request: Request) -> Fields | None:
         both_here = len(node.requests) == 2
         if both_here:
@@ -162,45 +148,43 @@ def test_lost_batch_reply_without_a_session_makes_only_writes_unknown() -> None:
         assert request["op"] == "batch"
         return {"results": [{"ok": True, **found(b"v")} for _ in request["ops"]]}
 
-    async def main() -> list[Any]:
-        async with client_of(first, second, coalesce=True) as client:
-            return await asyncio.gather(
-                *(client.incr("n") for _ in range(3)),
-                *(client.get("k") for _ in range(3)),
-                return_exceptions=True,
-            )
+    async def main(client):
+        return await asyncio.gather(
+            *(client.incr("n") for _ in range(3)),
+            *(client.get("k") for _ in range(3)),
+            return_exceptions=True,
+        )
 
     with FakeNode(dies) as first, FakeNode(answers) as second:
-        outcomes = asyncio.run(main())
+        outcomes = ask(first, second, what=main, coalesce=True)
 
     assert [type(outcome) for outcome in outcomes[:3]] == [OutcomeUnknown] * 3
     assert len({id(outcome) for outcome in outcomes[:3]}) == 3, "each has an error of its own"
     assert outcomes[3:] == [b"v"] * 3
 
 
-def test_each_call_keeps_its_own_deadline() -> None:
+def test_each_call_keeps_its_own_deadline():
     answer = threading.Event()
 
     def script(_node: FakeNode, request: Request) -> Fields:
         answer.wait(60)
         return {"results": [{"ok": True, "mod_rev": 5} for _ in request["ops"]]}
 
-    async def main() -> None:
-        async with client_of(node, coalesce=True) as client:
-            patient = asyncio.create_task(client.set("a", "v", timeout=60))
-            with pytest.raises(Timeout, match="may have been done"):
-                await client.set("b", "v", timeout=0.2)
-            answer.set()
-            assert await patient == 5
+    async def main(client):
+        patient = asyncio.create_task(client.set("a", "v", timeout=60))
+        with pytest.raises(Timeout, match="may have been done"):
+            await client.set("b", "v", timeout=0.2)
+        answer.set()
+        assert await patient == 5
 
     with FakeNode(script) as node:
         try:
-            asyncio.run(main())
+            ask(node, what=main, coalesce=True)
         finally:
             answer.set()
 
 
-def test_a_call_that_was_cancelled_before_its_batch_left_never_leaves(store: FakeStore) -> None:
+def test_a_call_that_was_cancelled_before_its_batch_left_never_leaves(store):
     async def main(client: AsyncClient) -> None:
         task = asyncio.create_task(client.set("never", "v"))
         await asyncio.sleep(0)
@@ -212,26 +196,22 @@ def test_a_call_that_was_cancelled_before_its_batch_left_never_leaves(store: Fak
     assert set(store.values) == {b"k"}
 
 
-def test_a_batch_that_is_stuck_holds_up_others_only_for_a_moment() -> None:
+def test_a_batch_that_is_stuck_holds_up_others_only_for_a_moment():
     def script(_node: FakeNode, request: Request) -> Fields | None:
         return None if request["key"] == b"stuck" else {"mod_rev": 8}
 
     async def main(client: AsyncClient) -> None:
         stuck = asyncio.create_task(client.set("stuck", "v", timeout=60))
-        await until(lambda: len(node.requests) == 1)
+        await async_wait_until(lambda: len(node.requests) == 1)
         assert await client.set("k", "v", timeout=60) == 8
         assert not stuck.done()
         stuck.cancel()
 
-    async def alone() -> None:
-        async with client_of(node, coalesce=True) as client:
-            await main(client)
-
     with FakeNode(script) as node:
-        asyncio.run(alone())
+        ask(node, what=main, coalesce=True)
 
 
-def test_read_that_does_not_fit_a_batch_reply_is_retried_alone() -> None:
+def test_read_that_does_not_fit_a_batch_reply_is_retried_alone():
     def script(_node: FakeNode, request: Request) -> Fields:
         if request["op"] == "get":
             return found(b"large")
@@ -243,15 +223,14 @@ def test_read_that_does_not_fit_a_batch_reply_is_retried_alone() -> None:
             ]
         }
 
-    async def main() -> list[bytes | None]:
-        async with client_of(node, coalesce=True) as client:
-            return await asyncio.gather(*map(client.get, "abc"))
+    async def main(client):
+        return await asyncio.gather(*map(client.get, "abc"))
 
     with FakeNode(script) as node:
-        assert asyncio.run(main()) == [b"a", b"large", b"large"]
+        assert ask(node, what=main, coalesce=True) == [b"a", b"large", b"large"]
 
 
-def test_a_batch_is_divided_if_the_nodes_take_smaller_requests_only(store: FakeStore) -> None:
+def test_a_batch_is_divided_if_the_nodes_take_smaller_requests_only(store):
     def refuse(request: Request) -> Fields | None:
         return refusal("too_large") if len(request.get("ops", "")) > 30 else None
 
@@ -265,7 +244,7 @@ def test_a_batch_is_divided_if_the_nodes_take_smaller_requests_only(store: FakeS
     assert sum(count > 30 for count in sizes(store)) == 3  # 100 and twice 50, but not again
 
 
-def test_a_batch_of_appends_that_is_divided_does_not_make_later_batches_smaller() -> None:
+def test_a_batch_of_appends_that_is_divided_does_not_make_later_batches_smaller():
     counts = []
 
     def script(_node: FakeNode, request: Request) -> Fields:
@@ -275,23 +254,22 @@ def test_a_batch_of_appends_that_is_divided_does_not_make_later_batches_smaller(
             return refusal("too_large")
         return {"results": [{"ok": True, "size": 1, "value": 1}] * len(ops)}
 
-    async def main() -> None:
-        async with client_of(node, coalesce=True) as client:
-            await asyncio.gather(*(client.append("a", "v") for _ in range(100)))
-            await asyncio.gather(*(client.incr("n") for _ in range(100)))
+    async def main(client):
+        await asyncio.gather(*(client.append("a", "v") for _ in range(100)))
+        await asyncio.gather(*(client.incr("n") for _ in range(100)))
 
     with FakeNode(script) as node:
-        asyncio.run(main())
+        ask(node, what=main, coalesce=True)
 
     assert [*filter(None, counts)] == [100, 50, 25, 25, 50, 25, 25, 100]
 
 
-def test_close_fails_pending_calls(store: FakeStore) -> None:
+def test_close_fails_pending_calls(store):
     store.trouble = lambda _node, request: request["op"] in {"set", "batch"}
 
     async def main(client: AsyncClient) -> None:
         first = asyncio.create_task(client.set("a", "v"))
-        await until(lambda: "set" in store.ops())
+        await async_wait_until(lambda: "set" in store.ops())
         second = asyncio.create_task(client.set("b", "v"))
         await asyncio.sleep(0)
         await client.close()
@@ -305,7 +283,7 @@ def test_close_fails_pending_calls(store: FakeStore) -> None:
     together(store, main)
 
 
-def test_unreachable_cluster_gives_each_batched_call_a_definite_error(dead_endpoint: str) -> None:
+def test_unreachable_cluster_gives_each_batched_call_a_definite_error(dead_endpoint):
     async def main() -> list[Any]:
         async with AsyncClient(dead_endpoint, exactly_once=False) as client:
             calls = (client.set(f"k{n}", "v", timeout=0.2) for n in range(5))
@@ -316,8 +294,8 @@ def test_unreachable_cluster_gives_each_batched_call_a_definite_error(dead_endpo
     assert all(isinstance(outcome, DefiniteError) for outcome in outcomes)
 
 
-def test_each_call_is_one_request_if_batching_is_off(store: FakeStore) -> None:
-    with playing(store) as nodes:
+def test_each_call_is_one_request_if_batching_is_off(store):
+    with serving(store) as nodes:
 
         async def main(client: AsyncClient) -> None:
             await asyncio.gather(*(client.set(f"k{n}", "v") for n in range(10)))
@@ -328,9 +306,7 @@ def test_each_call_is_one_request_if_batching_is_off(store: FakeStore) -> None:
 
 
 @pytest.mark.parametrize("error", [OverQuota, Unsupported])
-def test_a_write_is_not_refused_because_of_another_one_in_its_batch(
-    store: FakeStore, error: Any
-) -> None:
+def test_a_write_is_not_refused_because_of_another_one_in_its_batch(store, error):
     def refuse(request: Request) -> Fields | None:
         keys = [op.get("key") for op in request.get("ops", [request])]
         return refusal(error.code) if b"large" in keys else None

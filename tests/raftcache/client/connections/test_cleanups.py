@@ -6,9 +6,10 @@ import time
 from raftcache.client import Client, Delete
 from raftcache.client.connections import driver_pool
 from raftcache.client.requests.steps import REQUESTS
-from tests.support.clients import Face, playing
+from tests.support.clients import serving
 from tests.support.fake_node import refusal
 from tests.support.fake_store import FakeStore
+from tests.support.waiting import wait_until
 
 
 def abandon(client, *operations):
@@ -31,7 +32,7 @@ def test_deletions_that_wait_are_sent_in_one_batch():
             is_asked.set()
             may_answer.wait(60)
 
-    with playing(store) as nodes, Client(nodes[0].endpoint, timeout=60, session_ttl=600) as client:
+    with serving(store) as nodes, Client(nodes[0].endpoint, timeout=60, session_ttl=600) as client:
         for key in keys:
             client.set(key, "v")
         store.trouble = hold
@@ -40,13 +41,13 @@ def test_deletions_that_wait_are_sent_in_one_batch():
         for key in keys[1:]:
             abandon(client, Delete("mark", if_value=key), Delete(key))
         may_answer.set()
-        Face(client, None).until(lambda: not store.values)
+        wait_until(lambda: not store.values)
     assert any(set(keys[1:]) <= set(batch) for batch in batches(store))
 
 
 def test_deletions_continue_although_each_write_is_slow():
     store = FakeStore()
-    with playing(store) as nodes, Client(nodes[0].endpoint, timeout=60, session_ttl=600) as client:
+    with serving(store) as nodes, Client(nodes[0].endpoint, timeout=60, session_ttl=600) as client:
         client.set("a", "v")
         client.set("b", "v")
         seen = set()
@@ -54,18 +55,18 @@ def test_deletions_continue_although_each_write_is_slow():
         def delay(_node, request):
             if request["op"] == "batch" and request["ops"][0]["seq"] not in seen:
                 seen.add(request["ops"][0]["seq"])
-                time.sleep(0.4)
+                time.sleep(0.3)
 
         store.trouble = delay
         for key in (b"a", b"b"):
             abandon(client, Delete(key))
-            Face(client, None).until(lambda key=key: key not in store.values)
+            wait_until(lambda key=key: key not in store.values)
 
 
 def test_failed_deletion_is_repeated_and_delays_no_other(monkeypatch):
     store, refused = FakeStore(), {b"b"}
     apply = store._apply
-    with playing(store) as nodes, Client(nodes[0].endpoint, timeout=60, session_ttl=600) as client:
+    with serving(store) as nodes, Client(nodes[0].endpoint, timeout=60, session_ttl=600) as client:
         for key in "abc":
             client.set(key, "v")
         monkeypatch.setattr(
@@ -75,16 +76,16 @@ def test_failed_deletion_is_repeated_and_delays_no_other(monkeypatch):
         )
         for key in "abc":
             abandon(client, Delete("mark", if_value=key), Delete(key))
-        Face(client, None).until(lambda: [*store.values] == [b"b"])
+        wait_until(lambda: [*store.values] == [b"b"])
         refused.clear()
-        Face(client, None).until(lambda: not store.values)
+        wait_until(lambda: not store.values)
 
 
 def test_call_does_not_wait_for_an_unanswered_deletion(monkeypatch):
     monkeypatch.setattr(driver_pool, "_CLEANUP_MS", 1e9)
     store, is_asked = FakeStore(), threading.Event()
     store.trouble = lambda _node, request: request["op"] == "batch" and not is_asked.set()
-    with playing(store) as nodes, Client(nodes[0].endpoint, timeout=60, session_ttl=600) as client:
+    with serving(store) as nodes, Client(nodes[0].endpoint, timeout=60, session_ttl=600) as client:
         abandon(client, Delete("k"))
         is_asked.wait()
         client.ping(nodes[0].endpoint)

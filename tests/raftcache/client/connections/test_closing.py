@@ -1,40 +1,14 @@
-"""A blocking client that is closed while it works: by another thread, or by a signal handler."""
+"""A blocking client that another thread or a signal handler closes during a call."""
 
-import os
-import signal
 import threading
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from typing import Any
 
 import pytest
 
 from raftcache.client import Client, OutcomeUnknown
-from tests.support.clients import playing
+from tests.support.clients import serving
 from tests.support.fake_node import FakeNode, Fields, Request, found
-from tests.support.fake_store import FakeStore
 
-
-@pytest.fixture
-def store() -> FakeStore:
-    return FakeStore()
-
-
-@contextmanager
-def on_signal(handler: Callable[[], None]) -> Iterator[Callable[[], None]]:
-    """Let a handler run in the main thread, once, in the midst of whatever it does."""
-    before = signal.signal(signal.SIGUSR1, lambda *_: handler())
-    is_sent = threading.Event()
-
-    def send() -> None:
-        if not is_sent.is_set():
-            is_sent.set()
-            os.kill(os.getpid(), signal.SIGUSR1)
-
-    try:
-        yield send
-    finally:
-        signal.signal(signal.SIGUSR1, before)
+from .signals import on_signal
 
 
 @pytest.mark.parametrize(
@@ -45,10 +19,7 @@ def on_signal(handler: Callable[[], None]) -> Iterator[Callable[[], None]]:
     ],
 )
 @pytest.mark.parametrize("session", ["a session", None])
-def test_in_flight_call_ends_when_another_thread_closes_the_client(
-    call: Callable[[Client], Any], error: type[Exception], session: str | None, store: FakeStore
-) -> None:
-    """It would last until its deadline, and the program with it; the session still ends well."""
+def test_in_flight_call_ends_when_another_thread_closes_the_client(call, error, session, store):
     asked = threading.Event()
 
     def stall(_node: FakeNode, request: Request) -> bool:
@@ -58,7 +29,7 @@ def test_in_flight_call_ends_when_another_thread_closes_the_client(
         return True
 
     store.trouble = stall
-    with playing(store) as nodes:
+    with serving(store) as nodes:
         client = Client([nodes[0].endpoint], exactly_once=session is not None)
         if session is not None:
             client.session(timeout=30)
@@ -78,7 +49,7 @@ def test_in_flight_call_ends_when_another_thread_closes_the_client(
     assert ("session_close" in store.ops()) is (session is not None)
 
 
-def test_a_client_that_finds_no_node_ends_when_it_is_closed(dead_endpoint: str) -> None:
+def test_a_client_that_finds_no_node_ends_when_it_is_closed(dead_endpoint):
     client = Client(dead_endpoint)
     timer = threading.Timer(0.05, client.close)
     timer.start()
@@ -87,9 +58,9 @@ def test_a_client_that_finds_no_node_ends_when_it_is_closed(dead_endpoint: str) 
     timer.join()
 
 
-def test_a_signal_handler_may_close_the_client_that_works(store: FakeStore) -> None:
-    """What programs do at SIGTERM: they must not wait for themselves."""
-    with playing(store) as nodes, Client([nodes[0].endpoint]) as client:
+def test_a_signal_handler_may_close_the_client_that_works(store):
+    """Programs do that on SIGTERM."""
+    with serving(store) as nodes, Client([nodes[0].endpoint]) as client:
         client.session(timeout=30)
         with on_signal(client.close) as send:
             store.trouble = lambda _node, request: request["op"] == "get" and not send()
@@ -98,8 +69,8 @@ def test_a_signal_handler_may_close_the_client_that_works(store: FakeStore) -> N
         assert "session_close" in store.ops()
 
 
-def test_a_signal_handler_may_close_the_watch_that_waits(store: FakeStore) -> None:
-    with playing(store) as nodes, Client([nodes[0].endpoint]) as client:
+def test_a_signal_handler_may_close_the_watch_that_waits(store):
+    with serving(store) as nodes, Client([nodes[0].endpoint]) as client:
         watch = client.watch("k", from_rev=1)
         with on_signal(watch.close) as send:
             store.trouble = lambda _node, request: request["op"] == "watch" and not send()
@@ -107,19 +78,19 @@ def test_a_signal_handler_may_close_the_watch_that_waits(store: FakeStore) -> No
         assert repr(watch).endswith(": closed>")
 
 
-def test_a_signal_handler_may_use_the_client_that_works() -> None:
-    told: list[bytes | None] = []
+def test_a_signal_handler_may_use_the_client_that_works():
+    seen = []
 
     def answer(_node: FakeNode, request: Request) -> Fields:
         send()
         return found(request["key"])
 
     with (
-        on_signal(lambda: told.append(client.get("other", timeout=60))) as send,
+        on_signal(lambda: seen.append(client.get("other", timeout=60))) as send,
         FakeNode(answer) as node,
         Client([node.endpoint]) as client,
     ):
         assert client.get("k", timeout=60) == b"k"
         assert client.get("k", timeout=60) == b"k"
 
-    assert told == [b"other"]
+    assert seen == [b"other"]

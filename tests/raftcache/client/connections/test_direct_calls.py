@@ -21,13 +21,11 @@ from raftcache.client.connections.worker import Worker
 from raftcache.client.requests import members
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.sessions import WINDOW, AllocatedNumbers
-from tests.support.clients import playing
+from tests.support.clients import serving
 from tests.support.fake_node import FakeNode, found, leader_at, refusal
-from tests.support.fake_store import FakeStore
 from tests.support.node_scripts import assert_nothing_is_left, ends_with, what_is_open
 
-from .test_closing import on_signal
-from .test_interrupted import Ctrl, Interruption
+from .signals import Ctrl, Interruption, interruptions, on_signal
 
 PATIENCE_S = 60
 CALLS = {"get": lambda client: client.get("k"), "incr": lambda client: client.incr("n")}
@@ -46,11 +44,6 @@ def waiter(request, monkeypatch):
     """Who waits for the reply to the first request."""
     if request.param == "worker":
         monkeypatch.setattr(direct_calls, "WAIT_MS", 0)
-
-
-@pytest.fixture
-def store():
-    return FakeStore()
 
 
 def set_silence(client, ms):
@@ -105,7 +98,7 @@ def test_common_calls_need_no_worker(store, main, exactly_once):
             assert client.get("a") is None
 
     with (
-        playing(store) as nodes,
+        serving(store) as nodes,
         warm(*nodes, exactly_once=exactly_once) as client,
         ThreadPoolExecutor(1) as pool,
     ):
@@ -116,7 +109,7 @@ def test_common_calls_need_no_worker(store, main, exactly_once):
 @pytest.mark.parametrize("exactly_once", [True, False])
 @pytest.mark.parametrize("seconds", [PATIENCE_S, 1e6])
 def test_caller_and_worker_give_the_node_the_same_timeout(store, exactly_once, seconds):
-    with playing(store) as nodes, warm(*nodes, exactly_once=exactly_once) as client:
+    with serving(store) as nodes, warm(*nodes, exactly_once=exactly_once) as client:
         set_silence(client, 500)
         client.incr("n", timeout=seconds)
         client._routing.on_failure(nodes[0].endpoint, 0)
@@ -127,7 +120,7 @@ def test_caller_and_worker_give_the_node_the_same_timeout(store, exactly_once, s
 
 def test_caller_learns_the_members(store, monkeypatch):
     monkeypatch.setattr(members, "REFRESH_MS", 0)
-    with playing(store) as nodes, warm(*nodes) as client, without_worker():
+    with serving(store) as nodes, warm(*nodes) as client, without_worker():
         nodes[0].members = ["tcp://127.0.0.1:1"]
         client.get("k")
         assert client._routing.nodes.learned == ("tcp://127.0.0.1:1",)
@@ -137,7 +130,7 @@ def test_successful_write_runs_no_destructor_in_the_caller(store, waiter, monkey
     """Python would ignore a KeyboardInterrupt in it."""
     destroyed = []
     gc.collect()
-    with playing(store) as nodes, warm(*nodes) as client:
+    with serving(store) as nodes, warm(*nodes) as client:
         client.incr("n")
         monkeypatch.setattr(
             AllocatedNumbers, "__del__", lambda one: destroyed.append((id(one.of), get_ident()))
@@ -148,7 +141,7 @@ def test_successful_write_runs_no_destructor_in_the_caller(store, waiter, monkey
 
 def test_greenlets_leave_the_connections_to_the_worker(store, monkeypatch):
     """A wait for a socket would block all of them."""
-    with playing(store) as nodes, warm(*nodes) as client, monkeypatch.context() as patch:
+    with serving(store) as nodes, warm(*nodes) as client, monkeypatch.context() as patch:
         monkey = SimpleNamespace(
             is_module_patched=lambda _name: True,
             get_original=lambda module, name: getattr(sys.modules[module], name),
@@ -163,7 +156,7 @@ def test_greenlets_leave_the_connections_to_the_worker(store, monkeypatch):
 
 
 def test_refusal_is_raised_without_a_second_request(store, waiter):
-    with playing(store) as nodes, warm(*nodes) as client:
+    with serving(store) as nodes, warm(*nodes) as client:
         with pytest.raises(Conflict):
             client.set("k", "w", if_mod_rev=0)
         assert client._session.numbers.free == WINDOW
@@ -171,14 +164,14 @@ def test_refusal_is_raised_without_a_second_request(store, waiter):
 
 
 def test_dropped_result_is_reported(store, waiter):
-    with playing(store) as nodes, warm(*nodes) as client:
+    with serving(store) as nodes, warm(*nodes) as client:
         store.refuse = lambda _request: {"reply_dropped": True}
         with pytest.raises(OutcomeUnknown, match="no longer stored"):
             client.incr("n")
 
 
 def test_write_is_repeated_in_a_new_session_if_its_own_has_expired(store, waiter):
-    with playing(store) as nodes, warm(*nodes) as client:
+    with serving(store) as nodes, warm(*nodes) as client:
         former = client.session().id
         store.expire(former)
         assert client.incr("n") == 1
@@ -187,7 +180,7 @@ def test_write_is_repeated_in_a_new_session_if_its_own_has_expired(store, waiter
 
 @pytest.mark.parametrize("reply", [found(b"v"), refusal("not_leader")], ids=["forward", "refuse"])
 def test_next_call_goes_to_the_leader_that_a_reply_names(store, waiter, reply):
-    with playing(store, 2) as nodes, warm(*nodes) as client:
+    with serving(store, 2) as nodes, warm(*nodes) as client:
         replies = [reply | leader_at(nodes[1].endpoint)]
         store.refuse = lambda request: replies.pop() if replies and "key" in request else None
         assert client.get("k") == b"v"
@@ -196,7 +189,7 @@ def test_next_call_goes_to_the_leader_that_a_reply_names(store, waiter, reply):
 
 
 def test_write_takes_effect_once_if_the_leader_dies_before_it_replies(store, waiter):
-    with playing(store, 2) as nodes, warm(*nodes) as client:
+    with serving(store, 2) as nodes, warm(*nodes) as client:
         store.trouble = once(FakeNode.die)
         assert client.incr("n") == 1
         assert client._session.numbers.free == WINDOW
@@ -205,7 +198,7 @@ def test_write_takes_effect_once_if_the_leader_dies_before_it_replies(store, wai
 
 
 def test_write_without_a_number_is_not_repeated_if_the_leader_dies(store, waiter):
-    with playing(store, 2) as nodes, warm(*nodes, exactly_once=False) as client:
+    with serving(store, 2) as nodes, warm(*nodes, exactly_once=False) as client:
         store.trouble = once(FakeNode.die)
         with pytest.raises(OutcomeUnknown):
             client.incr("n")
@@ -213,8 +206,8 @@ def test_write_without_a_number_is_not_repeated_if_the_leader_dies(store, waiter
 
 
 def test_write_without_a_number_avoids_a_connection_that_ended_while_it_was_idle(store):
-    with playing(store) as others:
-        with playing(store) as [leader]:
+    with serving(store) as others:
+        with serving(store) as [leader]:
             client = warm(leader, *others, exactly_once=False)
         with client:
             [connection] = client._drivers._main.direct._transport._connections.values()
@@ -226,14 +219,14 @@ def test_write_without_a_number_avoids_a_connection_that_ended_while_it_was_idle
 @READ_AND_WRITE
 def test_another_node_is_asked_if_the_leader_is_silent(store, call, monkeypatch):
     monkeypatch.setattr(direct_calls, "WAIT_MS", 1)
-    with playing(store, 2) as nodes, warm(*nodes) as client:
+    with serving(store, 2) as nodes, warm(*nodes) as client:
         set_silence(client, 75)
         store.trouble = lambda node, _request: node is nodes[0]
         assert call(client) in {b"v", 1}
 
 
 def test_reply_to_another_request_completes_no_call(store, waiter):
-    with playing(store) as nodes, warm(*nodes) as client:
+    with serving(store) as nodes, warm(*nodes) as client:
         stale = b"\x83\xa2ok\xc3\xa2id\x01\xa5found\xc2"
         store.trouble = lambda node, _request: node.send_raw(stale) or node.send_raw(b"\xc1")
         assert [client.get("k") for _ in range(3)] == [b"v"] * 3
@@ -242,7 +235,7 @@ def test_reply_to_another_request_completes_no_call(store, waiter):
 @READ_AND_WRITE
 def test_sent_request_is_not_reported_as_unsent_if_the_worker_is_too_busy(store, call, monkeypatch):
     monkeypatch.setattr(direct_calls, "WAIT_MS", 0)
-    with playing(store) as nodes, warm(*nodes) as client:
+    with serving(store) as nodes, warm(*nodes) as client:
         store.trouble = lambda _node, request: "key" in request
         now = now_ms()
         monkeypatch.setattr(client, "_deadline_ms", lambda _timeout: now + 50)
@@ -261,18 +254,16 @@ def test_sent_request_is_not_reported_as_unsent_if_the_worker_is_too_busy(store,
 def test_exception_at_any_line_leaves_no_number_and_no_socket_behind(store, waiter, call):
     """Also if the program keeps the exceptions, and with them the variables of the call."""
     kept = []
-    with playing(store) as nodes, warm(*nodes) as client:
+    with serving(store) as nodes, warm(*nodes) as client:
         session = client.session()
-        for number in itertools.count():
-            with Interruption(number) as interruption:
+        for interruption in interruptions():
+            with interruption:
                 try:
                     call(client)
                 except Ctrl as error:
                     kept.append(error)
             assert client.get("k") == b"v"
             assert session.numbers.free == WINDOW
-            if not interruption.happened:
-                break
         assert len(kept) > 50
         assert open_sockets(client) <= 20, "only those that were being passed on"
         kept.clear()
@@ -289,13 +280,11 @@ def test_handler_may_use_the_client_at_any_line(store, waiter):
         assert client.get("k") == b"v"
         counts.append(client.incr("n"))
 
-    with playing(store) as nodes, warm(*nodes) as client:
-        for number in itertools.count():
-            with Interruption(number, handler=handler) as interruption:
+    with serving(store) as nodes, warm(*nodes) as client:
+        for interruption in interruptions(handler=handler):
+            with interruption:
                 counts.append(client.incr("n"))
-            if not interruption.happened:
-                break
-        assert sorted(counts) == [*range(1, 2 * number + 2)]
+        assert sorted(counts) == [*range(1, 2 * interruption.number + 2)]
         assert client._session.numbers.free == WINDOW
         assert open_sockets(client) == 2
 
@@ -303,7 +292,7 @@ def test_handler_may_use_the_client_at_any_line(store, waiter):
 @pytest.mark.slow
 def test_handler_may_close_the_client_at_any_line(store, waiter):
     """A write that is reported as not sent has not taken effect."""
-    with playing(store) as nodes:
+    with serving(store) as nodes:
         before, refused = what_is_open(), set()
         for number in itertools.count():
             client = warm(*nodes)
@@ -333,7 +322,7 @@ def test_handler_may_wait_for_a_thread_that_closes_the_client(store, monkeypatch
         with ThreadPoolExecutor(1) as pool:
             pool.submit(client.close).result()
 
-    with playing(store) as nodes, warm(*nodes) as client, on_signal(handler) as send:
+    with serving(store) as nodes, warm(*nodes) as client, on_signal(handler) as send:
         store.trouble = lambda _node, request: "key" in request and not send()
         with pytest.raises(OutcomeUnknown, match="closed"):
             client.incr("n")
@@ -349,7 +338,7 @@ def test_frequent_signals_do_not_prolong_the_wait_for_a_silent_node(store, monke
         while not is_over.wait(0.001):
             signal.pthread_kill(main, signal.SIGUSR1)
 
-    with playing(store) as nodes, warm(*nodes) as client, on_signal(lambda: None):
+    with serving(store) as nodes, warm(*nodes) as client, on_signal(lambda: None):
         store.trouble = lambda _node, request: "key" in request
         with ThreadPoolExecutor(1) as pool:
             pool.submit(send)
@@ -368,9 +357,9 @@ def test_child_of_a_handler_leaves_the_call_to_its_parent(store):
             raise Ctrl
         statuses.append(os.waitpid(child, 0)[1])
 
-    with playing(store) as nodes, warm(*nodes) as client:
+    with serving(store) as nodes, warm(*nodes) as client:
         try:
-            with Interruption(0, "await_frame", handler):
+            with Interruption(1, ":await_frame", handler=handler):
                 assert client.incr("n") == 1
         finally:
             if os.getpid() != parent:
@@ -388,7 +377,7 @@ def test_child_of_a_handler_leaves_the_call_to_its_parent(store):
 )
 def test_call_ends_when_another_thread_closes_the_client(store, call, error, monkeypatch):
     monkeypatch.setattr(direct_calls, "WAIT_MS", 200)
-    with playing(store) as nodes:
+    with serving(store) as nodes:
         before, asked = what_is_open(), threading.Event()
         with warm(*nodes) as client, ThreadPoolExecutor(1) as pool:
             store.trouble = lambda _node, request: "key" in request and not asked.set()
@@ -399,7 +388,7 @@ def test_call_ends_when_another_thread_closes_the_client(store, call, error, mon
 
 
 def test_short_lived_threads_use_the_same_connection(store):
-    with playing(store) as nodes, warm(*nodes) as client:
+    with serving(store) as nodes, warm(*nodes) as client:
         for _ in range(50):
             with ThreadPoolExecutor(1) as pool:
                 pool.submit(client.incr, "n").result()

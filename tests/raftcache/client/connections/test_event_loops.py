@@ -1,4 +1,4 @@
-"""An asyncio client that a module creates, while event loops come and go."""
+"""An asyncio client that is used in one event loop after the other."""
 
 import asyncio
 from typing import Any
@@ -7,20 +7,14 @@ import pytest
 
 from raftcache.client import AsyncClient, State
 from raftcache.client.recipes import AsyncLock
-from tests.support.clients import playing
+from tests.support.clients import serving
 from tests.support.fake_node import Request, refusal
-from tests.support.fake_store import FakeStore
+from tests.support.waiting import async_wait_until
 
 
-@pytest.fixture
-def store() -> FakeStore:
-    return FakeStore()
-
-
-def test_a_client_continues_in_the_next_loop(store: FakeStore) -> None:
-    """With its session, and so with its locks and bound keys."""
-    states: list[State] = []
-    with playing(store) as nodes:
+def test_a_client_continues_in_the_next_loop(store):
+    states = []
+    with serving(store) as nodes:
         client = AsyncClient([nodes[0].endpoint], timeout=60)
         client.add_listener(states.append)
         lock = AsyncLock(client, "l")
@@ -38,17 +32,16 @@ def test_a_client_continues_in_the_next_loop(store: FakeStore) -> None:
     assert store.ops().count("session_open") == store.ops().count("session_close") == 1
 
 
-def test_calls_abandoned_in_a_closed_loop_do_not_break_the_client(store: FakeStore) -> None:
-    """It was stopped and closed in their midst, without the order of ``asyncio.run``."""
+def test_calls_abandoned_in_a_closed_loop_do_not_break_the_client(store):
+    """The loop is closed without cancelling its tasks, unlike in ``asyncio.run``."""
     store.trouble = lambda _node, request: request.get("key") == b"slow"
-    with playing(store) as nodes:
+    with serving(store) as nodes:
         client = AsyncClient([nodes[0].endpoint], timeout=60)
         loop = asyncio.new_event_loop()
         loop.run_until_complete(client.get("k"))
         loop.set_exception_handler(lambda *_: None)  # a pending task is reported
         task = loop.create_task(client.get("slow"))
-        while not any(request.get("key") == b"slow" for request in [*store.requests]):
-            loop.run_until_complete(asyncio.sleep(0.001))
+        loop.run_until_complete(async_wait_until(lambda: store.requests[-1]["key"] == b"slow"))
         loop.close()
 
         asyncio.run(client.set("k", "v"))
@@ -57,7 +50,7 @@ def test_calls_abandoned_in_a_closed_loop_do_not_break_the_client(store: FakeSto
         assert not task.done()
 
 
-def test_pending_release_is_completed_in_the_next_loop(store: FakeStore) -> None:
+def test_pending_release_is_completed_in_the_next_loop(store):
     def refuse(request: Request) -> Any:
         is_release = any(op["op"] == "delete" for op in request.get("ops", ()))
         return refusal("bad_request") if is_release else None
@@ -67,10 +60,10 @@ def test_pending_release_is_completed_in_the_next_loop(store: FakeStore) -> None
             raise ZeroDivisionError
 
     async def wait() -> None:
-        while store.values:
-            await client.get("k")
+        await client.get("k")
+        await async_wait_until(lambda: not store.values)
 
-    with playing(store) as nodes:
+    with serving(store) as nodes:
         client = AsyncClient([nodes[0].endpoint], timeout=60)
         store.refuse = refuse
         with pytest.raises(ZeroDivisionError):
@@ -81,8 +74,8 @@ def test_pending_release_is_completed_in_the_next_loop(store: FakeStore) -> None
         asyncio.run(client.close())
 
 
-def test_a_watch_can_be_the_first_call_in_a_loop(store: FakeStore) -> None:
-    with playing(store) as nodes:
+def test_a_watch_can_be_the_first_call_in_a_loop(store):
+    with serving(store) as nodes:
         client = AsyncClient([nodes[0].endpoint], timeout=60)
 
         async def watch() -> bytes | None:
@@ -96,14 +89,12 @@ def test_a_watch_can_be_the_first_call_in_a_loop(store: FakeStore) -> None:
         asyncio.run(client.close())
 
 
-def test_a_closed_client_opens_again_in_a_block(store: FakeStore) -> None:
-    """As the lifespan of a web service does for each test client."""
-
+def test_a_closed_client_opens_again_in_a_block(store):
     async def lifespan(client: AsyncClient) -> int:
         async with client:
             return await client.incr("n")
 
-    with playing(store) as nodes:
+    with serving(store) as nodes:
         client = AsyncClient([nodes[0].endpoint], timeout=60)
         assert [asyncio.run(lifespan(client)) for _ in range(3)] == [1, 2, 3]
         with pytest.raises(ValueError, match="closed; an `async with` block opens it again"):

@@ -1,4 +1,4 @@
-"""Writes that are done once, by both clients, over real sockets."""
+"""Writes of both clients take effect once, over real sockets."""
 
 import threading
 from typing import Any
@@ -20,19 +20,18 @@ from raftcache.client import (
     Unsupported,
 )
 from raftcache.client.requests import sessions
-from tests.support.clients import BOTH_CLIENTS, Face, connected, playing
+from tests.support.clients import Blocking, connected, serving
 from tests.support.fake_node import FakeNode, Fields, Request, refusal
-from tests.support.fake_store import FakeStore
 
 
 @pytest.fixture
-def store() -> FakeStore:
-    return FakeStore()
+def variant():
+    return "plain"
 
 
 def dies_of(op: str) -> Any:
-    """Let the first node that has done this die before it answers."""
-    struck: list[FakeNode] = []
+    """Return trouble that kills the first node that has executed this operation."""
+    struck = []
 
     def trouble(node: FakeNode, request: Request) -> bool:
         if request["op"] != op or struck:
@@ -44,9 +43,8 @@ def dies_of(op: str) -> Any:
     return trouble
 
 
-@BOTH_CLIENTS
-def test_the_first_write_opens_a_session_and_the_end_closes_it(kind: str, store: FakeStore) -> None:
-    with playing(store) as nodes, connected(kind, *nodes) as client:
+def test_the_first_write_opens_a_session_and_the_end_closes_it(kind, store):
+    with serving(store) as nodes, connected(kind, *nodes) as client:
         client.get("k")
         assert store.ops() == ["get"]
         client.set("k", "v")
@@ -64,9 +62,8 @@ def test_the_first_write_opens_a_session_and_the_end_closes_it(kind: str, store:
     assert store.sessions == {}
 
 
-@BOTH_CLIENTS
-def test_a_client_leaves_a_session_that_another_one_uses(kind: str, store: FakeStore) -> None:
-    """After `up --wipe`, the id of an old session may be that of a new client."""
+def test_a_client_leaves_a_session_that_another_one_uses(client, store):
+    """After `up --wipe`, a new client may get the ID of an old session."""
 
     def other_has_acknowledged_more(request: Request) -> Fields | None:
         if request.get("session") != first or request["op"] == "session_keepalive":
@@ -74,21 +71,17 @@ def test_a_client_leaves_a_session_that_another_one_uses(kind: str, store: FakeS
         stale = refusal("stale_seq", "unknown")
         return {"results": [stale for _ in request["ops"]]} if "ops" in request else stale
 
-    with playing(store) as nodes, connected(kind, *nodes) as client:
-        assert client.incr("n") == 1
-        [first] = store.sessions
-        store.refuse = other_has_acknowledged_more
+    assert client.incr("n") == 1
+    [first] = store.sessions
+    store.refuse = other_has_acknowledged_more
 
-        assert client.incr("n") == 2
-        assert client.batch([Get("n"), Incr("n"), Incr("n"), Get("n")])[1:3] == [3, 4]
-        store.refuse = lambda _request: None
+    assert client.incr("n") == 2
+    assert client.batch([Get("n"), Incr("n"), Incr("n"), Get("n")])[1:3] == [3, 4]
+    store.refuse = lambda _request: None
 
 
-@BOTH_CLIENTS
 @pytest.mark.parametrize("code", ["stale_seq", "session_expired"])
-def test_a_batch_is_repeated_in_a_session_of_its_own(
-    kind: str, code: str, store: FakeStore
-) -> None:
+def test_a_batch_is_repeated_in_a_session_of_its_own(client, code, store):
     def refuse(request: Request) -> Fields | None:
         if request.get("session") != first or "ops" not in request:
             return None
@@ -96,19 +89,16 @@ def test_a_batch_is_repeated_in_a_session_of_its_own(
         refused = refusal(code, "unknown")
         return {"results": [refused if "seq" in op else found for op in request["ops"]]}
 
-    with playing(store) as nodes, connected(kind, *nodes) as client:
-        client.set("k", "v")
-        [first] = store.sessions
-        store.refuse = refuse
+    client.set("k", "v")
+    [first] = store.sessions
+    store.refuse = refuse
 
-        assert client.batch([Incr("n"), Get("k"), Incr("n")])[::2] == [1, 2]
+    assert client.batch([Incr("n"), Get("k"), Incr("n")])[::2] == [1, 2]
 
 
-@BOTH_CLIENTS
-def test_write_with_a_lost_reply_is_retried_and_applied_once(kind: str, store: FakeStore) -> None:
-    """The node died after it had counted: the other one gives the first answer."""
+def test_write_with_a_lost_reply_is_retried_and_applied_once(kind, store):
     store.trouble = dies_of("incr")
-    with playing(store, 2) as nodes, connected(kind, *nodes) as client:
+    with serving(store, 2) as nodes, connected(kind, *nodes) as client:
         assert client.incr("n") == 1
         assert client.incr("n") == 2
 
@@ -116,12 +106,8 @@ def test_write_with_a_lost_reply_is_retried_and_applied_once(kind: str, store: F
     assert (first["seq"], first["session"]) == (second["seq"], second["session"])
 
 
-@BOTH_CLIENTS
-def test_write_to_a_silent_node_is_retried_elsewhere_and_applied_once(
-    kind: str, store: FakeStore
-) -> None:
-    """A leader that is paused: the deadline, a minute away, plays no part."""
-    paused: list[FakeNode] = []
+def test_write_to_a_silent_node_is_retried_elsewhere_and_applied_once(kind, store):
+    paused = []
 
     def trouble(node: FakeNode, request: Request) -> bool:
         if request["op"] == "incr" and not paused:
@@ -129,15 +115,11 @@ def test_write_to_a_silent_node_is_retried_elsewhere_and_applied_once(
         return node in paused
 
     store.trouble = trouble
-    with playing(store, 2) as nodes, connected(kind, *nodes, timeout=60) as client:
+    with serving(store, 2) as nodes, connected(kind, *nodes, timeout=60) as client:
         assert client.incr("n") == 1
 
 
-@BOTH_CLIENTS
-def test_an_answer_that_comes_after_another_node_was_asked_is_taken(
-    kind: str, store: FakeStore
-) -> None:
-    """Slow is not dead: nothing that was answered is thrown away."""
+def test_an_answer_that_comes_after_another_node_was_asked_is_taken(kind, store):
     other_was_asked = threading.Event()
 
     def slow(node: FakeNode, request: Request) -> Fields | None:
@@ -160,41 +142,36 @@ def test_an_answer_that_comes_after_another_node_was_asked_is_taken(
         assert client.incr("n") == 41
 
 
-@BOTH_CLIENTS
-def test_expired_session_is_replaced_transparently(kind: str, store: FakeStore) -> None:
-    """The write was refused and never sent before: it certainly was not done."""
-    with playing(store) as nodes, connected(kind, *nodes) as client:
-        client.incr("n")
-        store.sessions.clear()
+def test_expired_session_is_replaced_transparently(client, store):
+    client.incr("n")
+    store.sessions.clear()
 
-        assert client.incr("n") == 2
-        assert client.state is State.CONNECTED
+    assert client.incr("n") == 2
+    assert client.state is State.CONNECTED
     assert store.ops().count("session_open") == 2
 
 
-@BOTH_CLIENTS
-def test_a_write_in_doubt_when_its_session_ended_is_unknown(kind: str, store: FakeStore) -> None:
+def test_a_write_in_doubt_when_its_session_ended_is_unknown(kind, store):
     dies = dies_of("incr")
 
-    def dies_and_takes_the_session_along(node: FakeNode, request: Request) -> bool:
+    def die_and_end_the_session(node: FakeNode, request: Request) -> bool:
         if not dies(node, request):
             return False
         store.sessions.clear()
         return True
 
-    store.trouble = dies_and_takes_the_session_along
-    with playing(store, 2) as nodes, connected(kind, *nodes) as client:
+    store.trouble = die_and_end_the_session
+    with serving(store, 2) as nodes, connected(kind, *nodes) as client:
         with pytest.raises(SessionExpired):
             client.incr("n")
 
-        assert client.incr("n") == 2, "the client itself goes on, in another session"
+        assert client.incr("n") == 2
 
 
-@BOTH_CLIENTS
-def test_dropped_reply_raises_an_error_with_applied_yes(kind: str, store: FakeStore) -> None:
+def test_dropped_reply_raises_an_error_with_applied_yes(kind, store):
     store.refuse = lambda request: {"reply_dropped": True} if request["op"] == "set" else None
     with (
-        playing(store) as nodes,
+        serving(store) as nodes,
         connected(kind, *nodes) as client,
         pytest.raises(OutcomeUnknown, match="took effect") as caught,
     ):
@@ -203,11 +180,11 @@ def test_dropped_reply_raises_an_error_with_applied_yes(kind: str, store: FakeSt
     assert caught.value.applied == "yes"
 
 
-@BOTH_CLIENTS
-def test_writes_are_not_retried_if_the_cluster_lacks_sessions(kind: str, store: FakeStore) -> None:
-    """While it is upgraded. Nothing is done twice then either, but a doubt stays one."""
+def test_writes_are_not_retried_if_the_cluster_lacks_sessions(kind, store, monkeypatch):
+    """This happens during an upgrade."""
+    monkeypatch.setattr(sessions, "NEW_CLUSTER_MS", 0)
     store.refuse = lambda r: refusal("unsupported") if r["op"] == "session_open" else None
-    with playing(store, 2) as nodes, connected(kind, *nodes) as client:
+    with serving(store, 2) as nodes, connected(kind, *nodes) as client:
         assert client.incr("n") == 1
         assert "seq" not in store.requests[-1]
         with pytest.raises(Unsupported, match="upgraded"):
@@ -219,30 +196,28 @@ def test_writes_are_not_retried_if_the_cluster_lacks_sessions(kind: str, store: 
     assert store.ops().count("incr") == 2
 
 
-@BOTH_CLIENTS
-def test_first_write_waits_until_a_new_cluster_supports_sessions(kind, store, monkeypatch):
+def test_first_write_waits_until_a_new_cluster_supports_sessions(connect, store, monkeypatch):
     """Its leader refuses them until it has heard from every member."""
     monkeypatch.setattr(sessions, "NEW_CLUSTER_MS", 60_000)
     refusals = [refusal("unsupported")] * 3
     store.refuse = lambda r: refusals.pop() if r["op"] == "session_open" and refusals else None
-    with playing(store) as nodes, connected(kind, *nodes, timeout=120) as client:
-        client.incr("n")
+    client = connect(timeout=120)
+    client.incr("n")
 
-        assert store.ops() == ["session_open"] * 4 + ["incr"]
-        assert store.requests[-1]["seq"] == 1
+    assert store.ops() == ["session_open"] * 4 + ["incr"]
+    assert store.requests[-1]["seq"] == 1
 
 
-@BOTH_CLIENTS
-def test_writes_use_a_session_once_the_cluster_supports_it(kind, store, monkeypatch):
+def test_writes_use_a_session_once_the_cluster_supports_it(connect, store, monkeypatch):
     monkeypatch.setattr(sessions, "NEW_CLUSTER_MS", 0)
     store.refuse = lambda r: refusal("unsupported") if r["op"] == "session_open" else None
-    with playing(store) as nodes, connected(kind, *nodes, timeout=60) as client:
-        client.incr("n")
-        assert client.state is None
+    client = connect(timeout=60)
+    client.incr("n")
+    assert client.state is None
 
-        store.refuse = lambda _request: None
-        client.until(lambda: client.incr("n") and client.state is State.CONNECTED)
-        assert store.requests[-1]["seq"] == 1
+    store.refuse = lambda _request: None
+    client.until(lambda: client.incr("n") and client.state is State.CONNECTED)
+    assert store.requests[-1]["seq"] == 1
 
 
 @pytest.mark.parametrize(("deadline_ms", "waited_ms"), [(60_000, 2_000), (1_000, 500), (0, 0)])
@@ -256,31 +231,27 @@ def test_wait_for_sessions_happens_once_and_leaves_half_of_the_timeout(deadline_
     assert backoff.on_refusal(backoff.retry_at_ms, 120_000) == 0
 
 
-@BOTH_CLIENTS
-def test_write_is_not_sent_if_its_session_cannot_be_opened(kind: str, store: FakeStore) -> None:
+def test_write_is_not_sent_if_its_session_cannot_be_opened(client, store):
     store.trouble = lambda _node, request: request["op"] == "session_open"  # silence
-    with playing(store) as nodes, connected(kind, *nodes) as client:
-        client.get("k")
-        with pytest.raises(Unreachable, match="nothing was written"):
-            client.incr("n", timeout=0.5)
-        store.trouble = lambda _node, _request: False
+    client.get("k")
+    with pytest.raises(Unreachable, match="nothing was written"):
+        client.incr("n", timeout=0.1)
+    store.trouble = lambda _node, _request: False
     assert "incr" not in store.ops()
 
 
-@BOTH_CLIENTS
-def test_no_session_is_opened_if_exactly_once_is_off(kind: str, store: FakeStore) -> None:
-    with playing(store) as nodes, connected(kind, *nodes, exactly_once=False) as client:
-        client.set("k", "v")
-        with pytest.raises(Unsupported, match="exactly_once=False"):
-            client.session()
+def test_no_session_is_opened_if_exactly_once_is_off(connect, store):
+    client = connect(exactly_once=False)
+    client.set("k", "v")
+    with pytest.raises(Unsupported, match="exactly_once=False"):
+        client.session()
 
     assert store.ops() == ["set"]
 
 
-@BOTH_CLIENTS
-def test_only_writes_in_a_batch_get_sequence_numbers(kind: str, store: FakeStore) -> None:
+def test_only_writes_in_a_batch_get_sequence_numbers(kind, store):
     store.trouble = dies_of("batch")
-    with playing(store, 2) as nodes, connected(kind, *nodes) as client:
+    with serving(store, 2) as nodes, connected(kind, *nodes) as client:
         outcomes = client.batch([Incr("n"), Get("n"), Set("k", "v", if_mod_rev=5), Incr("n")])
 
     assert (outcomes[0], outcomes[3]) == (1, 2)
@@ -290,58 +261,43 @@ def test_only_writes_in_a_batch_get_sequence_numbers(kind: str, store: FakeStore
     assert [op.get("seq") for op in batches[1]["ops"]] == [1, None, 2, 3]
 
 
-@BOTH_CLIENTS
-def test_a_pipeline_has_its_results_at_its_end(kind: str, store: FakeStore) -> None:
-    with playing(store) as nodes, connected(kind, *nodes) as client:
-        pipe = client.pipeline()
-        first, second, third = pipe.incr("n"), pipe.get("n"), pipe.set("n", "x", if_mod_rev=77)
-        fourth = pipe.get_record("n")
-        assert (repr(first), len(pipe)) == ("<Deferred: not sent yet>", 4)
-        with pytest.raises(RuntimeError, match="with"):
-            first.result()
-        client.run(pipe.send())
+def test_a_pipeline_has_its_results_at_its_end(client):
+    pipe = client.pipeline()
+    first, second, third = pipe.incr("n"), pipe.get("n"), pipe.set("n", "x", if_mod_rev=77)
+    fourth = pipe.get_record("n")
+    assert (repr(first), len(pipe)) == ("<Deferred: not sent yet>", 4)
+    with pytest.raises(RuntimeError, match="with"):
+        first.result()
+    client.run(pipe.send())
 
-        assert first.result() == 1
-        assert repr(first) == "<Deferred: 1>"
-        assert second.result() == b"1"
-        assert fourth.result().value == b"1"
-        with pytest.raises(Conflict):
-            third.result()
-        assert len(pipe) == 0
+    assert first.result() == 1
+    assert repr(first) == "<Deferred: 1>"
+    assert second.result() == b"1"
+    assert fourth.result().value == b"1"
+    with pytest.raises(Conflict):
+        third.result()
+    assert len(pipe) == 0
 
 
-@BOTH_CLIENTS
-def test_a_pipeline_of_any_size_goes_in_batches(kind: str, store: FakeStore) -> None:
-    with playing(store) as nodes, connected(kind, *nodes) as client:
-        with pytest.raises(TooLarge, match="pipeline"):
-            client.batch([Incr("n")] * 1_001)
-        pipe = client.pipeline()
-        counts = [pipe.incr("n") for _ in range(2_500)]
-        client.run(pipe.send())
+def test_a_pipeline_of_any_size_goes_in_batches(client, store):
+    with pytest.raises(TooLarge, match="pipeline"):
+        client.batch([Incr("n")] * 1_001)
+    pipe = client.pipeline()
+    counts = [pipe.incr("n") for _ in range(2_500)]
+    client.run(pipe.send())
 
     assert [count.result() for count in counts] == list(range(1, 2_501))
     assert [len(r["ops"]) for r in store.requests if "ops" in r] == [1_000, 1_000, 500]
 
 
-@BOTH_CLIENTS
-def test_cas_returns_the_revision_or_none_on_conflict(kind: str, store: FakeStore) -> None:
-    with playing(store) as nodes, connected(kind, *nodes) as client:
-        assert client.cas("k", "v", if_mod_rev=0) == 1
-        assert client.cas("k", "w", if_mod_rev=0) is None
-        with pytest.raises(ValueError, match="cas needs"):
-            client.cas("k", "w")
-
-
-@BOTH_CLIENTS
-def test_a_transaction_is_one_write_with_one_number(kind: str, store: FakeStore) -> None:
+def test_a_transaction_is_one_write_with_one_number(client, store):
     done = {"succeeded": False, "results": [{"ok": True, "found": False}]}
     store.refuse = lambda request: done if request["op"] == "txn" else None
-    with playing(store) as nodes, connected(kind, *nodes) as client:
-        result = client.txn(
-            [Compare("k", "value", "!=", "a"), Compare("l", "mod_rev", ">", 3)],
-            [Set("k", "1"), Incr("n")],
-            [Get("k")],
-        )
+    result = client.txn(
+        [Compare("k", "value", "!=", "a"), Compare("l", "mod_rev", ">", 3)],
+        [Set("k", "1"), Incr("n")],
+        [Get("k")],
+    )
 
     assert result == TxnResult(succeeded=False, results=(None,))
     request = next(request for request in store.requests if request["op"] == "txn")
@@ -366,69 +322,59 @@ def test_a_transaction_is_one_write_with_one_number(kind: str, store: FakeStore)
 # The lease
 
 
-def listening(client: Face) -> list[State]:
-    told: list[State] = []
-    client.add_listener(told.append)
-    return told
+def listening(client: Blocking) -> list[State]:
+    seen = []
+    client.add_listener(seen.append)
+    return seen
 
 
-@BOTH_CLIENTS
-def test_a_session_is_kept_alive(kind: str, store: FakeStore) -> None:
-    with playing(store) as nodes, connected(kind, *nodes, session_ttl=0.9) as client:
-        while store.ops().count("session_keepalive") < 3:
-            client.set("k", "v")  # on a host that stands still for long it may be a new one
-            client.wait(0.05)
+def test_a_session_is_kept_alive(connect, store):
+    client = connect(session_ttl=0.3)
+    # If the host stalls, the write opens a new session.
+    client.until(lambda: client.set("k", "v") and store.ops().count("session_keepalive") >= 3)
 
 
-@BOTH_CLIENTS
-def test_unanswered_keepalives_suspend_then_lose_the_session(kind: str, store: FakeStore) -> None:
+def test_unanswered_keepalives_suspend_then_lose_the_session(connect, store):
     store.keepalives_answered = False
-    with playing(store) as nodes, connected(kind, *nodes, session_ttl=0.6) as client:
-        told = listening(client)
-        client.set("k", "v")
-        client.until(lambda: State.LOST in told)
+    client = connect(session_ttl=0.3)
+    seen = listening(client)
+    client.set("k", "v")
+    client.until(lambda: State.LOST in seen)
 
-        # A host that stands still for long sees the first ones pass.
-        assert told == [State.CONNECTED, State.SUSPENDED, State.LOST][-len(told) :]
-        store.keepalives_answered = True
-        client.set("k", "w")
-        client.until(lambda: told[-1] is State.CONNECTED)
+    # If the host stalls, the first states are skipped.
+    assert seen == [State.CONNECTED, State.SUSPENDED, State.LOST][-len(seen) :]
+    store.keepalives_answered = True
+    client.set("k", "w")
+    client.until(lambda: seen[-1] is State.CONNECTED)
     assert store.ops().count("session_open") >= 2
 
 
-@BOTH_CLIENTS
-def test_listener_is_notified_when_the_cluster_ends_the_session(
-    kind: str, store: FakeStore
-) -> None:
-    with playing(store) as nodes, connected(kind, *nodes, session_ttl=1.5) as client:
-        told = listening(client)
-        client.set("k", "v")
-        client.until(lambda: bool(told))
-        with store.lock:
-            store.sessions.clear()
+def test_listener_is_notified_when_the_cluster_ends_the_session(connect, store):
+    client = connect(session_ttl=0.6)
+    seen = listening(client)
+    client.set("k", "v")
+    client.until(lambda: bool(seen))
+    with store.lock:
+        store.sessions.clear()
 
-        client.until(lambda: State.LOST in told)
+    client.until(lambda: State.LOST in seen)
 
 
-@BOTH_CLIENTS
-def test_failing_listener_does_not_affect_other_listeners(
-    kind: str, store: FakeStore, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_failing_listener_does_not_affect_other_listeners(client, caplog):
     def fails(_state: State) -> None:
-        raise RuntimeError("of its own making")
+        raise RuntimeError("failed")
 
-    with playing(store) as nodes, connected(kind, *nodes) as client:
-        client.add_listener(fails)
-        told = listening(client)
-        client.set("k", "v")
-        client.until(lambda: told == [State.CONNECTED])
+    client.add_listener(fails)
+    seen = listening(client)
+    client.set("k", "v")
+    client.until(lambda: seen == [State.CONNECTED])
 
-        client.until(lambda: "a listener failed" in caplog.text)
+    client.until(lambda: "a listener failed" in caplog.text)
 
 
-def test_the_thread_that_keeps_a_session_ends_with_the_client(store: FakeStore) -> None:
+def test_the_thread_that_keeps_a_session_ends_with_the_client(store):
     before = threading.active_count()
-    with playing(store) as nodes:
+    with serving(store) as nodes:
         store.keepalives_answered = False
         running = threading.active_count()
         with connected("sync", *nodes, session_ttl=600) as client:
@@ -441,9 +387,8 @@ def test_the_thread_that_keeps_a_session_ends_with_the_client(store: FakeStore) 
     assert threading.active_count() == before
 
 
-def test_dropped_client_stops_its_threads(store: FakeStore) -> None:
-    """Whoever forgets to close must not keep a session alive for ever."""
-    with playing(store) as nodes:
+def test_dropped_client_stops_its_threads(store):
+    with serving(store) as nodes:
         running = threading.active_count()
         with connected("sync", *nodes) as client:
             client.set("k", "v")

@@ -14,10 +14,10 @@ from raftcache import address_family
 from raftcache.client import Client, Unreachable
 from raftcache.client.connections import connector
 from raftcache.client.connections.event_subscription import EventSubscription
-from tests.raftcache.client.test_forks import in_child
-from tests.support.clients import BOTH_CLIENTS, connected
+from tests.raftcache.client.forking import in_child
+from tests.support.clients import connected
 from tests.support.fake_node import FakeNode, found, leader_at
-from tests.support.node_scripts import always
+from tests.support.node_scripts import always, ends_with
 from tests.support.waiting import wait_until
 
 
@@ -72,35 +72,31 @@ def test_ipv6_is_used_only_for_a_name_without_an_ipv4_address(names, addresses, 
     assert address_family.needs_ipv6(address) == (chosen == "[::1]")
 
 
-@BOTH_CLIENTS
 def test_a_node_is_reached_by_its_name(kind, node):
     with connected(kind, node) as client:
         assert client.status(named(node.endpoint), timeout=60)["value"] == b"v"
 
 
-@BOTH_CLIENTS
 def test_a_leader_whose_name_is_not_resolved_fails_no_call(kind):
     reply = found(b"v") | leader_at("tcp://slow.invalid:1")
     with FakeNode(always(reply)) as follower, connected(kind, follower, timeout=60) as client:
         assert [client.get("k") for _ in range(3)] == [b"v"] * 3
 
 
-@BOTH_CLIENTS
 @pytest.mark.parametrize(
     ("host", "reason"), [("other.invalid", r"not found\)"), ("slow.invalid", "not found in time")]
 )
 def test_a_name_without_an_address_is_reported_and_looked_up_again(kind, node, names, host, reason):
     endpoint = named(node.endpoint, host)
     with connected(kind, node) as client:
-        with pytest.raises(Unreachable, match=f"{endpoint}: the host name was {reason}"):
-            client.status(endpoint, timeout=1)
+        message = f"{endpoint}: the host name was {reason}"
+        ends_with(Unreachable, lambda s: client.status(endpoint, timeout=s), match=message)
 
         names.addresses[host] = ["127.0.0.1"]
         names.answers.set()
         assert client.status(endpoint, timeout=60)
 
 
-@BOTH_CLIENTS
 def test_a_client_follows_a_host_to_its_new_address(kind, node, names):
     names.addresses["node.invalid"] = ["127.0.0.2"]
     with connected(kind, node) as client:

@@ -8,16 +8,15 @@ from aiohttp.test_utils import TestServer as HttpServer
 
 from raftcache import AsyncClient, Client
 from raftcache.client import Timeout, Unreachable
-from tests.support.clients import BOTH_CLIENTS
 
 
-def test_http_address_is_refused_with_advice() -> None:
+def test_http_address_is_refused_with_advice():
     with pytest.raises(ValueError, match="HTTP address: use the client endpoint of a node"):
         Client("http://127.0.0.1:7480")
 
 
-@BOTH_CLIENTS
-def test_error_says_that_the_endpoint_is_an_http_port(kind: str) -> None:
+@pytest.mark.slow
+def test_error_says_that_the_endpoint_is_an_http_port(kind):
     def get(endpoint):
         with Client(endpoint, timeout=0.5) as client:
             client.get("k")
@@ -26,9 +25,9 @@ def test_error_says_that_the_endpoint_is_an_http_port(kind: str) -> None:
         async with AsyncClient(endpoint, timeout=0.5) as client:
             call = client.get("k") if kind == "async" else asyncio.to_thread(get, endpoint)
             # ZeroMQ may take the response of the server for a greeting, and send the request.
-            with pytest.raises((Unreachable, Timeout)) as raised:
+            with pytest.raises((Unreachable, Timeout)) as caught:
                 await call
-        return str(raised.value)
+        return str(caught.value)
 
     async def main():
         async with HttpServer(web.Application(), host="127.0.0.1") as server, asyncio.timeout(120):

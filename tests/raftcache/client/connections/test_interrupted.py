@@ -1,210 +1,296 @@
 """Calls that end anywhere: by an exception of a signal handler, or because their task is cancelled.
 
-Afterwards the client works, its replies belong to its own calls, no lock stays held that nobody
-holds, and what others hold through the same client stays theirs.
+Afterwards the client works, nothing stays held that nobody holds, and the client's other locks
+are still held. No wait is unlimited, so that a key that was left behind fails a test.
 """
 
 import asyncio
 import gc
+import itertools
 import random
 import signal
-import sys
 import threading
-from collections.abc import Awaitable, Callable, Iterator
-from pathlib import Path
-from types import FrameType
-from typing import Any, Self
+from contextlib import suppress
 
 import pytest
 
-import raftcache.client
-from raftcache.client import AsyncClient, Client, Get, Set, State
+from raftcache.client import AsyncClient, Client, Get, RequestError, Set, State, recipes
 from raftcache.client.connections import threads
 from raftcache.client.recipes import AsyncLock, Election, Lock
-from tests.support.clients import playing
-from tests.support.fake_store import FakeStore
+from raftcache.client.requests.response_times import Options
+from tests.support.clients import connected
+from tests.support.fake_node import refusal
+from tests.support.memory_node import MemoryNode
 from tests.support.node_scripts import assert_nothing_is_left, what_is_open
+from tests.support.waiting import BOUND_S
 
-PATIENCE_S = 60.0
-_FOLDER = str(Path(raftcache.client.__file__).parent)
+from .signals import Ctrl, interruptions, on_signal
 
-
-# Where an exception hits a destructor, or the making of an object, Python says so.
+# Python warns of exceptions in destructors, and of objects that were only half constructed.
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
 ]
+RECIPES = ("/recipes/", "_client.py", "/steps.py")
+"""The layers above single requests. The cases of plain calls cover those below."""
 
 
 @pytest.fixture(autouse=True)
-def _collected() -> Iterator[None]:
+def _collected():
+    gc.freeze()  # so that the collection does not have to visit the objects of other tests
     yield
     gc.collect()
+    gc.collect()  # the first pass frees what weak dictionaries had
+    gc.unfreeze()
 
 
-class Ctrl(BaseException):
-    """What a signal handler raises, as that of Ctrl-C does."""
+def without_log(client):
+    """Keep the event loop from logging each exception that ends a callback."""
+    if client.loop is not None:
+        client.loop.set_exception_handler(lambda *_: None)
+    return client
 
 
-class Interruption:
-    """Raises an exception in this thread at the ``number``-th line that the client executes.
-
-    With ``function``, only the lines of functions of that name count. A ``handler`` is called
-    instead, like a signal handler that returns.
-    """
-
-    def __init__(
-        self, number: int, function: str | None = None, handler: Callable[[], object] | None = None
-    ) -> None:
-        self._handler = handler
-        self._left = number
-        self._function = function
-        self.happened = False
-
-    def __enter__(self) -> Self:
-        """Begin to count."""
-        self._before = sys.gettrace()
-        sys.settrace(self._trace)
-        return self
-
-    def __exit__(self, *_: object) -> bool:
-        """Catch the exception."""
-        sys.settrace(self._before)
-        return self.happened and self._handler is None
-
-    def _trace(self, frame: FrameType, event: str, _argument: object) -> Any:
-        if not frame.f_code.co_filename.startswith(_FOLDER):
-            return None
-        if self._function not in (None, frame.f_code.co_name):
-            return None
-        if event == "line" or (event == "call" and self._function is None):
-            if self._left == 0:
-                sys.settrace(None)
-                self.happened = True
-                if self._handler is None:
-                    raise Ctrl
-                self._handler()
-                return None
-            self._left -= 1
-        return self._trace
+def watch(client):
+    with client.watch("k", from_rev=1) as events:
+        assert events.next(BOUND_S).value == b"v"
 
 
-def _watch(client: Client) -> None:
-    with client.watch("k", from_rev=1) as watch:
-        event = watch.next(PATIENCE_S)
-    assert event is not None
-    assert event.value == b"v"
-
-
-def _lock(client: Client) -> None:
-    with Lock(client, "l"):
+def lock(client):
+    with Lock(client, "l", timeout=BOUND_S):
         pass
 
 
-def _lead(client: Client) -> None:
-    with Election(client, "l", on_risk=lambda _held: None) as leadership:
+def election(client):
+    with Election(client, "l", timeout=BOUND_S, on_risk=lambda _held: None) as leadership:
         assert not leadership.at_risk
 
 
-CALLS: dict[str, Callable[[Client], object]] = {
+def cached(client):
+    function = recipes.cached(client, ttl=60, patience=BOUND_S, key=str)(abs)
+    assert function(next(ARGUMENTS)) > 0
+
+
+async def async_watch(client):
+    async with client.watch("k", from_rev=1) as events:
+        assert (await events.next(BOUND_S)).value == b"v"
+
+
+async def async_lock(client):
+    async with AsyncLock(client, "l", timeout=BOUND_S):
+        await asyncio.sleep(0)
+
+
+async def async_semaphore(client):
+    async with recipes.AsyncSemaphore(client, "l", 2, timeout=BOUND_S):
+        pass
+
+
+async def async_acquire(client):
+    made = AsyncLock(client, "l")
+    await made.release(await made.acquire(timeout=BOUND_S))
+
+
+async def async_cached(client):
+    function = recipes.async_cached(client, ttl=60, patience=BOUND_S, key=str)(asyncio.sleep)
+    await function(-next(ARGUMENTS))
+
+
+ARGUMENTS = itertools.count(1)
+PLAIN_CALLS = {
     "get": lambda client: client.get("k"),
     "set": lambda client: client.set("other", "w"),
     "batch": lambda client: client.batch([Get("k"), Set("other", "w")]),
-    "items": lambda client: list(client.items("k")),
     "session": lambda client: client.session(),
-    "watch": _watch,
-    "lock": _lock,
-    "election": _lead,
 }
+CALLS = {
+    "sync": PLAIN_CALLS | {"watch": watch, "lock": lock, "election": election, "cached": cached},
+    "async": PLAIN_CALLS
+    | {"watch": async_watch, "lock": async_lock, "semaphore": async_semaphore}
+    | {"cached": async_cached, "acquire": async_acquire},
+}
+CALLS["sync"]["items"] = lambda client: [*client.items("k")]
 
 
-@pytest.mark.parametrize("call", CALLS.values(), ids=list(CALLS))
-def test_exception_at_any_line_of_a_call_leaves_the_client_usable(
-    call: Callable[[Client], object],
-) -> None:
-    store = FakeStore()
-    with (
-        playing(store) as nodes,
-        Client(nodes[0].endpoint, timeout=PATIENCE_S) as client,
-        Client(nodes[0].endpoint, timeout=PATIENCE_S) as other,
-    ):
-        client.set("k", "v")
-        mine = Lock(client, "mine").acquire()
-        assert mine is not None
-        number, happened = 0, True
-        while happened:
-            with Interruption(number) as interruption:
-                call(client)
-            happened = interruption.happened
-            number += 1
-            assert client.get("k") == b"v"
-            for recipe in (Lock, Election) if call in {_lock, _lead} else ():
-                with recipe(other, "l"):
-                    pass
+def usable_check(client, store):
+    """Return a function that asserts that the client works and holds only one other lock."""
+    client.set("k", "v")
+    mine = client.recipe("Lock", "mine").acquire()
+
+    def check(place=""):
+        assert client.get("k") == b"v"
+        client.until(lambda: [*store.bound] == [mine.fence.key], f"no key left {place}")
         assert not mine.lost
-        assert mine.fence.key in store.values
-        assert number > 10
+
+    return check
 
 
-def test_closing_may_be_interrupted_at_any_line_and_called_again() -> None:
-    store = FakeStore()
-    with playing(store) as nodes:
-        before = what_is_open()
-        number, happened = 0, True
-        while happened:
-            client = Client(nodes[0].endpoint, timeout=PATIENCE_S)
-            held = Lock(client, "l").acquire()
-            with Interruption(number) as interruption:
-                client.close()
-            happened = interruption.happened
-            number += 1
+@pytest.mark.parametrize(
+    ("kind", "name", "within"),
+    [
+        *(("sync", name, RECIPES) for name in ("lock", "cached")),
+        *(("async", name, RECIPES) for name in ("lock", "cached")),
+        pytest.param("sync", "election", RECIPES, marks=pytest.mark.slow),
+        pytest.param("async", "semaphore", RECIPES, marks=pytest.mark.slow),
+        *(("sync", name, ()) for name in (*PLAIN_CALLS, "items")),
+        ("async", "set", ()),
+        pytest.param("sync", "watch", (), marks=pytest.mark.slow),
+        pytest.param("async", "lock", ("/connections/",), marks=pytest.mark.slow),
+    ],
+)
+def test_exception_at_any_line_leaves_the_client_usable(kind, name, within, store, node):
+    with connected(kind, node, session_ttl=600) as client:
+        check = usable_check(without_log(client), store)
+        for interruption in interruptions(*within):
+            with interruption:
+                client.run(CALLS[kind][name](client.inner))
+            check(interruption.place)
+
+
+def test_exception_at_any_line_of_a_queues_get_leaves_no_job_claimed(kind):
+    with MemoryNode() as node, connected(kind, node, session_ttl=600) as client:
+        queue = without_log(client).recipe("WorkQueue", "mail", max_attempts=999_999)
+        queue.put("job")
+        for interruption in interruptions("/recipes/"):
+            job = None
+            with interruption:
+                job = queue.get(0)
+            if job is not None:
+                client.wrap(job).release()
+            client.until(lambda: queue.stats().waiting == 1)
+
+
+@pytest.mark.parametrize("name", ["lock", "cached"])
+def test_key_that_a_failed_call_wrote_in_a_new_session_is_deleted(name, kind, store, node):
+    """The cluster has ended the session that the call began in, so it repeated the write."""
+
+    def execute_and_fail(request):
+        if request["op"] == "set" and request["session"] in store.sessions:
+            store._once(request)
+            return refusal("internal", "unknown")
+        return None
+
+    with connected(kind, node, session_ttl=600) as client:
+        store.expire(client.session().id)
+        store.refuse = execute_and_fail
+        with suppress(RequestError):
+            client.run(CALLS[kind][name](client.inner))
+
+        client.until(lambda: [event["kind"] for event in store.events] == ["set", "delete"])
+
+
+@pytest.mark.parametrize("trouble", ["late reply", "lost connection"])
+def test_exception_while_a_connection_is_replaced_leaves_the_client_usable(trouble, store, node):
+    """The first request of each write gets no reply. The lock is released in the background."""
+    seen = set()
+
+    def strike(_node, request):
+        if request["op"] != "set" or not request.get("bind") or request["seq"] in seen:
+            return False
+        seen.add(request["seq"])
+        if trouble == "lost connection":
+            node.disconnect()
+        return True
+
+    with connected("async", node, session_ttl=600) as client:
+        check = usable_check(without_log(client), store)
+        ms = 10 if trouble == "late reply" else 1_000
+        client._routing.options = Options(connect_ms=ms, silence_ms_max=ms, rest_ms=0, backoff_ms=0)
+        store.trouble = strike
+        for interruption in interruptions(":_check_", "retire", ":close", ":_close"):
+            with interruption:
+                client.run(async_lock(client.inner))
+            check(interruption.place)
+
+
+def test_exception_while_a_write_without_a_number_is_sent_never_repeats_it(store, node):
+    with connected("async", node, exactly_once=False) as client:
+        for interruption in interruptions(":_send_waiting", ":try_send"):
+            with interruption:
+                without_log(client).incr(str(interruption.number))
+            client.ping(node.endpoint)
+
+    assert set(store.values.values()) == {b"1"}
+
+
+@pytest.mark.parametrize("name", CALLS["async"])
+def test_task_cancelled_at_any_point_leaves_the_client_usable(name, store, node):
+    async def is_cancelled(turns):
+        task = asyncio.ensure_future(CALLS["async"][name](client.inner))
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        task.cancel()
+        with suppress(asyncio.CancelledError):
+            await task
+        return task.cancelled()
+
+    with connected("async", node, session_ttl=600) as client:
+        check = usable_check(client, store)
+        for turns in itertools.count():
+            was_cancelled = client.run(is_cancelled(turns))
+            check()
+            if not was_cancelled:
+                break
+
+
+@pytest.mark.slow
+def test_exception_at_any_line_while_the_session_is_opened_blocks_no_other_write(node):
+    async def main():
+        asyncio.get_running_loop().set_exception_handler(lambda *_: None)
+        for interruption in interruptions("session", "_client.py", "async_transport.py"):
+            async with AsyncClient(node.endpoint, timeout=BOUND_S) as client:
+                with interruption:
+                    await client.session()
+                await client.set("k", "v")
+                assert client.state is State.CONNECTED
+
+    asyncio.run(main())
+
+
+@pytest.mark.slow
+def test_closing_may_be_interrupted_at_any_line_and_called_again(store, node):
+    before = what_is_open()
+    for interruption in interruptions():
+        client = Client(node.endpoint, timeout=BOUND_S)
+        held = Lock(client, "l").acquire(BOUND_S)
+        with interruption:
             client.close()
-            assert held is not None
-            assert held.fence.key not in store.values
-        assert_nothing_is_left(before)
+        client.close()
+        assert held.fence.key not in store.values
+    assert_nothing_is_left(before)
 
 
-def test_signals_at_random_moments_leave_the_client_usable() -> None:
-    """As the test above, with the real thing: also while the thread waits."""
+def interrupt(*_):
+    raise Ctrl
+
+
+@pytest.mark.slow
+def test_signals_at_random_moments_leave_the_client_usable(store, node):
+    """Real signals also arrive while the thread waits."""
     chance = random.Random(5)
-    store = FakeStore()
-
-    def interrupt(*_: object) -> None:
-        raise Ctrl
-
     former = signal.signal(signal.SIGALRM, interrupt)
     try:
-        with playing(store) as nodes, Client(nodes[0].endpoint, timeout=PATIENCE_S) as client:
-            client.set("k", "v")
-            mine = Lock(client, "mine").acquire()
+        with connected("sync", node, session_ttl=600) as client:
+            check = usable_check(client, store)
             for _ in range(200):
-                call = chance.choice([*CALLS.values()])
-                try:
+                call = chance.choice([*CALLS["sync"].values()])
+                with suppress(Ctrl):
                     signal.setitimer(signal.ITIMER_REAL, chance.uniform(1e-5, 5e-3))
-                    call(client)
+                    call(client.inner)
                     signal.setitimer(signal.ITIMER_REAL, 0)
-                except Ctrl:
-                    pass
-                assert client.get("k") == b"v"
-            with Lock(client, "l"), Election(client, "l"):
-                pass
-            assert mine is not None
-            assert not mine.lost
+                check()
     finally:
         signal.setitimer(signal.ITIMER_REAL, 0)
         signal.signal(signal.SIGALRM, former)
 
 
-def test_the_exception_of_a_signal_handler_is_not_replaced_when_a_thread_starts(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """As `threading.Condition` does if its wait is interrupted at the wrong moment."""
+def test_exception_of_a_signal_handler_is_not_replaced_when_a_thread_starts(monkeypatch):
+    """``threading.Condition`` replaces it if its wait is interrupted at the wrong moment."""
 
-    def start_thread(_thread: threading.Thread) -> None:
-        lock = threading.Lock()
-        with lock:
-            lock.release()
+    def start_thread(_thread):
+        held = threading.Lock()
+        with held:
+            held.release()
             raise Ctrl
 
     monkeypatch.setattr(threading.Thread, "start", start_thread)
@@ -212,178 +298,9 @@ def test_the_exception_of_a_signal_handler_is_not_replaced_when_a_thread_starts(
         threads.start(lambda: None, "thread")
 
 
-def test_an_interrupted_wait_for_a_silent_node_holds_up_no_other_call() -> None:
-    """It would until its deadline if the client went on waiting for the answer."""
-    store = FakeStore()
-    asked = threading.Event()
-
-    def stall(_node: object, request: dict[str, Any]) -> bool:
-        if request.get("key") != b"slow":
-            return False
-        asked.set()
-        return True
-
-    store.trouble = stall
-    with playing(store) as nodes, Client(nodes[0].endpoint, timeout=PATIENCE_S) as client:
-        main = threading.main_thread().ident
-        assert main is not None
-
-        def interrupt(*_: object) -> None:
-            raise Ctrl
-
-        former = signal.signal(signal.SIGUSR1, interrupt)
-
-        def send() -> None:
-            asked.wait()
-            signal.pthread_kill(main, signal.SIGUSR1)
-
-        thread = threading.Thread(target=send)
-        thread.start()
-        try:
-            with pytest.raises(Ctrl):
-                client.get("slow", timeout=100_000)
-        finally:
-            thread.join()
-            signal.signal(signal.SIGUSR1, former)
+def test_interrupted_wait_for_a_silent_node_delays_no_other_call(store, node):
+    with Client(node.endpoint, timeout=BOUND_S) as client, on_signal(interrupt) as send:
+        store.trouble = lambda _node, request: request.get("key") == b"slow" and not send()
+        with pytest.raises(Ctrl):
+            client.get("slow", timeout=100_000)
         assert client.get("k") is None
-
-
-async def _async_watch(client: AsyncClient) -> None:
-    async with client.watch("k", from_rev=1) as watch:
-        assert await watch.next(PATIENCE_S) is not None
-
-
-async def _async_lock(client: AsyncClient) -> None:
-    async with AsyncLock(client, "l"):
-        await asyncio.sleep(0)
-
-
-async def _async_pair(client: AsyncClient) -> None:
-    lock = AsyncLock(client, "l")
-    held = await lock.acquire(timeout=PATIENCE_S)
-    assert held is not None
-    await lock.release(held)
-
-
-ASYNC_CALLS: dict[str, Callable[[AsyncClient], Awaitable[object]]] = {
-    "get": lambda client: client.get("k"),
-    "set": lambda client: client.set("other", "w"),
-    "batch": lambda client: client.batch([Get("k"), Set("other", "w")]),
-    "session": lambda client: client.session(),
-    "watch": _async_watch,
-    "lock": _async_lock,
-    "acquire and release": _async_pair,
-}
-
-
-@pytest.mark.parametrize("call", ASYNC_CALLS.values(), ids=list(ASYNC_CALLS))
-def test_task_cancelled_at_any_point_leaves_the_client_usable(
-    call: Callable[[AsyncClient], Awaitable[object]],
-) -> None:
-    store = FakeStore()
-
-    async def main(endpoint: str) -> None:
-        async with (
-            AsyncClient(endpoint, timeout=PATIENCE_S) as client,
-            AsyncClient(endpoint, timeout=PATIENCE_S) as other,
-        ):
-            await client.set("k", "v")
-            mine = await AsyncLock(client, "mine").acquire()
-            turns, is_cancelled = 0, True
-            while is_cancelled:
-                task = asyncio.ensure_future(call(client))
-                for _ in range(turns):
-                    await asyncio.sleep(0)
-                task.cancel()
-                [result] = await asyncio.gather(task, return_exceptions=True)
-                is_cancelled = isinstance(result, asyncio.CancelledError)
-                assert is_cancelled or not isinstance(result, BaseException)
-                turns += 1
-                assert await client.get("k") == b"v"
-                async with AsyncLock(other, "l"):
-                    pass
-            assert mine is not None
-            assert not mine.lost
-            assert mine.fence.key in store.values
-
-    with playing(store) as nodes:
-        asyncio.run(main(nodes[0].endpoint))
-
-
-@pytest.mark.parametrize("name", ["set", "lock"])
-def test_exception_at_any_line_under_asyncio_leaves_the_client_usable(name: str) -> None:
-    store = FakeStore()
-
-    async def main(endpoint: str) -> None:
-        asyncio.get_running_loop().set_exception_handler(lambda *_: None)  # it would log each
-        async with (
-            AsyncClient(endpoint, timeout=PATIENCE_S) as client,
-            AsyncClient(endpoint, timeout=PATIENCE_S) as other,
-        ):
-            await client.set("k", "v")
-            mine = await AsyncLock(client, "mine").acquire()
-            number, happened = 0, True
-            while happened:
-                with Interruption(number) as interruption:
-                    await ASYNC_CALLS[name](client)
-                happened = interruption.happened
-                number += 1
-                assert await client.get("k") == b"v"
-                await client.set("other", "w")
-                async with AsyncLock(other, "l"):
-                    pass
-            assert mine is not None
-            assert not mine.lost
-            assert mine.fence.key in store.values
-            assert number > 10
-
-    with playing(store) as nodes:
-        asyncio.run(main(nodes[0].endpoint))
-
-
-def test_an_exception_at_any_line_of_the_first_write_under_asyncio_keeps_no_other_waiting() -> None:
-    """It opens the session, for which all others wait."""
-    store = FakeStore()
-
-    async def main(endpoint: str) -> None:
-        asyncio.get_running_loop().set_exception_handler(lambda *_: None)
-        happened, number = True, 0
-        while happened:
-            async with AsyncClient(endpoint, timeout=PATIENCE_S) as client:
-                with Interruption(number) as interruption:
-                    await client.session()
-                happened = interruption.happened
-                number += 1
-                await client.set("k", "v")
-                assert client.state is State.CONNECTED
-
-    with playing(store) as nodes:
-        asyncio.run(main(nodes[0].endpoint))
-
-
-def test_an_exception_while_a_silence_is_noticed_under_asyncio_keeps_no_call_waiting() -> None:
-    """The timer of a request goes off once only."""
-    store = FakeStore()
-    silent: list[object] = []
-
-    def stall(_node: object, request: dict[str, Any]) -> bool:
-        if request.get("key") != b"slow" or silent:
-            return False
-        silent.append(request)
-        return True
-
-    async def main(endpoints: list[str]) -> None:
-        asyncio.get_running_loop().set_exception_handler(lambda *_: None)
-        async with AsyncClient(endpoints, timeout=PATIENCE_S, coalesce=False) as client:
-            happened, number = True, 1  # no signal handler runs at `try:` itself
-            while happened:
-                silent.clear()
-                with Interruption(number, "_on_time") as interruption:
-                    assert await client.get("slow") is None
-                happened = interruption.happened
-                number += 1
-            assert number > 2
-
-    store.trouble = stall
-    with playing(store, 2) as nodes:
-        asyncio.run(main([node.endpoint for node in nodes]))

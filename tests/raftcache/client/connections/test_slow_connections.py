@@ -10,11 +10,9 @@ import zmq
 from raftcache.client import Unreachable
 from raftcache.client.connections import blocking_connection
 from raftcache.client.requests.response_times import Options
-from tests.support.clients import BOTH_CLIENTS, connected
+from tests.support.clients import connected
 from tests.support.fake_node import FakeNode, found, leader_at, refusal
 from tests.support.node_scripts import always, never
-
-pytestmark = pytest.mark.slow
 
 LONG_MS = 60_000
 
@@ -56,7 +54,6 @@ def wait_for_connections(client):
     client.inner._routing.options = Options(connect_ms=LONG_MS)
 
 
-@BOTH_CLIENTS
 def test_a_late_reply_ends_the_wait_for_a_connection(kind):
     def reply_late(_node, _request):
         wait_for_connections(client)
@@ -71,7 +68,6 @@ def test_a_late_reply_ends_the_wait_for_a_connection(kind):
         assert client.get("k", timeout=20) == b"v"
 
 
-@BOTH_CLIENTS
 def test_a_late_redirect_ends_the_wait_for_a_connection(kind):
     def redirect_late(_node, _request):
         wait_for_connections(client)
@@ -87,7 +83,6 @@ def test_a_late_redirect_ends_the_wait_for_a_connection(kind):
         assert client.get("k", timeout=20) == b"v"
 
 
-@BOTH_CLIENTS
 def test_all_nodes_are_connected_when_one_is_silent(kind):
     """Any of them may lead next. The second is not ready, so the third is not asked yet."""
 
@@ -106,26 +101,28 @@ def test_all_nodes_are_connected_when_one_is_silent(kind):
         assert client.get("k", timeout=20) == b"v"
 
 
-@BOTH_CLIENTS
 def test_a_connection_may_take_longer_than_one_attempt(kind):
     with Distant() as distant, FakeNode(never) as silent, connected(kind, silent) as client:
         client.inner._routing.endpoints = (distant.endpoint,)
         client.inner._routing.options = Options(connect_ms=1)
         with pytest.raises(Unreachable):
-            client.get("k", timeout=0.5)
+            client.get("k", timeout=0.2)
 
         assert distant.connections() == 1
 
 
-@BOTH_CLIENTS
 def test_a_connection_that_never_becomes_ready_is_replaced(kind, monkeypatch):
     monkeypatch.setattr(blocking_connection, "_READY_MS", 0)
     with Distant() as distant, FakeNode(never) as silent, connected(kind, silent) as client:
         client.inner._routing.endpoints = (distant.endpoint,)
         client.inner._routing.options = Options(connect_ms=1)
-        while distant.connections() < 2:
+
+        def has_connected_again():
             with pytest.raises(Unreachable):
                 client.get("k", timeout=0.1)
+            return distant.connections() >= 2
+
+        client.until(has_connected_again)
 
 
 def test_a_connection_to_an_unreachable_host_ends(monkeypatch):

@@ -10,14 +10,9 @@ import pytest
 from raftcache.client import Client, OutcomeUnknown, Unreachable
 from raftcache.client.connections import driver_pool
 from raftcache.client.requests.sessions import WINDOW
-from tests.support.clients import playing
+from tests.support.clients import serving
 from tests.support.fake_node import FakeNode, Request
 from tests.support.fake_store import FakeStore
-
-
-@pytest.fixture
-def store() -> FakeStore:
-    return FakeStore()
 
 
 class Stall:
@@ -36,7 +31,7 @@ class Stall:
 
 @contextmanager
 def stuck(call: Callable[[], object]) -> Iterator[None]:
-    """Let a thread make a call that ends only when the client is closed."""
+    """Make a call in another thread that ends only when the client is closed."""
 
     def work() -> None:
         with pytest.raises((ValueError, OutcomeUnknown), match="closed"):
@@ -49,10 +44,9 @@ def stuck(call: Callable[[], object]) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("main", [True, False])
-def test_stalled_call_does_not_block_other_threads(store: FakeStore, *, main: bool) -> None:
-    """It may wait for five seconds, and every request to the web service with it."""
+def test_stalled_call_does_not_block_other_threads(store, main):
     stall = Stall(store)
-    with playing(store) as nodes:
+    with serving(store) as nodes:
         client = Client([nodes[0].endpoint], timeout=60)
         with stuck(lambda: client.set("slow", "v", timeout=1_000)):
             stall.asked.wait()
@@ -68,8 +62,8 @@ def test_stalled_call_does_not_block_other_threads(store: FakeStore, *, main: bo
     assert store.ops().count("session_close") == 1
 
 
-def test_many_threads_open_one_session_and_lose_no_write(store: FakeStore) -> None:
-    with playing(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
+def test_many_threads_open_one_session_and_lose_no_write(store):
+    with serving(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
         with ThreadPoolExecutor(16) as pool:
             for done in [pool.submit(client.incr, "n") for _ in range(400)]:
                 done.result()
@@ -79,9 +73,9 @@ def test_many_threads_open_one_session_and_lose_no_write(store: FakeStore) -> No
     assert store.ops().count("session_open") == 1
 
 
-def test_a_write_waits_if_an_old_one_blocks_the_numbers(store: FakeStore) -> None:
+def test_a_write_waits_if_an_old_one_blocks_the_numbers(store):
     stall = Stall(store)
-    with playing(store) as nodes:
+    with serving(store) as nodes:
         client = Client([nodes[0].endpoint], timeout=60)
         with stuck(lambda: client.set("slow", "v", timeout=1_000)):
             stall.asked.wait()
@@ -93,12 +87,10 @@ def test_a_write_waits_if_an_old_one_blocks_the_numbers(store: FakeStore) -> Non
             client.close()
 
 
-def test_more_threads_than_connections_share_one(
-    store: FakeStore, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_more_threads_than_connections_share_one(store, monkeypatch):
     monkeypatch.setattr(driver_pool, "DRIVERS_MAX", 1)
     stall = Stall(store)
-    with playing(store) as nodes:
+    with serving(store) as nodes:
         client = Client([nodes[0].endpoint], timeout=60)
         with stuck(lambda: client.get("slow", timeout=1_000)):
             stall.asked.wait()
@@ -109,9 +101,9 @@ def test_more_threads_than_connections_share_one(
     assert store.values[b"n"] == b"40"
 
 
-def test_a_destructor_in_the_midst_of_a_call_is_refused(store: FakeStore) -> None:
+def test_a_destructor_in_the_midst_of_a_call_is_refused(store):
     """It would wait for a lock that its own thread holds."""
-    with playing(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
+    with serving(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
         with ThreadPoolExecutor(1) as pool, pytest.raises(RuntimeError, match="destructor"):
             pool.submit(client._do, lambda _driver: client.get("k"), 1e15).result()
         assert client.get("k") is None

@@ -1,4 +1,4 @@
-"""Clients that are dropped and not closed: nothing hangs, nothing is left, and a warning tells."""
+"""Clients that are dropped without being closed release everything, with a warning."""
 
 import asyncio
 import gc
@@ -6,34 +6,26 @@ import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-import pytest
-
 from raftcache.client import AsyncClient, Client
-from tests.support.clients import playing
-from tests.support.fake_store import FakeStore
+from tests.support.clients import serving
 from tests.support.node_scripts import assert_nothing_is_left, what_is_open
-
-
-@pytest.fixture
-def store() -> FakeStore:
-    return FakeStore()
 
 
 @contextmanager
 def nothing_left(*, warned: bool = True) -> Iterator[None]:
-    """See that what was opened is closed once it is garbage."""
+    """Assert that everything opened in the block is closed when it is collected."""
     gc.collect()
     before = what_is_open()
-    with warnings.catch_warnings(record=True) as told:
+    with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
         yield
         gc.collect()
     assert_nothing_is_left(before)
-    assert any("dropped without close()" in str(one.message) for one in told) is warned
+    assert any("dropped without close()" in str(one.message) for one in caught) is warned
 
 
-def test_garbage_collected_client_closes_itself(store: FakeStore) -> None:
-    """In a circle, as objects of programs are: then the whole of it goes at once."""
+def test_garbage_collected_client_closes_itself(store):
+    """The client is part of a reference cycle, so it is collected together with its sockets."""
 
     class Service:
         def __init__(self, endpoint: str) -> None:
@@ -41,21 +33,20 @@ def test_garbage_collected_client_closes_itself(store: FakeStore) -> None:
             self.watch = self.cache.watch("k", from_rev=1)
             self.me = self
 
-    with playing(store) as nodes, nothing_left():
+    with serving(store) as nodes, nothing_left():
         service = Service(nodes[0].endpoint)
         service.cache.set("k", "v")
         assert service.watch.next(30) is not None
         del service
 
 
-def test_an_async_client_that_outlived_its_loop_closes_itself(store: FakeStore) -> None:
-    """`asyncio.run` ends, nobody closed the client: the collector must not wait for ever."""
-    with playing(store) as nodes, nothing_left():
+def test_an_async_client_that_outlived_its_loop_closes_itself(store):
+    with serving(store) as nodes, nothing_left():
         asyncio.run(_use(AsyncClient([nodes[0].endpoint])))
 
 
-def test_an_async_client_may_be_closed_after_its_loop(store: FakeStore) -> None:
-    with playing(store) as nodes, nothing_left(warned=False):
+def test_an_async_client_may_be_closed_after_its_loop(store):
+    with serving(store) as nodes, nothing_left(warned=False):
         client = AsyncClient([nodes[0].endpoint])
 
         asyncio.run(_use(client))

@@ -1,4 +1,4 @@
-"""Jobs run one at a time: in the worker, or in the thread that wants them."""
+"""Jobs run one at a time, in the worker or in the calling thread."""
 
 import threading
 import time
@@ -11,6 +11,7 @@ import pytest
 from raftcache.client.connections.blocking_transport import Interrupted, now_ms
 from raftcache.client.connections.worker import Worker
 from raftcache.errors import Unreachable
+from tests.support.waiting import wait_until
 
 PATIENCE_MS = 60_000
 
@@ -28,7 +29,7 @@ def in_thread(pool: ThreadPoolExecutor, worker: Worker, work: Callable[[], objec
     return pool.submit(worker.do, work, deadline_ms()).result()
 
 
-def test_only_the_main_thread_needs_the_worker(worker: Worker) -> None:
+def test_only_the_main_thread_needs_the_worker(worker):
     """Because signal handlers run there."""
     with ThreadPoolExecutor(1) as pool:
         assert in_thread(pool, worker, get_ident) == pool.submit(get_ident).result()
@@ -38,9 +39,9 @@ def test_only_the_main_thread_needs_the_worker(worker: Worker) -> None:
     worker.stop(lambda: None)
 
 
-def test_jobs_of_many_threads_run_one_at_a_time(worker: Worker) -> None:
-    running: list[int] = []
-    most: list[int] = []
+def test_jobs_of_many_threads_run_one_at_a_time(worker):
+    running = []
+    most = []
 
     def work() -> None:
         running.append(1)
@@ -63,7 +64,7 @@ def test_jobs_of_many_threads_run_one_at_a_time(worker: Worker) -> None:
     assert len(most) == 1_000
 
 
-def test_a_busy_thread_does_not_keep_the_others_waiting(worker: Worker) -> None:
+def test_a_busy_thread_does_not_keep_the_others_waiting(worker):
     is_over = threading.Event()
 
     def work_on() -> None:
@@ -81,7 +82,7 @@ def test_a_busy_thread_does_not_keep_the_others_waiting(worker: Worker) -> None:
     worker.stop(lambda: None)
 
 
-def test_the_wait_for_a_job_of_another_thread_ends_by_the_deadline(worker: Worker) -> None:
+def test_the_wait_for_a_job_of_another_thread_ends_by_the_deadline(worker):
     began, may_end = threading.Event(), threading.Event()
 
     def work() -> None:
@@ -98,15 +99,13 @@ def test_the_wait_for_a_job_of_another_thread_ends_by_the_deadline(worker: Worke
     worker.stop(lambda: None)
 
 
-def test_stopping_ends_the_job_of_another_thread_first(worker: Worker) -> None:
-    """What the job uses is closed afterwards, and no later job begins."""
+def test_stopping_ends_the_job_of_another_thread_first(worker):
     began = threading.Event()
-    events: list[str] = []
+    events = []
 
     def work() -> None:
         began.set()
-        while worker.is_wanted:
-            time.sleep(0.001)
+        wait_until(lambda: not worker.is_wanted)
         events.append("job")
 
     with ThreadPoolExecutor(1) as pool:
@@ -120,8 +119,8 @@ def test_stopping_ends_the_job_of_another_thread_first(worker: Worker) -> None:
     assert events == ["job", "last"]
 
 
-def test_a_job_that_needs_the_worker_again_is_refused(worker: Worker) -> None:
-    """A destructor may run in the middle of it. Waiting would never end."""
+def test_a_job_that_needs_the_worker_again_is_refused(worker):
+    """A destructor can run during a job, and would wait forever."""
     with ThreadPoolExecutor(1) as pool, pytest.raises(RuntimeError, match="destructor"):
         in_thread(pool, worker, lambda: worker.do(lambda: None, deadline_ms()))
     worker.stop(lambda: None)

@@ -1,4 +1,4 @@
-"""Near caches of both clients, with a real cluster."""
+"""Near caches of both clients, with the real server."""
 
 import asyncio
 import copy
@@ -9,7 +9,6 @@ import os
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 
 import pytest
 
@@ -25,24 +24,37 @@ from raftcache.client import (
     recipes,
 )
 from raftcache.client.near import background, reads
-from tests.raftcache.client.test_forks import fork_in_c
-from tests.support.clients import BOTH_CLIENTS, Face
+from tests.raftcache.client.forking import fork_in_c, in_child
+from tests.support.fake_node import refusal
+from tests.support.memory_node import MemoryNode
+from tests.support.waiting import BOUND_S
 
-pytest_plugins = ["orchestrator.testing"]
-pytestmark = [pytest.mark.processes, pytest.mark.raft_cluster(nodes=1)]
-
+BLOCKING = pytest.mark.parametrize(("kind", "variant"), [("sync", "namespace")])
 LONG = 600
 NOWHERE = "tcp://127.0.0.1:1"
 
 
 @pytest.fixture(autouse=True)
-def patient(monkeypatch):
+def _patient(monkeypatch):
     monkeypatch.setattr(reads, "CATCH_UP_S", 60)
 
 
 @pytest.fixture
-def other(raft_cluster):
-    return raft_cluster.client(timeout=60)
+def node():
+    with MemoryNode() as made:
+        yield made
+
+
+@pytest.fixture
+def other(node):
+    """Another client of the same keys."""
+    with Client(node.endpoint, timeout=BOUND_S) as client:
+        yield client
+
+
+@pytest.fixture
+def writer(other, variant):
+    return other if variant == "plain" else other.namespace("shop/")
 
 
 @pytest.fixture
@@ -51,20 +63,9 @@ def unwatched(monkeypatch):
     monkeypatch.setattr(background._Thread, "wake", lambda _self: None)
 
 
-@contextmanager
-def opened(kind, cluster, codec="bytes", **options):
-    """Return a near cache of ``p/`` and its client, both with blocking methods."""
-    options = {"max_age": LONG, **options}
-    if kind == "sync":
-        with Client(cluster.endpoints, timeout=60, codec=codec) as client:
-            yield Face(NearCache(client, "p/", **options), None), Face(client, None)
-        return
-    with asyncio.Runner() as runner:
-        client, loop = AsyncClient(cluster.endpoints, timeout=60, codec=codec), runner.get_loop()
-        try:
-            yield Face(AsyncNearCache(client, "p/", **options), loop), Face(client, loop)
-        finally:
-            runner.run(client.close())
+def near_cache(client, prefix="p/", **options):
+    kind = AsyncNearCache if client.loop else NearCache
+    return client.wrap(kind(client.inner, prefix, **{"max_age": LONG, **options}))
 
 
 def threads():
@@ -73,27 +74,28 @@ def threads():
 
 def hit(near, key):
     """Return the value of a key once it is read from memory."""
-    while True:
+
+    def read():
         before, value = near.stats().hits, near.get(key)
-        if near.stats().hits > before:
-            return value
+        return near.stats().hits > before and [value]
+
+    return near.until(read)[0]
 
 
-@BOTH_CLIENTS
-def test_repeated_reads_come_from_memory_and_follow_changes(kind, raft_cluster, other):
-    other.set("p/a", "1")
-    with opened(kind, raft_cluster) as (near, _):
-        assert [near.get("p/a"), near.get(b"p/a"), near.get("p/b")] == [b"1", b"1", None]
-        assert near.get("p/b", "default") == near.get("p/c", default="default") == "default"
-        assert (near.stats().hits, near.stats().misses, near.stats().entries) == (2, 3, 3)
+def test_repeated_reads_come_from_memory_and_follow_changes(client, writer):
+    writer.set("p/a", "1")
+    near = near_cache(client)
+    assert [near.get("p/a"), near.get(b"p/a"), near.get("p/b")] == [b"1", b"1", None]
+    assert near.get("p/b", "default") == near.get("p/c", default="default") == "default"
+    assert (near.stats().hits, near.stats().misses, near.stats().entries) == (2, 3, 3)
 
-        other.set("p/a", "2")
-        near.until(lambda: near.get("p/a") == b"2")
-        other.delete("p/a")
-        near.until(lambda: near.get("p/a") is None)
-        assert near.stats().misses == 3
-        other.set("p/b", "")
-        near.until(lambda: near.get("p/b", "default") == b"")
+    writer.set("p/a", "2")
+    near.until(lambda: near.get("p/a") == b"2")
+    writer.delete("p/a")
+    near.until(lambda: near.get("p/a") is None)
+    assert near.stats().misses == 3
+    writer.set("p/b", "")
+    near.until(lambda: near.get("p/b", "default") == b"")
 
 
 WRITES = {
@@ -116,63 +118,66 @@ WRITES = {
 }
 
 
-@BOTH_CLIENTS
-def test_each_write_is_seen_at_once(kind, raft_cluster, other, unwatched):
-    with opened(kind, raft_cluster) as (near, _):
-        methods = {name for name in dir(type(near.inner)) if not name.startswith("_")}
-        assert methods == {*WRITES, "get", "load", "stats", "close"}
-        for write, expected in WRITES.values():
-            near.set("p/a", "1")
-            assert hit(near, "p/a") == b"1"
-            write(near)
-            assert near.get("p/a") == expected
+def test_each_write_is_seen_at_once(client, writer, unwatched):
+    near = near_cache(client)
+    methods = {name for name in dir(type(near.inner)) if not name.startswith("_")}
+    assert methods == {*WRITES, "get", "load", "stats", "close"}
+    for write, expected in WRITES.values():
+        near.set("p/a", "1")
+        assert hit(near, "p/a") == b"1"
+        write(near)
+        assert near.get("p/a") == expected
 
-        hit(near, "p/a")
-        other.set("p/a", "theirs")
-        with pytest.raises(Conflict):
-            near.set("p/a", "3", if_value="2")
-        assert near.get("p/a") == b"theirs"
-
-
-@BOTH_CLIENTS
-def test_callers_get_values_of_their_own(kind, raft_cluster, other):
-    other.batch([Set("p/list", "[1]"), Set("p/null", "null"), Set("p/bad", "{")])
-    with opened(kind, raft_cluster, "json") as (near, _):
-        for _ in range(3):
-            value = near.get("p/list")
-            assert value == [1]
-            value.append(2)
-            assert near.get("p/null", "default") is None
-            with pytest.raises(Undecodable):
-                near.get("p/bad")
+    hit(near, "p/a")
+    writer.set("p/a", "theirs")
+    with pytest.raises(Conflict):
+        near.set("p/a", "3", if_value="2")
+    assert near.get("p/a") == b"theirs"
 
 
-@BOTH_CLIENTS
-def test_load_fills_all_keys_also_beyond_the_size_of_a_reply(kind, raft_cluster, other):
+def test_callers_get_values_of_their_own(connect, writer):
+    writer.batch([Set("p/list", "[1]"), Set("p/null", "null"), Set("p/bad", "{")])
+    client = connect(codec="json")
+    near = near_cache(client)
+    for _ in range(3):
+        value = near.get("p/list")
+        assert value == [1]
+        value.append(2)
+        assert near.get("p/null", "default") is None
+        with pytest.raises(Undecodable):
+            near.get("p/bad")
+
+
+@pytest.mark.parametrize("variant", ["plain"])
+def test_load_fills_all_keys_also_beyond_the_size_of_a_reply(client, writer):
     values = {b"p/%d" % n: b"x" * (2**20 if n < 6 else 1) for n in range(1_100)}
-    with other.pipeline() as pipe:
+    with writer.pipeline() as pipe:
         for key, value in values.items():
             pipe.set(key, value)
-    with opened(kind, raft_cluster) as (near, _):
-        near.load()
-        assert all(near.get(key) == value for key, value in values.items())
-        assert near.stats().misses == 0
-    with opened(kind, raft_cluster, max_entries=10) as (near, _):
-        near.load()
-        assert near.stats().entries == 10
+    near = near_cache(client)
+    near.load()
+    assert all(near.get(key) == value for key, value in values.items())
+    assert near.stats().misses == 0
+    near = near_cache(client, max_entries=10)
+    near.load()
+    assert near.stats().entries == 10
 
 
-def test_expired_key_disappears(raft_cluster, other):
-    with opened("sync", raft_cluster) as (near, _):
-        other.set("p/a", "1", ttl=LONG)
-        assert hit(near, "p/a") == b"1"
-        other.expire("p/a", 0.01)
-        near.until(lambda: near.get("p/a") is None)
+@BLOCKING
+def test_expired_key_disappears(client, writer):
+    near = near_cache(client)
+    writer.set("p/a", "1", ttl=LONG)
+    assert hit(near, "p/a") == b"1"
+    writer.expire("p/a", 0.01)
+    near.until(lambda: near.get("p/a") is None)
 
 
-def test_reads_from_memory_reach_the_cluster_as_reads(raft_cluster, other, monkeypatch):
+@BLOCKING
+def test_reads_from_memory_reach_the_cluster_as_reads(client, writer, monkeypatch):
     """So they restart a sliding time to live, and count as use for eviction."""
-    other.batch([Set("p/hot", "1"), Set("p/cold", "1"), Set("p/cart", "1", ttl=LONG, sliding=True)])
+    writer.batch(
+        [Set("p/hot", "1"), Set("p/cold", "1"), Set("p/cart", "1", ttl=LONG, sliding=True)]
+    )
     sent, send = [], background._Thread._send_step
 
     def note(self, step):
@@ -181,14 +186,15 @@ def test_reads_from_memory_reach_the_cluster_as_reads(raft_cluster, other, monke
         return reply
 
     monkeypatch.setattr(background._Thread, "_send_step", note)
-    with opened("sync", raft_cluster) as (near, _):
-        near.load()
-        near.until(lambda: near.get("p/hot") and near.get("p/cart") and b"p/hot" in sent)
-        near.until(lambda: b"p/cart" in sent)
-    assert b"p/cold" not in sent
+    near = near_cache(client)
+    near.load()
+    near.until(lambda: near.get("p/hot") and near.get("p/cart") and b"shop/p/hot" in sent)
+    near.until(lambda: b"shop/p/cart" in sent)
+    assert b"shop/p/cold" not in sent
 
 
-def test_only_the_watch_continues_while_nobody_reads(raft_cluster, monkeypatch):
+@BLOCKING
+def test_only_the_watch_continues_while_nobody_reads(client, monkeypatch):
     ops, send = [], background._Thread._send_step
 
     def note(self, step):
@@ -196,27 +202,28 @@ def test_only_the_watch_continues_while_nobody_reads(raft_cluster, monkeypatch):
         return send(self, step)
 
     monkeypatch.setattr(background._Thread, "_send_step", note)
-    monkeypatch.setattr(background, "HOLD_MS", 200)
-    with opened("sync", raft_cluster, max_age=0.25) as (near, _):
-        near.until(lambda: near.get("p/a") or "range" in ops)
-        near.until(lambda: ops[-4:] == ["held"] * 4)
+    monkeypatch.setattr(background, "HOLD_MS", 20)
+    near = near_cache(client, max_age=0.025)
+    near.until(lambda: near.get("p/a") or "range" in ops)
+    near.until(lambda: ops[-4:] == ["held"] * 4)
 
 
-@BOTH_CLIENTS
-def test_read_fails_without_a_proof_and_recovers(kind, raft_cluster, other):
-    other.set("p/a", "1")
-    with opened(kind, raft_cluster, max_age=0.05) as (near, _):
-        assert near.get("p/a") == b"1"
-        raft_cluster.pause("all")
-        near.wait(0.05)
-        with pytest.raises(RequestError):
-            near.get("p/a", timeout=0.1)
-        raft_cluster.resume()
-        assert near.get("p/a") == b"1"
+@pytest.mark.parametrize("variant", ["plain"])
+def test_read_fails_without_a_proof_and_recovers(client, node, writer):
+    writer.set("p/a", "1")
+    near = near_cache(client, max_age=0.05)
+    assert near.get("p/a") == b"1"
+    node.edit = lambda _request, _reply: refusal("no_leader")
+    near.wait(0.05)
+    with pytest.raises(RequestError):
+        near.get("p/a", timeout=0.1)
+    node.edit = lambda _request, reply: reply
+    assert near.get("p/a") == b"1"
 
 
-def test_threads_never_read_an_older_state_than_before(raft_cluster, other):
-    other.txn(then=[Set("p/a", "0"), Set("p/b", "0")])
+@BLOCKING
+def test_threads_never_read_an_older_state_than_before(client, writer):
+    writer.txn(then=[Set("p/a", "0"), Set("p/b", "0")])
 
     def read(near):
         last = 0
@@ -227,10 +234,11 @@ def test_threads_never_read_an_older_state_than_before(raft_cluster, other):
                 last = value
             time.sleep(0.0005)
 
-    with opened("sync", raft_cluster, max_entries=2) as (near, _), ThreadPoolExecutor() as pool:
+    near = near_cache(client, max_entries=2)
+    with ThreadPoolExecutor() as pool:
         readers = [pool.submit(read, near.inner) for _ in range(4)]
         for number in range(1, 51):
-            other.txn(then=[Set("p/a", str(number)), Set("p/b", str(number))])
+            writer.txn(then=[Set("p/a", str(number)), Set("p/b", str(number))])
             near.get(f"p/{number}")
         for reader in readers:
             reader.result()
@@ -238,36 +246,33 @@ def test_threads_never_read_an_older_state_than_before(raft_cluster, other):
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 @pytest.mark.parametrize("fork", [os.fork, fork_in_c], ids=["python", "c"])
-def test_child_process_has_entries_and_a_watch_of_its_own(fork, raft_cluster, other, monkeypatch):
-    other.set("p/a", "1")
-    with opened("sync", raft_cluster) as (near, client):
-        with monkeypatch.context() as patch:
-            patch.setattr(background._Thread, "wake", lambda _self: None)
-            hit(near, "p/a")
-        other.set("p/a", "2")
-        pid = fork()
-        if pid == 0:
-            try:
-                assert (near.get("p/a"), near.stats().hits) == (b"2", 0)
-                client.set("p/a", "3")
-                near.until(lambda: near.get("p/a") == b"3")
-                os._exit(0)
-            finally:
-                os._exit(1)
-        assert os.waitpid(pid, 0)[1] == 0
-
-
-@BOTH_CLIENTS
-@pytest.mark.parametrize("closed", ["near cache", "client"])
-def test_closing_ends_the_threads_and_the_reads(kind, closed, raft_cluster):
-    before = threads()
-    with opened(kind, raft_cluster) as (near, client):
-        assert threads() <= before
+@BLOCKING
+def test_child_process_has_entries_and_a_watch_of_its_own(fork, client, writer, monkeypatch):
+    writer.set("p/a", "1")
+    near = near_cache(client)
+    with monkeypatch.context() as patch:
+        patch.setattr(background._Thread, "wake", lambda _self: None)
         hit(near, "p/a")
-        (client if closed == "client" else near).close()
-        assert threads() <= before
-        with pytest.raises(ValueError, match="is closed"):
-            near.get("p/a")
+    writer.set("p/a", "2")
+
+    def work():
+        assert (near.get("p/a"), near.stats().hits) == (b"2", 0)
+        client.set("p/a", "3")
+        near.until(lambda: near.get("p/a") == b"3")
+
+    in_child(fork, work)
+
+
+@pytest.mark.parametrize("closed", ["near cache", "client"])
+def test_closing_ends_the_threads_and_the_reads(closed, client):
+    before = threads()
+    near = near_cache(client)
+    assert threads() <= before
+    hit(near, "p/a")
+    (client.wrap(client._root) if closed == "client" else near).close()
+    assert threads() <= before
+    with pytest.raises(ValueError, match="is closed"):
+        near.get("p/a")
 
 
 def test_dropped_near_cache_ends_its_threads(other):
@@ -278,8 +283,8 @@ def test_dropped_near_cache_ends_its_threads(other):
         thread.join()
 
 
-def test_near_cache_continues_when_its_client_opens_again_in_another_loop(raft_cluster, other):
-    client = AsyncClient(raft_cluster.endpoints, timeout=60)
+def test_near_cache_continues_when_its_client_opens_again_in_another_loop(node, other):
+    client = AsyncClient(node.endpoint, timeout=60)
     near = AsyncNearCache(client, "p/", max_age=LONG)
 
     async def read():
@@ -292,49 +297,34 @@ def test_near_cache_continues_when_its_client_opens_again_in_another_loop(raft_c
     assert near.stats().hits == 2
 
 
-def decorate(kind, client, function, **options):
-    options |= {"ttl": LONG, "patience": 60, "key": str}
-    if kind == "sync":
-        return recipes.cached(client.inner, **options)(function)
-
-    async def awaited(argument):
-        return function(argument)
-
-    return recipes.async_cached(client.inner, **options)(awaited)
-
-
-@BOTH_CLIENTS
-def test_cached_function_answers_from_memory_until_it_is_invalidated(kind, raft_cluster, other):
+def test_cached_function_answers_from_memory_until_it_is_invalidated(client, writer):
     calls = []
 
     def compute(argument):
         calls.append(argument)
         return [len(calls)]
 
-    with opened(kind, raft_cluster) as (face, client):
-        near = type(face.inner)(client.inner, "cached/", max_age=LONG)
-        function = decorate(kind, client, compute, near=near)
-        client.until(lambda: client.run(function(1)).pop() == 1 and near.stats().hits > 3)
-        misses = near.stats().misses
-        assert (client.run(function(1)), near.stats().misses) == ([1], misses)
+    near = near_cache(client, "cached/")
+    function = client.cached(compute, key=str, near=near.inner)
+    client.until(lambda: function(1).pop() == 1 and near.stats().hits > 3)
+    misses = near.stats().misses
+    assert (function(1), near.stats().misses) == ([1], misses)
 
-        client.run(function.invalidate(1))
-        assert client.run(function(1)) == [2]
-        other.delete_range("cached/")
-        client.until(lambda: client.run(function(1)) == [3])
+    function.invalidate(1)
+    assert function(1) == [2]
+    writer.delete_range("cached/")
+    client.until(lambda: function(1) == [3])
 
 
-@BOTH_CLIENTS
-def test_cached_function_does_not_return_a_stale_result_from_memory(kind, raft_cluster, other):
+def test_cached_function_does_not_return_a_stale_result_from_memory(client, writer):
     results = iter(range(10))
-    with opened(kind, raft_cluster) as (_, client):
-        before = threads()
-        function = decorate(kind, client, lambda _: next(results), near=True, stale=10 * LONG)
-        assert client.run(function(1)) == 0
-        assert threads() - before
-        for key in other.keys("cached/"):
-            other.set(key, b"\0", ttl=9 * LONG)
-        client.until(lambda: client.run(function(1)) == 1)
+    before = threads()
+    function = client.cached(lambda _: next(results), key=str, near=True, stale=10 * LONG)
+    assert function(1) == 0
+    assert threads() - before
+    for key in writer.keys("cached/"):
+        writer.set(key, b"\0", ttl=9 * LONG)
+    client.until(lambda: function(1) == 1)
 
 
 @pytest.mark.parametrize(

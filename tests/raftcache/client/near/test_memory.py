@@ -9,6 +9,7 @@ from raftcache.client import Timeout, forks
 from raftcache.client.near import reads
 from raftcache.client.near.memory import ENTRY_BYTES, IDLE_S, ROUND_S, Memory
 from raftcache.client.requests import codec
+from tests.support.effort import scaled
 from tests.support.fake_store import FakeStore
 
 ASKS = "asks the cluster"
@@ -340,7 +341,7 @@ def test_proof_is_renewed_before_it_ends():
     assert world.memory.next_round() == ([], True)
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(scaled(20)))
 def test_guarantees_hold_in_random_interleavings(seed):  # noqa: C901 - one branch per action
     """Reads, polls and renewals overlap with writes of others, own writes and lost histories."""
     chance, world, keys = random.Random(seed), World(max_entries=3), [A, B, b"p/c", b"p/d"]

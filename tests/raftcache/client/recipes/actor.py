@@ -1,4 +1,4 @@
-"""A program that takes the steps of a recipe, one at a time, against a store in memory."""
+"""Runs the steps of a recipe one at a time against a fake store."""
 
 from collections.abc import Callable, Generator
 from typing import Any
@@ -17,7 +17,7 @@ FOR_EVER_MS = 1e15
 
 
 class Actor:
-    """One program that takes the steps of a recipe, whenever it is let."""
+    """A client that performs a step only when the test says so."""
 
     def __init__(self, store: FakeStore, steps: Callable[[], Generator[Step, Any, Any]]) -> None:
         self.store = store

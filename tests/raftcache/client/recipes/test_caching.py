@@ -1,26 +1,21 @@
-"""What ``@cached`` keeps and who computes it: step by step, in any order, in memory."""
+"""The steps of ``@cached`` in any order, against a fake store."""
 
 import random
 from typing import Any
 
 import pytest
 
-from raftcache.client import Client, Conflict
+from raftcache.client import Client
 from raftcache.client.recipes import outages
 from raftcache.client.recipes.caching import ATTEMPTS, Caching, Found, cached
-from raftcache.client.requests import codec
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.specs import RequestSpec
-from raftcache.errors import NoSpace, OutcomeUnknown, OverQuota, RequestError, TooLarge, Unreachable
+from raftcache.errors import NoSpace, OutcomeUnknown, OverQuota, TooLarge, Unreachable
+from tests.support.effort import scaled
 from tests.support.fake_node import refusal
 from tests.support.fake_store import FakeStore
 
 from .actor import Actor
-
-
-@pytest.fixture
-def store() -> FakeStore:
-    return FakeStore()
 
 
 class NoCluster:
@@ -35,7 +30,7 @@ class NoCluster:
 
 
 class KnownOutage:
-    """An outage that does not end, and asks nobody."""
+    """An outage that never ends, because it does not probe the cluster."""
 
     is_known = is_closed = False
     answers = 0
@@ -57,11 +52,11 @@ def caching(function: Any = slow, **options: Any) -> Caching:
     return cache
 
 
-def test_one_caller_computes_while_the_others_wait_for_its_result(store: FakeStore) -> None:
+def test_one_caller_computes_while_the_others_wait_for_its_result(store):
     cache = caching()
     key = cache.key_of((1,), {})
-    first = Actor(store, lambda: cache.look_up(key))
-    second = Actor(store, lambda: cache.look_up(key))
+    first = Actor(store, lambda: cache.look_up(key, []))
+    second = Actor(store, lambda: cache.look_up(key, []))
     found = first.run()
     assert found.value is None
     assert found.claim is not None
@@ -73,11 +68,11 @@ def test_one_caller_computes_while_the_others_wait_for_its_result(store: FakeSto
     assert set(store.values) == {key}
 
 
-@pytest.mark.parametrize("seed", range(60))
-def test_in_any_order_a_result_is_computed_once(seed: int, store: FakeStore) -> None:
+@pytest.mark.parametrize("seed", range(scaled(60)))
+def test_in_any_order_a_result_is_computed_once(seed, store):
     chance, cache = random.Random(seed), caching()
-    computed: list[Actor] = []
-    actors = [Actor(store, lambda: cache.look_up(b"k")) for _ in range(5)]
+    computed = []
+    actors = [Actor(store, lambda: cache.look_up(b"k", [])) for _ in range(5)]
 
     while able := [actor for actor in actors if actor.may_go_on]:
         actor = chance.choice(able)
@@ -86,7 +81,7 @@ def test_in_any_order_a_result_is_computed_once(seed: int, store: FakeStore) -> 
         if actor.done and isinstance(found, Found) and found.value is None:
             computed.append(actor)
             actor.result = None
-            actor.begin_again(lambda found=found: cache.end(found, b"k", b"5"))  # type: ignore[misc]
+            actor.begin_again(lambda found=found: cache.end(found, b"k", b"5"))
 
     assert len(computed) == 1
     assert all(actor.done and actor.error is None for actor in actors)
@@ -94,7 +89,7 @@ def test_in_any_order_a_result_is_computed_once(seed: int, store: FakeStore) -> 
 
 
 def waiters(store, cache, count=3):
-    actors = [Actor(store, lambda: cache.look_up(b"k")) for _ in range(count)]
+    actors = [Actor(store, lambda: cache.look_up(b"k", [])) for _ in range(count)]
     assert [actor.run() for actor in actors] == [None] * count
     return actors
 
@@ -164,15 +159,15 @@ def test_a_waiter_continues_its_watch_after_the_history_was_compacted(store):
 @pytest.mark.parametrize("operation", ["get", "set", "batch"])
 def test_a_timeout_while_other_calls_are_answered_is_no_outage(store, operation, timeouts):
     """Many threads that open their connections at once delay each other."""
-    cache, errors = caching(), [Unreachable("as told")] * timeouts
+    cache, errors = caching(), [Unreachable("as scripted")] * timeouts
 
     def fail(request):
         if request["op"] != operation or not errors:
             return None
-        Actor(store, lambda: cache.look_up(b"other")).run()
+        Actor(store, lambda: cache.look_up(b"other", [])).run()
         return errors.pop()
 
-    worker = Actor(store, lambda: cache.look_up(b"k"))
+    worker = Actor(store, lambda: cache.look_up(b"k", []))
     worker.fails = fail
     found = worker.run()
     if found.claim is not None:
@@ -188,8 +183,8 @@ def test_a_waiter_keeps_waiting_while_other_calls_are_answered(store):
     [waiter] = waiters(store, cache, 1)
 
     def fail(_request):
-        Actor(store, lambda: cache.look_up(b"other")).run()
-        return Unreachable("as told")
+        Actor(store, lambda: cache.look_up(b"other", [])).run()
+        return Unreachable("as scripted")
 
     waiter.fails = fail
     for _ in range(4 * ATTEMPTS):
@@ -200,27 +195,27 @@ def test_a_waiter_keeps_waiting_while_other_calls_are_answered(store):
 
 def test_a_call_whose_own_read_was_answered_still_notices_an_outage(store):
     cache = caching()
-    actor = Actor(store, lambda: cache.look_up(b"k"))
-    actor.fails = lambda request: Unreachable("as told") if request["op"] == "set" else None
+    actor = Actor(store, lambda: cache.look_up(b"k", []))
+    actor.fails = lambda request: Unreachable("as scripted") if request["op"] == "set" else None
 
     assert actor.run() == Found(None)
     assert cache._outage.is_known
 
 
 @pytest.mark.parametrize("kept", [b"\xa3old", b"\xc1"])
-def test_cached_value_of_another_type_is_recomputed(kept: bytes, store: FakeStore) -> None:
+def test_cached_value_of_another_type_is_recomputed(kept, store):
     cache = caching()
     store._apply({"op": "set", "key": b"k", "value": kept})
-    actor = Actor(store, lambda: cache.look_up(b"k"))
+    actor = Actor(store, lambda: cache.look_up(b"k", []))
 
     found = actor.run()
     assert found.value is None
     assert found.claim is not None
     actor.begin_again(lambda: cache.end(found, b"k", cache.encode(5))).run()
-    assert Actor(store, lambda: cache.look_up(b"k")).run() == Found(cache.encode(5))
+    assert Actor(store, lambda: cache.look_up(b"k", [])).run() == Found(cache.encode(5))
 
 
-def test_a_coroutine_function_needs_the_other_decorator() -> None:
+def test_a_coroutine_function_needs_the_other_decorator():
     async def awaited() -> int:
         return 1
 
@@ -228,12 +223,10 @@ def test_a_coroutine_function_needs_the_other_decorator() -> None:
         cached(client, ttl=1)(awaited)
 
 
-def test_a_result_that_is_being_computed_is_not_stored_after_an_invalidation(
-    store: FakeStore,
-) -> None:
+def test_a_result_that_is_being_computed_is_not_stored_after_an_invalidation(store):
     """It may have been computed from data that have changed since."""
     cache = caching()
-    slow, next_one = (Actor(store, lambda: cache.look_up(b"k")) for _ in range(2))
+    slow, next_one = (Actor(store, lambda: cache.look_up(b"k", [])) for _ in range(2))
     found = slow.run()
     assert next_one.run() is None
 
@@ -244,10 +237,9 @@ def test_a_result_that_is_being_computed_is_not_stored_after_an_invalidation(
     assert next_one.run().claim is not None
 
 
-def test_result_is_not_stored_after_the_claim_is_lost(store: FakeStore) -> None:
-    """Whoever stood still for too long must not put an old result over a newer one."""
+def test_result_is_not_stored_after_the_claim_is_lost(store):
     cache = caching()
-    slow = Actor(store, lambda: cache.look_up(b"k"))
+    slow = Actor(store, lambda: cache.look_up(b"k", []))
     found = slow.run()
     store.expire(slow.session.id)
 
@@ -256,23 +248,23 @@ def test_result_is_not_stored_after_the_claim_is_lost(store: FakeStore) -> None:
     assert b"k" not in store.values
 
 
-def test_failed_lookup_is_a_miss_without_a_claim(store: FakeStore) -> None:
+def test_failed_lookup_is_a_miss_without_a_claim(store):
     cache, other = caching(), caching()
-    actor = Actor(store, lambda: cache.look_up(b"k"))
+    actor = Actor(store, lambda: cache.look_up(b"k", []))
     actor.fails = lambda _request: OutcomeUnknown("no answer")
 
     assert actor.run() == Found(None)
-    assert Actor(store, lambda: other.look_up(b"k")).run().claim is not None
+    assert Actor(store, lambda: other.look_up(b"k", [])).run().claim is not None
 
 
-def test_an_old_result_is_used_while_one_worker_computes_the_next(store: FakeStore) -> None:
+def test_an_old_result_is_used_while_one_worker_computes_the_next(store):
     cache = caching(ttl=60, stale=30)
     worker, found = claimed(store, cache)
     worker.begin_again(lambda: cache.end(found, b"k", b"5")).run()
     assert store.ttls_ms[b"k"] == 90_000
 
     def look_up() -> Found:
-        found = worker.begin_again(lambda: cache.look_up(b"k")).run()
+        found = worker.begin_again(lambda: cache.look_up(b"k", [])).run()
         assert isinstance(found, Found)
         return found
 
@@ -289,23 +281,23 @@ def test_an_old_result_is_used_while_one_worker_computes_the_next(store: FakeSto
     assert cache._client.cleared == []
 
 
-def test_no_requests_are_sent_during_a_known_outage(store: FakeStore) -> None:
+def test_no_requests_are_sent_during_a_known_outage(store):
     cache = caching()
     worker, found = claimed(store, cache)
     cache._outage.begin()
     asked = [*store.requests]
 
     worker.begin_again(lambda: cache.end(found, b"k", b"5")).run()
-    assert worker.begin_again(lambda: cache.look_up(b"other")).run() == Found(None)
+    assert worker.begin_again(lambda: cache.look_up(b"other", [])).run() == Found(None)
 
     assert store.requests == asked
     assert cache._client.cleared == [found.claim.token]
 
 
-def test_waiter_stops_waiting_when_an_outage_begins(store: FakeStore) -> None:
+def test_waiter_stops_waiting_when_an_outage_begins(store):
     cache = caching()
     claimed(store, cache)
-    waiting = Actor(store, lambda: cache.look_up(b"k"))
+    waiting = Actor(store, lambda: cache.look_up(b"k", []))
     assert waiting.run() is None
     cache._outage.begin()
     waiting.fails = lambda request: pytest.fail(f"asks for {request}")
@@ -316,10 +308,10 @@ def test_waiter_stops_waiting_when_an_outage_begins(store: FakeStore) -> None:
     assert waiting.result == Found(None)
 
 
-@pytest.mark.parametrize("error", [TooLarge("as told"), Unreachable("as told")])
-def test_only_a_cluster_that_does_not_answer_is_an_outage(error: RequestError) -> None:
+@pytest.mark.parametrize("error", [TooLarge("as scripted"), Unreachable("as scripted")])
+def test_only_a_cluster_that_does_not_answer_is_an_outage(error):
     store, cache = FakeStore(), caching()
-    actor = Actor(store, lambda: cache.look_up(b"k"))
+    actor = Actor(store, lambda: cache.look_up(b"k", []))
     actor.fails = lambda _request: error
 
     assert actor.run() == Found(None)
@@ -327,16 +319,16 @@ def test_only_a_cluster_that_does_not_answer_is_an_outage(error: RequestError) -
 
 
 def claimed(store: FakeStore, cache: Caching) -> tuple[Actor, Found]:
-    actor = Actor(store, lambda: cache.look_up(b"k"))
+    actor = Actor(store, lambda: cache.look_up(b"k", []))
     found = actor.run()
     assert found.claim is not None
     return actor, found
 
 
-def test_oversized_result_releases_the_claim(store: FakeStore) -> None:
+def test_oversized_result_releases_the_claim(store):
     cache = caching()
     worker, found = claimed(store, cache)
-    worker.fails = lambda request: TooLarge("as told") if request["op"] == "batch" else None
+    worker.fails = lambda request: TooLarge("as scripted") if request["op"] == "batch" else None
 
     worker.begin_again(lambda: cache.end(found, b"k", b"5")).run()
 
@@ -346,12 +338,10 @@ def test_oversized_result_releases_the_claim(store: FakeStore) -> None:
 
 @pytest.mark.parametrize("recipe", ["keep", "release"])
 @pytest.mark.parametrize(
-    "error", [Unreachable("as told"), OutcomeUnknown("as told"), ValueError("closed")]
+    "error", [Unreachable("as scripted"), OutcomeUnknown("as scripted"), ValueError("closed")]
 )
-def test_claim_is_cleared_later_if_its_release_fails(
-    recipe: str, error: Any, store: FakeStore
-) -> None:
-    """Its worker lives on, and so would the claim: all others would wait in vain each time."""
+def test_claim_is_cleared_later_if_its_release_fails(recipe, error, store):
+    """Otherwise the claim would last as long as the session, and delay every other caller."""
     cache = caching()
     worker, found = claimed(store, cache)
     worker.fails = lambda _request: error
@@ -361,28 +351,25 @@ def test_claim_is_cleared_later_if_its_release_fails(
     assert cache._client.cleared == [found.claim.token]
 
 
-def test_claim_with_an_unknown_outcome_is_cleared(store: FakeStore) -> None:
-    """Its request was given up, and so nobody holds it."""
+def test_claim_with_an_unknown_outcome_is_cleared(store):
     cache = caching()
-    actor = Actor(store, lambda: cache.look_up(b"k"))
-    actor.fails = lambda request: OutcomeUnknown("as told") if request["op"] == "set" else None
+    actor = Actor(store, lambda: cache.look_up(b"k", []))
+    actor.fails = lambda request: OutcomeUnknown("as scripted") if request["op"] == "set" else None
 
     assert actor.run() == Found(None)
     assert len(cache._client.cleared) == 1
 
 
-def test_claim_held_by_another_caller_is_not_cleared(store: FakeStore) -> None:
-    """Be it another call of this process or another process."""
+def test_claim_held_by_another_caller_is_not_cleared(store):
     cache, other = caching(wait=0), caching(wait=0)
     claimed(store, cache)
 
     for one in (cache, other):
-        assert Actor(store, lambda one=one: one.look_up(b"k")).run() == Found(None)
+        assert Actor(store, lambda one=one: one.look_up(b"k", [])).run() == Found(None)
         assert one._client.cleared == []
 
 
-def test_claim_of_another_worker_is_never_released(store: FakeStore) -> None:
-    """A worker that stood still must not let a third one compute beside the second."""
+def test_claim_of_another_worker_is_never_released(store):
     cache = caching()
     worker, found = claimed(store, cache)
     store.expire(worker.session.id)
@@ -395,7 +382,7 @@ def test_claim_of_another_worker_is_never_released(store: FakeStore) -> None:
     assert store.values == {b"k!": newer.claim.token}
 
 
-def test_invalid_cache_key_result_or_ttl_raises_type_error() -> None:
+def test_invalid_cache_key_result_or_ttl_raises_type_error():
     with pytest.raises(TypeError, match="it must return a str"):
         caching(key=lambda x: x).key_of((7,), {})
     with pytest.raises(TypeError, match=r"the result of .*slow cannot be stored"):
@@ -404,12 +391,3 @@ def test_invalid_cache_key_result_or_ttl_raises_type_error() -> None:
         caching().encode("not what it says")
     with pytest.raises(TypeError, match="ttl is '60': it must be a number of seconds"):
         caching(ttl="60")
-
-
-def test_second_claim_in_the_fake_store_raises_conflict(store: FakeStore) -> None:
-    """The fake store must refuse as the real one does, or these tests would show nothing."""
-    claim = {"op": "set", "key": b"k!", "value": b"", "if_mod_rev": 0}
-
-    store._apply(claim)
-
-    assert isinstance(codec.error_of(store._apply(claim)), Conflict)

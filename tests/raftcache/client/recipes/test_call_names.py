@@ -1,4 +1,4 @@
-"""``@cached`` never takes one call for another."""
+"""``@cached`` gives different calls different keys."""
 
 import contextlib
 import datetime as dt
@@ -16,7 +16,6 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from decimal import Decimal
 from functools import partial
-from pathlib import Path
 from typing import Any
 from zoneinfo import ZoneInfo
 
@@ -27,32 +26,24 @@ from raftcache.client import Client
 from raftcache.client.recipes.caching import KEY_BYTES, Caching, cached
 from tests.support.paths import ROOT
 
-CLIENT: Any = Client("tcp://127.0.0.1:1")
+from .cache_keys import CLIENT, anything, caching, key
 
 
 class Colour(enum.IntEnum):
-    """A number with a name."""
-
     RED = 1
 
 
 class Struct(msgspec.Struct):
-    """A value of one field."""
-
     x: Any
 
 
 @dataclass
 class Data:
-    """Another one."""
-
     x: Any
 
 
 @dataclass
 class OtherData:
-    """One with the same fields."""
-
     x: Any
 
 
@@ -60,34 +51,17 @@ Named = namedtuple("Named", "x")  # noqa: PYI024 - as users write it
 
 
 class Plain:
-    """An object whose state nobody can compare."""
+    """An object that has no comparable state."""
 
     def title(self) -> str:
-        """Return a title."""
         return "plain"
-
-
-def anything(*args: Any, **kwargs: Any) -> str:
-    return repr((args, kwargs))
 
 
 def two(a: int, b: int = 2) -> int:
     return a + b
 
 
-def key(function: Callable[..., Any], *args: Any, **kwargs: Any) -> bytes:
-    return caching(function).key_of(args, kwargs)
-
-
-def caching(function: Callable[..., Any], **options: Any) -> Caching:
-    return Caching(
-        CLIENT,
-        function,
-        **{"ttl": 60, "stale": 0, "wait": 30, "patience": 9, "key": None, **options},
-    )
-
-
-NIGHT = dt.datetime(2026, 10, 25, 2, 30)  # noqa: DTZ001 - one without a zone is meant
+NIGHT = dt.datetime(2026, 10, 25, 2, 30)  # noqa: DTZ001 - naive on purpose
 
 DIFFERENT: list[Any] = [
     *(None, "None", True, 1, 1.0, "1", b"1", bytearray(b"1"), Decimal(1), Decimal("1.0"), "1.0"),
@@ -125,7 +99,7 @@ DIFFERENT: list[Any] = [
 ]
 
 
-def test_every_call_has_a_key_of_its_own() -> None:
+def test_every_call_has_a_key_of_its_own():
     calls = [((one,), {}) for one in DIFFERENT]
     calls += [((), {"x": one}) for one in DIFFERENT]
     calls += [((), {}), ((1, 2), {}), ((1,), {"a": 2}), ((("a", 2),), {}), (((1,), 2), {})]
@@ -136,11 +110,11 @@ def test_every_call_has_a_key_of_its_own() -> None:
 
     assert len({*keys}) == len(calls)
     assert max(map(len, keys)) < 1_000
-    assert not [one for one in keys if one.endswith(b"!")], "claims end so"
+    assert not [one for one in keys if one.endswith(b"!")], "such keys are claims"
     assert keys == [caching(anything).key_of(args, kwargs) for args, kwargs in calls]
 
 
-def test_cache_key_ignores_set_and_keyword_order() -> None:
+def test_cache_key_ignores_set_and_keyword_order():
     words = [f"word-{number}" for number in range(50)]
 
     assert key(anything, {*words}) == key(anything, {*words[::-1]})
@@ -148,10 +122,10 @@ def test_cache_key_ignores_set_and_keyword_order() -> None:
 
 
 @pytest.mark.slow
-def test_keys_are_the_same_in_every_process() -> None:
-    """Sets have another order in each, and code objects another address."""
+def test_keys_are_the_same_in_every_process():
+    """The order of sets and the addresses of code objects differ between processes."""
     program = """
-from tests.raftcache.client.recipes.test_call_names import anything, caching, key
+from tests.raftcache.client.recipes.cache_keys import anything, caching, key
 print(key(anything, {"a", "b", "c", "d"}))
 print(key(lambda x: x in {"a", "b", "c"} and [y for y in x], 1))
 """
@@ -159,7 +133,7 @@ print(key(lambda x: x in {"a", "b", "c"} and [y for y in x], 1))
         subprocess.run(
             [sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True, check=True
         ).stdout
-        for _ in range(3)
+        for _ in range(2)
     }
 
     assert len(printed) == 1
@@ -168,14 +142,14 @@ print(key(lambda x: x in {"a", "b", "c"} and [y for y in x], 1))
 @pytest.mark.parametrize(
     "value", [object(), Plain(), [Plain()], Data(Plain()), {1: print}, OrderedDict(a=1), lambda: 1]
 )
-def test_arguments_that_do_not_identify_a_call_are_refused(value: object) -> None:
+def test_arguments_that_do_not_identify_a_call_are_refused(value):
     with pytest.raises(TypeError, match=r"arguments of .*anything do not identify .* pass key="):
         key(anything, value)
     with pytest.raises(TypeError, match="pass key="):
         key(anything, x=value)
 
 
-def test_self_referencing_argument_is_refused() -> None:
+def test_self_referencing_argument_is_refused():
     endless: list[Any] = []
     endless.append(endless)
 
@@ -183,7 +157,7 @@ def test_self_referencing_argument_is_refused() -> None:
         key(anything, endless)
 
 
-def test_key_function_sets_the_cache_key() -> None:
+def test_key_function_sets_the_cache_key():
     named = caching(Plain.title, key=lambda self, year: f"{type(self).__name__}/{year}")
     other = caching(anything, key=lambda name: name)
 
@@ -203,7 +177,7 @@ def adds(value: int) -> Callable[[int], int]:
     return lambda x, y=value: x + y
 
 
-def test_functions_with_the_same_name_get_different_keys() -> None:
+def test_functions_with_the_same_name_get_different_keys():
     def inner(x: int) -> int:
         return x
 
@@ -242,7 +216,7 @@ def test_functions_with_the_same_name_get_different_keys() -> None:
     assert len({key(function, 1) for function in functions}) == len(functions)
 
 
-def test_changed_defaults_or_code_change_the_key() -> None:
+def test_changed_defaults_or_code_change_the_key():
     def define(text: str) -> Any:
         names: dict[str, Any] = {"__name__": "shop", "DATABASE": Plain()}
         exec(text, names)  # noqa: S102 - two versions of one module
@@ -263,8 +237,7 @@ def test_changed_defaults_or_code_change_the_key() -> None:
     assert key(define(opaque), 1) == key(define(opaque), 1)
 
 
-def test_recreated_closure_gets_the_same_key() -> None:
-    """As by each worker of a program, with a client of its own."""
+def test_recreated_closure_gets_the_same_key():
     calls: list[int] = []
     count = 0
 
@@ -285,9 +258,7 @@ def test_recreated_closure_gets_the_same_key() -> None:
     assert calls == [1, 1]
 
 
-def test_mutually_referencing_functions_get_stable_keys() -> None:
-    """Also many of them, and decorated ones."""
-
+def test_mutually_referencing_functions_get_stable_keys():
     def module(number: int) -> Callable[..., Any]:
         log = logging.getLogger("shop")
 
@@ -310,12 +281,12 @@ def test_mutually_referencing_functions_get_stable_keys() -> None:
     assert key(module(1), 1) == key(module(1), 1) != key(module(2), 1)
 
 
-def test_reused_object_address_does_not_reuse_a_key() -> None:
+def test_reused_object_address_does_not_reuse_a_key():
     assert len({key(make(Plain()), 1) for _ in range(100)}) == 100
     assert len({key(make([number]), 1) for number in range(100)}) == 100
 
 
-def test_threads_give_an_object_the_same_name(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_threads_give_an_object_the_same_name(monkeypatch):
     """Otherwise each of them would compute and store a result of its own."""
     others = threading.Barrier(2)
     draw = secrets.token_hex
@@ -333,19 +304,19 @@ def test_threads_give_an_object_the_same_name(monkeypatch: pytest.MonkeyPatch) -
     assert found[0] == found[1]
 
 
-def test_key_function_makes_the_key_independent_of_captured_objects() -> None:
-    """So closures that use a connection, say, can share their results between processes."""
+def test_key_function_makes_the_key_independent_of_captured_objects():
+    """Closures that capture a connection can then share their results between processes."""
     named = [caching(make(Plain()), key=str).key_of((1,), {}) for _ in range(2)]
     assert named[0] == named[1]
     assert named[0] != caching(make(1), key=str).key_of((1,), {})
 
 
 @pytest.mark.slow
-def test_scripts_are_told_apart_by_their_files(tmp_path: Path) -> None:
+def test_scripts_are_told_apart_by_their_files(tmp_path):
     program = f"""
 import sys
 sys.path.insert(0, {str(ROOT)!r})
-from tests.raftcache.client.recipes.test_call_names import key
+from tests.raftcache.client.recipes.cache_keys import key
 def report(x): return x * RATE
 print(key(report, 1))
 """

@@ -1,7 +1,6 @@
-"""Who holds what: recipes step by step, in any order, against a store in memory."""
+"""The steps of locks, semaphores and elections in any order, against a fake store."""
 
 import random
-from typing import Any
 
 import pytest
 
@@ -10,15 +9,11 @@ from raftcache.client.recipes.lease_queue import STALLED_S, Held, LeaseLost, Lim
 from raftcache.client.requests import codec
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.steps import NeedSession, Steps, Within
+from tests.support.effort import scaled
 from tests.support.fake_node import Request
 from tests.support.fake_store import FakeStore
 
 from .actor import Actor
-
-
-@pytest.fixture
-def store() -> FakeStore:
-    return FakeStore()
 
 
 def enter(store: FakeStore, queue: Queue, timeout: float | None = None) -> Actor:
@@ -27,14 +22,14 @@ def enter(store: FakeStore, queue: Queue, timeout: float | None = None) -> Actor
 
 def acquire(queue: Queue, timeout: float | None) -> Steps[Held | None]:
     """Take a place, or leave the queue, as the recipes do."""
-    begun: list[Held] = []
+    begun = []
     held = yield from queue.enter(begun, Limits(timeout, patience=5))
     if held is None:
         yield from queue.leave(begun[-1])
     return held
 
 
-def test_free_lock_is_acquired_and_released(store: FakeStore) -> None:
+def test_free_lock_is_acquired_and_released(store):
     queue = Queue("lock", "l")
     actor = enter(store, queue)
 
@@ -50,7 +45,7 @@ def test_free_lock_is_acquired_and_released(store: FakeStore) -> None:
         held.check()
 
 
-def test_names_with_slashes_are_different_locks(store: FakeStore) -> None:
+def test_names_with_slashes_are_different_locks(store):
     names = ["a", "a/b", "a/b/c", "a/", "/a", "/", "//", "a%2Fb", "/a%2Fb", "a%252Fb", "%"]
     queues = [Queue("lock", name, delay=1) for name in names]
 
@@ -60,12 +55,11 @@ def test_names_with_slashes_are_different_locks(store: FakeStore) -> None:
     assert [enter(store, queue, timeout=0).run() for queue in queues] == [None] * len(names)
 
 
-def test_a_name_without_a_slash_keeps_the_keys_of_earlier_versions(store: FakeStore) -> None:
+def test_a_name_without_a_slash_keeps_the_keys_of_earlier_versions(store):
     assert Queue("lock", "a%b").prefix == b"lock/a%b/"
 
 
-def test_timed_out_acquire_leaves_no_key(store: FakeStore) -> None:
-    """A contender who stays would keep others waiting for ever."""
+def test_timed_out_acquire_leaves_no_key(store):
     queue = Queue("lock", "l")
     held = enter(store, queue).run()
 
@@ -73,7 +67,7 @@ def test_timed_out_acquire_leaves_no_key(store: FakeStore) -> None:
     assert set(store.values) == {held.fence.key}
 
 
-def test_waiters_acquire_in_fifo_order(store: FakeStore) -> None:
+def test_waiters_acquire_in_fifo_order(store):
     queue = Queue("lock", "l")
     first = enter(store, queue)
     held = first.run()
@@ -83,11 +77,11 @@ def test_waiters_acquire_in_fifo_order(store: FakeStore) -> None:
 
     first.begin_again(lambda: queue.leave(held)).run()
 
-    assert enter(store, queue, timeout=0).run() is None, "the second was there before"
+    assert enter(store, queue, timeout=0).run() is None
     assert second.run() is not None
 
 
-def test_lock_passes_to_the_next_waiter_when_the_holders_session_expires(store: FakeStore) -> None:
+def test_lock_passes_to_the_next_waiter_when_the_holders_session_expires(store):
     queue = Queue("lock", "l")
     first = enter(store, queue)
     held = first.run()
@@ -107,7 +101,7 @@ def _write(key: str, held: Held) -> Request:
     return {"op": "set", "key": key.encode(), "value": b"v", "fence": fence}
 
 
-def test_a_waiter_whose_session_ends_waits_again_at_the_end_of_the_queue(store: FakeStore) -> None:
+def test_a_waiter_whose_session_ends_waits_again_at_the_end_of_the_queue(store):
     queue = Queue("lock", "l")
     first = enter(store, queue)
     held = first.run()
@@ -130,7 +124,7 @@ def test_a_waiter_whose_session_ends_waits_again_at_the_end_of_the_queue(store: 
     assert second.run() is not None
 
 
-def test_lock_delay_applies_only_after_a_holder_did_not_release(store: FakeStore) -> None:
+def test_lock_delay_applies_only_after_a_holder_did_not_release(store):
     queue = Queue("lock", "l", delay=15)
     dies = enter(store, queue)
     dies.run()
@@ -146,7 +140,7 @@ def test_lock_delay_applies_only_after_a_holder_did_not_release(store: FakeStore
     assert third.paused == []
 
 
-def test_election_returns_the_label_of_the_first_candidate(store: FakeStore) -> None:
+def test_election_returns_the_label_of_the_first_candidate(store):
     queue = Queue("election", "e", label="ada")
 
     assert Actor(store, queue.first).run() is None
@@ -156,29 +150,27 @@ def test_election_returns_the_label_of_the_first_candidate(store: FakeStore) -> 
     assert Actor(store, queue.first).run() == b"ada"
 
 
-def test_an_empty_name_is_refused() -> None:
+def test_an_empty_name_is_refused():
     with pytest.raises(ValueError, match="the name is empty"):
         Queue("lock", "")
 
 
 @pytest.mark.parametrize("places", [0, "2"])
-def test_an_impossible_number_of_places_is_refused(places: Any) -> None:
+def test_an_impossible_number_of_places_is_refused(places):
     with pytest.raises(ValueError, match="at least 1"):
         Queue("semaphore", "s", places=places)
 
 
 @pytest.mark.parametrize("places", [1, 3])
-@pytest.mark.parametrize("seed", range(60))
-def test_semaphore_is_safe_and_live_under_any_interleaving(
-    places: int, seed: int, store: FakeStore
-) -> None:
-    """Some die while they wait or hold; nobody waits for them longer than their sessions."""
+@pytest.mark.parametrize("seed", range(scaled(60)))
+def test_semaphore_is_safe_and_live_under_any_interleaving(places, seed, store):
+    """Some of the holders die instead of releasing their place."""
     chance = random.Random(seed)
     queue = Queue("semaphore", "s", places=places)
     actors = [enter(store, queue) for _ in range(12)]
-    holders: dict[Actor, Held] = {}
-    served: list[int] = []
-    dead: set[Actor] = set()
+    holders = {}
+    served = []
+    dead = set()
 
     while able := [
         actor for actor in actors if actor not in dead and (actor in holders or actor.may_go_on)
@@ -197,23 +189,23 @@ def test_semaphore_is_safe_and_live_under_any_interleaving(
                 store.expire(actor.session.id)
             else:
                 leaving = held
-                actor.begin_again(lambda leaving=leaving: queue.leave(leaving)).run()  # type: ignore[misc]
+                actor.begin_again(lambda leaving=leaving: queue.leave(leaving)).run()
         assert len(holders) <= places
 
     assert len(served) == 12
     if places == 1:
-        assert served == sorted(served), "in the order in which they came"
+        assert served == sorted(served)
     assert store.bound == {}
 
 
 @pytest.mark.parametrize("delay", [-1.0, float("nan"), float("inf")])
-def test_invalid_delay_is_refused(delay: float) -> None:
+def test_invalid_delay_is_refused(delay):
     with pytest.raises(ValueError, match="delay"):
         Queue("lock", "l", delay=delay)
 
 
 @pytest.mark.parametrize(("timeout", "most"), [(None, 5), (3, 3), (0, 1), (100, 5)])
-def test_requests_of_an_acquire_share_one_deadline(timeout: float | None, most: float) -> None:
+def test_requests_of_an_acquire_share_one_deadline(timeout, most):
     limits = Limits(timeout, patience=5)
     steps = Queue("lock", "l").enter([], limits)
     first = next(steps)
@@ -225,7 +217,7 @@ def test_requests_of_an_acquire_share_one_deadline(timeout: float | None, most: 
 
 
 def steps_of_a_crowd(store, places):
-    """Let 60 clients wait and then hold a place in turn; return how many steps they took."""
+    """Let 60 clients hold a place in turn, and return the number of their steps."""
     queue = Queue("semaphore", "s", places=places)
     actors = [enter(store, queue) for _ in range(60)]
     for actor in actors:
@@ -243,7 +235,7 @@ def test_a_semaphore_needs_at_most_twice_the_requests_of_a_lock(places):
     assert steps_of_a_crowd(FakeStore(), places) < 2 * steps_of_a_crowd(FakeStore(), 1)
 
 
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.parametrize("seed", range(scaled(30)))
 def test_free_permits_are_reassigned_whichever_holders_and_waiters_leave(store, seed):
     chance, queue = random.Random(seed), Queue("semaphore", "s", places=3)
     actors = [enter(store, queue) for _ in range(15)]
@@ -282,7 +274,7 @@ def test_stalled_waiter_does_not_block_the_next_from_a_free_permit(store):
 
 def test_waiter_gets_its_permit_although_it_cannot_wake_the_next_one(store):
     first, _ = two_free_places(store)
-    first.fails = lambda request: OverQuota("as told") if request["op"] == "set" else None
+    first.fails = lambda request: OverQuota("as scripted") if request["op"] == "set" else None
 
     assert isinstance(first.run(), Held)
 

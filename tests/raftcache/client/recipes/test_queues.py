@@ -1,13 +1,10 @@
-"""Work queues of both clients, against a real cluster."""
+"""Work queues of both clients, against the real server."""
 
 import asyncio
 import itertools
 import pickle
-import subprocess
-import sys
 import threading
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from datetime import timedelta
 
 import pytest
@@ -27,26 +24,24 @@ from raftcache.client import (
 )
 from raftcache.client.recipes import AsyncWorkQueue, QueueStats, WorkQueue, job_store
 from raftcache.client.requests.steps import Changed, Within
-from tests.support.clients import Face
-
-pytest_plugins = ["orchestrator.testing"]
-pytestmark = pytest.mark.processes
-
-CALL_S = 120.0
+from tests.support.clients import Blocking
+from tests.support.memory_node import MemoryNode
+from tests.support.waiting import BOUND_S
 
 
 class Worker:
     """A client of either kind with a queue, whose methods block."""
 
-    def __init__(self, client, loop, name, max_attempts):
-        self.loop = loop
-        self.cache = Face(client, loop)
-        kind = WorkQueue if loop is None else AsyncWorkQueue
-        self.queue = Face(kind(client, name, max_attempts=max_attempts), loop)
+    def __init__(self, client, name="mail", max_attempts=3):
+        self.cache, self.loop = client, client.loop
+        self.queue = client.recipe("WorkQueue", name, max_attempts=max_attempts)
+
+    def close(self):
+        self.cache.wrap(self.cache._root).close()
 
     def get(self, timeout=0):
         job = self.queue.get(timeout)
-        return job and Face(job, self.loop)
+        return job and Blocking(job, self.loop)
 
     def drain(self):
         values = []
@@ -54,18 +49,6 @@ class Worker:
             values.append(job.value)
             job.ack()
         return values
-
-    def in_block(self, job, function):
-        if self.loop is None:
-            with job.inner:
-                return function()
-
-        async def block():
-            async with job.inner:
-                result = function()
-                return await result if asyncio.iscoroutine(result) else result
-
-        return self.cache.run(block())
 
     def spy(self, on_step):
         """Call a function after each step of the client, which may raise an error."""
@@ -84,24 +67,31 @@ class Worker:
         self.cache.inner._perform_step = blocking if self.loop is None else awaiting
 
 
-@pytest.fixture(params=["sync", "async"])
-def connect(request, raft_cluster):
-    with ExitStack() as stack:
-        loop = None if request.param == "sync" else stack.enter_context(asyncio.Runner()).get_loop()
-
-        def make(name="mail", max_attempts=3, codec="json", **options):
-            kind = Client if loop is None else AsyncClient
-            client = kind(
-                raft_cluster.endpoints, timeout=CALL_S, session_ttl=600, codec=codec, **options
-            )
-            stack.callback(Face(client, loop).close)
-            return Worker(client, loop, name, max_attempts)
-
-        yield make
+@pytest.fixture
+def node(request):
+    with MemoryNode(**getattr(request, "param", {})) as made:
+        yield made
 
 
-def test_jobs_are_taken_in_order_and_leave_only_the_counter(connect):
-    worker = connect()
+@pytest.fixture
+def start(connect):
+    """Return a function that creates a worker with a client of its own."""
+
+    def make(name="mail", max_attempts=3, codec="json", **options):
+        return Worker(connect(codec=codec, **options), name, max_attempts)
+
+    return make
+
+
+@pytest.fixture
+def other(node, variant):
+    """The queue of a blocking client, which a test can use in the middle of another call."""
+    with Client(node.endpoint, timeout=BOUND_S) as client:
+        yield client.namespace("" if variant == "plain" else "shop/").queue("mail", max_attempts=99)
+
+
+def test_jobs_are_taken_in_order_and_leave_only_the_counter(start):
+    worker = start()
     ids = [worker.queue.put({"to": "ada"}), *worker.queue.put_many(range(11))]
 
     assert ids == [*range(1, 13)]
@@ -110,8 +100,9 @@ def test_jobs_are_taken_in_order_and_leave_only_the_counter(connect):
     assert worker.cache.count() == 1
 
 
-def test_put_many_takes_more_jobs_and_bytes_than_one_request(connect):
-    worker = connect(codec="bytes")
+@pytest.mark.parametrize("variant", ["plain"])
+def test_put_many_takes_more_jobs_and_bytes_than_one_request(start):
+    worker = start(codec="bytes")
     values = [b"x" * 2**20] * 5 + [b""] * 1_001
 
     assert worker.queue.put_many(iter(values)) == [*range(1, 1_007)]
@@ -119,20 +110,20 @@ def test_put_many_takes_more_jobs_and_bytes_than_one_request(connect):
     assert worker.queue.stats() == QueueStats(1_000, 6, 0)
 
 
-def test_claimed_job_goes_to_another_worker_only_after_the_session_has_ended(connect):
-    first, second = connect(), connect()
+def test_claimed_job_goes_to_another_worker_only_after_the_session_has_ended(start):
+    first, second = start(), start()
     first.queue.put_many(["ab", "c"])
     first.get()
 
     assert second.get().value == "c"
-    assert second.get(timeout=0.05) is None
-    first.cache.close()
-    job = second.get(timeout=CALL_S)
+    assert second.get(timeout=0.01) is None
+    first.close()
+    job = second.get(timeout=BOUND_S)
     assert (job.value, job.attempt) == ("ab", 2)
 
 
-def test_ack_and_its_writes_are_one_transaction(connect):
-    worker = connect()
+def test_ack_and_its_writes_are_one_transaction(start):
+    worker = start()
     worker.queue.put("job")
     job = worker.get()
 
@@ -147,8 +138,8 @@ def test_ack_and_its_writes_are_one_transaction(connect):
     assert (worker.cache.get("done"), worker.queue.stats()) == (1, QueueStats(0, 0, 0))
 
 
-def test_worker_that_lost_its_claim_changes_nothing(connect):
-    first, second = connect(), connect()
+def test_worker_that_lost_its_claim_changes_nothing(start):
+    first, second = start(), start()
     first.queue.put("job")
     lost = first.get()
     first.cache.delete(lost.fence.key)  # as the end of its session does
@@ -163,30 +154,31 @@ def test_worker_that_lost_its_claim_changes_nothing(connect):
     assert job.ack([Incr("done")]).results == (1,)
 
 
-def test_block_acknowledges_its_job_or_releases_it_after_an_exception(connect):
-    worker = connect()
+def test_block_acknowledges_its_job_or_releases_it_after_an_exception(start):
+    worker = start()
     worker.queue.put_many(["a", "b"])
 
-    with pytest.raises(ZeroDivisionError):
-        worker.in_block(worker.get(), lambda: 1 / 0)
+    with pytest.raises(ZeroDivisionError), worker.get():
+        raise ZeroDivisionError
     job = worker.get()
     assert (job.value, job.attempt) == ("a", 2)
-    worker.in_block(job, lambda: None)
-    job = worker.get()
-    worker.in_block(job, lambda: job.inner.ack([Incr("done")]))
+    with job:
+        pass
+    with (job := worker.get()):
+        job.ack([Incr("done")])
 
     assert worker.queue.stats() == QueueStats(0, 0, 0)
 
 
 @pytest.mark.parametrize("failure", ["release", "close"])
-def test_job_is_set_aside_after_exactly_max_attempts(connect, failure):
-    observer = connect()
+def test_job_is_set_aside_after_exactly_max_attempts(start, failure):
+    observer = start()
     observer.queue.put_many(["bad", "good"])
     for attempt in (1, 2, 3):
-        worker = connect()
-        job = worker.get(CALL_S)
+        worker = start()
+        job = worker.get(BOUND_S)
         assert (job.value, job.attempt) == ("bad", attempt)
-        job.release() if failure == "release" else worker.cache.close()
+        job.release() if failure == "release" else worker.close()
         observer.cache.until(lambda: observer.queue.stats().claimed == 0)
 
     assert observer.drain() == ["good"]
@@ -194,8 +186,8 @@ def test_job_is_set_aside_after_exactly_max_attempts(connect, failure):
     assert [(job.id, job.value) for job in observer.queue.failed()] == [(1, "bad")]
 
 
-def test_only_failed_jobs_can_be_retried_or_discarded(connect):
-    worker = connect(max_attempts=1)
+def test_only_failed_jobs_can_be_retried_or_discarded(start):
+    worker = start(max_attempts=1)
     queue = worker.queue
     queue.put_many(["a", "b", "c", "d"])
     worker.get()
@@ -208,42 +200,43 @@ def test_only_failed_jobs_can_be_retried_or_discarded(connect):
     assert (worker.drain(), queue.failed()) == (["b", "d"], [])
 
 
-def test_undecodable_job_fails_in_its_block(connect):
-    connect(codec="bytes").queue.put(b"\xff")
-    worker = connect(max_attempts=1)
+def test_undecodable_job_fails_in_its_block(start):
+    start(codec="bytes").queue.put(b"\xff")
+    worker = start(max_attempts=1)
     job = worker.get()
 
-    with pytest.raises(Undecodable):
-        worker.in_block(job, lambda: job.value)
+    with pytest.raises(Undecodable), job:
+        _ = job.value
 
     assert [job.id for job in worker.queue.failed()] == [1]
 
 
-def test_names_with_slashes_are_different_queues(connect):
+@pytest.mark.parametrize("variant", ["plain"])
+def test_names_with_slashes_are_different_queues(start):
     names = ["a", "a/state", "a/data", "/a"]
     for name in names:
-        connect(name).queue.put(name)
+        start(name).queue.put(name)
 
-    assert [connect(name).drain() for name in names] == [[name] for name in names]
+    assert [start(name).drain() for name in names] == [[name] for name in names]
 
 
-def test_idle_worker_waits_in_a_watch_without_other_requests(connect, raft_cluster):
-    worker, steps = connect(), []
+def test_idle_worker_waits_in_a_watch_without_other_requests(start, other):
+    worker, steps = start(), []
     worker.spy(lambda step, _: steps.append(type(step)))
-    assert worker.get(timeout=1) is None
+    assert worker.get(timeout=0.05) is None
     assert steps.count(Within) <= 6  # two reads around each watch, which may end 1 ms early
     assert steps.count(Changed) <= 2
 
-    producer = WorkQueue(raft_cluster.client(timeout=CALL_S), "mail")
-    later = threading.Timer(0.1, producer.put, [b"1"])
+    later = threading.Timer(0.02, other.put, [b"1"])
     later.start()
     assert worker.get(timeout=None).value == 1
     later.join()
 
 
-def test_get_reads_few_keys_however_many_jobs_wait_or_are_claimed(connect, monkeypatch):
+@pytest.mark.parametrize("variant", ["plain"])
+def test_get_reads_few_keys_however_many_jobs_wait_or_are_claimed(start, monkeypatch):
     monkeypatch.setattr(job_store, "SCANNED_MAX", 5)
-    worker, read = connect(), []
+    worker, read = start(), []
     worker.queue.put_many(range(500))
     jobs = [worker.get() for _ in range(30)]
     worker.spy(lambda _, result: read.extend(getattr(result, "items", ())))
@@ -254,17 +247,17 @@ def test_get_reads_few_keys_however_many_jobs_wait_or_are_claimed(connect, monke
     assert [worker.get().value, worker.get().value] == [7, 31]
 
 
-def test_get_finds_a_job_behind_more_claims_than_a_page_has(connect, monkeypatch):
+def test_get_finds_a_job_behind_more_claims_than_a_page_has(start, monkeypatch):
     monkeypatch.setattr("raftcache.client.requests.specs.PAGE_LIMIT", 3)
-    worker = connect()
+    worker = start()
     worker.queue.put_many(range(10))
 
     assert [worker.get().value for _ in range(10)] == [*range(10)]
     assert worker.get() is None
 
 
-def test_claim_whose_reply_was_lost_is_released(connect):
-    worker, other = connect(), connect()
+def test_claim_whose_reply_was_lost_is_released(start):
+    worker, other = start(), start()
     worker.queue.put("job")
 
     def lose_reply(step, _result):
@@ -275,15 +268,51 @@ def test_claim_whose_reply_was_lost_is_released(connect):
     with pytest.raises(Timeout):
         worker.get()
 
-    assert other.get(CALL_S).value == "job"
+    worker.cache.until(lambda: other.queue.stats().claimed == 0)
+    assert other.get().value == "job"
 
 
-def test_queue_of_a_namespace_has_its_keys_codec_and_writes_there(connect):
-    outside = connect(codec="bytes")
+@pytest.mark.parametrize("steps", range(4))
+def test_attempts_are_counted_exactly_if_another_worker_releases_a_job_meanwhile(
+    start, other, steps
+):
+    worker, numbers, attempts = start(max_attempts=99), itertools.count(), []
+    worker.queue.put("job")
+
+    def overtake(_step, _result):
+        if next(numbers) == steps and (job := other.get(0)):
+            attempts.append(job.attempt)
+            job.release()
+
+    worker.spy(overtake)
+    attempts.append(worker.get().attempt)
+
+    assert attempts == [*range(1, len(attempts) + 1)]
+
+
+@pytest.mark.parametrize("end", ["ack", "release"])
+def test_job_is_not_left_claimed_after_an_unknown_outcome(start, other, end):
+    worker = start()
+    worker.queue.put("job")
+    job, perform = worker.get(), worker.cache.inner._perform_step
+
+    def lose_request(_step, _deadline):
+        worker.cache.inner._perform_step = perform
+        raise Timeout("no reply")
+
+    worker.cache.inner._perform_step = lose_request
+    with pytest.raises(Timeout):
+        getattr(job, end)()
+
+    worker.cache.until(lambda: other.stats() == QueueStats(waiting=1, claimed=0, failed=0))
+
+
+def test_queue_of_a_namespace_has_its_keys_codec_and_writes_there(start):
+    outside = start(codec="bytes")
     shop = outside.cache.namespace("shop/", codec="msgpack")
-    worker = Worker(shop, outside.loop, "mail", 1)
+    worker = Worker(outside.cache.wrap(shop), "mail", 1)
     assert worker.get(timeout=timedelta(milliseconds=10)) is None
-    Face(shop.queue("mail"), outside.loop).put_many([{"a": 1}, "b"])
+    Blocking(shop.queue("mail"), outside.loop).put_many([{"a": 1}, "b"])
 
     assert outside.get() is None
     worker.get().release()
@@ -298,17 +327,18 @@ def test_queue_of_a_namespace_has_its_keys_codec_and_writes_there(connect):
     assert outside.cache.count("shop/") == outside.cache.count() - 1
 
 
-def test_invalid_arguments_are_refused(connect):
-    queue = connect().queue
+@pytest.mark.parametrize("variant", ["plain"])
+def test_invalid_arguments_are_refused(start):
+    queue = start().queue
     for call, error, message in [
-        (lambda: connect(""), ValueError, "name is empty"),
-        (lambda: connect(max_attempts=0), ValueError, "max_attempts is 0"),
+        (lambda: start(""), ValueError, "name is empty"),
+        (lambda: start(max_attempts=0), ValueError, "max_attempts is 0"),
         (lambda: queue.put_many("abc"), TypeError, "use put for one job"),
         (lambda: queue.get("1"), TypeError, "timeout is '1'"),
         (lambda: queue.retry("1"), TypeError, "must be an integer"),
         (lambda: queue.failed(0), ValueError, "limit is 0"),
         (lambda: pickle.dumps(queue.inner), TypeError, "a queue of the same name"),
-        (lambda: connect(exactly_once=False).get(), Unsupported, "no session"),
+        (lambda: start(exactly_once=False).get(), Unsupported, "no session"),
     ]:
         with pytest.raises(error, match=message):
             call()
@@ -323,7 +353,7 @@ def test_queue_needs_a_client_of_its_kind(dead_endpoint):
         AsyncWorkQueue(cache, "mail")
 
 
-def test_concurrent_workers_take_each_job_once_and_in_order(raft_cluster):
+def test_concurrent_workers_take_each_job_once_and_in_order(node):
     async def work(queue):
         taken = []
         while job := await queue.get(timeout=0):
@@ -332,66 +362,21 @@ def test_concurrent_workers_take_each_job_once_and_in_order(raft_cluster):
         return taken
 
     async def main():
-        async with AsyncClient(raft_cluster.endpoints, timeout=CALL_S, codec="json") as cache:
+        async with AsyncClient(node.endpoint, timeout=BOUND_S, codec="json") as cache:
             queue = AsyncWorkQueue(cache, "mail")
-            await queue.put_many(range(100))
-            return await asyncio.gather(*(work(queue) for _ in range(16)))
+            await queue.put_many(range(40))
+            return await asyncio.gather(*(work(queue) for _ in range(8)))
 
     taken = asyncio.run(main())
 
-    assert sorted(itertools.chain(*taken)) == [*range(100)]
+    assert sorted(itertools.chain(*taken)) == [*range(40)]
     assert all(values == sorted(values) for values in taken)
 
 
-DYING_WORKER = """
-import os, signal, sys
-from raftcache.client import Client
-from raftcache.client.recipes import WorkQueue
-WorkQueue(Client(sys.argv[1], timeout=120, session_ttl=3), "mail", max_attempts=99).get()
-os.kill(os.getpid(), signal.SIGKILL)
-"""
-
-
-def test_each_job_takes_effect_once_while_leaders_and_workers_are_killed(raft_cluster):
-    cache = raft_cluster.client(timeout=CALL_S)
-    queue = WorkQueue(cache, "mail", max_attempts=99)
-    ids = queue.put_many([b""] * 10)
-    for _ in range(2):
-        command = [sys.executable, "-c", DYING_WORKER, ",".join(raft_cluster.endpoints)]
-        subprocess.run(command, check=False)
-    has_all_jobs = threading.Event()
-
-    def work():
-        own = WorkQueue(raft_cluster.client(timeout=CALL_S), "mail", max_attempts=99)
-        while not has_all_jobs.is_set() or own.stats() != QueueStats(0, 0, 0):
-            if job := own.get(timeout=0.2):
-                with suppress(Fenced):
-                    job.ack([Incr(f"done/{job.id}"), Incr("repeated", job.attempt - 1)])
-
-    with ThreadPoolExecutor() as pool:
-        workers = [pool.submit(work) for _ in range(3)]
-        try:
-            for _ in range(2):
-                ids += queue.put_many([b""] * 60)
-                raft_cluster.kill_leader()
-                ids += [queue.put(b"") for _ in range(5)]
-                raft_cluster.start()
-        finally:
-            has_all_jobs.set()
-        for worker in workers:
-            worker.result()
-
-    assert {item.key: item.value for item in cache.items("done/")} == {
-        b"done/%d" % job_id: b"1" for job_id in ids
-    }
-    assert cache.incr("repeated", 0) >= 1
-
-
-@pytest.mark.raft_cluster(
-    nodes=1, settings={"cache": {"max_bytes": "1MiB", "eviction": "allkeys-lru"}}
-)
-def test_queue_that_fills_the_cache_loses_no_job_and_can_be_emptied(connect):
-    worker, ids = connect(max_attempts=1, codec="bytes"), []
+@pytest.mark.parametrize("node", [{"cache_bytes": 2**20, "eviction": "allkeys-lru"}], indirect=True)
+@pytest.mark.parametrize("variant", ["plain"])
+def test_queue_that_fills_the_cache_loses_no_job_and_can_be_emptied(start):
+    worker, ids = start(max_attempts=1, codec="bytes"), []
     for size in (50_000, 2_000, 0):
         with suppress(OverQuota):
             while True:

@@ -1,4 +1,4 @@
-"""Callers that wait for a cached function or a semaphore, with both clients and a real cluster."""
+"""Callers that wait for a cached function or a semaphore, with both clients and the real server."""
 
 import asyncio
 import threading
@@ -8,15 +8,25 @@ import pytest
 
 from raftcache.client import AsyncClient, Client
 from raftcache.client.recipes import AsyncSemaphore, Semaphore, async_cached, cached, caching
-from tests.support.clients import BOTH_CLIENTS
-
-pytest_plugins = ["orchestrator.testing"]
-pytestmark = [pytest.mark.processes, pytest.mark.raft_cluster(nodes=1)]
+from tests.support.memory_node import MemoryNode
+from tests.support.waiting import BOUND_S, async_wait_until, wait_until
 
 CALLERS = 4
 OPTIONS = {"timeout": 60, "codec": "json"}
 """The codec can't decode the values of claims and queues."""
 CACHING = {"ttl": 600, "wait": 600, "patience": 60, "key": lambda: ""}
+
+
+@pytest.fixture
+def node():
+    with MemoryNode() as made:
+        yield made
+
+
+@pytest.fixture
+def other(node):
+    with Client(node.endpoint, timeout=BOUND_S) as made:
+        yield made
 
 
 def note_watches(client):
@@ -31,10 +41,9 @@ def note_watches(client):
     return waiting
 
 
-@BOTH_CLIENTS
 @pytest.mark.parametrize("size", [None, 2**20 + 1, 5 * 2**20], ids=["raises", "value", "request"])
-def test_waiting_callers_run_at_the_same_time_if_no_result_is_stored(kind, size, raft_cluster):
-    calls, pause = [], threading.Event()
+def test_waiting_callers_run_at_the_same_time_if_no_result_is_stored(kind, size, node):
+    calls = []
 
     def may_return(number, waiting):
         """The first call lasts until all others wait; these last until all of them run."""
@@ -46,15 +55,14 @@ def test_waiting_callers_run_at_the_same_time_if_no_result_is_stored(kind, size,
         return b"x" * size
 
     def with_threads():
-        with Client(raft_cluster.endpoints, **OPTIONS) as client:
+        with Client(node.endpoint, **OPTIONS) as client:
             waiting = note_watches(client)
 
             @cached(client, **CACHING)
             def report() -> bytes:
                 calls.append(None)
                 number = len(calls)
-                while not may_return(number, waiting):
-                    pause.wait(0.005)
+                wait_until(lambda: may_return(number, waiting))
                 return result()
 
             with ThreadPoolExecutor(CALLERS) as pool:
@@ -62,15 +70,14 @@ def test_waiting_callers_run_at_the_same_time_if_no_result_is_stored(kind, size,
             return [future.exception() or future.result() for future in futures]
 
     async def with_tasks():
-        async with AsyncClient(raft_cluster.endpoints, **OPTIONS) as client:
+        async with AsyncClient(node.endpoint, **OPTIONS) as client:
             waiting = note_watches(client)
 
             @async_cached(client, **CACHING)
             async def report() -> bytes:
                 calls.append(None)
                 number = len(calls)
-                while not may_return(number, waiting):  # noqa: ASYNC110
-                    await asyncio.sleep(0.005)
+                await async_wait_until(lambda: may_return(number, waiting))
                 return result()
 
             return await asyncio.gather(*(report() for _ in range(CALLERS)), return_exceptions=True)
@@ -80,17 +87,16 @@ def test_waiting_callers_run_at_the_same_time_if_no_result_is_stored(kind, size,
     assert [*map(type, outcomes)] == [bytes if size else ConnectionError] * CALLERS
 
 
-def test_one_waiting_task_takes_over_from_a_cancelled_one(raft_cluster):
+def test_one_waiting_task_takes_over_from_a_cancelled_one(node):
     async def main():
-        async with AsyncClient(raft_cluster.endpoints, **OPTIONS) as client:
+        async with AsyncClient(node.endpoint, **OPTIONS) as client:
             waiting, callers = note_watches(client), []
 
             @async_cached(client, **CACHING)
             async def report() -> int:
                 callers.append(asyncio.current_task())
                 if len(callers) == 1:
-                    while len(waiting) < CALLERS - 1:  # noqa: ASYNC110
-                        await asyncio.sleep(0.005)
+                    await async_wait_until(lambda: len(waiting) >= CALLERS - 1)
                     callers[0].cancel()
                 await asyncio.sleep(0.05)
                 return len(callers)
@@ -100,29 +106,26 @@ def test_one_waiting_task_takes_over_from_a_cancelled_one(raft_cluster):
     assert asyncio.run(main()).count(2) == CALLERS - 1
 
 
-@BOTH_CLIENTS
-def test_all_semaphore_waiters_acquire_with_any_codec(kind, raft_cluster):
+def test_all_semaphore_waiters_acquire_with_any_codec(kind, node, other):
     def with_threads():
-        with Client(raft_cluster.endpoints, **OPTIONS) as client:
+        with Client(node.endpoint, **OPTIONS) as client:
             semaphore, waiting = Semaphore(client, "s", 2), note_watches(client)
 
             def hold(_):
                 with semaphore as held:
-                    while len(waiting) < CALLERS:
-                        threading.Event().wait(0.005)
+                    wait_until(lambda: len(waiting) >= CALLERS)
                     return held.fence
 
             with ThreadPoolExecutor(CALLERS + 2) as pool:
                 return [*pool.map(hold, range(CALLERS + 2))]
 
     async def with_tasks():
-        async with AsyncClient(raft_cluster.endpoints, **OPTIONS) as client:
+        async with AsyncClient(node.endpoint, **OPTIONS) as client:
             semaphore, waiting = AsyncSemaphore(client, "s", 2), note_watches(client)
 
             async def hold():
                 async with semaphore as held:
-                    while len(waiting) < CALLERS:  # noqa: ASYNC110
-                        await asyncio.sleep(0.005)
+                    await async_wait_until(lambda: len(waiting) >= CALLERS)
                     return held.fence
 
             return await asyncio.gather(*(hold() for _ in range(CALLERS + 2)))
@@ -130,20 +133,19 @@ def test_all_semaphore_waiters_acquire_with_any_codec(kind, raft_cluster):
     fences = with_threads() if kind == "sync" else asyncio.run(with_tasks())
 
     assert len({*fences}) == CALLERS + 2
-    assert raft_cluster.client(timeout=60).count() == 0
+    assert other.count() == 0
 
 
-def test_waiting_caller_keeps_one_watch_and_closes_it(raft_cluster, monkeypatch):
+def test_waiting_caller_keeps_one_watch_and_closes_it(other, monkeypatch):
     monkeypatch.setattr(caching, "CHECK_S", 0.01)
-    client, watches, steps, pause = raft_cluster.client(timeout=60), [], [], threading.Event()
+    client, watches, steps = other, [], []
     watch, wait = client.watch, client._await_change
     client.watch = lambda *args, **kwargs: watches.append(watch(*args, **kwargs)) or watches[-1]
     client._await_change = lambda step: steps.append(step) or wait(step)
 
     @cached(client, **CACHING)
     def report() -> int:
-        while len(steps) < 5:
-            pause.wait(0.005)
+        wait_until(lambda: len(steps) >= 5)
         return 7
 
     with ThreadPoolExecutor(2) as pool:
@@ -152,12 +154,12 @@ def test_waiting_caller_keeps_one_watch_and_closes_it(raft_cluster, monkeypatch)
     assert [repr(one).endswith("closed>") for one in watches] == [True]
 
 
-def test_waiting_tasks_check_the_cluster_at_the_same_time(raft_cluster, monkeypatch):
+def test_waiting_tasks_check_the_cluster_at_the_same_time(node, monkeypatch):
     """Concurrent reads travel in one batch, whose results lack the revision of the store."""
     monkeypatch.setattr(caching, "CHECK_S", 0.01)
 
     async def main():
-        async with AsyncClient(raft_cluster.endpoints, **OPTIONS) as client:
+        async with AsyncClient(node.endpoint, **OPTIONS) as client:
             together, rounds = asyncio.Barrier(CALLERS - 1), asyncio.Event()
             wait = client._await_change
 
@@ -177,3 +179,16 @@ def test_waiting_tasks_check_the_cluster_at_the_same_time(raft_cluster, monkeypa
             return await asyncio.gather(*(report() for _ in range(CALLERS)))
 
     assert asyncio.run(main()) == [7] * CALLERS
+
+
+def test_tasks_hold_a_lock_one_after_the_other(node):
+    async def work(client):
+        async with client.lock("l", timeout=BOUND_S) as held:
+            await client.set("n", await client.get("n", 0) + 1, fence=held.fence)
+
+    async def main():
+        async with AsyncClient(node.endpoint, **OPTIONS) as client:
+            await asyncio.gather(*(work(client) for _ in range(8)))
+            return await client.get("n")
+
+    assert asyncio.run(main()) == 8

@@ -1,7 +1,6 @@
-"""Conditions on values hold for whatever a client reads, however other programs wrote it."""
+"""Conditions compare decoded values, however another program has encoded them."""
 
 import math
-from typing import Any
 
 import msgspec
 import pytest
@@ -9,7 +8,6 @@ import pytest
 from raftcache.client import Codec, Compare, Conflict, Delete, Get, Incr, Set
 from raftcache.client.requests.comparisons import ATTEMPTS, is_same
 from raftcache.client.requests.values import JSON, MSGPACK
-from tests.support.clients import BOTH_CLIENTS, connected, playing
 from tests.support.fake_node import FakeNode, Request
 from tests.support.fake_store import FakeStore
 
@@ -17,19 +15,20 @@ SPACED = b'{ "b": [1, 2],  "a": 1.0 }'
 
 
 @pytest.fixture
-def store() -> FakeStore:
+def store(variant):
     store = FakeStore()
+    store.prefix = b"" if variant == "plain" else b"shop/"
     write(store, b"k", SPACED)
     return store
 
 
 def write(store: FakeStore, key: bytes, value: bytes) -> None:
     """Write as another program does."""
-    store._apply({"op": "set", "key": key, "value": value})
+    store._apply({"op": "set", "key": store.prefix + key, "value": value})
 
 
 def rewriting(store: FakeStore, times: int, *values: bytes) -> None:
-    """Let another program write the key before each of so many conditional writes."""
+    """Write the key as another program, before each of the next ``times`` conditional writes."""
     left = [*range(times)]
 
     def strike(request: Request) -> None:
@@ -39,7 +38,6 @@ def rewriting(store: FakeStore, times: int, *values: bytes) -> None:
     store.refuse = strike
 
 
-@BOTH_CLIENTS
 @pytest.mark.parametrize(
     ("codec", "stored"),
     [
@@ -56,67 +54,59 @@ def rewriting(store: FakeStore, times: int, *values: bytes) -> None:
         ("bytes", b"\xff"),
     ],
 )
-def test_a_value_that_was_read_can_be_replaced(kind: str, codec: str, stored: bytes) -> None:
-    store = FakeStore()
+@pytest.mark.parametrize("variant", ["plain"])
+def test_a_value_that_was_read_can_be_replaced(connect, store, codec, stored):
     write(store, b"k", stored)
-    with playing(store) as nodes, connected(kind, *nodes, codec=codec) as client:
-        seen = client.get("k")
+    client = connect(codec=codec)
+    seen = client.get("k")
 
-        assert client.cas("k", "new", if_value=seen) == 2
-        assert client.cas("k", "newer", if_value=seen) is None
-        assert client.get("k") in {"new", b"new"}
+    assert client.cas("k", "new", if_value=seen) == 3
+    assert client.cas("k", "newer", if_value=seen) is None
+    assert client.get("k") in {"new", b"new"}
 
 
-@BOTH_CLIENTS
-def test_none_stands_for_a_key_that_is_not_there(kind: str, store: FakeStore) -> None:
+def test_none_stands_for_a_key_that_is_not_there(client):
     """So a loop of `get` and `cas` also creates the key."""
-    with playing(store) as nodes, connected(kind, *nodes) as client:
-        assert client.cas("new", "1", if_value=client.get("new")) == 2
-        assert client.cas("new", "2", if_value=None) is None
-        assert client.cas("new", "2", if_mod_rev=2, if_value=None) == 3
-        with pytest.raises(ValueError, match="cas needs if_mod_rev"):
-            client.cas("new", "3")
+    assert client.cas("new", "1", if_value=client.get("new")) == 2
+    assert client.cas("new", "2", if_value=None) is None
+    assert client.cas("new", "2", if_mod_rev=2, if_value=None) == 3
+    with pytest.raises(ValueError, match="cas needs if_mod_rev"):
+        client.cas("new", "3")
 
 
-@BOTH_CLIENTS
-def test_every_call_with_a_condition_compares_values(kind: str, store: FakeStore) -> None:
-    value: Any = {"a": 1.0, "b": [1, 2]}
-    with playing(store) as nodes, connected(kind, *nodes, codec="json") as client:
-        write(store, b"l", SPACED)
-        write(store, b"m", SPACED)
+def test_every_call_with_a_condition_compares_values(connect, store):
+    value = {"a": 1.0, "b": [1, 2]}
+    client = connect(codec="json")
+    write(store, b"l", SPACED)
+    write(store, b"m", SPACED)
 
-        assert client.set("k", 1, if_value=value) == 4
-        assert client.delete("l", if_value=value) is True
-        outcomes = client.batch(
-            [Set("m", 2, if_value=value), Set("m", 3, if_value=2), Delete("m", if_value=value)]
-        )
-        assert outcomes[:2] == [6, 7]
-        assert isinstance(outcomes[2], Conflict)
-        with pytest.raises(Conflict):
-            client.set("k", 1, if_value=value)
-
-
-@BOTH_CLIENTS
-def test_both_conditions_must_hold(kind: str, store: FakeStore) -> None:
-    with playing(store) as nodes, connected(kind, *nodes, codec="json") as client:
-        seen = client.get("k")
-        write(store, b"k", b" " + SPACED)
-
-        assert client.cas("k", 1, if_mod_rev=1, if_value=seen) is None
-        assert client.cas("k", 1, if_mod_rev=2, if_value=seen) == 3
-        assert client.cas("k", 2, if_mod_rev=3, if_value=seen) is None
+    assert client.set("k", 1, if_value=value) == 4
+    assert client.delete("l", if_value=value) is True
+    outcomes = client.batch(
+        [Set("m", 2, if_value=value), Set("m", 3, if_value=2), Delete("m", if_value=value)]
+    )
+    assert outcomes[:2] == [6, 7]
+    assert isinstance(outcomes[2], Conflict)
+    with pytest.raises(Conflict):
+        client.set("k", 1, if_value=value)
 
 
-@BOTH_CLIENTS
-def test_a_condition_in_a_batch_is_about_the_operations_before_it(
-    kind: str, store: FakeStore
-) -> None:
-    with playing(store) as nodes, connected(kind, *nodes, codec="json") as client:
-        seen = client.get("k")
-        assert client.batch([Set("k", seen), Set("k", 1, if_value=seen)]) == [2, 3]
+def test_both_conditions_must_hold(connect, store):
+    client = connect(codec="json")
+    seen = client.get("k")
+    write(store, b"k", b" " + SPACED)
+
+    assert client.cas("k", 1, if_mod_rev=1, if_value=seen) is None
+    assert client.cas("k", 1, if_mod_rev=2, if_value=seen) == 3
+    assert client.cas("k", 2, if_mod_rev=3, if_value=seen) is None
 
 
-@BOTH_CLIENTS
+def test_a_condition_in_a_batch_is_about_the_operations_before_it(connect):
+    client = connect(codec="json")
+    seen = client.get("k")
+    assert client.batch([Set("k", seen), Set("k", 1, if_value=seen)]) == [2, 3]
+
+
 @pytest.mark.parametrize(
     ("compare", "holds"),
     [
@@ -127,58 +117,49 @@ def test_a_condition_in_a_batch_is_about_the_operations_before_it(
         (Compare("k", "value", ">", 0), True),
     ],
 )
-def test_a_transaction_compares_values(
-    kind: str, compare: Compare, *, holds: bool, store: FakeStore
-) -> None:
-    with playing(store) as nodes, connected(kind, *nodes, codec="json") as client:
-        more = [Compare("k", "mod_rev", "=", 1), Compare("nobody", "exists", "=", False)]
-        result = client.txn([compare, more[0]], [Set("k", 1)], [Incr("no"), Get("k")])
-        assert result.succeeded == holds
-        assert len(result.results) == (1 if holds else 2)
-        assert client.get("no") == (None if holds else 1)
-        assert (
-            client.txn([compare, Compare("k", "mod_rev", "=", 9)], [Set("k", 1)]).succeeded is False
-        )
+def test_a_transaction_compares_values(connect, compare, holds):
+    client = connect(codec="json")
+    more = [Compare("k", "mod_rev", "=", 1), Compare("nobody", "exists", "=", False)]
+    result = client.txn([compare, more[0]], [Set("k", 1)], [Incr("no"), Get("k")])
+    assert result.succeeded == holds
+    assert len(result.results) == (1 if holds else 2)
+    assert client.get("no") == (None if holds else 1)
+    assert client.txn([compare, Compare("k", "mod_rev", "=", 9)], [Set("k", 1)]).succeeded is False
 
 
-@BOTH_CLIENTS
 @pytest.mark.parametrize("times", [1, ATTEMPTS - 2])
-def test_others_may_write_the_same_value_meanwhile(kind: str, times: int, store: FakeStore) -> None:
+@pytest.mark.parametrize("variant", ["plain"])
+def test_others_may_write_the_same_value_meanwhile(connect, times, store):
     same = (SPACED, b'{"a":1.0,"b":[1,2]}', b'{"b":[1,2],"a":1.0}')
-    with playing(store) as nodes, connected(kind, *nodes, codec="json") as client:
-        seen = client.get("k")
-        rewriting(store, times, *same)
-        assert client.cas("k", seen, if_value=seen) is not None
-        rewriting(store, times, *same)
-        assert client.txn([Compare("k", "value", "!=", seen)], [Set("wrong", 1)]).succeeded is False
-        assert client.get("wrong") is None
+    client = connect(codec="json")
+    seen = client.get("k")
+    rewriting(store, times, *same)
+    assert client.cas("k", seen, if_value=seen) is not None
+    rewriting(store, times, *same)
+    assert client.txn([Compare("k", "value", "!=", seen)], [Set("wrong", 1)]).succeeded is False
+    assert client.get("wrong") is None
 
 
-@BOTH_CLIENTS
-def test_value_comparison_fails_if_another_value_is_written_concurrently(
-    kind: str, store: FakeStore
-) -> None:
-    with playing(store) as nodes, connected(kind, *nodes, codec="json") as client:
-        seen = client.get("k")
-        rewriting(store, 1, b" 2")
-        assert client.cas("k", 1, if_value=seen) is None
-        rewriting(store, 1, b" 3")
-        assert not client.txn([Compare("k", "value", "=", 2)], [Set("k", 1)]).succeeded
-        assert store.values[b"k"] == b" 3"
+def test_value_comparison_fails_if_another_value_is_written_concurrently(connect, store):
+    client = connect(codec="json")
+    seen = client.get("k")
+    rewriting(store, 1, b" 2")
+    assert client.cas("k", 1, if_value=seen) is None
+    rewriting(store, 1, b" 3")
+    assert not client.txn([Compare("k", "value", "=", 2)], [Set("k", 1)]).succeeded
+    assert store.values[store.prefix + b"k"] == b" 3"
 
 
-@BOTH_CLIENTS
-def test_attempts_are_bounded(kind: str, store: FakeStore) -> None:
-    with playing(store) as nodes, connected(kind, *nodes, codec="json") as client:
-        rewriting(store, 10 * ATTEMPTS, b"1", b" 1")
-        assert client.cas("k", 2, if_value=1) is None
-        with pytest.raises(Conflict, match="nothing was written"):
-            client.txn([Compare("k", "value", "=", 1)], [Set("k", 2)])
-        assert store.values[b"k"].strip() == b"1"
+def test_attempts_are_bounded(connect, store):
+    client = connect(codec="json")
+    rewriting(store, 10 * ATTEMPTS, b"1", b" 1")
+    assert client.cas("k", 2, if_value=1) is None
+    with pytest.raises(Conflict, match="nothing was written"):
+        client.txn([Compare("k", "value", "=", 1)], [Set("k", 2)])
+    assert store.values[store.prefix + b"k"].strip() == b"1"
 
 
-@BOTH_CLIENTS
-def test_value_omitted_from_a_conflict_is_read_separately(kind: str, store: FakeStore) -> None:
+def test_value_omitted_from_a_conflict_is_read_separately(connect, store):
     def omit(_node: FakeNode, request: Request) -> bool:
         for recorded in store.sessions.values():
             for reply in recorded.values():
@@ -186,11 +167,11 @@ def test_value_omitted_from_a_conflict_is_read_separately(kind: str, store: Fake
         return request["op"] == "none"
 
     store.trouble = omit
-    with playing(store) as nodes, connected(kind, *nodes, codec="json") as client:
-        assert client.cas("k", 2, if_value=client.get("k")) is not None
+    client = connect(codec="json")
+    assert client.cas("k", 2, if_value=client.get("k")) is not None
 
 
-def test_values_that_python_calls_equal_are_not_the_same() -> None:
+def test_values_that_python_calls_equal_are_not_the_same():
     for stored, value in (
         (b"1", True),
         (b"true", 1),
@@ -207,7 +188,7 @@ def test_values_that_python_calls_equal_are_not_the_same() -> None:
     assert is_same(MSGPACK, msgspec.msgpack.encode(math.nan), math.nan)
 
 
-def test_a_codec_of_objects_that_know_no_equality_is_compared_by_its_bytes() -> None:
+def test_a_codec_of_objects_that_know_no_equality_is_compared_by_its_bytes():
     class Plain:
         def __init__(self, text: str) -> None:
             self.text = text

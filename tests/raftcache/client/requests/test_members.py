@@ -5,7 +5,7 @@ import pytest
 from raftcache.client.requests import members
 from raftcache.client.requests.members import REFRESH_MS, KnownNodes
 from raftcache.client.requests.routing import Call, Kind, NotSent, OkReply, Pause, Routing
-from tests.support.clients import BOTH_CLIENTS, connected, playing
+from tests.support.clients import connected, serving
 from tests.support.fake_node import FakeNode, found, leader_at, refusal
 from tests.support.fake_store import FakeStore
 from tests.support.node_scripts import always
@@ -17,10 +17,9 @@ def listing(*endpoints, leader=GIVEN):
     return {"members": [{"client": one} for one in endpoints], **leader_at(leader)}
 
 
-@BOTH_CLIENTS
 def test_calls_and_watches_continue_at_a_member_when_the_given_node_is_gone(kind):
     store = FakeStore()
-    with playing(store) as (new,):
+    with serving(store) as (new,):
         old = FakeNode(store.script)
         old.members = [old.endpoint, new.endpoint]
         with connected(kind, old, timeout=60) as client:
@@ -30,7 +29,6 @@ def test_calls_and_watches_continue_at_a_member_when_the_given_node_is_gone(kind
             assert client.run(watch.next(60)).value == b"w"
 
 
-@BOTH_CLIENTS
 def test_a_member_is_asked_when_the_given_node_has_no_leader(kind):
     with (
         FakeNode(always(refusal("no_leader") | leader_at(None))) as removed,
@@ -41,7 +39,6 @@ def test_a_member_is_asked_when_the_given_node_has_no_leader(kind):
         assert client.get("k") == b"v"
 
 
-@BOTH_CLIENTS
 def test_members_are_neither_learned_from_a_named_node_nor_used_without_need(kind, monkeypatch):
     monkeypatch.setattr(members, "REFRESH_MS", 0)
     with (

@@ -1,4 +1,4 @@
-"""Which node next, in virtual time: no sockets, no clock."""
+"""The choice of the next node, in virtual time."""
 
 import contextlib
 import random
@@ -33,7 +33,7 @@ from .world import BOTH, DEADLINE_MS, DIES, DOWN, PAUSED, A, B, C, World, endpoi
 
 
 @BOTH
-def test_the_leader_is_asked_when_it_is_known(kind: Kind) -> None:
+def test_the_leader_is_asked_when_it_is_known(kind):
     world = World(leader=B).at(B, ok(B))
 
     assert world.run(kind) == B
@@ -41,15 +41,14 @@ def test_the_leader_is_asked_when_it_is_known(kind: Kind) -> None:
 
 
 @BOTH
-def test_reply_updates_the_known_leader(kind: Kind) -> None:
+def test_reply_updates_the_known_leader(kind):
     world = World().at(A, ok(C)).at(C, ok(C))
 
     assert [world.run(kind), world.run(kind)] == [A, C]
 
 
 @BOTH
-def test_dead_node_does_not_use_up_the_deadline(kind: Kind) -> None:
-    """What was never sent may go elsewhere, mutations too."""
+def test_dead_node_does_not_use_up_the_deadline(kind):
     world = World().at(A, DOWN).at(B, DOWN).at(C, ok(C))
 
     assert world.run(kind) == C
@@ -57,7 +56,7 @@ def test_dead_node_does_not_use_up_the_deadline(kind: Kind) -> None:
 
 
 @BOTH
-def test_a_hint_is_followed_at_once(kind: Kind) -> None:
+def test_a_hint_is_followed_at_once(kind):
     world = World().at(A, no("not_leader", C)).at(C, ok(C))
 
     assert world.run(kind) == C
@@ -65,8 +64,7 @@ def test_a_hint_is_followed_at_once(kind: Kind) -> None:
 
 
 @BOTH
-def test_two_nodes_that_point_at_each_other_are_asked_ever_more_slowly(kind: Kind) -> None:
-    """The redirects that take no time are few; what follows is spaced by backoff."""
+def test_two_nodes_that_point_at_each_other_are_asked_ever_more_slowly(kind):
     world = World().at(A, no("not_leader", B)).at(B, no("not_leader", A)).at(C, ok(C))
 
     with pytest.raises(RequestError) as caught:
@@ -78,7 +76,7 @@ def test_two_nodes_that_point_at_each_other_are_asked_ever_more_slowly(kind: Kin
 
 
 @BOTH
-def test_no_leader_error_is_retried_until_a_leader_exists(kind: Kind) -> None:
+def test_no_leader_error_is_retried_until_a_leader_exists(kind):
     refused = no("no_leader")
     world = World().at(A, refused, refused, ok(A)).at(B, refused, refused).at(C, refused)
 
@@ -86,7 +84,7 @@ def test_no_leader_error_is_retried_until_a_leader_exists(kind: Kind) -> None:
 
 
 @BOTH
-def test_no_leader_till_the_deadline_is_a_definite_error(kind: Kind) -> None:
+def test_no_leader_till_the_deadline_is_a_definite_error(kind):
     world = World().at(A, no("no_leader")).at(B, no("no_leader")).at(C, no("no_leader"))
 
     with pytest.raises(NoLeader) as caught:
@@ -96,8 +94,7 @@ def test_no_leader_till_the_deadline_is_a_definite_error(kind: Kind) -> None:
     assert DEADLINE_MS - world.routing.options.last_try_ms <= world.now_ms <= DEADLINE_MS
 
 
-def test_timeout_error_lists_the_outcome_at_each_node() -> None:
-    """Whoever reads it wants to know where to look first."""
+def test_timeout_error_lists_the_outcome_at_each_node():
     world = World().at(A, PAUSED).at(B, no("no_leader")).at(C, DOWN)
 
     with pytest.raises(
@@ -106,8 +103,8 @@ def test_timeout_error_lists_the_outcome_at_each_node() -> None:
         world.run(Kind.READ)
 
 
-def test_write_is_not_retried_just_before_the_deadline() -> None:
-    """A mutation sent at the last moment could end as unknown, though nothing was done so far."""
+def test_write_is_not_retried_just_before_the_deadline():
+    """Its outcome could become unknown, although it has had no effect so far."""
     world = World(leader=A).at(A, no("no_leader", A))
     world.routing.options = Options(backoff_ms=230, backoff_ms_max=250)
 
@@ -117,7 +114,7 @@ def test_write_is_not_retried_just_before_the_deadline() -> None:
     assert world.log[-1][0] < DEADLINE_MS - world.routing.options.last_try_ms
 
 
-def test_a_first_try_is_made_however_little_time_there_is() -> None:
+def test_a_first_try_is_made_however_little_time_there_is():
     world = World(leader=A).at(A, ok(A))
     call = Call(world.routing, Kind.MUTATION, 10)
 
@@ -125,7 +122,7 @@ def test_a_first_try_is_made_however_little_time_there_is() -> None:
 
 
 @BOTH
-def test_overloaded_is_retried_after_retry_after_ms(kind: Kind) -> None:
+def test_overloaded_is_retried_after_retry_after_ms(kind):
     world = World(leader=A).at(A, no("overloaded", A, retry_after_ms=400), ok(A))
 
     world.run(kind)
@@ -134,7 +131,7 @@ def test_overloaded_is_retried_after_retry_after_ms(kind: Kind) -> None:
 
 
 @BOTH
-def test_overloaded_until_the_deadline_raises_overloaded(kind: Kind) -> None:
+def test_overloaded_until_the_deadline_raises_overloaded(kind):
     world = World(leader=A).at(A, no("overloaded", A, retry_after_ms=900))
 
     with pytest.raises(Overloaded):
@@ -145,7 +142,7 @@ def test_overloaded_until_the_deadline_raises_overloaded(kind: Kind) -> None:
 @pytest.mark.parametrize(
     "code", ["bad_request", "unsupported", "too_large", "conflict", "wrong_type", "no_space"]
 )
-def test_a_definite_refusal_is_raised_at_once(kind: Kind, code: str) -> None:
+def test_a_definite_refusal_is_raised_at_once(kind, code):
     world = World(leader=A).at(A, no(code, A))
 
     with pytest.raises(ERRORS_BY_CODE[code]):
@@ -155,7 +152,7 @@ def test_a_definite_refusal_is_raised_at_once(kind: Kind, code: str) -> None:
 
 
 @BOTH
-def test_internal_is_raised_at_once(kind: Kind) -> None:
+def test_internal_is_raised_at_once(kind):
     world = World(leader=A).at(A, no("internal", A))
 
     with pytest.raises(InternalError):
@@ -165,14 +162,14 @@ def test_internal_is_raised_at_once(kind: Kind) -> None:
 
 
 @BOTH
-def test_unreachable_error_names_each_node(kind: Kind) -> None:
+def test_unreachable_error_names_each_node(kind):
     world = World().at(A, DOWN).at(B, DOWN).at(C, DOWN)
 
     with pytest.raises(Unreachable, match=f"{A}: refused; {B}: refused; {C}: refused"):
         world.run(kind)
 
     assert world.now_ms == DEADLINE_MS
-    assert len(world.log) < 3 * DEADLINE_MS / 40, "the pauses grow to their bound"
+    assert len(world.log) < 3 * DEADLINE_MS / 40
 
 
 @pytest.mark.parametrize(
@@ -184,9 +181,7 @@ def test_unreachable_error_names_each_node(kind: Kind) -> None:
         (no("overloaded", applied="unknown"), Overloaded),
     ],
 )
-def test_a_mutation_that_may_have_happened_is_sent_once(
-    outcome: tuple[float, Outcome], error: type[RequestError]
-) -> None:
+def test_a_mutation_that_may_have_happened_is_sent_once(outcome, error):
     """A second sending could apply it twice."""
     world = World(leader=A).at(A, outcome, ok()).at(B, ok()).at(C, ok())
 
@@ -196,7 +191,7 @@ def test_a_mutation_that_may_have_happened_is_sent_once(
     assert world.log == [(0, A)]
 
 
-def test_a_lost_connection_ends_a_mutation_at_once_and_not_at_the_deadline() -> None:
+def test_a_lost_connection_ends_a_mutation_at_once_and_not_at_the_deadline():
     world = World(leader=A).at(A, DIES)
 
     with pytest.raises(OutcomeUnknown) as caught:
@@ -207,13 +202,13 @@ def test_a_lost_connection_ends_a_mutation_at_once_and_not_at_the_deadline() -> 
 
 
 @pytest.mark.parametrize("outcome", [DIES, DOWN, PAUSED, no("timeout"), no("no_leader")])
-def test_failed_read_is_retried_at_another_node(outcome: tuple[float, Outcome]) -> None:
+def test_failed_read_is_retried_at_another_node(outcome):
     world = World(leader=A).at(A, outcome).at(B, ok(B)).at(C, ok(B))
 
     assert world.run(Kind.READ) in {B, C}
 
 
-def test_a_paused_leader_costs_a_read_no_more_than_its_first_wait() -> None:
+def test_a_paused_leader_costs_a_read_no_more_than_its_first_wait():
     world = World(leader=A).at(A, PAUSED).at(B, ok(B))
 
     world.run(Kind.READ)
@@ -221,8 +216,7 @@ def test_a_paused_leader_costs_a_read_no_more_than_its_first_wait() -> None:
     assert world.log == [(0, A), (round(Options().silence_ms), B)]
 
 
-def test_a_slow_cluster_is_given_more_time_at_each_silence() -> None:
-    """Else a cluster that is merely slow would be asked for ever, and never heard."""
+def test_a_slow_cluster_is_given_more_time_at_each_silence():
     slow = ok(None, after_ms=390)
     world = World().at(A, slow).at(B, slow).at(C, slow)
 
@@ -237,7 +231,7 @@ def test_a_slow_cluster_is_given_more_time_at_each_silence() -> None:
     ]
 
 
-def test_silence_till_the_deadline_is_a_timeout() -> None:
+def test_silence_till_the_deadline_is_a_timeout():
     world = World().at(A, PAUSED).at(B, PAUSED).at(C, PAUSED)
 
     with pytest.raises(Timeout):
@@ -247,8 +241,8 @@ def test_silence_till_the_deadline_is_a_timeout() -> None:
 
 
 @BOTH
-def test_request_timeout_is_shorter_than_the_client_deadline(kind: Kind) -> None:
-    """Its own word, perhaps a definite one, is to arrive before this side gives up."""
+def test_request_timeout_is_shorter_than_the_client_deadline(kind):
+    """The error of the node, which may be definite, should arrive before the client gives up."""
     world = World(leader=A).at(A, ok(A))
 
     world.run(kind)
@@ -257,17 +251,17 @@ def test_request_timeout_is_shorter_than_the_client_deadline(kind: Kind) -> None
     assert 0 < send.timeout_ms < world.deadline_ms
 
 
-def test_a_mutation_is_held_only_briefly_by_a_node_that_is_not_known_to_lead() -> None:
+def test_a_mutation_is_held_only_briefly_by_a_node_that_is_not_known_to_lead():
     """A node that is cut off from the majority would hold it until the deadline."""
     refused = ErrorReply(NoLeader("no leader"), None)
     world = World().at(A, (900, refused)).at(B, ok(B))
 
     assert world.run(Kind.MUTATION) == B
     assert world.sends[0].timeout_ms == 900
-    assert world.sends[0].answer_by_ms == DEADLINE_MS, "its word is awaited all the same"
+    assert world.sends[0].answer_by_ms == DEADLINE_MS
 
 
-def test_a_deadline_in_the_far_future_asks_for_no_more_than_the_protocol_allows() -> None:
+def test_a_deadline_in_the_far_future_asks_for_no_more_than_the_protocol_allows():
     call = Call(Routing((A,)), Kind.MUTATION, deadline_ms=1e9, pinned=A)
 
     step = call.next_step(0)
@@ -276,15 +270,15 @@ def test_a_deadline_in_the_far_future_asks_for_no_more_than_the_protocol_allows(
     assert (step.timeout_ms, step.answer_by_ms) == (600_000, 1e9)
 
 
-def test_a_leader_that_went_down_is_forgotten() -> None:
+def test_a_leader_that_went_down_is_forgotten():
     world = World(leader=A).at(A, DOWN).at(B, no("no_leader"), ok(B)).at(C, no("no_leader"))
 
     assert world.run(Kind.MUTATION) == B
     assert world.routing.leader == B
 
 
-def test_a_leader_hint_that_leads_nowhere_is_ignored_for_a_while() -> None:
-    """Behind an address translation the hint can't be reached; the node hands requests on."""
+def test_a_leader_hint_that_leads_nowhere_is_ignored_for_a_while():
+    """Behind a NAT the leader is unreachable, and the node forwards the requests."""
     stranger = "tcp://10.0.0.1:7401"
     world = World().at(A, ok(stranger)).at(stranger, DOWN).at(B, ok(stranger)).at(C, ok(stranger))
 
@@ -294,7 +288,7 @@ def test_a_leader_hint_that_leads_nowhere_is_ignored_for_a_while() -> None:
     assert endpoints(world).count(stranger) == 1
 
 
-def test_health_records_of_unknown_endpoints_expire() -> None:
+def test_health_records_of_unknown_endpoints_expire():
     world = World()
 
     for number in range(100):
@@ -303,15 +297,14 @@ def test_health_records_of_unknown_endpoints_expire() -> None:
     assert len(world.routing._health) == 1
 
 
-def test_a_node_that_comes_back_is_healthy_at_its_first_answer() -> None:
+def test_a_node_that_comes_back_is_healthy_at_its_first_answer():
     world = World().at(A, DOWN, ok(A)).at(B, DOWN).at(C, DOWN)
 
     assert world.run(Kind.READ) == A
     assert A not in world.routing._health
 
 
-def test_simultaneous_failures_of_one_node_count_once() -> None:
-    """A hundred calls on one lost connection are one failure, not a hundred."""
+def test_simultaneous_failures_of_one_node_count_once():
     once, often = World(), World()
 
     once.routing.on_trouble(A, 0)
@@ -322,14 +315,14 @@ def test_simultaneous_failures_of_one_node_count_once() -> None:
     assert often.routing._health[A].retry_at_ms <= once.routing.options.backoff_ms
 
 
-def test_node_specific_request_goes_to_no_other_node() -> None:
+def test_node_specific_request_goes_to_no_other_node():
     world = World(leader=A).at(B, DOWN, DIES, no("no_leader", A), ok(A))
 
     assert world.run(Kind.READ, pinned=B) == B
     assert set(endpoints(world)) == {B}
 
 
-def test_node_specific_request_to_a_dead_node_ends_at_the_deadline() -> None:
+def test_node_specific_request_to_a_dead_node_ends_at_the_deadline():
     world = World(leader=A).at(B, DOWN)
 
     with pytest.raises(Unreachable, match=B):
@@ -339,13 +332,13 @@ def test_node_specific_request_to_a_dead_node_ends_at_the_deadline() -> None:
     assert len(world.log) < 150
 
 
-def test_clients_begin_at_different_nodes() -> None:
+def test_clients_begin_at_different_nodes():
     first = {Routing((A, B, C), random=random.Random(seed)).choose(0)[0] for seed in range(20)}
 
     assert first == {A, B, C}
 
 
-def test_conflict_error_carries_the_fields_of_the_reply() -> None:
+def test_conflict_error_carries_the_fields_of_the_reply():
     world = World(leader=A).at(A, no("conflict", A, mod_rev=4, value=b"v"))
 
     with pytest.raises(Conflict) as caught:
@@ -355,8 +348,7 @@ def test_conflict_error_carries_the_fields_of_the_reply() -> None:
 
 
 @pytest.mark.parametrize("seed", range(scaled(50)))
-def test_random_failures_end_by_the_deadline_and_send_no_mutation_twice(seed: int) -> None:
-    """Random outcomes for ever: the call ends in time, and after what is indefinite it is over."""
+def test_random_failures_end_by_the_deadline_and_send_no_mutation_twice(seed):
     chance = random.Random(seed)
     weather = [DOWN, DIES, PAUSED, no("no_leader"), no("not_leader", B), no("timeout"), ok()]
     world = World(leader=chance.choice([None, A, B]), seed=seed)
@@ -371,13 +363,13 @@ def test_random_failures_end_by_the_deadline_and_send_no_mutation_twice(seed: in
 
 
 def had_no_effect(outcome: Outcome) -> bool:
-    """Tell whether a request that ended so may be sent again."""
+    """Return whether a request with this outcome can be sent again."""
     return isinstance(outcome, NotSent) or (
         isinstance(outcome, ErrorReply) and outcome.error.applied == "no"
     )
 
 
-def test_a_distant_node_gets_more_time_to_connect_when_no_other_can_be_reached() -> None:
+def test_a_distant_node_gets_more_time_to_connect_when_no_other_can_be_reached():
     """An encrypted connection takes several round trips."""
     call = Call(Routing((A, B)), Kind.READ, deadline_ms=1e9)
     now_ms, timeouts = 0.0, []
@@ -395,7 +387,7 @@ def test_a_distant_node_gets_more_time_to_connect_when_no_other_can_be_reached()
 
 
 @BOTH
-def test_a_request_is_sent_again_after_its_key_was_replaced(kind: Kind) -> None:
+def test_a_request_is_sent_again_after_its_key_was_replaced(kind):
     """The node closes the connection, and the next one uses the new key."""
     world = World().at(A, no("unauthorized"), ok(A)).at(B, DOWN).at(C, DOWN)
 

@@ -1,4 +1,4 @@
-"""Writes that are numbered in a session: sent again until there is an answer, done once."""
+"""The routing of numbered writes, which are repeated until they are answered."""
 
 import contextlib
 import random
@@ -14,7 +14,6 @@ from raftcache.client.requests.routing import (
     Kind,
     NoAnswer,
     OkReply,
-    Outcome,
     Send,
     Step,
 )
@@ -43,15 +42,14 @@ ELECTION_TIMEOUT_MS = 300
     "outcome",
     [DIES, DOWN, PAUSED, no("timeout"), no("no_leader"), no("overloaded", applied="unknown")],
 )
-def test_unanswered_write_is_retried_at_another_node(outcome: tuple[float, Outcome]) -> None:
-    """The session tells the second sending from a second write."""
+def test_unanswered_write_is_retried_at_another_node(outcome):
     world = World(leader=A).at(A, outcome).at(B, ok(B)).at(C, ok(B))
 
     assert world.run(Kind.ONCE) in {B, C}
 
 
 @pytest.mark.parametrize("kind", [Kind.READ, Kind.ONCE])
-def test_a_paused_leader_is_left_in_under_one_election_timeout(kind: Kind) -> None:
+def test_a_paused_leader_is_left_in_under_one_election_timeout(kind):
     world = World(leader=A).at(A, PAUSED).at(B, ok(B)).at(C, ok(B))
 
     world.run(kind)
@@ -60,8 +58,7 @@ def test_a_paused_leader_is_left_in_under_one_election_timeout(kind: Kind) -> No
     assert Options().silence_ms < ELECTION_TIMEOUT_MS / 2
 
 
-def test_new_leader_hint_is_followed_at_once() -> None:
-    """A follower that had handed it on to the old leader gives it back when that was replaced."""
+def test_new_leader_hint_is_followed_at_once():
     given_back = (150.0, no("timeout", C)[1])
     world = World(leader=A).at(A, PAUSED).at(B, given_back).at(C, ok(C))
 
@@ -69,8 +66,8 @@ def test_new_leader_hint_is_followed_at_once() -> None:
     assert world.log == [(0, A), (100, B), (250, C)]
 
 
-def test_a_late_hint_matters_if_it_names_a_new_leader() -> None:
-    """Else an overloaded leader would get the same request again with each reply of a follower."""
+def test_a_late_hint_matters_if_it_names_a_new_leader():
+    """Otherwise an overloaded leader would get the request again with each reply of a follower."""
     call = Call(World(leader=A).routing, Kind.ONCE, DEADLINE_MS)
     for now_ms, endpoint in ((0, A), (100, B), (300, C)):
         assert endpoint_of(call.next_step(now_ms)) == endpoint
@@ -84,7 +81,7 @@ def test_a_late_hint_matters_if_it_names_a_new_leader() -> None:
     assert redirects == [False, False, False, True]
 
 
-def test_reply_to_an_earlier_attempt_settles_the_call() -> None:
+def test_reply_to_an_earlier_attempt_settles_the_call():
     world = World(leader=A)
     call = Call(world.routing, Kind.ONCE, DEADLINE_MS)
     call.next_step(0)
@@ -94,8 +91,8 @@ def test_reply_to_an_earlier_attempt_settles_the_call() -> None:
     assert call.settle(120, ok(A)[1], A)
 
 
-def test_admission_error_after_an_unknown_attempt_is_retried() -> None:
-    """The first sending may have been done, though the second finds the disk full."""
+def test_admission_error_after_an_unknown_attempt_is_retried():
+    """The first attempt may have taken effect, even if the second finds the disk full."""
     world = (
         World(leader=A).at(A, DIES).at(B, no("no_space", B), no("no_space", B), ok(B)).at(C, DOWN)
     )
@@ -103,15 +100,15 @@ def test_admission_error_after_an_unknown_attempt_is_retried() -> None:
     assert world.run(Kind.ONCE) == B
 
 
-def test_refusal_is_raised_if_no_attempt_is_unknown() -> None:
+def test_refusal_is_raised_if_no_attempt_is_unknown():
     world = World(leader=A).at(A, no("no_space", A))
 
     with pytest.raises(NoSpace):
         world.run(Kind.ONCE)
 
 
-def test_store_error_is_final_even_after_an_unknown_attempt() -> None:
-    """A conflict is recorded: the second sending gets the first one's."""
+def test_store_error_is_final_even_after_an_unknown_attempt():
+    """The session records a conflict, so the second attempt gets the result of the first."""
     world = World(leader=A).at(A, DIES).at(B, no("conflict", B)).at(C, DOWN)
 
     with pytest.raises(Conflict):
@@ -122,7 +119,7 @@ def test_store_error_is_final_even_after_an_unknown_attempt() -> None:
     ("code", "error"),
     [("session_expired", SessionExpired), ("stale_seq", StaleSeq), ("internal", InternalError)],
 )
-def test_non_retryable_error_is_raised_at_once(code: str, error: type[RequestError]) -> None:
+def test_non_retryable_error_is_raised_at_once(code, error):
     world = World(leader=A).at(A, no(code, A))
 
     with pytest.raises(error):
@@ -131,19 +128,17 @@ def test_non_retryable_error_is_raised_at_once(code: str, error: type[RequestErr
     assert world.log == [(0, A)]
 
 
-def test_unknown_attempt_keeps_the_outcome_unknown_despite_later_refusals() -> None:
+def test_unknown_attempt_keeps_the_outcome_unknown_despite_later_refusals():
     world = World(leader=A).at(A, DIES, no("no_leader")).at(B, no("no_leader")).at(C, DOWN)
 
     with pytest.raises(Timeout, match="may have been done"):
         world.run(Kind.ONCE)
 
-    assert world.now_ms == DEADLINE_MS, "in doubt the last moment is worth a try"
+    assert world.now_ms == DEADLINE_MS
 
 
 @pytest.mark.parametrize(("outcome", "error"), [(no("no_leader"), NoLeader), (DOWN, Unreachable)])
-def test_error_is_definite_if_no_attempt_is_unknown(
-    outcome: tuple[float, Outcome], error: type[RequestError]
-) -> None:
+def test_error_is_definite_if_no_attempt_is_unknown(outcome, error):
     world = World().at(A, outcome).at(B, outcome).at(C, outcome)
 
     with pytest.raises(error):
@@ -151,14 +146,14 @@ def test_error_is_definite_if_no_attempt_is_unknown(
 
 
 @pytest.mark.parametrize("seed", range(scaled(50)))
-def test_random_failures_end_by_the_deadline_with_the_right_definiteness(seed: int) -> None:
+def test_random_failures_end_by_the_deadline_with_the_right_definiteness(seed):
     chance = random.Random(seed)
     weather = [DOWN, DIES, PAUSED, no("no_leader"), no("not_leader", B), no("timeout")]
     world = World(leader=chance.choice([None, A, B]), seed=seed)
     for endpoint in (A, B, C):
         world.at(endpoint, *(chance.choice(weather) for _ in range(50)), DOWN)
 
-    error: RequestError | None = None
+    error = None
     with contextlib.suppress(OutcomeUnknown, DefiniteError):
         try:
             world.run(Kind.ONCE)
@@ -176,7 +171,7 @@ def test_random_failures_end_by_the_deadline_with_the_right_definiteness(seed: i
     assert len(world.log) < 300
 
 
-def test_any_node_read_is_not_routed_to_the_leader() -> None:
+def test_any_node_read_is_not_routed_to_the_leader():
     world = World(leader=C)
     call = Call(world.routing, Kind.READ, DEADLINE_MS, any_node=True)
 
@@ -186,10 +181,10 @@ def test_any_node_read_is_not_routed_to_the_leader() -> None:
     assert step.endpoint == A
 
 
-# Patience
+# Timeouts of attempts
 
 
-def test_attempt_timeout_follows_response_times_within_bounds() -> None:
+def test_attempt_timeout_follows_response_times_within_bounds():
     patience = ResponseTimes(100, 75, 2_000)
 
     assert patience.silence_ms == 100
@@ -204,7 +199,7 @@ def test_attempt_timeout_follows_response_times_within_bounds() -> None:
     assert patience.silence_ms == 2_000
 
 
-def test_a_busy_cluster_is_given_time_after_its_first_slow_answer() -> None:
+def test_a_busy_cluster_is_given_time_after_its_first_slow_answer():
     patience = ResponseTimes(100, 75, 2_000)
 
     patience.learn(200)
@@ -212,8 +207,8 @@ def test_a_busy_cluster_is_given_time_after_its_first_slow_answer() -> None:
     assert patience.silence_ms == 600
 
 
-def test_retried_request_does_not_update_the_response_time_estimate() -> None:
-    """The answer may be that to either sending (Karn)."""
+def test_retried_request_does_not_update_the_response_time_estimate():
+    """The reply may belong to either attempt (Karn's algorithm)."""
     world = World(leader=A).at(A, PAUSED).at(B, ok(B, after_ms=50))
 
     world.run(Kind.READ)
@@ -221,7 +216,7 @@ def test_retried_request_does_not_update_the_response_time_estimate() -> None:
     assert world.routing.patience.silence_ms == Options().silence_ms
 
 
-def test_endpoints_are_all_tried_in_turn() -> None:
+def test_endpoints_are_all_tried_in_turn():
     world = World().at(A, DIES).at(B, DIES).at(C, ok(C))
 
     world.run(Kind.ONCE)
@@ -229,8 +224,8 @@ def test_endpoints_are_all_tried_in_turn() -> None:
     assert endpoints(world) == [A, B, C]
 
 
-def test_refusal_of_every_attempt_makes_the_error_definite() -> None:
-    """A batch that is too large may take long to refuse: each node is silent, and then says no."""
+def test_refusal_of_every_attempt_makes_the_error_definite():
+    """Refusing a large batch may take so long that the client asks another node meanwhile."""
     world = World(leader=A)
     call = Call(world.routing, Kind.ONCE, DEADLINE_MS)
     for endpoint in (A, B):
@@ -242,12 +237,12 @@ def test_refusal_of_every_attempt_makes_the_error_definite() -> None:
     _, refused = no("too_large", A)
 
     assert not call.settle(world.now_ms, refused, A)
-    assert call.in_doubt, "what B was sent may be done yet"
+    assert call.in_doubt, "the request to B may still take effect"
     with pytest.raises(TooLarge):
         call.settle(world.now_ms, refused, B)
 
 
-def test_refusal_of_one_attempt_does_not_resolve_a_lost_attempt() -> None:
+def test_refusal_of_one_attempt_does_not_resolve_a_lost_attempt():
     world = World(leader=A).at(A, DIES).at(B, no("no_space", A)).at(C, no("no_space", A))
 
     with pytest.raises(Timeout) as caught:
@@ -275,8 +270,7 @@ def wait_of(call: Call, now_ms: float = 0) -> float:
     return step.answer_by_ms - now_ms
 
 
-def test_attempt_timeout_grows_with_request_size_and_requests_in_flight() -> None:
-    """And a small one no more than ever: it notices a leader that is gone."""
+def test_attempt_timeout_grows_with_request_size_and_requests_in_flight():
     usual = Options().silence_ms
 
     assert wait_of(call_of(World(leader=A))) == pytest.approx(usual, abs=0.01)
@@ -289,7 +283,7 @@ def test_attempt_timeout_grows_with_request_size_and_requests_in_flight() -> Non
     assert wait_of(call_of(world)) == pytest.approx(usual, abs=0.01)
 
 
-def test_large_requests_do_not_raise_the_timeout_of_small_ones() -> None:
+def test_large_requests_do_not_raise_the_timeout_of_small_ones():
     world = World(leader=A)
     for _ in range(50):
         call = call_of(world, batch_of(1_000))
@@ -306,7 +300,7 @@ def endpoint_of(step: Step) -> str:
 
 
 def silent(world: World, now_ms: float) -> Call:
-    """Return a call that the leader has not answered in time, and that has gone to another."""
+    """Return a call that was sent to another node because the leader did not answer in time."""
     call = call_of(world)
     call.next_step(now_ms)
     call.settle(now_ms + 100, NoAnswer(), A)
@@ -319,8 +313,7 @@ def next_endpoint(world: World, now_ms: float) -> str:
 
 
 @pytest.mark.parametrize("answering", [A, B])
-def test_the_call_after_a_slow_answer_goes_to_the_leader(answering: str) -> None:
-    """Whether the leader answered after all, or a follower through it."""
+def test_the_call_after_a_slow_answer_goes_to_the_leader(answering):
     world = World(leader=A)
     call = silent(world, 0)
 
@@ -329,7 +322,7 @@ def test_the_call_after_a_slow_answer_goes_to_the_leader(answering: str) -> None
     assert next_endpoint(world, 151) == A
 
 
-def test_a_leader_that_answers_others_meanwhile_is_only_slow() -> None:
+def test_a_leader_that_answers_others_meanwhile_is_only_slow():
     world = World(leader=A)
     slow, other = call_of(world), call_of(world)
     slow.next_step(0)
@@ -341,8 +334,7 @@ def test_a_leader_that_answers_others_meanwhile_is_only_slow() -> None:
     assert endpoint_of(slow.next_step(101)) != A
 
 
-def test_silent_leader_is_avoided() -> None:
-    """It may be gone: then another node is the first to know who leads."""
+def test_silent_leader_is_avoided():
     world = World(leader=A)
     silent(world, 0)
 
@@ -350,8 +342,7 @@ def test_silent_leader_is_avoided() -> None:
     assert next_endpoint(world, 100 + Options().rest_ms) != A, "nobody is known to lead"
 
 
-def test_leader_that_only_others_reach_is_avoided_after_several_timeouts() -> None:
-    """Else each call would wait in vain for it."""
+def test_leader_that_only_others_reach_is_avoided_after_several_timeouts():
     world = World(leader=A)
     for turn in range(3):
         assert next_endpoint(world, 1_000 * turn) == A
@@ -361,8 +352,8 @@ def test_leader_that_only_others_reach_is_avoided_after_several_timeouts() -> No
     assert next_endpoint(world, 2_100 + Options().rest_ms) == A
 
 
-def test_leader_that_only_others_reach_is_avoided_by_concurrent_calls() -> None:
-    """The answers that one of them has from a follower say nothing of the link to the leader."""
+def test_leader_that_only_others_reach_is_avoided_by_concurrent_calls():
+    """A follower's reply says nothing about the client's connection to the leader."""
     world = World(leader=A)
     calls = [call_of(world) for _ in range(3)]
     for call in calls:
@@ -375,8 +366,7 @@ def test_leader_that_only_others_reach_is_avoided_by_concurrent_calls() -> None:
     assert next_endpoint(world, 102) != A
 
 
-def test_late_reply_raises_the_attempt_timeout() -> None:
-    """Else a cluster that has much to do would be asked twice for ever."""
+def test_late_reply_raises_the_attempt_timeout():
     world = World(leader=A)
 
     silent(world, 0).settle(300, OkReply(A), A)
@@ -384,7 +374,7 @@ def test_late_reply_raises_the_attempt_timeout() -> None:
     assert wait_of(call_of(world), 300) > 300
 
 
-def test_failover_wait_does_not_raise_the_attempt_timeout() -> None:
+def test_failover_wait_does_not_raise_the_attempt_timeout():
     """The next leader that is lost would be noticed later."""
     world = World(leader=A)
     call = call_of(world)
@@ -398,7 +388,7 @@ def test_failover_wait_does_not_raise_the_attempt_timeout() -> None:
     assert wait_of(call_of(world), 300) == pytest.approx(Options().silence_ms, abs=0.01)
 
 
-def test_several_attempts_at_the_only_node_end_in_any_order() -> None:
+def test_several_attempts_at_the_only_node_end_in_any_order():
     world = World(leader=A)
     world.routing.endpoints = (A,)
     call = call_of(world)

@@ -8,7 +8,6 @@ import pytest
 
 from raftcache.client.requests.sessions import (
     WINDOW,
-    AllocatedNumbers,
     SequenceNumbers,
     Session,
     State,
@@ -16,7 +15,7 @@ from raftcache.client.requests.sessions import (
 from tests.support.effort import scaled
 
 
-def test_ack_advances_only_over_settled_numbers() -> None:
+def test_ack_advances_only_over_settled_numbers():
     numbers = SequenceNumbers()
     first, second, third = numbers.allocate(1), numbers.allocate(2), numbers.allocate(1)
 
@@ -30,20 +29,20 @@ def test_ack_advances_only_over_settled_numbers() -> None:
     assert numbers.ack == 4
 
 
-def test_outstanding_numbers_are_limited_to_the_window() -> None:
+def test_outstanding_numbers_are_limited_to_the_window():
     numbers = SequenceNumbers()
     taken = [numbers.allocate(1) for _ in range(WINDOW)]
 
     assert numbers.free == 0
     assert taken[-1].numbers[0] == numbers.ack + WINDOW
     taken[1].settle()
-    assert numbers.free == 0, "the oldest holds the window"
+    assert numbers.free == 0
     taken[0].settle()
     assert numbers.free == 2
 
 
-def test_abandoned_sequence_numbers_are_settled() -> None:
-    """An exception of a signal handler may end a call right behind the taking."""
+def test_abandoned_sequence_numbers_are_settled():
+    """An exception from a signal handler can end a call right after the allocation."""
     numbers = SequenceNumbers()
 
     numbers.allocate(3)
@@ -51,7 +50,7 @@ def test_abandoned_sequence_numbers_are_settled() -> None:
     assert numbers.ack == 3
 
 
-def test_threads_without_a_lock_get_distinct_numbers_and_settle_them_all() -> None:
+def test_threads_without_a_lock_get_distinct_numbers_and_settle_them_all():
     numbers, taken = SequenceNumbers(), []
 
     def write(count):
@@ -74,12 +73,10 @@ def test_threads_without_a_lock_get_distinct_numbers_and_settle_them_all() -> No
 
 
 @pytest.mark.parametrize("seed", range(scaled(20)))
-def test_ack_tracks_settled_numbers_in_any_order(
-    seed: int,
-) -> None:
+def test_ack_tracks_settled_numbers_in_any_order(seed):
     chance, numbers = random.Random(seed), SequenceNumbers()
-    out: list[AllocatedNumbers] = []
-    settled: set[int] = set()
+    out = []
+    settled = set()
     ack = 0
     for _ in range(2_000):
         if numbers.free and chance.random() < 0.55:
@@ -94,8 +91,7 @@ def test_ack_tracks_settled_numbers_in_any_order(
         ack = numbers.ack
 
 
-def test_a_lease_is_counted_from_when_its_renewal_was_sent() -> None:
-    """The answer may have been under way for long: then less is left than it seems."""
+def test_a_lease_is_counted_from_when_its_renewal_was_sent():
     session = Session(7, ttl_ms=900, renewed_ms=0)
 
     session.renewed(300)
@@ -105,7 +101,7 @@ def test_a_lease_is_counted_from_when_its_renewal_was_sent() -> None:
     assert session.renew_at_ms() == 600
 
 
-def test_late_renewal_reply_does_not_shorten_the_lease() -> None:
+def test_late_renewal_reply_does_not_shorten_the_lease():
     session = Session(7, ttl_ms=900, renewed_ms=0)
 
     session.renewed(300)
@@ -114,12 +110,12 @@ def test_late_renewal_reply_does_not_shorten_the_lease() -> None:
     assert session.renewed_ms == 300
 
 
-def test_a_lease_is_at_risk_before_it_is_lost() -> None:
+def test_a_lease_is_at_risk_before_it_is_lost():
     session = Session(7, ttl_ms=900, renewed_ms=0)
 
-    told = [(at, session.state(at)) for at in (0, 599, 600, 899, 900)]
+    seen = [(at, session.state(at)) for at in (0, 599, 600, 899, 900)]
 
-    assert told == [
+    assert seen == [
         (0, State.CONNECTED),
         (599, State.CONNECTED),
         (600, State.SUSPENDED),
@@ -128,8 +124,7 @@ def test_a_lease_is_at_risk_before_it_is_lost() -> None:
     ]
 
 
-def test_lost_session_is_not_revived_by_a_late_renewal() -> None:
-    """Locks were given up by then: a late answer must not bring them back."""
+def test_lost_session_is_not_revived_by_a_late_renewal():
     session = Session(7, ttl_ms=900, renewed_ms=0)
 
     session.state(900)
@@ -138,7 +133,7 @@ def test_lost_session_is_not_revived_by_a_late_renewal() -> None:
     assert session.state(900) is State.LOST
 
 
-def test_next_change_ms_returns_the_time_of_the_next_state_change() -> None:
+def test_next_change_ms_returns_the_time_of_the_next_state_change():
     session = Session(7, ttl_ms=900, renewed_ms=0)
 
     assert session.next_change_ms(0) == 600

@@ -1,4 +1,4 @@
-"""A cluster as one call sees it, in virtual time: scripts of outcomes, and a log of sendings."""
+"""Scripted outcomes for the requests of one call, in virtual time."""
 
 import random
 from typing import Any
@@ -25,10 +25,7 @@ DEADLINE_MS = 5_000.0
 
 
 class World:
-    """A cluster as one call sees it: what each endpoint does, and how long it takes.
-
-    ``log`` is the sendings as (ms, endpoint), ``outcomes`` what became of each.
-    """
+    """Scripted nodes. ``log`` has each request as (ms, endpoint), and ``outcomes`` its outcome."""
 
     def __init__(self, *, leader: str | None = None, seed: int = 1) -> None:
         self.routing = Routing((A, B, C), random=random.Random(seed), leader=leader)
@@ -41,7 +38,7 @@ class World:
         self.scripts: dict[str, list[tuple[float, Outcome]]] = {}
 
     def at(self, endpoint: str, *outcomes: tuple[float, Outcome]) -> "World":
-        """Let ``endpoint`` give these outcomes in turn, each after so many ms; the last stays."""
+        """Set the outcomes at ``endpoint``, each with its delay in ms. The last one repeats."""
         self.scripts[endpoint] = list(outcomes)
         return self
 
@@ -52,7 +49,7 @@ class World:
         while True:
             step = call.next_step(self.now_ms)
             if isinstance(step, Pause):
-                assert step.until_ms > self.now_ms, "a pause that is over must not be asked for"
+                assert step.until_ms > self.now_ms, "the pause is already over"
                 self.now_ms = step.until_ms
                 continue
             self.log.append((round(self.now_ms), step.endpoint))

@@ -1,0 +1,56 @@
+"""Runs parts of a test in a forked process."""
+
+import ctypes
+import os
+import select
+import signal
+import threading
+import time
+import traceback
+import warnings
+
+
+def fork_in_c() -> int:
+    """Fork without the functions of ``os.register_at_fork``.
+
+    Nothing repairs the interpreter's own lock in the child, so the child hangs if another thread
+    was waiting for it. Then this forks again.
+    """
+    fork = ctypes.PyDLL(None).fork
+    while True:
+        time.sleep(0.005)
+        ready, is_ready = os.pipe()
+        child = fork()
+        if child == 0:
+            signal.signal(signal.SIGALRM, signal.SIG_DFL)
+            signal.alarm(2)
+            for _ in range(3):
+                thread = threading.Thread(target=time.sleep, args=(0.001,))
+                thread.start()
+                thread.join()
+            signal.alarm(0)
+            os.write(is_ready, b"!")
+        os.close(is_ready)
+        is_usable = child == 0 or (select.select([ready], [], [], 3)[0] and os.read(ready, 1))
+        os.close(ready)
+        if is_usable:
+            return child
+        os.kill(child, signal.SIGKILL)
+        os.waitpid(child, 0)
+
+
+def in_child(fork, work):
+    """Run a function in a forked process, and assert that it succeeds without a warning."""
+    child = fork()
+    if child == 0:
+        signal.alarm(60)
+        try:
+            with warnings.catch_warnings():
+                warnings.simplefilter("error")
+                work()
+        except BaseException:  # noqa: BLE001 - it must not run the rest of the tests
+            traceback.print_exc()
+            os._exit(1)
+        os._exit(0)
+    _, status = os.waitpid(child, 0)
+    assert os.waitstatus_to_exitcode(status) == 0
