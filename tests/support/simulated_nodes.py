@@ -95,8 +95,6 @@ def elections(cluster: SimulatedCluster) -> int:
 def snapshot_size(cluster: SimulatedCluster, name: str) -> int:
     """Return the length of the newest snapshot of a node."""
     keeper = cluster.process(name).server.snapshots
-    assert keeper is not None
-    assert keeper.snapshots.newest is not None
     return keeper.snapshots.newest.size_bytes
 
 

@@ -107,7 +107,6 @@ def test_second_election_keeps_no_state_of_the_first() -> None:
 
     second = elections.add(event(500, "n3", "role", 3, role="leader", votes=["n1", "n3"]))
 
-    assert first is not None
     assert (first.rivals, first.late) == (["n4"], [])
     assert second == Election(
         began_ms=500,

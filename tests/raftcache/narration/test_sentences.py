@@ -63,7 +63,6 @@ def test_event_is_narrated_with_its_time_text_and_rule(
 ) -> None:
     line = narrate(given)
 
-    assert line is not None
     assert (line.at_ms, line.text, line.rule) == (1_000, text, rule)
 
 

@@ -38,7 +38,7 @@ def turns_of(server: Server) -> list[tuple[int, int]]:
         found.append((server.store.last_applied - before, len(effects.replies)))
         return effects
 
-    server.apply_and_reply = turn  # type: ignore[method-assign]
+    server.apply_and_reply = turn
     return found
 
 
@@ -53,7 +53,7 @@ def test_no_message_waits_while_long_entries_are_applied() -> None:
                 waited.append(server.outbox.has_any)
             return do(index, data)
 
-        server.store.apply = apply  # type: ignore[method-assign]
+        server.store.apply = apply
 
     calls = []
     for number in range(50):

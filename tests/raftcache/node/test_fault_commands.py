@@ -42,7 +42,7 @@ def test_fault_commands_are_accepted_only_on_the_admin_socket() -> None:
 
     reply = cluster.ask("n1", "fault_set", rules=[CUT])
 
-    assert (reply["error"], cluster.process("n1").server.faults.rules) == ("forbidden", ())  # type: ignore[union-attr]
+    assert (reply["error"], cluster.process("n1").server.faults.rules) == ("forbidden", ())
 
 
 def test_fault_set_replaces_the_rules_and_publishes_an_event() -> None:

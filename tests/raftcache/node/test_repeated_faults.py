@@ -22,7 +22,7 @@ def test_each_leader_whose_process_ends_is_replaced_at_once() -> None:
         cluster.run_ms(500)
         cluster.kill(leader)
 
-        waited_ms = cluster.run_until(lambda gone=leader: cluster.leader() not in {None, gone})  # type: ignore[misc]
+        waited_ms = cluster.run_until(lambda gone=leader: cluster.leader() not in {None, gone})
 
         assert waited_ms < 100
         cluster.start(leader)

@@ -31,7 +31,7 @@ def asked(raft: Raft) -> list[ServerId]:
 
 def answer(source: ServerId, target: ServerId = "n2", **fields: bool) -> PreVoteResponse:
     fields = {"vote_granted": False, **fields}
-    return PreVoteResponse(source, target, 1, candidate_term=2, **fields)  # type: ignore[arg-type]
+    return PreVoteResponse(source, target, 1, candidate_term=2, **fields)
 
 
 def question(source: ServerId, target: ServerId, last: tuple[int, int] = (1, 1)) -> PreVote:

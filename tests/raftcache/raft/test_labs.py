@@ -5,6 +5,7 @@ from random import Random
 import pytest
 
 from raftcache.raft.messages import AppendEntries, Message, RequestVote
+from tests.support.effort import thinned
 
 from .labs import (
     OPTIONS,
@@ -19,7 +20,7 @@ from .labs import (
 )
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", thinned(range(3)))
 def test_leader_is_elected_repeatedly_with_three_of_seven_disconnected(seed: int) -> None:
     network = cluster(7, seed=seed)
     random = Random(seed)

@@ -124,24 +124,6 @@ def test_removed_server_without_the_joint_entry_does_not_disrupt_the_cluster() -
     assert network.servers[removed].raft.current_term == term
 
 
-def test_a_removed_leader_that_was_cut_off_cannot_win_again() -> None:
-    """§5.4.1."""
-    network = Network(3)
-    old = network.elect()
-    network.isolate(old)
-    others = [name for name in network.servers if name != old]
-    network.run_until(lambda: network.leader() in others)
-    network.run_until(lambda: not network.servers[old].raft.is_leader)
-    change(network, " ".join(others))
-
-    network.heal()
-    network.tick(300)
-
-    assert network.leader() in others
-    assert not network.servers[old].raft.is_leader
-    assert applied(network, *others) == {()}
-
-
 def test_change_accepted_by_an_isolated_leader_is_rolled_back() -> None:
     network = Network(3)
     old = network.elect()

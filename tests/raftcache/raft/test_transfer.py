@@ -144,7 +144,7 @@ def test_the_old_leader_votes_for_its_successor() -> None:
     (answer,) = turn(raft, vote_request("n2", term=3, last=(2, 2), transfer=True))
 
     assert role(raft) is Role.FOLLOWER
-    assert answer.vote_granted  # type: ignore[union-attr]
+    assert answer.vote_granted
     assert raft.state.transfer_target is None
 
 

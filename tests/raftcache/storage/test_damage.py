@@ -151,7 +151,6 @@ def test_invalid_frame_with_a_valid_checksum_is_refused(payload: bytes, says: st
     data = disk.content(segment_path())
     *_, last, end = frame_offsets(data)
     before = decode_header(data, last)
-    assert before is not None
     frame, _ = encode_frame(
         payload,
         kind=FrameKind.BATCHES,

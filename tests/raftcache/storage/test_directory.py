@@ -302,7 +302,6 @@ def test_directory_lock_error_names_the_holding_process(tmp_path: Path) -> None:
     )
     command = [sys.executable, "-c", program, str(tmp_path)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
-        assert holder.stdout is not None
         assert holder.stdout.readline() == b"open\n"
 
         with pytest.raises(DirectoryLocked, match=f"is open in process {holder.pid}:"):

@@ -257,10 +257,10 @@ def test_writer_reports_when_the_disk_fills_and_frees_up(monkeypatch: pytest.Mon
             index += 1
             ticket = writer.submit(batch(entry(index, data=bytes(300)), term=1))
             writer.begin()
-            wait_until(lambda ticket=ticket: writer.persisted >= ticket)  # type: ignore[misc]
+            wait_until(lambda ticket=ticket: writer.persisted >= ticket)
             writer.submit(batch(term=1))  # The next write updates `has_room`.
             writer.begin()
-            wait_until(lambda ticket=ticket: writer.persisted > ticket)  # type: ignore[misc]
+            wait_until(lambda ticket=ticket: writer.persisted > ticket)
         assert writer.failure is None
 
         disk.capacity_bytes = None

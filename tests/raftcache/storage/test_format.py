@@ -94,7 +94,6 @@ def test_files_with_a_snapshot_are_read(version: int) -> None:
     assert recovered.entries == RESTARTED
     assert recovered.hard_state == HardState(3)
     assert recovered.base == (9, 3)
-    assert recovered.snapshot is not None
     assert recovered.snapshot.meta == meta(9, 3)
     assert slices_of(disk, recovered.snapshot.path) == SLICES
     assert recovered.notes == []

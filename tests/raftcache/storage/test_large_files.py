@@ -44,11 +44,11 @@ def check_portions(disk: SimulatedDisk, work: Callable[[], object], *, slack: in
             portions.append(unsynced)
             unsynced = 0
 
-    disk.write = count  # type: ignore[method-assign]
+    disk.write = count
     disk.before_change = look
     work()
     disk.before_change = None
-    del disk.write  # type: ignore[method-assign]
+    del disk.write
 
     assert unsynced == 0
     assert len(portions) > 10

@@ -58,7 +58,6 @@ def test_new_incarnation_discards_all_earlier_state() -> None:
     assert open_any(disk) == (7, HardState(), 0)
     assert disk.names(DIRECTORY) == ["identity", "lock", "wal-00000001.seg"]
     found = read_identity(disk, DIRECTORY)
-    assert found is not None
     assert (found.state, found.configuration_index) == ("kept", 40)
 
 

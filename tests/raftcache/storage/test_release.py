@@ -272,7 +272,7 @@ def test_idle_writer_deletes_all_released_segments(tmp_path: Path) -> None:
             freed.set()
         return more
 
-    wal.release = watched  # type: ignore[method-assign]
+    wal.release = watched
     writer = WalWriter(wal, durable.release)
     for i in range(1, 31):
         writer.submit(batch(sized(i), term=1))

@@ -159,7 +159,6 @@ def test_damaged_newest_snapshot_falls_back_to_the_older_one(at: float) -> None:
     recovered = recovered_from(disk)
 
     assert recovered.base == (20, 1)
-    assert recovered.snapshot is not None
     assert recovered.snapshot.path == path_of(20)
     assert recovered.entries == ENTRIES[20:]
     kept = f"{DIRECTORY}/damaged-{snapshot_name(30, 1)}"
@@ -175,7 +174,6 @@ def test_without_damage_the_newest_snapshot_counts() -> None:
     recovered = recovered_from(node_with_two_snapshots())
 
     assert recovered.base == (30, 1)
-    assert recovered.snapshot is not None
     assert recovered.snapshot.meta == meta(30)
     assert recovered.entries == ENTRIES[30:]
 

@@ -142,7 +142,6 @@ def test_a_new_cluster_begins_with_an_export() -> None:
     wal.close(clean=True)
     assert (recovered.base, recovered.entries, recovered.notes) == ((7, 3), [], [])
     assert recovered.hard_state.current_term == 3
-    assert recovered.snapshot is not None
     assert recovered.snapshot.meta.store_rev == meta(7).store_rev
     assert recovered.snapshot.meta.configuration == identity().configuration
     again = SnapshotReader(disk, recovered.snapshot.path, OTHER_CLUSTER)
@@ -183,7 +182,6 @@ def test_interrupted_seeding_is_completed_by_a_retry() -> None:
 def slices_of_other(disk: SimulatedDisk) -> list[bytes]:
     _, recovered = reopen(DIRECTORY, disk, cluster_id=OTHER_CLUSTER)
     assert recovered.base == (7, 3)
-    assert recovered.snapshot is not None
     return list(SnapshotReader(disk, recovered.snapshot.path, OTHER_CLUSTER).slices())
 
 

@@ -43,7 +43,6 @@ def test_frame_round_trips_and_never_looks_unwritten(payload: bytes) -> None:
 
     header = decode_header(frame, 0)
 
-    assert header is not None
     assert (header.length, header.chain, header.number, header.segment_check) == (
         len(payload),
         3,

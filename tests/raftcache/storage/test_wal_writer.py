@@ -115,7 +115,7 @@ class _GatedWal:
         self._busy = threading.Event()
         self._gate = threading.Event()
         self._write = wal.write
-        wal.write = self._gated  # type: ignore[method-assign]
+        wal.write = self._gated
 
     def _gated(self, batches: list[Batch]) -> None:
         self._busy.set()

@@ -24,7 +24,6 @@ from raftcache.store.keyspace import CHANGE_KINDS_VERSION, Keyspace
 from raftcache.store.machine import StateMachine
 from raftcache.store.records import NEVER, UNKNOWN_KIND, Change, Span, with_lifetime
 from raftcache.store.results import (
-    RangeResult,
     Result,
 )
 from raftcache.store.snapshots.format import End, Slice, encode_slice
@@ -166,7 +165,6 @@ def at(machine: StateMachine, stamp_ms: int, *commands: Command) -> list[Result]
 def keys(machine: StateMachine, at_rev: int | None = None) -> list[bytes]:
     """Return the keys that are there, or were."""
     page = machine.read(Range(b"", None, 10_000, keys_only=True, at_rev=at_rev))
-    assert isinstance(page, RangeResult)
     return [item.key for item in page.items]
 
 

@@ -18,7 +18,7 @@ from raftcache.store.commands import (
 )
 from raftcache.store.machine import EXPIRED_MAX, StateMachine
 from raftcache.store.records import DELETE, EXPIRE, SET
-from raftcache.store.results import Failure, GetResult, Result
+from raftcache.store.results import GetResult, Result
 
 from .snapshots import assert_same, restored, slices_of
 
@@ -125,7 +125,6 @@ def test_binding_to_a_closed_session_fails(log: Log) -> None:
 
     [result] = log.apply(bound(b"a", 1))
 
-    assert isinstance(result, Failure)
     assert result.error == "session_expired"
     assert log.session_of(b"a") == "gone"
 

@@ -27,13 +27,10 @@ def test_compact_discards_history_up_to_a_revision(to: int | None, oldest: int) 
     assert first == again == CompactResult(oldest)
     assert (machine.store_rev, machine.digest()) == (4, digest), "it changes nothing that is"
     refused = machine.read(Range(b"", None, 10, at_rev=oldest - 1))
-    assert isinstance(refused, Failure)
     assert (refused.error, refused.oldest) == ("compacted", oldest)
     page = machine.read(Range(b"", None, 10, at_rev=oldest))
-    assert isinstance(page, RangeResult)
     assert [item.value for item in page.items] == [b"%d" % (oldest - 1)]
     missed = machine.feed.past(oldest)
-    assert isinstance(missed, Failure)
     assert (missed.error, missed.oldest) == ("compacted", oldest + 1)
     changes = machine.feed.past(oldest + 1)
     assert not isinstance(changes, Failure)
@@ -47,7 +44,6 @@ def test_compact_to_a_future_revision_is_refused() -> None:
 
     [result] = apply(machine, Compact(5))
 
-    assert isinstance(result, Failure)
     assert result.error == "bad_request"
     assert isinstance(machine.read(Range(b"", None, 10, at_rev=0)), RangeResult)
 

@@ -13,6 +13,7 @@ from raftcache.store.deadlines import AHEAD_MS, RUN_ENTRIES, RUN_ENTRIES_MIN
 from raftcache.store.machine import StateMachine
 from raftcache.store.packed import COPIED_BYTES_MAX
 from raftcache.store.records import EXPIRE, NEVER, record_digest
+from tests.support.effort import thinned
 
 from .snapshots import assert_same, at, next_deadline_of, restored, slices_of
 
@@ -35,7 +36,7 @@ def random_commands(random):
     return commands
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", thinned(range(6)))
 def test_keys_expire_in_the_order_of_deadline_and_name(seed, monkeypatch):
     for name, value in [("RUN_ENTRIES", 12), ("RUN_ENTRIES_MIN", 2), ("AHEAD_MS", 20)]:
         monkeypatch.setattr(deadlines, name, value)

@@ -156,7 +156,6 @@ def test_only_revisions_before_the_history_are_reported_as_compacted(
 
     assert sum(delivered.rev >= oldest for delivered in model.all) <= kept
     gone = model.feed.past(oldest - 1)
-    assert isinstance(gone, Failure)
     assert (gone.error, gone.oldest) == ("compacted", oldest)
     for from_rev in (oldest, oldest + 1):
         past = model.feed.past(from_rev)

@@ -20,7 +20,6 @@ from raftcache.store.commands import (
 from raftcache.store.machine import EXPIRED_MAX, StateDiverged, StateMachine
 from raftcache.store.records import NEVER
 from raftcache.store.results import (
-    BatchResult,
     ExpireResult,
     GetResult,
     SetResult,
@@ -143,7 +142,6 @@ def test_applied_entry_computes_ttl_from_its_own_timestamp() -> None:
 
     [result] = at(machine, 100, Batch((SetExpiring(b"a", b"1", 500), Get(b"a"))))
 
-    assert isinstance(result, BatchResult)
     assert result.results[1] == GetResult(True, b"1", 1, 1, 1, 500)
 
 

@@ -17,7 +17,6 @@ from raftcache.store.commands import (
 from raftcache.store.context import StoreLimits
 from raftcache.store.machine import StateMachine
 from raftcache.store.results import (
-    BatchResult,
     DeleteResult,
     Failure,
     GetResult,
@@ -46,7 +45,6 @@ def machine_with(**values: bytes) -> StateMachine:
 def batch(machine: StateMachine, *ops: Operation) -> list[Result]:
     """Read a batch and return its results."""
     result = machine.read(Batch(ops))
-    assert isinstance(result, BatchResult)
     return list(result.results)
 
 
@@ -160,7 +158,6 @@ def test_only_canonical_decimals_are_integers(value: bytes, integer: int | None)
 def test_a_number_too_large_for_64_bits_is_out_of_range(value: bytes) -> None:
     [result] = apply(machine_with(n=value), Incr(b"n", 0))
 
-    assert isinstance(result, Failure)
     assert result.error == "out_of_range"
 
 
@@ -170,7 +167,6 @@ def test_incr_never_wraps_around(value: bytes, by: int) -> None:
 
     [result] = apply(machine, Incr(b"n", by))
 
-    assert isinstance(result, Failure)
     assert result.error == "out_of_range"
     assert machine.read(Get(b"n")) == GetResult(True, value, 1, 1, 1)
 
@@ -182,7 +178,6 @@ def test_keys_are_ordered_bytewise() -> None:
 
     result = machine.read(Range(b"", None, 100))
 
-    assert isinstance(result, RangeResult)
     assert [item.key for item in result.items] == keys
 
 
@@ -194,7 +189,6 @@ def test_a_page_ends_at_its_bytes_but_is_never_empty() -> None:
     more = True
     while more:
         page = machine.read(Range(start, None, 100, at_rev=4))
-        assert isinstance(page, RangeResult)
         pages.append([item.key for item in page.items])
         start = page.items[-1].key + b"\x00"
         more = page.more
@@ -210,11 +204,8 @@ def test_read_at_a_compacted_revision_is_refused() -> None:
     oldest = machine.read(Range(b"", None, 10, at_rev=2))
     later = machine.read(Range(b"", None, 10, at_rev=3))
 
-    assert isinstance(refused, Failure)
     assert (refused.error, refused.oldest) == ("compacted", 2)
-    assert isinstance(oldest, RangeResult)
     assert [item.key for item in oldest.items] == [b"a", b"b"]
-    assert isinstance(later, RangeResult)
     assert [item.key for item in later.items] == [b"a", b"b", b"c"]
 
 
@@ -229,7 +220,6 @@ def test_history_is_bounded_in_bytes() -> None:
 def test_read_at_a_future_revision_is_refused() -> None:
     result = machine_with(a=b"1").read(Range(b"", None, 10, at_rev=2))
 
-    assert isinstance(result, Failure)
     assert result.error == "bad_request"
 
 
@@ -252,10 +242,8 @@ def test_batch_reply_is_limited_by_its_byte_budget() -> None:
     )
 
     [result] = results
-    assert isinstance(result, BatchResult)
     first, second, third, write, conflict, delete, last = result.results
     assert (type(first), type(second)) == (GetResult, GetResult)
-    assert isinstance(third, Failure)
     assert third.error == "too_large"
     assert write == SetResult(3, False, prev_omitted=True)
     assert isinstance(conflict, Failure)

@@ -273,7 +273,6 @@ def test_number_of_bound_keys_is_limited() -> None:
 
     refusal = table.refusal_to_bind(1, b"c")
 
-    assert isinstance(refusal, Failure)
     assert refusal.error == "too_large"
     assert table.refusal_to_bind(1, b"a") is None
     assert answer_of(table.refusal_to_bind(2, b"a")) == "session_expired"

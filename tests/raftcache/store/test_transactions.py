@@ -29,10 +29,8 @@ from raftcache.store.results import (
     BatchResult,
     DeleteRangeResult,
     DeleteResult,
-    Failure,
     GetResult,
     IncrResult,
-    RangeResult,
     SetResult,
     TxnResult,
 )
@@ -64,7 +62,6 @@ def kinds(machine: StateMachine) -> list[tuple[int, bytes, int]]:
 
 def failed(result: object) -> tuple[str, str]:
     """Return the code and the message of a failure."""
-    assert isinstance(result, Failure)
     return result.error, result.message
 
 
@@ -97,7 +94,6 @@ def test_fence_applies_to_a_whole_batch_or_to_single_operations() -> None:
 
     [batch, again] = at(machine, 0, Fenced(b"lock", 1, Batch(ops)), Fenced(b"lock", 1, Batch(ops)))
 
-    assert isinstance(batch, BatchResult)
     assert batch.results[0] == DeleteResult(1)
     assert failed(batch.results[1])[0] == "fenced"
     assert batch.results[2] == IncrResult(1, 3)
@@ -160,7 +156,6 @@ def test_all_changes_of_a_transaction_share_a_revision_and_see_each_other() -> N
 
     assert isinstance(done, TxnResult)
     page = done.results.pop(4)
-    assert isinstance(page, RangeResult)
     assert ([item.key for item in page.items], page.at_rev) == ([b"a", b"b"], 3)
     assert done == TxnResult(
         True,
@@ -320,7 +315,6 @@ def test_keys_deleted_by_ranges_per_request_are_limited() -> None:
 
     assert failed(all_of_it)[0] == "too_large"
     assert "10002 keys" in failed(all_of_it)[1]
-    assert isinstance(batch, BatchResult)
     assert failed(batch.results[1])[0] == "too_large"
     assert rest == DeleteRangeResult(DELETED_MAX - 1)
 

@@ -73,7 +73,7 @@ def test_requests_that_come_at_one_moment_are_one_entry() -> None:
     proposed = []
     raft = cluster.process(leader).server.raft
     propose = raft.propose
-    raft.propose = lambda data: (proposed.append(data), propose(data))[1]  # type: ignore[method-assign]
+    raft.propose = lambda data: (proposed.append(data), propose(data))[1]
     cluster.resume(leader)
     cluster.run_until(lambda: all(call.done for call in calls))
 

@@ -25,7 +25,7 @@ def slow_members(cluster: SimulatedCluster, leader: str) -> list[str]:
 def test_nodes_stay_ready_under_load() -> None:
     cluster, leader, followers = elected()
     for name in cluster.names:
-        cluster.run_until(lambda name=name: has_caught_up(cluster, name))  # type: ignore[misc]
+        cluster.run_until(lambda name=name: has_caught_up(cluster, name))
     cluster.run_until(lambda: slow_members(cluster, leader) == [])
     found_lacking = 0
     calls = [cluster.request(leader, "incr", key=b"n") for _ in range(4)]

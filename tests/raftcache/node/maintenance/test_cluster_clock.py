@@ -13,11 +13,6 @@ from tests.support.effort import thinned
 from tests.support.simulated_nodes import ready
 
 
-def wait_for_version(cluster: SimulatedCluster) -> None:
-    """Wait until all nodes accept entries with timestamps."""
-    cluster.run_until(lambda: all(p.server.store.command_version > 1 for p in cluster.running))
-
-
 def put(cluster: SimulatedCluster, node: str, key: bytes, ttl_ms: int) -> None:
     reply = cluster.ask(node, "set", key=key, value=b"x", ttl_ms=ttl_ms)
     assert reply["ok"], reply

@@ -49,7 +49,6 @@ def from_elsewhere(cluster: SimulatedCluster, node: str, peer: str, *, for_ms: i
     """Let a node of a cluster on several hosts hear a peer at another address."""
     server = cluster.process(node).server
     own = server.peers.member(f"{node}#1")
-    assert own is not None
     server.peers.announce(Announcement(own.peer_endpoint, own.client_endpoint))
     frame = PeerFrame(CLUSTER_ID, f"{peer}#1", f"{node}#1", [], reply_to=ELSEWHERE)
     for _ in range(0, for_ms, 100):

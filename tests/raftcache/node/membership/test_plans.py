@@ -114,17 +114,14 @@ def test_incarnation_belongs_to_the_claim_that_it_was_granted_to() -> None:
     assert plans.grant(granted, request(4, "a")) is None
     again = plans.grant(granted, request(4, "b"))
 
-    assert again is not None
     assert again.learners == ("n4#3",)
     newest = plans.newest_of(again, "n4")
-    assert newest is not None
     assert (newest.claim, newest.change) == ("b", 2)
 
 
 def test_voter_without_state_is_replaced_by_its_next_incarnation() -> None:
     granted = plans.grant(THREE, request(2, "a"))
 
-    assert granted is not None
     assert (granted.voters, granted.learners) == (THREE.voters, ("n2#2",))
     done = plans.promotion(granted, plans.next_promotion(granted))
     assert done.voters == ("n1#1", "n2#2", "n3#1")

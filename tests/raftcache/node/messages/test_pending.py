@@ -33,7 +33,6 @@ def test_applied_entry_releases_its_pending_proposals() -> None:
 
     group = table.take(5, 2)
 
-    assert group is not None
     assert group.slots == [pending]
     assert (len(table), table.bytes, list(table.take_all())) == (0, 0, [])
 
@@ -126,7 +125,6 @@ def test_requests_whose_entries_are_in_the_log_are_counted_exactly(seed: int) ->
             applied, term = random.choice([*model]), random.randint(1, 2)
             group = table.take(applied, term)
             if model[applied][0] == term:
-                assert group is not None
                 assert [*map(id, group.slots)] == [*map(id, model.pop(applied)[2])]
             else:
                 assert group is None

@@ -12,6 +12,7 @@ from raftcache.node.maintenance.frequency import LfuEstimate
 from raftcache.node.maintenance.recency import LruEstimate
 from raftcache.settings import MIB
 from raftcache.store.commands import Set
+from tests.support.effort import thinned
 
 VALUE = bytes(100)
 KEYS = 300
@@ -52,7 +53,7 @@ TRACES = {
 }
 
 
-@pytest.mark.parametrize("name", TRACES)
+@pytest.mark.parametrize("name", thinned([*TRACES]))
 def test_lfu_adapts_to_the_traffic(name):
     trace, share_of_lru = TRACES[name]
 

@@ -119,7 +119,7 @@ def test_lost_read_index_message_is_retried(test: object) -> None:
     lost: list[str] = []
 
     def lose_some(source: str, target: str, frame: PeerFrame) -> bool:
-        if len(lost) < 2 and test(source, target, frame):  # type: ignore[operator]
+        if len(lost) < 2 and test(source, target, frame):
             lost.append(source)
             return True
         return False

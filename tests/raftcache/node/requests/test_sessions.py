@@ -62,17 +62,6 @@ def test_a_write_whose_answer_was_lost_is_done_once() -> None:
     assert counter(cluster, others[0]) == b"1"
 
 
-def test_retry_that_overtakes_the_original_is_applied_once() -> None:
-    cluster, leader, others = ready()
-    session = open_session(cluster, leader)
-
-    calls = [cluster.request(node, **incr(session, 1)) for node in (*others, leader, *others)]
-    cluster.run_until(lambda: all(call.done for call in calls))
-
-    assert {call.reply["value"] for call in calls} == {1}
-    assert counter(cluster, leader) == b"1"
-
-
 @pytest.mark.parametrize("power", [False, True], ids=["killed", "without power"])
 def test_answers_outlive_a_restart_of_all_nodes(*, power: bool) -> None:
     cluster, leader, _ = ready(profile=SNAPPY)

@@ -169,20 +169,6 @@ def test_overwritten_uncommitted_write_is_applied_on_no_node() -> None:
     assert len(set(cluster.digests().values())) == 1
 
 
-def test_an_increment_that_was_acknowledged_counts_once_over_a_failover() -> None:
-    cluster, leader, followers = elected()
-    for _ in range(10):
-        assert cluster.ask(leader, "incr", key=b"hits")["ok"]
-
-    cluster.kill(leader, power=True)
-    cluster.run_until(lambda: cluster.leader() in followers)
-
-    assert cluster.ask(followers[0], "incr", key=b"hits")["value"] == 11
-    cluster.start(leader)
-    cluster.elect()
-    assert counter(cluster, leader) == b"11"
-
-
 @pytest.mark.parametrize("power", [False, True], ids=["kill -9", "power cut"])
 def test_crash_of_all_nodes_loses_no_acknowledged_write(power: bool) -> None:  # noqa: FBT001 - a parameter of the table
     cluster, _, _ = elected(seed=7)

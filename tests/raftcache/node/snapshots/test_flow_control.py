@@ -97,6 +97,7 @@ def test_leader_keeps_a_bounded_log_for_a_follower_that_is_down() -> None:
     assert held_bytes // 2 < writer.memory_peak <= held_bytes + 16 * len(VALUE)
 
 
+@pytest.mark.slow
 def test_follower_whose_snapshot_hangs_stops_its_log_and_not_the_cluster() -> None:
     writer, cluster, leader, (_, slow) = started()
     cluster.process(slow).worker.paused = True
@@ -130,6 +131,7 @@ def test_leader_whose_snapshot_hangs_raises_an_alarm_and_transfers_the_leadershi
     assert writer.disk_peak <= writer.sizing.disk_bytes
 
 
+@pytest.mark.slow
 def test_writes_continue_after_the_snapshots_of_all_nodes_have_hung() -> None:
     writer, cluster, _, _ = started()
     for process in cluster.running:

@@ -71,7 +71,7 @@ def test_size_of_the_in_memory_log_is_tracked_exactly(profile: Profile) -> None:
         cluster.kill(name)
         fill(cluster, leader, 20)
         cluster.start(name)
-        cluster.run_until(lambda name=name: commit_index(cluster, name) > 0)  # type: ignore[misc]
+        cluster.run_until(lambda name=name: commit_index(cluster, name) > 0)
         cluster.run_ms(500)
 
         for process in cluster.running:
@@ -79,7 +79,6 @@ def test_size_of_the_in_memory_log_is_tracked_exactly(profile: Profile) -> None:
             state = server.raft.state
             applied = [one for one in state.log.entries if one.index <= state.last_applied]
             size_bytes = sum(len(one.data) + ENTRY_OVERHEAD_BYTES for one in applied)
-            assert server.snapshots is not None
             assert server.snapshots.snapshots.log._size_bytes == size_bytes
 
 
@@ -144,9 +143,7 @@ def test_snapshot_needed_for_a_majority_replaces_a_stale_one_and_is_not_throttle
     cluster.run_until(lambda: cluster.published[away, "snapshot_installed"] > 0)
 
     keeper = cluster.process(other).server.snapshots
-    assert keeper is not None
     newest = keeper.snapshots.newest
-    assert newest is not None
     assert taken_ms * slow.slice_bytes < newest.size_bytes * slow.tick_ms, "a slice per tick"
     assert asked.reply["ok"]
     assert asked.reply["index"] > useless

@@ -86,7 +86,6 @@ def test_snapshot_is_resent_if_the_receiver_crashes_before_installing_it(point: 
 
     def doom(at: str) -> bool:
         keeper = process.server.snapshots
-        assert keeper is not None
         return at == point and keeper._installer._is_checking
 
     process.crashes_at = doom
@@ -215,6 +214,7 @@ def test_a_follower_with_a_damaged_newest_snapshot_starts_from_an_older_one(seed
     assert base_index(cluster, leader) >= recovered.base[0]
 
 
+@pytest.mark.slow
 def test_installs_leave_no_file_open() -> None:
     cluster, leader, _, behind = left_behind()
     for _ in range(3):
