@@ -71,22 +71,24 @@ def hunt_by_tests(bug: Bug, hint: str = "") -> str:
     """Run the unit tests with a bug planted; return the first that fails, or an empty string.
 
     ``hint`` is a test that has noticed the bug before. It runs first, alone, which takes seconds.
-    It may be marked as slow; the search after it leaves such tests out.
+    It may be marked as slow; the search after it leaves such tests out. It also leaves out those
+    with random examples, which notice a bug only in some runs.
     """
     exists = hint and (ROOT / "tests" / hint.partition("::")[0]).exists()
     if exists and run_tests(bug, f"tests/{hint}") == hint:
         return hint
-    return run_tests(bug, "-m", "not processes and not slow", *TESTS_OF[bug.area])
+    return run_tests(bug, "-m", "not (processes or slow or hypothesis)", *TESTS_OF[bug.area])
 
 
 def run_tests(bug: Bug, *arguments: str) -> str:
     """Run pytest with a bug planted; return the first test that fails, or an empty string."""
     command = [
         *(sys.executable, "-m", "pytest", "-p", "tests.mutation.pytest_plugin"),
-        *("-p", "no:cacheprovider", "--hypothesis-seed=0", "--color=no"),
+        *("-p", "no:cacheprovider", "--color=no"),
         *("--no-header", "--tb=no", "-q", "-x", *arguments),
     ]
-    environment = {**os.environ, BUG_VARIABLE: bug.name, "RAFTCACHE_TEST_EFFORT": "usual"}
+    repeatable = {"RAFTCACHE_TEST_EFFORT": "usual", "PYTHONHASHSEED": "0"}
+    environment = {**os.environ, **repeatable, BUG_VARIABLE: bug.name}
     try:
         done = subprocess.run(
             command,

@@ -70,7 +70,7 @@ STORE_BUGS = (
             f"{_KEYSPACE}:Keyspace.put",
             "if deadline_ms or ttl_ms or session:",
             "import time\n"
-            "if time.perf_counter_ns() % 512 == 0:\n"
+            "if time.perf_counter_ns() // 1_000 % 2:\n"
             "    value += b'!'\n"
             "if deadline_ms or ttl_ms or session:",
         ),

@@ -241,7 +241,7 @@ def test_oversized_revision_is_returned_alone_and_whole() -> None:
 
     answers = []
     next_rev = 1
-    while next_rev <= 3:
+    for _ in range(3):
         past = model.feed.past(next_rev)
         assert not isinstance(past, Failure)
         answers.append(model.feed.events_for(past, watch))
