@@ -1,7 +1,7 @@
 """The only caller of a cluster: ``client_process.py ENDPOINT [REDIS_URL]``.
 
-Each line of input names a method of ``Caller`` and its arguments, and is answered with an empty
-line. PYTHONPATH selects the version of the client.
+Each line of input names a method of ``Caller`` and its arguments, and is answered with ``done``.
+PYTHONPATH selects the version of the client.
 """
 
 import select
@@ -96,4 +96,4 @@ if __name__ == "__main__":
     for line in sys.stdin.buffer:
         method, *arguments = line.decode().split()
         getattr(caller, method)(*arguments)
-        print(flush=True)
+        print("done", flush=True)

@@ -151,11 +151,11 @@ class CountedCluster(RaftCache):
         self._client.stdin.flush()
 
     def _has_answered(self, seconds: float) -> bool:
+        assert self._client.stdout is not None, "the output is a pipe"
         return bool(select.select([self._client.stdout], [], [], seconds)[0])
 
     def _receive(self, seconds: float = 10 * STUCK_SECONDS) -> None:
-        assert self._client.stdout is not None, "the output is a pipe"
         if not self._has_answered(seconds):
             raise SystemExit(f"{self.name}: a call does not end while the clock is stopped")
-        if not self._client.stdout.readline():
+        if first_line(self._client) != "done":
             raise SystemExit(f"{self.name}: the client has failed; see the messages above")
