@@ -12,7 +12,7 @@ import sys
 import tempfile
 import time
 from pathlib import Path
-from typing import IO, NamedTuple
+from typing import IO, NamedTuple, TypeAlias
 
 ROOT = Path(__file__).resolve().parent.parent
 BIN = Path(sys.executable).parent
@@ -24,6 +24,9 @@ STATIC = {
     "types": ["mypy"],
 }
 PYTEST_FOUND_NOTHING = 5
+
+Checks: TypeAlias = "dict[str, tuple[subprocess.Popen[bytes], IO[bytes]]]"
+"""The running checks by name, each with the file for its output."""
 
 
 class Mode(NamedTuple):
@@ -115,9 +118,9 @@ def fix() -> None:
     say("  formatted the code, and fixed what ruff can fix")
 
 
-def start_static(mode: str) -> "dict[str, tuple[subprocess.Popen[bytes], IO[bytes]]]":
-    """Start the checks other than tests, each with a file for its output."""
-    started = {}
+def start_static(mode: str) -> Checks:
+    """Start the checks other than tests."""
+    started: Checks = {}
     for name, (program, *arguments) in STATIC.items():
         if (mode, name) != ("quick", "types"):  # without a cache, mypy takes too long for that
             output = tempfile.TemporaryFile()  # noqa: SIM115 - `finish_static` closes it
@@ -125,7 +128,7 @@ def start_static(mode: str) -> "dict[str, tuple[subprocess.Popen[bytes], IO[byte
     return started
 
 
-def finish_static(checks: "dict[str, tuple[subprocess.Popen[bytes], IO[bytes]]]") -> list[str]:
+def finish_static(checks: Checks) -> list[str]:
     """Print the results of those checks; return the names of those that failed."""
     failed = []
     for name, (process, output) in checks.items():
