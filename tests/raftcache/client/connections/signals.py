@@ -34,7 +34,10 @@ class Interruption:
 
     def __enter__(self):
         self._before = sys.gettrace()
-        sys.settrace(self._trace)
+        # Python 3.11 may call the trace function once more after a destructor has removed it. If
+        # it were freed by then, an arbitrary error would hit asyncio, and a task would never wake.
+        self._tracer = self._trace
+        sys.settrace(self._tracer)
         return self
 
     def __exit__(self, _kind, error, _traceback):
@@ -44,6 +47,8 @@ class Interruption:
         return self.happened and self._handler is None and is_expected
 
     def _trace(self, frame, event, _argument):
+        if self.happened:
+            return None
         if event == "call":
             code = frame.f_code
             if not code.co_filename.startswith(_FOLDER):
@@ -62,7 +67,7 @@ class Interruption:
                 self._handler()
                 return None
             self._left -= 1
-        return self._trace
+        return self._tracer
 
 
 def interruptions(*within, handler=None):
