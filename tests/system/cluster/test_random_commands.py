@@ -65,7 +65,8 @@ class Commands(RuleBasedStateMachine):
     def begin(self):
         self.root = Path(tempfile.mkdtemp(prefix="raftcache-commands-"))
         self.all = []
-        return self.add("first")
+        self.up(self.add("first"), {})
+        return self.all[0]
 
     def add(self, name):
         path = self.root / name
