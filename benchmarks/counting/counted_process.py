@@ -79,12 +79,15 @@ class Probe:
 
     def now_ns(self) -> int:
         """Return the time. Every thread asks for it, so its counting begins and ends here."""
-        if self._control.is_counting != (sys.gettrace() is not None):
+        is_counting = self._control.is_counting
+        if is_counting != (sys.gettrace() is not None):
             frame: FrameType | None = sys._getframe()  # noqa: SLF001 - `inspect` would be counted
             while frame is not None:
                 self._on_call(frame)
+                # Python 3.12 crashes if a frame has this flag in a thread that is not traced.
+                frame.f_trace_opcodes &= is_counting
                 frame = frame.f_back
-            sys.settrace(self._on_call if self._control.is_counting else None)
+            sys.settrace(self._on_call if is_counting else None)
         return int(min(_real_ns(), self._control.stop_ns))
 
     def poll(self, poll: Callable[[float], Any], seconds: float | None) -> Any:
@@ -130,8 +133,10 @@ class Probe:
     def _on_event(self, frame: FrameType, event: str, _argument: object) -> Any:
         if event == "opcode":
             self._counts.bytecodes += 1
-        elif "send" in frame.f_code.co_name:
-            _await_other_threads()
+        elif event == "return":
+            frame.f_trace_opcodes = False  # A generator may be resumed after the counting.
+            if "send" in frame.f_code.co_name:
+                _await_other_threads()
         return self._on_event
 
 
