@@ -14,7 +14,7 @@ from .scripts import BENCHMARKS
 
 PERMANENT, EXPIRING = "w0/permanent/1", "w0/expiring/1"
 SMALL = (
-    *("--workload", "cache", "--cache", "16MiB", "--callers", "4"),
+    *("--workload", "cache", "--cache", "16MiB", "--callers", "2"),
     *("--settings", "storage: {segment: 1MiB, snapshot_wal: 4MiB}"),
     *("--settings", "raft: {election_timeout: 1s-2s}"),  # A busy host causes no elections.
 )
