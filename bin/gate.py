@@ -43,7 +43,7 @@ class Mode(NamedTuple):
 
 MODES = {
     "quick": Mode("the quick checks", "smoke or not (processes or slow)", "quick", 0),
-    "default": Mode("the checks before a commit", "feature or not (processes or slow)", "quick", 1),
+    "default": Mode("the checks before a commit", "feature or not (processes or slow)", "quick", 2),
     "all": Mode("all checks", "", "usual", 2),
     "full": Mode("all checks with more seeds", "", "full", 2),
 }

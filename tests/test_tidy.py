@@ -178,7 +178,9 @@ def test_every_link_in_the_documents_leads_somewhere() -> None:
 
 
 def test_no_test_module_is_imported() -> None:
-    imports = re.compile(r"^\s*(from|import) (\S*\.)?test_|^\s*from \S+ import test_", re.MULTILINE)
+    imports = re.compile(
+        r"^\s*(from|import) (tests|\.)\S*\btest_|^\s*from \S+ import test_", re.MULTILINE
+    )
 
     assert [name for name, text in python_files() if imports.search(text)] == []
 

@@ -9,9 +9,14 @@ from raftcache.node.maintenance import state_check
 from raftcache.node.monitoring.events import COMMIT_MS
 from raftcache.store.machine import StateDiverged
 from tests.raftcache.node.membership.changes import joinable, settle
-from tests.support.simulated_nodes import commit_index, elected, fill
-
-from .leadership.test_disk_health import alarms, pause_disk, resume_disk
+from tests.support.simulated_nodes import (
+    alarms,
+    commit_index,
+    elected,
+    fill,
+    pause_disk,
+    resume_disk,
+)
 
 ALERT = msgspec.structs.replace(CALM, detect=1000)
 
