@@ -145,20 +145,30 @@ def test_the_leader_reports_a_node_with_an_old_copy_of_its_folder(hosts):
     old.stop()
     copy = shutil.copytree(old.data / "state", old.data / "copy")
     old.start(*old.arguments)
-    old.wait_for("follower")
-    with hosts.client(others) as client:
-        client.set("greeting", "hello")
-    wait_until(lambda: old.status()["sizes"]["keys"] == 1, "it has the key")
-    old.stop()
-    shutil.rmtree(old.data / "state")
-    copy.rename(old.data / "state")
-
-    old.start(*old.arguments)
 
     def alarms():
         return [alarm for host in others for alarm in host.status().get("alarms", [])]
 
-    wait_until(lambda: any("lacks entries that it had confirmed" in one for one in alarms()), "")
+    def has_all_keys():
+        return old.status().get("sizes", {}).get("keys") == 1
+
+    def is_reported_after_going_back():
+        """A leader that was elected meanwhile knows of no confirmation, and sends the entries."""
+        wait_until(has_all_keys)
+        old.stop()
+        shutil.rmtree(old.data / "state")
+        shutil.copytree(copy, old.data / "state")
+        old.start(*old.arguments)
+        wait_until(lambda: is_reported() or has_all_keys())
+        return is_reported()
+
+    def is_reported():
+        return any("lacks entries that it had confirmed" in alarm for alarm in alarms())
+
+    with hosts.client(others) as client:
+        client.set("greeting", "hello")
+
+    wait_until(is_reported_after_going_back)
 
     old.stop()
     shutil.rmtree(old.data)
