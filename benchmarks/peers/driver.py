@@ -92,6 +92,13 @@ async def _ours_async(target: str, work: Work, *, clients: int) -> Sample:
         return meter.sample()
 
 
+def ours_queue(target: str, work: Work) -> Sample:
+    """Take and acknowledge jobs of a work queue, with a worker per caller."""
+    from peers.queue_workers import measure  # noqa: PLC0415 - likewise
+
+    return measure(target, work)
+
+
 class _Caller(msgspec.Struct):
     """A connection that sends batches in a session, and repeats each one after a fixed time."""
 
@@ -355,6 +362,7 @@ DRIVERS: Final[dict[str, Callable[[str, Work], Sample]]] = {
         ours_req,
         ours_async,
         ours_async_each,
+        ours_queue,
         ours_fixed,
         etcd,
         redis,

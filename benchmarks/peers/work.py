@@ -28,7 +28,7 @@ class Work(msgspec.Struct, frozen=True):
     """A load: each of ``callers`` waits for its reply before it sends the next request."""
 
     mix: str
-    """``set``, ``get`` (linearizable), ``90/10``: nine gets to a set; or of ``CACHE_MIXES``."""
+    """``set``, ``get`` (linearizable), ``90/10`` (gets to sets), ``queue``, or a cache mix."""
     callers: int
     seconds: float
     warm_up: float = WARM_UP_SECONDS

@@ -1,0 +1,19 @@
+"""The benchmark of work queues."""
+
+import re
+
+import pytest
+
+from tests.support.paths import ROOT
+
+from .scripts import run_benchmark
+
+
+@pytest.mark.processes
+@pytest.mark.skipif(not (ROOT / ".git").exists(), reason="this copy has no commits")
+def test_workers_in_two_processes_are_compared_with_a_commit():
+    quick = ("--seconds", "0.3", "--rounds", "1", "--workers", "9")
+
+    _, row = run_benchmark("work_queue", "HEAD", *quick).stdout.splitlines()
+
+    assert re.match(r"queue, 9 +(\d+\.\d+ \[\d+\.\d+-\d+\.\d+\] +){2}", row)
