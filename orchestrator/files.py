@@ -45,7 +45,7 @@ def replace_file(path: Path, data: bytes, *, private: bool = False) -> None:
         beside.unlink(missing_ok=True)
         _overwrite(path, data)
     else:
-        _sync_folder(path.parent)
+        sync_folder(path.parent)
 
 
 def replace_if_changed(path: Path, data: bytes) -> bool:
@@ -78,7 +78,8 @@ def _overwrite(path: Path, data: bytes) -> None:
         ) from error
 
 
-def _sync_folder(folder: Path) -> None:
+def sync_folder(folder: Path) -> None:
+    """Make the names in a folder durable."""
     with suppress(OSError):  # some file systems don't support it; the new file is in place anyway
         handle = os.open(folder, os.O_RDONLY)
         try:

@@ -1,7 +1,6 @@
 """The files that commands read and write; ``-`` is standard input or output."""
 
 import os
-import shutil
 import sys
 import tempfile
 from collections.abc import Iterator
@@ -11,6 +10,8 @@ from typing import IO
 
 from ..admin.snapshots import refuse_target
 from ..errors import CheckFailed, UsageError
+from ..hosting.folder.paths import describe_non_file
+from ..private_files import open_private
 from ..progress import ProgressNotes
 from ..units import format_size
 from .console import Console, closed_streams
@@ -34,7 +35,7 @@ def standard_output(console: Console) -> IO[bytes]:
 
 @contextmanager
 def open_output(name: str, console: Console, *, force: bool) -> Iterator[IO[bytes]]:
-    """Open a file for writing. A regular file gets its name only when it is complete.
+    """Open a file for writing. A regular file is private, and gets its name when it is complete.
 
     Raises:
         UsageError: it exists and ``force`` is not set, or its folder does not exist.
@@ -51,27 +52,12 @@ def open_output(name: str, console: Console, *, force: bool) -> Iterator[IO[byte
                 yield file
         else:
             refuse_target(path, force=force)
-            with _replacing(path.resolve()) as file:
+            with open_private(path.resolve()) as file:
                 yield file
     except BrokenPipeError:
         raise
     except OSError as error:
         raise CheckFailed(f"{name} can't be written: {error.strerror}") from error
-
-
-@contextmanager
-def _replacing(path: Path) -> Iterator[IO[bytes]]:
-    unfinished = path.with_name(f".{path.name}.{os.getpid()}.tmp")
-    try:
-        with unfinished.open("wb") as file:
-            if path.exists():
-                shutil.copymode(path, unfinished)
-            yield file
-            file.flush()
-            os.fsync(file.fileno())
-        unfinished.replace(path)
-    finally:
-        unfinished.unlink(missing_ok=True)
 
 
 @contextmanager
@@ -88,7 +74,9 @@ def open_input(name: str, notes: ProgressNotes) -> Iterator[IO[bytes]]:
         try:
             file = sys.stdin.buffer if name == "-" else stack.enter_context(Path(name).open("rb"))
         except OSError as error:
-            raise UsageError(f"{name} can't be read: {error.strerror}") from error
+            is_folder = isinstance(error, IsADirectoryError)
+            reason = describe_non_file(Path(name)) if is_folder else error.strerror
+            raise UsageError(f"{name} can't be read: {reason}") from error
         if file.seekable() and file.tell() == 0:
             yield file
             return

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from ..private_files import open_private
 from ..verification.chaos.recording import HistoryRecorder, Recordable, Text
 from ..verification.chaos.recording import RecordingClient as _RecordingClient
 from ..verification.checker.check import Judgement, judge
@@ -67,7 +68,7 @@ def assert_linearizable(recorded: History, place: Path) -> None:
     judgement = judge(recorded)
     if judgement.verdict is Verdict.VALID:
         return
-    with place.open("wb") as file:
+    with open_private(place) as file:
         writer = HistoryWriter(file, recorded.header)
         for operation in recorded.operations:
             writer.write(operation)

@@ -1,7 +1,6 @@
 """`snapshot`: save all data to a file, check such a file, or restore it."""
 
 import shutil
-import tempfile
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -33,7 +32,7 @@ _OPTIONS = {
         "--keep",
         type=number(1, 100_000),
         metavar="N",
-        help="save: into the folder FILE, and delete all but the last N snapshots there",
+        help="save: into the folder FILE, and keep the last N snapshots of this cluster there",
     ),
     argument("--force", action="store_true", help="save: replace an existing file"),
     argument(
@@ -97,7 +96,9 @@ def _save(call: Call) -> int:
     call.console.say(
         f"  taken by {saved.node} at log index {held.index:,}  ({saved.seconds:.1f} s)"
     )
-    deleted = folder.delete_oldest(target, options.keep) if folder and options.keep else []
+    deleted = []
+    if folder and options.keep:
+        deleted = folder.delete_oldest(target, held.cluster_id, options.keep)
     if deleted:
         call.console.say(f"  deleted {counted(len(deleted), 'older snapshot')}")
     call.console.document(
@@ -116,6 +117,7 @@ def _save(call: Call) -> int:
 
 def _save_to_standard_output(call: Call) -> int:
     """Save to a temporary file first, so that only a verified snapshot is written."""
+    from ...private_files import temporary_folder
     from ..streams import standard_output
 
     if call.options.keep:
@@ -123,8 +125,8 @@ def _save_to_standard_output(call: Call) -> int:
     output = standard_output(call.console)
     if output.isatty():
         raise UsageError("a snapshot is binary: send it to a file or a pipe, not to a terminal")
-    with tempfile.TemporaryDirectory(prefix="raftcache-") as scratch:
-        target = Path(scratch, "saved.snapshot")
+    with temporary_folder() as scratch:
+        target = scratch / "saved.snapshot"
         saved = _save_file(call, target)
         with target.open("rb") as file:
             shutil.copyfileobj(file, output)

@@ -15,6 +15,8 @@ from raftcache.storage.snapshot_file import SnapshotReader
 from ...admin.snapshots import Contents, contents_of
 from ...errors import CheckFailed, UsageError
 from ...progress import ProgressNotes
+from .backup_files import backups_in
+from .paths import describe_non_file
 
 
 class Inspected(msgspec.Struct, frozen=True):
@@ -36,8 +38,7 @@ def inspect_snapshot(source: Path, notes: ProgressNotes) -> Inspected:
         CheckFailed: it is damaged, no snapshot, or of a newer release.
     """
     if not source.is_file():
-        reason = "this is a folder; name a file" if source.is_dir() else "there is no such file"
-        raise UsageError(f"{source}: {reason}")
+        raise UsageError(f"{source}: {describe_non_file(source)}")
     try:
         with closing(SnapshotReader(OS_FILES, str(source.absolute()), cluster_id=None)) as reader:
             keyspace = load_keyspace(reader, notes.share)
@@ -64,18 +65,20 @@ class BackupFolder:
     def new_file(self) -> Path:
         """Create the folder if necessary, and return the path for the next snapshot."""
         try:
-            self._folder.mkdir(parents=True, exist_ok=True)
+            self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         except OSError as error:
             raise UsageError(f"the folder {self._folder} can't be made: {error.strerror}") from None
         now = datetime.now(UTC)
         time = f"{now:%Y%m%dT%H%M%S}.{now.microsecond // 1_000:03}Z"
         return self._folder / f"{self._cluster}-{time}.snapshot"
 
-    def delete_oldest(self, saved: Path, keep: int) -> list[Path]:
-        """Keep ``saved`` and the newest others, ``keep`` in all; return the deleted files."""
+    def delete_oldest(self, saved: Path, cluster_id: str, keep: int) -> list[Path]:
+        """Keep ``saved`` and the newest others with this id, ``keep`` in all; return the rest."""
         name = re.compile(re.escape(self._cluster) + r"-\d{8}T\d{6}\.\d{3}Z\.snapshot")
         others = [
-            one for one in self._folder.iterdir() if name.fullmatch(one.name) and one != saved
+            one.path
+            for one in backups_in(self._folder)
+            if one.cluster_id == cluster_id and name.fullmatch(one.path.name) and one.path != saved
         ]
         oldest = sorted(others, reverse=True)[keep - 1 :]
         try:

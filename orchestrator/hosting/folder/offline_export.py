@@ -4,7 +4,6 @@ If they are stopped, this uses the most up-to-date log of a majority, which has 
 entries (§5.4.1 of the Raft paper). If the folder was deleted, it reads every key from the nodes.
 """
 
-import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -33,6 +32,7 @@ from raftcache.store.snapshots.writer import SnapshotRun
 
 from ...admin.data.client import OneShotClient
 from ...errors import CheckFailed
+from ...private_files import temporary_folder
 from ...progress import ProgressNotes
 from ...units import format_size
 from .paths import Paths
@@ -133,8 +133,8 @@ def open_snapshot(
         contents=run.contents_version,
         taken=SnapshotTime(time.time_ns() // 1_000_000, data.machine.time_ms),
     )
-    with tempfile.TemporaryDirectory(dir=folder, prefix="snapshot-") as scratch:
-        stored = write_snapshot(OS_FILES, scratch, cluster_id, meta, _slices(run, notes))
+    with temporary_folder(folder) as scratch:
+        stored = write_snapshot(OS_FILES, str(scratch), cluster_id, meta, _slices(run, notes))
         reader = SnapshotReader(OS_FILES, stored.path, cluster_id=cluster_id)
         try:
             reader.verify()

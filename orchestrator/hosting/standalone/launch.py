@@ -19,6 +19,7 @@ from ...admin.snapshots import export_to
 from ...errors import BadConfiguration
 from ...files import format_json
 from ...progress import ProgressNotes
+from ..folder.backup_files import backups_in, describe_folder
 from ..folder.offline_export import data_of_node, open_snapshot
 from ..processes.environment import program_environment
 from .options import NodeOptions
@@ -158,8 +159,9 @@ def _snapshot_to_restore(source: str, state: Path, run: Path, notes: ProgressNot
     try:
         identity = read_identity(OS_FILES, str(old))
         if identity is None:
+            backups = f": {describe_folder(folder)}" if backups_in(folder) else ""
             raise BadConfiguration(
-                f"--restore: {folder} has no data of a node",
+                f"--restore: {folder} has no data of a node{backups}",
                 hint="name the folder that was the --data of a node, or a saved snapshot",
             )
         data = data_of_node(str(old), identity, notes)

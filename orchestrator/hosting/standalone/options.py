@@ -31,6 +31,7 @@ from ..config.validation import (
 )
 from ..config.yaml_text import parse
 from ..config.yaml_tree import MalformedText, Mapping, Mark, Node, Problem, Scalar, Sequence
+from ..folder.paths import describe_non_file
 from .variables import setting_variables
 
 VARIABLES = "RAFTCACHE_NODE_"
@@ -194,7 +195,8 @@ def _read_file(path: Path) -> dict[str, Any]:
     try:
         tree = parse(path.read_bytes())
     except OSError as error:
-        raise BadConfiguration(f"{path}: can't be read: {error.strerror}") from error
+        reason = describe_non_file(path) if isinstance(error, IsADirectoryError) else error.strerror
+        raise BadConfiguration(f"{path}: can't be read: {reason}") from error
     except MalformedText as error:
         raise configuration_error(path.name, [error.problem]) from error
     reader = SpecReader()

@@ -19,6 +19,7 @@ from raftcache.program import PROGRAM
 from ...display import shell_word
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN, BadConfiguration
 from ...hosting.folder.paths import Paths
+from ...private_files import write_private
 from ..checker.summary import Writes
 from ..report.report import Expectation
 from .analysis import Judgement, Window, describe
@@ -129,7 +130,7 @@ def make_folder(runs: Path, name: str) -> Path:
         for number in range(1, 1_000):
             folder = runs / f"{stamp}-{name}{'' if number == 1 else f'-{number}'}"
             try:
-                folder.mkdir()
+                folder.mkdir(mode=0o700)
             except FileExistsError:
                 continue
             return folder
@@ -161,16 +162,16 @@ def create_runs(runs: Path) -> None:
 def write(results: Results) -> None:
     """Write results.json and summary.md."""
     document = msgspec.json.format(msgspec.json.encode(results.as_json()), indent=2)
-    (results.folder / RESULTS).write_bytes(document + b"\n")
-    (results.folder / SUMMARY).write_text("\n".join(_summary(results)) + "\n")
+    write_private(results.folder / RESULTS, document + b"\n")
+    write_private(results.folder / SUMMARY, "\n".join([*_summary(results), ""]).encode())
 
 
 def write_broken_off(folder: Path, *, name: str, seed: int, why: str) -> None:
     """Write the results of a run that was ended early."""
     sentence = f"Ended early: {why}. All faults were undone, and the cluster was stopped."
     document = {"schema": SCHEMA, "name": name, "seed": seed, "verdict": "broken off"}
-    (folder / RESULTS).write_bytes(msgspec.json.encode({**document, "sentence": sentence}) + b"\n")
-    (folder / SUMMARY).write_text(f"# {name}, seed {seed}\n\n{sentence}\n")
+    write_private(folder / RESULTS, msgspec.json.encode({**document, "sentence": sentence}) + b"\n")
+    write_private(folder / SUMMARY, f"# {name}, seed {seed}\n\n{sentence}\n".encode())
 
 
 def summary_rows(results: Results, windows_max: int | None = None) -> list[str]:

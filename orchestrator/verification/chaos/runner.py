@@ -4,6 +4,7 @@ However a run ends, every fault is undone, every client stopped and the cluster 
 order. What was recorded until then stays in the folder of the run.
 """
 
+import io
 import shutil
 import time
 from functools import partial
@@ -18,6 +19,7 @@ from ...admin.cluster import endpoints as endpoints_of
 from ...errors import CheckFailed, OrchestratorError
 from ...hosting.lifecycle.cleanup import CleanupStack
 from ...hosting.temporary import TemporaryCluster
+from ...private_files import write_private
 from ..checker.check import judge as verify
 from ..checker.history import Header, History, Operation
 from ..checker.linearizability import Budget
@@ -97,12 +99,7 @@ def run_scenario(
     if file is not None:
         shutil.copyfile(file, folder / files.SCENARIO)
     try:
-        with (
-            (folder / files.HISTORY).open("wb") as history,
-            (folder / files.EVENTS).open("w+b") as events,
-        ):
-            run = _Run(scenario, seed, folder, observer or RunObserver())
-            return run.perform(history, events)
+        return _Run(scenario, seed, folder, observer or RunObserver()).perform()
     except (OrchestratorError, KeyboardInterrupt) as reason:
         why = str(reason) if isinstance(reason, OrchestratorError) else "it was interrupted"
         files.write_broken_off(folder, name=scenario.name, seed=seed, why=why)
@@ -121,9 +118,9 @@ class _Run:
         """Operations that contradict each other."""
         self._near = NearVerdict()
 
-    def perform(self, history: BinaryIO, events: BinaryIO) -> Results:
+    def perform(self) -> Results:
         """Start the cluster, run the load with its faults, and judge the history."""
-        scenario = self.scenario
+        scenario, history, events = self.scenario, io.BytesIO(), io.BytesIO()
         with TemporaryCluster(
             scenario.nodes, prefix="raftcache-chaos-", shape=scenario.shape
         ) as site:
@@ -137,11 +134,12 @@ class _Run:
                 results = self._run_load(site, log, history, commands)
             finally:
                 log.stop()
+                write_private(self.folder / files.HISTORY, history.getvalue())
+                write_private(self.folder / files.EVENTS, events.getvalue())
                 shutil.copytree(
                     site.cluster.paths.logs, self.folder / files.LOGS, dirs_exist_ok=True
                 )
             files.write(results)
-            history.flush()
             write_chaos_report(
                 self.folder,
                 results.faults,
@@ -151,7 +149,7 @@ class _Run:
                 output=commands.output,
             )
             if commands.output:
-                (self.folder / files.LOGS / "commands.log").write_text(commands.output)
+                write_private(self.folder / files.LOGS / "commands.log", commands.output.encode())
         return results
 
     def _run_load(

@@ -10,6 +10,7 @@ from raftcache.program import PROGRAM
 from raftcache.protocol.fault_rules import FaultRule
 
 from ...errors import BadConfiguration, UsageError
+from ...hosting.folder.paths import describe_non_file
 
 SHIPPED = Path(__file__).resolve().parent / "scenarios"
 SUFFIXES = (".yaml", ".yml")
@@ -129,10 +130,12 @@ def find(text: str) -> Path:
     path = Path(text)
     if path.suffix in SUFFIXES or len(path.parts) > 1:
         if not path.is_file():
-            raise BadConfiguration(f"{text}: there is no such file")
+            raise BadConfiguration(f"{text}: {describe_non_file(path)}")
         return path
     names = shipped()
     if text not in names:
+        if path.is_dir():
+            raise UsageError(f"{text}: {describe_non_file(path)}")
         near = difflib.get_close_matches(text[:40], names, n=1)
         guess = f"; did you mean {near[0]}?" if near else ""
         raise UsageError(

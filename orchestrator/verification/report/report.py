@@ -15,6 +15,7 @@ import msgspec
 
 from raftcache.narration.names import in_order
 
+from ...private_files import write_private
 from ..checker.explain import show
 from ..checker.history import UNCHANGING, Operation, Text
 from .elections import describe_elections, elections_of
@@ -33,7 +34,7 @@ _TEXT_MAX: Final = 24
 
 def write_report(path: Path, run: Run) -> None:
     """Write the report of a run to a file."""
-    path.write_text(render(run), encoding="utf-8")
+    write_private(path, render(run).encode())
 
 
 def render(run: Run) -> str:

@@ -5,9 +5,13 @@ import os
 import subprocess
 import sys
 from contextlib import chdir
+from pathlib import Path
 
 import pytest
 
+from orchestrator.admin.data.exporter import Exporter
+from orchestrator.admin.data.files.rows import Row
+from orchestrator.errors import TryAgain
 from raftcache.client import Client
 from tests.support.paths import ROOT
 from tests.support.shell import BOUND_S, cluster_in, run_here
@@ -98,6 +102,20 @@ def test_pipes_and_prefixes_work_both_ways(cache, local):
     assert contents(cache) == {b"a/formula": b"=1+1"}
 
 
+@pytest.mark.parametrize("kind", ["jsonl", "csv"])
+def test_the_output_of_a_failed_export_is_refused(cache, local, tmp_path, monkeypatch, kind):
+    def pages(_exporter):
+        yield [Row(b"a", b"1")]
+        raise TryAgain("no node answered")
+
+    monkeypatch.setattr(Exporter, "pages", pages)
+    (tmp_path / "in").write_text(run_here(*local, "export", "--format", kind)[1])
+
+    assert (run_here(*local, "import", "in")[0], cache.count()) == (64, 0)
+    assert run_here(*local, "export", "keys")[0] == 75
+    assert [*tmp_path.iterdir()] == [tmp_path / "in"]
+
+
 def test_export_replaces_a_file_only_with_force(local, tmp_path):
     (tmp_path / "keys").write_text("old")
 
@@ -105,6 +123,7 @@ def test_export_replaces_a_file_only_with_force(local, tmp_path):
     assert (tmp_path / "keys").read_text() == "old"
     assert run_here(*local, "export", "keys", "--force")[0] == 0
     assert (tmp_path / "keys").read_text() == ""
+    assert (tmp_path / "keys").stat().st_mode & 0o777 == 0o600
 
 
 @pytest.mark.parametrize("last", ["no value", "large," + "v" * (16 * 1024 + 1)], ids=len)
@@ -172,3 +191,5 @@ def test_a_folder_keeps_the_last_snapshots_and_all_other_files(local, tmp_path):
     assert sorted(last["deleted"]) == saved[:2]
     left = {*map(str, (tmp_path / "backups").iterdir())}
     assert left == {saved[2], last["file"], *map(str, others)}
+    code, _, err = run_here(*local, "import", "backups")
+    assert (code, f"the newest is backups/{Path(last['file']).name}" in err) == (64, True)

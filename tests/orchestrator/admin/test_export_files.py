@@ -1,7 +1,10 @@
 """The file formats of `export` and `import`, and their error messages."""
 
 import csv
+import gzip
 import io
+import lzma
+from contextlib import suppress
 
 import pytest
 from hypothesis import example, given
@@ -58,6 +61,27 @@ def test_files_are_read_as_people_and_spreadsheets_save_them(data):
     assert read(data) == [(b"a", "\u00e9".encode(), 1_500), (b"b", b"", None)]
 
 
+@pytest.mark.parametrize("kind", FORMATS)
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+def test_an_export_that_is_cut_off_gives_no_wrong_row(kind, encoding):
+    rows = [
+        *AWKWARD,
+        Row(b"k", b"\xfb\xff"),
+        Row(b"k", "\u00e9\n,".encode(), 1_234),
+        Row(b"\0", b""),
+    ]
+    data = (FORMATS[kind].HEADER + FORMATS[kind].encode(rows)).decode().encode(encoding)
+
+    for length in range(len(data)):
+        with suppress(BadLine):
+            found = read(data[:length])
+            assert found == [row[:3] for row in rows[: len(found)]]
+
+
+def test_an_export_whose_last_line_end_was_removed_is_read():
+    assert read("key,value,ttl_ms,base64\na,1,,") == [(b"a", b"1", None)]
+
+
 def test_a_named_encoding_is_used_and_other_apostrophes_stay():
     assert read(b"key,value\n'tis,\xe9", "cp1252") == [(b"'tis", "\u00e9".encode(), None)]
 
@@ -95,6 +119,10 @@ def test_the_longest_key_and_time_to_live_and_a_large_value_are_accepted():
         ('{"key": "a", "value": "", "ttl_ms": -1}', "line 1: a time to live is from"),
         ('{"key": "a", "value": "", "ttl": 0}', "line 1: a time to live is from"),
         ("key,,value\na,1,2\n", "line 2: column 2 has no name"),
+        (gzip.compress(TABLE.encode(), mtime=0)[:-9], "line 1: this is compressed"),
+        (lzma.compress(TABLE.encode()), "line 1: this is compressed"),
+        (b"RAFTCSNP", "line 1: this is a snapshot"),
+        ("key,value,ttl_ms,base64\r\na,1,,\r\nb,1", "line 3: the input seems to be cut off"),
         ('[{"key": "a", "value": "1"}]', "line 1: .*each line must be like"),
     ],
 )

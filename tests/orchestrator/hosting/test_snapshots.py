@@ -21,7 +21,6 @@ from orchestrator.errors import (
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder import offline_export
-from orchestrator.hosting.folder.backups import BackupFolder
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import load, new_state, save
 from orchestrator.hosting.lifecycle import new_cluster
@@ -211,7 +210,7 @@ def test_a_save_adds_the_time_to_the_snapshot_of_an_older_node(tmp_path, saved):
             assert list(new.slices()) == list(old.slices())
 
     assert contents.size_bytes == target.stat().st_size
-    assert not list(tmp_path.glob("snapshot-*"))
+    assert {*tmp_path.iterdir()} == {saved, target}
 
 
 def test_a_save_replaces_no_file_unasked_and_makes_no_folder(paths: Paths, saved: Path) -> None:
@@ -337,14 +336,15 @@ def test_a_file_is_replaced_by_the_second_save_only_when_that_is_asked_for(
     target.write_text("old")
     reader = read_export(str(saved))
 
-    with pytest.raises(RaftCacheError):
-        snapshots._export(reader, target, force=False)
+    with pytest.raises(UsageError, match="exists already"):
+        snapshots.export_to(reader, target, ProgressNotes(), force=False)
     assert target.read_text() == "old"
-    snapshots._export(reader, target, force=True)
+    snapshots.export_to(reader, target, ProgressNotes(), force=True)
 
-    reader.close()
-    assert target.read_bytes() == saved.read_bytes()
-    assert [path.name for path in tmp_path.glob("target*")] == ["target"]
+    with closing(reader), closing(read_export(str(target))) as copy:
+        assert [*copy.slices()] == [*reader.slices()]
+    assert {*tmp_path.iterdir()} == {saved, target}
+    assert target.stat().st_mode & 0o777 == 0o600
 
 
 @pytest.mark.parametrize(
@@ -371,17 +371,3 @@ def test_an_offline_save_takes_the_latest_log_of_a_majority(paths, monkeypatch, 
 
     with nullcontext() if chosen else pytest.raises(CheckFailed, match="n1: damaged"):
         assert offline_export.data_on_disk(paths, state, ProgressNotes()) == chosen
-
-
-@pytest.mark.parametrize(("keep", "left"), [(1, [1]), (2, [1, 3]), (4, [1, 2, 3])])
-def test_a_backup_folder_keeps_the_new_file_even_if_the_clock_was_set_back(tmp_path, keep, left):
-    def file(year, cluster="demo"):
-        return tmp_path / f"{cluster}-202{year}0101T000000.000Z.snapshot"
-
-    others = [file(0, "other-demo"), file(0).with_suffix(".snapshot.old")]
-    for path in (file(1), file(2), file(3), *others):
-        path.touch()
-
-    BackupFolder(tmp_path, "demo").delete_oldest(file(1), keep)
-
-    assert {*tmp_path.iterdir()} == {*map(file, left), *others}

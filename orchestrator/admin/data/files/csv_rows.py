@@ -9,6 +9,7 @@ import csv
 import io
 import re
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from itertools import islice
 from operator import itemgetter
 from typing import NamedTuple
@@ -21,6 +22,7 @@ HEADER = b"key,value,ttl_ms,base64\n"
 _COLUMNS = ("key", "value", "ttl_ms", "ttl", "base64")
 _SEPARATORS = ",;\t|"
 _LINES_TO_HEADER_MAX = 100
+_CUT_OFF = "the input seems to be cut off in this row; if it is complete, add a line end"
 _ENCODED = {"": (False, False), "key": (True, False), "value": (False, True), "both": (True, True)}
 _ENCODED_NAMES = {cells: name for name, cells in _ENCODED.items()}
 
@@ -59,6 +61,8 @@ class _Header(NamedTuple):
     is_spaced: bool
     """Whether a space follows each separator, as people type it."""
     names: list[str]
+    is_exported: bool
+    """Whether it is exactly as `export` writes it, which also ends every line."""
 
 
 def decode(lines: Iterator[str]) -> Iterator[Row]:
@@ -66,13 +70,19 @@ def decode(lines: Iterator[str]) -> Iterator[Row]:
     csv.field_size_limit(FRAME_BYTES_MAX)
     header = _read_header(lines)
     columns = _Columns(header)
+    text = ""  # the line that was read last
     reader = csv.reader(
-        lines, delimiter=header.separator, skipinitialspace=header.is_spaced, strict=True
+        (text := one for one in lines),
+        delimiter=header.separator,
+        skipinitialspace=header.is_spaced,
+        strict=True,
     )
     line = header.line + 1
     try:
         for cells in reader:
             if any(map(str.strip, cells)):
+                if not text.endswith(("\n", "\r")) and _may_be_cut_off(cells, header):
+                    raise BadLine(line, _CUT_OFF)
                 yield columns.row(cells, line)
             line = header.line + reader.line_num + 1
     except csv.Error as error:
@@ -80,6 +90,18 @@ def decode(lines: Iterator[str]) -> Iterator[Row]:
         raise BadLine(line, f"{error}: {advice}") from None
     except ValueError as error:
         raise BadLine(line, error) from None
+
+
+def _may_be_cut_off(cells: list[str], header: _Header) -> bool:
+    """Return whether a row without a line end may be the beginning of one that `export` wrote."""
+    if len(cells) < len(header.names):
+        return header.names == HEADER.decode().strip().split(",")
+    if header.is_exported and not cells[-1]:  # the name of a cell in base64 may be missing
+        for cell in cells[:2]:
+            with suppress(ValueError):
+                if _cell(_bytes(cell, "cell", is_encoded=True)) == (cell, True):
+                    return True
+    return False
 
 
 def _read_header(lines: Iterator[str]) -> _Header:
@@ -92,7 +114,9 @@ def _read_header(lines: Iterator[str]) -> _Header:
                 re.sub(r"[ -]", "_", cell.strip().strip('"').strip().lower()) for cell in cells
             ]
             if "key" in names and "value" in names:
-                return _Header(number, separator, cells[1].startswith(" "), names)
+                return _Header(
+                    number, separator, cells[1].startswith(" "), names, line == HEADER.decode()
+                )
         text = line.strip(f'{_SEPARATORS}" \r\n')
         first_line = first_line or (number if text else 0)
         if not text.startswith("#") and any(separator in text for separator in _SEPARATORS):

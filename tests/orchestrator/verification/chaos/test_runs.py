@@ -146,6 +146,9 @@ def test_an_interrupted_run_leaves_no_process_even_if_one_is_paused(shell: Shell
     assert processes_of_run(run_id) == []
     (folder,) = (shell.folder / "runs").glob("2*")
     assert json.loads((folder / "results.json").read_bytes())["verdict"] == "broken off"
+    assert read_history(folder / "history.jsonl").operations
+    for path in (folder, *folder.glob("*.json*"), folder / "summary.md"):
+        assert path.stat().st_mode & 0o077 == 0
     assert "Traceback" not in output.read_text()
 
 
