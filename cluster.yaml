@@ -61,8 +61,8 @@ cache:
   # Memory for keys and values on each node.
   max_bytes: 512MiB
   # What happens to a write when `max_bytes` is reached. `volatile-` policies evict keys with a time
-  # to live, `allkeys-` policies any keys: with `lru` those that were not used recently, with `lfu`
-  # those that bring the fewest hits for their size. `none` refuses the write.
+  # to live, `allkeys-` policies all but bound and pinned keys: with `lru` those that were not used
+  # recently, with `lfu` those that bring the fewest hits for their size. `none` refuses the write.
   eviction: volatile-lru
 
 # Fault injection.

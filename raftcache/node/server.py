@@ -409,7 +409,7 @@ class Server(NodeContext):
         watches = self.router.watches
         if self._driver.has_more or self.router.has_reads or self._forwarded:
             return True
-        if watches.is_awake and watches.has_more:
+        if self.router.has_writes or (watches.is_awake and watches.has_more):
             return True
         return self.has_background_work and self.snapshots.has_more
 

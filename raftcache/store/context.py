@@ -75,9 +75,18 @@ class StagedChanges:
         """The revision that the store has after a commit."""
         return self._rev if self._kinds else self._rev - 1
 
+    @property
+    def records(self) -> dict[bytes, Record | None]:
+        """The new record of each key that is changed; None: it is removed."""
+        return self._staged
+
     def get(self, key: bytes) -> Record | None:
         """Return the record of ``key``, or None."""
         return self._staged[key] if key in self._staged else self._keyspace.get(key)
+
+    def mark_of(self, key: bytes) -> int:
+        """Return the mark of ``key``, which a change ends; 0: it has none."""
+        return 0 if key in self._staged else self._keyspace.mark_of(key)
 
     def put(
         self,

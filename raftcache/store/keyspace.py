@@ -12,7 +12,7 @@
 """
 
 from array import array
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import merge
 from itertools import accumulate, islice
 from typing import Any, Final, Protocol, TypeGuard
@@ -38,6 +38,7 @@ from .records import (
     with_lifetime,
 )
 from .results import SetResult, SingleResult
+from .session_replies import BOUND_BYTES
 from .sessions import Sessions
 from .table import RecordTable, Replaced
 
@@ -90,7 +91,10 @@ class Keyspace:
         self._watcher: ChangeObserver | None = None
         self.new_changes: list[Change] | None = None
         """Collects every change for watches; None: there are none."""
+        self.on_keys_changed: Callable[[Sequence[bytes]], None] | None = None
+        """Called with keys after they were written or removed, or got another deadline."""
         self.get = self._table.get
+        self.count_evictable = self._table.count_evictable
 
     def __len__(self) -> int:
         """Return the number of keys."""
@@ -132,6 +136,17 @@ class Keyspace:
         costs = self._costs
         deadline_bytes = costs.deadline_bytes if timed else 0
         return costs.record_bytes + len(key) + value_bytes + deadline_bytes
+
+    def size_of(self, key: bytes, record: Record | None) -> int:
+        """Return the memory of a record, with its place in a session; 0: there is no record."""
+        if record is None:
+            return 0
+        size = self.record_bytes(key, len(record.value), timed=bool(record.deadline_ms))
+        return size + BOUND_BYTES if record.session else size
+
+    def mark_of(self, key: bytes) -> int:
+        """Return the mark of ``key``; 0: it has none."""
+        return self.marks.numbers.get(key, 0)
 
     def key_lists(self, *, timed: bool) -> list[list[bytes]]:
         """Return all keys, or, if ``timed``, those with a deadline, in lists of up to 2,000.
@@ -269,6 +284,8 @@ class Keyspace:
         if self._watcher is not None:
             self._watcher.on_touch(key, before)
         self._table.put(key, with_lifetime(before, deadline_ms, ttl_ms, before.session))
+        if self.on_keys_changed is not None:
+            self.on_keys_changed([key])
 
     def _record_changes(self, keys: Sequence[bytes], replaced: Replaced, kind: int) -> None:
         assert not self._open_rev, "each of these changes takes a revision"
@@ -278,6 +295,8 @@ class Keyspace:
             for key, before in zip(keys, replaced.records, strict=True):
                 if before is not None:
                     self._watcher.on_change(key, unpack(before))
+        if self.on_keys_changed is not None:
+            self.on_keys_changed(keys)
         if self.marks.numbers:
             self.marks.remove(keys)
         first_rev, ends = self.store_rev + 1, array("Q", accumulate(replaced.sizes))
@@ -292,6 +311,8 @@ class Keyspace:
     def _record_change(self, rev: int, key: bytes, before: Record | None, kind: int) -> None:
         if self._watcher is not None and before is not None:
             self._watcher.on_change(key, before)
+        if self.on_keys_changed is not None:
+            self.on_keys_changed([key])
         if key in self.marks.numbers:
             self.marks.remove([key])
         self.store_rev = rev
@@ -361,8 +382,12 @@ class Keyspace:
 
         ``cursor`` None: from the first key.
         """
-        keys = [*islice(self._ordered.irange(cursor, None, (False, True)), count)]
+        keys = self.keys_after(cursor, count)
         return keys, [*map(unpack, self._table.packed.get_all(keys))]
+
+    def keys_after(self, cursor: bytes | None, count: int) -> list[bytes]:
+        """Like :meth:`read_after`, without the records."""
+        return [*islice(self._ordered.irange(cursor, None, (False, True)), count)]
 
     def history(self) -> Iterator[Change]:
         """Return an iterator over the present history since ``oldest_rev``."""

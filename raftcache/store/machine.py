@@ -9,7 +9,7 @@
 """
 
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import takewhile
 from typing import Any, Final
 
@@ -32,6 +32,7 @@ from .commands import (
     decode_entry,
 )
 from .context import AccessStats, ExecutionContext, Handler, StoreLimits, empty_keyspace
+from .dry_run import Effect, dry_run
 from .keyspace import Keyspace, are_plain
 from .records import KeySummary, Record
 from .results import CompactResult, ExpireResult, Failure, Result, SingleResult
@@ -65,6 +66,8 @@ class StateMachine:
         handlers = {**_HANDLERS, CheckDigest: self._check_digest}
         self._context = ExecutionContext(self._keyspace, self._keyspace, limits, handlers)
         self._snapshot_run: SnapshotRun | None = None
+        self.count_evictable = self._keyspace.count_evictable
+        self.keys_after = self._keyspace.keys_after
         self.last_applied = 0
         self.latest_time_ms = 0
         self._digests: deque[int] = deque([0], maxlen=limits.digests)
@@ -183,6 +186,10 @@ class StateMachine:
         """See :meth:`Keyspace.key_lists`."""
         return self._keyspace.key_lists(timed=timed)
 
+    def follow_changes(self, listener: Callable[[Sequence[bytes]], None] | None) -> None:
+        """Set :attr:`Keyspace.on_keys_changed`."""
+        self._keyspace.on_keys_changed = listener
+
     def prepare_expiry(self, now_ms: int) -> None:
         """Do work that would delay the entries that expire keys. The state does not change."""
         self._keyspace.deadlines.prepare(now_ms)
@@ -201,6 +208,14 @@ class StateMachine:
     def find(self, key: bytes) -> Record | None:
         """Return the record of ``key``, without counting a read."""
         return self._keyspace.get(key)
+
+    def size_of(self, key: bytes) -> int:
+        """Return the memory of a key; 0: it does not exist."""
+        return self._keyspace.size_of(key, self._keyspace.get(key))
+
+    def dry_run(self, command: Any) -> Effect:
+        """Return what the command of a client would do to the memory if it were applied next."""
+        return dry_run(self._keyspace, self._context.limits, command)
 
     def apply(self, index: int, data: bytes) -> list[Result]:
         """Apply the commands of the entry at ``index`` and return a result for each.

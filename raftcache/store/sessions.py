@@ -209,6 +209,13 @@ class Sessions:
             return self.full()
         return None
 
+    def is_new(self, session_id: int, seq: int, ack: int) -> bool:
+        """Tell whether a mutation with this number would be executed, without changing anything."""
+        session = self._table.get(session_id)
+        if session is None or not 0 < seq - max(session.ack, ack) <= WINDOW:
+            return False
+        return seq not in session.answers and run_with(session.runs, seq) is None
+
     def record(self, session_id: int, seq: int, digest: int, result: Result) -> None:
         """Save the result of an executed mutation.
 

@@ -72,8 +72,14 @@ class RecordTable:
 
     def volatile_bytes(self, costs: MemoryCosts) -> int:
         """Return the memory of the records that expire and are not bound."""
-        count = len(self.deadlines) - self._bound_counts[True]
+        count = self.count_evictable(timed=True)
         return self._timed_payload_bytes - self._bound_payloads[True] + costs.of(count, count)
+
+    def count_evictable(self, *, timed: bool) -> int:
+        """Return how many keys are neither bound nor pinned; if ``timed``, and also expire."""
+        if timed:
+            return len(self.deadlines) - self._bound_counts[True]
+        return len(self.ordered) - sum(self._bound_counts) - self._pinned_count
 
     def summarize_unbound(
         self, keys: Iterable[bytes], costs: MemoryCosts, *, timed: bool

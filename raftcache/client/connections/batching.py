@@ -16,6 +16,7 @@ from typing import Any, Final
 import msgspec
 
 from ...errors import (
+    NoSpace,
     OutcomeUnknown,
     OverQuota,
     RequestError,
@@ -205,7 +206,7 @@ class BatchQueue:
                 spec = RequestSpec("batch", {"ops": ops}, self._kind, _RESULTS)
                 results = spec.read(await self._send_request(spec, deadline_ms))
         except BaseException as error:  # noqa: BLE001 - the callers must receive any error
-            if isinstance(error, TooLarge | OverQuota | Unsupported) and len(batch) > 1:
+            if isinstance(error, TooLarge | OverQuota | NoSpace | Unsupported) and len(batch) > 1:
                 await self._send_halves(batch, error)
                 return
             for entry in batch:

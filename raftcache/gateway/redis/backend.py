@@ -26,6 +26,7 @@ from ...errors import (
     IndefiniteError,
     InternalError,
     NoLeader,
+    NoSpace,
     OutcomeUnknown,
     OverQuota,
     RequestError,
@@ -43,7 +44,7 @@ COLLECT_SECONDS: Final = 0.002
 """While so many connections are busy, a request waits that long at most for further commands."""
 LARGE_READS_MAX: Final = 2
 """How many commands can collect keys or values from several replies at the same time."""
-PARTIAL_REFUSALS: Final = (BadRequest, OverQuota, TooLarge, Unsupported)
+PARTIAL_REFUSALS: Final = (BadRequest, NoSpace, OverQuota, TooLarge, Unsupported)
 """Errors of a whole request that only some of its operations may have caused."""
 
 Outcome: TypeAlias = list[Fields] | RequestError

@@ -11,6 +11,7 @@ from ...protocol.peer import KeysRead
 from ...sizing import usage_table_bytes
 from ...store.records import KeySummary
 from ..context import NodeContext
+from .evictable_keys import EvictableKeys
 from .frequency import LfuEstimate
 from .recency import LruEstimate
 
@@ -32,6 +33,7 @@ class KeyUsage:
         self._seen_rev = node.store.store_rev
         """The writes up to this revision are processed."""
         self._counts_reads = False
+        self.evictable = EvictableKeys(node)
         self.candidates: dict[bytes, KeySummary] = {}
         """The keys to evict next, the least useful one last. Those that are read are removed."""
 
@@ -54,6 +56,7 @@ class KeyUsage:
         is_half_full = node.store.data_bytes * 2 > node.limits.cache_bytes
         self._counts_reads = eviction.endswith("lfu") or (eviction != "none" and is_half_full)
         node.store.stats.reports_all_reads = self._counts_reads and eviction != "volatile-lru"
+        self.evictable.update(is_needed=eviction != "none" and is_half_full)
 
     def update(self) -> None:
         """Bring the estimate and the candidates of a leader up to date."""

@@ -4,7 +4,8 @@
   written since. So all servers evict the same keys at the same point, and neither the limit nor the
   policy of a server is part of the replicated state.
 - The leader samples some keys, and the least useful ones (``key_usage``) serve the next evictions.
-  The cost does not depend on the number of keys.
+  The cost depends neither on the number of keys, nor on how many may be evicted
+  (``evictable_keys``).
 - Keys that are bound to a session are never evicted. Nor are pinned keys, such as jobs.
 """
 
@@ -16,6 +17,7 @@ from typing import Final
 from ...store.commands import Evict
 from ...store.records import KeySummary
 from ..context import NodeContext
+from ..maintenance.evictable_keys import SCANNED_KEYS
 from ..maintenance.key_usage import KeyUsage
 
 SAMPLE_SIZE: Final = 256
@@ -90,9 +92,9 @@ class Evictor:
         """Forget evictions that were applied, or never will be."""
         self._going_bytes -= sum([self._going.pop(eviction.key) for eviction in evictions])
 
-    @property
-    def _is_volatile(self) -> bool:
-        return self._node.limits.eviction.startswith("volatile")
+    def is_chosen(self, key: bytes) -> bool:
+        """Return whether the eviction of a key is not yet applied."""
+        return key in self._going
 
     def _check_candidates(self) -> None:
         """Drop the candidates that were used or changed since they were sampled."""
@@ -106,6 +108,9 @@ class Evictor:
 
     def _sample(self, kept: set[bytes]) -> None:
         """Look for new candidates."""
+        if not self._usage.evictable.update():
+            self._examined += SCANNED_KEYS
+            return
         keys = self._random_keys()
         self._examined += max(SAMPLE_SIZE, len(keys))
         if sample := self._evictable(filterfalse(kept.__contains__, keys)):
@@ -113,9 +118,8 @@ class Evictor:
 
     def _random_keys(self) -> list[bytes]:
         """Return about ``SAMPLE_SIZE`` keys, each with the same chance, or all if they are few."""
-        store, timed, draw = self._node.store, self._is_volatile, self._random.random
-        parts = store.key_lists(timed=timed)
-        stride = min(store.count_keys(timed=timed) // SAMPLE_SIZE, STRIDE_MAX)
+        (parts, count), draw = self._usage.evictable.lists(), self._random.random
+        stride = min(count // SAMPLE_SIZE, STRIDE_MAX)
         if stride <= 1:
             return [*chain.from_iterable(parts)]
         # Neighbours are often equally useful, so the lists of one round are evenly spread.
@@ -128,7 +132,4 @@ class Evictor:
 
     def _evictable(self, keys: Iterable[bytes]) -> list[KeySummary]:
         """Return those of these keys that may be chosen."""
-        store, keys = self._node.store, filterfalse(self._going.__contains__, keys)
-        if store.pinned_bytes and not self._is_volatile:
-            keys = filterfalse(store.is_pinned, keys)
-        return store.summarize_unbound(keys, timed=self._is_volatile)
+        return self._usage.evictable.summarize(filterfalse(self._going.__contains__, keys))

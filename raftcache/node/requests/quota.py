@@ -4,7 +4,9 @@
   of one turn, they get entries of their own while the write waits. Later writes wait behind it, so
   that they keep their order and leave the memory to it. Sessions are renewed meanwhile.
 - A write is refused only if it would not fit after all evictions, and then nothing is evicted for
-  it. Reads, deletes and shorter values still work, and locks have a reserve above the limit.
+  it. Writes that need no room (``room``) still work; locks have a reserve above the limit.
+- A write may use the memory that it frees itself, but no other write may before it is applied: it
+  could fail. If that amount depends on earlier writes, it waits for them and gets a dry run.
 - The effect of entries that are not yet applied is estimated. The next write corrects errors of the
   estimate.
 - Copies and appends rewrite values that they do not contain (``rewrites``). That takes time and
@@ -13,25 +15,18 @@
 
 from collections import deque
 from dataclasses import dataclass, field
+from itertools import filterfalse
 from typing import Any, Final
 
+from ...operations import PINNED_SUFFIX
 from ...raft.types import Index, Term
-from ...store.commands import (
-    Evict,
-    Fenced,
-    KeepAlive,
-    OpenSession,
-    Set,
-    SetFully,
-    keys_of,
-    may_fill,
-)
+from ...store.commands import Evict, KeepAlive, OpenSession, keys_of, may_fill
 from ...store.context import FILLED_BYTES_MAX
-from ...store.machine import StateMachine
 from ..context import NodeContext
 from ..messages.pending import Pending
 from .eviction import Evictor
 from .rewrites import Lengths, Rewrites
+from .room import certain_deletes, is_overestimated, may_free, takes_lock
 
 EVICTING_VERSION: Final = 3
 """The first version of commands that can evict keys."""
@@ -41,8 +36,6 @@ it copies a key or writes at an offset."""
 ENTRY_REWRITTEN_BYTES_MAX: Final = 16 * 1024 * 1024
 """What the copies and appends of an entry may rewrite. A request with more begins an entry."""
 RESERVE_BYTES_MAX: Final = 8 * 1024 * 1024
-LOCK_VALUE_BYTES_MAX: Final = 1024
-"""A bound key with a longer value is data, and no lock."""
 SMALL_KEY_BYTES: Final = 512
 """A cache without room for this has an alarm, even before it refuses a write."""
 ALARM_MS: Final = 300_000
@@ -65,6 +58,10 @@ class Plan:
     evictions: list[Evict] = field(default_factory=list)
     rewritten: int = 0
     lengths: Lengths = field(default_factory=Lengths)
+    has_writes: bool = False
+    """Whether it may change keys."""
+    reused: dict[bytes, int] = field(default_factory=dict)
+    """The sizes of the keys that its writes remove or shorten to get the memory that they need."""
 
 
 class Quota:
@@ -76,12 +73,19 @@ class Quota:
         self._unapplied: deque[tuple[Index, Plan]] = deque()
         """The effects of entries that are not yet applied."""
         self._term: Term = 0
+        self._last_write: Index = 0
+        """The last entry that may change keys, except by expiry."""
         self._entry = Plan()
         """The effect of the entry that is being built."""
+        self._reused: set[bytes] = set()
+        """The keys whose memory these entries reuse. No other write may count on it."""
         self._left = 0
         """The free memory after that entry; negative after the limit was lowered."""
         self._credit = 0
         """What evictions have freed and writes have not used, while the cache is too full."""
+        self._reserve_start = 0
+        """Where the reserve begins: at the limit, or after the data if the limit was lowered. It
+        does not rise with data that replaces the keys of locks."""
         self._waiting: list[Pending] = []
         self._is_stuck = False
         """Whether the last turn found nothing to evict for a waiting write."""
@@ -138,8 +142,11 @@ class Quota:
 
     def on_proposed(self, index: Index) -> None:
         """Record the index of the entry that was built last."""
-        if self._entry.added or self._entry.freed or self._entry.rewritten:
-            self._unapplied.append((index, self._entry))
+        entry = self._entry
+        if entry.has_writes:
+            self._last_write = index
+        if entry.added or entry.freed or entry.rewritten or entry.reused:
+            self._unapplied.append((index, entry))
 
     def end_turn(self) -> list[Pending]:
         """Return the writes that wait for evictions, in order. Offer them again in a later turn."""
@@ -151,15 +158,19 @@ class Quota:
     def _fit_easily(self, requests: list[Pending], *, fills: bool) -> bool:
         """Return whether half of the cache stays free, so that commands need not be examined."""
         self._forget_applied()
-        cache_bytes = self._node.limits.cache_bytes
-        self._left = cache_bytes - self._node.store.data_bytes
+        cache_bytes, store = self._node.limits.cache_bytes, self._node.store
+        self._left = cache_bytes - store.data_bytes
         self._left -= sum([plan.added - plan.freed for _, plan in self._unapplied])
+        reused = {key: size for _, plan in self._unapplied for key, size in plan.reused.items()}
+        # If such a key has expired or was deleted meanwhile, its memory is still taken.
+        self._left -= sum([max(0, size - store.size_of(key)) for key, size in reused.items()])
+        self._reused = {*reused}
         if self._left >= 0:
             self._credit = 0
         most = GROWTH_MAX * sum([len(pending.frame) for pending in requests])
         if self._waiting or (self._left - most) * 2 < cache_bytes or fills:
             return False
-        self._entry.added = most
+        self._entry.added, self._entry.has_writes = most, True
         return True
 
     def _admit_rewrites(self, pending: Pending, command: Any, kept: set[bytes]) -> bool:
@@ -175,7 +186,7 @@ class Quota:
             )
             self._node.replies.refuse(pending, "too_large", message)
         elif size and entry.rewritten and entry.rewritten + size > ENTRY_REWRITTEN_BYTES_MAX:
-            self._waiting.append(pending)
+            self._wait(pending)
         elif self._find_memory(pending, command, kept, rewrites.more_growth):
             entry.rewritten += size
             entry.lengths.extend(rewrites.lengths)
@@ -186,43 +197,88 @@ class Quota:
         self, pending: Pending, command: Any, kept: set[bytes], more_growth: int = 0
     ) -> bool:
         """Find memory for a write; False: it waits, or was refused."""
-        growth = command.growth(self._node.store) + more_growth
+        if self._reused and not self._reused.isdisjoint(keys_of([command])):
+            return self._wait(pending)
+        store, reused = self._node.store, set[bytes]()
+        growth = command.growth(store) + more_growth
         if growth > max(0, self._left):
-            # A cache that is too full accepts a write that evicts as much as it adds.
-            missing = growth - max(0, self._left)
-            evictable = self._evictor.evictable_bytes(keys_of([command]))
-            if missing <= evictable:
-                self._evict(min(evictable, growth - self._left), kept)
-                if growth > max(self._left, self._credit):
-                    self._waiting.append(pending)
-                    return False
-                self._credit = max(0, self._credit - growth)
-            elif more_growth or not self._fits_reserve(command, growth):
-                if missing <= evictable + self._pending_evictable:
-                    self._waiting.append(pending)
-                else:
-                    self._refuse(pending, growth)
+            needed = keys_of([command]) | self._reused
+            evictable = self._evictor.evictable_bytes(needed)
+            is_short = growth > max(0, self._left) + evictable
+            is_exempt = is_short and not more_growth and self._may_exceed(command, growth)
+            if is_short and not is_exempt and is_overestimated(command):
+                if (net := self._net_growth(command, growth)) is None:
+                    return self._wait(pending)
+                growth, reused = net
+                evictable = self._evictor.evictable_bytes(needed | reused)
+            kept.update(self._reused, reused)
+            if not is_exempt and not self._make_room(pending, growth, evictable, kept):
                 return False
-        self._left -= growth
+        self._left -= max(0, growth)
         self._entry.added += max(0, growth)
-        self._entry.freed += max(0, -growth)
+        self._entry.has_writes = True
+        if reused:
+            self._entry.reused |= {key: store.size_of(key) for key in reused}
+            self._reused |= reused
         return True
+
+    def _net_growth(self, command: Any, growth: int) -> tuple[int, set[bytes]] | None:
+        """Return the growth of a write less what it frees, and the keys that it frees.
+
+        None: that is known only when the earlier writes are applied.
+        """
+        store = self._node.store
+        deleted = {*filterfalse(self._evictor.is_chosen, certain_deletes(command))}
+        growth -= sum(map(store.size_of, deleted))
+        if growth <= max(0, self._left):
+            return growth, deleted
+        is_next = not self._entry.has_writes and store.last_applied >= self._last_write
+        if not is_next and may_free(command, store):
+            return None
+        exact, changes = store.dry_run(command)
+        if not is_next:  # Other writes need not wait for one that will hardly fit.
+            return None if exact < growth else (growth, set())
+        return exact, {key for key, change in changes.items() if change < 0}
+
+    def _make_room(self, pending: Pending, growth: int, evictable: int, kept: set[bytes]) -> bool:
+        """Evict what a write needs; False: it waits, or was refused."""
+        missing = growth - max(0, self._left)
+        if missing <= 0:
+            return True
+        if missing > evictable + self._pending_evictable:
+            self._refuse(pending, growth)
+            return False
+        if missing > evictable:
+            return self._wait(pending)
+        # A cache that is too full accepts a write that evicts as much as it adds.
+        self._evict(min(evictable, growth - self._left), kept)
+        if growth > max(self._left, self._credit):
+            return self._wait(pending)
+        self._credit = max(0, self._credit - growth)
+        return True
+
+    def _wait(self, pending: Pending) -> bool:
+        self._waiting.append(pending)
+        return False
 
     def _evict(self, size_bytes: int, kept: set[bytes]) -> None:
         evictions, freed = self._evictor.choose(size_bytes, kept)
+        self._entry.has_writes |= bool(evictions)
         self._entry.evictions += evictions
         self._entry.freed += freed
         self._left += freed
         self._credit += freed
 
-    def _fits_reserve(self, command: Any, growth: int) -> bool:
-        store = self._node.store
-        reserve = reserve_bytes(self._node.limits.cache_bytes)
-        room = self._left + reserve
-        if room < 0:  # The limit was lowered, and other keys take the reserve.
-            room = self._left + store.unbound_bytes(timed=False)
-            room += reserve - self._node.limits.cache_bytes
-        return growth <= room and _grows_by_locks_only(command, store)
+    def _may_exceed(self, command: Any, growth: int) -> bool:
+        """Return whether a write may exceed the limit: by deadlines, or by the reserve of locks."""
+        if not command.stores_values():
+            return True
+        store, cache_bytes = self._node.store, self._node.limits.cache_bytes
+        reserve, used = reserve_bytes(cache_bytes), cache_bytes - self._left
+        unbound = max(cache_bytes, store.unbound_bytes(timed=False))
+        if not max(cache_bytes, used - reserve) <= self._reserve_start <= unbound:
+            self._reserve_start = unbound
+        return used + growth <= self._reserve_start + reserve and takes_lock(command, store)
 
     @property
     def _pending_evictable(self) -> int:
@@ -240,15 +296,21 @@ class Quota:
         term, applied = self._node.raft.current_term, self._node.store.last_applied
         while self._unapplied and (term != self._term or self._unapplied[0][0] <= applied):
             self._evictor.forget(self._unapplied.popleft()[1].evictions)
-        self._term = term
+        if term != self._term:
+            self._term, self._last_write = term, self._node.raft.state.log.last_index
 
     @property
     def _why_full(self) -> str:
-        limits = self._node.limits
+        limits, pinned = self._node.limits, ""
+        if size := self._node.store.pinned_bytes:
+            pinned = (
+                f"; pinned keys, which are jobs and other keys that end with "
+                f"{PINNED_SUFFIX.decode()} and do not expire, take {size} bytes"
+            )
         return (
             f"the cache is full (cache.max_bytes: {limits.cache_bytes}), and too few keys may be "
-            f"evicted (cache.eviction: {limits.eviction}): delete keys, give them a time to live, "
-            "or change these settings"
+            f"evicted (cache.eviction: {limits.eviction}{pinned}): delete keys, give them a time "
+            "to live, or change these settings"
         )
 
     def _refuse(self, pending: Pending, growth: int) -> None:
@@ -262,18 +324,3 @@ class Quota:
             message = self._why_full
             self._refused = (growth, node.now_ms + ALARM_MS)
         node.replies.refuse(pending, "over_quota", message)
-
-
-def _grows_by_locks_only(command: Any, store: StateMachine) -> bool:
-    """Return whether a command needs memory for nothing but the keys of locks.
-
-    These are small bound keys, and the key in which a lock with a delay names its holder.
-    """
-    kind = type(command)
-    if kind is SetFully and command.session is not None:
-        return len(command.value) <= LOCK_VALUE_BYTES_MAX
-    if kind is Fenced and type(command.op) is Set and command.op.value == command.key:
-        return True
-    if parts := command.parts():
-        return all(_grows_by_locks_only(part, store) for part in parts)
-    return bool(command.growth(store) <= 0)

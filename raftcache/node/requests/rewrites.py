@@ -9,7 +9,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from ...store.commands import Append, Copy, Memory
+from ...store.commands import Append, Copy, IncrFloat, Memory
+from ...store.long_double import TEXT_BYTES_MAX
+from ...store.writes import INTEGER_MIN
 
 
 @dataclass(slots=True)
@@ -26,14 +28,20 @@ class Lengths:
         """Record that a key may get a value of this length."""
         self.written[key] = max(self.written.get(key, 0), length)
 
+    def add(self, op: Any) -> None:
+        """Record what an operation writes that is no copy or append."""
+        if hasattr(op, "value"):
+            self.write(op.key, len(op.value))
+        elif hasattr(op, "by"):
+            self.write(op.key, TEXT_BYTES_MAX if type(op) is IncrFloat else len(str(INTEGER_MIN)))
+
     def after(self, key: bytes, length: int) -> int:
         """Return the most length of a value after the entry, from its length before."""
         if self.unexamined:
             commands, self.unexamined = self.unexamined, []
             for command in commands:
                 for op in _operations(command):
-                    if hasattr(op, "value"):
-                        self.write(op.key, len(op.value))
+                    self.add(op)
         return max(length, self.written.get(key, 0)) + self.appended.get(key, 0)
 
     def extend(self, later: "Lengths") -> None:
@@ -60,8 +68,8 @@ class Rewrites:
                 self._append(op)
             elif type(op) is Copy:
                 self._copy(op)
-            elif hasattr(op, "value"):
-                self.lengths.write(op.key, len(op.value))
+            else:
+                self.lengths.add(op)
 
     def _append(self, op: Append) -> None:
         if op.offset is None:
@@ -76,12 +84,11 @@ class Rewrites:
         length = self._length(op.key)
         self.size_bytes += length
         self.lengths.write(op.target, length)
-        if not op.move:
-            source = self._store.find(op.key)
-            if source is not None:
-                self.more_growth += length - len(source.value)
-            elif any(op.key in one.written or op.key in one.appended for one in self._all):
-                self.more_growth += self._store.record_bytes(op.target, length, timed=True)
+        source = self._store.find(op.key)
+        if source is not None:
+            self.more_growth += length - len(source.value)
+        elif any(op.key in one.written or op.key in one.appended for one in self._all):
+            self.more_growth += self._store.record_bytes(op.target, length, timed=True)
 
     @property
     def _all(self) -> list[Lengths]:

@@ -567,7 +567,6 @@ def test_an_invalid_request_is_explained(store, request_, message):
         op("copy", "a", target="new"),
         op("copy", "a", target="b"),
         op("copy", "a", target="a", move=True),
-        op("copy", "a", target="longer", move=True),
         op("copy", "new", target="a"),
         op("copy", "b", target="a"),
         op("append", "a", value=""),

@@ -20,7 +20,7 @@ from itertools import islice
 from typing import Final, TypeAlias
 
 from ....client.requests.codec import Fields
-from ....errors import InternalError, OutcomeUnknown, OverQuota, RequestError, TooLarge
+from ....errors import InternalError, NoSpace, OutcomeUnknown, OverQuota, RequestError, TooLarge
 from ..backend import Backend
 from ..data.databases import Shared
 from ..data.failures import reply_of
@@ -260,7 +260,7 @@ async def _run_steps(transaction: _Transaction, scratch: Scratch) -> list[Reply]
 
 def _fail(group: list[_Transaction], error: RequestError) -> None:
     """Deliver an error, unless one of several transactions may have caused it."""
-    is_of_one = len(group) > 1 and isinstance(error, TooLarge | OverQuota)
+    is_of_one = len(group) > 1 and isinstance(error, TooLarge | OverQuota | NoSpace)
     for transaction in group:
         if not is_of_one:
             transaction.settle(reply_of(error, writes=transaction.is_committing))

@@ -28,7 +28,8 @@ def execute_together(monkeypatch, op, answer):
 @pytest.mark.parametrize(
     ("error", "failed"),
     [
-        *((kind, "b") for kind in (errors.OverQuota, errors.TooLarge, errors.BadRequest)),
+        *((kind, "b") for kind in (errors.OverQuota, errors.NoSpace)),
+        *((kind, "b") for kind in (errors.TooLarge, errors.BadRequest)),
         *((kind, "abc") for kind in (errors.Timeout, errors.NoLeader)),
     ],
 )

@@ -65,5 +65,10 @@ def test_a_full_cache_refuses_writes_but_allows_reads_and_deletions():
 
             assert wire.ask("STRLEN", 0) == b":500000\r\n"
             assert wire.ask_all([["EXPIRE", 0, 100_000], ["RENAME", 0, "a"]]) == [b":1\r\n", OK]
+            swap = [["MULTI"], ["SET", "x", value], ["DEL", 2], ["EXEC"]]
+            assert wire.ask_all(swap)[3] == b"*2\r\n+OK\r\n:1\r\n"
+            script = "redis.call('DEL', KEYS[1]); return redis.call('SET', KEYS[2], ARGV[1])"
+            assert wire.ask("EVAL", script, 2, "x", "y", value) == OK
+            assert wire.ask("EVAL", script, 2, "x", "z", value) == full
             assert wire.ask_all([["WATCH", 1], ["MULTI"], ["DEL", 1], ["EXEC"]])[3][:1] == b"*"
             assert wire.ask("SET", "b", value) == OK

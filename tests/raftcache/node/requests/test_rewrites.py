@@ -3,7 +3,7 @@
 import pytest
 
 from raftcache.node.requests.rewrites import Lengths, Rewrites
-from raftcache.store.commands import Append, Batch, Copy, RaiseVersion, Set, encode_commands
+from raftcache.store.commands import Append, Batch, Copy, Incr, RaiseVersion, Set, encode_commands
 from raftcache.store.machine import StateMachine
 
 NEW_KEY_BYTES = 192 + 16 + 1
@@ -33,8 +33,9 @@ def copy(key, target=b"t", *, move=False):
         ([append(b"k", 5, 20)], copy(b"k"), 25, 15),
         ([append(b"k", 5, 0)], copy(b"k"), 10, 0),
         ([Set(b"k", bytes(30)), Set(b"k", b"")], copy(b"k"), 30, 20),
-        ([Set(b"k", bytes(30))], copy(b"k", move=True), 30, 0),
+        ([Set(b"k", bytes(30))], copy(b"k", move=True), 30, 20),
         ([Set(b"n", b"")], copy(b"n"), 0, NEW_KEY_BYTES),
+        ([Incr(b"n")], copy(b"n"), 20, NEW_KEY_BYTES + 20),
         ([append(b"n", 5)], copy(b"n"), 5, NEW_KEY_BYTES + 5),
         ([copy(b"k", b"n", move=True)], copy(b"n"), 10, NEW_KEY_BYTES + 10),
     ],

@@ -1,0 +1,75 @@
+"""The keys that the eviction policy may evict, from which the leader draws its samples.
+
+Usually these are most of the keys, and the lists of the store serve. If pinned and bound keys are
+the large majority, a sample of those lists would have hardly any. Then each node keeps an index of
+the others. It is built in steps once the cache is half full, and follows every change.
+"""
+
+from collections.abc import Iterable, Sequence
+from itertools import filterfalse
+from typing import Final
+
+from ...store.containers import OrderedKeys
+from ...store.records import KeySummary
+from ..context import NodeContext
+
+SCANNED_KEYS: Final = 1_000
+"""How many keys one step examines for the index. Fewer keys than this need none."""
+SHARE_MIN: Final = 1 / 4
+"""The index is built if less than this share of the keys is evictable, and dropped at twice it."""
+
+
+class EvictableKeys:
+    """The keys of a node that are neither bound nor pinned, and expire if its policy needs that."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._index: OrderedKeys | None = None
+        self._source = (node.store, False)
+        """The store of the index, which a snapshot replaces, and whether its policy is volatile."""
+        self._cursor: bytes | None = None
+        """The index lacks keys after this one; None: it is complete."""
+
+    def summarize(self, keys: Iterable[bytes]) -> list[KeySummary]:
+        """Return those of these keys that are evictable."""
+        store, timed = self._node.store, self._is_volatile
+        if store.pinned_bytes and not timed:
+            keys = filterfalse(store.is_pinned, keys)
+        return store.summarize_unbound(keys, timed=timed)
+
+    def lists(self) -> tuple[list[list[bytes]], int]:
+        """Return lists with all evictable keys and maybe others, and the length of them all."""
+        if self._index is not None:
+            return self._index.parts(), len(self._index)
+        store, timed = self._node.store, self._is_volatile
+        return store.key_lists(timed=timed), store.count_keys(timed=timed)
+
+    def update(self, *, is_needed: bool = True) -> bool:
+        """Begin, continue or drop the index; return whether :meth:`lists` may be used."""
+        store, timed = self._node.store, self._is_volatile
+        count, evictable = store.count_keys(timed=timed), store.count_evictable(timed=timed)
+        if self._source != (store, timed) or evictable >= 2 * SHARE_MIN * count:
+            self._source[0].follow_changes(None)
+            self._index, self._cursor, self._source = None, None, (store, timed)
+        is_sparse = count > SCANNED_KEYS and evictable < SHARE_MIN * count
+        if self._index is None and is_needed and is_sparse:
+            self._index, self._cursor = OrderedKeys(), b""
+            store.follow_changes(self._on_changed)
+        if self._index is not None and self._cursor is not None:
+            keys = store.keys_after(self._cursor, SCANNED_KEYS)
+            self._on_changed(keys)
+            self._cursor = keys[-1] if keys and len(self._index) < evictable else None
+        return self._cursor is None
+
+    @property
+    def _is_volatile(self) -> bool:
+        return self._node.limits.eviction.startswith("volatile")
+
+    def _on_changed(self, keys: Sequence[bytes]) -> None:
+        index, evictable = self._index, {key for _, _, key in self.summarize(keys)}
+        assert index is not None, "changes are followed only for an index"
+        for key in keys:
+            if key not in evictable:
+                index.discard(key)
+            elif key not in index:
+                index.add(key)

@@ -1,0 +1,89 @@
+"""Defines which writes need no room, so that there is a way out of a full cache or a full disk.
+
+These are writes that store no value, those that take a lock or claim a job, and transactions that
+free at least as much as they add. In memory, locks are limited by their reserve (``quota``).
+"""
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from ...store.commands import (
+    Copy,
+    Delete,
+    DeleteRange,
+    DeleteUnbound,
+    Fenced,
+    Group,
+    IdempotentCommand,
+    Set,
+    SetFully,
+    Txn,
+    contains,
+    keys_of,
+)
+from ...store.context import FILLED_BYTES_MAX
+from ...store.machine import StateMachine
+from .rewrites import Rewrites
+
+LOCK_VALUE_BYTES_MAX: Final = 1024
+"""A bound key with a longer value is data, and no lock."""
+
+_DELETING: Final = frozenset({Delete, DeleteRange, DeleteUnbound})
+_ATOMIC: Final = frozenset({Txn, Group, Copy})
+
+
+def needs_disk_space(command: Any, store: StateMachine) -> bool:
+    """Return whether a write is refused while the disk has no room for the next snapshot.
+
+    So is one that replaces data by as much: it would use up the log, which the others need.
+    """
+    if not command.stores_values() or takes_lock(command, store):
+        return False
+    if not is_overestimated(command) or Rewrites(command, store, []).size_bytes > FILLED_BYTES_MAX:
+        return True
+    growth, changes = store.dry_run(command)
+    return growth >= 0 and bool(changes)
+
+
+def takes_lock(command: Any, store: StateMachine) -> bool:
+    """Return whether a command writes the key of a lock, and needs memory for nothing else.
+
+    These are small bound keys, and the key in which a lock with a delay names its holder.
+    """
+    parts = [*_storing_parts(command)]
+    others = [op for op in parts if not _is_lock(op)]
+    return len(others) < len(parts) and all(op.growth(store) <= 0 for op in others)
+
+
+def is_overestimated(command: Any) -> bool:
+    """Return whether a command may add less than its ``growth``, so that a dry run is of use."""
+    return contains([command], _DELETING | _ATOMIC)
+
+
+def may_free(command: Any, store: StateMachine) -> bool:
+    """Return whether a command deletes keys, or names a key that exists."""
+    return contains([command], _DELETING) or any(map(store.find, keys_of([command])))
+
+
+def certain_deletes(command: Any) -> set[bytes]:
+    """Return keys that are gone if a command changes anything, whatever is applied before it."""
+    while type(command) in {IdempotentCommand, Fenced}:
+        command = command.op
+    if type(command) is not Txn or command.otherwise:
+        return set()
+    deleted = {op.key for op in command.then if type(op) is Delete}
+    return deleted - keys_of([op for op in command.then if type(op) is not Delete])
+
+
+def _storing_parts(command: Any) -> Iterator[Any]:
+    if (parts := command.parts()) and not _is_lock(command):
+        for part in parts:
+            yield from _storing_parts(part)
+    elif command.stores_values():
+        yield command
+
+
+def _is_lock(op: Any) -> bool:
+    if type(op) is SetFully:
+        return op.session is not None and len(op.value) <= LOCK_VALUE_BYTES_MAX
+    return type(op) is Fenced and type(op.op) is Set and op.op.value == op.key

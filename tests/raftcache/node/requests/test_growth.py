@@ -1,0 +1,285 @@
+"""The memory of random commands: what they declare, what a dry run finds, and what is admitted."""
+
+from random import Random
+from types import SimpleNamespace
+
+import pytest
+
+from raftcache.node.maintenance.key_usage import KeyUsage
+from raftcache.node.requests.eviction import Evictor
+from raftcache.node.requests.quota import Quota
+from raftcache.node.requests.rewrites import Rewrites
+from raftcache.settings import LimitSettings
+from raftcache.store import commands as c
+from raftcache.store.machine import StateMachine
+from raftcache.store.session_replies import BINDER_BYTES, BOUND_BYTES
+from tests.support.effort import scaled
+
+KEYS = [b"a", b"b", b"cc", b"ddd", b"e~pinned"]
+VALUES = [b"", b"9", b"10", b"-1", b"x" * 40, b"x" * 300]
+LIFETIME_BYTES = 16 + BOUND_BYTES + BINDER_BYTES
+HOUR_MS = 3_600_000
+
+
+class Commands:
+    """Draws commands on a few keys; with ``lifetimes``, they get deadlines and sessions too."""
+
+    def __init__(self, seed, *, lifetimes):
+        self.random, self.lifetimes = Random(seed), lifetimes
+        self.store = StateMachine()
+        self.apply(c.RaiseVersion(c.COMMAND_VERSION), *[c.OpenSession(HOUR_MS)] * 2)
+        self.sent = []
+
+    def apply(self, *commands):
+        self.store.apply(self.store.last_applied + 1, c.encode_commands(commands, 0))
+
+    def single(self):
+        draw = self.random.choice
+        key, other, value = draw(KEYS), draw(KEYS), draw(VALUES)
+        ops = [
+            *[c.Set(key, value), c.Delete(key)] * 3,
+            c.Set(key, value, if_value=draw(VALUES)),
+            c.Delete(key, if_value=value),
+            c.SetKeepingTtl(key, value),
+            c.Incr(key, draw([1, -1, 10**18])),
+            c.IncrFloat(key, b"0.5"),
+            c.Append(key, value, draw([None, 50]), 320),
+            c.Copy(key, other, draw([True, False]), draw([True, False])),
+            draw([c.DeleteRange, c.DeleteUnbound])(key, other),
+            c.SetDeadline(key, 0),
+            c.Mark(key),
+            c.Get(key),
+        ]
+        if self.lifetimes:
+            bound = c.SetFully(key, value, draw([None, HOUR_MS]), False, draw([1, 2, 3]))
+            timed = [c.SetExpiring(key, value, HOUR_MS), c.IncrExpiring(key, 1, HOUR_MS)]
+            ops += [bound, bound, *timed, c.Expire(key, draw([None, HOUR_MS]))]
+        return draw(ops)
+
+    def several(self, make, most=4):
+        return tuple(make() for _ in range(self.random.randint(0, most)))
+
+    def compares(self, *, marks=False):
+        draw = self.random.choice
+        key, fields = draw(KEYS), [("exists", "=", True), ("value", "!=", draw(VALUES))]
+        if marks and (mark := self.store._keyspace.mark_of(key)):
+            fields = [("mark", "=", mark)]
+        return self.several(lambda: c.Compare(key, *draw(fields)), 1)
+
+    def txn(self):
+        otherwise = self.several(self.single, self.random.choice([0, 2]))
+        return c.Txn(self.compares(), self.several(self.single), otherwise)
+
+    def group(self):
+        def part():
+            return self.group() if self.random.random() < 0.2 else self.single()
+
+        return c.Group(self.compares(marks=True), self.several(part))
+
+    def numbered(self, op):
+        """Give an operation a number, which is sometimes that of an earlier one."""
+        if self.sent and self.random.random() < 0.2:
+            return self.random.choice(
+                [one for one in self.sent if type(one.op) is type(op)] or [op]
+            )
+        self.sent.append(c.IdempotentCommand(1, len(self.sent) + 1, 0, 0, op))
+        return self.sent[-1]
+
+    def transaction(self):
+        command, key = self.random.choice([self.txn, self.group])(), self.random.choice(KEYS)
+        if self.random.random() < 0.3:
+            record = self.store.find(key)
+            command = c.Fenced(key, record.create_rev if record else 1, command)
+        return self.numbered(command) if self.random.random() < 0.5 else command
+
+    def any(self):
+        def batch():
+            return c.Batch(self.several(lambda: self.numbered(self.mutation())))
+
+        return self.random.choice([self.transaction, self.transaction, self.mutation, batch])()
+
+    def mutation(self):
+        op = self.single()
+        return c.Delete(op.key) if type(op) is c.Get else op
+
+
+class Leader:
+    """The quota of a leader whose entries are applied when the test says so."""
+
+    def __init__(self, commands, eviction="none"):
+        self.commands, self.unapplied, self.waiting, self.refused = commands, [], [], []
+        self.log = SimpleNamespace(last_index=commands.store.last_applied)
+        self.node = node = SimpleNamespace(
+            store=commands.store,
+            limits=LimitSettings(eviction=eviction),
+            raft=SimpleNamespace(
+                current_term=1, is_leader=True, state=SimpleNamespace(log=self.log)
+            ),
+            replies=SimpleNamespace(refuse=lambda pending, *_: self.refused.append(pending)),
+            server_id="n",
+            now_ms=0,
+        )
+        self.quota = Quota(node, Evictor(node, KeyUsage(node)))
+
+    def limit(self, size):
+        self.node.limits = LimitSettings(cache_bytes=size, eviction=self.node.limits.eviction)
+
+    def offer(self, *commands):
+        for command in commands:
+            frame = c.encode_commands([command], 0) + bytes(100)
+            self.waiting.append(
+                SimpleNamespace(request=SimpleNamespace(command=command), frame=frame)
+            )
+        evictions, admitted = self.quota.admit(self.waiting)
+        if evictions or admitted:
+            self.unapplied.append([*evictions, *[one.request.command for one in admitted]])
+            self.log.last_index += 1
+            self.quota.on_proposed(self.log.last_index)
+        self.waiting = self.quota.end_turn()
+
+    def apply_next(self):
+        if self.unapplied:
+            self.commands.apply(*self.unapplied.pop(0))
+
+
+@pytest.mark.parametrize("lifetimes", [False, True])
+def test_declared_growth_is_an_upper_bound_and_a_dry_run_is_exact(lifetimes):
+    """A shorter value may pay for a lifetime, which a later operation keeps with a longer one."""
+    for seed in range(scaled(20)):
+        commands = Commands(seed, lifetimes=lifetimes)
+        store = commands.store
+        for _ in range(100):
+            command, before, digest = commands.any(), store.data_bytes, store.digest()
+            declared = max(0, command.growth(store)) + Rewrites(command, store, []).more_growth
+            found = store.dry_run(command).growth
+            assert store.digest() == digest
+
+            commands.apply(command)
+
+            assert store.data_bytes - before == found, command
+            assert found <= declared + lifetimes * LIFETIME_BYTES, command
+
+
+@pytest.mark.parametrize("excess", [0, 1, 500])
+def test_transaction_is_refused_only_if_it_adds_more_than_it_frees(excess):
+    for seed in range(scaled(10)):
+        commands = Commands(seed, lifetimes=True)
+        for _ in range(100):
+            commands.apply(commands.mutation(), commands.mutation())
+            leader, command = Leader(commands), commands.transaction()
+            before = commands.store.data_bytes
+            leader.limit(max(1, before - excess))
+
+            leader.offer(command)
+            commands.apply(command)
+
+            assert not leader.waiting
+            assert not leader.refused or commands.store.data_bytes > before, command
+
+
+@pytest.mark.parametrize(("eviction", "entries"), [("none", 3), ("allkeys-lru", 1)])
+def test_transactions_under_way_never_spend_the_same_memory_twice(eviction, entries):
+    """Each round begins at the limit, and all its requests are admitted before one is applied."""
+    admitted = 0
+    for seed in range(scaled(20)):
+        commands = Commands(seed, lifetimes=False)
+        store = commands.store
+        for _ in range(20):
+            commands.apply(*[c.Set(key, commands.random.choice(VALUES)) for key in KEYS[:4]])
+            leader, size = Leader(commands, eviction), store.data_bytes
+            leader.limit(size)
+            for _ in range(entries):
+                leader.offer(*commands.several(commands.any, 9 // entries))
+
+            while leader.unapplied:
+                admitted += len(leader.unapplied[0])
+                leader.apply_next()
+                assert store.data_bytes <= size
+    assert admitted > 20
+
+
+def swap(old, new):
+    return c.Txn((), (c.Delete(old), c.Set(new, bytes(100))), ())
+
+
+def full_leader(eviction="none"):
+    commands = Commands(0, lifetimes=False)
+    commands.apply(c.Set(b"a", bytes(100)), c.Set(b"b", bytes(100)), c.Set(b"n", b"1"))
+    leader = Leader(commands, eviction)
+    leader.limit(commands.store.data_bytes)
+    return leader
+
+
+def test_transactions_that_delete_different_keys_do_not_wait_for_each_other():
+    leader = full_leader()
+
+    leader.offer(swap(b"a", b"x"))
+    leader.offer(swap(b"b", b"y"))
+
+    assert (len(leader.unapplied), leader.waiting, leader.refused) == (2, [], [])
+
+
+def test_memory_of_a_deleted_key_stays_with_the_transaction_that_counts_on_it():
+    leader = full_leader()
+    leader.offer(c.Delete(b"a"))
+    leader.offer(swap(b"a", b"x"))
+    leader.apply_next()
+
+    leader.offer(c.Set(b"y", b""))
+
+    assert len(leader.refused) == 1
+
+
+def test_transaction_does_not_count_on_a_key_that_is_being_evicted():
+    leader = full_leader("allkeys-lru")
+    leader.offer(c.Set(b"x~pinned", bytes(500)))
+
+    leader.offer(swap(b"a", b"y"))
+    leader.apply_next()
+    leader.offer()
+
+    assert (leader.unapplied, len(leader.refused)) == ([], 1)
+
+
+def test_new_leader_applies_the_log_before_it_refuses_a_transaction():
+    leader = full_leader()
+    leader.unapplied.append([swap(b"a", b"x")])
+    leader.log.last_index += 1
+
+    leader.offer(swap(b"x", b"y"))
+    leader.apply_next()
+    leader.offer()
+
+    assert (leader.unapplied, leader.refused) == ([[swap(b"x", b"y")]], [])
+
+
+def test_claims_continue_until_the_data_is_below_a_lowered_limit():
+    commands = Commands(0, lifetimes=False)
+    jobs = [b"%03d" % number for number in range(100)]
+    commands.apply(*[c.Set(job, b"") for job in jobs])
+    leader = Leader(commands)
+    leader.limit(commands.store.data_bytes // 2)
+
+    for job in jobs:
+        ack = c.Txn((), (c.Delete(job), c.Delete(b"claim")), ())
+        for command in (c.SetFully(b"claim", b"", None, False, 1), ack):
+            leader.offer(command)
+            leader.apply_next()
+
+    assert (leader.refused, commands.store.data_bytes) == ([], 0)
+
+
+@pytest.mark.parametrize("limit", [8_000, 4_000], ids=["full", "lowered"])
+def test_data_that_replaces_locks_takes_no_more_than_their_reserve(limit):
+    commands = Commands(0, lifetimes=False)
+    commands.apply(c.Set(b"k", bytes(8_000 - 193)))
+    leader = Leader(commands)
+    leader.limit(limit)
+
+    for number in range(20):
+        result = c.Txn((), (c.Delete(b"claim"), c.Set(b"%d" % number, b"")), ())
+        for command in (c.SetFully(b"claim", b"", None, False, 1), result):
+            leader.offer(command)
+            leader.apply_next()
+
+    assert 8_000 < commands.store.data_bytes <= 8_000 + limit // 8
