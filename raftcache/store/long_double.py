@@ -1,14 +1,17 @@
 """Adds decimal numbers as C does with the ``long double`` of x86, which Redis uses.
 
-That type has a significand of 64 bits. It is calculated with exact fractions here, so that all
-servers get the same digits on any processor.
+That type has a significand of 64 bits. All steps here are exact, so that all servers get the same
+digits on any processor. Numbers with thousands of digits stay ``Decimal``: the time to convert
+between ``int`` and decimal text grows with the square of their length.
 """
 
 import re
+from decimal import MAX_EMAX, MAX_PREC, MIN_EMIN, ROUND_HALF_EVEN, Context, Decimal
+from functools import cache
 from typing import Final, TypeAlias
 
-Ratio: TypeAlias = tuple[int, int]
-"""A numerator and a denominator, which is 0 for infinity. ``Fraction`` is several times slower."""
+Number: TypeAlias = tuple[int, int]
+"""A significand, and the power of two by which it is multiplied."""
 
 TEXT_BYTES_MAX: Final = 5 * 1024 - 1
 DECIMALS: Final = 17
@@ -17,76 +20,93 @@ _UNIT_EXPONENT_MIN: Final = -16_445
 """The smallest positive number is 2 to the power of this."""
 _BITS_MAX: Final = 16_384
 """The bits of the largest number."""
-_EXPONENT_MAX: Final = 40_000
-"""With a larger exponent, any number of digits is out of range."""
-_DIGITS_AT_ONCE: Final = 600
-"""A setting of the process limits the digits that ``int`` converts, but to no less than 640."""
-_ONE_PART: Final[int] = 10**_DIGITS_AT_ONCE
+_MAGNITUDES: Final = range(-4_951, 4_933)
+"""The powers of ten of the first digits of all numbers."""
+_EXPONENT_DIGITS_MAX: Final = 7
+"""With so many digits in the exponent, any number is out of range."""
+_INFINITE: Final = (1, _BITS_MAX)
+
+_EXACT: Final = Context(MAX_PREC, ROUND_HALF_EVEN, MIN_EMIN, MAX_EMAX)
+_LAST_DECIMAL: Final = Decimal(f"1e-{DECIMALS}")
 
 _INFINITY: Final = re.compile(rb"[+-]?inf(inity)?", re.IGNORECASE)
-_DECIMAL: Final = re.compile(rb"([+-]?)(?=\.?\d)(\d*)(?:\.(\d*))?(?:e([+-]?\d+))?", re.IGNORECASE)
+_DECIMAL: Final = re.compile(rb"([+-]?)(?=\.?\d)(\d*+)(?:\.(\d*+))?(?:[eE]([+-]?\d++))?")
 _HEXADECIMAL: Final = re.compile(
-    rb"([+-]?)0x(?=\.?[\da-f])([\da-f]*)(?:\.([\da-f]*))?(?:p([+-]?\d+))?", re.IGNORECASE
+    rb"([+-]?)0x(?=\.?[\da-f])([\da-f]*+)(?:\.([\da-f]*+))?(?:p([+-]?\d++))?", re.IGNORECASE
 )
 
 
-def parse(text: bytes) -> Ratio | None:
+def parse(text: bytes) -> Number | None:
     """Return the number that ``strtold`` reads.
 
     None: the text is no number, or one that is too large or too small for the type.
     """
     if len(text) > TEXT_BYTES_MAX:
         return None
-    if match := _DECIMAL.fullmatch(text):
-        sign, whole, fraction, exponent = match.groups(b"")
-        digits, base, shift = _integer(whole + fraction), 10, len(fraction)
-    elif match := _HEXADECIMAL.fullmatch(text):
-        sign, whole, fraction, exponent = match.groups(b"")
-        digits, base, shift = int(whole + fraction, 16), 2, 4 * len(fraction)
+    match = _DECIMAL.fullmatch(text) or _HEXADECIMAL.fullmatch(text)
+    if match is None:
+        return _INFINITE if _INFINITY.fullmatch(text) else None
+    sign, whole, fraction, exponent = match.groups(b"")
+    digits = (whole + fraction).lstrip(b"0")
+    if not digits:
+        return 0, 0
+    power = int(exponent.lstrip(b"+-0")[:_EXPONENT_DIGITS_MAX] or 0)
+    power = -power if exponent.startswith(b"-") else power
+    if match.re is _DECIMAL:
+        number = _from_decimal(digits, power - len(fraction))
     else:
-        return (1, 0) if _INFINITY.fullmatch(text) else None
-    power = _integer(exponent.lstrip(b"+-")) * (-1 if exponent.startswith(b"-") else 1) - shift
-    if not digits or abs(power) > _EXPONENT_MAX:
-        return None if digits else (0, 1)
-    digits = -digits if sign == b"-" else digits
-    number = _rounded(digits * base ** max(0, power), base ** max(0, -power))
-    return number if number and number[0] else None
-
-
-def add(one: Ratio, other: Ratio) -> bytes | None:
-    """Return the sum with up to 17 decimals and no exponent; None: it is not finite."""
-    denominator = one[1] * other[1]
-    total = _rounded(one[0] * other[1] + other[0] * one[1], denominator) if denominator else None
-    if total is None:
+        number = _rounded(int(digits, 16), power - 4 * len(fraction))
+    if number is None or not number[0]:
         return None
-    scaled = _nearest(total[0] * 10**DECIMALS, total[1])
-    digits = _digits(abs(scaled)).zfill(DECIMALS + 1)
-    text = f"{'-' if scaled < 0 else ''}{digits[:-DECIMALS]}.{digits[-DECIMALS:]}"
-    return text.rstrip("0").rstrip(".").encode()
+    return (-number[0], number[1]) if sign == b"-" else number
 
 
-def _integer(digits: bytes) -> int:
-    high, low = digits[:-_DIGITS_AT_ONCE], digits[-_DIGITS_AT_ONCE:]
-    return (_integer(high) * _ONE_PART if high else 0) + int(low or b"0")
+def add(one: Number, other: Number) -> bytes | None:
+    """Return the sum with up to 17 decimals and no exponent; None: it is not finite."""
+    unit = min(one[1], other[1])
+    total = _rounded((one[0] << one[1] - unit) + (other[0] << other[1] - unit), unit)
+    if total is None or _INFINITE in {one, other}:
+        return None
+    shown = _EXACT.quantize(_EXACT.multiply(total[0], _power_of_two(total[1])), _LAST_DECIMAL)
+    return f"{shown:f}".rstrip("0").rstrip(".").encode() if shown else b"0"
 
 
-def _digits(number: int) -> str:
-    high, low = divmod(number, _ONE_PART)
-    return _digits(high) + str(low).zfill(_DIGITS_AT_ONCE) if high else str(low)
+def sum_bytes_max(text: bytes) -> int:
+    """Return the most length of the sum of the number in ``text`` and one that is not larger."""
+    significand, unit = parse(text) or (0, 0)
+    digits = max(0, significand.bit_length() + unit + 1) * 30_103 // 100_000 + 1  # log10(2)
+    return len("-.") + digits + DECIMALS
 
 
-def _rounded(numerator: int, denominator: int) -> Ratio | None:
-    """Return the nearest number of the type; None: it is too large."""
-    bits = numerator.bit_length() - denominator.bit_length()
-    if abs(numerator) << max(0, -bits) >= denominator << max(0, bits):
-        bits += 1
-    unit = max(bits - _SIGNIFICAND_BITS, _UNIT_EXPONENT_MIN)
-    up, down = max(0, unit), max(0, -unit)
-    significand = _nearest(numerator << down, denominator << up)
-    return None if significand.bit_length() + unit > _BITS_MAX else (significand << up, 1 << down)
+def _from_decimal(digits: bytes, power: int) -> Number | None:
+    """Round digits without a leading zero, times a power of ten; None: that is out of range."""
+    magnitude = len(digits) - 1 + power
+    if magnitude not in _MAGNITUDES:
+        return None
+    unit = magnitude * 3_322 // 1_000 - _SIGNIFICAND_BITS - 4  # log2(10), and bits to round by
+    quotient, rest = _EXACT.divmod(Decimal(f"{digits.decode()}e{power}"), _power_of_two(unit))
+    return _rounded(2 * int(quotient) + bool(rest), unit - 1)
 
 
-def _nearest(numerator: int, denominator: int) -> int:
-    """Return the integer that is nearest to the quotient, or the even one of two."""
-    quotient, rest = divmod(numerator, denominator)
-    return quotient + (2 * rest + quotient % 2 > denominator)
+def _rounded(significand: int, unit: int) -> Number | None:
+    """Return the nearest number of the type, or the even one of two; None: it is too large."""
+    length = significand.bit_length()
+    if not length or length + unit < _UNIT_EXPONENT_MIN:
+        return 0, 0
+    extra = max(length - _SIGNIFICAND_BITS, _UNIT_EXPONENT_MIN - unit)
+    if extra > 0:
+        is_odd = significand >> extra & 1
+        significand, unit = significand + (1 << extra - 1) - 1 + is_odd >> extra, unit + extra
+    return None if significand.bit_length() + unit > _BITS_MAX else (significand, unit)
+
+
+def _power_of_two(exponent: int) -> Decimal:
+    rest = exponent % 128
+    return _EXACT.multiply(_cached_power_of_two(exponent - rest), 1 << rest)
+
+
+@cache
+def _cached_power_of_two(exponent: int) -> Decimal:
+    if exponent < 0:
+        return _EXACT.scaleb(_EXACT.power(5, -exponent), exponent)
+    return _EXACT.power(2, exponent)
