@@ -283,7 +283,7 @@ class Keyspace:
         """Like :meth:`touch`, after a read: the key keeps its mark."""
         if self._watcher is not None:
             self._watcher.on_touch(key, before)
-        self._table.put(key, with_lifetime(before, deadline_ms, ttl_ms, before.session))
+        self._table.put_lifetime(key, with_lifetime(before, deadline_ms, ttl_ms, before.session))
         if self.on_keys_changed is not None:
             self.on_keys_changed([key])
 

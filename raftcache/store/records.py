@@ -31,6 +31,8 @@ MIX: Final = 0x9E3779B97F4A7C15
 """Odd, with well distributed bits: 2**64 divided by the golden ratio."""
 _MIX_TIME: Final = 0xBF58476D1CE4E5B9  # similar constants, from splitmix64
 _MIX_LIFETIME: Final = 0x94D049BB133111EB
+_UNMIX_TIME: Final = pow(_MIX_TIME, -1, MASK + 1)
+_UNMIX_LIFETIME: Final = pow(_MIX_LIFETIME, -1, MASK + 1)
 pack_revisions = Packer("<QQQ").pack
 _pack_lifetime = Packer("<QQ").pack
 
@@ -173,12 +175,29 @@ def record_digest(key: bytes, record: Record) -> int:
     digest = fields_digest(
         key, record.value, record.mod_rev, record.create_rev, record.key_version, record.deadline_ms
     )
-    if record.ttl_ms or record.session:
-        mixed = (
-            digest ^ crc32(_pack_lifetime(record.ttl_ms, record.session))
-        ) * _MIX_LIFETIME & MASK
-        digest = mixed ^ mixed >> 30
-    return digest
+    return _mix_lifetime(digest, record) if record.ttl_ms or record.session else digest
+
+
+def digest_with_lifetime(digest: int, before: Record, after: Record) -> int:
+    """Return the digest of ``after`` from that of ``before``, without reading the value.
+
+    The two differ only as by :func:`with_lifetime`. The steps that mix in these fields come last,
+    and each can be reversed.
+    """
+    if before.ttl_ms or before.session:
+        digest = (digest ^ digest >> 30 ^ digest >> 60) * _UNMIX_LIFETIME & MASK
+        digest ^= crc32(_pack_lifetime(before.ttl_ms, before.session))
+    if before.deadline_ms:
+        digest = (digest ^ digest >> 31 ^ digest >> 62) * _UNMIX_TIME & MASK ^ before.deadline_ms
+    if after.deadline_ms:
+        mixed = (digest ^ after.deadline_ms) * _MIX_TIME & MASK
+        digest = mixed ^ mixed >> 31
+    return _mix_lifetime(digest, after) if after.ttl_ms or after.session else digest
+
+
+def _mix_lifetime(digest: int, record: Record) -> int:
+    mixed = (digest ^ crc32(_pack_lifetime(record.ttl_ms, record.session))) * _MIX_LIFETIME & MASK
+    return mixed ^ mixed >> 30
 
 
 def fields_digest(

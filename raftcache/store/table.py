@@ -24,7 +24,14 @@ from .packed import (
     unpack_header,
     unpack_summary,
 )
-from .records import KeySummary, MemoryCosts, Record, fields_digest, record_digest
+from .records import (
+    KeySummary,
+    MemoryCosts,
+    Record,
+    digest_with_lifetime,
+    fields_digest,
+    record_digest,
+)
 from .sessions import Sessions
 
 
@@ -99,8 +106,14 @@ class RecordTable:
                 found.append((mod_rev, size, key))
         return found
 
-    def put(self, key: bytes, record: Record) -> None:
-        """Store ``record`` under ``key``."""
+    def put_lifetime(self, key: bytes, record: Record) -> None:
+        """Replace the record of ``key`` by one with another deadline. The value is not read."""
+        before = self.packed[key]
+        _, _, _, digest, *_ = header_of(before)
+        self.put(key, record, digest_with_lifetime(digest, unpack(before), record))
+
+    def put(self, key: bytes, record: Record, digest: int | None = None) -> None:
+        """Store ``record`` under ``key``. Its digest is computed unless it is given."""
         shard = self.packed.dicts[crc32(key[SHARED]) & BUCKET_MASK]
         before, deadline_ms = shard.get(key), record.deadline_ms
         if before is None:
@@ -114,7 +127,7 @@ class RecordTable:
                 key = self.ordered.stored(key)
         if deadline_ms and not entry_ms:
             entry_ms, run = deadline_ms, self.deadlines.add(deadline_ms, key)
-        shard[key] = pack(record, self._add(key, record), entry_ms, run)
+        shard[key] = pack(record, self._add(key, record, digest), entry_ms, run)
 
     def put_all(  # noqa: C901, PLR0915 - written out for speed
         self, sets: Sequence[Set | SetExpiring], first_rev: int, time_ms: int
@@ -215,9 +228,11 @@ class RecordTable:
         self.ordered.drop_greatest(keys_max)
         return records_gone and deadlines_gone and not len(self.ordered)
 
-    def _add(self, key: bytes, record: Record) -> int:
+    def _add(self, key: bytes, record: Record, digest: int | None = None) -> int:
         """Add a record to the totals; return its digest."""
-        digest, size = record_digest(key, record), len(key) + len(record.value)
+        if digest is None:
+            digest = record_digest(key, record)
+        size = len(key) + len(record.value)
         self.digest_sum += digest
         self.payload_bytes += size
         if record.deadline_ms:
