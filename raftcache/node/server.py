@@ -34,6 +34,7 @@ from .context import NodeContext
 from .deduplication.decoder import RequestDecoder
 from .deduplication.forwarded import PROCESS_BITS, DuplicateFilter
 from .interfaces import ADMIN_SOCKET, Effects, NodeInfo, Storage
+from .leadership.busy_heartbeats import BusyHeartbeats
 from .leadership.disk_health import DiskWatch
 from .leadership.leader_changes import LeadershipObserver
 from .leadership.read_lease import LeasePolicy, LeaseSetup
@@ -186,6 +187,7 @@ class Server(NodeContext):
         self.operations = NodeOperations(self, self.snapshots, self.status)
         self._idle = IdleTicks(self, self._waiting_ms)
         self.idle_ticks = self._idle.count
+        self.on_progress = BusyHeartbeats(self, self._now_us).take_due
         self.live = setup.live and LiveEvents(self, setup.live, self.status, self.readiness)
 
     def status(self) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from ..progress import with_progress
 from .keyspace import Keyspace
 from .records import DELETE, LARGE_VALUE_BYTES, SET, Record, Span, make_record, with_lifetime
 
@@ -146,7 +147,7 @@ class StagedChanges:
         keyspace = self._keyspace
         if self._kinds:
             keyspace.open_revision()
-            for key, kind in self._kinds.items():
+            for key, kind in with_progress([*self._kinds.items()]):
                 before, record = keyspace.get(key), self._staged[key]
                 if record is not None:
                     keyspace.place(key, record, before)
@@ -187,6 +188,8 @@ class ExecutionContext:
     """How many keys the current command may still delete by ranges."""
     filled_bytes: int = 0
     """How many bytes the current command has added by copies and offsets."""
+    long_integers: dict[int, tuple[bytes, int | None]] = field(default_factory=dict)
+    """The long values that ``incr`` has parsed in this entry, and the results, by their ``id``."""
     now_ms: int = 0
     """The cluster time from which the remaining time to live of keys is counted."""
 

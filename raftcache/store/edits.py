@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
+from ..progress import report_progress
 from . import long_double
 from .commands import Append, Copy, IncrFloat, SetDeadline
 from .context import FILLED_BYTES_MAX, ExecutionContext, Handler
@@ -46,6 +47,7 @@ def append(context: ExecutionContext, command: Append) -> SingleResult:
         return _FILLED_TOO_MUCH
     value = old[:start].ljust(start, b"\0") + part + old[end:]
     replace_value(context, command.key, value, before)
+    report_progress()
     return AppendResult(len(value))
 
 
@@ -75,6 +77,7 @@ def copy(context: ExecutionContext, command: Copy) -> SingleResult:
         view.put(target, source.value, before, source.deadline_ms, ttl_ms=source.ttl_ms)
         if command.move:
             view.remove(key, source)
+        report_progress()
     return CopyResult(copied=True, found=True)
 
 

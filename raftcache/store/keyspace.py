@@ -17,6 +17,7 @@ from heapq import merge
 from itertools import accumulate, islice
 from typing import Any, Final, Protocol, TypeGuard
 
+from ..progress import with_progress
 from .changed_keys import ChangedKeys
 from .commands import Set, SetExpiring
 from .history import ChangeBatch, History
@@ -260,7 +261,7 @@ class Keyspace:
     def remove_all(self, items: list[tuple[bytes, Record]]) -> None:
         """Remove ``items``, which are keys with their records, at the next revision."""
         self.open_revision()
-        for key, before in items:
+        for key, before in with_progress(items):
             self.remove(key, before)
         self.close_revision()
 

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from ..errors import RaftCacheError
 from ..operations import PINNED_SUFFIX
+from ..progress import with_progress
 from . import edits, reads, session_commands, transactions, writes
 from .commands import (
     COMMAND_VERSION,
@@ -246,10 +247,11 @@ class StateMachine:
         else:
             handlers, context.is_query = context.handlers, False
             reply_bytes = context.limits.reply_bytes
-            for command in commands:
+            for command in with_progress(commands):
                 context.reply_budget, context.largest_bytes = reply_bytes, 0
                 context.delete_budget, context.filled_bytes = DELETED_MAX, 0
                 results.append(handlers[type(command)](context, command))
+            context.long_integers.clear()
         self._advance(index)
         return results
 

@@ -7,6 +7,7 @@ block a server nor fill its memory.
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from ..progress import report_progress
 from .commands import Get, Range, ReverseRange, Stat
 from .context import ITEM_OVERHEAD_BYTES, ExecutionContext, Handler
 from .records import Record, Span
@@ -61,6 +62,7 @@ def stat(context: ExecutionContext, query: Stat) -> SingleResult:
 
 def get_range(context: ExecutionContext, query: Range, *, reverse: bool = False) -> SingleResult:
     """Read a page of a range, or count its keys."""
+    report_progress()
     view = context.view
     if context.reply_budget <= 0:
         return _too_large("this range")

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
+from ..progress import with_progress
 from .commands import (
     Batch,
     CloseSession,
@@ -117,7 +118,7 @@ def expire_sessions(keyspace: Keyspace, removals_max: int) -> int:
 
 
 def _remove_bound(keyspace: Keyspace, keys: list[bytes], kind: int) -> None:
-    for key in keys:
+    for key in with_progress(keys):
         before = keyspace.get(key)
         assert before is not None, "a key that is bound to a session exists"
         keyspace.remove(key, before, kind)

@@ -7,6 +7,7 @@ time stamp of the log entry.
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from ..progress import report_progress
 from .commands import (
     Delete,
     Evict,
@@ -21,6 +22,7 @@ from .commands import (
     Touch,
 )
 from .context import ExecutionContext, Handler
+from .packed import COPIED_BYTES_MAX
 from .records import EVICT, Record
 from .results import DeleteResult, ExpireResult, Failure, IncrResult, SetResult, SingleResult
 
@@ -135,7 +137,7 @@ def increment(
     """Add to the integer under a key; a key that this creates gets the deadline."""
     key = command.key
     before = context.view.get(key)
-    number = 0 if before is None else parse_integer(before.value)
+    number = 0 if before is None else _integer_in(context, before.value)
     if number is None or (type(command) is IncrStrictly and number not in _INTEGERS):
         return Failure(
             "wrong_type", "`incr` needs a value that is a decimal integer, such as 0 or -17"
@@ -145,6 +147,16 @@ def increment(
         return Failure("out_of_range", "the sum does not fit in a signed 64-bit integer")
     record = replace_value(context, key, b"%d" % number, before, deadline_ms)
     return IncrResult(number, record.mod_rev)
+
+
+def _integer_in(context: ExecutionContext, value: bytes) -> int | None:
+    """Parse a value; a long one only once in an entry, because the error depends on all of it."""
+    if len(value) <= COPIED_BYTES_MAX:
+        return parse_integer(value)
+    if id(value) not in context.long_integers:
+        context.long_integers[id(value)] = value, parse_integer(value)
+        report_progress()
+    return context.long_integers[id(value)][1]
 
 
 def replace_value(

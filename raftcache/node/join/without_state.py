@@ -99,6 +99,10 @@ class NodeWithoutState:
         """Record the longest turn."""
         self.longest_turn_ms = max(self.longest_turn_ms, turn_ms)
 
+    def on_progress(self) -> list[Outgoing]:
+        """Return no heartbeats: nobody waits for this node."""
+        return []
+
     def on_peer_gone(self, peer: ServerId) -> None:
         """Do nothing: the request is repeated."""
 

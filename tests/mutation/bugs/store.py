@@ -47,7 +47,7 @@ STORE_BUGS = (
         "a batch's operations run in order",
         Edit(
             "raftcache.store.transactions:execute_batch",
-            "return BatchResult([handlers[type(op)](context, op) for op in ops])",
+            "return BatchResult([handlers[type(op)](context, op) for op in with_progress(ops)])",
             "order = range(len(ops))\n"
             "order = sorted(order, key=lambda at: type(ops[at]).__name__ != 'Get')\n"
             "done = {at: handlers[type(ops[at])](context, ops[at]) for at in order}\n"

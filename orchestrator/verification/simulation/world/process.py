@@ -26,6 +26,7 @@ from raftcache.node.startup import (
     start_incarnation,
 )
 from raftcache.node.turn import LATE_ROUNDS_MAX, TickClock, take_turn
+from raftcache.progress import listen_to_progress
 from raftcache.protocol.join import JoinAnswer
 from raftcache.raft.types import ServerId
 from raftcache.storage.memory import MemoryLog
@@ -367,7 +368,8 @@ class Process:
         if self.stopping and self._stop_deadline_ms == 0:
             self._stop_deadline_ms = target.now_ms + STOP_MS
             target.begin_stop()
-        take_turn(target, self._ticks, self)
+        with listen_to_progress(self._on_progress):
+            take_turn(target, self._ticks, self)
         if self._profile.sleeps_when_idle:
             self._wake_at_tick(target.idle_ticks())
         if target.due_ms is not None:
@@ -375,6 +377,13 @@ class Process:
         if self.is_open:
             self._world.on_turn(self)
         self._end_turn(target)
+
+    def _on_progress(self) -> None:
+        """Send the heartbeats that are due in the middle of a turn."""
+        self.point("progress")
+        if frames := self._target.on_progress():
+            self.outputs.extend(partial(self._send, outgoing) for outgoing in frames)
+            self._send_outputs()
 
     def _end_turn(self, target: Server | Joiner) -> None:
         """Stop, continue as a new member, or schedule the next turn."""

@@ -1,0 +1,44 @@
+"""Lets long computations report that they advance, so that a busy node can send heartbeats.
+
+Decoding, applying and answering one request can take longer than an election timeout. Every loop
+whose length a request determines therefore reports its progress. Code that hangs reports nothing.
+The listener is called in the middle of such work, so it must not read or change the store.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
+from itertools import chain
+from typing import Final, TypeVar
+
+ITEMS_PER_REPORT: Final = 32
+"""An item that can take more than a fraction of a millisecond must report by itself."""
+
+_T = TypeVar("_T")
+_listener: ContextVar[Callable[[], None]] = ContextVar("listener", default=lambda: None)
+
+
+@contextmanager
+def listen_to_progress(listener: Callable[[], None]) -> Iterator[None]:
+    """Call ``listener`` for each report of this thread within the block."""
+    token = _listener.set(listener)
+    try:
+        yield
+    finally:
+        _listener.reset(token)
+
+
+def report_progress() -> None:
+    """Report that a step of a computation is done."""
+    _listener.get()()
+
+
+def with_progress(items: Sequence[_T]) -> Iterable[_T]:
+    """Return the items for one iteration, which reports its progress if they are many."""
+    return items if len(items) <= ITEMS_PER_REPORT else chain.from_iterable(_slices(items))
+
+
+def _slices(items: Sequence[_T]) -> Iterator[Sequence[_T]]:
+    for start in range(0, len(items), ITEMS_PER_REPORT):
+        yield items[start : start + ITEMS_PER_REPORT]
+        report_progress()
