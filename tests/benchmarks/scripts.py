@@ -12,6 +12,6 @@ def run_benchmark(name, *arguments, code=0, env=None):
     """Run a benchmark, check its exit code, and return the finished process."""
     command = [sys.executable, "-P", BENCHMARKS / f"{name}.py", *arguments]
     done = subprocess.run(command, capture_output=True, text=True, check=False, env=env)
-    assert done.returncode == code, done.stderr
+    assert done.returncode in (code if isinstance(code, tuple) else (code,)), done.stderr
     assert "Traceback" not in done.stderr
     return done

@@ -1,0 +1,205 @@
+"""The most expensive requests that the default limits allow, for a benchmark and for tests.
+
+Each case stores the data that it needs in an empty cache, and returns its request. Keys and values
+are text, so that requests can be sent in both encodings.
+"""
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from raftcache.operations import (
+    BATCH_OPS_MAX,
+    GROUP_OPS_MAX,
+    INT64_MAX,
+    INT64_MIN,
+    KEY_BYTES_MAX,
+    MEMBERS_MAX,
+    RANGE_LIMIT_MAX,
+    SESSION_TTL_MS_MAX,
+    TTL_MS_MAX,
+)
+from raftcache.settings import LimitSettings
+from raftcache.store.context import FILLED_BYTES_MAX
+from raftcache.store.transactions import DELETED_MAX
+
+Fields: TypeAlias = dict[str, Any]
+Send: TypeAlias = Callable[[Fields], Fields]
+"""Sends a request that must succeed, and returns its reply."""
+
+_LIMITS: Final = LimitSettings()
+LARGEST: Final = "1" * _LIMITS.value_bytes
+"""It consists of digits, so that only its end shows whether it is a number."""
+LARGE_KEYS: Final = 16
+_CONTAINED: Final = _LIMITS.request_bytes // _LIMITS.value_bytes - 1
+"""So many of the largest values fit in a request."""
+_REWRITTEN: Final = FILLED_BYTES_MAX // _LIMITS.value_bytes
+_NAME: Final = "n" * 64 * 1024
+
+
+class Case(NamedTuple):
+    """One request. ``prepare`` stores its data, and returns it."""
+
+    op: str
+    title: str
+    prepare: Callable[[Send], Fields]
+
+
+class _Step(NamedTuple):
+    """An operation of batches. ``{}`` in its fields stands for the number of a key."""
+
+    op: str
+    title: str
+    fields: Fields
+    stored: str | None = None
+    """The value of its keys."""
+    most: int = GROUP_OPS_MAX
+    """How often a request may contain it."""
+
+
+_KEY: Final = {"key": "{}"}
+_STEPS: Final = (
+    _Step("set", "the largest value", {**_KEY, "value": LARGEST}, most=_CONTAINED),
+    _Step("set", "a bound key", {**_KEY, "value": "", "ttl_ms": TTL_MS_MAX, "bind": True}),
+    _Step("delete", "a conflict", {**_KEY, "if_value": "1", "prev": True}, LARGEST),
+    _Step("delete_range", "one key", {"start": "{}", "end": "{}!"}, "1"),
+    _Step("incr", "the longest number", {**_KEY, "by": INT64_MIN}),
+    _Step("incr", "the largest value", _KEY, LARGEST),
+    _Step("incr_float", "a large exponent", {**_KEY, "by": "-1e4920"}),
+    _Step("incr_float", "a small exponent", {**_KEY, "by": "4e-4951"}, "1e4932"),
+    _Step("incr_float", "out of range", {**_KEY, "by": "1e39999"}),
+    _Step("expire", "the largest value", {**_KEY, "ttl_ms": TTL_MS_MAX}, LARGEST),
+    _Step("set_deadline", "the largest value", {**_KEY, "ttl_ms": INT64_MAX}, LARGEST),
+    _Step("append", "a gap", {**_KEY, "value": "1", "offset": len(LARGEST) - 1}, most=_REWRITTEN),
+    _Step("copy", "the largest value", {**_KEY, "target": "copy{}"}, LARGEST, _REWRITTEN),
+    _Step("mark", "a long key", {"key": "{}" + "k" * (KEY_BYTES_MAX // 3)}),
+    _Step("stat", "the largest value", _KEY, LARGEST),
+    _Step("get", "the largest value", _KEY, LARGEST),
+    _Step("range", "the longest page", {"prefix": "", "limit": RANGE_LIMIT_MAX}, "1"),
+)
+_LISTS: Final = {
+    "batch": ("ops", BATCH_OPS_MAX),
+    "txn": ("then", BATCH_OPS_MAX),
+    "group": ("do", GROUP_OPS_MAX),
+}
+"""The field with the operations of each, and their maximum."""
+
+
+def _store(send: Send, value: str, count: int, **options: Any) -> int:
+    """Store a value under the keys 0, 1 and so on; return the revision after that."""
+    if value is LARGEST:
+        ops = [{"op": "copy", "key": "0", "target": str(key)} for key in range(1, count)]
+        ops.insert(0, {"op": "set", "key": "0", "value": value})
+    else:
+        ops = [{"op": "set", "key": str(key), "value": value, **options} for key in range(count)]
+    for start in range(0, count, BATCH_OPS_MAX):
+        reply = send({"op": "batch", "ops": ops[start : start + BATCH_OPS_MAX]})
+    return int(reply["store_rev"])
+
+
+def _session(send: Send) -> Fields:
+    return {"session": send({"op": "session_open", "ttl_ms": SESSION_TTL_MS_MAX})["session"]}
+
+
+def _repeated(step: _Step, container: str, count: int, keys: int, send: Send) -> Fields:
+    """Return a request with a step so many times, on so many keys in turn."""
+    if step.stored is not None:
+        keys = min(keys, LARGE_KEYS) if step.stored is LARGEST else keys
+        _store(send, step.stored, keys)
+    session = _session(send) if step.fields.get("bind") else {}
+    patterns = {name: text for name, text in step.fields.items() if "{}" in str(text)}
+    ops = [
+        {"op": step.op, **step.fields, **session}
+        | {name: text.format(number % keys) for name, text in patterns.items()}
+        for number in range(count)
+    ]
+    return {"op": container, _LISTS[container][0]: ops} if container else ops[0]
+
+
+def _cases_of(step: _Step, size: int) -> Iterator[Case]:
+    yield Case(step.op, f"{step.title}, alone", partial(_repeated, step, "", 1, 1))
+    for container, (_, most) in _LISTS.items():
+        count = min(most, step.most, size)
+        if (step.op, container) != ("mark", "txn"):
+            for words, keys in (("one key", 1), ("many keys", count)):
+                title = f"{step.title}, {container} on {words}"
+                yield Case(step.op, title, partial(_repeated, step, container, count, keys))
+
+
+def _nested(count: int) -> Fields:
+    """Return groups of groups, each of which is short, with at most so many parts in all."""
+    if count < 1 + 21:
+        return {"op": "incr", "key": "0"}
+    return {"op": "group", "do": [_nested((count - 1) // 21)] * 21}
+
+
+def _on_all_keys(size: int) -> Iterator[Case]:
+    """Yield the cases whose cost depends on the keys that exist."""
+
+    def stored(request: Fields, send: Send) -> Fields:
+        _store(send, "1", size)
+        return request
+
+    def deleted(send: Send) -> int:
+        rev = _store(send, "1", size)
+        send({"op": "delete_range", "prefix": ""})
+        return rev
+
+    def past_ranges(send: Send) -> Fields:
+        count = {"op": "range", "prefix": "", "count_only": True, "at_rev": deleted(send)}
+        return {"op": "batch", "ops": [count] * min(size // 100 + 1, BATCH_OPS_MAX)}
+
+    def bound(send: Send) -> Fields:
+        session = _session(send)
+        _store(send, "1", size, bind=True, **session)
+        return {"op": "session_close", **session}
+
+    everything = {"op": "delete_range", "prefix": ""}
+    page = {"op": "range", "prefix": "", "limit": RANGE_LIMIT_MAX, "reverse": True}
+    watch = {"op": "watch", "prefix": "", "prev": True, "wait_ms": 0}
+    yield Case("delete_range", "all keys", partial(stored, everything))
+    yield Case("txn", "deleting all keys", partial(stored, {"op": "txn", "then": [everything]}))
+    yield Case("range", "the longest page, reversed", partial(stored, page))
+    yield Case("range", "before a large revision, batch", past_ranges)
+    yield Case("watch", "a large revision", lambda send: {**watch, "from_rev": deleted(send) + 1})
+    yield Case("session_close", "all its keys", bound)
+    yield Case("compact", "the whole history", partial(stored, {"op": "compact"}))
+    for op in ("hash", "snapshot", "snapshot_read"):
+        yield Case(op, "many keys", partial(stored, {"op": op}))
+
+
+def _without_keys(size: int) -> Iterator[Case]:
+    """Yield the other cases. Changes of the members and of the leader are refused."""
+    member = {"id": "n9", "peer": _NAME, "client": _NAME}
+    compare = {"key": "0", "field": "exists", "cmp": "=", "to": False}
+    invalid = {"op": "set", "key": "0", "value": [[]] * 50}
+    requests: dict[str, Fields] = {
+        "invalid operations": {"op": "batch", "ops": [invalid] * min(size, BATCH_OPS_MAX)},
+        "only invalid operations": {"op": "group", "do": [invalid] * size},
+        "conditions": {"op": "group", "compare": [compare] * (size - 1), "do": [_nested(1)]},
+        "nested groups": _nested(size + 1),
+        "the longest time": {"op": "session_open", "ttl_ms": SESSION_TTL_MS_MAX},
+        "long endpoints": {"op": "member_add", **member},
+        "an unknown member": {"op": "member_replace", **member},
+        "an unknown name": {"op": "member_remove", "id": "n9"},
+        "long names": {"op": "member_change", "remove": [_NAME] * MEMBERS_MAX},
+        "a long name": {"op": "leader_transfer", "to": _NAME},
+        "too many rules": {"op": "fault_set", "rules": [{"peer": "n9", "direction": "in"}] * size},
+    }
+    for title, request in requests.items():
+        yield Case(request["op"], title, partial(_constant, request))
+    for op in ("ping", "status", "members", "fault_clear", "fault_list"):
+        yield Case(op, "no arguments", partial(_constant, {"op": op}))
+    yield Case(
+        "session_keepalive", "a session", lambda send: {"op": "session_keepalive", **_session(send)}
+    )
+
+
+def _constant(request: Fields, _send: Send) -> Fields:
+    return request
+
+
+def worst_cases(size: int = min(GROUP_OPS_MAX, DELETED_MAX)) -> list[Case]:
+    """Return all cases, with at most ``size`` operations in a request, and as many keys."""
+    steps = [case for step in _STEPS for case in _cases_of(step, size)]
+    return [*steps, *_on_all_keys(size), *_without_keys(size)]

@@ -1,0 +1,16 @@
+"""The benchmark of the most expensive requests."""
+
+import pytest
+
+from .scripts import run_benchmark
+
+
+@pytest.mark.processes
+def test_the_longest_iteration_and_the_elections_are_reported():
+    # A busy host may cause an election, whatever the requests are.
+    done = run_benchmark("worst_case", "--size", "50", "--only", "incr_float", code=(0, 1))
+
+    results = dict(line.split(": ") for line in done.stdout.splitlines()[-3:])
+    assert [*results] == ["requests", "longest iteration", "elections"]
+    assert results["requests"] == "21"
+    assert done.returncode == (results["elections"] != "0")
