@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
+from ..progress import with_progress
 from . import edits, transactions, writes
 from .commands import (
     READS,
@@ -40,7 +41,7 @@ def dry_run(keyspace: Keyspace, limits: StoreLimits, command: Any) -> Effect:
     _HANDLERS[type(command)](context, command)
     changes: dict[bytes, int] = {}
     bound: Counter[int] = Counter()
-    for key, after in staged.records.items():
+    for key, after in with_progress([*staged.records.items()]):
         before = keyspace.get(key)
         changes[key] = keyspace.size_of(key, after) - keyspace.size_of(key, before)
         bound[before.session if before else 0] -= 1

@@ -73,9 +73,14 @@ def add(one: Number, other: Number) -> bytes | None:
 
 def sum_bytes_max(text: bytes) -> int:
     """Return the most length of the sum of the number in ``text`` and one that is not larger."""
-    significand, unit = parse(text) or (0, 0)
-    digits = max(0, significand.bit_length() + unit + 1) * 30_103 // 100_000 + 1  # log10(2)
-    return len("-.") + digits + DECIMALS
+    if len(text) > TEXT_BYTES_MAX:
+        digits = 0
+    elif text.translate(None, b"+-.0123456789"):
+        significand, unit = parse(text) or (0, 0)
+        digits = max(0, significand.bit_length() + unit) * 30_103 // 100_000 + 1  # log10(2)
+    else:
+        digits = len(text.partition(b".")[0])
+    return len("-1.") + digits + DECIMALS  # with a sign, a carry and the point
 
 
 def _from_decimal(digits: bytes, power: int) -> Number | None:

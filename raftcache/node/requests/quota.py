@@ -32,7 +32,7 @@ EVICTING_VERSION: Final = 3
 """The first version of commands that can evict keys."""
 GROWTH_MAX: Final = 20
 """A request adds less than this multiple of its own length, even with the shortest keys, unless
-it copies a key or writes at an offset."""
+it copies a key, writes at an offset, or adds numbers with an exponent."""
 ENTRY_REWRITTEN_BYTES_MAX: Final = 16 * 1024 * 1024
 """What the copies and appends of an entry may rewrite. A request with more begins an entry."""
 RESERVE_BYTES_MAX: Final = 8 * 1024 * 1024
@@ -145,7 +145,7 @@ class Quota:
         entry = self._entry
         if entry.has_writes:
             self._last_write = index
-        if entry.added or entry.freed or entry.rewritten or entry.reused:
+        if entry.has_writes or entry.added or entry.freed:
             self._unapplied.append((index, entry))
 
     def end_turn(self) -> list[Pending]:

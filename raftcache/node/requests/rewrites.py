@@ -5,13 +5,17 @@ an entry that is not applied write them. So the lengths of values are followed t
 commands. Conditions and deletions are ignored: an estimate may be too high.
 """
 
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Final
 
+from ...progress import with_progress
 from ...store.commands import Append, Copy, IncrFloat, Memory
 from ...store.long_double import TEXT_BYTES_MAX
 from ...store.writes import INTEGER_MIN
+
+_SHORT_NUMBER: Final = re.compile(rb"[-+.\d]{0,20}")
 
 
 @dataclass(slots=True)
@@ -23,6 +27,8 @@ class Lengths:
     written: dict[bytes, int] = field(default_factory=dict)
     """The longest value that each key gets."""
     appended: dict[bytes, int] = field(default_factory=dict)
+    unknown: set[bytes] = field(default_factory=set)
+    """The keys whose new value may stand for a long number, as ``1e4900`` does."""
 
     def write(self, key: bytes, length: int) -> None:
         """Record that a key may get a value of this length."""
@@ -32,6 +38,8 @@ class Lengths:
         """Record what an operation writes that is no copy or append."""
         if hasattr(op, "value"):
             self.write(op.key, len(op.value))
+            if not _SHORT_NUMBER.fullmatch(op.value):
+                self.unknown.add(op.key)
         elif hasattr(op, "by"):
             self.write(op.key, TEXT_BYTES_MAX if type(op) is IncrFloat else len(str(INTEGER_MIN)))
 
@@ -50,6 +58,7 @@ class Lengths:
             self.write(key, length)
         for key, length in later.appended.items():
             self.appended[key] = self.appended.get(key, 0) + length
+        self.unknown |= later.unknown
 
 
 class Rewrites:
@@ -59,17 +68,27 @@ class Rewrites:
         self.size_bytes = 0
         """The bytes that it writes and does not contain. Its time and garbage grow with them."""
         self.more_growth = 0
-        """The memory that its copies may need beyond the ``growth`` of the command."""
+        """The memory that its copies and sums may need beyond the ``growth`` of the command."""
         self.lengths = Lengths()
         self._store, self._earlier = store, earlier
         self._before: dict[bytes, int] = {}
+        summed: set[bytes] = set()
         for op in _operations(command):
             if type(op) is Append:
                 self._append(op)
+                self.lengths.unknown.add(op.key)
             elif type(op) is Copy:
                 self._copy(op)
+                self.lengths.unknown.add(op.target)
             else:
+                if type(op) is IncrFloat and self._is_unknown(op.key):
+                    summed.add(op.key)
                 self.lengths.add(op)
+        self.more_growth += len(summed) * TEXT_BYTES_MAX
+
+    def _is_unknown(self, key: bytes) -> bool:
+        self._length(key)  # It examines the earlier commands.
+        return any(key in one.unknown for one in self._all)
 
     def _append(self, op: Append) -> None:
         if op.offset is None:
@@ -106,7 +125,7 @@ class Rewrites:
 
 def _operations(command: Any) -> Iterator[Any]:
     if parts := command.parts():
-        for part in parts:
+        for part in with_progress(parts):
             yield from _operations(part)
     else:
         yield command

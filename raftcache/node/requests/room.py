@@ -7,6 +7,7 @@ free at least as much as they add. In memory, locks are limited by their reserve
 from collections.abc import Iterator
 from typing import Any, Final
 
+from ...progress import with_progress
 from ...store.commands import (
     Copy,
     Delete,
@@ -77,7 +78,7 @@ def certain_deletes(command: Any) -> set[bytes]:
 
 def _storing_parts(command: Any) -> Iterator[Any]:
     if (parts := command.parts()) and not _is_lock(command):
-        for part in parts:
+        for part in with_progress(parts):
             yield from _storing_parts(part)
     elif command.stores_values():
         yield command

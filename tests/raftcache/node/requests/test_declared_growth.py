@@ -1,0 +1,134 @@
+"""No request grows the data by more than the leader has reserved for it."""
+
+from itertools import product
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+from benchmarks.worst_requests import worst_cases
+from raftcache.node.messages.pending import Pending
+from raftcache.node.requests import quota
+from raftcache.operations import OPERATIONS
+from raftcache.protocol.limits import Limits, Refused
+from raftcache.protocol.replies import ReplyHeader, encode_reply
+from raftcache.protocol.requests import decode_request
+from raftcache.store.commands import COMMAND_VERSION, RaiseVersion, encode_commands
+from raftcache.store.machine import StateMachine
+from tests.support.effort import thinned
+
+LIMITS = Limits(cache_bytes=2**40)
+FEW = 40
+
+
+class Leader:
+    """A store with two quotas: one takes the cache for nearly empty, one examines each write."""
+
+    def __init__(self):
+        self.store = StateMachine()
+        raft = SimpleNamespace(current_term=0)
+        node = SimpleNamespace(store=self.store, limits=LIMITS, raft=raft)
+        self._quotas = {
+            growth_max: quota.Quota(node, SimpleNamespace(forget=lambda _: None))
+            for growth_max in (quota.GROWTH_MAX, LIMITS.cache_bytes)
+        }
+        self._apply(RaiseVersion(COMMAND_VERSION))
+
+    def _apply(self, command):
+        return self.store.apply(self.store.last_applied + 1, encode_commands([command], 1))[0]
+
+    def _reserve(self, pending, index):
+        """Return the lower of the two reservations for a write."""
+        reserved = []
+        for growth_max, one in self._quotas.items():
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setattr(quota, "GROWTH_MAX", growth_max)
+                assert one.admit([pending]) == ([], [pending])
+            one.on_proposed(index)
+            reserved.append(one._entry.added)
+        return min(reserved)
+
+    def write(self, *requests):
+        """Propose an entry for each request, then apply them all; return the last reply."""
+        reserved, before, decoded = 0, self.store.data_bytes, []
+        for index, fields in enumerate(requests, self.store.last_applied + 1):
+            frame = msgspec.msgpack.encode(fields)
+            decoded.append(decode_request(frame, LIMITS))
+            reserved += self._reserve(Pending(None, decoded[-1], frame, 0), index)
+        results = [self._apply(request.command) for request in decoded]
+        assert self.store.data_bytes - before <= reserved, str(requests)[:1_000]
+        header = ReplyHeader("n1", 1, None, self.store.store_rev)
+        return msgspec.msgpack.decode(encode_reply(decoded[-1], header, results[-1]))
+
+
+def send(case):
+    leader = Leader()
+    fields = case.prepare(leader.write)
+    try:
+        request = decode_request(msgspec.msgpack.encode(fields), LIMITS)
+    except Refused:
+        assert OPERATIONS[case.op].scope == "node", "a request for data is within the limits"
+        return
+    before = leader.store.data_bytes
+    if request.is_mutation:
+        leader.write(fields)
+    elif request.query is not None:
+        leader.store.read(request.query)
+        assert leader.store.data_bytes == before
+
+
+def title_of(case):
+    return f"{case.op}: {case.title}"
+
+
+def test_every_operation_has_a_worst_case():
+    assert {case.op for case in worst_cases(FEW)} == {*OPERATIONS}
+
+
+def test_every_operation_of_batches_is_repeated_in_each_kind_of_them():
+    titles = [*map(title_of, worst_cases(FEW))]
+
+    for name in [name for name, row in OPERATIONS.items() if row.in_batch]:
+        assert any(one.startswith(f"{name}:") and "group on many keys" in one for one in titles)
+
+
+@pytest.mark.parametrize("case", thinned(worst_cases(FEW)), ids=title_of)
+def test_worst_arguments_stay_within_the_reservation(case):
+    send(case)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("case", worst_cases(), ids=title_of)
+def test_worst_requests_at_their_limits_stay_within_the_reservation(case):
+    send(case)
+
+
+STEPS = [
+    {"op": "set", "key": "a", "value": "1e4900"},
+    {"op": "set", "key": "a", "value": "9" * 100, "ttl_ms": 1_000},
+    {"op": "set", "key": "a", "value": "1", "keep_ttl": True},
+    {"op": "delete", "key": "a"},
+    {"op": "incr", "key": "a", "by": -(2**63), "ttl_ms": 1_000},
+    {"op": "incr_float", "key": "a", "by": "-0.1"},
+    {"op": "incr_float", "key": "b", "by": "0x1p16000"},
+    {"op": "append", "key": "a", "value": "e4000"},
+    {"op": "append", "key": "a", "value": "1", "offset": 60},
+    {"op": "expire", "key": "a", "ttl_ms": 1_000},
+    {"op": "copy", "key": "a", "target": "b"},
+    {"op": "copy", "key": "b", "target": "a", "move": True},
+]
+
+
+@pytest.mark.parametrize(
+    "stored", [None, "1", "1e4900", "x" * 25, "x" * 100], ids=lambda text: f"{text!s:.6}"
+)
+@pytest.mark.parametrize("length", [2, pytest.param(3, marks=pytest.mark.slow)])
+def test_an_operation_stays_within_the_reservation_after_any_others(stored, length):
+    leader = Leader()
+    reset = [{"op": "delete_range", "prefix": ""}]
+    reset += [{"op": "set", "key": key, "value": stored} for key in "ab" if stored]
+
+    for steps in product(STEPS, repeat=length):
+        for requests in ([{"op": "batch", "ops": steps}], steps):
+            leader.write({"op": "batch", "ops": reset})
+            leader.write(*requests)
