@@ -62,7 +62,7 @@ class AsyncConnection:
         self._loop = loop
         self._context = context
         self._on_retired = on_retired
-        self._connection = Connection(context, endpoint, key=routing_.key)
+        self._connection = Connection(context.started(), endpoint, key=routing_.key)
         self._nodes = routing_.nodes
         self._in_flight: dict[int, _InFlightRequest] = {}
         self._waiting: deque[int] = deque()

@@ -14,6 +14,7 @@ from ..requests import codec, routing
 from ..requests.clock import now_ms
 from ..requests.codec import Fields
 from .async_connection import AsyncConnection, Outcomes
+from .descriptors import reason_of
 from .zmq_context import ZmqContext
 
 RETIRED_MAX = 8
@@ -67,7 +68,7 @@ class AsyncTransport:
                     try:
                         sent[current] = connection = self._connection(loop, step.endpoint)
                     except zmq.ZMQError as error:
-                        call.settle(now_ms(), routing.NotSent(str(error)), step.endpoint)
+                        call.settle(now_ms(), routing.NotSent(reason_of(error)), step.endpoint)
                         continue
                     connection.submit(call, current, request, step, outcomes)
                 request_id = None

@@ -3,6 +3,7 @@
 import contextlib
 from _socket import socketpair  # gevent replaces that of `socket`
 from collections.abc import Sequence
+from typing import Any
 
 from ..client_key import ClientKey
 from ..forks import generation
@@ -24,8 +25,9 @@ class BackgroundTransport(BlockingTransport):
         self.worker = Worker(name, self._on_idle)
         self.is_closed = False
         self._generation = generation()
-        self._reader, self._writer = socketpair()
-        super().__init__(Routing(endpoints, key=key), self._is_active, self._reader.fileno())
+        self._pair: tuple[Any, ...] = ()
+        """The reading and the writing socket, from the first connection on."""
+        super().__init__(Routing(endpoints, key=key), self._is_active)
 
     @property
     def is_inherited(self) -> bool:
@@ -37,14 +39,18 @@ class BackgroundTransport(BlockingTransport):
         if self.is_inherited:
             return
         self.is_closed = True
-        with contextlib.suppress(OSError):
-            self._writer.send(b"!")
+        with contextlib.suppress(OSError, IndexError):
+            self._pair[1].send(b"!")
         self.worker.stop(self._close, wait=wait)
 
     def _close(self) -> None:
         super().close()
-        self._reader.close()
-        self._writer.close()
+        for one in self._pair:
+            one.close()
+
+    def _cancel_fd(self) -> int:
+        self._pair = self._pair or socketpair()
+        return int(self._pair[0].fileno())
 
     def _on_idle(self) -> float | None:
         """Do background work, as described in :class:`Worker`."""

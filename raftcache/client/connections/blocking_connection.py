@@ -19,10 +19,11 @@ import zmq
 from zmq.backend import zmq_poll
 
 from ...lost_hosts import limit_silence
+from ...transport.poller import open_monitor
 from ..client_key import KEY_VARIABLE, ClientKey
 from ..forks import generation
 from ..requests.clock import now_ms
-from . import http_ports
+from . import descriptors, http_ports
 from .connector import Connector
 from .threads import new_poll
 
@@ -84,6 +85,7 @@ class Connection:
         self._connect_by_ms = now_ms() + _CONNECT_MS
         self._ready_by_ms = now_ms() + _READY_MS
         self._was_ready = False
+        descriptors.require(descriptors.FOR_CONNECTION)
         self._dealer = context.socket(zmq.DEALER)
         self._monitor: zmq.Socket[bytes] | None = None
         self._generation = generation()
@@ -101,7 +103,7 @@ class Connection:
             limit_silence(self._dealer)
             if key is not None:
                 key.encrypt(self._dealer, endpoint)
-            self._monitor = self._dealer.get_monitor_socket(int(_ENDED))
+            self._monitor = open_monitor(context, self._dealer, int(_ENDED))
             self._connector = Connector(self._dealer, endpoint)
         except BaseException:
             self.close()
@@ -211,10 +213,13 @@ class Connection:
         """
         if self._was_ready:
             return False
-        return now_ms() > self._ready_by_ms or self._connector.is_outdated()
+        is_late = now_ms() > self._ready_by_ms
+        return is_late or not descriptors.are_free(1) or self._connector.is_outdated()
 
     def delay(self) -> str:
         """Return why the connection is not ready yet."""
+        if not descriptors.are_free(1):  # another thread may have taken the last one
+            return descriptors.SHORTAGE
         if self._connector.address is None:
             return "the host name was not found in time"
         return http_ports.explanation(self._connector.address) or "no connection in time"

@@ -22,6 +22,7 @@ from ..requests.clock import now_ms
 from ..requests.codec import Fields
 from ..requests.members import MEMBERS_ID, KnownNodes
 from .blocking_connection import Connection
+from .descriptors import reason_of
 from .threads import sleep
 from .zmq_context import ZmqContext
 
@@ -49,20 +50,18 @@ class FirstRequest(msgspec.Struct):
 class BlockingTransport:
     """Sends calls one after the other, in one thread.
 
-    It raises Interrupted if ``is_wanted`` returns false, which it checks regularly, and at once if
-    the file descriptor ``cancel_fd`` becomes readable.
+    It raises Interrupted if ``is_wanted`` returns false, which it checks regularly.
     """
 
-    def __init__(
-        self, routing_: routing.Routing, is_wanted: Callable[[], bool], cancel_fd: int | None = None
-    ) -> None:
+    def __init__(self, routing_: routing.Routing, is_wanted: Callable[[], bool]) -> None:
         self.routing = routing_
+        self.last_endpoint = ""
+        """The node whose reply was processed last."""
         self.foreign: set[str] = set()
         """The endpoints whose nodes have reported another id than ``routing.cluster_id``."""
         self._unchecked: set[str] = set()
         """The endpoints with a new connection, over which no cluster id has been reported yet."""
         self._is_wanted = is_wanted
-        self._cancel_fd = cancel_fd
         self.next_id = itertools.count(1).__next__
         self._connections: dict[str, Connection] = {}
         """Those that nobody is using."""
@@ -71,7 +70,7 @@ class BlockingTransport:
         closed at its end, so that nothing is sent or answered late."""
         self._connecting: Connection | None = None
         """The connection of the current step, until the request is sent or it is closed."""
-        self._context: ZmqContext | None = None
+        self._context = ZmqContext()
 
     def perform(
         self, call: routing.Call, op: str, fields: Fields, first: FirstRequest | None = None
@@ -121,8 +120,11 @@ class BlockingTransport:
         for connection in self._connections.values():
             connection.close()
         self._connections.clear()
-        if self._context is not None:
-            self._context.end()
+        self._context.end()
+
+    def _cancel_fd(self) -> int | None:
+        """Return a file descriptor that ends every wait at once when it becomes readable."""
+        return None
 
     def _resume(self, call: routing.Call, first: FirstRequest) -> Fields | None:
         """Process the first request like one of :meth:`_send`."""
@@ -153,8 +155,8 @@ class BlockingTransport:
         endpoint = step.endpoint
         try:
             connection = self._connection(endpoint)
-        except zmq.ZMQError as error:
-            call.settle(now_ms(), routing.NotSent(str(error)), endpoint)
+        except (OSError, zmq.ZMQError) as error:
+            call.settle(now_ms(), routing.NotSent(reason_of(error)), endpoint)
             return None
         try:
             return self._send_over(connection, call, step, request_id, request)
@@ -248,7 +250,7 @@ class BlockingTransport:
         asked = {connection.endpoint for connection in self._unanswered.values()}
         for endpoint in self.routing.endpoints:
             if endpoint not in asked:
-                with contextlib.suppress(zmq.ZMQError):  # reported when the node is asked
+                with contextlib.suppress(OSError, zmq.ZMQError):  # reported when the node is asked
                     self.put_back(self._connection(endpoint))
 
     def _listen(
@@ -289,6 +291,7 @@ class BlockingTransport:
     def _settle(self, call: routing.Call, request_id: int, outcome: routing.Outcome) -> bool:
         """Process a reply or the end of a connection; return whether the call is complete."""
         connection = self._unanswered.pop(request_id)
+        self.last_endpoint = connection.endpoint
         connection.has_answered = not isinstance(outcome, routing.ConnectionLost)
         if connection.has_answered and not connection.has_ended():
             self.put_back(connection)
@@ -303,9 +306,8 @@ class BlockingTransport:
             connection.close()
             connection = None
         if connection is None:
-            if self._context is None:
-                self._context = ZmqContext()
-            connection = Connection(self._context, endpoint, self._cancel_fd, self.routing.key)
+            context = self._context.started()
+            connection = Connection(context, endpoint, self._cancel_fd(), self.routing.key)
             self._unchecked.add(endpoint)
         return connection
 

@@ -26,7 +26,7 @@ T = TypeVar("T")
 
 DRIVERS_MAX: Final = 64
 """How many threads can call at the same time before one waits for another. Larger: during an outage
-a busy program opens more connections, each with threads of libzmq."""
+a busy program opens more connections, each with four file descriptors."""
 _CLEANUP_MS: Final = 5_000
 """The timeout of an attempt to delete keys in the background. Smaller: in a busy cluster, none is
 confirmed."""

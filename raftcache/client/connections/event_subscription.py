@@ -11,6 +11,7 @@ import zmq
 from ...errors import KeyFileError
 from ...key_files import ClientKeys, encrypt, read_client_keys
 from ...lost_hosts import limit_silence
+from ...transport.poller import open_monitor
 from ..forks import RenewedAfterFork
 from .blocking_connection import MONITOR_EVENT
 from .connector import Connector
@@ -79,7 +80,7 @@ class EventSubscription(RenewedAfterFork):
         # Connections to nodes that stay are kept, because a new one would miss events.
         known = {one.address: one for one in self._subscribers}
         self._subscribers = [
-            known.get(address) or _Subscriber(self._context, address, self._topics, keys)
+            known.get(address) or _Subscriber(self._context.started(), address, self._topics, keys)
             for address in wanted
         ]
         for address in known.keys() - wanted.keys():
@@ -160,7 +161,7 @@ class _Subscriber:
             encrypt(socket, keys, server_key)
         for topic in topics:
             socket.setsockopt(zmq.SUBSCRIBE, topic)
-        self._monitor = socket.get_monitor_socket(int(_CHANGES))
+        self._monitor = open_monitor(context, socket, int(_CHANGES))
         self.connector = Connector(socket, endpoint)
 
     def state(self) -> int:

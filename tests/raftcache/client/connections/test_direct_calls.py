@@ -64,7 +64,8 @@ def warm(*nodes, **options):
 
 
 def open_sockets(client):
-    return sum(not one.closed for one in client._drivers._main.direct._transport._context._open)
+    sockets = client._drivers._main.direct._transport._context.started().opened
+    return sum(not one.closed for one in sockets)
 
 
 @contextmanager
