@@ -62,6 +62,8 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
     _sessions: SessionManager
     _prefix = b""
     """The beginning of all keys, in a namespace."""
+    _near_background: Any = None
+    """The threads that its near caches share."""
 
     def __init__(
         self,

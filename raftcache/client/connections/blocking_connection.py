@@ -86,6 +86,7 @@ class Connection:
         self._ready_by_ms = now_ms() + _READY_MS
         self._was_ready = False
         descriptors.require(descriptors.FOR_CONNECTION)
+        self._had_few_descriptors = not descriptors.are_free(descriptors.FEW)
         self._dealer = context.socket(zmq.DEALER)
         self._monitor: zmq.Socket[bytes] | None = None
         self._generation = generation()
@@ -213,12 +214,13 @@ class Connection:
         """
         if self._was_ready:
             return False
-        is_late = now_ms() > self._ready_by_ms
-        return is_late or not descriptors.are_free(1) or self._connector.is_outdated()
+        if self._had_few_descriptors or not descriptors.are_free(1):
+            return True  # libzmq may have found none for the TCP socket, and never tries again
+        return now_ms() > self._ready_by_ms or self._connector.is_outdated()
 
     def delay(self) -> str:
         """Return why the connection is not ready yet."""
-        if not descriptors.are_free(1):  # another thread may have taken the last one
+        if not descriptors.are_free(descriptors.FOR_CONNECTION):
             return descriptors.SHORTAGE
         if self._connector.address is None:
             return "the host name was not found in time"

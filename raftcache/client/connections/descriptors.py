@@ -14,6 +14,8 @@ FOR_CONTEXT: Final = 16
 """A context takes five. The others are for threads that open files at the same time."""
 FOR_CONNECTION: Final = 5
 """A connection takes four, and the lookup of its host one for a moment."""
+FEW: Final = 32
+"""With fewer, other threads may take the last one before libzmq opens a TCP socket."""
 SHORTAGE: Final = (
     "this process has too many open files: close some, or raise the limit with `ulimit -n`"
 )

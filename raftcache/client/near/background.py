@@ -1,6 +1,6 @@
-"""The two threads of a near cache, each with connections of its own.
+"""The two threads that the near caches of a client share, each with connections of its own.
 
-One follows the watch. The other one works only while the near cache is read: it renews the proof
+One follows the watches. The other one works only while a near cache is read: it renews the proof
 that the entries are current, and reports the keys that were read from memory by reading them in the
 cluster. That restarts sliding times to live, and counts as use for eviction.
 
@@ -9,22 +9,25 @@ An asyncio client uses threads, too, because its event loop may be busy or repla
 """
 
 import time
-from collections.abc import Callable
-from functools import partial
-from typing import Any, Final
+from contextlib import closing, suppress
+from typing import Any, Final, cast
 
 from ...errors import RequestError
 from ..connections.background import BackgroundTransport
-from ..connections.blocking_transport import Interrupted
-from ..requests.clock import now_ms
-from ..requests.routing import Call, Routing
+from ..connections.blocking_connection import Connection
+from ..connections.blocking_transport import CHECK_MS, Interrupted
+from ..forks import process_lock
+from ..requests import codec
+from ..requests.clock import left, now_ms
+from ..requests.members import MEMBERS_ID
+from ..requests.routing import Call, Kind, Routing
 from ..requests.steps import Steps, Within, run_steps
 from ..watch import HOLD_MS, POLL_MS
 from . import reads
 from .memory import ROUND_S, Memory
 
 REQUEST_S: Final = 2.0
-"""The timeout of a renewal or a report."""
+"""The timeout of a renewal or a report, and of a poll after the node has held it."""
 RETRY_S: Final = 0.25
 """The pause after a request that has failed."""
 ROUND_S_MIN: Final = 0.01
@@ -32,69 +35,128 @@ ROUND_S_MIN: Final = 0.01
 
 
 class _Thread(BackgroundTransport):
-    """Repeats steps that return the seconds until their next run, or None to wait for a job."""
+    """Works for all ``memories``, which other threads add and remove."""
 
-    def __init__(
-        self, name: str, routing: Routing, work: Callable[[], Steps[float | None]]
-    ) -> None:
+    def __init__(self, name: str, routing: Routing, memories: set[Memory]) -> None:
         super().__init__(name, routing.endpoints, routing.key)
-        self._work = work
+        self._memories = memories
 
     def wake(self) -> None:
         self.worker.submit(lambda: None)
 
+
+class _Watches(_Thread):
+    """Keeps a poll of each group of memories waiting at one node, all over one connection."""
+
     def _on_idle(self) -> float | None:
+        with suppress(RequestError, Interrupted):
+            self.perform(
+                Call(self.routing, Kind.READ, now_ms() + POLL_MS, any_node=True), "ping", {}
+            )
+            if (connection := self.take(self.last_endpoint)) is not None:
+                with closing(connection), suppress(RequestError):
+                    self._follow(connection)
+                self.routing.on_trouble(connection.endpoint, now_ms())
+        return RETRY_S
+
+    def _follow(self, connection: Connection) -> None:
+        """Poll until the node fails or the thread is closed."""
+        polls: dict[int, tuple[reads.Group, Steps[bool], float]] = {}
+        while not connection.has_ended():
+            self.check_cancelled()
+            waiting = {group for group, _, _ in polls.values()}
+            for group in {*reads.groups([*self._memories])} - waiting:
+                steps, request_id = reads.poll(group, REQUEST_S, HOLD_MS), self.next_id()
+                fields = cast("Within", next(steps)).spec.fields
+                self.routing.nodes.ask(connection.try_send, None, now_ms())
+                request = codec.encode_request(
+                    "watch", fields, request_id=request_id, timeout_ms=POLL_MS
+                )
+                if connection.try_send(request):
+                    polls[request_id] = group, steps, time.monotonic() + HOLD_MS / 1_000 + REQUEST_S
+            connection.wait(CHECK_MS)
+            while (frame := connection.receive()) is not None:
+                reply = codec.decode_reply(frame) or {}
+                if reply.get("id") == MEMBERS_ID:
+                    self.routing.nodes.learn(reply)
+                elif reply.get("id") in polls:
+                    _, steps, _ = polls.pop(reply["id"])
+                    with suppress(StopIteration):
+                        steps.send(reply) if reply["ok"] else steps.throw(codec.error_of(reply))
+            if any(left(deadline) == 0 for _, _, deadline in polls.values()):
+                return
+
+
+class _Renewals(_Thread):
+    """Renews the proofs of the memories that are read, and reports their reads, together."""
+
+    def _on_idle(self) -> float | None:
+        began, wanted, next_rounds = time.monotonic(), {}, []
+        for memory in [*self._memories]:
+            period = max(ROUND_S_MIN, min(ROUND_S, memory.max_age * 0.4))
+            if began >= memory.round_began + period / 2:  # early, to share the request of another
+                if (work := memory.next_round()) is None:
+                    continue
+                memory.round_began, (keys, needs_proof) = began, work
+                if keys or needs_proof:
+                    wanted[memory] = keys
+            next_rounds.append(memory.round_began + period)
         try:
-            return run_steps(self._work(), self._send_step)
+            run_steps(reads.read_all(wanted, REQUEST_S, for_caller=False), self._send_step)
         except (RequestError, Interrupted):
             return RETRY_S
+        return max(ROUND_S_MIN, left(min(next_rounds))) if next_rounds else None
 
     def _send_step(self, step: Within) -> Any:
-        spec, deadline_ms = step.spec, now_ms() + step.seconds * 1_000
-        hold_ms = spec.fields.get("wait_ms", 0)
-        call = Call(self.routing, spec.kind, deadline_ms, any_node=spec.any_node, hold_ms=hold_ms)
-        return spec.read(self.perform(call, spec.op, spec.fields))
-
-
-def _follow(memory: Memory) -> Steps[float | None]:
-    yield from reads.poll(memory, POLL_MS / 1_000, HOLD_MS)
-    return 0.0
-
-
-def _renew(memory: Memory) -> Steps[float | None]:
-    began, work = time.monotonic(), memory.next_round()
-    if work is None:
-        return None
-    keys, needs_proof = work
-    if keys:
-        yield from reads.read_all(memory, keys, REQUEST_S, for_caller=False)
-    elif needs_proof:
-        yield from reads.read(memory, [], began + REQUEST_S, for_caller=False)
-    return max(ROUND_S_MIN, began + min(ROUND_S, memory.max_age * 0.4) - time.monotonic())
+        call = Call(self.routing, step.spec.kind, now_ms() + step.seconds * 1_000)
+        return step.spec.read(self.perform(call, step.spec.op, step.spec.fields))
 
 
 class Background:
-    """The threads of one memory. They start with the first :meth:`wake`."""
+    """The threads of the near caches of a client. They end with the last one, or the client."""
 
-    def __init__(self, memory: Memory, routing: Routing) -> None:
-        self._memory = memory
-        self._watch = _Thread("raftcache-near-watch", routing, partial(_follow, memory))
-        self._renewal = _Thread("raftcache-near-renewal", routing, partial(_renew, memory))
+    def __init__(self, routing: Routing) -> None:
+        self._memories: set[Memory] = set()
+        self._watches = _Watches("raftcache-near-watch", routing, self._memories)
+        self._renewals = _Renewals("raftcache-near-renewal", routing, self._memories)
+        self._is_watching = self._is_closed = False
 
     @property
     def is_closed(self) -> bool:
-        """Whether it was closed."""
-        return self._watch.is_closed
+        """Whether it was closed, or is that of a parent process."""
+        return self._is_closed or self._watches.is_inherited
+
+    def add(self, memory: Memory) -> None:
+        """Keep a memory current from now on. The caller holds the lock of the process."""
+        self._memories.add(memory)
 
     def wake(self) -> None:
         """Start the threads, or resume the renewals."""
-        self._watch.wake()
-        self._renewal.wake()
+        if not self._is_watching:  # that thread is never idle, so more jobs would pile up
+            self._watches.wake()
+            self._is_watching = True
+        self._renewals.wake()
+
+    def remove(self, memory: Memory, *, wait: bool = True) -> None:
+        """Stop working for a memory and empty it; after a fork, this has no effect."""
+        if self._watches.is_inherited:
+            return
+        with process_lock():
+            self._memories.discard(memory)
+            self._is_closed = is_closed = self._is_closed or not self._memories
+        if is_closed:
+            self.close(wait=wait and not memory.is_locked_by_caller)
+        memory.stop()
 
     def close(self, *, wait: bool = True) -> None:
-        """End the threads and empty the memory; again, or after a fork, this has no effect."""
-        if not self._watch.is_inherited and not self.is_closed:
-            wait = wait and not self._memory.is_locked_by_caller  # the threads need the lock
-            self._watch.close(wait=wait)
-            self._renewal.close(wait=wait)
-            self._memory.stop()
+        """End the threads and empty all memories; after a fork, this has no effect."""
+        if self._watches.is_inherited:
+            return
+        self._is_closed = True
+        memories = [*self._memories]
+        self._memories.clear()
+        wait = wait and not any(one.is_locked_by_caller for one in memories)  # the threads need it
+        self._watches.close(wait=wait)
+        self._renewals.close(wait=wait)
+        for memory in memories:
+            memory.stop()

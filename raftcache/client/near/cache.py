@@ -91,7 +91,7 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[V]):
         self._notice_fork()
         self._is_closed = True
         if self._background is not None:
-            self._background.close()
+            self._background.remove(self._memory)
 
     def _check(self, key: bytes | None = None) -> Memory:
         """Return the memory of this process, if the near cache is open and covers the key."""
@@ -124,7 +124,7 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[V]):
         deadline = self.client._deadline_ms(seconds) / 1_000
         memory = self._check(key)
         memory.count_miss()
-        results = yield from reads.read(memory, [key], deadline)
+        results = yield from reads.read({memory: [key]}, deadline)
         self._keep_current(memory)
         return results[0]
 
@@ -144,15 +144,20 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[V]):
         """Start or resume the background work. It ends with the client, which may open again."""
         client = self._root
         with process_lock():
-            background = self._background
+            background = previous = self._background
             if background is None or background.is_closed:
-                background = self._background = Background(memory, client._routing)
-                client._watches.add(background)
-                weakref.finalize(self, background.close, wait=False).atexit = False
+                background = client._near_background
+                if background is None or background.is_closed:
+                    background = client._near_background = Background(client._routing)
+                    client._watches.add(background)
+                background.add(memory)
+                self._background = background
+                weakref.finalize(self, background.remove, memory, wait=False).atexit = False
+        if background is not previous:
+            background.wake()
         memory.wake(background.wake)
         if self._is_closed or client._is_closing:  # another thread may have missed this one
-            background.close()
-            memory.stop()
+            background.remove(memory)
 
     def _value(self, key: bytes, reply: Fields, default: object) -> Any:
         return value_of(key, reply, self._codec, default)

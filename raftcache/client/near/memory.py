@@ -132,6 +132,8 @@ class Memory:
         self.prefix, self.max_age = prefix, max_age
         self.max_entries, self._max_bytes = max_entries, max_bytes
         self.clock = clock
+        self.round_began = -math.inf
+        """When the background thread has last worked for it. Only that thread uses this."""
         self._same_process = marker()
         self._lock = RLock()
         self._is_changing = False

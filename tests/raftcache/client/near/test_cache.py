@@ -178,14 +178,14 @@ def test_reads_from_memory_reach_the_cluster_as_reads(client, writer, monkeypatc
     writer.batch(
         [Set("p/hot", "1"), Set("p/cold", "1"), Set("p/cart", "1", ttl=LONG, sliding=True)]
     )
-    sent, send = [], background._Thread._send_step
+    sent, send = [], background._Renewals._send_step
 
     def note(self, step):
         reply = send(self, step)
         sent.extend(get.get("key") for get in step.spec.fields.get("ops", [step.spec.fields]))
         return reply
 
-    monkeypatch.setattr(background._Thread, "_send_step", note)
+    monkeypatch.setattr(background._Renewals, "_send_step", note)
     near = near_cache(client)
     near.load()
     near.until(lambda: near.get("p/hot") and near.get("p/cart") and b"shop/p/hot" in sent)
@@ -194,18 +194,14 @@ def test_reads_from_memory_reach_the_cluster_as_reads(client, writer, monkeypatc
 
 
 @BLOCKING
-def test_only_the_watch_continues_while_nobody_reads(client, monkeypatch):
-    ops, send = [], background._Thread._send_step
+def test_only_the_watch_continues_while_nobody_reads(client, node, monkeypatch):
+    def ops():
+        return ["held" if one.get("wait_ms") else one["op"] for one in [*node.requests]]
 
-    def note(self, step):
-        ops.append("held" if step.spec.fields.get("wait_ms") else step.spec.op)
-        return send(self, step)
-
-    monkeypatch.setattr(background._Thread, "_send_step", note)
     monkeypatch.setattr(background, "HOLD_MS", 20)
     near = near_cache(client, max_age=0.025)
-    near.until(lambda: near.get("p/a") or "range" in ops)
-    near.until(lambda: ops[-4:] == ["held"] * 4)
+    near.until(lambda: near.get("p/a") or "range" in ops())
+    near.until(lambda: ops()[-4:] == ["held"] * 4)
 
 
 @pytest.mark.parametrize("variant", ["plain"])

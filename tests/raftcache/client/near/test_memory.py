@@ -59,7 +59,7 @@ class World:
 
     def reading(self, key):
         self.memory.count_miss()
-        results = yield from self.slowly(reads.read(self.memory, [key], math.inf))
+        results = yield from self.slowly(reads.read({self.memory: [key]}, math.inf))
         self.memory.wake(self.wake)
         return results[0].get("value")
 
@@ -73,7 +73,7 @@ class World:
         return reading
 
     def poll(self):
-        self.run(reads.poll(self.memory, 1))
+        self.run(reads.poll((self.memory,), 1))
 
     def wake(self):
         self.wakes += 1
@@ -243,7 +243,7 @@ def test_new_cluster_removes_all_entries_whatever_its_revision(writes, cluster_i
 
 def test_failed_read_leaves_no_entry():
     world = filled()
-    steps = reads.read(world.memory, [b"p/c"], math.inf)
+    steps = reads.read({world.memory: [b"p/c"]}, math.inf)
     next(steps)
     with pytest.raises(Timeout):
         steps.throw(Timeout("no answer"))
@@ -314,7 +314,7 @@ def test_reports_keep_their_rate_take_turns_and_include_all_that_are_due():
         world.now += seconds
         assert all(world.recall(key) == b"1" for key in keys)
         reported, _ = world.memory.next_round()
-        world.run(reads.read_all(world.memory, reported, 1, for_caller=False))
+        world.run(reads.read_all({world.memory: reported}, 1, for_caller=False))
         return reported
 
     first, second = read_and_report(ROUND_S), read_and_report(ROUND_S)
@@ -326,7 +326,7 @@ def test_background_work_ends_without_reads_and_resumes_with_the_next_one():
     world = filled(max_age=60)
     world.recall(A)
     assert world.memory.next_round() == ([A], False)
-    world.run(reads.read_all(world.memory, [A], 1, for_caller=False))
+    world.run(reads.read_all({world.memory: [A]}, 1, for_caller=False))
     world.now += IDLE_S
     assert (world.memory.next_round(), world.wakes) == (None, 1)
 
@@ -385,8 +385,8 @@ def test_guarantees_hold_in_random_interleavings(seed):  # noqa: C901 - one bran
                 [world.cut_off_the_watch, *[lambda: setattr(world, "watched", None)] * 3]
             )()
         elif dice < 0.1:
-            renewal = reads.read(world.memory, keys[:2], math.inf, for_caller=False)
-            running.append(world.slowly(chance.choice([renewal, reads.poll(world.memory, 1)])))
+            renewal = reads.read({world.memory: keys[:2]}, math.inf, for_caller=False)
+            running.append(world.slowly(chance.choice([renewal, reads.poll((world.memory,), 1)])))
         elif dice < 0.25:
             running.append(get(key))
         elif running and next(call := chance.choice(running), "ended"):

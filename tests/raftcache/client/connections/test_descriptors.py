@@ -1,0 +1,57 @@
+"""A process that runs out of file descriptors gets exceptions, and works again when it has some."""
+
+import subprocess
+import sys
+
+import pytest
+
+from raftcache.client import Unreachable
+from raftcache.client.connections import descriptors
+from tests.support.clients import connected
+from tests.support.memory_node import MemoryNode
+from tests.support.node_scripts import what_is_open
+from tests.support.paths import ROOT
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    ("kind", "moment"),
+    [
+        *((kind, moment) for kind in ("sync", "async") for moment in ("first", "later", "fork")),
+        ("sync", "threads"),
+    ],
+)
+def test_any_number_of_free_descriptors(kind, moment):
+    program = [sys.executable, "-m", f"{__package__}.few_descriptors"]
+    with MemoryNode() as node:
+        done = subprocess.run(
+            [*program, node.endpoint, kind, moment],
+            cwd=ROOT,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+    assert (done.returncode, done.stderr) == (0, "")
+    assert "ulimit -n" in done.stdout
+
+
+def test_reconnection_names_the_cause_and_succeeds_later(kind, store, node, monkeypatch):
+    with connected(kind, node) as client:
+        monkeypatch.setattr(descriptors, "are_free", lambda _count: False)
+        store.trouble = lambda _node, _request: node.disconnect() or True
+        with pytest.raises(Unreachable, match=r"too many open files.*ulimit -n"):
+            client.get("k", timeout=1)
+        monkeypatch.undo()
+        store.trouble = lambda _node, _request: False
+        assert client.get("k") is None
+
+
+def test_clients_share_the_threads_of_libzmq_until_the_last_one_is_closed(node):
+    def threads():
+        return {one for one in what_is_open() if one.startswith("thread")}
+
+    with connected("async", node) as first:
+        before = threads()
+        with connected("async", node):
+            assert threads() <= before
+        assert first.get("k") is None
