@@ -102,8 +102,8 @@ class FakeStore:
         return recorded[seq]
 
     def _apply(self, request: Request) -> Fields:
-        if request["op"] == "txn":
-            return self._txn(request)
+        if request["op"] in ("txn", "range"):
+            return self._txn(request) if request["op"] == "txn" else self._range(request)
         key = request["key"]
         fence = request.get("fence")
         if fence is not None:

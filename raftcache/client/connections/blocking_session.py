@@ -5,6 +5,7 @@ thread starts with the first session and holds no reference to the client.
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -15,9 +16,8 @@ from ..requests.sessions import Listener, Session, State
 from .background import BackgroundTransport
 from .blocking_transport import Interrupted
 from .session_manager import SessionManager, renew
-from .threads import allocate_lock, sleep
+from .threads import allocate_lock, sleep, start
 from .transport import BlockingAdapter, Transport, run_blocking
-from .worker import Worker
 
 _CHECK_S: Final = 0.1
 """How often a thread that waits for another one checks whether its call was cancelled."""
@@ -67,9 +67,9 @@ class SessionKeepalive(BackgroundTransport):
         outage.on_change = self._notify  # in the thread of the watch: this one may be renewing
         self._notifications = Notifications(listeners, outage)
         self._notifying = allocate_lock()
-        self._listener_workers: dict[int, Worker] = {}
-        """One thread per listener, by the listener's id, so that a slow listener delays no
-        other."""
+        self._pending: dict[int, list[State]] = {}
+        """The states for each listener that is running, by its id. It has a thread of its own
+        until it has received them, so that a slow listener delays no other."""
 
     def keep(self, session: Session) -> None:
         """Keep this session alive instead of the previous one."""
@@ -79,15 +79,6 @@ class SessionKeepalive(BackgroundTransport):
     def check(self) -> None:
         """Check the session at once, because another thread has learned that it has changed."""
         self.worker.submit(lambda: None)
-
-    def close(self, *, wait: bool = True) -> None:
-        """Stop the threads and close the connections; again this has no effect.
-
-        This does not wait for a running listener, because the listener itself may have called it.
-        """
-        for worker in [*self._listener_workers.values()]:
-            worker.stop(lambda: None, wait=False)
-        super().close(wait=wait)
 
     def _on_idle(self) -> float | None:
         """Notify the listeners and renew the session; return the seconds until the next step."""
@@ -103,37 +94,45 @@ class SessionKeepalive(BackgroundTransport):
             return None  # it is being closed
 
     def _notify(self) -> None:
+        starting = []
         with self._notifying:
-            calls = [] if self.is_closed else self._notifications.due(self._session)
-            if calls:
-                self._stop_removed_listeners()
-            for listener, state in calls:
-                workers = self._listener_workers
-                worker = workers.setdefault(id(listener), Worker("raftcache-listener"))
-                worker.submit(partial(_notify_until_done, worker, listener, state))
+            for listener, state in [] if self.is_closed else self._notifications.due(self._session):
+                if id(listener) not in self._pending:
+                    starting.append(listener)
+                self._pending.setdefault(id(listener), []).append(state)
+        for listener in starting:
+            start(partial(self._deliver, listener), "raftcache-listener")
 
-    def _stop_removed_listeners(self) -> None:
-        for known in self._listener_workers.keys() - map(id, [*self._listeners]):
-            self._listener_workers.pop(known).stop(lambda: None, wait=False)
+    def _deliver(self, listener: Listener) -> None:
+        """Call a listener until it has received all states. Closing the client does not wait."""
+        while True:
+            with self._notifying:
+                if self.is_closed or not self._pending[id(listener)]:
+                    del self._pending[id(listener)]
+                    return
+                state = self._pending[id(listener)].pop(0)
+            with suppress(BaseException):  # such as SystemExit: it must still get the next state
+                self._call_until_done(listener, state)
 
+    def _call_until_done(self, listener: Listener, state: State) -> None:
+        """Call a listener, and repeat the call while the cluster cannot serve its requests.
 
-def _notify_until_done(worker: Worker, listener: Listener, state: State) -> None:
-    """Call a listener, and repeat the call while the cluster cannot serve its requests.
-
-    A session is usually lost because the cluster is unreachable. A listener that writes its keys
-    again would then fail at first.
-    """
-    is_first = True
-    while worker.is_wanted:
-        try:
-            listener(state)
-        except RequestError as error:
-            if is_first:
-                logger().warning("a listener failed on %s and is called again: %s", state, error)
-            is_first = False
-            sleep(_LISTENER_RETRY_S)
-        except Exception:  # noqa: BLE001 - nobody else could log it
-            logger().exception("a listener failed on %s", state)
-            return
-        else:
-            return
+        A session is usually lost because the cluster is unreachable. A listener that writes its
+        keys again would then fail at first.
+        """
+        is_first = True
+        while is_first or (not self.is_closed and listener in self._listeners):
+            try:
+                listener(state)
+            except RequestError as error:
+                if is_first:
+                    logger().warning(
+                        "a listener failed on %s and is called again: %s", state, error
+                    )
+                is_first = False
+                sleep(_LISTENER_RETRY_S)
+            except Exception:  # noqa: BLE001 - nobody else could log it
+                logger().exception("a listener failed on %s", state)
+                return
+            else:
+                return

@@ -18,6 +18,7 @@ from ...errors import (
     RequestError,
     SessionExpired,
     StaleSeq,
+    TooLarge,
     Unreachable,
     Unsupported,
 )
@@ -25,8 +26,8 @@ from ..requests import codec
 from ..requests.clock import now_ms
 from ..requests.codec import Fields
 from ..requests.routing import Call, Kind
-from ..requests.sessions import WINDOW, AllocatedNumbers, OpenBackoff, Session, State
-from ..requests.specs import RequestSpec, Results
+from ..requests.sessions import WINDOW, AllocatedNumbers, BoundKey, OpenBackoff, Session, State
+from ..requests.specs import OPERATIONS_MAX, RequestSpec, Results
 from .transport import Transport
 
 _CLOSE_MS: Final = 500
@@ -257,4 +258,24 @@ async def renew(transport: Transport, session: Session) -> float:
         return _RENEW_AGAIN_S
     else:
         session.renewed(now)
+        with suppress(RequestError):  # the next renewal is due
+            await _find_deleted(transport, session.tracked(), session.renew_at_ms())
     return 0
+
+
+async def _find_deleted(transport: Transport, keys: list[BoundKey], deadline_ms: float) -> None:
+    """Mark the keys that no longer exist, with one read for many of them."""
+    most = OPERATIONS_MAX
+    while part := keys[:most]:
+        # A `get` would return the value, and count as a hit.
+        ops = [{"op": "range", "prefix": one.key, "limit": 1, "keys_only": True} for one in part]
+        call = Call(transport.routing, Kind.READ, deadline_ms)
+        try:
+            reply = await transport.perform(call, "batch", {"ops": ops})
+        except TooLarge:  # for the request limit of this cluster
+            most = len(part) // 2
+            continue
+        for bound, result in zip(part, reply["results"], strict=True):
+            found = [(item["key"], item["create_rev"]) for item in result.get("items", ())]
+            bound.is_deleted = result["ok"] and (bound.key, bound.create_rev) not in found
+        keys = keys[len(part) :]

@@ -141,14 +141,14 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
         held = next((one for one in reversed(mine) if one.owner == owner), mine[-1])
         self._entered.remove(held)
         is_noticed = kind is not None or held.is_noticed
-        was_lost = held.state() is State.LOST and not held.given_back
+        loss = held.loss() if held.state() is State.LOST and not held.given_back else None
         try:
             yield held
         except RequestError:
             if not is_noticed:
                 raise
-        if was_lost and not is_noticed:
-            held.check()
+        if loss is not None and not is_noticed:
+            raise loss
 
     def _abandon(self, begun: list[Held]) -> None:
         """Release places in the background, until it succeeds or their session has ended."""
@@ -185,7 +185,7 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
                 held.is_noticed = True
                 on_risk(held)
 
-        held.listener = SessionListener(listener)
+        held.listener = SessionListener(listener, held.bound)
         self._client.add_listener(held.listener)
 
     def _stop_listening(self, held: Held) -> None:

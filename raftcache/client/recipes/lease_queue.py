@@ -26,7 +26,7 @@ from ...errors import Fenced, RaftCacheError, RequestError
 from ..requests.clock import left, now_ms
 from ..requests.codec import mod_rev_of, record_of
 from ..requests.records import Delete, Fence, Item, LockFence, Set
-from ..requests.sessions import Listener, Session, State
+from ..requests.sessions import BoundKey, Listener, Session, State
 from ..requests.specs import RequestSpec, Results, count
 from ..requests.steps import REQUESTS, Changed, NeedSession, Pause, Steps, Within, first_change
 from ..requests.values import Seconds, Text, as_bytes, seconds_of
@@ -49,7 +49,7 @@ _count = itertools.count(1)
 
 
 class LeaseLost(RaftCacheError):  # noqa: N818 - as the errors of the wire: the fact
-    """The place is no longer held: the session has ended, or the place was released."""
+    """The place is no longer held: it was released, its session has ended, or its key is gone."""
 
 
 class Held(NotCopyable):
@@ -60,6 +60,8 @@ class Held(NotCopyable):
         self.fence = fence
         """Pass it as ``fence=`` to writes. The cluster rejects them once the place is lost."""
         self.session = session
+        self.bound: BoundKey | None = None
+        """Tells whether somebody has deleted its key."""
         self.owner: object = None
         """The thread or task that acquired it."""
         self.recipe: object = None
@@ -88,14 +90,22 @@ class Held(NotCopyable):
     def _advice(self) -> str:
         return "it is held by the client that acquired it; others may write with its `fence`"
 
+    def track(self) -> None:
+        """Notice from now on if the key is deleted. Recipes call this when it is acquired."""
+        self.bound = self.session.track(as_bytes(self.fence.key), self.fence.create_rev)
+
+    @property
+    def _is_deleted(self) -> bool:
+        return self.bound is not None and self.bound.is_deleted
+
     @property
     def remaining(self) -> float:
-        """For how many seconds the place is certainly still held, even if no renewal succeeds."""
+        """For how many seconds the lease certainly lasts, even if no renewal succeeds."""
         self._notice()
         return self._remaining()
 
     def _remaining(self) -> float:
-        if self.session.ended or self.given_back:
+        if self.session.ended or self.given_back or self._is_deleted:
             return 0.0
         return max(0.0, self.session.ends_at_ms() / 1_000 - time.monotonic())
 
@@ -106,7 +116,7 @@ class Held(NotCopyable):
 
     @property
     def lost(self) -> bool:
-        """Whether the place was released, or its lease has ended or may have ended."""
+        """Whether the place was released, its key was deleted, or its lease may have ended."""
         return self._notice() is State.LOST
 
     def check(self) -> None:
@@ -116,12 +126,17 @@ class Held(NotCopyable):
             LeaseLost: The place was lost or released.
         """
         if self.lost:
-            how = "it was given back" if self.given_back else "the session ended"
-            raise LeaseLost(f"{self.name}: {how}, and another may hold it by now")
+            raise self.loss()
+
+    def loss(self) -> LeaseLost:
+        """Return the error that says why the place is no longer held."""
+        how = "its key was deleted" if self._is_deleted else "the session ended"
+        how = "it was given back" if self.given_back else how
+        return LeaseLost(f"{self.name}: {how}, and another may hold it by now")
 
     def state(self) -> State:
         """Return the state of the place, without recording that the holder has checked it."""
-        if self.given_back:
+        if self.given_back or self._is_deleted:
             return State.LOST
         return self.session.state(now_ms())
 
@@ -227,7 +242,7 @@ class Queue:
     def enter(self, begun: list[Held], limits: Limits) -> Steps[Held | None]:
         """Wait for a place and return it, or None after the timeout.
 
-        A client whose session ends while it waits joins the queue again, at its end.
+        A client whose session ends, or whose key is deleted, joins the queue again at its end.
 
         ``begun`` receives every place whose key may exist in the cluster. Unless this returns a
         place, the caller must delete them.
@@ -257,6 +272,7 @@ class Queue:
         if not (yield from self._wait(held, limits)):
             return None
         yield from self._wait_for_delay(held, limits)
+        held.track()
         return held
 
     def leaving(self, held: Held) -> RequestSpec[Results]:
@@ -370,4 +386,7 @@ class Queue:
             yield Pause(self._delay)
             limits.begin_again()
         mark = REQUESTS.write(Set(self._mark, held.fence.key, fence=held.fence), mod_rev_of)
-        yield Within(mark, limits.seconds)
+        try:
+            yield Within(mark, limits.seconds)
+        except Fenced as error:
+            raise LeaseLost(f"{self.name}: its key was deleted during the delay") from error

@@ -91,7 +91,9 @@ class Notifications:
         return [
             (listener, one)
             for listener in [*self._listeners]
-            for one in (of_session if isinstance(listener, SessionListener) else combined)
+            for one in (
+                listener.due(of_session) if isinstance(listener, SessionListener) else combined
+            )
         ]
 
 
