@@ -200,7 +200,7 @@ class Commands(Generic[V]):
         """Delete a range of keys and return their number.
 
         The range is all keys with ``prefix``, or all keys from ``start`` (inclusive) to ``end``
-        (exclusive).
+        (exclusive). That includes the keys of locks and work queues; :meth:`clear` keeps those.
 
         Raises:
             TooLarge: The range has more than 10,000 keys. No key was deleted.

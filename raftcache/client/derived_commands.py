@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, cast
 
 from .commands import AsyncCommands, Commands, as_coroutine
 from .requests import many_keys, single_keys
+from .requests.clearing import Clearing
 from .requests.codec import mod_rev_of
 from .requests.records import Fence, Set
 from .requests.specs import parse_timeout
@@ -21,6 +22,7 @@ class DerivedCommands(Commands[V]):
     """Methods that combine requests or conditions."""
 
     _timeout: float
+    _prefix: bytes
 
     def exists(self, key: Text, *, timeout: Seconds | None = None) -> bool:
         """Return whether a key exists. That does not restart a sliding TTL."""
@@ -125,6 +127,19 @@ class DerivedCommands(Commands[V]):
         """
         return self._run(many_keys.delete(self._requests, keys, fence, self._seconds(timeout)))
 
+    def clear(self, *, timeout: Seconds | None = None) -> int:
+        """Delete all keys of this namespace, or of the cluster, and return their number.
+
+        Bound and pinned keys stay, so locks and work queues are not affected. It is not atomic:
+        there are as many requests as needed, ``timeout`` applies to each, and keys that are written
+        meanwhile may stay.
+
+        Raises:
+            DefiniteError: No key was deleted.
+            IndefiniteError: Some keys may have been deleted. The call can be repeated.
+        """
+        return self._run(Clearing(self._prefix, self._seconds(timeout)).run())
+
     def _seconds(self, timeout: Seconds | None) -> float:
         return self._timeout if timeout is None else parse_timeout(timeout)
 
@@ -142,6 +157,7 @@ class AsyncDerivedCommands(AsyncCommands[V]):
     ttl = _coroutine(DerivedCommands[V].ttl)
     add = _coroutine(DerivedCommands[V].add)
     delete_many = _coroutine(DerivedCommands[V].delete_many)
+    clear = _coroutine(DerivedCommands[V].clear)
     _seconds = DerivedCommands._seconds  # noqa: SLF001 - the same method
 
     if TYPE_CHECKING:  # These accept coroutine functions, or have a type variable of their own.

@@ -12,6 +12,16 @@ _PATTERN: Final = re.compile(
     rb"|cached/[^/]+/[0-9a-f]{16}/"
 )
 """It may follow the prefix of any namespace."""
+DELAY_FOLDER: Final = b"lock-held/"
+
+
+def is_delay_key(key: bytes, stored: bytes) -> bool:
+    """Return whether a whole key tells the next holder of a lock that it has to wait.
+
+    Its value is the key of the last holder, in the same namespace.
+    """
+    starts = [match.start() for match in re.finditer(DELAY_FOLDER, key)]
+    return any(stored.startswith(key[:start] + b"lock/") for start in starts)
 
 
 def is_skipped(codec: Codec[Any], key: bytes, stored: bytes | None, prefix: bytes = b"") -> bool:

@@ -1,0 +1,138 @@
+"""``clear`` of both clients, with the real server."""
+
+import pytest
+
+from raftcache.client import Client, Forbidden, OutcomeUnknown
+from raftcache.client.requests import clearing
+from tests.support.fake_node import refusal
+from tests.support.memory_node import MemoryNode
+from tests.support.waiting import BOUND_S
+
+ONCE = pytest.mark.parametrize(("kind", "variant"), [("sync", "namespace")])
+
+
+class Node(MemoryNode):
+    """``before`` is called with each request, and may return the reply instead."""
+
+    is_old = False
+    """Whether it answers like the first release, without ``keep_bound`` and lifetimes in pages."""
+
+    def __init__(self):
+        self.before = lambda _request: None
+        super().__init__()
+        self._script = lambda _, request: self.before(request) or self._serve_as_release(request)
+        self.edit = self._edit
+
+    def _serve_as_release(self, request):
+        if self.is_old and any("keep_bound" in op for op in request.get("ops", ())):
+            return {"results": [refusal("unsupported")] * len(request["ops"])}
+        return self._serve(request)
+
+    def _edit(self, _request, reply):
+        for item in reply.get("items", ()) if self.is_old else ():
+            item.pop("session", None), item.pop("ttl_ms", None)
+        return reply
+
+
+@pytest.fixture
+def node():
+    with Node() as made:
+        yield made
+
+
+@pytest.fixture(params=["new nodes", "old nodes"])
+def release(request, node):
+    node.is_old = request.param == "old nodes"
+
+
+@pytest.fixture
+def other(node):
+    with Client(node.endpoint, timeout=BOUND_S, session_ttl=600) as client:
+        yield client
+
+
+@pytest.fixture(autouse=True)
+def _small_pages(monkeypatch):
+    monkeypatch.setattr(clearing, "PAGE_KEYS", 4)
+
+
+def test_only_bound_and_pinned_keys_and_those_of_delays_stay(client, release):
+    client.set("bound", "", bind=True)
+    client.set("kept~pinned", "")
+    client.recipe("WorkQueue", "mail").put_many(["job"] * 3)
+    held = client.recipe("Lock", "l", delay=1).acquire()
+    client.wrap(client.wrap(client.namespace("in/")).lock("a/b", delay=1)).acquire()
+    kept = client.collect(client.keys())
+    longest = "x" * (1_024 - len(client._prefix))
+    names = ["\0", "a", "a\0", "ab", "block-held/a", "lock-held/mine", "queue/z", longest]
+    client.set_many(dict.fromkeys([*names, b"\xff" * 9], "v"))
+    client.set("expiring", "", ttl=600)
+
+    assert client.clear() == len(names) + 2
+
+    assert client.collect(client.keys()) == kept
+    client.set("fenced", "", fence=held.fence)
+
+
+@ONCE
+def test_other_namespaces_stay_and_a_key_that_expires_is_not_pinned(client, other):
+    other.set_many({"shop": "", "shop0": ""})
+    client.set("a~pinned", "", ttl=600)
+    assert (client.clear(), client.clear()) == (1, 0)
+    assert [*other.keys()] == [b"shop", b"shop0"]
+
+
+@ONCE
+def test_keys_that_are_written_after_the_listing(client, other, release, monkeypatch):
+    client.set_many({"bound": "", "counter": "7", "z": ""})
+    shop, perform = other.namespace("shop/"), client.inner._perform
+    writes = [
+        lambda: ("counter" in shop and shop.incr("counter"), shop.set("job~pinned", "")),
+        lambda: (shop.incr("counter"), shop.set("bound", "", bind=True)),
+    ]
+
+    def write_first(spec, timeout):
+        if spec.kind.value == "mutation":
+            writes.pop()() if writes else None
+        return perform(spec, timeout)
+
+    shop.set("job~pinned", "", ttl=600)
+    monkeypatch.setattr(client.inner, "_perform", write_first)
+    client.clear()
+    assert [*shop.keys()] == [b"bound", b"job~pinned"]
+
+
+@ONCE
+def test_it_ends_although_keys_are_added_ahead_of_it(client, other, monkeypatch):
+    client.set_many(dict.fromkeys("abcdefgh", ""))
+    perform, added = client.inner._perform, []
+
+    def add_first(spec, timeout):
+        if spec.op == "batch":
+            added.extend(f"shop/z{len(added) + n:04}" for n in range(4))
+            other.set_many(dict.fromkeys(added, ""))
+        return perform(spec, timeout)
+
+    monkeypatch.setattr(client.inner, "_perform", add_first)
+    assert client.clear() == 8
+
+
+@ONCE
+def test_requests_and_replies_that_are_too_large_are_split(client, node, release, monkeypatch):
+    monkeypatch.setattr(clearing, "PAGE_KEYS", 500)
+    for number in range(7):
+        client.set(f"large/{number}", b"x" * 2**20)
+    client.set_many({str(number): "" for number in range(30)})
+    node.before = lambda request: len(request.get("ops", ())) > 20 and refusal("too_large")
+    assert (client.clear(), client.count()) == (37, 0)
+
+
+@ONCE
+def test_error_says_whether_keys_were_deleted(client, node):
+    client.set_many(dict.fromkeys("abcdef", ""))
+    node.before = lambda request: request["op"] == "batch" and refusal("forbidden")
+    with pytest.raises(Forbidden):
+        client.clear()
+    node.before = lambda request: "after" in request and refusal("forbidden")
+    with pytest.raises(OutcomeUnknown, match="4 keys were deleted"):
+        client.clear()
