@@ -16,7 +16,6 @@ empty. Therefore:
 import select
 import struct
 from collections.abc import Iterator
-from itertools import count
 from typing import Final, TypeAlias
 
 import zmq
@@ -95,24 +94,6 @@ def _descriptor_of(source: Source) -> int:
 
 _EVENT: Final = struct.Struct("=HI")
 """The kind of an event and its value, which is usually the file descriptor of the connection."""
-_numbers = count()
-
-
-def open_monitor(context: zmq.Context[Socket], socket: Socket, events: int) -> Socket:
-    """Return a socket that receives these events of another socket.
-
-    Call it before that socket binds or connects, so that it misses nothing. Disable the monitor on
-    the monitored socket before closing this one.
-    """
-    # Names are not reused, because libzmq releases them some time after the socket is closed.
-    address = f"inproc://monitor-{next(_numbers)}"
-    socket.monitor(address, events)
-    monitor: Socket = context.socket(zmq.PAIR)
-    monitor.setsockopt(zmq.LINGER, 0)
-    # With a limit, the I/O thread of libzmq would block during a long step of the event loop.
-    monitor.setsockopt(zmq.RCVHWM, 0)
-    monitor.connect(address)
-    return monitor
 
 
 def read_events(monitor: Socket) -> Iterator[tuple[int, int]]:

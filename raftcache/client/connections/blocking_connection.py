@@ -19,7 +19,7 @@ import zmq
 from zmq.backend import zmq_poll
 
 from ...lost_hosts import limit_silence
-from ...transport.poller import open_monitor
+from ...monitors import open_monitor
 from ..client_key import KEY_VARIABLE, ClientKey
 from ..forks import generation
 from ..requests.clock import now_ms

@@ -11,7 +11,7 @@ import zmq
 from ...errors import KeyFileError
 from ...key_files import ClientKeys, encrypt, read_client_keys
 from ...lost_hosts import limit_silence
-from ...transport.poller import open_monitor
+from ...monitors import open_monitor
 from ..forks import RenewedAfterFork
 from .blocking_connection import MONITOR_EVENT
 from .connector import Connector

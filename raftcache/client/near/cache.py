@@ -144,12 +144,13 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[V]):
         """Start or resume the background work. It ends with the client, which may open again."""
         client = self._root
         with process_lock():
-            background = previous = self._background
-            if background is None or background.is_closed:
+            previous = self._background
+            background: Background = previous or client._near_background
+            if previous is None or previous.is_closed:
+                if client._near_background is None or client._near_background.is_closed:
+                    client._near_background = Background(client._routing)
+                    client._watches.add(client._near_background)
                 background = client._near_background
-                if background is None or background.is_closed:
-                    background = client._near_background = Background(client._routing)
-                    client._watches.add(background)
                 background.add(memory)
                 self._background = background
                 weakref.finalize(self, background.remove, memory, wait=False).atexit = False

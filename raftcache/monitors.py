@@ -1,0 +1,27 @@
+"""Opens the socket that reports the connections of a ZeroMQ socket, for nodes and clients."""
+
+from itertools import count
+from typing import TypeAlias
+
+import zmq
+
+Socket: TypeAlias = zmq.Socket[bytes]
+
+_numbers = count()
+
+
+def open_monitor(context: zmq.Context[Socket], socket: Socket, events: int) -> Socket:
+    """Return a socket that receives these events of another socket.
+
+    Call it before that socket binds or connects, so that it misses nothing. Disable the monitor on
+    the monitored socket before closing this one.
+    """
+    # Names are not reused, because libzmq releases them some time after the socket is closed.
+    address = f"inproc://monitor-{next(_numbers)}"
+    socket.monitor(address, events)
+    monitor: Socket = context.socket(zmq.PAIR)
+    monitor.setsockopt(zmq.LINGER, 0)
+    # With a limit, the I/O thread of libzmq would block during a long step of the event loop.
+    monitor.setsockopt(zmq.RCVHWM, 0)
+    monitor.connect(address)
+    return monitor
