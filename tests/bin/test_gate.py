@@ -1,4 +1,4 @@
-"""The rules of a test run: skipped tests and failed installations."""
+"""The rules of a test run: skipped tests, tests that hang, and failed installations."""
 
 import os
 import shutil
@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from tests.support.paths import ROOT
+from tests.support.waiting import BOUND_S
 
 pytestmark = pytest.mark.processes
 
@@ -21,6 +22,20 @@ def test_missing_program():
 @pytest.mark.skipif(True, reason="mounting needs root")
 def test_allowed():
     pass
+"""
+
+HANGS = """
+import signal, threading, pytest
+
+@pytest.fixture
+def stuck(request):
+    yield
+    signal.pthread_sigmask(signal.SIG_BLOCK, request.param)
+    threading.Event().wait()
+
+@pytest.mark.parametrize("stuck", [{blocked}], indirect=True)
+def test_hangs(stuck):
+    threading.Event().wait()
 """
 
 
@@ -37,7 +52,9 @@ def run_suite(folder, files, *options):
         "-ra",
         *options,
     ]
-    return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
+    return subprocess.run(
+        command, cwd=folder, capture_output=True, text=True, check=False, timeout=BOUND_S
+    )
 
 
 def test_skips_name_the_installation_and_fail_only_in_strict_runs(tmp_path):
@@ -51,6 +68,22 @@ def test_skips_name_the_installation_and_fail_only_in_strict_runs(tmp_path):
     assert "time by folder" in lenient.stdout
     assert strict.returncode == 1
     assert "1 failed, 1 skipped, 1 error" in strict.stdout
+
+
+@pytest.mark.parametrize(
+    ("blocked", "exit_seconds", "message"),
+    [("[]", 50, "1 failed, 1 error"), ("[signal.SIGALRM]", 3, "Timeout (0:00:03)!")],
+)
+def test_a_test_fails_if_it_hangs_and_then_its_teardown(tmp_path, blocked, exit_seconds, message):
+    done = run_suite(
+        tmp_path,
+        {"test_a.py": HANGS.format(blocked=blocked)},
+        *("-p", "pytest_timeout", "-p", "tests.support.hangs", "--timeout=1"),
+        *("-o", f"faulthandler_timeout={exit_seconds}"),
+    )
+
+    assert done.returncode == 1
+    assert message in done.stdout + done.stderr
 
 
 def test_ci_fails_before_the_tests_if_an_installation_fails_three_times(tmp_path):
