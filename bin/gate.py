@@ -56,7 +56,7 @@ def main() -> int:
     options, for_pytest = parse(sys.argv[1:])
     os.chdir(ROOT)
     if options.bugs:
-        return call([sys.executable, "-I", "-m", "tests.mutation", *for_pytest]).wait()
+        return wait(call([sys.executable, "-I", "-m", "tests.mutation", *for_pytest]))
     started = time.monotonic()
     if options.fix:
         fix()
@@ -105,6 +105,8 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
     ):
         parser.add_argument(option, action="append_const", dest="flags", const=option, help=text)
     options, for_pytest = parser.parse_known_args(arguments)
+    if "--record-durations" in (options.flags or ()) and (options.mode != "all" or for_pytest):
+        parser.error("--record-durations replaces the times of all tests: use it only with --all")
     return options, [argument for argument in for_pytest if argument != "--"]
 
 
@@ -162,7 +164,7 @@ def run_pytest(options: argparse.Namespace, for_pytest: list[str]) -> list[str]:
         environment["RAFTCACHE_TEST_CASES"] = "few"  # tests/conftest.py
     # Otherwise each worker would compile all tests again in each run.
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
-    code = call([sys.executable, "-I", "-m", "pytest", *arguments], environment=environment).wait()
+    code = wait(call([sys.executable, "-I", "-m", "pytest", *arguments], environment=environment))
     if code == PYTEST_FOUND_NOTHING:
         return ["tests (none was found)"]
     return ["tests"] if code else []
@@ -178,6 +180,15 @@ def call(
     return subprocess.Popen(  # noqa: S603 - our own arguments, no shell
         arguments, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=environment
     )
+
+
+def wait(process: "subprocess.Popen[bytes]") -> int:
+    """Return the exit code of a step. After Ctrl-C, it may first stop its clusters."""
+    try:
+        return process.wait()
+    except KeyboardInterrupt:
+        process.wait()
+        raise
 
 
 def say(text: str) -> None:

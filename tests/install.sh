@@ -107,8 +107,9 @@ for part; do
     case " $PARTS " in
         *" $part "*) ;;
         *)
-            usage
-            case $part in -h | --help) exit 0 ;; *) exit 2 ;; esac
+            case $part in -h | --help) usage && exit ;; esac
+            echo "tests/install.sh: there is no part '$part'; the parts are: $PARTS" >&2
+            exit 2
             ;;
     esac
 done
