@@ -7,8 +7,8 @@ import threading
 import pytest
 
 from raftcache.client import AsyncClient, Client, RequestError
-from raftcache.client.recipes import AsyncSemaphore, Lock, Semaphore
-from tests.support.clients import serving
+from raftcache.client.recipes import AsyncLock, AsyncSemaphore, Lock, Semaphore
+from tests.support.clients import connected, serving
 from tests.support.fake_node import FakeNode, Request, refusal
 
 
@@ -102,6 +102,18 @@ def test_another_thread_may_wait_for_the_same_lock_object(store):
             thread.start()
         thread.join()
     assert len(entered) == 1
+
+
+def test_a_block_may_be_left_by_another_task(node, store):
+    """Some test runners set up a fixture in one task, and tear it down in another."""
+    with connected("async", node) as client:
+        lock = AsyncLock(client.inner, "l")
+
+        client.run(lock.__aenter__())
+        assert len(store.values) == 1
+        client.run(lock.__aexit__(None, None, None))
+
+        assert store.values == {}
 
 
 def test_a_lock_that_is_entered_in_a_block_may_outlast_it(store):

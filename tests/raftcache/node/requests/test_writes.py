@@ -97,6 +97,19 @@ def test_a_lone_node_answers_only_once_its_disk_has_it() -> None:
     assert cluster.ask(leader, "get", key=b"a")["value"] == b"2"
 
 
+def test_a_batch_takes_one_entry_and_none_if_it_only_reads() -> None:
+    cluster, leader, (follower, _) = elected()
+    before = index_of_next(cluster, leader)
+    get, incr = {"op": "get", "key": b"a"}, {"op": "incr", "key": b"a"}
+
+    written = cluster.ask(follower, "batch", ops=[incr, get, {"op": "x"}, incr])["results"]
+    read = cluster.ask(follower, "batch", ops=[get, {"op": "range", "prefix": b""}, {"op": "x"}])
+
+    assert [one.get("value") for one in written] == [1, b"1", None, 2]
+    assert [one["ok"] for one in read["results"]] == [True, True, False]
+    assert index_of_next(cluster, leader) == before + 1
+
+
 def test_concurrent_writes_share_an_entry() -> None:
     cluster, leader, _ = elected(profile=Profile(turn_us=(5_000, 5_000)))
     before = index_of_next(cluster, leader) - 1
