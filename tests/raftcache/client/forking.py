@@ -17,7 +17,7 @@ def fork_in_c() -> int:
     was waiting for it. Then this forks again.
     """
     fork = ctypes.PyDLL(None).fork
-    while True:
+    for _ in range(20):
         time.sleep(0.005)
         ready, is_ready = os.pipe()
         child = fork()
@@ -37,6 +37,7 @@ def fork_in_c() -> int:
             return child
         os.kill(child, signal.SIGKILL)
         os.waitpid(child, 0)
+    raise AssertionError("every child hung after the fork")
 
 
 def in_child(fork, work):

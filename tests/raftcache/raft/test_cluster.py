@@ -113,13 +113,12 @@ def test_connected_quorum_keeps_a_leader_under_any_one_way_cuts(cuts: int) -> No
         (one, other) not in network.cut and (other, one) not in network.cut
         for one, other in combinations(THREE, 2)
     )
-    if not connected:
-        network.tick(10 * TIMEOUT)
-        return
 
     network.tick(10 * TIMEOUT)
     leader = network.leader()
-    assert leader is not None
+    assert (leader is not None) is connected
+    if leader is None:
+        return
     term = network.servers[leader].raft.current_term
     index = network.propose(leader, b"x")
     network.tick(10 * TIMEOUT)

@@ -246,7 +246,7 @@ def test_writer_reports_when_the_disk_fills_and_frees_up(monkeypatch: pytest.Mon
     changed = threading.Semaphore(0)
     writer = WalWriter(opened(disk), changed.release)
 
-    def wait_until(done: Callable[[], bool]) -> None:
+    def notified_when(done: Callable[[], bool]) -> None:
         while not done():
             assert changed.acquire(timeout=30)
 
@@ -257,14 +257,14 @@ def test_writer_reports_when_the_disk_fills_and_frees_up(monkeypatch: pytest.Mon
             index += 1
             ticket = writer.submit(batch(entry(index, data=bytes(300)), term=1))
             writer.begin()
-            wait_until(lambda ticket=ticket: writer.persisted >= ticket)
+            notified_when(lambda ticket=ticket: writer.persisted >= ticket)
             writer.submit(batch(term=1))  # The next write updates `has_room`.
             writer.begin()
-            wait_until(lambda ticket=ticket: writer.persisted > ticket)
+            notified_when(lambda ticket=ticket: writer.persisted > ticket)
         assert writer.failure is None
 
         disk.capacity_bytes = None
-        wait_until(lambda: writer.has_room)
+        notified_when(lambda: writer.has_room)
 
     writer.close(clean=True)
     assert len(recovered_from(disk).entries) == index

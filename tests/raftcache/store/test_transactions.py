@@ -377,10 +377,8 @@ def test_each_command_keeps_or_clears_sliding_expiry(command: Command, left_ms: 
     assert isinstance(found, GetResult)
 
     at(machine, 30, Touch(b"a", found.mod_rev))
-    if left_ms in {40, 60, 70}:
-        assert ttl_of(machine, b"a") == left_ms
-        return
-    at(machine, 50)
+    if left_ms not in {40, 60, 70}:
+        at(machine, 50)
     assert ttl_of(machine, b"a") == left_ms
 
 

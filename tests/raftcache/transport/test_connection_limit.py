@@ -8,6 +8,7 @@ from zmq.utils.monitor import recv_monitor_message
 
 from raftcache.transport.client_socket import FRAMES_MAX, ClientSocket
 from raftcache.transport.socket_options import Socket
+from tests.support.waiting import wait_until
 
 from .peers import BOUND_MS
 
@@ -139,9 +140,9 @@ def _assert_served(client: Socket, listener: ClientSocket) -> None:
 
 
 def _wait_until_gone(other: Socket, listener: ClientSocket, *, left: int = 1) -> None:
-    for _ in range(10_000):
-        listener.connections.enforce()
-        if len(listener.connections.open) == left:
-            return
+    def is_gone():
         _assert_served(other, listener)
-    pytest.fail("the end of a connection was not seen")
+        listener.connections.enforce()
+        return len(listener.connections.open) == left
+
+    wait_until(is_gone, "the end of a connection is seen")

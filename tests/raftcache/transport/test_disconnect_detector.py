@@ -12,6 +12,7 @@ from raftcache.transport.peer_connection import PeerConnection
 from raftcache.transport.peer_sockets import PeerSockets
 from raftcache.transport.poller import Poller
 from raftcache.transport.socket_options import Socket
+from tests.support.waiting import wait_until
 
 from .peers import count_descriptors, endpoint_of
 
@@ -38,9 +39,13 @@ def watching(
 def wait_until_connected(peers: PeerSockets, waiter: Poller) -> None:
     """Wait until the handshake is complete."""
     connection = peers._connections["n2#1"]
-    while not connection.is_complete:
+
+    def is_complete():
         waiter.poll(1)
         connection.update()
+        return connection.is_complete
+
+    wait_until(is_complete, pause_s=0)
 
 
 def test_peer_exit_is_detected_each_time(context: zmq.Context[Socket]) -> None:
@@ -229,10 +234,7 @@ def test_removed_peer_is_no_longer_probed(context: zmq.Context[Socket]) -> None:
         assert waiter.sources == []
         assert watch.take_gone() + watch.probe_again() == []
         assert not watch.has_events({monitor})
-    left = iter(range(1_000))
-    while count_descriptors() > before + 5:
-        assert next(left, None) is not None, "sockets stay open"
-        waiter.poll(10)  # libzmq closes them on a thread of its own.
+    wait_until(lambda: count_descriptors() <= before + 5, "libzmq has closed the sockets")
     peers.close()
 
 
@@ -269,12 +271,10 @@ def test_peer_connections_follow_the_configuration(context: zmq.Context[Socket])
         peers.follow(both)
         peers.follow({"n2#1": both["n2#1"]})
         assert not peers.send("n3#1", b"nobody is there")
-    while not peers.send("n2#1", b"hello"):
-        waiter.poll(1)
+    wait_until(lambda: peers.send("n2#1", b"hello"))
     peers.follow(both)
 
     assert peers.send("n2#1", b"still connected")
-    while not peers.send("n3#1", b"hello"):
-        waiter.poll(1)
+    wait_until(lambda: peers.send("n3#1", b"hello"))
     for one in (peers, first, second):
         one.close()

@@ -7,6 +7,7 @@ import zmq
 
 from raftcache.transport.event_socket import LIVE_TOPIC, QUEUE_MESSAGES, TOPIC, Publisher
 from raftcache.transport.socket_options import Socket
+from tests.support.waiting import wait_until
 
 WAIT_MS = 20_000
 
@@ -28,8 +29,12 @@ def listen(context: zmq.Context[Socket], publisher: Publisher) -> Iterator[Calla
         listeners.append(made)
         made.subscribe(TOPIC)
         made.connect(publisher.socket.getsockopt_string(zmq.LAST_ENDPOINT))
-        while not made.poll(1):
+
+        def is_subscribed():
             publisher.publish(b"is anybody there?")
+            return made.poll(1)
+
+        wait_until(is_subscribed)
         publisher.publish(b"yes")
         while made.recv_multipart() != [TOPIC, b"yes"]:
             assert made.poll(WAIT_MS)

@@ -10,6 +10,7 @@ from raftcache.protocol.fault_rules import FaultRule
 from raftcache.transport.fault_injection import LinkFaults
 from raftcache.transport.peer_sockets import PeerSockets
 from raftcache.transport.socket_options import Socket
+from tests.support.waiting import wait_until
 
 from .peers import endpoint_of
 
@@ -44,17 +45,16 @@ def receive(peers: PeerSockets, count: int) -> list[bytes]:
 
 def send(peers: PeerSockets, peer: str, frame: bytes) -> None:
     """Send a frame as soon as there is a connection."""
-    while not peers.send(peer, frame):
-        peers.router.poll(1)
+    wait_until(lambda: peers.send(peer, frame), pause_s=0.001)
 
 
 def send_bulk(peers: PeerSockets, peer: str, frame: bytes) -> None:
-    dropped = -1
-    while dropped != peers.dropped:
+    def is_sent():
         dropped = peers.dropped
         peers.send(peer, frame, bulk=True)
-        if dropped != peers.dropped:
-            peers.router.poll(1)
+        return dropped == peers.dropped
+
+    wait_until(is_sent, pause_s=0.001)
 
 
 def test_frames_to_a_moved_peer_go_to_its_new_address(listen: Listen) -> None:
@@ -106,12 +106,13 @@ def test_frame_size_limit_is_exact(listen: Listen) -> None:
     assert receive(place, 1) == [bytes(FRAME_BYTES_MAX)]
 
     send(sender, "n2#1", bytes(FRAME_BYTES_MAX + 1))
-    found: list[bytes] = []
-    while not found:
+
+    def send_next():
         sender.send("n2#1", b"next")
         place.router.poll(1)
-        found = place.receive(10)
-    assert set(found) == {b"next"}
+        return place.receive(10)
+
+    assert set(wait_until(send_next)) == {b"next"}
 
 
 def test_delayed_frame_is_released_to_its_original_destination(listen: Listen) -> None:

@@ -11,6 +11,7 @@ from raftcache.transport.client_socket import ClientSocket
 from raftcache.transport.peer_sockets import PeerSockets
 from raftcache.transport.poller import Poller
 from raftcache.transport.socket_options import Socket
+from tests.support.waiting import wait_until
 
 WAIT_MS = 20_000
 
@@ -85,10 +86,7 @@ def test_request_is_found_after_a_send_consumed_the_edge_trigger(
     waiter.register(clients.router)
     dealer = connected(clients.router)
     dealer.send(b"first")
-    requests: list[list[bytes]] = []
-    while not requests:
-        waiter.poll(WAIT_MS)
-        requests = clients.receive(10)
+    requests = wait_until(lambda: waiter.poll(WAIT_MS) and clients.receive(10))
     for _ in range(10):
         dealer.send(b"next")
         assert waiter.poll(WAIT_MS)

@@ -132,8 +132,7 @@ def test_each_disconnect_is_reported_once(context: zmq.Context[Socket]) -> None:
         dealer.connect(f"tcp://127.0.0.1:{listener.getsockname()[1]}")
         for _ in range(3):
             listener.accept()[0].close()
-            while not connection.take_end():
-                connection.monitor.poll(10)
+            wait_until(connection.take_end)
             assert not connection.is_complete
 
 

@@ -81,8 +81,11 @@ def test_repeated_signals_do_not_interrupt_shutdown(hosts):
     """As when Ctrl-C is pressed again, or a shell passes a signal on."""
     [host] = hosts.cluster(1)
 
-    while host.process.poll() is None:
+    def has_ended():
         host.process.send_signal(signal.SIGINT)
+        return host.process.poll() is not None
+
+    wait_until(has_ended, pause_s=0)
 
     assert host.process.returncode == 0
     log = host.log.read_text()

@@ -1,7 +1,6 @@
 """Concurrent calls of the asyncio client when nodes stall or die, or the calls are cancelled."""
 
 import asyncio
-import contextlib
 from typing import Any
 
 import pytest
@@ -85,11 +84,13 @@ def test_after_a_timeout_pending_calls_finish_and_new_ones_use_a_new_connection(
 
 async def time_out(client: AsyncClient, key: str) -> None:
     """Let a call time out. On a busy host, some attempts fail to connect in time instead."""
-    while True:
-        with contextlib.suppress(Unreachable):
-            with pytest.raises(Timeout):
-                await client.set(key, "v", timeout=0.02)
-            return
+
+    async def has_timed_out():
+        with pytest.raises((Timeout, Unreachable)) as caught:
+            await client.set(key, "v", timeout=0.02)
+        return isinstance(caught.value, Timeout)
+
+    await async_wait_until(has_timed_out)
 
 
 def test_connections_kept_for_late_replies_are_limited():

@@ -24,6 +24,7 @@ from raftcache.client.requests.sessions import WINDOW, AllocatedNumbers
 from tests.support.clients import serving
 from tests.support.fake_node import FakeNode, found, leader_at, refusal
 from tests.support.node_scripts import assert_nothing_is_left, ends_with, what_is_open
+from tests.support.waiting import wait_until
 
 from .signals import Ctrl, Interruption, interruptions, on_signal
 
@@ -211,8 +212,7 @@ def test_write_without_a_number_avoids_a_connection_that_ended_while_it_was_idle
             client = warm(leader, *others, exactly_once=False)
         with client:
             [connection] = client._drivers._main.direct._transport._connections.values()
-            while not connection.has_ended():
-                connection.wait(PATIENCE_S * 1_000)
+            wait_until(connection.has_ended)
             assert client.incr("n") == 1
 
 

@@ -7,7 +7,6 @@ import inspect
 import math
 import os
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -27,7 +26,7 @@ from raftcache.client.near import background, reads
 from tests.raftcache.client.forking import fork_in_c, in_child
 from tests.support.fake_node import refusal
 from tests.support.memory_node import MemoryNode
-from tests.support.waiting import BOUND_S
+from tests.support.waiting import BOUND_S, wait_until
 
 BLOCKING = pytest.mark.parametrize(("kind", "variant"), [("sync", "namespace")])
 LONG = 600
@@ -226,13 +225,15 @@ def test_threads_never_read_an_older_state_than_before(client, writer):
     writer.txn(then=[Set("p/a", "0"), Set("p/b", "0")])
 
     def read(near):
-        last = 0
-        while last < 50:
+        seen = [0]
+
+        def has_seen_the_last_write():
             for key in ("p/a", "p/b"):
-                value = int(near.get(key))
-                assert value >= last
-                last = value
-            time.sleep(0.0005)
+                seen.append(int(near.get(key)))
+                assert seen[-1] >= seen[-2]
+            return seen[-1] == 50
+
+        wait_until(has_seen_the_last_write, pause_s=0.0005)
 
     near = near_cache(client, max_entries=2)
     with ThreadPoolExecutor() as pool:
