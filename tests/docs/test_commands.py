@@ -36,7 +36,9 @@ WITH_COMMANDS = [
     if page.name not in OWN_TEST and any(block.is_run for block in blocks(page))
 ]
 
-INSTALLED = [page for page in WITH_COMMANDS if page.name == "README.md" or scaled(1) > 1]
+INSTALLED = [
+    page for page in WITH_COMMANDS if page.name in {"README.md", "install.md"} or scaled(1) > 1
+]
 """It is the same program as in a clone, so only ``bin/test --full`` repeats all pages."""
 QUICK_START = {"README.md": pytest.mark.feature("quick start")}
 

@@ -7,7 +7,6 @@ import pytest
 from orchestrator.hosting.processes.ports import PortReservation
 from orchestrator.hosting.processes.process import processes_of_run
 from raftcache.client import Client
-from tests.support.effort import scaled
 from tests.support.paths import ROOT
 from tests.support.shell import Shell
 from tests.support.waiting import BOUND_S
@@ -76,9 +75,8 @@ def test_released_cluster_can_be_used_upgraded_and_stopped(shell):
         PortReservation("127.0.0.1", shell.remembered()["base_port"]).close()
 
 
-@pytest.mark.parametrize("release", RELEASES[: scaled(1)])
+@pytest.mark.parametrize("release", RELEASES)
 def test_released_cluster_supports_node_and_membership_commands(shell):
-    """The oldest release differs most. `bin/test --full` also tests the others."""
     succeed(
         *("kill leader", "start", "stop one-follower", "start", "restart n1"),
         *("pause leader", "resume", "partition leader followers", "heal", "isolate leader", "heal"),

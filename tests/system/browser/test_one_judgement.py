@@ -238,7 +238,7 @@ def test_status_top_page_and_report_show_the_injected_faults(watched):
         assert all(now - old for now, old in zip(observers.histories(line), before, strict=True))
 
     leader = await_agreement(observers, injector, Faults().expected())
-    for kinds in islice(episodes(rng), scaled(2)):
+    for kinds in islice(episodes(rng), scaled(4)):
         faults = Faults()
         for kind in kinds:
             step, line = faults.draw(kind, leader, rng)
