@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from raftcache.node.requests.rewrites import SUM_WEIGHT
 from raftcache.operations import (
     BATCH_OPS_MAX,
     GROUP_OPS_MAX,
@@ -21,6 +22,7 @@ from raftcache.operations import (
 )
 from raftcache.settings import LimitSettings
 from raftcache.store.context import FILLED_BYTES_MAX
+from raftcache.store.long_double import sum_bytes_max
 from raftcache.store.transactions import DELETED_MAX
 
 Fields: TypeAlias = dict[str, Any]
@@ -34,6 +36,7 @@ LARGE_KEYS: Final = 16
 _CONTAINED: Final = _LIMITS.request_bytes // _LIMITS.value_bytes - 1
 """So many of the largest values fit in a request."""
 _REWRITTEN: Final = FILLED_BYTES_MAX // _LIMITS.value_bytes
+_SUMS: Final = FILLED_BYTES_MAX // (SUM_WEIGHT * sum_bytes_max(b"1e4932"))
 _NAME: Final = "n" * 64 * 1024
 
 
@@ -65,8 +68,9 @@ _STEPS: Final = (
     _Step("delete_range", "one key", {"start": "{}", "end": "{}!"}, "1"),
     _Step("incr", "the longest number", {**_KEY, "by": INT64_MIN}),
     _Step("incr", "the largest value", _KEY, LARGEST),
-    _Step("incr_float", "a large exponent", {**_KEY, "by": "-1e4920"}),
-    _Step("incr_float", "a small exponent", {**_KEY, "by": "4e-4951"}, "1e4932"),
+    _Step("incr_float", "a large exponent", {**_KEY, "by": "-1e4920"}, most=_SUMS),
+    _Step("incr_float", "a small exponent", {**_KEY, "by": "4e-4951"}, "1e4932", _SUMS),
+    _Step("incr_float", "a short sum", {**_KEY, "by": "4e-4951"}),
     _Step("incr_float", "out of range", {**_KEY, "by": "1e39999"}),
     _Step("expire", "the largest value", {**_KEY, "ttl_ms": TTL_MS_MAX}, LARGEST),
     _Step("set_deadline", "the largest value", {**_KEY, "ttl_ms": INT64_MAX}, LARGEST),

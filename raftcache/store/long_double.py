@@ -7,7 +7,7 @@ between ``int`` and decimal text grows with the square of their length.
 
 import re
 from decimal import MAX_EMAX, MAX_PREC, MIN_EMIN, ROUND_HALF_EVEN, Context, Decimal
-from functools import cache
+from functools import cache, lru_cache
 from typing import Final, TypeAlias
 
 Number: TypeAlias = tuple[int, int]
@@ -41,8 +41,11 @@ def parse(text: bytes) -> Number | None:
 
     None: the text is no number, or one that is too large or too small for the type.
     """
-    if len(text) > TEXT_BYTES_MAX:
-        return None
+    return None if len(text) > TEXT_BYTES_MAX else _parse(text)
+
+
+@lru_cache(maxsize=64)  # A leader reads a number several times, and clients repeat theirs.
+def _parse(text: bytes) -> Number | None:
     match = _DECIMAL.fullmatch(text) or _HEXADECIMAL.fullmatch(text)
     if match is None:
         return _INFINITE if _INFINITY.fullmatch(text) else None

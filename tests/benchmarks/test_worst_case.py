@@ -12,5 +12,5 @@ def test_the_longest_iteration_and_the_elections_are_reported():
 
     results = dict(line.split(": ") for line in done.stdout.splitlines()[-3:])
     assert [*results] == ["requests", "longest iteration", "elections"]
-    assert results["requests"] == "21"
+    assert results["requests"] == "28"
     assert done.returncode == (results["elections"] != "0")

@@ -181,8 +181,8 @@ class Quota:
         size = rewrites.size_bytes
         if size > FILLED_BYTES_MAX:
             message = (
-                f"the copies and appends of this request may rewrite {size} bytes of values, and "
-                f"the limit is {FILLED_BYTES_MAX}: nothing was changed; send fewer of them at once"
+                f"the copies, appends and sums of this request count as {size} rewritten bytes, "
+                f"and the limit is {FILLED_BYTES_MAX}: nothing was changed; send fewer at once"
             )
             self._node.replies.refuse(pending, "too_large", message)
         elif size and entry.rewritten and entry.rewritten + size > ENTRY_REWRITTEN_BYTES_MAX:

@@ -1,4 +1,4 @@
-"""Estimates what copies and appends cost, which depends on the values that they will find.
+"""Estimates what copies, appends and sums cost, which depends on the values that they will find.
 
 The store does not have those yet if earlier commands of the same request, of the same entry or of
 an entry that is not applied write them. So the lengths of values are followed through these
@@ -15,7 +15,11 @@ from ...store.commands import Append, Copy, IncrFloat, Memory
 from ...store.long_double import TEXT_BYTES_MAX
 from ...store.writes import INTEGER_MIN
 
-_SHORT_NUMBER: Final = re.compile(rb"[-+.\d]{0,20}")
+SUM_WEIGHT: Final = 8
+"""How often the result of ``incr_float`` counts: it is computed, and is also part of the reply."""
+_SUM_BYTES: Final = 100
+"""After a longer sum, later requests must expect a long number under its key."""
+_SHORT_NUMBER: Final = re.compile(rb"[-+]?\d{0,20}(\.\d{0,40})?")
 
 
 @dataclass(slots=True)
@@ -72,7 +76,8 @@ class Rewrites:
         self.lengths = Lengths()
         self._store, self._earlier = store, earlier
         self._before: dict[bytes, int] = {}
-        summed: set[bytes] = set()
+        self._sums: dict[bytes, int] = {}
+        """The most length of the last sum of each key."""
         for op in _operations(command):
             if type(op) is Append:
                 self._append(op)
@@ -81,14 +86,19 @@ class Rewrites:
                 self._copy(op)
                 self.lengths.unknown.add(op.target)
             else:
-                if type(op) is IncrFloat and self._is_unknown(op.key):
-                    summed.add(op.key)
+                if type(op) is IncrFloat:
+                    self._sum(op)
                 self.lengths.add(op)
-        self.more_growth += len(summed) * TEXT_BYTES_MAX
+        self.lengths.unknown.update(key for key, size in self._sums.items() if size > _SUM_BYTES)
 
-    def _is_unknown(self, key: bytes) -> bool:
-        self._length(key)  # It examines the earlier commands.
-        return any(key in one.unknown for one in self._all)
+    def _sum(self, op: IncrFloat) -> None:
+        self._length(op.key)  # It examines the earlier commands.
+        length = max(op.length_max(self._store), self._sums.get(op.key, 0))
+        if length < TEXT_BYTES_MAX and any(op.key in one.unknown for one in self._all):
+            length = TEXT_BYTES_MAX
+            self.more_growth += length
+        self._sums[op.key] = length
+        self.size_bytes += SUM_WEIGHT * length
 
     def _append(self, op: Append) -> None:
         if op.offset is None:

@@ -15,6 +15,7 @@ from raftcache.protocol.replies import ReplyHeader, encode_reply
 from raftcache.protocol.requests import decode_request
 from raftcache.store.commands import COMMAND_VERSION, RaiseVersion, encode_commands
 from raftcache.store.machine import StateMachine
+from raftcache.store.records import memory_costs
 from tests.support.effort import thinned
 
 LIMITS = Limits(cache_bytes=2**40)
@@ -48,7 +49,7 @@ class Leader:
             reserved.append(one._entry.added)
         return min(reserved)
 
-    def write(self, *requests):
+    def write(self, *requests, unreserved=0):
         """Propose an entry for each request, then apply them all; return the last reply."""
         reserved, before, decoded = 0, self.store.data_bytes, []
         for index, fields in enumerate(requests, self.store.last_applied + 1):
@@ -56,7 +57,7 @@ class Leader:
             decoded.append(decode_request(frame, LIMITS))
             reserved += self._reserve(Pending(None, decoded[-1], frame, 0), index)
         results = [self._apply(request.command) for request in decoded]
-        assert self.store.data_bytes - before <= reserved, str(requests)[:1_000]
+        assert self.store.data_bytes - before <= reserved + unreserved, str(requests)[:1_000]
         header = ReplyHeader("n1", 1, None, self.store.store_rev)
         return msgspec.msgpack.decode(encode_reply(decoded[-1], header, results[-1]))
 
@@ -127,8 +128,10 @@ def test_an_operation_stays_within_the_reservation_after_any_others(stored, leng
     leader = Leader()
     reset = [{"op": "delete_range", "prefix": ""}]
     reset += [{"op": "set", "key": key, "value": stored} for key in "ab" if stored]
+    # A shorter value pays for its own deadline, which stays if a later write lengthens it again.
+    unreserved = memory_costs(COMMAND_VERSION).deadline_bytes if stored == "x" * 25 else 0
 
     for steps in product(STEPS, repeat=length):
         for requests in ([{"op": "batch", "ops": steps}], steps):
             leader.write({"op": "batch", "ops": reset})
-            leader.write(*requests)
+            leader.write(*requests, unreserved=unreserved)

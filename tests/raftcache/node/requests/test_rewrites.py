@@ -2,8 +2,18 @@
 
 import pytest
 
-from raftcache.node.requests.rewrites import Lengths, Rewrites
-from raftcache.store.commands import Append, Batch, Copy, Incr, RaiseVersion, Set, encode_commands
+from raftcache.node.requests.rewrites import SUM_WEIGHT, Lengths, Rewrites
+from raftcache.store.commands import (
+    Append,
+    Batch,
+    Copy,
+    Incr,
+    IncrFloat,
+    RaiseVersion,
+    Set,
+    encode_commands,
+)
+from raftcache.store.long_double import TEXT_BYTES_MAX
 from raftcache.store.machine import StateMachine
 
 NEW_KEY_BYTES = 192 + 16 + 1
@@ -38,6 +48,10 @@ def copy(key, target=b"t", *, move=False):
         ([Incr(b"n")], copy(b"n"), 20, NEW_KEY_BYTES + 20),
         ([append(b"n", 5)], copy(b"n"), 5, NEW_KEY_BYTES + 5),
         ([copy(b"k", b"n", move=True)], copy(b"n"), 10, NEW_KEY_BYTES + 10),
+        ([], IncrFloat(b"n", b"0.1"), SUM_WEIGHT * 40, 0),
+        ([], IncrFloat(b"n", b"1e4900"), SUM_WEIGHT * 4_921, 0),
+        ([Set(b"n", b"-10.5"), IncrFloat(b"n", b"1")], IncrFloat(b"n", b"1"), SUM_WEIGHT * 40, 0),
+        ([Set(b"n", b"1e9")], IncrFloat(b"n", b"1"), SUM_WEIGHT * TEXT_BYTES_MAX, TEXT_BYTES_MAX),
     ],
 )
 def test_the_estimate_follows_commands_that_are_not_applied(
@@ -58,3 +72,11 @@ def test_the_estimate_follows_commands_that_are_not_applied(
     rewrites = Rewrites(command, store, earlier)
 
     assert (rewrites.size_bytes - size_before, rewrites.more_growth) == (size, more_growth)
+
+
+def test_a_long_sum_makes_the_later_ones_of_its_key_long():
+    store, long, short = StateMachine(), IncrFloat(b"n", b"1e4900"), IncrFloat(b"n", b"1")
+    first = Rewrites(long, store, [])
+
+    assert Rewrites(Batch((long, short)), store, []).size_bytes == 2 * first.size_bytes
+    assert Rewrites(short, store, [first.lengths]).size_bytes >= first.size_bytes
