@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from raftcache.job_keys import JOBS, encode_state, job_key
 from raftcache.node.requests.rewrites import SUM_WEIGHT
 from raftcache.operations import (
     BATCH_OPS_MAX,
@@ -172,6 +173,26 @@ def _on_all_keys(size: int) -> Iterator[Case]:
         yield Case(op, "many keys", partial(stored, {"op": op}))
 
 
+def _on_jobs(size: int) -> Iterator[Case]:
+    """Yield the cases on a queue whose jobs are all exhausted, and at the end of a delay."""
+    prefix, state = "queue/" + "q" * (KEY_BYTES_MAX - 50) + "/", encode_state(1, 2).decode()
+    keys = [job_key(prefix.encode(), JOBS, job_id).decode() for job_id in range(size)]
+
+    def stored(request: Fields, send: Send) -> Fields:
+        ops = [{"op": "set", "key": key, "value": state} for key in keys]
+        for start in range(0, size, BATCH_OPS_MAX):
+            send({"op": "batch", "ops": ops[start : start + BATCH_OPS_MAX]})
+        return {**request, "prefix": prefix}
+
+    def claim(send: Send) -> Fields:
+        fields = {"token": "t" * KEY_BYTES_MAX, "max_attempts": 1, "seq": 1, **_session(send)}
+        return stored({"op": "claim_job", **fields}, send)
+
+    yield Case("claim_job", "exhausted jobs", claim)
+    yield Case("next_job", "exhausted jobs", partial(stored, {"op": "next_job"}))
+    yield Case("delete_range", "all jobs", partial(stored, {"op": "delete_range"}))
+
+
 def _without_keys(size: int) -> Iterator[Case]:
     """Yield the other cases. Changes of the members and of the leader are refused."""
     member = {"id": "n9", "peer": _NAME, "client": _NAME}
@@ -206,4 +227,4 @@ def _constant(request: Fields, _send: Send) -> Fields:
 def worst_cases(size: int = min(GROUP_OPS_MAX, DELETED_MAX)) -> list[Case]:
     """Return all cases, with at most ``size`` operations in a request, and as many keys."""
     steps = [case for step in _STEPS for case in _cases_of(step, size)]
-    return [*steps, *_on_all_keys(size), *_without_keys(size)]
+    return [*steps, *_on_all_keys(size), *_on_jobs(size), *_without_keys(size)]

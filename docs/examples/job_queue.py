@@ -18,7 +18,7 @@ IDLE_SECONDS = 1.0
 
 def work(cache: Client[str]) -> None:
     """Count the words of each job."""
-    texts = cache.queue("texts")
+    texts = cache.queue("texts", retry_delay=0.1)
     while job := texts.get(timeout=IDLE_SECONDS):
         try:
             with job:  # an exception releases the job for another attempt

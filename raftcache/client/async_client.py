@@ -23,7 +23,7 @@ from .requests import codec
 from .requests.routing import Kind
 from .requests.sessions import TTL_S, Session
 from .requests.specs import RequestSpec
-from .requests.steps import Changed, Steps
+from .requests.steps import Changed, Steps, await_steps
 from .requests.values import AnyCodec, Codec, CodecName, Seconds, StrCodec, Text, V
 from .watch import Cursor
 
@@ -174,11 +174,13 @@ class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
             self, name, timeout=timeout, delay=delay, on_risk=on_risk, identifier=identifier
         )
 
-    def queue(self, name: str, *, max_attempts: int = 5) -> "AsyncWorkQueue[V]":
+    def queue(
+        self, name: str, *, max_attempts: int = 5, retry_delay: Seconds = 0.0
+    ) -> "AsyncWorkQueue[V]":
         """Return the :class:`AsyncWorkQueue` with this name."""
         from .recipes.async_queues import AsyncWorkQueue  # noqa: PLC0415 - as above
 
-        return AsyncWorkQueue(self, name, max_attempts=max_attempts)
+        return AsyncWorkQueue(self, name, max_attempts=max_attempts, retry_delay=retry_delay)
 
     def watch(
         self,
@@ -285,18 +287,7 @@ class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
     async def _run(self, steps: Steps[T], timeout: Seconds | None = None) -> T:
         """Perform the steps of a call and return its result."""
         deadline = self._deadline_ms(timeout) / 1_000
-        try:
-            step = next(steps)
-            while True:
-                try:
-                    result = await self._perform_step(step, deadline)
-                except BaseException as error:  # noqa: BLE001 - the generator handles it
-                    step = steps.throw(error)
-                else:
-                    step = steps.send(result)
-        except StopIteration as end:
-            done: T = end.value
-            return done
+        return await await_steps(steps, lambda step: self._perform_step(step, deadline))
 
     async def _sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)

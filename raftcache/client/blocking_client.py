@@ -210,11 +210,13 @@ class Client(DerivedCommands[V], ClientBase[V], Closeable):
             self, name, timeout=timeout, delay=delay, on_risk=on_risk, identifier=identifier
         )
 
-    def queue(self, name: str, *, max_attempts: int = 5) -> "WorkQueue[V]":
+    def queue(
+        self, name: str, *, max_attempts: int = 5, retry_delay: Seconds = 0.0
+    ) -> "WorkQueue[V]":
         """Return the :class:`WorkQueue` with this name."""
         from .recipes.queues import WorkQueue  # noqa: PLC0415 - as above
 
-        return WorkQueue(self, name, max_attempts=max_attempts)
+        return WorkQueue(self, name, max_attempts=max_attempts, retry_delay=retry_delay)
 
     def watch(
         self,

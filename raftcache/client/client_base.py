@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, Generic, Literal, TypeAlias, TypedDict, TypeVar
 
 from .client_key import find_key
-from .connections.session_manager import Cleanup, SessionManager
+from .connections.session_manager import NO_CHANGE, Cleanup, SessionManager, Undo
 from .forks import RenewedAfterFork
 from .requests import specs
 from .requests.clock import left, now_ms
@@ -156,6 +156,12 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         """
         if not session.is_inherited and (current := self._session) is not None:
             self._start_cleanup(Cleanup(current, spec, current.numbers.last))
+
+    def _undo_later(self, undo: Undo) -> None:
+        """End the claim of a job in the background, at the latest when the client is closed."""
+        if (session := self._session) is not None and not self._is_closing:
+            self._sessions.undos[undo] = None
+            self._start_cleanup(Cleanup(session, NO_CHANGE, session.numbers.last, undo))
 
     def _start_cleanup(self, cleanup: Cleanup) -> None:
         raise NotImplementedError

@@ -79,6 +79,7 @@ class Keyspace:
         self._table = RecordTable(self.sessions)
         self._ordered = self._table.ordered
         self.deadlines = self._table.deadlines
+        self.jobs = self._table.jobs
         self._costs = memory_costs(1)
         self._history = History(history_changes, history_bytes)
         self.history_limits = (history_changes, history_bytes)
@@ -96,6 +97,7 @@ class Keyspace:
         """Called with keys after they were written or removed, or got another deadline."""
         self.get = self._table.get
         self.count_evictable = self._table.count_evictable
+        self.has = self._table.packed.__contains__
 
     def __len__(self) -> int:
         """Return the number of keys."""

@@ -16,7 +16,7 @@ from typing import Any, Final
 from ..errors import RaftCacheError
 from ..operations import PINNED_SUFFIX
 from ..progress import with_progress
-from . import edits, reads, session_commands, transactions, writes
+from . import edits, jobs, reads, session_commands, transactions, writes
 from .commands import (
     COMMAND_VERSION,
     READS,
@@ -314,6 +314,7 @@ class StateMachine:
         return self._keyspace.free(keys_max)
 
     def _advance(self, index: int) -> None:
+        jobs.end_entry(self._keyspace)
         self.last_applied = index
         self._keyspace.changed_keys.trim()
         self._keyspace.deadlines.compact()
@@ -375,6 +376,7 @@ _HANDLERS: Final[Mapping[type, Handler]] = {
     **reads.HANDLERS,
     **writes.HANDLERS,
     **edits.HANDLERS,
+    **jobs.HANDLERS,
     **transactions.HANDLERS,
     **session_commands.HANDLERS,
     RaiseVersion: _raise_version,

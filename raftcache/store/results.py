@@ -148,6 +148,28 @@ class MarkResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=19)
     mark: int
 
 
+class ClaimResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=20):
+    """The ID of the job that was claimed; None: there is none. ``more``: other jobs are free.
+
+    ``create_rev`` is that of the claim. ``abandoned``: the previous attempt ended without a
+    release, and no delay has followed it.
+    """
+
+    more: bool
+    job: int | None = None
+    attempt: int = 0
+    create_rev: int = 0
+    abandoned: bool = False
+
+
+class NextJobResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=21):
+    """In how many milliseconds a job is free; None: none waits. ``time_ms`` is the cluster time."""
+
+    wait_ms: int | None
+    time_ms: int
+    at_rev: int
+
+
 class Failure(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=6):
     """The operation was refused and has changed nothing.
 
@@ -208,6 +230,8 @@ SingleResult: TypeAlias = (
     | DeadlineResult
     | StatResult
     | MarkResult
+    | ClaimResult
+    | NextJobResult
     | TxnResult
     | SessionResult
     | ReplyNotKept

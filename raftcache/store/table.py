@@ -12,6 +12,7 @@ from ..operations import PINNED_SUFFIX
 from .commands import Set, SetExpiring
 from .containers import BUCKET_MASK, SHARED, OrderedKeys, ShardedDict
 from .deadlines import DeadlineIndex
+from .job_index import JobIndex
 from .packed import (
     COPIED_BYTES_MAX,
     HEADER_BYTES,
@@ -54,6 +55,7 @@ class RecordTable:
         self.packed: ShardedDict[Packed] = ShardedDict()
         self.ordered = OrderedKeys()
         self.deadlines = DeadlineIndex(self.packed)
+        self.jobs = JobIndex(self.packed)
         self.digest_sum = 0
         self.payload_bytes = 0
         self._timed_payload_bytes = 0
@@ -158,7 +160,7 @@ class RecordTable:
                 if length > HEADER_BYTES:
                     self._count_bound(key, unpack(before), -1)
                 elif not entry_ms and key.endswith(PINNED_SUFFIX):
-                    self._count_pinned(size, -1)
+                    self._count_pinned(key, size, before)
                 if entry_ms:
                     timed_payload -= size
                     if deadline_ms < entry_ms:
@@ -174,7 +176,7 @@ class RecordTable:
                     entries.append((deadline_ms, key))
                     entry_ms, run = deadline_ms, open_run
             elif key.endswith(PINNED_SUFFIX):
-                self._count_pinned(added, 1)
+                self._count_pinned(key, added)
             version += 1
             digest = fields_digest(key, value, rev, create_rev, version, deadline_ms)
             digest_sum += digest
@@ -220,13 +222,15 @@ class RecordTable:
         self.ordered.append_sorted(keys)
         self.packed.put_all(keys, packed)
         self.deadlines.add_all([(r.deadline_ms, key) for key, r in pairs if r.deadline_ms])
+        self.jobs.update()
 
     def free(self, keys_max: int) -> bool:
         """Free about so many keys of a table that is no longer used; True: all are freed."""
         records_gone = self.packed.free(keys_max)
         deadlines_gone = self.deadlines.free(keys_max)
+        jobs_gone = self.jobs.free(keys_max)
         self.ordered.drop_greatest(keys_max)
-        return records_gone and deadlines_gone and not len(self.ordered)
+        return records_gone and deadlines_gone and jobs_gone and not len(self.ordered)
 
     def _add(self, key: bytes, record: Record, digest: int | None = None) -> int:
         """Add a record to the totals; return its digest."""
@@ -240,7 +244,7 @@ class RecordTable:
         if record.session:
             self._count_bound(key, record, 1)
         elif not record.deadline_ms and key.endswith(PINNED_SUFFIX):
-            self._count_pinned(size, 1)
+            self._count_pinned(key, size)
         return digest
 
     def _subtract(self, key: bytes, packed: Packed) -> tuple[int, int, int]:
@@ -254,10 +258,13 @@ class RecordTable:
         if length > HEADER_BYTES:
             self._count_bound(key, unpack(packed), -1)
         elif not entry_ms and key.endswith(PINNED_SUFFIX):
-            self._count_pinned(size, -1)
+            self._count_pinned(key, size, packed)
         return size, entry_ms, run
 
-    def _count_pinned(self, size: int, sign: int) -> None:
+    def _count_pinned(self, key: bytes, size: int, removed: Packed | None = None) -> None:
+        """Count a pinned key that is added, or whose record is ``removed``."""
+        sign = 1 if removed is None else -1
+        self.jobs.changed.setdefault(key, removed)
         self._pinned_count += sign
         self._pinned_payload += sign * size
 
@@ -265,6 +272,7 @@ class RecordTable:
         """Bind a key to the session of its record (1), or unbind it (-1), if there is one."""
         if record.session:
             (self._sessions.bind if sign > 0 else self._sessions.unbind)(record.session, key)
+            self.jobs.changed.setdefault(key, None)
             timed = bool(record.deadline_ms)
             self._bound_counts[timed] += sign
             self._bound_payloads[timed] += sign * (len(key) + len(record.value))

@@ -87,6 +87,8 @@ def in_batch(row):
 
 PROTOCOL_ONLY = {"set_deadline", "mark", "stat", "group"}
 """The Redis gateway sends these itself."""
+OF_QUEUES = {"claim_job", "next_job"}
+"""Work queues send these. Histories have no jobs: the chaos scenario of queues judges them."""
 NOT_IN_CLIENT_BATCHES = {"range", "delete_range", *PROTOCOL_ONLY}
 LAYERS = [
     Layer("raftcache/protocol/operations.py", of_store, lambda row: row.request in BUILDERS),
@@ -108,7 +110,7 @@ LAYERS = [
         "raftcache/client/commands.py",
         of_clients,
         lambda row: hasattr(client.Client, row.name) and hasattr(client.AsyncClient, row.name),
-        PROTOCOL_ONLY,
+        PROTOCOL_ONLY | OF_QUEUES,
     ),
     Layer(
         "raftcache/client/pipeline.py",
@@ -134,6 +136,7 @@ LAYERS = [
         "orchestrator/verification/checker/history.py",
         lambda row: row.writes and row.role == "write",
         lambda row: row.name in get_args(get_type_hints(history.Operation)["op"]),
+        OF_QUEUES,
     ),
     Layer(
         "docs/protocol.md",

@@ -4,6 +4,7 @@ import time
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import Profile
+from raftcache.store.commands import COMMAND_VERSION
 
 from .fake_node import FakeNode
 
@@ -12,21 +13,29 @@ _REQUEST_US = 50
 
 
 class MemoryNode(FakeNode):
-    """A node that starts in milliseconds. ``settings`` are those of a simulation profile."""
+    """A node that starts in milliseconds. ``settings`` are those of a simulation profile.
+
+    The cluster stays at this ``version`` of commands until :meth:`upgrade`.
+    """
 
     _idle_ms = 20
 
-    def __init__(self, **settings):
+    def __init__(self, version=COMMAND_VERSION, **settings):
         profile = Profile(
             nodes=1, durability="memory", sleeps_when_idle=True, **_AT_ONCE, **settings
         )
         self._cluster = SimulatedCluster(1, profile)
         self._cluster.checks.enabled = False
-        self._name = self._cluster.up().elect()
+        self._versions = self._cluster.up().process("n1").server.maintenance.versions
+        self._versions._known_to_all = lambda: version
+        self._name = self._cluster.elect()
         self._zero_us = time.monotonic_ns() // 1_000 - self._cluster.scheduler.now_us
         self.edit = lambda _request, reply: reply
         """Returns the reply to send for a request that the server has executed."""
         super().__init__(MemoryNode._serve)
+
+    def upgrade(self):
+        del self._versions._known_to_all
 
     def _serve(self, request):
         envelope = self._envelope

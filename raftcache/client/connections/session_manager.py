@@ -5,9 +5,10 @@ locks, and :mod:`.async_session` adds tasks.
 """
 
 import sys
+from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext, suppress
 from itertools import accumulate, chain
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 import msgspec
 
@@ -25,16 +26,25 @@ from ...errors import (
 from ..requests import codec
 from ..requests.clock import now_ms
 from ..requests.codec import Fields
+from ..requests.records import Delete
 from ..requests.routing import Call, Kind
 from ..requests.sessions import WINDOW, AllocatedNumbers, BoundKey, OpenBackoff, Session, State
 from ..requests.specs import OPERATIONS_MAX, RequestSpec, Results
+from ..requests.steps import REQUESTS, Steps, Within, await_steps
 from .transport import Transport
 
 _CLOSE_MS: Final = 500
 """How long a client that is closed waits for the cluster to end its session."""
+_UNDO_MS: Final = 2_000
+"""How long it tries to give back jobs before that."""
 _RENEW_AGAIN_S: Final = 0.05
 _NUMBER_AGAIN_S: Final = 0.005
 _has_gil: Final = getattr(sys, "_is_gil_enabled", lambda: True)
+
+Undo: TypeAlias = Callable[[], Steps[None]]
+"""Returns the requests that end the claim of a job. They are safe to repeat, in any session."""
+NO_CHANGE: Final = REQUESTS.batch([Delete(b"\0", if_mod_rev=0)])
+"""A write without an effect. After it, a read sees the writes that were sent before."""
 
 
 class Numbered(msgspec.Struct, frozen=True):
@@ -52,6 +62,8 @@ class Cleanup(msgspec.Struct, frozen=True):
     spec: RequestSpec[Results]
     last_number: int
     """The last sequence number that a write of these keys can have."""
+    then: Undo | None = None
+    """Follows the batch, when no such write can take effect any more."""
 
 
 class SessionManager:
@@ -65,6 +77,8 @@ class SessionManager:
         self._ttl_ms = ttl_ms
         self.exactly_once = exactly_once
         self._backoff = OpenBackoff()
+        self.undos: dict[Undo, None] = {}
+        """What must be done before the session is closed, which would count as a failed attempt."""
 
     async def send(
         self,
@@ -134,6 +148,24 @@ class SessionManager:
         self, transport: Transport, cleanups: list[Cleanup], deadline_ms: float
     ) -> list[Cleanup]:
         """Try once to delete keys, with one batch; return the cleanups that must be repeated."""
+        again = await self._delete_all(transport, cleanups, deadline_ms)
+
+        async def perform(step: Within | RequestSpec[Any]) -> Any:
+            spec = step.spec if isinstance(step, Within) else step
+            return spec.read(await self.send(transport, spec, deadline_ms))
+
+        for one in cleanups:
+            if one.then is not None and one not in again and not one.session.is_inherited:
+                try:
+                    await await_steps(one.then(), perform)
+                    self.undos.pop(one.then, None)
+                except RequestError:
+                    again.append(one)
+        return again
+
+    async def _delete_all(
+        self, transport: Transport, cleanups: list[Cleanup], deadline_ms: float
+    ) -> list[Cleanup]:
         due = [one for one in cleanups if one.session.state(now_ms()) is not State.LOST]
         if not due:
             return []
@@ -155,6 +187,10 @@ class SessionManager:
 
     async def close(self, transport: Transport) -> None:
         """End the session at the cluster, which releases its locks at once."""
+        if self.undos and (alive := self._alive()):
+            cleanups = [Cleanup(alive, NO_CHANGE, 0, undo) for undo in [*self.undos]]
+            with suppress(ValueError):  # the session has ended, and no other is opened
+                await self.clean_up_all(transport, cleanups, now_ms() + _UNDO_MS)
         session, self.current = self.current, None
         if session is not None and not session.ended:
             session.ended = True

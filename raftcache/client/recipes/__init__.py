@@ -3,8 +3,8 @@
     from raftcache.client.recipes import Lock, Election, Semaphore, WorkQueue, cached
     from raftcache.client.recipes import AsyncLock, AsyncElection, AsyncSemaphore, async_cached
 
-``lease_queue``, ``job_store`` and ``caching`` implement each recipe once, as steps that both
-clients can run.
+``lease_queue``, ``job_store``, ``job_claims`` and ``caching`` implement each recipe once, as steps
+that both clients can run.
 """
 
 from typing import TYPE_CHECKING, Any

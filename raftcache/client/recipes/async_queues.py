@@ -1,6 +1,7 @@
 """Work queues for the asyncio client."""
 
 from collections.abc import AsyncIterator, Iterable, Sequence
+from functools import partial
 from types import TracebackType
 from typing import Self, cast, overload
 
@@ -8,8 +9,9 @@ from ..async_client import AsyncClient
 from ..public_names import public
 from ..requests.records import Operation, TxnResult
 from ..requests.values import Seconds, Text, V
-from .job_store import QueueStats, Undo
-from .queue_base import FailedJob, JobBase, WorkQueueBase
+from .job_claims import Undos
+from .job_store import QueueStats
+from .queue_base import FailedJob, JobBase, Take, WorkQueueBase
 
 
 @public
@@ -20,11 +22,13 @@ class AsyncJob(JobBase[V]):
         self, then: Sequence[Operation] = (), *, timeout: Seconds | None = None
     ) -> TxnResult:
         """Remove the job from the queue, in one transaction with the operations in ``then``."""
-        return cast("TxnResult", await self._run(self._ack(then), timeout))
+        return cast("TxnResult", await self._run_ack(then, timeout))
 
-    async def release(self, *, timeout: Seconds | None = None) -> None:
+    async def release(
+        self, *, delay: Seconds | None = None, timeout: Seconds | None = None
+    ) -> None:
         """Return the job to its place in the queue, or set it aside after its last attempt."""
-        await self._run(self._release(), timeout)
+        await self._run(self._release(delay, None, timeout))
 
     async def __aenter__(self) -> Self:
         """Return the job."""
@@ -37,7 +41,7 @@ class AsyncJob(JobBase[V]):
         traceback: TracebackType | None,
     ) -> None:
         """Acknowledge or release the job, unless the block has done so."""
-        await self._run(self._leave_block(has_failed=kind is not None))
+        await self._run(self._leave_block(error))
 
 
 class AsyncWorkQueue(WorkQueueBase[V]):
@@ -50,18 +54,27 @@ class AsyncWorkQueue(WorkQueueBase[V]):
     Both kinds of clients can share a queue.
     """
 
-    def __init__(self, client: AsyncClient[V], name: str, *, max_attempts: int = 5) -> None:
-        super().__init__(client, name, max_attempts)
+    def __init__(
+        self,
+        client: AsyncClient[V],
+        name: str,
+        *,
+        max_attempts: int = 5,
+        retry_delay: Seconds = 0.0,
+    ) -> None:
+        super().__init__(client, name, max_attempts, retry_delay)
 
-    async def put(self, value: V | Text, *, timeout: Seconds | None = None) -> int:
+    async def put(
+        self, value: V | Text, *, delay: Seconds = 0.0, timeout: Seconds | None = None
+    ) -> int:
         """Add a job at the end of the queue, and return its ID."""
-        return (await self.put_many([value], timeout=timeout))[0]
+        return (await self.put_many([value], delay=delay, timeout=timeout))[0]
 
     async def put_many(
-        self, values: Iterable[V | Text], *, timeout: Seconds | None = None
+        self, values: Iterable[V | Text], *, delay: Seconds = 0.0, timeout: Seconds | None = None
     ) -> list[int]:
         """Add any number of jobs in order, and return their IDs."""
-        return cast("list[int]", await self._run(self._put(values, timeout)))
+        return cast("list[int]", await self._run(self._put(values, delay, timeout)))
 
     @overload
     async def get(self, timeout: None = None) -> AsyncJob[V]: ...
@@ -69,18 +82,21 @@ class AsyncWorkQueue(WorkQueueBase[V]):
     async def get(self, timeout: Seconds) -> AsyncJob[V] | None: ...
     async def get(self, timeout: Seconds | None = None) -> AsyncJob[V] | None:
         """Wait for the first job that no worker has, and claim it. None: the timeout passed."""
-        undo: Undo = []
+        return await self._get(partial(self._take, timeout))
+
+    async def _get(self, take: Take) -> AsyncJob[V] | None:
+        undos: Undos = []
         try:
-            claim = await self._run(self._take(timeout, undo))
-            return None if claim is None else AsyncJob(self, claim)
+            return self._deliver(AsyncJob, await self._run(take(undos)), undos)
         except BaseException:
-            self._abandon(undo)
+            self._claims.abandon(undos)
             raise
 
     async def __aiter__(self) -> AsyncIterator[AsyncJob[V]]:
-        """Claim and yield one job after the other, forever."""
+        """Claim and yield one job after the other, forever. An outage is logged, not raised."""
         while True:
-            yield await self.get()
+            if job := await self._get(self._take_despite_outages):
+                yield job
 
     async def stats(self, *, timeout: Seconds | None = None) -> QueueStats:
         """Return how many jobs are waiting, claimed and set aside."""
@@ -90,7 +106,7 @@ class AsyncWorkQueue(WorkQueueBase[V]):
         self, limit: int = 1_000, *, timeout: Seconds | None = None
     ) -> list[FailedJob[V]]:
         """Return the first ``limit`` jobs that are set aside, in order."""
-        return cast("list[FailedJob[V]]", await self._run(self._failed(limit), timeout))
+        return cast("list[FailedJob[V]]", await self._run(self._failed(limit, timeout), timeout))
 
     async def retry(self, job_id: int, *, timeout: Seconds | None = None) -> bool:
         """Return a job that is set aside to its place, with new attempts. False: there is none."""
@@ -99,3 +115,7 @@ class AsyncWorkQueue(WorkQueueBase[V]):
     async def discard(self, job_id: int, *, timeout: Seconds | None = None) -> bool:
         """Delete a job that is set aside. False: there is none."""
         return cast("bool", await self._run(self._store.discard(job_id), timeout))
+
+    async def clear(self, *, timeout: Seconds | None = None) -> int:
+        """Delete all jobs, also claimed and failed ones, and return how many there were."""
+        return cast("int", await self._run(self._store.clear(self._seconds(timeout))))

@@ -53,7 +53,7 @@ _decoder = msgspec.msgpack.Decoder()
 
 _HEADER = frozenset({"ok", "id", "node", "term", "leader", "store_rev", "error", "message"})
 _UNKNOWN_OP: Final = re.compile(
-    "unknown `op` (`(?:incr_float|append|copy|set_deadline|mark|stat|group)`)"
+    "unknown `op` (`(?:incr_float|append|copy|set_deadline|mark|stat|group|claim_job|next_job)`)"
 )
 """How a node of an earlier release refuses the operations that it lacks."""
 

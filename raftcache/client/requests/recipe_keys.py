@@ -8,7 +8,7 @@ from .values import Codec
 _PATTERN: Final = re.compile(
     rb"(?:lock|semaphore|election)/[^/]*/(?:[^/]*/)?[0-9a-f]+-[0-9a-f]+\Z"
     rb"|lock-held/"
-    rb"|queue/[^/]*/(?:[^/]*/)?(?:last~pinned\Z|(?:data|state/jobs|state/claims)/[0-9]{19})"
+    rb"|queue/[^/]*/(?:[^/]*/)?(?:last~pinned\Z|(?:data|errors|state/jobs|state/claims)/[0-9]{19})"
     rb"|cached/[^/]+/[0-9a-f]{16}/"
 )
 """It may follow the prefix of any namespace."""

@@ -6,6 +6,7 @@ Both clients use this module and differ only in how they send the requests.
 import math
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from operator import itemgetter
 from typing import Any, Final, Generic, TypeAlias, TypeVar, get_args
 
@@ -57,6 +58,24 @@ class RequestSpec(msgspec.Struct, Generic[T], frozen=True, gc=False):
     def any_node(self) -> bool:
         """Whether any node can answer as well as the leader."""
         return self.fields.get("read") == "local" or self.op == "watch"
+
+
+class ClaimReply(msgspec.Struct, frozen=True):
+    """The reply to ``claim_job`` (docs/protocol.md)."""
+
+    more: bool
+    job: int | None = None
+    attempt: int = 0
+    create_rev: int = 0
+    abandoned: bool = False
+
+
+class NextJobReply(msgspec.Struct, frozen=True):
+    """The reply to ``next_job``."""
+
+    wait_ms: int | None
+    time_ms: int
+    at_rev: int
 
 
 class RequestBuilder(Generic[V]):
@@ -164,6 +183,17 @@ class RequestBuilder(Generic[V]):
             return None
         last, at_rev = before.items[-1].key, before.at_rev if snapshot else None
         return self.page(prefix, after=last, at_rev=at_rev, **options)
+
+    def claim_job(self, prefix: bytes, token: bytes, max_attempts: int) -> RequestSpec[ClaimReply]:
+        """Build a ``claim_job``."""
+        fields = {"prefix": prefix, "token": token, "max_attempts": max_attempts}
+        read = partial(msgspec.convert, type=ClaimReply)
+        return RequestSpec("claim_job", fields, Kind.MUTATION, read)
+
+    def next_job(self, prefix: bytes) -> RequestSpec[NextJobReply]:
+        """Build a ``next_job``."""
+        read = partial(msgspec.convert, type=NextJobReply)
+        return RequestSpec("next_job", {"prefix": prefix}, Kind.READ, read)
 
     def _all_fields(self, operations: Sequence[Operation]) -> list[Fields]:
         return [operation.fields(self.codec) for operation in operations]

@@ -10,7 +10,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 import msgspec
 
-from ...errors import Compacted, Undecodable
+from ...errors import Compacted, OutcomeUnknown, Undecodable
 from .specs import RequestBuilder, RequestSpec
 from .values import BYTES
 
@@ -103,6 +103,32 @@ def run_steps(steps: Steps[T], perform: Callable[[Any], object]) -> T:
     except StopIteration as end:
         done: T = end.value
         return done
+
+
+async def await_steps(steps: Steps[T], perform: Callable[[Any], Awaitable[object]]) -> T:
+    """Like :func:`run_steps`, with a coroutine function."""
+    try:
+        step = next(steps)
+        while True:
+            try:
+                result = await perform(step)
+            except BaseException as error:  # noqa: BLE001 - the generator handles it
+                step = steps.throw(error)
+            else:
+                step = steps.send(result)
+    except StopIteration as end:
+        done: T = end.value
+        return done
+
+
+def unless_dropped(write: Step) -> Steps[Any]:
+    """Return the result of a write, or None if it took effect and its reply was not saved."""
+    try:
+        return (yield write)
+    except OutcomeUnknown as error:
+        if error.applied != "yes":
+            raise
+        return None
 
 
 def first_change(step: Changed) -> Steps[str | None]:

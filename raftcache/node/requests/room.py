@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from ...progress import with_progress
 from ...store.commands import (
+    ClaimJob,
     Copy,
     Delete,
     DeleteRange,
@@ -85,6 +86,8 @@ def _storing_parts(command: Any) -> Iterator[Any]:
 
 
 def _is_lock(op: Any) -> bool:
+    if type(op) is ClaimJob:
+        return True
     if type(op) is SetFully:
         return op.session is not None and len(op.value) <= LOCK_VALUE_BYTES_MAX
     return type(op) is Fenced and type(op.op) is Set and op.op.value == op.key

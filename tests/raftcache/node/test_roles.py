@@ -13,9 +13,9 @@ from raftcache.protocol.senders import AuthenticatedClient
 from tests.support.protocol_page import examples
 from tests.support.simulated_nodes import elected
 
-READING = {"get", "stat", "range", "watch", "ping", "status", "members", "hash"}
+READING = {"get", "stat", "range", "next_job", "watch", "ping", "status", "members", "hash"}
 WRITING = {"set", "delete", "delete_range", "incr", "expire", "batch", "txn", "group"}
-WRITING |= {"incr_float", "append", "copy", "set_deadline", "mark"}
+WRITING |= {"incr_float", "append", "copy", "set_deadline", "mark", "claim_job"}
 SESSIONS = {"session_open", "session_keepalive", "session_close"}
 ALLOWED = {
     None: set(),

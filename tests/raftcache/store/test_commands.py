@@ -7,6 +7,7 @@ from raftcache.store.commands import (
     Append,
     Batch,
     CheckDigest,
+    ClaimJob,
     Command,
     Compact,
     Compare,
@@ -128,6 +129,12 @@ def test_version_3_encoding_matches_golden_bytes(command: Command, golden: str) 
         (5, Mark(b"k"), "9222c4016b"),
         (5, Group((), (Get(b"k"),)), "93239091" + "9204c4016b"),
         (5, Txn((), (), (DeleteUnbound(b"a", None),)), "9415909091" + "9324c40161c0"),
+        (6, ClaimJob(b"q", b"t", 5, 7), "9525c40171c401740507"),
+        (
+            6,
+            IdempotentCommand(7, 1, 0, 2, ClaimJob(b"q", b"t", 5, 7)),
+            "9610070100029525c40171c401740507",
+        ),
     ],
 )
 def test_later_versions_match_golden_bytes(version: int, command: Command, golden: str) -> None:

@@ -98,7 +98,7 @@ def test_a_slice_of_another_snapshot_is_noticed() -> None:
     assert changed >= 5
 
 
-@pytest.mark.parametrize("begin", ["920006", "97000603050002a0", "9400cd0100c0c3"])
+@pytest.mark.parametrize("begin", ["92007f", "97007f03050002a0", "9400cd0100c0c3"])
 def test_unknown_version_is_distinguished_from_corruption(begin: str) -> None:
     error = restore_or_refuse([bytes.fromhex(begin)])
 

@@ -28,6 +28,11 @@ MARKS_MAX: Final = 10_000
 UNIX_TIME: Final = 2**63
 NUMBERS: Final = range(-(2**63), 2**63)
 _NUMBER: Final = re.compile(rb"0|-?[1-9][0-9]*")
+JOBS_EXAMINED: Final = 20
+_JOB_DATA: Final = re.compile(rb"(.*queue/.*/)data/([0-9]{19})~pinned")
+_JOB_REST: Final = (b"errors/%b~pinned", b"state/claims/%b")
+_SPACES: Final = b" \t\n\r"
+"""The digits of the end of a job's delay, which follows its attempts."""
 _SIGNS: Final[dict[str, Callable[[Any, Any], bool]]] = {"=": eq, "!=": ne, "<": lt, ">": gt}
 
 Event = tuple[str, int, bytes, bytes | None, bytes | None]
@@ -79,6 +84,7 @@ class ModelStore:
         """All changes since the start, in order."""
         self.marks: dict[bytes, int] = {}
         self._last_mark = 0
+        self._version = 1
         self._limits = Sessions().limits
         self._last_id = 0
         self._floor_ms = 0
@@ -91,9 +97,10 @@ class ModelStore:
         revision is open."""
         self._handlers: dict[type, Callable[[Any], None]] = {
             **dict.fromkeys(
-                (c.Get, c.Range, c.Stat, c.RaiseVersion, c.CheckDigest, c.Compact, c.ResizeHistory),
-                lambda _: None,
+                (c.Get, c.Range, c.Stat, c.CheckDigest, c.Compact, c.ResizeHistory), lambda _: None
             ),
+            c.RaiseVersion: self._raise_version,
+            c.ClaimJob: self._claim_job,
             **dict.fromkeys((c.Set, c.SetExpiring, c.SetFully, c.SetKeepingTtl), self._set),
             **dict.fromkeys((c.Incr, c.IncrExpiring, c.IncrStrictly), self._incr),
             c.IncrFloat: self._incr_float,
@@ -152,6 +159,7 @@ class ModelStore:
                 self._floor_ms = self.time_ms
             return
         stamp_ms, commands = c.decode_entry(entry.data)
+        first_event = len(self.events)
         if stamp_ms is not None:
             self.time_ms = stamp_ms
             self._expire_due()
@@ -160,6 +168,49 @@ class ModelStore:
             _check_not_evicted(command, going)
             self._deletable = DELETED_MAX
             self._try(command)
+        if self._version >= c.ClaimJob.since:
+            self._remove_rest_of_jobs({event[2] for event in self.events[first_event:]})
+
+    def _raise_version(self, command: c.RaiseVersion) -> None:
+        self._version = max(self._version, command.version)
+
+    def _remove_rest_of_jobs(self, changed: set[bytes]) -> None:
+        """Remove the errors and claims of the jobs whose data is gone."""
+        gone = filter(None, map(_JOB_DATA.fullmatch, changed - self.keys.keys()))
+        rest = {job[1] + form % job[2] for job in gone for form in _JOB_REST}
+        for key in sorted(rest & self.keys.keys()):
+            self._remove(key)
+
+    def _claim_job(self, command: c.ClaimJob) -> None:
+        if not self._may_bind(command.session, b""):
+            raise RefusedError
+        free = sorted(self._free_jobs(command.prefix))
+        ready = [job for due_ms, job in free if due_ms == 0][:JOBS_EXAMINED]
+        ended = [job for due_ms, job in free if 0 < due_ms <= self.time_ms][:JOBS_EXAMINED]
+        is_claimed = False
+        with self._one_revision():
+            for position, job in enumerate(sorted(ready + ended)):
+                key = command.prefix + b"state/jobs/%b~pinned" % job
+                state = self.keys[key].value
+                has_data = command.prefix + b"data/%b~pinned" % job in self.keys
+                if is_claimed or position >= JOBS_EXAMINED:
+                    if job in ended:
+                        self._put(key, state[:6] + b"\t".rjust(22), 0)
+                elif int(state) >= command.max_attempts or not has_data:
+                    self._remove(key)
+                else:
+                    is_claimed, claim = True, command.prefix + b"state/claims/" + job
+                    self._put(key, (b"%06d" % (int(state) + 1)).ljust(len(state)), 0)
+                    self._put(claim, command.token, 0, 0, command.session)
+
+    def _free_jobs(self, queue: bytes) -> Iterator[tuple[int, bytes]]:
+        """Yield the end of the delay, or 0, and the ID of each job without a claim."""
+        for key, record in self.keys.items():
+            if job := re.fullmatch(re.escape(queue) + rb"state/jobs/([0-9]{19})~pinned", key):
+                digits = "".join(str(_SPACES.index(space)) for space in record.value[6:])
+                due_ms = int(digits or "0", 4)
+                if queue + b"state/claims/" + job[1] not in self.keys:
+                    yield due_ms if due_ms > 1 else 0, job[1]
 
     def _session_states(self) -> Iterator[tuple[int, tuple[Any, ...]]]:
         for number, state in self.sessions.items():

@@ -22,54 +22,27 @@ from raftcache.client import (
     Undecodable,
     Unsupported,
 )
-from raftcache.client.recipes import AsyncWorkQueue, QueueStats, WorkQueue, job_store
+from raftcache.client.recipes import AsyncWorkQueue, QueueStats, WorkQueue, job_search
 from raftcache.client.requests.steps import Changed, Within
+from raftcache.store.commands import COMMAND_VERSION
 from tests.support.clients import Blocking
 from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S
 
+from .queue_worker import Worker
 
-class Worker:
-    """A client of either kind with a queue, whose methods block."""
-
-    def __init__(self, client, name="mail", max_attempts=3):
-        self.cache, self.loop = client, client.loop
-        self.queue = client.recipe("WorkQueue", name, max_attempts=max_attempts)
-
-    def close(self):
-        self.cache.wrap(self.cache._root).close()
-
-    def get(self, timeout=0):
-        job = self.queue.get(timeout)
-        return job and Blocking(job, self.loop)
-
-    def drain(self):
-        values = []
-        while job := self.get():
-            values.append(job.value)
-            job.ack()
-        return values
-
-    def spy(self, on_step):
-        """Call a function after each step of the client, which may raise an error."""
-        perform = self.cache.inner._perform_step
-
-        def blocking(step, deadline):
-            result = perform(step, deadline)
-            on_step(step, result)
-            return result
-
-        async def awaiting(step, deadline):
-            result = await perform(step, deadline)
-            on_step(step, result)
-            return result
-
-        self.cache.inner._perform_step = blocking if self.loop is None else awaiting
+both_versions = pytest.mark.parametrize("version", [5, COMMAND_VERSION])
+not_upgraded = pytest.mark.parametrize("version", [5])
 
 
 @pytest.fixture
-def node(request):
-    with MemoryNode(**getattr(request, "param", {})) as made:
+def version():
+    return COMMAND_VERSION
+
+
+@pytest.fixture
+def node(request, version):
+    with MemoryNode(version, **getattr(request, "param", {})) as made:
         yield made
 
 
@@ -90,6 +63,7 @@ def other(node, variant):
         yield client.namespace("" if variant == "plain" else "shop/").queue("mail", max_attempts=99)
 
 
+@both_versions
 def test_jobs_are_taken_in_order_and_leave_only_the_counter(start):
     worker = start()
     ids = [worker.queue.put({"to": "ada"}), *worker.queue.put_many(range(11))]
@@ -142,7 +116,7 @@ def test_worker_that_lost_its_claim_changes_nothing(start):
     first, second = start(), start()
     first.queue.put("job")
     lost = first.get()
-    first.cache.delete(lost.fence.key)  # as the end of its session does
+    first.cache.wrap(first.cache._root).delete(lost.fence.key)  # as the end of its session does
     job = second.get()
 
     with pytest.raises(Fenced, match="no longer claimed"):
@@ -171,6 +145,7 @@ def test_block_acknowledges_its_job_or_releases_it_after_an_exception(start):
 
 
 @pytest.mark.parametrize("failure", ["release", "close"])
+@both_versions
 def test_job_is_set_aside_after_exactly_max_attempts(start, failure):
     observer = start()
     observer.queue.put_many(["bad", "good"])
@@ -220,6 +195,7 @@ def test_names_with_slashes_are_different_queues(start):
     assert [start(name).drain() for name in names] == [[name] for name in names]
 
 
+@both_versions
 def test_idle_worker_waits_in_a_watch_without_other_requests(start, other):
     worker, steps = start(), []
     worker.spy(lambda step, _: steps.append(type(step)))
@@ -234,8 +210,9 @@ def test_idle_worker_waits_in_a_watch_without_other_requests(start, other):
 
 
 @pytest.mark.parametrize("variant", ["plain"])
+@not_upgraded
 def test_get_reads_few_keys_however_many_jobs_wait_or_are_claimed(start, monkeypatch):
-    monkeypatch.setattr(job_store, "SCANNED_MAX", 5)
+    monkeypatch.setattr(job_search, "SCANNED_MAX", 5)
     worker, read = start(), []
     worker.queue.put_many(range(500))
     jobs = [worker.get() for _ in range(30)]
@@ -247,6 +224,7 @@ def test_get_reads_few_keys_however_many_jobs_wait_or_are_claimed(start, monkeyp
     assert [worker.get().value, worker.get().value] == [7, 31]
 
 
+@not_upgraded
 def test_get_finds_a_job_behind_more_claims_than_a_page_has(start, monkeypatch):
     monkeypatch.setattr("raftcache.client.requests.specs.PAGE_LIMIT", 3)
     worker = start()
@@ -256,12 +234,13 @@ def test_get_finds_a_job_behind_more_claims_than_a_page_has(start, monkeypatch):
     assert worker.get() is None
 
 
+@both_versions
 def test_claim_whose_reply_was_lost_is_released(start):
     worker, other = start(), start()
     worker.queue.put("job")
 
     def lose_reply(step, _result):
-        if isinstance(step, Within) and step.spec.op == "txn":
+        if isinstance(step, Within) and step.spec.op in {"txn", "claim_job"}:
             raise Timeout("no reply")
 
     worker.spy(lose_reply)
@@ -269,10 +248,12 @@ def test_claim_whose_reply_was_lost_is_released(start):
         worker.get()
 
     worker.cache.until(lambda: other.queue.stats().claimed == 0)
-    assert other.get().value == "job"
+    job = other.get()
+    assert (job.value, job.attempt) == ("job", 1)
 
 
 @pytest.mark.parametrize("steps", range(4))
+@not_upgraded
 def test_attempts_are_counted_exactly_if_another_worker_releases_a_job_meanwhile(
     start, other, steps
 ):
@@ -294,13 +275,9 @@ def test_attempts_are_counted_exactly_if_another_worker_releases_a_job_meanwhile
 def test_job_is_not_left_claimed_after_an_unknown_outcome(start, other, end):
     worker = start()
     worker.queue.put("job")
-    job, perform = worker.get(), worker.cache.inner._perform_step
+    job = worker.get()
 
-    def lose_request(_step, _deadline):
-        worker.cache.inner._perform_step = perform
-        raise Timeout("no reply")
-
-    worker.cache.inner._perform_step = lose_request
+    worker.lose_next_request()
     with pytest.raises(Timeout):
         getattr(job, end)()
 
@@ -353,6 +330,7 @@ def test_queue_needs_a_client_of_its_kind(dead_endpoint):
         AsyncWorkQueue(cache, "mail")
 
 
+@both_versions
 def test_concurrent_workers_take_each_job_once_and_in_order(node):
     async def work(queue):
         taken = []
@@ -375,6 +353,7 @@ def test_concurrent_workers_take_each_job_once_and_in_order(node):
 
 @pytest.mark.parametrize("node", [{"cache_bytes": 2**20, "eviction": "allkeys-lru"}], indirect=True)
 @pytest.mark.parametrize("variant", ["plain"])
+@both_versions
 def test_queue_that_fills_the_cache_loses_no_job_and_can_be_emptied(start):
     worker, ids = start(max_attempts=1, codec="bytes"), []
     for size in (50_000, 2_000, 0):

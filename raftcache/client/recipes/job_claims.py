@@ -1,0 +1,202 @@
+"""How a worker waits for a job and claims it. No I/O.
+
+The store chooses the job. Its value is read afterwards, so that the reply to the claim is small. A
+claim whose job does not reach the program is found by its token, and undone with its attempt.
+"""
+
+import math
+import os
+import random
+import time
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final, TypeAlias
+
+import msgspec
+
+from ...errors import DefiniteError, IndefiniteError, SessionExpired, Unsupported
+from ...job_keys import STATE
+from ...operations import ATTEMPTS_MAX
+from ..connections.session_manager import Undo
+from ..requests.clock import left, now_ms
+from ..requests.codec import record_of
+from ..requests.records import LockFence
+from ..requests.sessions import Session, State
+from ..requests.specs import ClaimReply
+from ..requests.steps import REQUESTS, Changed, NeedSession, Pause, Steps, Within, first_change
+from .job_search import JobSearch
+from .job_store import JobStore
+
+PAUSE_S: Final = 0.004
+PAUSE_S_MAX: Final = 0.2
+"""The bounds of the random pauses that keep idle workers from all asking at the same time."""
+RETRY_DELAY_S_MAX: Final = 3_600.0
+"""The delay of a failed job doubles up to this."""
+
+_random = random.SystemRandom()  # differs between forked workers
+
+Undos: TypeAlias = list[Undo]
+"""Receives the steps that undo a claim that may exist."""
+_Claiming: TypeAlias = Callable[[bytes, float], Steps[ClaimReply]]
+"""Tries to claim a job, with a token and the seconds of a request."""
+
+
+class Claim(msgspec.Struct, frozen=True):
+    """A job that this client has claimed."""
+
+    id: int
+    stored: bytes
+    attempt: int
+    fence: LockFence
+    session: Session
+
+
+class JobClaims:
+    """Gets the jobs of a store, through the ``client`` that runs the steps."""
+
+    def __init__(self, client: Any, store: JobStore, max_attempts: int, retry_delay: float) -> None:
+        if not isinstance(max_attempts, int) or not 1 <= max_attempts <= ATTEMPTS_MAX:
+            raise ValueError(
+                f"max_attempts is {max_attempts!r}: expected an integer from 1 to {ATTEMPTS_MAX:,}"
+            )
+        self.max_attempts = int(max_attempts)
+        self._client, self._store, self._retry_delay = client, store, retry_delay
+        self._search = JobSearch(store, max_attempts)
+        self._has_backlog = False
+        """Whether the store had more jobs after the last claim, so that no read is needed."""
+        self._spread_s = PAUSE_S
+        """The longest pause after a change. It grows when other workers were faster."""
+
+    def delay_after(self, attempts: int) -> float:
+        """Return the delay of a job that has failed so often."""
+        doubled = min(self._retry_delay * 2.0 ** min(attempts - 1, 64), RETRY_DELAY_S_MAX)
+        return max(self._retry_delay, doubled) * _random.uniform(1, 1.5)
+
+    def take(self, deadline: float, seconds: float, undos: Undos) -> Steps[Claim | None]:
+        """Wait for the first free job, and claim it. None: the deadline has passed.
+
+        ``seconds`` limits each request. The caller must :meth:`abandon` the ``undos`` after an
+        exception, and else :meth:`forget` them.
+        """
+        session = yield NeedSession(seconds)
+        idle_s = 0.0
+        while True:
+            is_expected, self._has_backlog = self._has_backlog, False
+            found = self._ask_store if is_expected else (yield from self._look(seconds))
+            if isinstance(found, Changed):
+                if left(deadline) == 0:
+                    return None
+                until = min(deadline, time.monotonic() + found.seconds)
+                yield from _pause(min(idle_s, left(until)))
+                idle_s = min(2 * idle_s or PAUSE_S, PAUSE_S_MAX)
+                yield from first_change(msgspec.structs.replace(found, seconds=left(until)))
+                yield from _pause(min(self._spread_s, left(deadline)))
+                continue
+            result = yield from self._claim(found, session, seconds, undos)
+            if isinstance(result, Claim):
+                self._spread_s = max(PAUSE_S, self._spread_s / 2)
+                return result
+            if not result.more and not is_expected:  # while jobs wait, the timeout ends no call
+                self._spread_s = min(4 * self._spread_s, PAUSE_S_MAX)
+                yield from _pause(self._spread_s)
+
+    def abandon(self, undos: Undos) -> None:
+        """Undo a claim in the background."""
+        for undo in undos:
+            self._client._undo_later(undo)  # noqa: SLF001 - for recipes
+        undos.clear()
+
+    def forget(self, undos: Undos) -> None:
+        """Do not undo a claim when the client is closed."""
+        for undo in undos:
+            self._client._sessions.undos.pop(undo, None)  # noqa: SLF001 - for recipes
+
+    def _look(self, seconds: float) -> Steps[_Claiming | Changed]:
+        """Return how to claim a job that is free, or else what to wait for."""
+        try:
+            reply = yield Within(REQUESTS.next_job(self._store.prefix), seconds)
+        except Unsupported:
+            candidate, at_rev = yield from self._search.first_free(seconds)
+            if candidate is not None:
+                return partial(self._search.claim, candidate)
+            wait_ms = None
+        else:
+            wait_ms, at_rev = reply.wait_ms, reply.at_rev
+        if wait_ms == 0:
+            return self._ask_store
+        wait_s = math.inf if wait_ms is None else wait_ms / 1_000
+        return Changed(at_rev + 1, prefix=self._store.prefix + STATE, seconds=wait_s)
+
+    def _ask_store(self, token: bytes, seconds: float) -> Steps[ClaimReply]:
+        spec = REQUESTS.claim_job(self._store.prefix, token, self.max_attempts)
+        try:
+            reply: ClaimReply = yield Within(spec, seconds)
+        except Unsupported:  # an older cluster has replaced this one
+            return ClaimReply(more=False)
+        self._has_backlog = reply.more
+        return reply
+
+    def _claim(
+        self, claiming: _Claiming, session: Session, seconds: float, undos: Undos
+    ) -> Steps[Claim | ClaimReply]:
+        """Claim a job and read it. A reply is returned if there is none for the program."""
+        token = f"{os.uname().nodename}:{os.getpid()}:{_random.getrandbits(64):x}".encode()
+        undos[:] = [partial(self._give_back, token)]
+        self._client._sessions.undos[undos[0]] = None  # noqa: SLF001 - for recipes
+        try:
+            reply = yield from claiming(token, seconds)
+        except DefiniteError:
+            self.forget(undos)
+            undos.clear()
+            raise
+        except IndefiniteError as error:
+            if error.applied != "yes" and not isinstance(error, SessionExpired):
+                raise
+            self.abandon(undos)
+            return ClaimReply(more=True)
+        if claim := (yield from self._receive(reply, session, seconds)):
+            return claim
+        self.forget(undos)
+        undos.clear()
+        return ClaimReply(more=reply.more or reply.job is not None)
+
+    def _receive(self, reply: ClaimReply, session: Session, seconds: float) -> Steps[Claim | None]:
+        """Read the job of a claim. None: there is none, it has to wait, or it was deleted."""
+        job_id, store = reply.job, self._store
+        if job_id is None:
+            return None
+        fence = LockFence(store.claims.key(job_id), reply.create_rev)
+        release = partial(store.release, job_id, fence, deadline=time.monotonic() + seconds)
+        if reply.abandoned and self._retry_delay:
+            yield from release(reply.attempt - 1, delay=self.delay_after(reply.attempt - 1))
+            return None
+        data = yield Within(REQUESTS.get(store.data.key(job_id), record_of), seconds)
+        if data is None:
+            yield from release(None)
+            return None
+        if session.state(now_ms()) is State.LOST:  # the claim belongs to the next one
+            session = yield NeedSession(seconds)
+        return Claim(job_id, data.value, reply.attempt, fence, session)
+
+    def _give_back(self, token: bytes) -> Steps[None]:
+        """End the claim with this token, if there is one, and do not count its attempt."""
+        store, start = self._store, 0
+        while True:
+            page = yield store.claims.page(start)
+            claims = store.claims.by_id(page)
+            for job_id, claim in claims.items():
+                if claim.value == token:
+                    state = yield REQUESTS.get(store.jobs.key(job_id), record_of)
+                    attempts = state and max(0, int(state.value) - 1)
+                    yield from store.release(
+                        job_id, LockFence(claim.key, claim.create_rev), attempts
+                    )
+                    return
+            if not page.more:
+                return
+            start = max(claims) + 1
+
+
+def _pause(seconds_max: float) -> Steps[None]:
+    if seconds_max:
+        yield Pause(_random.uniform(0, seconds_max))

@@ -1,0 +1,93 @@
+"""The jobs without a claim, by queue, so that finding the next one does not depend on their number.
+
+The index is derived from the records alone, and is in no snapshot. It has a job if the state of it
+is valid and pinned, and no claim of it is bound to a session.
+"""
+
+from itertools import islice
+from typing import Final
+
+from ..job_keys import CLAIMS, DATA, DUE, ERRORS, JOBS, job_key, parse_key, parse_state
+from ..progress import with_progress
+from .containers import OrderedKeys, ShardedDict
+from .packed import Packed, unpack
+
+_ID_BITS: Final = 64
+_ID_MASK: Final = 2**_ID_BITS - 1
+
+
+class JobIndex:
+    """The unclaimed jobs of all queues. Call :meth:`update` between a change and a read."""
+
+    def __init__(self, records: ShardedDict[Packed]) -> None:
+        self._records = records
+        self._queues: dict[bytes, OrderedKeys] = {}
+        """An entry is the end of a delay, or 0, followed by the bits of the ID."""
+        self.changed: dict[bytes, Packed | None] = {}
+        """The pinned and bound keys that have changed, each with its former record if pinned."""
+        self.removed: set[tuple[bytes, int]] = set()
+        """The queues and IDs of the jobs whose data :meth:`update` has found missing."""
+
+    def update(self) -> None:
+        """Apply the changes."""
+        changed, self.changed = self.changed, {}
+        jobs = set()
+        for queue, folder, job_id in filter(None, map(parse_key, with_progress([*changed]))):
+            if folder not in (DATA, ERRORS):
+                jobs.add((queue, job_id))
+            elif folder == DATA and job_key(queue, DATA, job_id) in self._records:
+                self.removed.discard((queue, job_id))
+            elif folder == DATA:
+                self.removed.add((queue, job_id))
+        for queue, job_id in with_progress([*jobs]):
+            if (entries := self._queues.get(queue)) is None:
+                entries = self._queues[queue] = OrderedKeys()
+            key = job_key(queue, JOBS, job_id)
+            state, claim = self._records.get(key), self._records.get(job_key(queue, CLAIMS, job_id))
+            if (before := _entry(job_id, changed.get(key, state))) is not None:
+                entries.discard(before)
+            is_claimed = claim is not None and unpack(claim).session
+            if not is_claimed and (entry := _entry(job_id, state)) is not None:
+                entries.add(entry)
+            if not len(entries):
+                del self._queues[queue]
+
+    def ready(self, queue: bytes, count: int) -> list[int]:
+        """Return the lowest IDs of the jobs without a delay."""
+        return self._ids(queue, 0, 0, count)
+
+    def due(self, queue: bytes, time_ms: int, count: int) -> list[int]:
+        """Return the IDs of the jobs whose delays have ended first, up to ``time_ms``."""
+        return self._ids(queue, 1, time_ms, count)
+
+    def wait_ms(self, queue: bytes, time_ms: int) -> int | None:
+        """Return how long after ``time_ms`` the first job is free; None: there is none."""
+        entries = self._queues.get(queue)
+        return None if entries is None else max(0, (entries[0] >> _ID_BITS) - time_ms)
+
+    def free(self, count: int) -> bool:
+        """Free about so many jobs of an index that is no longer used; True: all are freed."""
+        while self._queues and count > 0:
+            queue, entries = self._queues.popitem()
+            size = len(entries)
+            entries.drop_greatest(count)
+            count -= size
+            if len(entries):
+                self._queues[queue] = entries
+        return not self._queues
+
+    def _ids(self, queue: bytes, first_ms: int, last_ms: int, count: int) -> list[int]:
+        if queue not in self._queues:
+            return []
+        entries = self._queues[queue].irange(first_ms << _ID_BITS, last_ms << _ID_BITS | _ID_MASK)
+        return [entry & _ID_MASK for entry in islice(entries, count)]
+
+
+def _entry(job_id: int, packed: Packed | None) -> int | None:
+    """Return the entry for the record of a state; None: it has none."""
+    record = None if packed is None else unpack(packed)
+    if record is None or record.deadline_ms or record.session:
+        return None
+    if (state := parse_state(record.value)) is None:
+        return None
+    return job_id if state[1] <= DUE else state[1] << _ID_BITS | job_id
