@@ -3,16 +3,23 @@
 import re
 from typing import Any, Final
 
+from ...job_keys import parse_key
+from ...operations import PINNED_SUFFIX
 from .values import Codec
 
 _PATTERN: Final = re.compile(
     rb"(?:lock|semaphore|election)/[^/]*/(?:[^/]*/)?[0-9a-f]+-[0-9a-f]+\Z"
     rb"|lock-held/"
-    rb"|queue/[^/]*/(?:[^/]*/)?(?:last~pinned\Z|(?:data|errors|state/jobs|state/claims)/[0-9]{19})"
+    rb"|queue/[^/]*/(?:[^/]*/)?"
+    rb"(?:(?:last|state/import)~pinned\Z|(?:data|errors|state/jobs|state/claims)/[0-9]{19})"
     rb"|cached/[^/]+/[0-9a-f]{16}/"
 )
 """It may follow the prefix of any namespace."""
 DELAY_FOLDER: Final = b"lock-held/"
+JOB_COUNTER: Final = b"last" + PINNED_SUFFIX
+IMPORT_PROGRESS: Final = b"state/import" + PINNED_SUFFIX
+"""A queue has this key while `import` writes it, and after that was interrupted."""
+_QUEUE: Final = re.compile(rb"queue//?[^/]+/\Z")
 
 
 def is_delay_key(key: bytes, stored: bytes) -> bool:
@@ -22,6 +29,15 @@ def is_delay_key(key: bytes, stored: bytes) -> bool:
     """
     starts = [match.start() for match in re.finditer(DELAY_FOLDER, key)]
     return any(stored.startswith(key[:start] + b"lock/") for start in starts)
+
+
+def queue_of(key: bytes) -> bytes:
+    """Return the prefix of the work queue that has this pinned key; empty for all other keys."""
+    if not key.endswith(PINNED_SUFFIX):
+        return b""
+    job = parse_key(key)
+    prefix = job[0] if job else key.removesuffix(JOB_COUNTER).removesuffix(IMPORT_PROGRESS)
+    return prefix if _QUEUE.search(prefix) else b""
 
 
 def is_skipped(codec: Codec[Any], key: bytes, stored: bytes | None, prefix: bytes = b"") -> bool:

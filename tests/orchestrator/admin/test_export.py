@@ -102,6 +102,25 @@ def test_pipes_and_prefixes_work_both_ways(cache, local):
     assert contents(cache) == {b"a/formula": b"=1+1"}
 
 
+def test_a_queue_is_imported_only_where_it_does_not_exist(cache, target, tmp_path):
+    mail = cache.queue("mail")
+    mail.put("old")
+    cache.set("a", "old")
+    run_here(*target, "export", "keys")
+    cache.set("a", "new")
+
+    code, _, err = run_here(*target, "import", "keys")
+
+    assert (code, cache.get("a"), "--skip-queues" in err) == (64, b"new", True)
+    mail.get().ack()
+    assert run_here(*target, "import", "keys", "--skip-queues")[0] == 0
+    assert (cache.get("a"), mail.stats().waiting) == (b"old", 0)
+    cache.delete_range("queue/mail/")
+    piped(target, "import", data=(tmp_path / "keys").read_bytes())
+    assert mail.stats().waiting == 1
+    assert "only a part of a queue" in run_here(*target, "export", "--prefix", "queue/mail/d")[2]
+
+
 @pytest.mark.parametrize("kind", ["jsonl", "csv"])
 def test_the_output_of_a_failed_export_is_refused(cache, local, tmp_path, monkeypatch, kind):
     def pages(_exporter):

@@ -143,7 +143,9 @@ def test_import_looks_for_its_keys_if_any_may_have_been_evicted(
 ):
     counts = iter([before, after])
     monkeypatch.setattr(export, "_evictions", lambda _cluster: next(counts))
-    importer = SimpleNamespace(write=lambda: None, written=5, total=5, count_missing=lambda: 2)
+    importer = SimpleNamespace(
+        write=lambda: None, written=5, total=5, queues={}, count_missing=lambda: 2
+    )
 
     with pytest.raises(CheckFailed, match="2 of the 5") if is_checked else nullcontext():
         assert export._write(SimpleNamespace(cluster=None), importer) == 0
