@@ -84,11 +84,14 @@ class AsyncWatch(WatchBase[V]):
     async def _poll_once(self, left_ms: float) -> None:
         if self._poll is not None:
             raise RuntimeError("another task iterates over this watch: each needs its own")
+        task = asyncio.current_task()
+        assert task is not None, "a coroutine runs in a task"
+        cancellations = task.cancelling()
         self._poll = asyncio.create_task(self._cursor.poll(self._transport_of_loop(), left_ms))
         try:
             await self._poll
         except asyncio.CancelledError:
-            if not self._poll.cancelled() or not self._closed:  # this task was cancelled
+            if task.cancelling() > cancellations or not self._closed:  # this task was cancelled
                 self._poll.cancel()
                 raise
         finally:

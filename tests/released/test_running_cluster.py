@@ -1,15 +1,17 @@
 """An upgrade with `git pull`: the source is replaced while the cluster of a release runs."""
 
 import shutil
+from contextlib import suppress
 
 import pytest
 
 from orchestrator.hosting.processes.ports import PortReservation
 from orchestrator.hosting.processes.process import processes_of_run
-from raftcache.client import Client
+from raftcache.client import Client, Unsupported
+from raftcache.client.recipes import QueueStats
 from tests.support.paths import ROOT
 from tests.support.shell import Shell
-from tests.support.waiting import BOUND_S
+from tests.support.waiting import BOUND_S, wait_until
 
 from .releases import PACKAGES, RELEASES, check_out
 from .situations import succeed
@@ -85,3 +87,27 @@ def test_released_cluster_supports_node_and_membership_commands(shell):
 
     assert shell.status("ok")["leader"]
     assert shell("get", "greeting")[1] == "hello\n"
+
+
+@pytest.mark.parametrize("release", ["e65ea89"])
+def test_queue_works_throughout_a_rolling_upgrade(shell):
+    with Client.local(shell.folder, timeout=BOUND_S, session_ttl=600) as cache:
+        mail = cache.queue("mail", max_attempts=1)
+        mail.put_many([b"job"] * 5)
+        held = mail.get()
+        for node in ("n1", "n2", "n3"):
+            with pytest.raises(Unsupported, match="upgrade all nodes"):
+                mail.put(b"later", delay=1)
+            mail.get().ack()
+            succeed(f"restart {node}", "wait")
+        wait_until(lambda: accepts_delay(mail))
+
+        held.ack()
+        mail.get().ack()
+        assert (mail.get(timeout=0), mail.stats()) == (None, QueueStats(1, 0, 0))
+
+
+def accepts_delay(queue):
+    with suppress(Unsupported):
+        return queue.put(b"later", delay=3_600)
+    return False

@@ -24,7 +24,7 @@ from raftcache.client.requests.steps import REQUESTS, Within
 from tests.raftcache.client.forking import in_child
 from tests.support.fake_node import refusal
 from tests.support.memory_node import MemoryNode
-from tests.support.waiting import BOUND_S
+from tests.support.waiting import BOUND_S, async_wait_until
 
 from .queue_worker import Worker
 
@@ -276,6 +276,18 @@ def test_cancelled_tasks_cost_no_attempt(node):
             return await queue.stats()
 
     assert asyncio.run(main()) == QueueStats(0, 0, 0)
+
+
+def test_idle_worker_that_is_cancelled_just_before_its_client_is_closed_ends_as_cancelled(node):
+    async def main():
+        async with AsyncClient(node.endpoint, timeout=BOUND_S) as cache:
+            task = asyncio.create_task(cache.queue("mail").get())
+            await async_wait_until(lambda: any(one.get("wait_ms") for one in [*node.requests]))
+            task.cancel()
+        await asyncio.wait([task])
+        return task.cancelled()
+
+    assert asyncio.run(main())
 
 
 @pytest.mark.parametrize("failure", [Conflict, TypeError, Timeout])
