@@ -21,6 +21,7 @@ from ..checker.linearizability import Verdict
 from ..checker.summary import Summary
 from .faults import Fault
 from .near_load import NearVerdict
+from .queue_load import QueueVerdict
 from .scenario import CUTTING
 
 WINDOW_MS_MIN = 100.0
@@ -197,6 +198,8 @@ class Judgement(msgspec.Struct, frozen=True, kw_only=True):
     """Reads of near caches,"""
     near_hits: int = 0
     """and how many of them were answered from memory."""
+    jobs_done: int = 0
+    jobs_set_aside: int = 0
 
     @property
     def sentence(self) -> str:
@@ -209,17 +212,28 @@ class Judgement(msgspec.Struct, frozen=True, kw_only=True):
             f" All {self.near_reads:,} reads of near caches, {self.near_hits:,} of them from"
             " memory, kept their guarantees."
         )
+        jobs = (
+            f" No job was lost: {self.jobs_done:,} wrote their result exactly once, and"
+            f" {self.jobs_set_aside:,} were set aside after real attempts."
+        )
         return (
             "No acknowledged write was lost, none was applied twice, and all "
             f"{self.operations:,} operations are linearizable.{near if self.near_reads else ''}"
+            f"{jobs if self.jobs_done else ''}"
         )
 
 
 def judge(
-    verified: Verified, states: States, *, heal_failure: str = "", near: NearVerdict | None = None
+    verified: Verified,
+    states: States,
+    *,
+    heal_failure: str = "",
+    near: NearVerdict | None = None,
+    jobs: QueueVerdict | None = None,
 ) -> Judgement:
     """Judge a run by its checked history, the states of its nodes, and its recovery."""
     checked, writes, near = verified.check, verified.summary.writes, near or NearVerdict()
+    jobs = jobs or QueueVerdict()
     invalid = sum(fault.verdict is Verdict.INVALID for fault in checked.faults)
     violations = [
         *_wrong_counts(verified.summary),
@@ -227,11 +241,12 @@ def judge(
         *([f"the nodes' states differ: {states.note}"] if states.equal is False else []),
         *(f"not linearizable: {violation.sentence}" for violation in verified.violations),
         *near.violations,
+        *jobs.violations,
     ]
     if invalid > len(verified.violations):
         more = invalid - len(verified.violations)
         violations.append(f"{more} more keys are not linearizable")
-    doubts = [*near.doubts]
+    doubts = [*near.doubts, *jobs.doubts]
     if len(checked.faults) > invalid:
         undecided = len(checked.faults) - invalid
         doubts.append(f"the check of {undecided} keys took too long and was given up")
@@ -251,6 +266,8 @@ def judge(
         states=states,
         near_reads=near.reads,
         near_hits=near.hits,
+        jobs_done=jobs.done,
+        jobs_set_aside=jobs.set_aside,
     )
 
 

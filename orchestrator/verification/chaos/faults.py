@@ -24,7 +24,8 @@ from ...hosting.lifecycle.link_control import LinkPlan
 from ...hosting.membership.commands import try_resolve_interrupted
 from .administration import administer
 from .link_faults import Links, plan, words_of
-from .scenario import ADMINISTERING, BREAKING, CUTTING, LASTING, Planned, Step
+from .scenario import ADMINISTERING, BREAKING, CUTTING, LASTING, Planned, Step, is_on_worker
+from .worker_pool import WorkerPool
 
 LEADER_SECONDS_MAX = 1.0
 """How long a step on the leader waits for an election."""
@@ -75,7 +76,10 @@ class FaultInjector:
         after: Callable[[Fault], None] = lambda _: None,
         before: Callable[[Fault], None] = lambda _: None,
         run: Callable[[str], None] = lambda _: None,
+        *,
+        workers: WorkerPool | None = None,
     ) -> None:
+        self._workers = workers
         self._run = run
         self.faults: list[Fault] = []
         self._cluster = cluster
@@ -186,6 +190,14 @@ class FaultInjector:
 
     def _resolve(self, fault: Fault, step: Step, prober: Prober) -> None:
         """Resolve the selector of a fault; if no node matches, record why."""
+        if is_on_worker(step.action, step.selector):
+            running = self._workers.running() if self._workers else []
+            turn = sum(
+                (one.action, one.selector) == (step.action, step.selector) for one in self.faults
+            )
+            fault.targets = [running[turn % len(running)]] if running else []
+            fault.skipped = "" if running else "no worker runs"
+            return
         state = self._cluster.state
         deadline = time.monotonic() + LEADER_SECONDS_MAX
         while True:
@@ -229,6 +241,8 @@ class FaultInjector:
     def _inject(self, fault: Fault) -> None:
         targets = fault.targets
         match fault.action:
+            case action if self._workers and is_on_worker(action, fault.selector):
+                (self._workers.kill if action == "kill" else self._workers.pause)(*targets)
             case "kill":
                 fault.at_ms = process_control.kill(self._paths, targets, wait=False).at_ms
             case "stop" | "restart":
@@ -253,6 +267,8 @@ class FaultInjector:
         at_ms = time.monotonic() * 1_000  # Nodes react before the commands return.
         if fault.action in CUTTING:
             self._links.end(fault.number)
+        elif self._workers and is_on_worker(fault.action, fault.selector):
+            self._workers.restore(*fault.targets)
         else:
             names = [name for name in fault.targets if self._last_faults.get(name) == fault.number]
             if names:

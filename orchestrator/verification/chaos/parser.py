@@ -51,6 +51,7 @@ from .scenario import (
     Load,
     Scenario,
     Step,
+    is_on_worker,
 )
 
 EFFECTS = ("drop", "delay", "jitter", "duplicate", "reorder", "bandwidth")
@@ -156,6 +157,8 @@ class _Reading:
             for word in filter(given.get, NATIVE_ONLY):
                 what = f"load.mix.{word}: is only sent with `protocol: native`"
                 self._problem(marks[f"mix_{word}"], what)
+        if size := values.get("work_queue_bytes"):
+            self.shape += f"cache: {{max_bytes: {size}B}}\n"
         largest = values.get("value_bytes_max", 0)
         if largest > self.spec.value_bytes:
             limit = format_size(self.spec.value_bytes)
@@ -219,7 +222,10 @@ class _Reading:
         """Check them with all nodes that can exist, including those that steps add."""
         names = [f"n{k}" for k in range(1, self.last_node + 1)]
         for mark, step in self._selectors:
-            if problem := _selector_problem(step, names):
+            if is_on_worker(step.action, step.selector):
+                if "work_queue_bytes" not in self.walk.values:
+                    self._problem(mark, f"{step.action}: there is no worker; set `load.work_queue`")
+            elif problem := _selector_problem(step, names):
                 self._problem(mark, f"{step.action}: {problem}")
 
     def _problem(self, mark: Mark, message: str) -> None:
@@ -462,6 +468,10 @@ _TOP: dict[str, Entry] = {
         "value": (_sizes, ("value_bytes_min", "value_bytes_max")),
         "timeout": (_duration(50, 60_000, "use 50ms to 1m"), ("timeout_ms",)),
         "near_cache": (_duration(10, 60_000, "use 10ms to 1m"), ("near_cache_ms",)),
+        "work_queue": (
+            quantity(parse_size_bytes, MIB, 32 * MIB, "use 1MiB to 32MiB"),
+            ("work_queue_bytes",),
+        ),
     },
     "steps": {},
     "expect": {

@@ -35,6 +35,7 @@ from .expectations import compare, count_failed
 from .faults import Fault, FaultInjector, drive
 from .html_report import write_chaos_report
 from .near_load import NearLoad, NearVerdict
+from .queue_load import QueueLoad, QueueVerdict
 from .recording import HistoryRecorder
 from .results import Results
 from .scenario import (
@@ -117,6 +118,7 @@ class _Run:
         self._blamed: list[Operation] = []
         """Operations that contradict each other."""
         self._near = NearVerdict()
+        self._jobs = QueueVerdict()
 
     def perform(self) -> Results:
         """Start the cluster, run the load with its faults, and judge the history."""
@@ -165,6 +167,9 @@ class _Run:
         servers = [site.cluster.state.redis] if is_redis else endpoints
         load = Workload(self.scenario.load, servers, recorder, seed=self.seed)
         near = NearLoad(self.scenario.load, endpoints, seed=self.seed, began_s=began_ms / 1_000)
+        jobs = QueueLoad(
+            self.scenario.load, endpoints, seed=self.seed, logs=self.folder / files.LOGS
+        )
 
         def after(fault: Fault) -> None:
             if fault.undone_ms is not None:
@@ -172,16 +177,20 @@ class _Run:
             self.observer.fault(fault)
 
         chance = chance_of_targets(self.seed)
-        faults = FaultInjector(site.cluster, chance, after, log.add_fault, commands.start)
+        faults = FaultInjector(
+            site.cluster, chance, after, log.add_fault, commands.start, workers=jobs.workers
+        )
         with CleanupStack() as undoing:
             undoing.callback(load.stop)
             undoing.callback(near.stop)
+            undoing.callback(jobs.stop)
             undoing.callback(faults.undo_all)
             undoing.callback(commands.close)
             log.count_from(began_ms)
             self.observer.load_started(began_ms)
             load.start()
             near.start()
+            jobs.start()
             drive(
                 faults,
                 plan(self.scenario, self.seed),
@@ -196,6 +205,7 @@ class _Run:
             time.sleep(AFTER_HEAL_SECONDS)
             ended_ms = time.monotonic() * 1_000  # Stopping the clients is no unavailability.
             near.end()
+            self._jobs = jobs.end()
         load.check()
         self._near = near.verdict()
         healed_s = None if failure else round((healed_ms - healing_ms) / 1_000, 3)
@@ -252,7 +262,9 @@ class _Run:
             folder=self.folder,
             seconds=(ended_ms - began_ms) / 1_000,
             began_ms=began_ms,
-            judgement=judge(verified, states, heal_failure=heal_failure, near=self._near),
+            judgement=judge(
+                verified, states, heal_failure=heal_failure, near=self._near, jobs=self._jobs
+            ),
             writes=verified.summary.writes,
             longest_gap_ms=longest_gap_ms(recorder.operations, began_ms, ended_ms),
             windows=find_windows(

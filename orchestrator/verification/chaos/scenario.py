@@ -53,6 +53,8 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     """The deadline of each operation."""
     near_cache_ms: int | None = None
     """The ``max_age`` of further clients with near caches. None: there are none."""
+    work_queue_bytes: int | None = None
+    """The size of the cache that producers fill with jobs. None: there is no work queue."""
     repeats_writes: bool = False
     """Whether clients repeat unanswered writes in a session, as those of programs do."""
 
@@ -118,6 +120,11 @@ class Scenario(msgspec.Struct, frozen=True, kw_only=True):
     expect: Limits = Limits()
     last_node: int = 0
     """The highest number that a node can get from the steps."""
+
+
+def is_on_worker(action: str, selector: str) -> bool:
+    """Return whether a step affects a worker of ``load.work_queue`` instead of nodes."""
+    return action in {"kill", "pause"} and selector == "worker"
 
 
 def find(text: str) -> Path:

@@ -12,6 +12,7 @@
 - ``summary``: statistics of the writes.
 - ``check``: all of this in one call.
 - ``near_cache``: the weaker guarantees of near caches.
+- ``work_queue``: what became of the jobs of a work queue.
 
 Nothing here imports ``raftcache``: a checker that shared code with the product would share its
 bugs.

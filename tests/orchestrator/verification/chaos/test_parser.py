@@ -119,6 +119,11 @@ REFUSALS = [
     ("seed: -1\nsteps: []", "1:7: seed: -1 is not allowed; expected a whole number from 0 to 42"),
     ("duration: 30\nsteps: []", "1:11: duration: 30 of what? Write 30ms or 30s"),
     ("duration: 2h\nsteps: []", "1:11: duration: 2h is not allowed; use 1s to 1h"),
+    ("steps: [{at: 1s, kill: worker}]", "1:24: kill: there is no worker; set `load.work_queue`"),
+    (
+        "load: {work_queue: 33MiB}\nsteps: []",
+        "1:20: load.work_queue: 33MiB is not allowed; use 1MiB",
+    ),
     # The cluster.
     (
         "cluster: {nodes: 0}\nsteps: []",

@@ -75,5 +75,6 @@ def test_scenario_injects_its_faults_and_passes(run, name):
     assert all(one.targets for one in results.faults)
     assert not missing(run.progress)
     assert (results.judgement.near_reads > 0) == (scenario.load.near_cache_ms is not None)
+    assert (results.judgement.jobs_done > 0) == (scenario.load.work_queue_bytes is not None)
     if any(one.action == "kill" and one.leader in one.targets for one in results.faults):
         assert results.elections
