@@ -61,3 +61,19 @@ def test_transfer_fails_if_the_leader_does_not_change(reply, error, message):
 
 def test_a_transfer_to_the_leader_changes_nothing():
     assert not hand_over(target="n1")[0].changed
+
+
+@pytest.mark.parametrize(("leaving", "asked"), [("n1 n2", ["n4", "n5"]), ("n2", []), ("", [])])
+def test_a_leader_that_leaves_tries_each_voter_that_stays_until_one_leads(leaving, asked):
+    others = [node("n2"), node("n3", voter=False), node("n4"), node("n5"), node("n6")]
+    leader = Replies(refusal("timeout"), {"ok": True})
+    admin = SimpleNamespace(
+        is_remote=True,
+        admin_prober=lambda _name: leader,
+        prober=lambda _state: FixedStatuses(leads("n5", 5)),
+        observe=lambda *_: view_of(node("n1", status=leads("n1", 4)), *others),
+    )
+
+    transfer.transfer_from(admin, new_state(Spec(), 6, 7400), leaving.split())
+
+    assert [request["to"] for request in leader.requests] == asked

@@ -17,7 +17,7 @@ from raftcache.store.machine import EXPIRED_MAX, StateMachine
 from raftcache.store.snapshots.reader import Restorer
 
 from .builders import CLUSTER_ID
-from .snapshots import CONFIGURATION
+from .snapshots import CONFIGURATION, take
 
 SAVED_MS = 1_800_000_000_000
 """The wall clock when the snapshots of these tests are taken."""
@@ -202,3 +202,11 @@ def test_restore_keeps_times_to_live_of_a_file_without_a_time(restored, keep_ttl
     assert ttl_ms(new, b"key") == 1_000
     assert ["when it was taken" in one for one in seed.warnings] == [True] * (not keep_ttl)
     assert restored(cluster(), has_time=False)[1].warnings == []
+
+
+def test_a_file_with_valid_checksums_and_an_incomplete_state_is_refused(tmp_path):
+    first = cluster().begin_snapshot().next_slice(4_096)
+    path = take(OS_FILES, 3, slices=[first], directory=str(tmp_path)).path
+
+    with closing(read_export(path)) as reader, pytest.raises(StorageError, match="is damaged"):
+        RestoredSnapshot(reader, keep_ttl=False)

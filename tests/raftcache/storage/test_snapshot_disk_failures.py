@@ -131,3 +131,17 @@ def test_a_log_that_can_not_be_freed_ends_the_node(call: str) -> None:
     wal.close(clean=True)
     assert recovered_from(disk).base == (19, 1)
     assert disk.content(segment_path(4))
+
+
+def test_a_damaged_snapshot_that_can_not_be_set_aside_is_an_error_and_stays() -> None:
+    disk = empty_disk()
+    older, damaged = take(disk, 1), take(disk, 2)
+    disk.truncate(damaged.path, damaged.size_bytes - 1)
+    before = disk.names(DIRECTORY)
+    disk.fail("rename", errno.EIO)
+
+    with pytest.raises(SnapshotFailed, match="could not set aside"):
+        shelf_of(disk).newest()
+
+    assert disk.names(DIRECTORY) == before
+    assert shelf_of(disk).newest() == older

@@ -4,13 +4,14 @@ import errno
 from pathlib import Path
 from random import Random
 
+import msgspec
 import pytest
 
 from orchestrator.verification.simulation.world.disk import PowerCut, SimulatedDisk
 from raftcache.errors import CorruptRecord, StorageError, WrongDirectory
 from raftcache.storage.directory import bootstrap
 from raftcache.storage.files import OS_FILES
-from raftcache.storage.snapshot_export import export, read_export
+from raftcache.storage.snapshot_export import export, read_export, write_snapshot
 from raftcache.storage.snapshot_file import SnapshotFailed, SnapshotReader
 
 from .builders import CLUSTER_ID, DIRECTORY, append, batch, entry, identity, recovered_from, reopen
@@ -196,3 +197,26 @@ def test_a_directory_with_another_snapshot_is_not_seeded() -> None:
     assert slices_of(disk, path_of(99)) == SLICES
     with pytest.raises(WrongDirectory):
         recovered_from(disk)
+
+
+def test_a_snapshot_whose_source_fails_leaves_no_file() -> None:
+    disk = saving_disk()
+
+    def slices():
+        yield SLICES[0]
+        raise StorageError("the source has failed")
+
+    with pytest.raises(StorageError, match="the source has failed"):
+        write_snapshot(disk, "/saved", CLUSTER_ID, meta(7), slices())
+
+    assert (disk.names("/saved"), [*disk.open_handles]) == ([], [])
+
+
+def test_a_node_without_a_disk_refuses_to_begin_with_an_export() -> None:
+    disk, seed = SimulatedDisk(), reader_of(saving_disk())
+    in_memory = msgspec.structs.replace(identity(), durability="memory")
+
+    with pytest.raises(StorageError, match="can't begin with a snapshot"):
+        bootstrap(DIRECTORY, in_memory, segment_bytes=4096, files=disk, seed=seed)
+
+    assert "identity" not in disk.names(DIRECTORY)

@@ -318,6 +318,13 @@ def test_undamaged_base_slice_is_accepted() -> None:
     assert SessionLoader(Sessions()).feed(made, b"", 10) is None
 
 
+def test_slices_that_do_not_belong_together_are_refused() -> None:
+    loader = SessionLoader(Sessions())
+
+    assert "not followed by the rest" in loader.feed(SessionRows(3, 5, 3, []), b"part", 10)
+    assert "differ" in loader.feed(SessionRows(4, 6, 3, []), b"", 10)
+
+
 def test_session_copy_is_independent_of_the_original() -> None:
     table = Sessions()
     table.begin(100, 0)
@@ -329,3 +336,14 @@ def test_session_copy_is_independent_of_the_original() -> None:
     table.record(1, 1, 5, ReplyNotKept())
 
     assert copy.answers == {}
+
+
+def test_a_full_table_refuses_new_writes_until_replies_are_acknowledged() -> None:
+    table = Sessions(msgspec.structs.replace(SMALL, table_bytes=SESSION_BYTES + 1))
+    table.begin(100, 0)
+    assert table.look_up(1, 1, 0, 5) is None
+    table.record(1, 1, 5, IncrResult(1, 1))
+
+    assert answer_of(table.look_up(1, 2, 0, 6)) == "overloaded"
+    assert table.look_up(1, 1, 0, 5) == IncrResult(1, 1)
+    assert table.look_up(1, 2, 1, 6) is None

@@ -16,8 +16,10 @@ from raftcache.store.snapshots.format import (
     Digests,
     End,
     Header,
+    MarkedKeys,
     Records,
     SessionRecords,
+    SessionRows,
     Slice,
     SnapshotError,
     TimedRecords,
@@ -119,6 +121,8 @@ HEADER_2 = Header(2, 9, 3, 1, 1, DIGEST)
 CLOCK = Clock(1, 7, 2)
 HEADER_3 = Header(3, 9, 3, 1, 1, DIGEST)
 CLOCK_3 = Clock(1, 7, 3)
+HEADER_5 = Header(5, 9, 3, 1, 1, DIGEST)
+CLOCK_5 = Clock(1, 7, 5)
 
 
 def dated(revs: list[int], kinds: list[int]) -> DatedChanges:
@@ -273,6 +277,9 @@ KK, UV = [b"k", b"k"], [b"", b"u"]
         ),
         pytest.param([HEADER_3, CLOCK_3, dated([2], [0])], "unreadable", id="a kind that is none"),
         pytest.param([HEADER_3, CLOCK_3, dated([2], [])], "differ in length", id="a kind short"),
+        ([HEADER_5, CLOCK_5, MarkedKeys(2, 1, [(b"k", 2)])], "impossible mark"),
+        ([HEADER_5, CLOCK_5, MarkedKeys(2, 2, [(b"k", 1), (b"k", 2)])], "impossible mark"),
+        ([HEADER_3, CLOCK_3, SessionRows(2, 0, 0, [])], "impossible table of sessions"),
         pytest.param([HEADER, HEADER], "slice 0", id="two headers"),
         pytest.param([RECORDS], "slice 0 of a snapshot was expected", id="no header"),
         pytest.param(

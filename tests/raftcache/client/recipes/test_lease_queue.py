@@ -45,6 +45,31 @@ def test_free_lock_is_acquired_and_released(store):
         held.check()
 
 
+def test_a_place_whose_key_was_not_deleted_is_not_taken_as_gone(store):
+    queue = Queue("lock", "l")
+    held = enter(store, queue).run()
+    steps = queue.leave(held)
+    next(steps)
+
+    with pytest.raises(OverQuota):
+        steps.send([OverQuota("refused")])
+
+    assert (held.given_back, held.is_gone) == (True, False)
+
+
+def test_the_next_holder_is_reported_if_the_first_leaves_while_it_is_read(store):
+    holder, waiter = (Queue("lock", "l", label=label) for label in (b"a", b"b"))
+    first = enter(store, holder)
+    held = first.run()
+    enter(store, waiter).run()
+    reader = Actor(store, holder.first)
+    reader.step()
+
+    first.begin_again(lambda: holder.leave(held)).run()
+
+    assert reader.run() == b"b"
+
+
 def test_names_with_slashes_are_different_locks(store):
     names = ["a", "a/b", "a/b/c", "a/", "/a", "/", "//", "a%2Fb", "/a%2Fb", "a%252Fb", "%"]
     queues = [Queue("lock", name, delay=1) for name in names]

@@ -5,10 +5,10 @@ import math
 import msgspec
 import pytest
 
-from raftcache.client import Codec, Compare, Conflict, Delete, Get, Incr, Set
+from raftcache.client import Codec, Compare, Conflict, Delete, Get, Incr, Set, TooLarge
 from raftcache.client.requests.comparisons import ATTEMPTS, is_same
 from raftcache.client.requests.values import JSON, MSGPACK
-from tests.support.fake_node import FakeNode, Request
+from tests.support.fake_node import FakeNode, Request, refusal
 from tests.support.fake_store import FakeStore
 
 SPACED = b'{ "b": [1, 2],  "a": 1.0 }'
@@ -197,3 +197,15 @@ def test_a_codec_of_objects_that_know_no_equality_is_compared_by_its_bytes():
 
     assert is_same(codec, b" a ", Plain("a"))
     assert not is_same(codec, b" a ", Plain("b"))
+
+
+@pytest.mark.parametrize("variant", ["plain"])
+def test_a_value_that_is_too_large_to_send_is_compared_by_the_client(client, store):
+    store.refuse = lambda request: refusal("too_large") if "if_value" in request else None
+
+    assert client.cas("k", b"wrong", if_value=b"other") is None
+    assert client.cas("k", b"new", if_value=SPACED) == 2
+    store.refuse = lambda request: refusal("too_large") if request["op"] == "set" else None
+    with pytest.raises(TooLarge):
+        client.cas("k", b"large", if_value=b"new")
+    assert store.values == {b"k": b"new"}

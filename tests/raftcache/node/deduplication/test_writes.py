@@ -227,3 +227,17 @@ def test_temporary_refusal_is_not_cached() -> None:
     again = cluster.ask(leader, **late)
 
     assert [one["value"] for one in again["results"]] == [1, 2, 3]
+
+
+def test_a_batch_whose_result_the_leader_has_forgotten_is_still_applied_once(monkeypatch) -> None:
+    monkeypatch.setattr("raftcache.node.deduplication.writes.REMEMBERED_WRITES_MAX", 3)
+    cluster, leader, _ = ready()
+    older, newer = ({**BATCH, "session": open_session(cluster, leader)} for _ in range(2))
+    results = [cluster.ask(leader, **request)["results"] for request in (older, newer)]
+    before = last_index(cluster, leader)
+
+    assert cluster.ask(leader, **newer)["results"] == results[1]
+    assert last_index(cluster, leader) == before
+    assert cluster.ask(leader, **older)["results"] == results[0]
+    assert last_index(cluster, leader) == before + 1
+    assert counter(cluster, leader) == b"6"

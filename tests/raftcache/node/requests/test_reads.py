@@ -161,3 +161,21 @@ def test_every_node_of_a_fresh_cluster_answers_soon(seed: int) -> None:
 
 def leaders(cluster: SimulatedCluster) -> list[str]:
     return [process.name for process in cluster.running if process.server.raft.is_leader]
+
+
+def test_a_node_that_stops_without_a_majority_answers_what_waits() -> None:
+    cluster, leader, (follower, _) = elected()
+    for name in cluster.names:
+        cluster.isolate(name)
+    read = cluster.request(follower, "get", key=b"a", timeout_ms=60_000)
+    cluster.run_ms(20)
+    cluster.stop(follower)
+    cluster.run_until(lambda: cluster.leader() is None)
+    write = cluster.request(leader, "set", key=b"a", value=b"1", timeout_ms=60_000)
+    cluster.run_ms(20)
+    cluster.stop(leader)
+
+    cluster.run_until(lambda: read.done and write.done)
+
+    assert [read.outcome, write.outcome] == ["timeout/unknown", "no_leader/no"]
+    assert all("is stopping" in call.reply["message"] for call in (read, write))

@@ -313,3 +313,30 @@ def test_a_checked_snapshot_that_stays_unreadable_ends_the_node() -> None:
     cluster.run_until(lambda: not process.alive, within_ms=60_000)
 
     assert process.exit_code == EXIT_DISK_FAILED
+
+
+@pytest.mark.parametrize("times", [1, 3])
+def test_a_snapshot_that_the_leader_can_not_open_for_a_moment_is_kept_and_sent(times: int) -> None:
+    cluster, leader, _, behind = left_behind()
+    cluster.run_ms(1_000)
+    cluster.hosts[leader].disk.fail("open", errno.EMFILE, path="/snapshot-0", times=times)
+    before = cluster.hosts[leader].snapshots()
+    cluster.start(behind)
+
+    caught_up(cluster)
+
+    assert cluster.published[leader, "snapshot_sending"] > 1
+    assert cluster.published[leader, "snapshot_damaged"] == 0
+    assert cluster.hosts[leader].snapshots() == before
+
+
+def test_a_read_error_in_the_middle_of_loading_a_snapshot_begins_it_again() -> None:
+    cluster, _, _, behind = left_behind()
+    process, disk = cluster.start(behind), cluster.hosts[behind].disk
+    disk.fail("read", errno.ENOMEM, path="/snapshot-0", after=3)
+
+    caught_up(cluster)
+
+    assert (process.alive, disk._faults[0].times) == (True, 0)
+    assert cluster.published[behind, "snapshot_installed"] == 1
+    assert not any("snapshot" in path for path in disk.open_handles)

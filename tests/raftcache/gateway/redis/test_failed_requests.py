@@ -1,0 +1,205 @@
+"""What commands and scripts store and reply when their requests fail, are late or are cut short."""
+
+import asyncio
+from contextlib import AsyncExitStack
+
+import pytest
+
+from raftcache import errors
+from raftcache.gateway.redis.backend import LARGE_READS_MAX, Backend
+from raftcache.gateway.redis.data.databases import Database, Shared
+from raftcache.gateway.redis.data.table import command_of
+from raftcache.gateway.redis.pipeline import Pipeline
+from raftcache.gateway.redis.replies import ReplyError
+from raftcache.gateway.redis.scripts import transactions
+from raftcache.gateway.redis.scripts.scratch import Scratch
+from raftcache.operations import GROUP_OPS_MAX
+
+SHARED = Shared(value_bytes=100)
+SECONDS = 600
+TOO_LARGE = {"ok": False, "error": "too_large", "applied": "no", "message": "no room"}
+
+
+class Cluster(Backend):
+    """A backend in front of a state machine. ``before`` may raise, wait or return results."""
+
+    def __init__(self, before=None):
+        super().__init__(None, SECONDS, SHARED.value_bytes)
+        self.before, self.store = before, Scratch(self, SHARED)._execute
+        self.transactions = transactions.Transactions(self, SHARED)
+
+    async def request(self, _op, fields, *, writes, **_options):
+        operations = fields.get("ops") or fields["do"]
+        if self.before and (results := await self.before(operations, writes)):
+            return {"results": results}
+        return self.store({"op": "group", "do": operations})
+
+    def names(self):
+        return plan("KEYS *").answer([self.store(plan("KEYS *").operations[0])])
+
+    async def script(self, *commands):
+        steps = [lambda scratch, text=text: scratch.run(plan(text)) for text in commands]
+        try:
+            return await self.transactions.execute(steps, frozenset([b"redis/0/lock"]), [])
+        except ReplyError as error:
+            return error.text
+
+    async def pipeline(self, *commands):
+        replies, resumed = [], asyncio.Queue()
+        pipeline = Pipeline(self, replies.append, lambda: resumed.put_nowait(None))
+        for text in commands:
+            pipeline.add(plan(text))
+        while pipeline.steps:
+            pipeline.run()
+            await resumed.get()
+        return [getattr(reply, "text", reply) for reply in replies]
+
+
+def plan(text):
+    arguments = text.encode().split()
+    return command_of(arguments, may_write=True).plan(Database(0, SHARED), arguments)
+
+
+def run(work, before=None):
+    """Return the result of ``work`` with a new cluster, and the names that are stored then."""
+
+    async def main():
+        cluster = Cluster(before)
+        return await work(cluster), cluster.names()
+
+    return asyncio.run(main())
+
+
+async def hang(_operations):
+    loop = asyncio.get_running_loop()
+    loop.time = lambda time=loop.time: time() + SECONDS
+    await asyncio.Event().wait()
+
+
+async def crash(_operations):
+    raise ZeroDivisionError
+
+
+async def refuse(operations):
+    return [TOO_LARGE] * len(operations)
+
+
+@pytest.mark.parametrize(
+    ("trouble", "in_commit", "code"),
+    [
+        *((trouble, True, b"UNCERTAIN ") for trouble in (hang, crash)),
+        *((trouble, False, b"UNAVAILABLE ") for trouble in (hang, crash)),
+        *((refuse, in_commit, b"ERR ") for in_commit in (True, False)),
+    ],
+)
+def test_a_script_is_uncertain_only_if_its_commit_has_no_answer(trouble, in_commit, code):
+    async def before(operations, writes):
+        is_read_of_b = not writes and operations[0]["key"].endswith(b"/b")
+        return await trouble(operations) if (writes if in_commit else is_read_of_b) else None
+
+    reply, names = run(lambda cluster: cluster.script("SET a 1", "GET b"), before)
+
+    assert (reply[: len(code)], names) == (code, [])
+
+
+@pytest.mark.parametrize(
+    ("error", "code"),
+    [(errors.OverQuota, b"OOM "), (errors.TooLarge, b"ERR "), (None, b"UNAVAILABLE ")],
+)
+def test_a_script_that_fails_stores_nothing_and_others_run_at_most_once(error, code, monkeypatch):
+    monkeypatch.setattr(transactions, "GROUP_SECONDS", SECONDS)
+
+    async def before(operations, writes):
+        if writes and b"'bad'" in repr(operations).encode():
+            raise error("refused")
+
+    async def work(cluster):
+        bad = "SET b bad" if error else "GET"  # A step that raises is an error in the gateway.
+        scripts = [["INCR n"], ["SET a 1", bad], ["INCR n"]]
+        return await asyncio.gather(*(cluster.script(*one) for one in scripts))
+
+    (first, failed, last), names = run(work, before)
+
+    assert failed.startswith(code)
+    assert (first, last, names) == (([1], [2], [b"n"]) if error else (failed, failed, []))
+
+
+def test_a_transaction_whose_replies_are_too_large_stores_nothing(monkeypatch):
+    monkeypatch.setattr(transactions, "BYTES_MAX", len(b"+OK\r\n"))
+
+    assert run(lambda cluster: cluster.script("SET a 1", "GET a")) == ([b"OK", b"1"], [b"a"])
+    reply, names = run(lambda cluster: cluster.script("SET a 1", "GET a", "GET a"))
+    assert (b"the replies have more than" in reply, names) == (True, [])
+
+
+def test_a_command_that_a_node_would_refuse_fails_alone_in_a_script():
+    too_many = "MSET" + " a 1" * (GROUP_OPS_MAX + 1)
+
+    (refused, stored), names = run(lambda cluster: cluster.script(too_many, "SET b 1"))
+
+    assert (refused.text[:4], stored, names) == (b"ERR ", b"OK", [b"b"])
+
+
+def test_a_scan_in_a_script_continues_behind_a_page_that_the_script_has_deleted():
+    async def work(cluster):
+        await cluster.pipeline("MSET a 1 b 1 c 1")
+        return await cluster.script("DEL a b", "SCAN 0 COUNT 2")
+
+    assert run(work) == ([2, [b"0", [b"c"]]], [b"c"])
+
+
+def test_reads_of_a_pipeline_that_had_no_room_in_the_reply_are_repeated():
+    async def before(operations, _writes):
+        first = {"ok": True, "found": True, "value": operations[0]["key"][-1:]}
+        return [first, *await refuse(operations[1:])]
+
+    replies, _ = run(lambda cluster: cluster.pipeline("GET a", "GET b", "GET c"), before)
+
+    assert replies == [b"a", b"b", b"c"]
+
+
+@pytest.mark.parametrize(
+    ("results", "start"),
+    [
+        ([{"ok": True}, TOO_LARGE], b"UNCERTAIN the write was applied"),
+        ([TOO_LARGE, TOO_LARGE], b"ERR "),
+        ([{}, {}], b"ERR an error in the gateway: see its log; a write may have taken effect"),
+    ],
+)
+def test_a_command_that_fails_says_whether_a_part_was_applied(results, start):
+    async def before(*_):
+        return [*results, {"ok": True, "value": 1}]
+
+    (failed, count), _ = run(lambda cluster: cluster.pipeline("MSET a 1 b 1", "INCR n"), before)
+
+    assert (failed[: len(start)], count) == (start, 1)
+
+
+def test_commands_are_not_sent_after_their_deadline_or_after_an_outage_while_they_wait():
+    async def work(cluster):
+        async with AsyncExitStack() as others:
+            for _ in range(LARGE_READS_MAX):
+                await others.enter_async_context(cluster.large_read())
+            waiting = asyncio.create_task(cluster.large_read().__aenter__())
+            cluster.seconds = 0
+            replies = await cluster.pipeline("SET a 1")
+        with pytest.raises(errors.Unreachable, match="not sent"):
+            await waiting
+        return replies
+
+    [reply], names = run(work)
+
+    assert (b"the write was not applied" in reply, names) == (True, [])
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("MSET a 1 b", "wrong number of arguments for 'mset'"),
+        ("COPY a b DB", "syntax error"),
+        (f"DECRBY a {-(2**63)}", "decrement would overflow"),
+    ],
+)
+def test_an_invalid_write_is_refused_before_it_is_sent(text, message):
+    with pytest.raises(ReplyError, match=message):
+        plan(text)
