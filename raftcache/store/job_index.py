@@ -27,6 +27,7 @@ class JobIndex:
         """The pinned and bound keys that have changed, each with its former record if pinned."""
         self.removed: set[tuple[bytes, int]] = set()
         """The queues and IDs of the jobs whose data :meth:`update` has found missing."""
+        self._last_due_ms: int | None = 0
 
     def update(self) -> None:
         """Apply the changes."""
@@ -40,6 +41,7 @@ class JobIndex:
             elif folder == DATA:
                 self.removed.add((queue, job_id))
         for queue, job_id in with_progress([*jobs]):
+            self._last_due_ms = None
             if (entries := self._queues.get(queue)) is None:
                 entries = self._queues[queue] = OrderedKeys()
             key = job_key(queue, JOBS, job_id)
@@ -64,6 +66,13 @@ class JobIndex:
         """Return how long after ``time_ms`` the first job is free; None: there is none."""
         entries = self._queues.get(queue)
         return None if entries is None else max(0, (entries[0] >> _ID_BITS) - time_ms)
+
+    def last_due_ms(self) -> int:
+        """Return when the last delay of any queue ends; 0: no job has one."""
+        if self._last_due_ms is None:
+            last = max((entries[-1] for entries in self._queues.values()), default=0)
+            self._last_due_ms = last >> _ID_BITS
+        return self._last_due_ms
 
     def free(self, count: int) -> bool:
         """Free about so many jobs of an index that is no longer used; True: all are freed."""

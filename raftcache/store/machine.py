@@ -123,6 +123,11 @@ class StateMachine:
         return min(keyspace.deadlines.next_ms, keyspace.sessions.find_due_ms())
 
     @property
+    def has_delayed_jobs(self) -> bool:
+        """Whether the delay of a job had not ended at the time of the last entry."""
+        return self._keyspace.jobs.last_due_ms() > self._keyspace.time_ms
+
+    @property
     def has_overdue_keys(self) -> bool:
         """Whether keys were due at the time of the last entry, and exceeded its maximum."""
         return self._keyspace.deadlines.next_ms <= self._keyspace.time_ms

@@ -7,6 +7,7 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import CALM
+from raftcache.job_keys import JOBS, encode_state, job_key
 from raftcache.node.maintenance.cluster_clock import ClusterTime
 from raftcache.store.machine import EXPIRED_MAX
 from tests.support.effort import thinned
@@ -41,6 +42,29 @@ def test_key_expires_without_client_writes() -> None:
     assert 490 <= cluster.scheduler.now_ms - begun_ms <= 600
     cluster.run_until(cluster.is_settled)
     assert set(cluster.digests().values()) == {cluster.process(leader).server.store.digest()}
+
+
+@pytest.mark.parametrize(("idle_ms", "most_ms"), [(4_500, 2_600), (7_500, 0)])
+@pytest.mark.parametrize("restart", [False, True], ids=["failover", "restart"])
+def test_delay_of_a_job_does_not_begin_again_with_a_new_leader(restart, idle_ms, most_ms) -> None:
+    cluster, leader, others = ready()
+    state = encode_state(0, time_of(cluster, leader) + 6_000)
+    assert cluster.ask(leader, "set", key=job_key(b"queue/q/", JOBS, 1), value=state)["ok"]
+    cluster.run_ms(idle_ms)
+
+    for name in [leader, *others] if restart else [leader]:
+        cluster.kill(name)
+    cluster.run_ms(1)
+    for name in others if restart else []:
+        cluster.start(name)
+    leader = cluster.elect()
+
+    assert cluster.ask(leader, "next_job", prefix=b"queue/q/")["wait_ms"] <= most_ms
+    cluster.run_ms(most_ms + 1_500)
+    store = cluster.process(leader).server.store
+    applied = store.last_applied
+    cluster.run_ms(3_000)
+    assert store.last_applied == applied
 
 
 def test_every_node_reports_the_same_remaining_ttl() -> None:
