@@ -10,7 +10,7 @@ from ..async_client import AsyncClient
 from ..public_names import public
 from ..requests.steps import Steps
 from ..requests.values import Seconds
-from .block_end import entered, noticed_end
+from .block_end import after_aexit, entered, noticed_end
 from .lease_holder import ElectionBase, LeaseHolderBase, LockBase, SemaphoreBase
 from .lease_queue import Contenders, Held
 
@@ -73,7 +73,7 @@ class _LeaseHolder(LeaseHolderBase[AsyncClient[Any]]):
         block = entered()
         begun: list[Held] = []
         try:
-            clear = partial(self._abandon_block_soon, asyncio.get_running_loop())
+            clear = partial(after_aexit, asyncio.get_running_loop(), self._abandon_block)
             return await self._run(self._enter(begun, asyncio.current_task(), block, clear))
         except BaseException:
             self._abandon(begun)
@@ -98,11 +98,6 @@ class _LeaseHolder(LeaseHolderBase[AsyncClient[Any]]):
 
     def _has_ended(self, owner: object) -> bool:
         return isinstance(owner, asyncio.Task) and owner.done()  # as that of `asyncio.wait_for`
-
-    def _abandon_block_soon(self, loop: asyncio.AbstractEventLoop, held: Held) -> None:
-        """Release a place unless ``__aexit__``, which starts right after this, does so."""
-        if not loop.is_closed():
-            loop.call_soon_threadsafe(self._abandon_block, held)
 
     async def _run(self, steps: Steps[T]) -> T:
         return await self._client._run(steps)  # noqa: SLF001 - for recipes

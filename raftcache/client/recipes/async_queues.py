@@ -1,5 +1,6 @@
 """Work queues for the asyncio client."""
 
+import asyncio
 from collections.abc import AsyncIterator, Iterable, Sequence
 from functools import partial
 from types import TracebackType
@@ -9,6 +10,7 @@ from ..async_client import AsyncClient
 from ..public_names import public
 from ..requests.records import Operation, TxnResult
 from ..requests.values import Seconds, Text, V
+from .block_end import after_aexit, at_end, entered, noticed_end
 from .job_claims import Undos
 from .job_store import QueueStats
 from .queue_base import FailedJob, JobBase, Take, WorkQueueBase
@@ -32,8 +34,10 @@ class AsyncJob(JobBase[V]):
 
     async def __aenter__(self) -> Self:
         """Return the job."""
+        at_end(entered(), partial(after_aexit, asyncio.get_running_loop(), self._abandon_block))
         return self
 
+    @noticed_end
     async def __aexit__(
         self,
         kind: type[BaseException] | None,

@@ -8,6 +8,7 @@ start and keeps a reference to it until the block has ended. So each block gets 
 its own, and the finalizer of that object runs at the end of the block.
 """
 
+import asyncio
 import threading
 import weakref
 from collections.abc import Callable
@@ -60,6 +61,12 @@ def at_end(block: Block, function: Callable[[], object]) -> None:
     method = block()
     if method is not None:
         weakref.finalize(method, function).atexit = False
+
+
+def after_aexit(loop: asyncio.AbstractEventLoop, function: Callable[..., None], *args: Any) -> None:
+    """Call a function once ``__aexit__`` has begun, which is just after :func:`at_end`."""
+    if not loop.is_closed():
+        loop.call_soon_threadsafe(function, *args)
 
 
 def _none() -> None:

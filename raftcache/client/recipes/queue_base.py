@@ -8,6 +8,7 @@ import traceback
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
+from itertools import dropwhile
 from typing import Any, Final, Generic, TypeAlias, TypeVar
 
 from ...errors import Fenced, IndefiniteError, NoSpace, OutcomeUnknown, OverQuota, RequestError
@@ -124,11 +125,13 @@ class WorkQueueBase(NotCopyable, Generic[V]):
     def _failed(self, limit: int, timeout: Seconds | None) -> Steps[list[FailedJob[V]]]:
         if not isinstance(limit, int) or limit < 1:
             raise ValueError(f"limit is {limit!r}: it must be an integer, 1 or more")
-        found = yield from self._store.failed(limit)
-        errors = yield from self._store.errors([*found], self._seconds(timeout))
+        store, seconds = self._store, self._seconds(timeout)
+        ids = yield from store.failed(limit, seconds)
+        errors = yield from store.errors.values(ids, seconds)
+        texts = {job_id: error.decode(errors="replace") for job_id, error in errors.items()}
         return [
-            FailedJob(job_id, data.key, data.value, self._codec, error)
-            for (job_id, data), error in zip(found.items(), errors, strict=True)
+            FailedJob(job_id, store.data.key(job_id), value, self._codec, texts.get(job_id))
+            for job_id, value in (yield from store.data.values(ids, seconds)).items()
         ]
 
 
@@ -147,7 +150,9 @@ class JobBase(NotCopyable, Generic[V]):
         self._run = queue._run
         self._ended = ""
         """How this worker has ended its claim."""
+        self._was_ack_called = False
         self._ack_error: BaseException | None = None
+        self._is_block_left = False
         self._held = Held(f"job {self.id} of {queue._name!r}", self.fence, claim.session)
         self._held.track()
 
@@ -179,6 +184,7 @@ class JobBase(NotCopyable, Generic[V]):
 
     def _run_ack(self, then: Sequence[Operation], timeout: Seconds | None) -> Any:
         """Run the steps in the namespace, to which the writes belong."""
+        self._was_ack_called = True
         return self._queue._client._run(self._ack(then, self._queue._client._prefix), timeout)
 
     def _ack(self, then: Sequence[Operation], namespace: bytes = b"") -> Steps[TxnResult]:
@@ -243,16 +249,22 @@ class JobBase(NotCopyable, Generic[V]):
         """Acknowledge the job of a ``with`` block, or release it."""
         if self._ended or self._claim.session.is_inherited:  # a child leaves it to its parent
             return
-        if error is not None or self._ack_error is not None:
+        try:
+            self._is_block_left = True
+            if error is None and not self._was_ack_called:
+                yield from self._ack([])
+                return
             with suppress(RequestError, ValueError):  # ValueError: the client was closed
                 yield from self._release(None, self._ack_error if error is None else error)
-            return
-        try:
-            yield from self._ack([])
         except BaseException as failure:
             if not self._ended and not isinstance(failure, Fenced):
                 self._release_later(None, failure)
             raise
+
+    def _abandon_block(self) -> None:
+        """Release the job of a block that has ended, if ``__exit__`` was interrupted at once."""
+        if not (self._is_block_left or self._ended or self._claim.session.is_inherited):
+            self._release_later(None, None)
 
 
 def _parse_delay(delay: Seconds, name: str = "delay") -> float:
@@ -266,5 +278,6 @@ def _parse_delay(delay: Seconds, name: str = "delay") -> float:
 
 def _described(error: BaseException) -> bytes:
     """Return the beginning of the type and the message of an exception, as UTF-8."""
-    text = "".join(traceback.format_exception_only(error)).rstrip()[:ERROR_BYTES_MAX]
+    lines = traceback.format_exception_only(error)  # a SyntaxError begins with indented source
+    text = "".join(dropwhile(lambda line: line.startswith(" "), lines)).rstrip()[:ERROR_BYTES_MAX]
     return text.encode(errors="backslashreplace")[:ERROR_BYTES_MAX].decode(errors="ignore").encode()

@@ -9,6 +9,7 @@ from ..blocking_client import Client
 from ..public_names import public
 from ..requests.records import Operation, TxnResult
 from ..requests.values import Seconds, Text, V
+from .block_end import at_end, entered, noticed_end
 from .job_claims import Undos
 from .job_store import QueueStats
 from .queue_base import FailedJob, JobBase, Take, WorkQueueBase
@@ -45,8 +46,10 @@ class Job(JobBase[V]):
 
     def __enter__(self) -> Self:
         """Return the job."""
+        at_end(entered(), self._abandon_block)
         return self
 
+    @noticed_end
     def __exit__(
         self,
         kind: type[BaseException] | None,

@@ -309,6 +309,86 @@ def test_block_whose_ack_failed_releases_its_job(start, failure):
 
 
 @plain
+def test_block_whose_ack_had_an_invalid_timeout_releases_its_job(start):
+    worker = start()
+    worker.queue.put("job")
+
+    with (job := worker.get()), pytest.raises(TypeError):
+        worker.cache.wrap(job).ack([Set("a", 1)], timeout="1")
+
+    assert worker.queue.stats() == QueueStats(1, 0, 0)
+
+
+def test_block_does_not_acknowledge_while_its_ack_is_under_way(node):
+    async def main():
+        async with AsyncClient(node.endpoint, timeout=BOUND_S) as cache:
+            queue = cache.queue("mail")
+            await queue.put("job")
+            async with await queue.get() as job:
+                task = asyncio.create_task(job.ack([Set("a", "1", if_mod_rev=9)]))
+                await asyncio.sleep(0)
+            await asyncio.gather(task, return_exceptions=True)
+            return await queue.stats()
+
+    assert asyncio.run(main()) == QueueStats(1, 0, 0)
+
+
+@plain
+def test_job_is_released_if_a_signal_prevents_the_end_of_its_block(start, monkeypatch):
+    worker = start()
+    worker.queue.put("job")
+    job = worker.queue.get()
+
+    def interrupt(*_):
+        raise InterruptedError
+
+    def block():
+        with job:
+            monkeypatch.setattr(job, "_leave_block", interrupt)
+
+    async def async_block():
+        async with job:
+            monkeypatch.setattr(job, "_leave_block", interrupt)
+
+    with pytest.raises(InterruptedError):
+        worker.cache.run(async_block() if worker.loop else block())
+
+    assert worker.cache.until(worker.get).attempt == 2
+
+
+@plain
+@pytest.mark.parametrize(
+    ("error", "text"),
+    [
+        (type("Odd", (Exception,), {"__str__": lambda _self: 1 / 0})(), "Odd: <exception str"),
+        (OSError("x" * 10_000_000), "OSError: xxx"),
+        (SyntaxError("bad", ("rule", 1, 1, "x" * 2_000)), "SyntaxError: bad"),
+    ],
+    ids=["unprintable", "huge", "long line"],
+)
+def test_type_of_any_exception_is_kept(start, error, text):
+    worker = start(max_attempts=1)
+    worker.queue.put("job")
+
+    fail(worker.get(), error)
+
+    assert text in worker.queue.failed()[0].error
+
+
+@plain
+def test_failed_reads_only_the_values_that_it_returns(start, node):
+    worker, sizes = start(max_attempts=1, codec="bytes"), []
+    worker.queue.put_many([b"x" * 10_000] * 5, delay=HOUR)
+    worker.queue.put_many([b"first", b"y" * 10_000])
+    for _ in range(2):
+        worker.get().release()
+    node.edit = lambda _request, reply: sizes.append(len(repr(reply))) or reply
+
+    assert [(job.id, job.value) for job in worker.queue.failed(1)] == [(6, b"first")]
+    assert sum(sizes) < 10_000
+
+
+@plain
 @both_versions
 def test_loop_continues_through_an_outage_and_logs_it_once(start, node, caplog, monkeypatch):
     monkeypatch.setattr(queue_base, "OUTAGE_PAUSE_S", 0)
