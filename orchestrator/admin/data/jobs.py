@@ -1,10 +1,12 @@
 """Reads and writes the jobs of work queues for `export` and `import`.
 
-The state of a job has the end of its delay in the time of its cluster. In a file, it has the
-remaining delay instead.
+The state of a job has the end of its delay in the time of its cluster. In a file, it follows the
+other keys of its job, and has the remaining delay instead. Earlier releases export all keys
+unchanged and in their order; the times of such states mean nothing in another cluster.
 """
 
 import hashlib
+from collections import Counter
 from functools import cache
 
 from raftcache.client.requests.recipe_keys import IMPORT_PROGRESS, JOB_COUNTER
@@ -92,12 +94,17 @@ class QueueImport:
 
     def __init__(self, client: OneShotClient, prefix: bytes) -> None:
         self.name = prefix.decode(errors="backslashreplace")
+        self.has_counter = False
+        """Whether the input has the counter; if not, it has only a part of the queue."""
         self._client = client
         self._prefix = prefix
         self._counter, self._progress = prefix + JOB_COUNTER, prefix + IMPORT_PROGRESS
         self._digest = hashlib.sha256()
-        self._last_id = self._last_line = 0
-        self._has_counter = False
+        self._last_id = self._current_id = 0
+        self._keys_in: Counter[bytes] = Counter()
+        """How many keys the input has in each folder of the queue."""
+        self._ignored_delays: set[bytes] = set()
+        """The states that do not follow the other keys of their jobs, and have a delay."""
         self._stored = 0
         """How many of the keys are in the cluster."""
         self._position = 0
@@ -106,28 +113,35 @@ class QueueImport:
     def add(self, rows: list[Row]) -> None:
         """Take note of keys of the input; raise :class:`BadLine` at a mistake."""
         for row in rows:
-            job, self._last_line = parse_key(row.key), row.line
+            job = parse_key(row.key)
             value = row.value if job and job[1] == DATA else b""  # delays differ in each export
             self._digest.update(b"%b %d %b" % (row.key, len(value), value))
             if job:
                 self._last_id = max(self._last_id, job[2])
+                self._keys_in[job[1]] += 1
+                _, delay_ms = (job[1] == JOBS and parse_state(row.value)) or (0, 0)
+                if delay_ms > DUE and job[2] != self._current_id:
+                    self._ignored_delays.add(row.key)
             elif row.key == self._counter:
                 if not row.value.isdigit() or len(row.value) > 18:
                     raise BadLine(row.line, f"the counter of the queue {self.name} is no number")
-                self._last_id, self._has_counter = max(self._last_id, int(row.value)), True
+                self._last_id, self.has_counter = max(self._last_id, int(row.value)), True
+            self._current_id = job[2] if job else 0
+
+    def check_end(self, total: int, line: int) -> None:
+        """Raise :class:`BadLine` if an input of ``total`` keys is cut off in this queue.
+
+        A prefix that leaves out the counter selects keys of a single folder, and no others.
+        """
+        if not self.has_counter and total not in self._keys_in.values():
+            raise BadLine(
+                line,
+                f"the input seems to be cut off: the queue {self.name} lacks its key "
+                f"{JOB_COUNTER.decode()}; --skip-queues leaves queues out",
+            )
 
     def prepare(self) -> bool:
-        """Return whether the queue is missing in the cluster, or is from this interrupted import.
-
-        Raises:
-            BadLine: the input has only a part of the queue.
-        """
-        if not self._has_counter:
-            raise BadLine(
-                self._last_line,
-                f"the queue {self.name} lacks its key {JOB_COUNTER.decode()}, so the input is cut "
-                "off or a prefix selects only a part of it; --skip-queues leaves queues out",
-            )
+        """Return whether the cluster lacks the queue, or has it from this interrupted import."""
         digest, _, stored = (self._client.get(self._progress) or b"").partition(b" ")
         if digest == self._digest.hexdigest().encode():
             self._stored = int(stored)
@@ -169,7 +183,7 @@ class QueueImport:
                 value = row.value
                 attempts, delay_ms = (job[1] == JOBS and parse_state(value)) or (0, 0)
                 if delay_ms > DUE:
-                    start_ms = now_ms()
+                    start_ms = None if row.key in self._ignored_delays else now_ms()
                     value = encode_state(attempts, DUE if start_ms is None else start_ms + delay_ms)
                 elif job[1] == JOBS and not parse_state(value):
                     value = value.strip().zfill(6)  # as it was before a spreadsheet saved it

@@ -1,8 +1,8 @@
 """Records the events of a run: those of the nodes, and the faults that were injected.
 
-Each line is written at once, so that an interrupted run leaves its events. Events that arrive very
-late, on a busy host, are sorted in at the end. The first events of a node that starts may be
-missed, so the state that it publishes regularly is recorded, too, whenever it changes.
+Events that arrive very late, on a busy host, are sorted in at the end. The first events of a node
+that starts may be missed, so the state that it publishes regularly is recorded, too, whenever it
+changes.
 """
 
 import threading

@@ -17,7 +17,7 @@ from orchestrator.progress import ProgressNotes
 from raftcache.client import Client
 from raftcache.client.recipes import QueueStats
 from raftcache.client.requests import specs
-from raftcache.job_keys import DATA, ERRORS, JOBS, job_key, parse_state
+from raftcache.job_keys import DATA, ERRORS, JOBS, encode_state, job_key, parse_state
 from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S
 
@@ -120,8 +120,10 @@ def test_jobs_in_every_state_are_kept(start, namespace, name, prefix, kind):
     assert (failed.id, failed.value, "the reason" in failed.error) == (1, b"failed", True)
 
 
-def test_the_rest_of_a_delay_counts_from_the_import(start):
+@pytest.mark.parametrize("batch_keys", [1, 3])
+def test_the_rest_of_a_delay_counts_from_the_import(start, monkeypatch, batch_keys):
     source, target = start(), start()
+    monkeypatch.setattr(importer_module, "QUEUE_KEYS_MAX", batch_keys)
     target.node.edit = lambda _request, reply: reply | {"time_ms": 3 * HOUR_MS}
     source.mail.put(b"", delay=HOUR_MS / 1_000)
 
@@ -131,6 +133,16 @@ def test_the_rest_of_a_delay_counts_from_the_import(start):
     _, delay_ms = parse_state(rows[1].value)
     assert HOUR_MS / 2 < delay_ms <= HOUR_MS
     assert parse_state(target.cache.get(rows[1].key)) == (0, 3 * HOUR_MS + delay_ms)
+
+
+@pytest.mark.parametrize("jobs", [1, 3])
+def test_the_delays_in_an_earlier_export_are_times_of_another_cluster_and_are_ignored(start, jobs):
+    target, rows = start(), earlier_export(jobs)
+    rows[jobs + 1 :] = [Row(row.key, encode_state(0, 900 * HOUR_MS)) for row in rows[jobs + 1 :]]
+
+    checked(target, rows).write()
+
+    assert len(drained(target.mail)) == jobs
 
 
 @pytest.mark.parametrize("after", range(1, 9))
@@ -213,11 +225,34 @@ def test_a_queue_that_exists_is_refused(start, key):
 
 
 @pytest.mark.parametrize(
-    ("rows", "message"), [(earlier_export(2)[:2], "cut off"), ([Row(COUNTER, b"x")], "no number")]
+    ("rows", "message"),
+    [
+        ([Row(b"a", b""), *earlier_export(2)[:2]], "cut off"),
+        (earlier_export(1)[::2], "cut off"),
+        ([Row(COUNTER, b"x")], "no number"),
+    ],
 )
-def test_a_queue_without_a_counter_is_refused(start, rows, message):
+def test_a_queue_that_is_cut_off_or_has_a_wrong_counter_is_refused(start, rows, message):
     with pytest.raises(BadLine, match=message):
         checked(start(), rows)
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [earlier_export(2)[:2], earlier_export(2)[3:], [*earlier_export(2)[:2], Row(b"z", b"")]],
+    ids=["data", "states", "the input continues"],
+)
+def test_a_part_of_a_queue_is_imported_with_a_counter(start, rows):
+    target = start()
+    importer = checked(target, rows)
+
+    importer.write()
+
+    assert not importer.queues[MAIL].has_counter
+    assert dict(target.cache.items()) == {COUNTER: b"2", **{row.key: row.value for row in rows}}
+    assert (target.mail.put(b"3"), drained(target.mail)) == (3, [b"3"])
+    with pytest.raises(UsageError, match="already"):
+        checked(target, rows)
 
 
 def test_a_queue_that_is_created_after_the_check_is_not_overwritten(start):
