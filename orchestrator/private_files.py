@@ -51,14 +51,18 @@ def _delete_and_end(number: int, _frame: FrameType | None) -> None:
 @contextmanager
 def private_path(target: Path) -> Iterator[Path]:
     """Yield a path for a new file, which replaces ``target`` if the block ends without an error."""
-    with temporary_folder(target.parent) as folder:
-        unfinished = folder / "unfinished"
-        yield unfinished
-        with suppress(OSError):  # some file systems have no permissions
-            unfinished.chmod(0o600)
-        with unfinished.open("r+b") as file:
-            os.fsync(file.fileno())
-        unfinished.replace(target)
+    try:
+        with temporary_folder(target.parent) as folder:
+            unfinished = folder / "unfinished"
+            yield unfinished
+            with suppress(OSError):  # some file systems have no permissions
+                unfinished.chmod(0o600)
+            with unfinished.open("r+b") as file:
+                os.fsync(file.fileno())
+            unfinished.replace(target)
+    except OSError as error:
+        error.filename = str(target)  # the user does not know the temporary path
+        raise
     sync_folder(target.parent)
 
 

@@ -59,6 +59,15 @@ def test_the_old_file_stays_after_an_error(tmp_path, target, monkeypatch, error)
     assert contents(tmp_path) == [b"old"]
 
 
+def test_an_error_names_the_file_and_not_its_temporary_folder(target):
+    with pytest.raises(OSError, match="full") as full, open_private(target):
+        raise OSError(errno.ENOSPC, "full")
+    with pytest.raises(NotADirectoryError) as no_folder:
+        write_private(target / "file", b"")
+
+    assert (full.value.filename, no_folder.value.filename) == (str(target), str(target / "file"))
+
+
 @pytest.mark.processes
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
 @pytest.mark.parametrize("handler", ["SIG_DFL", "SIG_IGN"])

@@ -118,7 +118,11 @@ def test_a_queue_is_imported_only_where_it_does_not_exist(cache, target, tmp_pat
     cache.delete_range("queue/mail/")
     piped(target, "import", data=(tmp_path / "keys").read_bytes())
     assert mail.stats().waiting == 1
-    assert "only a part of a queue" in run_here(*target, "export", "--prefix", "queue/mail/d")[2]
+    _, _, err = run_here(*target, "export", "part", "--prefix", "queue/mail/d")
+    assert "only a part of a queue" in err
+    cache.delete_range("queue/mail/")
+    code, _, err = run_here(*target, "import", "part")
+    assert (code, "only a part of the queue" in err, mail.stats().failed) == (0, True, 1)
 
 
 @pytest.mark.parametrize("kind", ["jsonl", "csv"])

@@ -1,5 +1,6 @@
 """`snapshot save` and `snapshot restore` for a cluster on this host."""
 
+import errno
 import shutil
 from contextlib import closing, nullcontext
 from pathlib import Path
@@ -327,6 +328,18 @@ def test_the_log_of_the_last_node_with_data_can_be_saved(tmp_path: Path) -> None
         restored.up()
         with Client(restored.client_endpoints, timeout=BOUND_S) as client:
             assert client.get("kept") == b"value"
+
+
+def test_a_save_to_a_full_disk_names_the_file(tmp_path, saved, monkeypatch):
+    def fail(*_paths):
+        raise OSError(errno.ENOSPC, "full")
+
+    monkeypatch.setattr(type(OS_FILES), "rename", fail)
+
+    with closing(read_export(str(saved))) as reader, pytest.raises(RaftCacheError) as caught:
+        snapshots.export_to(reader, tmp_path / "target", ProgressNotes(), force=False)
+    assert str(caught.value) == f"could not write {tmp_path / 'target'}: full"
+    assert [*tmp_path.iterdir()] == [saved]
 
 
 def test_a_file_is_replaced_by_the_second_save_only_when_that_is_asked_for(
