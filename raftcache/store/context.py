@@ -188,8 +188,8 @@ class ExecutionContext:
     """How many keys the current command may still delete by ranges."""
     filled_bytes: int = 0
     """How many bytes the current command has added by copies and offsets."""
-    long_integers: dict[int, tuple[bytes, int | None]] = field(default_factory=dict)
-    """The long values that ``incr`` has parsed in this entry, and the results, by their ``id``."""
+    long_integers: dict[bytes, int | None] = field(default_factory=dict)
+    """The long values that ``incr`` has parsed in this entry, and the results."""
     now_ms: int = 0
     """The cluster time from which the remaining time to live of keys is counted."""
 

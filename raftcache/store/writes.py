@@ -153,10 +153,10 @@ def _integer_in(context: ExecutionContext, value: bytes) -> int | None:
     """Parse a value; a long one only once in an entry, because the error depends on all of it."""
     if len(value) <= COPIED_BYTES_MAX:
         return parse_integer(value)
-    if id(value) not in context.long_integers:
-        context.long_integers[id(value)] = value, parse_integer(value)
+    if value not in context.long_integers:  # A bytes object remembers its hash.
+        context.long_integers[value] = parse_integer(value)
         report_progress()
-    return context.long_integers[id(value)][1]
+    return context.long_integers[value]
 
 
 def replace_value(

@@ -102,6 +102,8 @@ ALLOWED_IMPORTS = {
     "collections",
     "collections.abc",
     "dataclasses",
+    "decimal",  # exact arithmetic, with a context of its own
+    "functools",
     "heapq",
     "itertools",
     "msgspec",

@@ -568,7 +568,6 @@ def test_an_invalid_request_is_explained(store, request_, message):
         op("copy", "a", target="b"),
         op("copy", "a", target="a", move=True),
         op("copy", "new", target="a"),
-        op("copy", "b", target="a"),
         op("append", "a", value=""),
         op("append", "new", value=""),
         op("append", "new", value="", offset=0),
@@ -602,6 +601,7 @@ def test_the_estimated_growth_is_the_actual_one(store, request_):
     ],
 )
 def test_the_estimated_growth_of_a_write_includes_its_deadline(store, key, name, fields):
+    """A counter without a deadline reserves one, because an earlier write may delete the key."""
     store("set", "timed", value="0", ttl_ms=900)
     store("set", "plain", value="0")
     command = decode_request(msgspec.json.encode(op(name, key, **fields)), Limits()).command
@@ -609,7 +609,21 @@ def test_the_estimated_growth_of_a_write_includes_its_deadline(store, key, name,
 
     store.apply(command)
 
-    assert store.machine.data_bytes == expected
+    is_reserved = (name, key) == ("incr", "plain") and "ttl_ms" in fields
+    assert expected - store.machine.data_bytes == (deadline_bytes(store) if is_reserved else 0)
+
+
+def test_a_copy_reserves_memory_for_a_deadline_that_its_source_may_get(store):
+    store("set", "a", value="x" * 900, ttl_ms=900)
+    store("set", "b", value="x" * 300)
+    command = decode_request(msgspec.json.encode(op("copy", "b", target="a")), Limits()).command
+
+    assert command.growth(store.machine) == 300 - 900
+
+
+def deadline_bytes(store):
+    size = store.machine.record_bytes
+    return size(b"k", 1, timed=True) - size(b"k", 1, timed=False)
 
 
 def test_the_estimate_of_a_transaction_is_its_larger_branch_without_what_it_frees(store):

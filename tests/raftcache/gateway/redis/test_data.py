@@ -318,7 +318,7 @@ def test_many_appends_to_a_large_value_work_in_a_pipeline_and_are_refused_in_one
 
     r.set("a", b"x" * (MIB - 70))
 
-    with pytest.raises(redis.ResponseError, match="send fewer of them at once"):
+    with pytest.raises(redis.ResponseError, match="send fewer at once"):
         appends(transaction=True)
     assert appends(transaction=False) == [*range(MIB - 69, MIB + 1)]
 
