@@ -181,7 +181,7 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
             return
 
         def listener(state: State) -> None:
-            if state is not State.CONNECTED and not held.session.is_inherited:
+            if state is not State.CONNECTED and not (held.given_back or held.session.is_inherited):
                 held.is_noticed = True
                 on_risk(held)
 

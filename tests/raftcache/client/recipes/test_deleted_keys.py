@@ -107,3 +107,16 @@ def test_waiter_joins_again_if_its_key_is_deleted_during_the_delay(store):
     store._drop(key, "delete")
 
     assert [actor.run().fence.key] == [*store.bound] != [key]
+
+
+@pytest.mark.parametrize(("kind", "variant"), [("sync", "plain")])
+def test_deletion_of_an_abandoned_place_is_no_risk(client):
+    seen = []
+    lock = client.recipe("Lock", "l", on_risk=seen.append)
+    abandoned = lock.acquire()
+    lock._abandon([abandoned])  # as if `acquire` were interrupted
+    client.until(lambda: abandoned.bound.is_deleted)
+    other = client.recipe("Lock", "other", on_risk=seen.append).acquire()
+    client.delete(other.fence.key)
+    client.until(lambda: other in seen)
+    assert seen == [other]
