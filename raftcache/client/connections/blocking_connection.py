@@ -43,6 +43,8 @@ _HANDSHAKE_FAILED: Final = {
     int(zmq.Event.HANDSHAKE_FAILED_PROTOCOL),
     int(zmq.Event.HANDSHAKE_FAILED_AUTH),
 }
+_NO_GREETING: Final = {int(zmq.Event.HANDSHAKE_FAILED_NO_DETAIL), int(zmq.Event.DISCONNECTED)}
+"""How the connection to an HTTP server ends if that stays silent, and if it responds."""
 _NO_KEY: Final = (
     f"no handshake: the node may require a credential (key=FILE or {KEY_VARIABLE}), or this is an"
     " HTTP port"
@@ -101,6 +103,8 @@ class Connection:
             self._dealer.setsockopt(zmq.RECONNECT_IVL, -1)
             self._dealer.setsockopt(zmq.HANDSHAKE_IVL, _HANDSHAKE_MS)
             self._dealer.setsockopt(zmq.CONNECT_TIMEOUT, _CONNECT_MS)
+            # Without a domain, libzmq takes any response for a greeting of its oldest protocol.
+            self._dealer.setsockopt(zmq.ZAP_DOMAIN, b"raftcache")
             limit_silence(self._dealer)
             if key is not None:
                 key.encrypt(self._dealer, endpoint)
@@ -232,7 +236,7 @@ class Connection:
         if self._connector.is_not_found:
             return "the host name was not found"
         kind, value = MONITOR_EVENT.unpack(self._monitor.recv_multipart(zmq.NOBLOCK)[0])
-        if kind == zmq.Event.HANDSHAKE_FAILED_NO_DETAIL and self._connector.address is not None:
+        if kind in _NO_GREETING and not self._was_ready and self._connector.address is not None:
             http_ports.examine(self._connector.address)
         return http_ports.explanation(self._connector.address) or self._reason(kind, value)
 
