@@ -13,6 +13,7 @@ from .client_base import ClientBase, Endpoints, Folder
 from .connections.async_session import AsyncSessionManager
 from .connections.async_transport import AsyncTransport
 from .connections.batching import BatchQueue
+from .connections.descriptors import importing
 from .connections.session_manager import Cleanup
 from .derived_commands import AsyncDerivedCommands
 from .discovery import local_arguments
@@ -168,7 +169,8 @@ class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
 
         ``timeout`` limits the wait for the lock. The lock does not expire while this client lives.
         """
-        from .recipes.async_locks import AsyncLock  # noqa: PLC0415 - recipes are built on the client
+        with importing("locks"):
+            from .recipes.async_locks import AsyncLock  # noqa: PLC0415 - built on the client
 
         return AsyncLock(
             self, name, timeout=timeout, delay=delay, on_risk=on_risk, identifier=identifier
@@ -178,7 +180,8 @@ class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
         self, name: str, *, max_attempts: int = 5, retry_delay: Seconds = 0.0
     ) -> "AsyncWorkQueue[V]":
         """Return the :class:`AsyncWorkQueue` with this name."""
-        from .recipes.async_queues import AsyncWorkQueue  # noqa: PLC0415 - as above
+        with importing("queues"):
+            from .recipes.async_queues import AsyncWorkQueue  # noqa: PLC0415 - as above
 
         return AsyncWorkQueue(self, name, max_attempts=max_attempts, retry_delay=retry_delay)
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, overload
 from .client_base import ClientBase, Endpoints, Folder
 from .connections.blocking_session import BlockingSessionManager, SessionKeepalive
 from .connections.blocking_transport import Interrupted
+from .connections.descriptors import importing
 from .connections.driver_pool import DriverPool
 from .connections.session_manager import Cleanup
 from .connections.transport import Work
@@ -204,7 +205,8 @@ class Client(DerivedCommands[V], ClientBase[V], Closeable):
 
         ``timeout`` limits the wait for the lock. The lock does not expire while this client lives.
         """
-        from .recipes.locks import Lock  # noqa: PLC0415 - recipes are built on the client
+        with importing("locks"):
+            from .recipes.locks import Lock  # noqa: PLC0415 - built on the client
 
         return Lock(
             self, name, timeout=timeout, delay=delay, on_risk=on_risk, identifier=identifier
@@ -214,7 +216,8 @@ class Client(DerivedCommands[V], ClientBase[V], Closeable):
         self, name: str, *, max_attempts: int = 5, retry_delay: Seconds = 0.0
     ) -> "WorkQueue[V]":
         """Return the :class:`WorkQueue` with this name."""
-        from .recipes.queues import WorkQueue  # noqa: PLC0415 - as above
+        with importing("queues"):
+            from .recipes.queues import WorkQueue  # noqa: PLC0415 - as above
 
         return WorkQueue(self, name, max_attempts=max_attempts, retry_delay=retry_delay)
 
