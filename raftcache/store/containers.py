@@ -13,11 +13,13 @@ empty. A test calls its ``_check``, which fails if a release changes them.
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Final, Generic, TypeVar
 from zlib import crc32
 
 from sortedcontainers import SortedList
+
+from .records import Span
 
 _T = TypeVar("_T")
 
@@ -140,6 +142,19 @@ class OrderedKeys(SortedList):  # type: ignore[misc]  # sortedcontainers has no 
         """Return the object that is stored for ``key``, so that another container can share it."""
         found: bytes = next(self.irange(key, key), key)
         return found
+
+    def count_in(self, span: Span) -> int:
+        """Return the number of keys in ``span``."""
+        stop = len(self) if span.end is None else self.bisect_left(span.end)
+        count: int = stop - self.bisect_left(span.start)
+        return max(0, count)
+
+    def keys_in(self, span: Span, *, reverse: bool = False) -> Iterator[bytes]:
+        """Iterate over the keys in ``span``."""
+        if span.end is not None and span.end <= span.start:
+            return iter(())
+        keys: Iterator[bytes] = self.irange(span.start, span.end, (True, False), reverse)
+        return keys
 
     def parts(self) -> list[list[bytes]]:
         """Return all keys, in several lists that must not be changed."""

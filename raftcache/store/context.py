@@ -7,11 +7,14 @@ its functions by type of command in ``HANDLERS``; the state machine joins the li
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
+from heapq import merge
+from itertools import filterfalse
 from typing import Any, Final, TypeAlias
 
 import msgspec
 
 from ..progress import with_progress
+from .containers import OrderedKeys
 from .keyspace import Keyspace
 from .records import DELETE, LARGE_VALUE_BYTES, SET, Record, Span, make_record, with_lifetime
 
@@ -70,6 +73,9 @@ class StagedChanges:
         """The new record of each key that differs from the keyspace; None: removed."""
         self._kinds: dict[bytes, int] = {}
         """The kind of the last change of each key. A new deadline alone is no change."""
+        self._sorted: tuple[OrderedKeys, OrderedKeys] | None = None
+        self._unsorted: list[bytes] = []
+        """The keys that have changed since the last range."""
 
     @property
     def store_rev(self) -> int:
@@ -107,12 +113,14 @@ class StagedChanges:
         record = make_record(value, revisions, deadline_ms, ttl_ms, session)
         self._staged[key] = record
         self._kinds[key] = SET
+        self._unsorted.append(key)
         return record
 
     def remove(self, key: bytes, _before: Record, kind: int = DELETE) -> None:
         """Stage the effect of :meth:`Keyspace.remove`."""
         self._staged[key] = None
         self._kinds[key] = kind
+        self._unsorted.append(key)
 
     def remove_all(self, items: list[tuple[bytes, Record]]) -> None:
         """Stage the effect of :meth:`Keyspace.remove_all`."""
@@ -123,21 +131,47 @@ class StagedChanges:
         """Stage the effect of :meth:`Keyspace.touch`."""
         self._staged[key] = with_lifetime(before, deadline_ms, ttl_ms, before.session)
 
-    def undo(self, span: Span, at_rev: int) -> dict[bytes, Record | None]:
-        """Return the records of ``span`` that differ between ``at_rev`` and the keyspace."""
-        if at_rev < self._rev:
-            return self._keyspace.undo(span, at_rev)
-        return {key: self._staged[key] for key in self._kinds if key in span}
+    def undo(self, _span: Span, at_rev: int) -> dict[bytes, Record | None]:
+        """Return no differences for :meth:`count` and :meth:`scan`."""
+        assert at_rev == self.store_rev, "a transaction reads the present state"
+        return {}
 
-    def count(self, span: Span, differs: dict[bytes, Record | None]) -> int:
-        """Return the number of keys in ``span``; ``differs`` is what :meth:`undo` returned."""
-        return self._keyspace.count(span, differs)
+    def count(self, span: Span, _differs: object) -> int:
+        """Return the number of keys in ``span``."""
+        replaced, written = self._ordered()
+        return self._keyspace.count(span, {}) - replaced.count_in(span) + written.count_in(span)
 
     def scan(
-        self, span: Span, differs: dict[bytes, Record | None], *, reverse: bool = False
+        self, span: Span, _differs: object, *, reverse: bool = False
     ) -> Iterator[tuple[bytes, Record]]:
-        """Iterate over ``span`` in order; ``differs`` is what :meth:`undo` returned."""
-        return self._keyspace.scan(span, differs, reverse=reverse)
+        """Iterate over ``span`` in order. Nothing may change meanwhile."""
+        keyspace, (replaced, written) = self._keyspace, self._ordered()
+        keys = written.keys_in(span, reverse=reverse)
+        if keyspace.count(span, {}) > replaced.count_in(span):
+            others = filterfalse(self._kinds.__contains__, keyspace.keys_in(span, reverse=reverse))
+            keys = iter(merge(keys, others, reverse=reverse))
+        for key in keys:
+            # Ranges do not see a new deadline alone.
+            record = self._staged[key] if key in self._kinds else keyspace.get(key)
+            assert record is not None, "removed keys are left out"
+            yield key, record
+
+    def _ordered(self) -> tuple[OrderedKeys, OrderedKeys]:
+        """Return the keys of the keyspace that are changed, and the keys that have a new value.
+
+        With these, the cost of a range hardly depends on the number of changes before it.
+        """
+        if self._sorted is None:
+            self._sorted = OrderedKeys(), OrderedKeys()
+        replaced, written = self._sorted
+        for key in with_progress(self._unsorted):
+            if self._keyspace.has(key) and key not in replaced:
+                replaced.add(key)
+            written.discard(key)
+            if self._staged[key] is not None:
+                written.add(key)
+        self._unsorted.clear()
+        return self._sorted
 
     def commit(self) -> None:
         """Apply the changes to the keyspace, at one revision.

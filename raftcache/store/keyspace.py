@@ -97,6 +97,7 @@ class Keyspace:
         """Called with keys after they were written or removed, or got another deadline."""
         self.get = self._table.get
         self.count_evictable = self._table.count_evictable
+        self.keys_in = self._ordered.keys_in
         self.has = self._table.packed.__contains__
 
     def __len__(self) -> int:
@@ -350,11 +351,7 @@ class Keyspace:
 
     def count(self, span: Span, differs: dict[bytes, Record | None]) -> int:
         """Return the number of keys in ``span``, with the differences of :meth:`undo` applied."""
-        if span.end is not None and span.end <= span.start:
-            return 0
-        ordered = self._ordered
-        stop = len(ordered) if span.end is None else ordered.bisect_left(span.end)
-        now: int = stop - ordered.bisect_left(span.start)
+        now = self._ordered.count_in(span)
         for key, record in differs.items():
             now += (record is not None) - (key in self._table.packed)
         return now
@@ -366,10 +363,7 @@ class Keyspace:
 
         Nothing may change meanwhile.
         """
-        if span.end is not None and span.end <= span.start:
-            return
-        records = self._table.packed
-        keys: Iterator[bytes] = self._ordered.irange(span.start, span.end, (True, False), reverse)
+        records, keys = self._table.packed, self.keys_in(span, reverse=reverse)
         if not differs:
             for key in keys:
                 yield key, unpack(records[key])

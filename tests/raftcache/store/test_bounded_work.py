@@ -1,5 +1,7 @@
 """Commands whose cost does not depend on the value that they find."""
 
+import cProfile
+import pstats
 import zlib
 from itertools import product
 
@@ -8,6 +10,8 @@ import pytest
 from raftcache.store import commands, records, writes
 from raftcache.store.commands import (
     Compare,
+    Delete,
+    DeleteRange,
     Expire,
     Get,
     Group,
@@ -15,6 +19,7 @@ from raftcache.store.commands import (
     IncrStrictly,
     Mark,
     OpenSession,
+    Range,
     Set,
     SetDeadline,
     SetFully,
@@ -93,3 +98,17 @@ def test_incr_parses_a_long_value_once_in_an_entry(machine, monkeypatch):
     assert errors == ["out_of_range", "out_of_range", "wrong_type", None, *["wrong_type"] * 3]
     assert len(parsed) == 2
     assert not machine._context.long_integers
+
+
+@pytest.mark.parametrize("op", [DeleteRange(b"", None), Range(b"", None, 10, False, False, None)])
+def test_ranges_of_a_transaction_do_not_examine_the_keys_that_it_has_deleted(machine, op):
+    apply(machine, *[Set(b"%d" % number, b"") for number in range(200)])
+
+    def calls_for(ranges):
+        """Count the calls in a transaction that fails at its end."""
+        ops = (DeleteRange(b"", None), *[Set(b"1", b"x"), op] * ranges, Delete(b"k", if_mod_rev=1))
+        with cProfile.Profile() as profile:
+            apply(machine, Txn((), ops, ()))
+        return pstats.Stats(profile).total_calls
+
+    assert calls_for(11) - calls_for(1) < 10 * 200
