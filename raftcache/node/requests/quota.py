@@ -26,7 +26,7 @@ from ..context import NodeContext
 from ..messages.pending import Pending
 from .eviction import Evictor
 from .rewrites import Lengths, Rewrites
-from .room import certain_deletes, is_overestimated, may_free, takes_lock
+from .room import certain_deletes, grows_by_deadlines_only, is_overestimated, may_free, takes_lock
 
 EVICTING_VERSION: Final = 3
 """The first version of commands that can evict keys."""
@@ -271,7 +271,7 @@ class Quota:
 
     def _may_exceed(self, command: Any, growth: int) -> bool:
         """Return whether a write may exceed the limit: by deadlines, or by the reserve of locks."""
-        if not command.stores_values():
+        if grows_by_deadlines_only(command, self._node.store):
             return True
         store, cache_bytes = self._node.store, self._node.limits.cache_bytes
         reserve, used = reserve_bytes(cache_bytes), cache_bytes - self._left

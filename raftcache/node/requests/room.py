@@ -57,6 +57,11 @@ def takes_lock(command: Any, store: StateMachine) -> bool:
     return len(others) < len(parts) and all(op.growth(store) <= 0 for op in others)
 
 
+def grows_by_deadlines_only(command: Any, store: StateMachine) -> bool:
+    """Return whether none of the values that a command stores needs more memory."""
+    return all(op.growth(store) <= 0 for op in _storing_parts(command))
+
+
 def is_overestimated(command: Any) -> bool:
     """Return whether a command may add less than its ``growth``, so that a dry run is of use."""
     return contains([command], _DELETING | _ATOMIC)

@@ -118,3 +118,12 @@ def test_full_disk_accepts_locks_claims_and_transactions_that_shrink_the_data():
             assert cluster.ask(leader, "txn", then=ack, session=session, seq=job + 1, ack=job)["ok"]
 
     cluster.run_until(lambda: not cluster.process(leader).server.raft.state.is_disk_short)
+
+
+@pytest.mark.parametrize(("op", "field"), [("batch", "ops"), ("txn", "then"), ("group", "do")])
+def test_new_deadline_is_accepted_together_with_a_value_of_the_same_size(op, field):
+    cluster, leader, _ = full()
+    expire = {"op": "expire", "key": b"b", "ttl_ms": 60_000}
+
+    assert cluster.ask(leader, op, **{field: [expire, write(b"a", 101)]})["error"] == "over_quota"
+    assert cluster.ask(leader, op, **{field: [expire, write(b"a", 100)]})["ok"]
