@@ -16,7 +16,8 @@ from ..context import NodeContext
 SCANNED_KEYS: Final = 1_000
 """How many keys one step examines for the index. Fewer keys than this need none."""
 SHARE_MIN: Final = 1 / 4
-"""The index is built if less than this share of the keys is evictable, and dropped at twice it."""
+"""The index is built if less than this share of the keys is evictable, and dropped at twice it.
+Below half of it, evictions wait until the index is complete."""
 
 
 class EvictableKeys:
@@ -39,7 +40,7 @@ class EvictableKeys:
 
     def lists(self) -> tuple[list[list[bytes]], int]:
         """Return lists with all evictable keys and maybe others, and the length of them all."""
-        if self._index is not None:
+        if self._index is not None and self._cursor is None:
             return self._index.parts(), len(self._index)
         store, timed = self._node.store, self._is_volatile
         return store.key_lists(timed=timed), store.count_keys(timed=timed)
@@ -59,7 +60,7 @@ class EvictableKeys:
             keys = store.keys_after(self._cursor, SCANNED_KEYS)
             self._on_changed(keys)
             self._cursor = keys[-1] if keys and len(self._index) < evictable else None
-        return self._cursor is None
+        return self._cursor is None or evictable >= SHARE_MIN / 2 * count
 
     @property
     def _is_volatile(self) -> bool:

@@ -107,3 +107,16 @@ def test_index_is_dropped_when_most_keys_are_evictable_or_the_store_is_replaced(
 
     assert evictable.update()
     assert evictable.lists()[1] == node.store.key_count
+
+
+def test_evictions_do_not_wait_for_the_index_while_samples_find_enough_keys(monkeypatch):
+    monkeypatch.setattr(evictable_keys, "SCANNED_KEYS", 5)
+    node = filled("allkeys-lru", "pinned", 1_200)
+    apply(node.store, *[c.Set(b"page%d" % number, b"") for number in range(370)])
+    usage = KeyUsage(node)
+
+    assert usage.evictable.update()
+    assert usage.evictable.lists()[1] == node.store.key_count
+    for _ in range(node.store.key_count // 5):
+        usage.on_tick()
+    assert usage.evictable.lists()[1] == 390
