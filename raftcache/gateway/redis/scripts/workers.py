@@ -47,7 +47,9 @@ class Workers:
         """An error takes the place of a process that could not be started."""
         self._busy: set[Process] = set()
         self._starting: asyncio.Task[None] | None = None
+        self._ending: set[asyncio.Task[None]] = set()
         self._choosing = asyncio.Lock()
+        self._is_closed = False
 
     async def run(
         self, source: bytes, keys: list[bytes] | None, arguments: list[bytes], call: Call
@@ -62,7 +64,11 @@ class Workers:
         try:
             reply = await _converse(process, [source, keys, arguments], call)
         except BaseException:
-            await _end(process)
+            # In a task, because the caller may be cancelled a second time.
+            ending = asyncio.create_task(_end(process))
+            self._ending.add(ending)
+            ending.add_done_callback(self._ending.discard)
+            await asyncio.shield(ending)
             raise
         finally:
             self._busy.discard(process)
@@ -80,12 +86,13 @@ class Workers:
         return bool(self._busy)
 
     async def close(self) -> None:
-        """End all processes."""
+        """End all processes, and start no more."""
+        self._is_closed = True
         if self._starting is not None:
             self._starting.cancel()
             await asyncio.wait([self._starting])
         self.kill_busy()
-        await asyncio.gather(*(process.wait() for process in self._busy))
+        await asyncio.gather(*(process.wait() for process in self._busy), *self._ending)
         while not self._idle.empty():
             if isinstance(process := self._idle.get_nowait(), Process):
                 await _end(process)
@@ -93,7 +100,7 @@ class Workers:
     async def _acquire(self) -> Process:
         async with self._choosing:
             has_waited = False
-            while True:
+            while not self._is_closed:
                 if self._idle.empty() and (has_waited or not self._busy):
                     self._grow()
                 with contextlib.suppress(TimeoutError):
@@ -104,6 +111,7 @@ class Workers:
                     if process.stdout and not process.stdout.at_eof():
                         return process
                 has_waited = True
+        raise StoppedError("the gateway is stopping; send it again to another one, or later")
 
     def _grow(self) -> None:
         """Start a process in a task, so that the timeout of a script does not end it."""
