@@ -67,6 +67,6 @@ class Client:
         try:
             self.role = Role.WRITE if role_of is None else role_of(self.token)
         finally:
-            self.session.may_write = self.role >= Role.WRITE
+            self.session.role = self.role
             if self.role < before:
                 self.session.abort()  # It may have queued what it may no longer do.

@@ -10,6 +10,7 @@ from functools import partial
 from typing import Final
 
 from ....client.requests.codec import Fields
+from ...access.roles import Role
 from ..backend import Backend
 from ..data.databases import Database, Shared
 from ..data.plans import Arguments, Plan, constant, integer, name_of, numbered
@@ -46,7 +47,12 @@ class ScriptCommand:
 
     database: Database
     arguments: Arguments
-    may_write: bool
+    role: Role
+
+    @property
+    def may_write(self) -> bool:
+        """Whether the role allows writes."""
+        return self.role >= Role.WRITE
 
 
 class Scripts:
@@ -55,13 +61,18 @@ class Scripts:
     def __init__(self, backend: Backend, shared: Shared) -> None:
         self._seconds = backend.seconds
         self._transactions = Transactions(backend, shared)
-        self._workers = Workers()
+        self._pools = {(role, reads): Workers() for role in Role for reads in (False, True)}
         self._sources: OrderedDict[bytes, bytes] = OrderedDict()
         self._bytes = 0
 
     async def close(self) -> None:
         """End the processes that interpret Lua."""
-        await self._workers.close()
+        await asyncio.gather(*(pool.close() for pool in self._pools.values()))
+
+    def _workers(self, command: ScriptCommand, source: bytes) -> Workers:
+        """Return the processes for a script. Scripts with other rights never share them."""
+        is_read_only = _is_read_only(source, name_of(command.arguments).endswith("_ro"))
+        return self._pools[command.role, is_read_only or not command.may_write]
 
     async def run(self, command: ScriptCommand) -> Reply:
         """Execute a command outside a transaction.
@@ -110,17 +121,18 @@ class Scripts:
             raise ReplyError("ERR Number of keys can't be greater than number of args")
         if number < 0:
             raise ReplyError("ERR Number of keys can't be negative")
-        digest = script.lower() if name.startswith("evalsha") else await self._load(script)
+        digest = script.lower() if name.startswith("evalsha") else await self._load(command, script)
         if (source := self._sources.get(digest)) is None:
             raise ReplyError(_NO_SCRIPT)
         self._sources.move_to_end(digest)
         is_read_only = _is_read_only(source, name.endswith("_ro"))
         if name.endswith("_ro") and not is_read_only:
             raise ReplyError("ERR Can not execute a script with write flag using *_ro command.")
+        workers = self._workers(command, source)
 
         async def step(scratch: Scratch) -> Reply:
             calls = _Calls(scratch, command.database, command.may_write, is_read_only)
-            return await self._workers.run(source, rest[:number], rest[number:], calls.execute)
+            return await workers.run(source, rest[:number], rest[number:], calls.execute)
 
         keys = []
         for key in rest[:number]:
@@ -128,14 +140,13 @@ class Scripts:
                 keys.append(command.database.key(key))
         return step, keys
 
-    async def _load(self, source: bytes) -> bytes:
+    async def _load(self, command: ScriptCommand, source: bytes) -> bytes:
         """Keep a script if it can be compiled, and return its digest."""
         digest = hashlib.sha1(source, usedforsecurity=False).hexdigest().encode()
         if digest not in self._sources:
-            _is_read_only(source, False)
             try:
                 async with asyncio.timeout(self._seconds):
-                    error = await self._workers.compile(source)
+                    error = await self._workers(command, source).compile(source)
             except TimeoutError:
                 raise ReplyError(TOO_LATE) from None
             if isinstance(error, ReplyError):
@@ -156,7 +167,7 @@ class Scripts:
             )
         match name, rest:
             case "load", [source]:
-                return await self._load(source)
+                return await self._load(command, source)
             case "exists", [_, *_]:
                 return [int(digest.lower() in self._sources) for digest in rest]
             case "flush", _:
@@ -166,7 +177,7 @@ class Scripts:
                 self._bytes = 0
                 return OK
             case "kill", []:
-                if not self._workers.kill_busy():
+                if not sum(pool.kill_busy() for pool in self._pools.values()):
                     raise ReplyError("NOTBUSY No scripts in execution right now.")
                 return OK
             case "help", []:

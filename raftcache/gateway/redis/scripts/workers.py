@@ -26,6 +26,7 @@ Call: TypeAlias = Callable[[list[bytes]], Awaitable[Reply]]
 _REASONS: Final = {
     -signal.SIGPROF: f"it has used more than {sandbox.CPU_SECONDS:g} s of processor time",
     sandbox.EXIT_NO_MEMORY: f"it has used more than {sandbox.MEMORY_BYTES >> 20} MiB of memory",
+    sandbox.EXIT_FAILED_CALL: "it had no stack or memory left to call a function of Redis",
     -signal.SIGKILL: "it was killed",
 }
 

@@ -9,7 +9,9 @@ import psutil
 import pytest
 from lupa.lua51 import LuaRuntime
 
-from raftcache.gateway.redis.scripts import sandbox, scratch
+from raftcache.gateway.redis.scripts import sandbox, scratch, workers
+from raftcache.gateway.redis.scripts.sandbox.values import to_lua
+from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.redis_gateway import RedisGateway, command
 from tests.support.waiting import wait_until
 
@@ -61,6 +63,89 @@ def test_no_function_gives_a_script_an_object_of_python(wire):
     """
 
     assert wire.ask("EVAL", script, 0) == b":1\r\n"
+
+
+CATCHERS = [
+    "select(2, pcall(f))",
+    "select(2, xpcall(f, type))",
+    "select(2, coroutine.resume(coroutine.create(f)))",
+    "select(2, pcall(coroutine.wrap(f)))",
+    "select(2, xpcall(error, function() return select(2, pcall(f)) end))",
+]
+
+
+@pytest.mark.parametrize("caught", CATCHERS)
+@pytest.mark.parametrize(
+    "failure",
+    [
+        pytest.param("redis.call('exists', unpack(large))", marks=pytest.mark.slow),
+        "cmsgpack.pack(unpack(many))",
+        "cmsgpack.unpack(('\\1'):rep(9000))",
+        "redis.sha1hex('') string.gsub('a', 'a', f)",
+    ],
+)
+def test_a_failed_call_gives_a_script_no_object_of_python(wire, failure, caught):
+    script = f"""
+        local text, large, many = ('x'):rep(2^20), {{}}, {{}}
+        for n = 1, 400 do large[n] = text end
+        for n = 1, 7997 do many[n] = n end
+        local function f() {failure} end
+        local problem = {caught}
+        return {{ok = problem == 'userdata' and problem or type(problem)}}
+    """
+
+    reply = wire.ask("EVAL_RO", script, 0)
+
+    assert reply in (b"+string\r\n", b"+table\r\n", b"+nil\r\n") or reply.startswith(STOPPED)
+
+
+def test_a_process_ends_if_a_call_to_python_fails(wire):
+    script = "local function f() pcall(redis.sha1hex, '') string.gsub('a', 'a', f) end pcall(f)"
+
+    assert wire.ask("EVAL", script, 0).startswith(STOPPED + b"it had no stack or memory left")
+    assert wire.ask("EVAL", "return 1", 0) == b":1\r\n"
+
+
+@pytest.mark.parametrize("value", [object(), (1,), [bytearray()], {None: 1}, {"a": [len]}])
+def test_only_the_types_of_lua_are_converted(value):
+    with pytest.raises(TypeError):
+        to_lua(LuaRuntime(encoding=None), value)
+
+
+def test_scripts_with_other_rights_run_in_other_processes(endpoints, tmp_path, monkeypatch):
+    used, converse = [], workers._converse
+
+    async def record(process, request, call):
+        used.append(process.pid)
+        return await converse(process, request, call)
+
+    def process_of(role, name, first_line=""):
+        used.clear()
+        wire.ask("AUTH", TOKENS[role])
+        script = [name, f"{first_line}return '{role} {name}'", 0]
+        assert wire.ask(*script).startswith(b"$")
+        assert wire.ask_all([["MULTI"], script, ["EXEC"]])[2].startswith(b"*1\r\n$")
+        [pid] = {*used}
+        return pid
+
+    monkeypatch.setattr(workers, "_converse", record)
+    monkeypatch.setattr(workers, "WORKERS_MAX", 1)
+    write_tokens(tmp_path, TOKENS)
+    with RedisGateway(endpoints, tokens_file=str(tmp_path / "tokens")) as own, own.wire() as wire:
+        read_only = process_of("write", "EVAL_RO")
+
+        assert len({read_only, *(process_of(role, "EVAL") for role in TOKENS)}) == 4
+        assert process_of("write", "EVAL", "#!lua flags=no-writes\n") == read_only
+
+
+def test_the_gateway_refuses_a_write_that_a_read_only_process_asks_for(wire, monkeypatch):
+    async def write(_self, _source, keys, _arguments, call):
+        return None if keys is None else await call([b"SET", b"a", b"1"])
+
+    monkeypatch.setattr(workers.Workers, "run", write)
+
+    assert wire.ask("EVAL_RO", "return 1", 0).startswith(b"-ERR Write commands are not allowed")
+    assert wire.ask("EXISTS", "a") == b":0\r\n"
 
 
 def test_compiled_code_is_not_loaded(wire):

@@ -24,6 +24,8 @@ CPU_SECONDS: Final = 1.0
 MEMORY_BYTES: Final = 64 << 20
 """The memory of Lua at which a script is stopped."""
 EXIT_NO_MEMORY: Final = 3
+EXIT_FAILED_CALL: Final = 4
+"""A call from Lua to Python has failed, so the state of the process is not trusted."""
 LENGTH_BYTES: Final = 4
 
 

@@ -13,7 +13,15 @@ from typing import Any, Final, NoReturn
 import msgspec
 from lupa.lua51 import LuaMemoryError, LuaRuntime
 
-from . import CPU_SECONDS, EXIT_NO_MEMORY, LENGTH_BYTES, MEMORY_BYTES, framed, libraries
+from . import (
+    CPU_SECONDS,
+    EXIT_FAILED_CALL,
+    EXIT_NO_MEMORY,
+    LENGTH_BYTES,
+    MEMORY_BYTES,
+    framed,
+    libraries,
+)
 from .values import ReplyBuilder, ScriptError, arguments_of, to_lua
 
 _PROCESS_BYTES: Final = 4 * MEMORY_BYTES
@@ -40,7 +48,8 @@ class Interpreter:
         )
         names = to_lua(self._lua, [*libraries.functions(None)])
         source = Path(__file__).with_name("environment.lua").read_bytes()
-        self._run, null, self._collect = self._lua.execute(source, self._host, names)
+        settings = to_lua(self._lua, {"exit_failed_call": EXIT_FAILED_CALL})
+        self._run, null, self._collect = self._lua.execute(source, self._host, names, settings)
         self._functions: dict[str, Callable[..., list[Any]]] = {
             **libraries.functions(null),
             "call": _call,
@@ -73,12 +82,13 @@ class Interpreter:
         place = f" script: {digest}, on @user_script:{line}."
         return {b"err": message[:_TEXT_BYTES] + place.encode()}
 
-    def _host(self, name: bytes, *arguments: Any) -> Any:
-        """Call a function for Lua. It returns a table, so that no exception gets there."""
+    def _host(self, name: bytes, count: int, table: Any) -> Any:
+        """Call a function with the arguments in a table; return a table with the outcome."""
         lua = self._lua
         lua.set_max_memory(0)
         try:
-            results = self._functions[name.decode()](*arguments)
+            arguments = dict(table.items())
+            results = self._functions[name.decode()](*map(arguments.get, range(1, count + 1)))
             outcome = to_lua(lua, {"count": len(results), **dict(enumerate(results, 1))})
         except MemoryError:
             os._exit(EXIT_NO_MEMORY)

@@ -3,11 +3,11 @@
 -- `host` calls a function of Python by its name. It is the only Python object here, and no script
 -- gets it. Every table that a script can reach is made for that one run, so nothing is left for the
 -- next script.
-local host, host_functions = ...
+local host, host_functions, settings = ...
 local error, getinfo, loadstring, pcall, select = error, debug.getinfo, loadstring, pcall, select
 local pairs, rawget, setfenv, setmetatable = pairs, rawget, setfenv, setmetatable
 local concat, randomseed, tostring, type = table.concat, math.randomseed, tostring, type
-local collectgarbage, unpack, xpcall = collectgarbage, unpack, xpcall
+local collectgarbage, exit, unpack, xpcall = collectgarbage, os.exit, unpack, xpcall
 
 local SOURCE = "@user_script"
 local null = newproxy()
@@ -23,8 +23,11 @@ local function current_line()
   return last_line
 end
 
+-- lupa raises its own failures as Python objects. `pcall` keeps them from the script and from its
+-- error handlers, and the process ends.
 local function ask(name, ...)
-  local outcome = host(name, ...)
+  local succeeded, outcome = pcall(host, name, select("#", ...), {...})
+  if not succeeded then exit(settings.exit_failed_call) end
   if outcome.failure then error("user_script:" .. current_line() .. ": " .. outcome.failure, 0) end
   return unpack(outcome, 1, outcome.count)
 end
@@ -43,6 +46,7 @@ for _, name in pairs(host_functions) do
 end
 string.dump = nil
 getmetatable("").__metatable = false
+getmetatable(host).__metatable = false -- All Python objects share it.
 
 local redis = libraries.redis
 

@@ -17,12 +17,20 @@ class ScriptError(Exception):
 
 
 def to_lua(lua: LuaRuntime, value: Any) -> Any:
-    """Return a value with tables for its lists and dicts."""
+    """Return a value with tables for its lists and dicts.
+
+    Raises:
+        TypeError: lupa would give Lua a part of it as a Python object.
+    """
     if isinstance(value, list):
         value = dict(enumerate(value, 1))
-    if isinstance(value, dict):
+    if isinstance(value, dict) and None not in value:
         return lua.table_from({to_lua(lua, key): to_lua(lua, one) for key, one in value.items()})
-    return value.encode(errors="surrogateescape") if isinstance(value, str) else value
+    if isinstance(value, str):
+        return value.encode(errors="surrogateescape")
+    if value is None or type(value) in {bytes, int, float, bool} or lua_type(value):
+        return value
+    raise TypeError(f"Lua has no such {type(value).__name__}")
 
 
 def fields_of(value: Any) -> dict[Any, Any] | None:
