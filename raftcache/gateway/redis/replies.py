@@ -5,6 +5,7 @@
 """
 
 import enum
+from dataclasses import dataclass
 from typing import Any, Final, TypeAlias
 
 
@@ -37,13 +38,23 @@ class Members(list[Any]):
     __slots__ = ()
 
 
+@dataclass(frozen=True, slots=True)
+class Encoded:
+    """A reply that the other types cannot express, as it is sent in each protocol."""
+
+    resp2: bytes
+    resp3: bytes
+
+
 class Null(enum.Enum):
     """The null that is not ``None``."""
 
     ARRAY = enum.auto()
 
 
-Reply: TypeAlias = bytes | int | float | list[Any] | dict[Any, Any] | ReplyError | Null | None
+Reply: TypeAlias = (
+    bytes | int | float | list[Any] | dict[Any, Any] | ReplyError | Encoded | Null | None
+)
 
 OK: Final = Status(b"OK")
 NULL_ARRAY: Final = Null.ARRAY
@@ -84,8 +95,10 @@ def _encode_aggregate(reply: list[Any] | dict[Any, Any], protocol: int) -> bytes
     return b"".join([head, *[encode(item, protocol) for item in items]])
 
 
-def _encode_newer_type(reply: bytes | float, protocol: int) -> bytes:
+def _encode_newer_type(reply: bytes | float | Encoded, protocol: int) -> bytes:
     """Encode a type that RESP2 lacks."""
+    if isinstance(reply, Encoded):
+        return reply.resp2 if protocol == 2 else reply.resp3
     if isinstance(reply, bytes):
         if protocol == 2:
             return encode(bytes(reply), protocol)

@@ -13,7 +13,7 @@ from typing import Any, Final, NoReturn, TypeAlias
 
 import msgspec
 
-from ..replies import Members, Reply, ReplyError, Status, Verbatim
+from ..replies import Encoded, Members, Reply, ReplyError, Status, encode
 from . import sandbox
 
 WORKERS_MAX: Final = 8
@@ -197,7 +197,13 @@ def _reply_of(message: Any) -> Any:
     if not isinstance(message, dict):
         return message
     [(kind, content)] = message.items()
-    if kind == b"map":  # Only keys that Python can hash are possible.
-        return {key: item for key, item in _reply_of(content) if not isinstance(key, list | dict)}
-    types = {b"err": ReplyError, b"ok": Status, b"set": Members, b"verbatim_string": Verbatim}
-    return types[kind](_reply_of(content))
+    content = _reply_of(content)
+    if kind == b"map":  # A dict can't have equal keys, or lists as keys.
+        items = [one for pair in content for one in pair]
+        resp3 = b"".join([b"%%%d\r\n" % len(content), *(encode(item, 3) for item in items)])
+        return Encoded(encode(items, 2), resp3)
+    if kind == b"verbatim_string":
+        return Encoded(encode(content[4:], 2), b"=%d\r\n%b\r\n" % (len(content), content))
+    if mark := {b"double": b",", b"big_number": b"("}.get(kind):
+        return Encoded(encode(content, 2), mark + content + b"\r\n")
+    return {b"err": ReplyError, b"ok": Status, b"set": Members}[kind](content)

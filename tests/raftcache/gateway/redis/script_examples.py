@@ -1,4 +1,7 @@
-"""Scripts whose replies and effects must be those of Redis. They get the keys a, b and c."""
+"""Scripts whose replies and effects must be those of Redis. They get the keys a, b and c.
+
+Each line is a script. An indented line continues the one before it.
+"""
 
 VALUES = r"""
 return
@@ -124,6 +127,124 @@ return {bit.arshift(-256, 4), bit.rol(0x12345678, 12), bit.ror(1, 1), bit.ror(5,
 return {bit.tohex(255), bit.tohex(-1, -4), bit.tohex(0x1234, 2), bit.tohex(1, 20)}
 """
 
+BIT = r"""
+local h = 2166136261 for c in ('hello world'):gmatch('.') do h = bit.tobit(bit.bxor(h, c:byte()) *
+    16777619) end return h
+local x = 123456789 for n = 1, 5 do x = bit.band(x * 1103515245 + 12345, 0x7fffffff) end return x
+local t = {} for e = 0, 80 do t[#t + 1] = {bit.tobit(1.9^e), bit.tobit(-1.9^e)} end return t
+return {bit.tobit(1/0), bit.tobit(0/0), bit.tobit(-3 * 2^51), bit.tobit(1e308), bit.tobit(-1.5)}
+return {bit.band('0xff', 15), bit.bor(' 1e2 '), bit.tohex(255, '3'), bit.tohex(1, 0),
+    tostring(bit.bnot(-1))}
+local t = {} for _, f in ipairs({'band', 'bor', 'bxor', 'lshift', 'rshift', 'arshift', 'rol', 'ror',
+    'bswap', 'bnot'}) do for n = -33, 33, 3 do t[#t + 1] = bit[f](n * 987654321, n * 1234567) end
+    end return t
+return bit.band(true, 15)
+return bit.lshift(1, nil)
+return bit.tohex(1, nil)
+"""
+
+RANDOM = r"""
+math.randomseed(10) return {math.random(1000), math.random(-5, 5), ('%.17g'):format(math.random())}
+local t = {} for _, seed in ipairs({0, -1, 2^31, 2^40 + 3, -7.9, '12', 1e30}) do
+    math.randomseed(seed) t[#t + 1] = math.random(1e9) end return t
+math.randomseed(1) local x = 0 for n = 1, 999 do x = x + math.random(2^31 - 1) end return x
+math.randomseed(1) return {math.random(2.9), math.random(0, 2^31 - 1), math.random(-2^31, 2^31 - 1),
+    math.random(2^32 + 9)}
+return math.random(0)
+return math.random(2, 1)
+return math.random(1, 2, 3)
+return math.randomseed({})
+"""
+
+CONVERSIONS = r"""
+return {'a', [true] = 'x'}
+return {[true] = 'x'}
+return {map = {[true] = 1, [1] = 2}}
+return {map = {[1.25] = 1, [1.5] = 2}}
+return {map = {[{1}] = {map = {a = {double = 1}}}}}
+return {set = {[true] = 1, [1] = 2, [false] = 1, [0] = 1}}
+return {big_number = '123\r\n123'}
+return {{double = -1 / (1/0)}, {double = 0/0}, {double = -(0/0)}, {double = 1e17}, {double = '1'}}
+return {{verbatim_string = {format = 'md', string = 'hi'}}, {verbatim_string = {format = 'long',
+    string = ''}}}
+return {verbatim_string = {string = 'hi'}}
+return {err = ''}
+return {err = '-MY error'}
+return {err = 'MY error\r\n'}
+return {{err = '\nMY\nerror\n'}, {err = 'a\0b'}, {ok = '\na\0b'}, {ok = ''}}
+return redis.error_reply('')
+return redis.error_reply('MY\0 error')
+return redis.error_reply('\nword\n')
+return redis.error_reply('MY \nerror\n')
+return redis.error_reply('--MY error')
+error({err = 'MY error\n'})
+error('a\0b')
+error(true)
+error(12)
+return setmetatable({}, {__index = {1, ok = 'x'}})
+return setmetatable({}, {__index = {1, 2}})
+return {redis.call('echo', -1 / (1/0)), redis.call('echo', 0/0), redis.call('echo', -1/0),
+    redis.call('echo', 2^63), redis.call('echo', 1e15)}
+local t = {} for n = 1, 7995 do t[n] = 'k' end return redis.call('exists', unpack(t))
+return redis.call('get', nil)
+return {redis.sha1hex(-1 / (1/0)), redis.sha1hex(true), redis.sha1hex({}), redis.sha1hex(nil),
+    redis.sha1hex(0.1)}
+return redis.sha1hex()
+return redis.sha1hex(1, 2)
+local t = {} for name in pairs(bit) do t[#t + 1] = name end table.sort(t) return t
+local t = {} for name in next, math do t[#t + 1] = name end table.sort(t) return t
+return {rawget(_G, 'redis') == redis, rawget(string, 'rep') == string.rep, type(rawget(_G, 'x')),
+    rawget(_G, 'KEYS')}
+rawset(_G, 'x', 1)
+rawset({}, nil, 1)
+return pairs(nil)
+return {next({}), select('#', next({})), rawset({}, 1, 2), pairs({}) == next}
+return {type(collectgarbage('count')), collectgarbage(), collectgarbage('stop'),
+    collectgarbage('restart')}
+return {tostring(-1 / (1/0)), tostring(0/0), tonumber('0x10'), tonumber('1e1'), ('%d'):format(2^53),
+    ('%q'):format('\0'), ('%x'):format(-1), 1e15 .. ''}
+return {loadstring('return 1', 'name')(), select(2, loadstring('(')), type(loadstring(12))}
+"""
+
+JSON = r"""
+return {pcall(cjson.decode, 'x')}
+return {pcall(function() cjson.decode('x') end)}
+return tostring(cjson.null)
+local t = {} for word in ('0x10 +1 01 1. -0 nan -inf Infinity 1e999 -.5 0x1p4 1E+2'):gmatch('%S+')
+    do t[#t + 1] = tostring(cjson.decode(word)) end return t
+local t = {} for text in ('.5 - tru [1,] [1 {1:2} {"a"} {"a":1] ] "a' ..
+    ' "\\x" "\\u12" "\\ud800" "\\udc00" "\\ud800\\u0041" [] 1,'):gmatch('%S+') do t[#t + 1] =
+    {pcall(function() local v = cjson.decode(text) return v end)} end return t
+return {cjson.decode('"\\u0000\\u007f\\u0080\\u07ff\\u0800\\uffff\\udbff\\udfff\\b\\/\\\\\n"'),
+    cjson.decode(12), cjson.decode('[1]\0x')}
+return cjson.decode('')
+return cjson.decode(nil)
+return cjson.decode('1\0')
+return cjson.encode(1, 2)
+return cjson.encode(cjson.decode('{"id":1,"name":2,"a":3,"tags":[],"z":null,"a":4}'))
+return #cjson.encode(cjson.decode(('['):rep(1000) .. (']'):rep(1000)))
+return cjson.decode(('['):rep(1001) .. (']'):rep(1001))
+local t = {} t[1] = t return cjson.encode(t)
+return cjson.encode({-1 / (1/0), 1e15, 2^53, 1e-7, 0.1 + 0.2, '\0\8\31', {[0] = 1}, {[-1] = 1, 2},
+    {[10] = 1}})
+return cjson.encode({1, [true] = 2})
+return cjson.encode(setmetatable({[2] = 1}, {__index = function() return 5 end}))
+return {pcall(cjson.encode, type)}
+return {pcall(function() return cjson.encode(type) end)}
+"""
+
+MESSAGEPACK = r"""
+return {pcall(cmsgpack.unpack, '\193')}
+return cmsgpack.pack({1, [true] = 2}, {[true] = 1}, {[2] = 1, [1] = 2}, 0/0, -1 / (1/0), 2^63,
+    -2^63, 2^53, cjson.null)
+local t = cmsgpack.unpack('\130\1\1\195\2') return {t[1], t[true]}
+return {tostring(cmsgpack.unpack('\207' .. ('\255'):rep(8))),
+    tostring(cmsgpack.unpack('\202\128\0\0\0'))}
+local key, value = next(cmsgpack.unpack('\129\145\7\2')) return {key, value}
+return cmsgpack.pack(cmsgpack.unpack(cmsgpack.pack({a = 1, b = 2, c = {1, 2}, [1] = 4, [7] = 0})))
+return #cmsgpack.unpack('\148\1\192\3\192')
+"""
+
 SEVERAL_LINES = [
     "local a = 1\n\nredis.call('nothing')\nreturn a",
     "if true then\n  return redis.call('nothing')\nend\nreturn 1",
@@ -138,6 +259,20 @@ SEVERAL_LINES = [
 ]
 
 EXAMPLES = [
-    *(line for text in (VALUES, ERRORS, COMMANDS, LIBRARIES) for line in text.strip().splitlines()),
+    *(
+        line
+        for text in (
+            VALUES,
+            ERRORS,
+            COMMANDS,
+            LIBRARIES,
+            BIT,
+            RANDOM,
+            CONVERSIONS,
+            JSON,
+            MESSAGEPACK,
+        )
+        for line in text.strip().replace("\n    ", " ").splitlines()
+    ),
     *SEVERAL_LINES,
 ]

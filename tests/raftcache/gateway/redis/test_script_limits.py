@@ -78,7 +78,8 @@ CATCHERS = [
 @pytest.mark.parametrize(
     "failure",
     [
-        pytest.param("redis.call('exists', unpack(large))", marks=pytest.mark.slow),
+        "redis.call('exists', unpack(large))",
+        pytest.param("cmsgpack.pack(unpack(large))", marks=pytest.mark.slow),
         "cmsgpack.pack(unpack(many))",
         "cmsgpack.unpack(('\\1'):rep(9000))",
         "redis.sha1hex('') string.gsub('a', 'a', f)",
@@ -170,6 +171,8 @@ def test_compiled_code_is_not_loaded(wire):
         "setmetatable(_G, nil) left = 1",
         "loadstring('left = 1')()",
         "getmetatable(cjson.null).__index = {}",
+        "getmetatable(cjson.null).__tostring = nil",
+        "select(2, pairs(string)).len = nil select(2, pairs(_G)).left = 1",
         "redis.setresp(3)",
         "math.randomseed(1)",
     ],
@@ -222,10 +225,40 @@ def test_a_script_is_stopped_at_the_limit_of_memory(wire, script):
     assert wire.ask("EVAL", "return redis.call('exists', 'a')", 0) == b":0\r\n"
 
 
+HOLD = "local s, t = ('x'):rep(2^10):rep(2^10), {{}} for n = 1, {} do t[n] = n .. s end "
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        HOLD.format(60) + "for n = 1, 200 do t.garbage = n .. s end",
+        HOLD.format(60) + "for n = 1, 20 do cmsgpack.pack(n, s) end",
+        HOLD.format(60) + "for n = 1, 100 do coroutine.wrap(function() return n .. s end)() end",
+        HOLD.format(0) + "s = s:sub(1, 2^12):rep(50 * 2^8) collectgarbage()",
+    ],
+)
+def test_garbage_does_not_count_as_memory(wire, script):
+    assert wire.ask("EVAL", script + " return 1", 0) == b":1\r\n"
+
+
+@pytest.mark.parametrize("form", ["{}", "pcall(function() {} end)", "collectgarbage('stop') {}"])
+def test_a_script_is_stopped_for_the_memory_that_it_holds(wire, form):
+    reply = wire.ask("EVAL", form.format(HOLD.format(70)), 0)
+
+    assert reply == STOPPED + b"it has used more than 64 MiB of memory\r\n"
+
+
+def test_the_memory_of_a_script_does_not_count_for_the_next(wire):
+    for _ in range(3):
+        assert wire.ask("EVAL", HOLD.format(60) + "KEYS[1] = t return 1", 0) == b":1\r\n"
+
+
 def test_pcall_does_not_lift_the_limit_of_memory(wire):
-    script = (
-        "local s = ('x'):rep(2^20) return {pcall(function() for n = 1, 7 do s = s .. s end end)}"
-    )
+    script = """
+        local s = ('x'):rep(2^20)
+        for n = 1, 4 do s = s .. s end
+        return {pcall(function() return s..s..s..s..s..s..s..s..s..s..s..s..s..s end)}
+    """
 
     assert wire.ask("EVAL", script, 0) == b"*2\r\n$-1\r\n$17\r\nnot enough memory\r\n"
 

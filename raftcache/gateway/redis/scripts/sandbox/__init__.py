@@ -12,7 +12,7 @@ messages from its standard input and writes messages to its standard output: eac
                                <-   ["done", reply]
 
 A reply that MessagePack has no type for is a map with one key, as in Lua: ``ok``, ``err``, ``map``,
-``set`` or ``verbatim_string``.
+``set``, ``double``, ``big_number`` or ``verbatim_string``.
 """
 
 from typing import Any, Final
@@ -22,7 +22,7 @@ import msgspec
 CPU_SECONDS: Final = 1.0
 """The processor time after which a script is stopped. A busy host does not shorten it."""
 MEMORY_BYTES: Final = 64 << 20
-"""The memory of Lua at which a script is stopped."""
+"""The memory that a script may hold. Its garbage does not count."""
 EXIT_NO_MEMORY: Final = 3
 EXIT_FAILED_CALL: Final = 4
 """A call from Lua to Python has failed, so the state of the process is not trusted."""

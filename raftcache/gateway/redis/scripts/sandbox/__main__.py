@@ -19,12 +19,20 @@ from . import (
     EXIT_NO_MEMORY,
     LENGTH_BYTES,
     MEMORY_BYTES,
+    cmsgpack,
     framed,
-    libraries,
 )
-from .values import ReplyBuilder, ScriptError, arguments_of, to_lua
+from .values import BYTES_MAX, ReplyBuilder, ScriptError, to_lua
 
-_PROCESS_BYTES: Final = 4 * MEMORY_BYTES
+_ALLOCATED_BYTES: Final = 3 * MEMORY_BYTES + (16 << 20)
+"""What a script holds, its garbage, and two copies of a string that it is building."""
+_PROCESS_BYTES: Final = _ALLOCATED_BYTES + MEMORY_BYTES
+_SETTINGS: Final = {
+    "argument_bytes": BYTES_MAX,
+    "memory_bytes": MEMORY_BYTES,
+    "exit_no_memory": EXIT_NO_MEMORY,
+    "exit_failed_call": EXIT_FAILED_CALL,
+}
 _GARBAGE_BYTES: Final = 4 << 20
 _LOG_LINES: Final = 10
 _TEXT_BYTES: Final = 4_096
@@ -39,19 +47,22 @@ class Interpreter:
     """
 
     def __init__(self) -> None:
-        self._lua = LuaRuntime(
+        self._lua = lua = LuaRuntime(
             encoding=None,
             register_eval=False,
             register_builtins=False,
             attribute_filter=_refuse_attribute,
             max_memory=0,
         )
-        names = to_lua(self._lua, [*libraries.functions(None)])
-        source = Path(__file__).with_name("environment.lua").read_bytes()
-        settings = to_lua(self._lua, {"exit_failed_call": EXIT_FAILED_CALL})
-        self._run, null, self._collect = self._lua.execute(source, self._host, names, settings)
+        modules = {
+            name: lua.compile(Path(__file__).with_name(f"{name}.lua").read_bytes())
+            for name in ("environment", "bit", "cjson", "random")
+        }
+        tables = [to_lua(lua, one) for one in ([*cmsgpack.FUNCTIONS], _SETTINGS, modules)]
+        self._run, self._double_of, self._collect = modules["environment"](self._host, *tables)
         self._functions: dict[str, Callable[..., list[Any]]] = {
-            **libraries.functions(null),
+            **cmsgpack.FUNCTIONS,
+            "sha1hex": lambda text: [_digest(text)],
             "call": _call,
             "log": self._log,
         }
@@ -65,22 +76,21 @@ class Interpreter:
         # The first line may have flags, which the gateway has read.
         text = b"--" + source if source.startswith(b"#!") else source
         tables = to_lua(lua, keys), to_lua(lua, arguments)
-        lua.set_max_memory(MEMORY_BYTES)
+        lua.set_max_memory(_ALLOCATED_BYTES)
         outcome, value, *protocol = self._run(text, *tables, random.getrandbits(31))
         lua.set_max_memory(0)
         if outcome == b"returned":
             try:
-                return ReplyBuilder(*protocol).build(value)
+                return ReplyBuilder(protocol[0], self._double_of).build(value)
             except ScriptError as error:
-                return _error(error)
+                return {b"err": f"ERR {error}".encode()}
         if value == _NO_MEMORY:
             raise MemoryError
         if outcome == b"invalid":
             return {b"err": b"ERR Error compiling script (new function): " + value[:_TEXT_BYTES]}
         message, line = (b"ERR " + value, 1) if isinstance(value, bytes) else (value[1], value[2])
-        digest = hashlib.sha1(source, usedforsecurity=False).hexdigest()
-        place = f" script: {digest}, on @user_script:{line}."
-        return {b"err": message[:_TEXT_BYTES] + place.encode()}
+        place = f" script: {_digest(source)}, on @user_script:{line}."
+        return {b"err": message[:_TEXT_BYTES].partition(b"\0")[0] + place.encode()}
 
     def _host(self, name: bytes, count: int, table: Any) -> Any:
         """Call a function with the arguments in a table; return a table with the outcome."""
@@ -96,9 +106,9 @@ class Interpreter:
             outcome = to_lua(lua, {"failure": str(error)})
         except Exception:  # noqa: BLE001 - the functions do not check the types of arguments
             outcome = to_lua(lua, {"failure": b"bad arguments to '%b'" % name})
-        if lua.get_memory_used() > MEMORY_BYTES:
+        if lua.get_memory_used() > _ALLOCATED_BYTES:
             os._exit(EXIT_NO_MEMORY)
-        lua.set_max_memory(MEMORY_BYTES)
+        lua.set_max_memory(_ALLOCATED_BYTES)
         return outcome
 
     def _log(self, text: bytes) -> list[Any]:
@@ -112,16 +122,13 @@ def _refuse_attribute(*_: Any) -> NoReturn:
     raise AttributeError
 
 
-def _error(error: ScriptError) -> dict[bytes, bytes]:
-    return {b"err": f"ERR {error}".encode()}
+def _digest(text: bytes) -> str:
+    return hashlib.sha1(text, usedforsecurity=False).hexdigest()
 
 
-def _call(protocol: int, *values: Any) -> list[Any]:
+def _call(protocol: int, arguments: Any) -> list[Any]:
     """Have the gateway execute a command."""
-    try:
-        _send("call", arguments_of(values))
-    except ScriptError as error:
-        return [_error(error)]
+    _send("call", [arguments[n + 1] for n in range(len(arguments))])
     [reply] = _receive()
     null = False if protocol == 2 else None
     if isinstance(reply, list):

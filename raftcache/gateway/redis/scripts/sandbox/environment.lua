@@ -3,15 +3,16 @@
 -- `host` calls a function of Python by its name. It is the only Python object here, and no script
 -- gets it. Every table that a script can reach is made for that one run, so nothing is left for the
 -- next script.
-local host, host_functions, settings = ...
+local host, host_functions, settings, modules = ...
 local error, getinfo, loadstring, pcall, select = error, debug.getinfo, loadstring, pcall, select
 local pairs, rawget, setfenv, setmetatable = pairs, rawget, setfenv, setmetatable
-local concat, randomseed, tostring, type = table.concat, math.randomseed, tostring, type
+local concat, max, min, tostring, type = table.concat, math.max, math.min, tostring, type
+local getmetatable, newproxy, next, rawset = getmetatable, newproxy, next, rawset
 local collectgarbage, exit, unpack, xpcall = collectgarbage, os.exit, unpack, xpcall
 
 local SOURCE = "@user_script"
-local null = newproxy()
-local environment, protocol, last_line -- of the current script
+local environment, contents, protocol, last_line -- of the current script
+local runs = 0 -- that have ended
 
 -- After a tail call such as `return redis.call(...)`, the stack no longer has the line of the
 -- script. Then it is the line at which a function of Redis was last looked up.
@@ -23,17 +24,31 @@ local function current_line()
   return last_line
 end
 
+-- Raises an error of a library. As in Redis, it has no line if the caller is C, such as `pcall`.
+-- A tail call hides the caller, so libraries make none to a function that can fail.
+local function fail(text)
+  local level, own = 2, getinfo(1, "S").source
+  while (getinfo(level, "S") or {}).source == own do level = level + 1 end
+  if (getinfo(level, "S") or {}).what == "C" then error(text, 0) end
+  error("user_script:" .. current_line() .. ": " .. text, 0)
+end
+
+local function bad_argument(name, position, expected, value)
+  local text = "bad argument #%d to '%s' (%s expected, got %s)"
+  fail(text:format(position, name, expected, type(value)))
+end
+
 -- lupa raises its own failures as Python objects. `pcall` keeps them from the script and from its
 -- error handlers, and the process ends.
 local function ask(name, ...)
   local succeeded, outcome = pcall(host, name, select("#", ...), {...})
   if not succeeded then exit(settings.exit_failed_call) end
-  if outcome.failure then error("user_script:" .. current_line() .. ": " .. outcome.failure, 0) end
-  return unpack(outcome, 1, outcome.count)
+  if outcome.failure then fail(outcome.failure) end
+  return outcome
 end
 
 local libraries = {
-  bit = {}, cjson = {null = null}, cmsgpack = {},
+  bit = modules.bit(bad_argument), cjson = modules.cjson(bad_argument, fail), cmsgpack = {},
   redis = {
     LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
     REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
@@ -42,9 +57,13 @@ local libraries = {
 }
 for _, name in pairs(host_functions) do
   local library, field = name:match("(%w+)%.(%w+)")
-  libraries[library][field] = function(...) return ask(name, ...) end
+  libraries[library][field] = function(...)
+    local results = ask(name, ...)
+    return unpack(results, 1, results.count)
+  end
 end
-string.dump = nil
+local random, randomseed = modules.random(bad_argument, fail)
+math.random, math.randomseed, string.dump = random, randomseed, nil
 getmetatable("").__metatable = false
 getmetatable(host).__metatable = false -- All Python objects share it.
 
@@ -54,14 +73,38 @@ local function failure(text) return {err = "ERR " .. text} end
 
 local function is_failure(value) return type(value) == "table" and rawget(value, "err") end
 
+-- Numbers are formatted here, because Python would not see the sign of 0 and of NaN.
+local function digits_of(number) return ("%.17g"):format(number) end
+
 function redis.pcall(...)
-  return (ask("call", protocol, ...))
+  local arguments, size = {...}, 0
+  if select("#", ...) == 0 then
+    return failure("Please specify at least one argument for this redis lib call")
+  end
+  for n = 1, select("#", ...) do
+    if type(arguments[n]) == "number" then arguments[n] = digits_of(arguments[n]) end
+    if type(arguments[n]) ~= "string" then
+      return failure("Lua redis lib command arguments must be strings or integers")
+    end
+    size = size + #arguments[n]
+  end
+  if size > settings.argument_bytes then
+    local most = settings.argument_bytes / 2^20
+    return failure("the arguments of a command can have at most " .. most .. " MiB")
+  end
+  return ask("call", protocol, arguments)[1]
 end
 
 function redis.call(...)
-  local reply = ask("call", protocol, ...)
+  local reply = redis.pcall(...)
   if is_failure(reply) then error(reply) end
   return reply
+end
+
+function redis.sha1hex(...)
+  if select("#", ...) ~= 1 then error(failure("wrong number of arguments")) end
+  local kind = type(...)
+  return ask("sha1hex", (kind == "string" or kind == "number") and tostring(...) or "")[1]
 end
 
 function redis.status_reply(...)
@@ -74,8 +117,10 @@ end
 function redis.error_reply(...)
   local reply = redis.status_reply(...)
   if reply.err then return reply end
-  local text = reply.ok:gsub("^%-", ""):gsub("[\r\n]+$", "")
-  return text:find(" ") and {err = text} or failure(text)
+  local text = reply.ok:match("^%-?(%Z*)")
+  local code, message = text:match("^(.-) (.*)")
+  message = (message or text):gsub("^[\r\n]+", ""):gsub("[\r\n]+$", "")
+  return {err = (code or "ERR") .. " " .. message}
 end
 
 function redis.setresp(...)
@@ -113,14 +158,33 @@ local function with_error_as_text(succeeded, ...)
   return succeeded, ...
 end
 
+-- Read-only tables are empty, and forward to others. For those, return a copy of what they offer.
+local function readable(name, value)
+  if type(value) ~= "table" then bad_argument(name, 1, "table", value) end
+  if not contents[value] then return value end
+  local copy = {}
+  for _, source in pairs(contents[value]) do
+    for key, item in pairs(source) do copy[key] = item end
+  end
+  return copy
+end
+
 local globals = {
+  next = function(value, key) return next(readable("next", value), key) end,
+  pairs = function(value) return pairs(readable("pairs", value)) end,
+  rawget = function(value, key) return rawget(readable("rawget", value), key) end,
+  rawset = function(value, key, item)
+    if readable("rawset", value) ~= value then error("Attempt to modify a readonly table", 0) end
+    if key == nil or key ~= key then error("table index is " .. (key and "NaN" or "nil"), 0) end
+    return rawset(value, key, item)
+  end,
   loadstring = compile,
   pcall = function(...) return with_error_as_text(pcall(...)) end,
   collectgarbage = function(option)
     return collectgarbage(option == "count" and option or option == "step" and option or "collect")
   end,
 }
-for name in ([[_VERSION assert error gcinfo getmetatable ipairs next pairs rawequal rawget rawset
+for name in ([[_VERSION assert error gcinfo getmetatable ipairs rawequal
   select setmetatable tonumber tostring type unpack xpcall]]):gmatch("%S+") do
   globals[name] = _G[name]
 end
@@ -130,8 +194,10 @@ end})
 
 local function refuse_change() error("Attempt to modify a readonly table", 2) end
 
-local function read_only(index)
-  return setmetatable({}, {__index = index, __newindex = refuse_change, __metatable = false})
+local function read_only(index, ...)
+  local value = setmetatable({}, {__index = index, __newindex = refuse_change, __metatable = false})
+  contents[value] = {...}
+  return value
 end
 
 local indexes = {coroutine = coroutine, math = math, string = string, table = table}
@@ -143,9 +209,10 @@ for name, library in pairs(libraries) do
 end
 
 local function new_environment(keys, arguments)
+  contents = {}
   local names = setmetatable({KEYS = keys, ARGV = arguments}, {__index = globals})
-  for name, index in pairs(indexes) do names[name] = read_only(index) end
-  names._G = read_only(names)
+  for name, index in pairs(indexes) do names[name] = read_only(index, libraries[name] or index) end
+  names._G = read_only(names, names, globals)
   return names._G
 end
 
@@ -155,9 +222,27 @@ local function with_line(problem)
   return {text, current_line()}
 end
 
+-- Lua 5.1 does not collect garbage when an allocation fails. So the limit for allocations is higher
+-- than the one for a script, which is checked after each collection: then a finalizer runs.
+local function watch_memory(watched)
+  getmetatable(newproxy(true)).__gc = function()
+    if watched ~= runs then return end
+    local limit, held, before = settings.memory_bytes / 1024, collectgarbage("count"), 1 / 0
+    while held > limit do -- Each collection halves Lua's buffer for strings.
+      if held >= before then exit(settings.exit_no_memory) end
+      collectgarbage()
+      held, before = collectgarbage("count"), held
+    end
+    collectgarbage("setpause", 100 + 100 * max(limit / 16, min(held, limit - held)) / held)
+    watch_memory(watched)
+  end
+end
+collectgarbage("setstepmul", 0) -- A collection runs without a break, so it leaves no garbage.
+
 -- Returns "invalid" and a message, "failed" and a message with a line, or "returned" and a value.
 local function run(source, keys, arguments, seed)
   environment, protocol, last_line = new_environment(keys, arguments), 2, 1
+  watch_memory(runs)
   local script, message = compile(source, SOURCE)
   if not script then return "invalid", message end
   if not keys then return "returned", nil, protocol end
@@ -166,8 +251,16 @@ local function run(source, keys, arguments, seed)
   return succeeded and "returned" or "failed", value, protocol
 end
 
+local function forget(...)
+  environment, contents, runs = nil, nil, runs + 1
+  collectgarbage("setpause", 200)
+  return ...
+end
+
+local function double_of(reply) return digits_of(rawget(reply, "double")) end
+
 -- No script can reach these. They are removed in case of a mistake above.
 local real_globals = _G
 for name in pairs(real_globals) do real_globals[name] = nil end
 
-return run, null, collectgarbage
+return function(...) return forget(run(...)) end, double_of, collectgarbage

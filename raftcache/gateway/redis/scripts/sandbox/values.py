@@ -1,5 +1,6 @@
 """Converts values between Lua and Python, by the rules of Redis."""
 
+from collections.abc import Callable
 from typing import Any, Final
 
 from lupa.lua51 import LuaRuntime, lua_type
@@ -16,13 +17,22 @@ class ScriptError(Exception):
     """An error that is raised in the script."""
 
 
+class Pairs(list[tuple[Any, Any]]):
+    """The keys and values of a table. A dict would confuse the keys ``true`` and 1."""
+
+
 def to_lua(lua: LuaRuntime, value: Any) -> Any:
     """Return a value with tables for its lists and dicts.
 
     Raises:
         TypeError: lupa would give Lua a part of it as a Python object.
     """
-    if isinstance(value, list):
+    if isinstance(value, Pairs) and all(key is not None for key, _ in value):
+        table = lua.table()
+        for key, one in value:
+            table[to_lua(lua, key)] = to_lua(lua, one)
+        return table
+    if type(value) is list:
         value = dict(enumerate(value, 1))
     if isinstance(value, dict) and None not in value:
         return lua.table_from({to_lua(lua, key): to_lua(lua, one) for key, one in value.items()})
@@ -33,32 +43,23 @@ def to_lua(lua: LuaRuntime, value: Any) -> Any:
     raise TypeError(f"Lua has no such {type(value).__name__}")
 
 
-def fields_of(value: Any) -> dict[Any, Any] | None:
+def pairs_of(value: Any) -> Pairs | None:
     """Return the contents of a table, without running its metamethods; None: it is no table."""
-    return dict(value.items()) if lua_type(value) == "table" else None
+    return Pairs(value.items()) if lua_type(value) == "table" else None
 
 
-def is_number(value: Any) -> bool:
-    """Return whether a value is a number in Lua."""
-    return type(value) in {int, float}
-
-
-def arguments_of(values: tuple[Any, ...]) -> list[bytes]:
-    """Return the arguments of ``redis.call`` as strings."""
-    arguments = [b"%.17g" % value if is_number(value) else value for value in values]
-    if not arguments:
-        raise ScriptError("Please specify at least one argument for this redis lib call")
-    if any(type(argument) is not bytes for argument in arguments):
-        raise ScriptError("Lua redis lib command arguments must be strings or integers")
-    if sum(map(len, arguments)) > BYTES_MAX:
-        raise ScriptError(f"the arguments of a command can have at most {BYTES_MAX >> 20} MiB")
-    return arguments
+def _fields_of(value: Any) -> dict[Any, Any]:
+    return {key: one for key, one in pairs_of(value) or () if not isinstance(key, bool)}
 
 
 class ReplyBuilder:
-    """Converts what a script has returned to its reply. ``protocol`` is set by ``setresp``."""
+    """Converts what a script has returned to its reply.
 
-    def __init__(self, protocol: int) -> None:
+    ``protocol`` is set by ``setresp``. ``double_of`` formats the field ``double`` of a table.
+    """
+
+    def __init__(self, protocol: int, double_of: Callable[[Any], bytes]) -> None:
+        self._double_of = double_of
         self._protocol = protocol
         self._items = self._bytes = 0
 
@@ -75,26 +76,30 @@ class ReplyBuilder:
             return value
         if isinstance(value, bool):
             return value if self._protocol == 3 else 1 if value else None
-        if is_number(value):
+        if isinstance(value, int | float):
             return int(value) if abs(value) < -_LONG_MIN else _LONG_MIN
-        fields = fields_of(value)
-        return None if fields is None else self._build_table(fields, depth + 1)
+        return self._build_table(value, depth + 1) if lua_type(value) == "table" else None
 
-    def _build_table(self, fields: dict[Any, Any], depth: int) -> Any:
+    def _build_table(self, table: Any, depth: int) -> Any:
+        fields = _fields_of(table)
         for name in (b"err", b"ok"):
             if isinstance(text := fields.get(name), bytes):
-                return {name: self.build(text.partition(b"\0")[0])}
-        if is_number(fields.get(b"double")):
-            return float(fields[b"double"])
+                text = self.build(text.partition(b"\0")[0])
+                return {name: text.rstrip(b"\r\n") if name == b"err" else text}
+        if type(fields.get(b"double")) in {int, float}:
+            return {b"double": self._double_of(table)}
         if isinstance(digits := fields.get(b"big_number"), bytes):
-            return self.build(digits)
-        verbatim = fields_of(fields.get(b"verbatim_string")) or {}
-        if isinstance(text := verbatim.get(b"string"), bytes):
-            return {b"verbatim_string": self.build(text)}
-        if (pairs := fields_of(fields.get(b"map"))) is not None:
-            return {b"map": [[self.build(one, depth) for one in pair] for pair in pairs.items()]}
-        if (members := fields_of(fields.get(b"set"))) is not None:
-            return {b"set": [self.build(member, depth) for member in members]}
+            return {b"big_number": self.build(digits).replace(b"\r", b" ").replace(b"\n", b" ")}
+        verbatim = _fields_of(fields.get(b"verbatim_string"))
+        kind, text = verbatim.get(b"format"), verbatim.get(b"string")
+        if isinstance(kind, bytes) and isinstance(text, bytes):
+            return {
+                b"verbatim_string": kind.partition(b"\0")[0][:3].ljust(3) + b":" + self.build(text)
+            }
+        if (pairs := pairs_of(fields.get(b"map"))) is not None:
+            return {b"map": [[self.build(one, depth) for one in pair] for pair in pairs]}
+        if (members := pairs_of(fields.get(b"set"))) is not None:
+            return {b"set": [self.build(member, depth) for member, _ in members]}
         items: list[Any] = []
         while len(items) + 1 in fields:
             items.append(self.build(fields[len(items) + 1], depth))

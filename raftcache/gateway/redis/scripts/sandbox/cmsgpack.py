@@ -1,0 +1,98 @@
+"""The library ``cmsgpack``. Each function returns the list of its results."""
+
+import math
+import struct
+from collections.abc import Callable
+from io import BytesIO
+from typing import Any, Final
+
+from .values import Pairs, ScriptError, pairs_of
+
+# The types of MessagePack, by their first byte: the format of the number or length that follows.
+_UNSIGNED: Final = {0xCC: ">B", 0xCD: ">H", 0xCE: ">I", 0xCF: ">Q"}
+_SIGNED: Final = {0xD0: ">b", 0xD1: ">h", 0xD2: ">i", 0xD3: ">q"}
+_FLOATS: Final = {0xCA: ">f", 0xCB: ">d"}
+_STRINGS: Final = {0xD9: ">B", 0xDA: ">H", 0xDB: ">I"}
+_ARRAYS: Final = {0xDC: ">H", 0xDD: ">I"}
+_MAPS: Final = {0xDE: ">H", 0xDF: ">I"}
+_FORMATS: Final = _UNSIGNED | _SIGNED | _FLOATS | _STRINGS | _ARRAYS | _MAPS
+_CONSTANTS: Final = {0xC0: None, 0xC2: False, 0xC3: True}
+_PACKED_DEPTH_MAX: Final = 16
+
+
+def _shortest(number: float, types: dict[int, str]) -> bytes:
+    """Return a number in the first of these types of MessagePack that can hold it."""
+    for first, layout in types.items():
+        try:
+            packed = struct.pack(layout, number)
+        except (struct.error, OverflowError):
+            continue
+        if struct.unpack(layout, packed) == (number,):
+            return bytes([first]) + packed
+    return struct.pack(">Bd", 0xCB, number)
+
+
+def _pack(value: Any, depth: int = 0) -> bytes:
+    if isinstance(value, bool):
+        return b"\xc3" if value else b"\xc2"
+    if isinstance(value, float):
+        return _shortest(value, _FLOATS)
+    if isinstance(value, int):
+        is_short = -32 <= value < 128
+        return bytes([value & 0xFF]) if is_short else _shortest(value, _UNSIGNED | _SIGNED)
+    if isinstance(value, bytes):
+        size = len(value)
+        return (bytes([0xA0 + size]) if size < 32 else _shortest(size, _STRINGS)) + value
+    pairs = pairs_of(value)
+    if pairs is None or depth == _PACKED_DEPTH_MAX:
+        return b"\xc0"
+    size = len(pairs)
+    if all(type(key) is int and 0 < key <= size for key, _ in pairs):
+        short, types, items = 0x90, _ARRAYS, [item for _, item in sorted(pairs)]
+    else:
+        short, types, items = 0x80, _MAPS, [one for pair in pairs for one in pair]
+    head = bytes([short + size]) if size < 16 else _shortest(size, types)
+    return head + b"".join(_pack(item, depth + 1) for item in items)
+
+
+def _unpack_all(data: bytes) -> list[Any]:
+    stream, values = BytesIO(data), []
+    while stream.tell() < len(data):
+        values.append(_unpack(stream))
+    return values
+
+
+def _read(stream: BytesIO, size: int) -> bytes:
+    if len(data := stream.read(size)) < size:
+        raise ScriptError("Missing bytes in input.")
+    return data
+
+
+def _unpack(stream: BytesIO) -> Any:
+    [first] = _read(stream, 1)
+    if first in _CONSTANTS:
+        return _CONSTANTS[first]
+    if first < 0x80 or first >= 0xE0:
+        return first if first < 0x80 else first - 0x100
+    if first < 0xC0:
+        number = first % (16 if first < 0xA0 else 32)
+    elif layout := _FORMATS.get(first):
+        [number] = struct.unpack(layout, _read(stream, struct.calcsize(layout)))
+    else:
+        raise ScriptError("Bad data format in input.")
+    if first < 0x90 or first in _MAPS:
+        pairs = Pairs((_unpack(stream), _unpack(stream)) for _ in range(number))
+        if any(key is None or (isinstance(key, float) and math.isnan(key)) for key, _ in pairs):
+            raise ScriptError("table index is nil or NaN")
+        return pairs
+    if first < 0xA0 or first in _ARRAYS:
+        return [_unpack(stream) for _ in range(number)]
+    if first == 0xCF and number >= 2**63:  # Redis reads it as signed.
+        number -= 2**64
+    return _read(stream, number) if first < 0xC0 or first in _STRINGS else float(number)
+
+
+FUNCTIONS: Final[dict[str, Callable[..., list[Any]]]] = {
+    "cmsgpack.pack": lambda first, *others: [b"".join(map(_pack, (first, *others)))],
+    "cmsgpack.unpack": _unpack_all,
+}
