@@ -181,6 +181,7 @@ error({err = 'MY error\n'})
 error('a\0b')
 error(true)
 error(12)
+error({err = 12})
 return setmetatable({}, {__index = {1, ok = 'x'}})
 return setmetatable({}, {__index = {1, 2}})
 return {redis.call('echo', -1 / (1/0)), redis.call('echo', 0/0), redis.call('echo', -1/0),

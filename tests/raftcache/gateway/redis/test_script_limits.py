@@ -100,6 +100,18 @@ def test_a_failed_call_gives_a_script_no_object_of_python(wire, failure, caught)
     assert reply in (b"+string\r\n", b"+table\r\n", b"+nil\r\n") or reply.startswith(STOPPED)
 
 
+@pytest.mark.parametrize("text", ["5", "with('__index', function(_, key) error(type(key)) end)"])
+def test_the_metamethods_of_an_error_do_not_choose_its_text(wire, text):
+    # Python would slice such a text, and so give `__index` one of its objects.
+    script = f"""
+        local function with(name, f) return setmetatable({{err = true}}, {{[name] = f}}) end
+        local part = with('__concat', function() return {text} end)
+        error(with('__tostring', function() return part end))
+    """
+
+    assert wire.ask("EVAL", script, 0).startswith(b"-ERR unknown error script: ")
+
+
 def test_a_process_ends_if_a_call_to_python_fails(wire):
     script = "local function f() pcall(redis.sha1hex, '') string.gsub('a', 'a', f) end pcall(f)"
 

@@ -216,10 +216,12 @@ local function new_environment(keys, arguments)
   return names._G
 end
 
+-- The text must be a string, because Python would pass its objects to the metamethods of a table.
 local function with_line(problem)
-  local text = type(problem) == "table" and (rawget(problem, "err") or "ERR unknown error")
-  if type(text) ~= "string" then text = "ERR " .. tostring(problem) end
-  return {text, current_line()}
+  if type(problem) ~= "table" then return {"ERR " .. tostring(problem), current_line()} end
+  local text = rawget(problem, "err")
+  if type(text) ~= "string" and type(text) ~= "number" then text = "ERR unknown error" end
+  return {tostring(text), current_line()}
 end
 
 -- Lua 5.1 does not collect garbage when an allocation fails. So the limit for allocations is higher
