@@ -300,7 +300,7 @@ def test_a_script_is_stopped_when_it_writes_too_much(wire, monkeypatch, limit, s
         ("local s = ('x'):rep(2^20) return {s, s, s, s, s, s, s, s, 'x'}", b"its reply has more"),
         ("local function f() return 1 + f() end return f()", b"stack overflow"),
         ("local function f() string.gsub('a', 'a', f) end f()", b"C stack overflow"),
-        ("error(setmetatable({err = 1}, {__tostring = error}))", b"-ERR"),
+        ("error(setmetatable({err = {}}, {__tostring = error}))", b"-ERR"),
         ("coroutine.yield()", b"attempt to yield"),
     ],
 )
