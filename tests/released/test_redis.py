@@ -2,8 +2,8 @@
 
 import pytest
 
-from raftcache.gateway.redis.data.table import COMMANDS
-from raftcache.gateway.redis.server_commands import SERVER_COMMANDS
+from raftcache.gateway.redis.commands.table import COMMANDS
+from raftcache.gateway.redis.connections.server_commands import SERVER_COMMANDS
 from tests.support.redis_gateway import RedisGateway, single_node
 
 from .redis_replies import CONVERSATION, PROTOCOLS, is_compatible, replies_to

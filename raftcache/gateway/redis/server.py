@@ -14,11 +14,11 @@ from ..access.tls_listener import TlsListener
 from ..access.token_file import TokenFile
 from ..settings import Settings, SettingsError
 from .backend import Backend
-from .connection import MIB, Connection
-from .data.session import Data
+from .connections.connection import MIB, Connection
+from .connections.state import ServerState
 from .majority import Majority
 from .replies import ReplyError
-from .state import ServerState
+from .transactions.multi_exec import Data
 
 MEMORY_BYTES_MAX: Final = 256 * MIB
 """The limit for the commands and replies of all connections. The largest ones are closed."""

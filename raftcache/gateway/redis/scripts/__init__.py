@@ -1,6 +1,6 @@
 """Lua scripts (docs/redis.md#scripts).
 
-``commands`` has EVAL and SCRIPT. ``transactions`` runs scripts on a ``scratch`` copy of the keys
+``commands`` has EVAL and SCRIPT. ``commits`` runs scripts on a ``scratch`` copy of the keys
 that they use, and commits their writes if those keys are unchanged. ``workers`` starts the
 processes that interpret Lua; ``sandbox`` is their program.
 """

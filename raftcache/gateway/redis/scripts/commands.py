@@ -12,13 +12,13 @@ from typing import Final
 from ....client.requests.codec import Fields
 from ...access.roles import Role
 from ..backend import Backend
-from ..data.databases import Database, Shared
-from ..data.plans import Arguments, Plan, constant, integer, name_of, numbered
-from ..data.refusals import refusal
-from ..data.table import COMMANDS, command_of
+from ..commands.databases import Database, Shared
+from ..commands.plans import Arguments, Plan, constant, integer, name_of, numbered
+from ..commands.refusals import refusal
+from ..commands.table import COMMANDS, command_of
 from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status, shown
+from .commits import TOO_LATE, Step, Transactions
 from .scratch import Scratch, keys_of
-from .transactions import TOO_LATE, Step, Transactions
 from .workers import Workers
 
 SCRIPTS_MAX: Final = 5_000

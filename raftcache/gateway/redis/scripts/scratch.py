@@ -18,8 +18,8 @@ from ....protocol.requests import decode_request
 from ....store.commands import COMMAND_VERSION, RaiseVersion, encode_commands
 from ....store.machine import StateMachine
 from ..backend import Backend
-from ..data.databases import Shared, unix_ms
-from ..data.plans import Plan, Results, condition
+from ..commands.databases import Shared, unix_ms
+from ..commands.plans import Plan, Results, condition
 from ..replies import Reply, ReplyError
 from .workers import StoppedError
 

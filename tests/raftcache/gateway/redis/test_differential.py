@@ -8,9 +8,9 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from raftcache.gateway.redis.data.table import COMMANDS
+from raftcache.gateway.redis.commands.table import COMMANDS
+from raftcache.gateway.redis.scripts.commits import Transactions
 from raftcache.gateway.redis.scripts.scratch import Scratch
-from raftcache.gateway.redis.scripts.transactions import Transactions
 from tests.support.effort import scaled
 from tests.support.redis_gateway import Wire
 from tests.support.redis_gateway import command as encoded

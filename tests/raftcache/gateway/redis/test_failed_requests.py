@@ -7,11 +7,11 @@ import pytest
 
 from raftcache import errors
 from raftcache.gateway.redis.backend import LARGE_READS_MAX, Backend
-from raftcache.gateway.redis.data.databases import Database, Shared
-from raftcache.gateway.redis.data.table import command_of
-from raftcache.gateway.redis.pipeline import Pipeline
+from raftcache.gateway.redis.commands.databases import Database, Shared
+from raftcache.gateway.redis.commands.table import command_of
+from raftcache.gateway.redis.connections.pipeline import Pipeline
 from raftcache.gateway.redis.replies import ReplyError
-from raftcache.gateway.redis.scripts import transactions
+from raftcache.gateway.redis.scripts import commits
 from raftcache.gateway.redis.scripts.scratch import Scratch
 from raftcache.operations import GROUP_OPS_MAX
 
@@ -26,7 +26,7 @@ class Cluster(Backend):
     def __init__(self, before=None):
         super().__init__(None, SECONDS, SHARED.value_bytes)
         self.before, self.store = before, Scratch(self, SHARED)._execute
-        self.transactions = transactions.Transactions(self, SHARED)
+        self.transactions = commits.Transactions(self, SHARED)
 
     async def request(self, _op, fields, *, writes, **_options):
         operations = fields.get("ops") or fields["do"]
@@ -107,7 +107,7 @@ def test_a_script_is_uncertain_only_if_its_commit_has_no_answer(trouble, in_comm
     [(errors.OverQuota, b"OOM "), (errors.TooLarge, b"ERR "), (None, b"UNAVAILABLE ")],
 )
 def test_a_script_that_fails_stores_nothing_and_others_run_at_most_once(error, code, monkeypatch):
-    monkeypatch.setattr(transactions, "GROUP_SECONDS", SECONDS)
+    monkeypatch.setattr(commits, "GROUP_SECONDS", SECONDS)
 
     async def before(operations, writes):
         if writes and b"'bad'" in repr(operations).encode():
@@ -125,7 +125,7 @@ def test_a_script_that_fails_stores_nothing_and_others_run_at_most_once(error, c
 
 
 def test_a_transaction_whose_replies_are_too_large_stores_nothing(monkeypatch):
-    monkeypatch.setattr(transactions, "BYTES_MAX", len(b"+OK\r\n"))
+    monkeypatch.setattr(commits, "BYTES_MAX", len(b"+OK\r\n"))
 
     assert run(lambda cluster: cluster.script("SET a 1", "GET a")) == ([b"OK", b"1"], [b"a"])
     reply, names = run(lambda cluster: cluster.script("SET a 1", "GET a", "GET a"))

@@ -6,8 +6,8 @@ other gateways: a client asks those of its own list.
 
 from typing import Final
 
-from .data.plans import Arguments
-from .replies import NULL_ARRAY, Reply
+from ..commands.plans import Arguments
+from ..replies import NULL_ARRAY, Reply
 from .state import Client
 
 USUAL_SERVICE: Final = b"mymaster"

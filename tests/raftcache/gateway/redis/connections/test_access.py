@@ -3,8 +3,8 @@
 import pytest
 import redis
 
-from raftcache.gateway.redis.data.table import COMMANDS
-from raftcache.gateway.redis.server_commands import SERVER_COMMANDS
+from raftcache.gateway.redis.commands.table import COMMANDS
+from raftcache.gateway.redis.connections.server_commands import SERVER_COMMANDS
 from raftcache.gateway.settings import Address, Settings, SettingsError
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.certificates import make_certificate, trusting

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.gateway.redis.parser import (
+from raftcache.gateway.redis.connections.parser import (
     ARGUMENT_OVERHEAD_BYTES,
     LINE_BYTES_MAX,
     Limits,

@@ -9,9 +9,9 @@ import redis
 
 from raftcache import Client, errors
 from raftcache.gateway.redis.backend import Backend
-from raftcache.gateway.redis.data import large
-from raftcache.gateway.redis.data.table import COMMANDS
-from raftcache.gateway.redis.server_commands import SERVER_COMMANDS
+from raftcache.gateway.redis.commands import large
+from raftcache.gateway.redis.commands.table import COMMANDS
+from raftcache.gateway.redis.connections.server_commands import SERVER_COMMANDS
 from raftcache.operations import GROUP_OPS_MAX, TTL_MS_MAX
 from tests.support.paths import ROOT
 from tests.support.redis_gateway import RedisGateway

@@ -1,4 +1,4 @@
-"""The state of one connection that concerns data: its database, its transaction and its watches."""
+"""Keeps a connection's database and watches, and queues its commands from MULTI to EXEC."""
 
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
@@ -9,13 +9,13 @@ from ....errors import RequestError
 from ....operations import GROUP_OPS_MAX
 from ...access.roles import Role
 from ..backend import Backend
+from ..commands import large
+from ..commands.databases import Database, Shared
+from ..commands.failures import reply_of
+from ..commands.plans import Arguments, Plan, condition, constant, numbered, size_of, transaction
+from ..commands.table import Command, command_of
 from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status
 from ..scripts.commands import ScriptCommand, Scripts
-from . import large
-from .databases import Database, Shared
-from .failures import reply_of
-from .plans import Arguments, Plan, condition, constant, numbered, size_of, transaction
-from .table import Command, command_of
 
 QUEUE_BYTES_MAX: Final = 8 * 1024 * 1024
 """The memory for the commands of a transaction, besides one value of the maximum size."""

@@ -6,12 +6,12 @@ from collections.abc import Callable, Iterable
 from fnmatch import fnmatchcase
 from typing import Final, NamedTuple, TypeAlias
 
-from ... import __version__
-from ..access.roles import Role
-from .data.plans import SYNTAX_ERROR, Arguments, Plan, constant, integer, wrong_arity
-from .data.table import COMMANDS
+from .... import __version__
+from ...access.roles import Role
+from ..commands.plans import SYNTAX_ERROR, Arguments, Plan, constant, integer, wrong_arity
+from ..commands.table import COMMANDS
+from ..replies import OK, Members, Reply, ReplyError, Status, Verbatim, shown
 from .pipeline import Step
-from .replies import OK, Members, Reply, ReplyError, Status, Verbatim, shown
 from .sentinel import SENTINEL_ARITIES, sentinel
 from .state import Client
 

@@ -3,11 +3,11 @@
 import pytest
 
 from raftcache import errors
-from raftcache.gateway.redis.data import databases
-from raftcache.gateway.redis.data.cursors import CURSORS_MAX, Cursors
-from raftcache.gateway.redis.data.failures import reply_of
-from raftcache.gateway.redis.data.patterns import PATTERN_BYTES_MAX, Pattern
-from raftcache.gateway.redis.data.table import COMMANDS, command_of
+from raftcache.gateway.redis.commands import databases
+from raftcache.gateway.redis.commands.cursors import CURSORS_MAX, Cursors
+from raftcache.gateway.redis.commands.failures import reply_of
+from raftcache.gateway.redis.commands.patterns import PATTERN_BYTES_MAX, Pattern
+from raftcache.gateway.redis.commands.table import COMMANDS, command_of
 from raftcache.gateway.redis.replies import ReplyError
 
 

@@ -7,7 +7,7 @@ import re
 from collections import deque
 from typing import Final, NamedTuple
 
-from .replies import ReplyError, shown
+from ..replies import ReplyError, shown
 
 LINE_BYTES_MAX: Final = 64 * 1024
 ARGUMENT_OVERHEAD_BYTES: Final = 64

@@ -5,13 +5,13 @@ import socket
 from collections.abc import Callable
 from typing import Final, cast
 
-from ..access.roles import Role
-from .backend import COMMON_LANES, OPERATIONS_MAX, Outcome
-from .data.plans import Plan, constant
-from .data.session import Session
+from ...access.roles import Role
+from ..backend import COMMON_LANES, OPERATIONS_MAX, Outcome
+from ..commands.plans import Plan, constant
+from ..replies import Reply, ReplyError, encode
+from ..transactions.multi_exec import Session
 from .parser import Limits, OtherProtocolError, Parser, ProtocolError, short_command
 from .pipeline import Pipeline, Step, report_defect
-from .replies import Reply, ReplyError, encode
 from .server_commands import NOT_AUTHENTICATED, SERVER_COMMANDS, begin
 from .state import Client, ServerState
 

@@ -10,7 +10,7 @@ import pytest
 
 from raftcache.errors import NoLeader, OutcomeUnknown, OverQuota
 from raftcache.gateway.redis.backend import Backend, Lane
-from raftcache.gateway.redis.scripts import commands, scratch, transactions
+from raftcache.gateway.redis.scripts import commands, commits, scratch
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.redis_gateway import RedisGateway, Wire, command
 from tests.support.waiting import wait_until
@@ -187,7 +187,7 @@ def test_plain_writes_wait_for_a_script_that_has_lost_three_times(wire, monkeypa
         self._backend.submit([{"op": "incr", "key": A}], Lane.WRITES, 0, lambda _: None)
 
     monkeypatch.setattr(scratch.Scratch, "fetch", fetch_and_write)
-    monkeypatch.setattr(transactions, "HOLD_SECONDS", 1_000)
+    monkeypatch.setattr(commits, "HOLD_SECONDS", 1_000)
 
     assert wire.ask("EVAL", "return redis.call('incrby', 'a', 100)", 1, "a") == b":103\r\n"
     assert wire.ask("INCR", "a") == b":105\r\n"
@@ -237,13 +237,13 @@ def count_on(wires, arguments, times):
 
 
 def test_after_a_conflict_a_script_waits_its_turn_for_undeclared_keys(wire, interfere, monkeypatch):
-    queue_for, queues = transactions.Transactions._queue_for, []
+    queue_for, queues = commits.Transactions._queue_for, []
 
     def record(self, keys, *, is_open):
         queues.append(keys)
         return queue_for(self, keys, is_open=is_open)
 
-    monkeypatch.setattr(transactions.Transactions, "_queue_for", record)
+    monkeypatch.setattr(commits.Transactions, "_queue_for", record)
     interfere([{"op": "incr", "key": A}] * 3)
 
     assert wire.ask("EVAL", "return redis.call('incr', 'a')", 1, "b") == b":4\r\n"

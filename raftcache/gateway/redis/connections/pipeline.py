@@ -12,9 +12,9 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from ...client.requests.codec import Fields
-from ...errors import RequestError, Unreachable
-from .backend import (
+from ....client.requests.codec import Fields
+from ....errors import RequestError, Unreachable
+from ..backend import (
     BYTES_MAX,
     OPERATIONS_MAX,
     PARTIAL_REFUSALS,
@@ -24,9 +24,9 @@ from .backend import (
     is_cut_short,
     lane_of,
 )
-from .data.failures import reply_of
-from .data.plans import Plan
-from .replies import Reply, ReplyError
+from ..commands.failures import reply_of
+from ..commands.plans import Plan
+from ..replies import Reply, ReplyError
 
 Work: TypeAlias = Coroutine[Any, Any, Reply]
 Step: TypeAlias = Plan | Work

@@ -6,9 +6,10 @@ import random
 
 import pytest
 
-from raftcache.gateway.redis import connection, server
-from raftcache.gateway.redis.data.table import COMMANDS
-from raftcache.gateway.redis.server_commands import SERVER_COMMANDS
+from raftcache.gateway.redis import server
+from raftcache.gateway.redis.commands.table import COMMANDS
+from raftcache.gateway.redis.connections import connection
+from raftcache.gateway.redis.connections.server_commands import SERVER_COMMANDS
 from tests.support.redis_gateway import RedisGateway, command
 from tests.support.waiting import wait_until
 

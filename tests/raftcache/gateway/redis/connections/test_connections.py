@@ -8,8 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import redis
 
-from raftcache.gateway.redis.data.table import COMMANDS
-from raftcache.gateway.redis.server_commands import SERVER_COMMANDS
+from raftcache.gateway.redis.commands.table import COMMANDS
+from raftcache.gateway.redis.connections.server_commands import SERVER_COMMANDS
 from tests.support.redis_gateway import RedisGateway, Wire, command, require_program
 from tests.support.waiting import BOUND_S
 

@@ -4,11 +4,11 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from ..access.roles import Role
-from ..settings import Settings
-from .backend import Backend
-from .data.session import Data, Session
-from .majority import Majority
+from ...access.roles import Role
+from ...settings import Settings
+from ..backend import Backend
+from ..majority import Majority
+from ..transactions.multi_exec import Data, Session
 
 
 @dataclass(slots=True)

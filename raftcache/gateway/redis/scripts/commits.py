@@ -22,9 +22,9 @@ from typing import Final, TypeAlias
 from ....client.requests.codec import Fields
 from ....errors import InternalError, NoSpace, OutcomeUnknown, OverQuota, RequestError, TooLarge
 from ..backend import Backend
-from ..data.databases import Shared
-from ..data.failures import reply_of
-from ..data.plans import Plan, guarded, ok
+from ..commands.databases import Shared
+from ..commands.failures import reply_of
+from ..commands.plans import Plan, guarded, ok
 from ..replies import OK, Reply, ReplyError, Status, encode
 from .scratch import BYTES_MAX, Scratch
 from .workers import StoppedError

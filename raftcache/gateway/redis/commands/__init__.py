@@ -1,0 +1,1 @@
+"""The commands for strings, keys and expiry, as operations of the store."""
