@@ -1,5 +1,7 @@
 """A node, a gateway in front of it and a real Redis. The tests of a module share their keys."""
 
+from pathlib import Path
+
 import pytest
 
 from tests.support.redis_gateway import RedisGateway, redis_server, single_node
@@ -34,7 +36,7 @@ def real_redis(tmp_path_factory):
 
 def pytest_itemcollected(item):
     """Run tests with the shared node in plain `bin/test`, unless they are marked as slow."""
-    if "endpoints" in item.fixturenames and item.path.parent.name == "redis":
+    if "endpoints" in item.fixturenames and item.path.is_relative_to(Path(__file__).parent):
         item.add_marker(pytest.mark.processes)
         if not item.get_closest_marker("slow"):
             item.add_marker(pytest.mark.feature("redis"))
