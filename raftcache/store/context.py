@@ -48,13 +48,15 @@ class StoreLimits(msgspec.Struct, frozen=True):
 class AccessStats:
     """Counts reads, expirations and evictions since the process began; not replicated.
 
-    Reads within the log count too, and so do entries that are applied again after a restart.
+    Entries that are applied again after a restart count too.
     """
 
     hits: int = 0
     misses: int = 0
     expired: int = 0
     evicted: int = 0
+    counts_logged_reads: bool = True
+    """Whether reads within the log count. All servers execute them, so only the leader counts."""
     on_read: Callable[[bytes, Record], None] | None = None
     """Called for each key with a deadline that is read."""
     reports_all_reads: bool = False

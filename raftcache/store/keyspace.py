@@ -80,6 +80,7 @@ class Keyspace:
         self._ordered = self._table.ordered
         self.deadlines = self._table.deadlines
         self.jobs = self._table.jobs
+        self.redis_deadlines = self._table.redis_deadlines
         self._costs = memory_costs(1)
         self._history = History(history_changes, history_bytes)
         self.history_limits = (history_changes, history_bytes)

@@ -188,6 +188,15 @@ class StateMachine:
         """See :meth:`Keyspace.count_keys`."""
         return self._keyspace.count_keys(timed=timed)
 
+    def expiring_by_database(self) -> list[list[int]]:
+        """Return the Redis databases with keys that expire: number, keys and mean time to live."""
+        now_ms = max(self._keyspace.time_ms, self.latest_time_ms)
+        return [
+            [number, count, max(0, sum_ms // count - now_ms)]
+            for number, (count, sum_ms) in enumerate(self._keyspace.redis_deadlines.values())
+            if count
+        ]
+
     def key_lists(self, *, timed: bool) -> list[list[bytes]]:
         """See :meth:`Keyspace.key_lists`."""
         return self._keyspace.key_lists(timed=timed)

@@ -30,10 +30,11 @@ def get(context: ExecutionContext, query: Get) -> SingleResult:
     """Read one key."""
     record = context.view.get(query.key)
     stats = context.stats
+    counts = context.is_query or stats.counts_logged_reads
     if record is None:
-        stats.misses += 1
+        stats.misses += counts
         return _MISSING
-    stats.hits += 1
+    stats.hits += counts
     if (record.deadline_ms or stats.reports_all_reads) and stats.on_read is not None:
         stats.on_read(query.key, record)
     if not context.fits_reply(record.value):

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 from zlib import crc32
 
-from ..operations import PINNED_SUFFIX
+from ..operations import PINNED_SUFFIX, REDIS_PREFIXES
 from .commands import Set, SetExpiring
 from .containers import BUCKET_MASK, SHARED, OrderedKeys, ShardedDict
 from .deadlines import DeadlineIndex
@@ -59,6 +59,8 @@ class RecordTable:
         self.digest_sum = 0
         self.payload_bytes = 0
         self._timed_payload_bytes = 0
+        self.redis_deadlines = {prefix: [0, 0] for prefix in REDIS_PREFIXES}
+        """For each database of the Redis gateway, the number and the sum of its deadlines."""
         self._sessions = sessions
         self._bound_counts, self._bound_payloads = [0, 0], [0, 0]
         """Of the bound keys without a deadline, and of those with one."""
@@ -153,7 +155,7 @@ class RecordTable:
                 payload += added
             else:
                 header = unpack_header(before if isinstance(before, bytes) else before.header)
-                _, create_rev, version, digest, _, entry_ms, run, length = header
+                _, create_rev, version, digest, former_ms, entry_ms, run, length = header
                 size += len(before) - length
                 payload += added - size
                 digest_sum -= digest
@@ -163,6 +165,7 @@ class RecordTable:
                     self._count_pinned(key, size, before)
                 if entry_ms:
                     timed_payload -= size
+                    self._count_deadline(key, former_ms, -1)
                     if deadline_ms < entry_ms:
                         if run == open_run:
                             index.add_all(entries)
@@ -172,6 +175,7 @@ class RecordTable:
                     key = self.ordered.stored(key)
             if deadline_ms:
                 timed_payload += added
+                self._count_deadline(key, deadline_ms, 1)
                 if not entry_ms:
                     entries.append((deadline_ms, key))
                     entry_ms, run = deadline_ms, open_run
@@ -241,6 +245,7 @@ class RecordTable:
         self.payload_bytes += size
         if record.deadline_ms:
             self._timed_payload_bytes += size
+            self._count_deadline(key, record.deadline_ms, 1)
         if record.session:
             self._count_bound(key, record, 1)
         elif not record.deadline_ms and key.endswith(PINNED_SUFFIX):
@@ -249,17 +254,24 @@ class RecordTable:
 
     def _subtract(self, key: bytes, packed: Packed) -> tuple[int, int, int]:
         """Subtract a record from the totals; return its size, and the time and run of its entry."""
-        _, _, _, digest, _, entry_ms, run, length = header_of(packed)
+        _, _, _, digest, deadline_ms, entry_ms, run, length = header_of(packed)
         size = len(key) + len(packed) - length
         self.digest_sum -= digest
         self.payload_bytes -= size
         if entry_ms:
             self._timed_payload_bytes -= size
+            self._count_deadline(key, deadline_ms, -1)
         if length > HEADER_BYTES:
             self._count_bound(key, unpack(packed), -1)
         elif not entry_ms and key.endswith(PINNED_SUFFIX):
             self._count_pinned(key, size, packed)
         return size, entry_ms, run
+
+    def _count_deadline(self, key: bytes, deadline_ms: int, sign: int) -> None:
+        """Count a deadline that is added (1) or removed (-1), if its key is in a database."""
+        if totals := self.redis_deadlines.get(key[:8]) or self.redis_deadlines.get(key[:9]):
+            totals[0] += sign
+            totals[1] += sign * deadline_ms
 
     def _count_pinned(self, key: bytes, size: int, removed: Packed | None = None) -> None:
         """Count a pinned key that is added, or whose record is ``removed``."""

@@ -175,6 +175,12 @@ class NodesCollector(Collector):
             for node, value in self._values(path):
                 histogram.add_metric([node], _buckets(value["counts"]), value["sum_seconds"])
             yield histogram
+        policy = GaugeMetricFamily(
+            "raftcache_eviction_policy", "The policy in force has 1.", labels=["node", "policy"]
+        )
+        for node, name in self._values(("eviction",)):
+            policy.add_metric([node, name], 1)
+        yield policy
         yield from self._requests()
         yield from self._peers()
 

@@ -4,12 +4,12 @@ import time
 from dataclasses import dataclass, field
 from typing import Final
 
-from ....operations import KEY_BYTES_MAX
+from ....operations import KEY_BYTES_MAX, REDIS_PREFIXES
 from ..replies import ReplyError
 from .cursors import Cursors
 
-DATABASE_COUNT: Final = 16
-PREFIXES: Final = tuple(b"redis/%d/" % number for number in range(DATABASE_COUNT))
+PREFIXES: Final = REDIS_PREFIXES
+DATABASE_COUNT: Final = len(PREFIXES)
 
 _CLOCK_DRIFT_MS_MAX: Final = 250
 

@@ -44,6 +44,7 @@ def test_eviction_removes_old_keys_to_fit_new_writes(eviction: Eviction) -> None
     status = cluster.ask(other, "status")
     assert status["counts"]["evictions"] == 300 - len(left)
     assert status["sizes"]["bytes_max"] == CACHE_BYTES
+    assert status["eviction"] == cluster.process(other).server.limits.eviction
 
 
 @pytest.mark.parametrize(
@@ -352,3 +353,42 @@ def test_memory_limit_is_not_enforced_until_the_cluster_supports_eviction(versio
 
     assert put(cluster, leader, b"k").get("error") == (None if version == 2 else "over_quota")
     assert alarms(cluster, leader) == ([] if version == 2 else ["over_quota"])
+
+
+def test_reads_within_the_log_are_counted_once() -> None:
+    cluster, leader, others = ready()
+    reads = [{"op": "get", "key": key} for key in (b"a", b"a", b"b")]
+
+    cluster.ask(others[0], "batch", ops=[{"op": "set", "key": b"a", "value": b""}, *reads])
+    cluster.run_ms(200)
+
+    counts = [cluster.ask(node, "status")["counts"] for node in (leader, *others)]
+    assert [sum(one[name] for one in counts) for name in ("hits", "misses")] == [2, 1]
+
+
+def test_expiring_keys_are_counted_by_redis_database_after_every_kind_of_change() -> None:
+    cluster, leader, _ = ready()
+    random = Random(1)
+    keys = [b"redis/%b/%d" % (name, n) for name in (b"1", b"10", b"16", b"1x") for n in range(3)]
+
+    for _ in range(60):
+        chosen, ttl_ms = random.sample(keys, random.choice([1, 5])), random.choice([30, 10**6])
+        change = random.choice(
+            [
+                {"op": "set", "value": b""},
+                {"op": "set", "value": b"", "ttl_ms": ttl_ms},
+                {"op": "expire", "ttl_ms": ttl_ms},
+                {"op": "expire", "ttl_ms": None},
+                {"op": "delete"},
+            ]
+        )
+        cluster.ask(leader, "batch", ops=[{**change, "key": key} for key in chosen])
+        cluster.run_ms(100)
+
+        found = {row[0]: row[1:] for row in cluster.ask(leader, "status")["redis_expiring"]}
+        for number in (1, 10):
+            items = cluster.ask(leader, "range", prefix=b"redis/%d/" % number)["items"]
+            times = [item["ttl_ms"] for item in items if item.get("ttl_ms")]
+            mean = pytest.approx(sum(times) / max(1, len(times)), abs=100)
+            assert found.pop(number, [0, 0]) == [len(times), mean]
+        assert not found
