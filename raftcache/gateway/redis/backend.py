@@ -35,6 +35,7 @@ from ...errors import (
     Unsupported,
 )
 from ...operations import BATCH_OPS_MAX, WRITE_OPS
+from .flushes import Flushes
 
 OPERATIONS_MAX: Final = 500
 BYTES_MAX: Final = 256 * 1024
@@ -132,6 +133,7 @@ class Backend:
         self.seconds = seconds
         self.value_bytes = value_bytes
         self.outages = 0
+        self.flushes = Flushes(self._perform, self.start, seconds)
         self._loop = asyncio.get_running_loop()
         self._reads, self._writes = _Queue(deque()), _Queue(deque())
         self._awaited = 0
@@ -185,12 +187,23 @@ class Backend:
         Raises:
             RequestError: It has failed.
         """
-        spec = RequestSpec(op, fields, Kind.MUTATION if writes else Kind.READ, dict)
+        kind = Kind.MUTATION if writes else Kind.READ
+        seconds = self.seconds if timeout is None else timeout
+        return await self.flushes.request(op, fields, kind, seconds)
+
+    async def _perform(self, op: str, fields: Fields, kind: Kind, seconds: float) -> Fields:
+        if seconds <= 0:
+            raise self._too_late()
+        spec = RequestSpec(op, fields, kind, dict)
         try:
-            return await self.client._perform(spec, timeout)  # noqa: SLF001 - no classes needed
+            return await self.client._perform(spec, seconds)  # noqa: SLF001 - no classes needed
         except (IndefiniteError, NoLeader, Unreachable) as error:
             self.outages += error.applied != "yes"
             raise
+
+    def _too_late(self) -> RequestError:
+        self.outages += 1
+        return Unreachable(_NOT_SENT)
 
     @contextlib.asynccontextmanager
     async def holding_writes(self, seconds: float) -> AsyncIterator[None]:
@@ -231,7 +244,7 @@ class Backend:
             while queue.entries:
                 async with queue.turn:
                     entries, start = self._take(queue.entries), self._loop.time()
-                    await self._send(entries, writes=writes)
+                    await self._send_shared(entries, writes=writes)
                 if len(entries) + len(queue.entries) >= BUSY_CONNECTIONS:
                     seconds = min(COLLECT_SECONDS, self._loop.time() - start)
                     await self._collect(len(entries), seconds)
@@ -263,6 +276,18 @@ class Backend:
             entries.append(queue.popleft())
         return entries
 
+    async def _send_shared(self, entries: list[_Entry], *, writes: bool) -> None:
+        """Send entries of a queue. Those that a flush may delay must not hold up the others."""
+        if self.flushes.prefixes:
+            taken, entries = entries, []
+            for entry in taken:
+                if self.flushes.affects({"do": entry.operations}):
+                    self.start(self._send([entry], writes=writes))
+                else:
+                    entries.append(entry)
+        if entries:
+            await self._send(entries, writes=writes)
+
     async def _send(self, entries: list[_Entry], *, writes: bool) -> None:
         operations = [operation for entry in entries for operation in entry.operations]
         outcome = await self._outcome(operations, entries[0].deadline, writes=writes)
@@ -291,8 +316,7 @@ class Backend:
     async def _outcome(self, operations: list[Fields], deadline: float, *, writes: bool) -> Outcome:
         seconds = deadline - time.monotonic()
         if seconds <= 0:
-            self.outages += 1
-            return Unreachable(_NOT_SENT)
+            return self._too_late()
         is_batch = len(operations) <= BATCH_OPS_MAX and _IN_BATCHES[writes].issuperset(
             map(_NAME, operations)
         )

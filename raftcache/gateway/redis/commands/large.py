@@ -10,7 +10,7 @@ from ....operations import BATCH_OPS_MAX, GROUP_OPS_MAX
 from ..backend import Backend, is_cut_short
 from ..replies import OK, Reply, ReplyError
 from .databases import Database
-from .listing import DELETION, names_in
+from .listing import names_in
 from .patterns import Pattern
 from .plans import Arguments, Plan, Results, size_of
 
@@ -134,33 +134,19 @@ async def _all_keys(
         _check_size(size, "use SCAN")
         if not result["more"]:
             return found
-        operation.update(after=result["items"][-1]["key"], at_rev=result["at_rev"])
+        operation["after"] = result["items"][-1]["key"]
+        if "at_rev" in result:  # It is missing during a flush.
+            operation["at_rev"] = result["at_rev"]
 
 
 async def flush(backend: Backend, plan: Plan, _database: Database, _: Arguments) -> Reply:
     """Execute ``FLUSHDB`` or ``FLUSHALL``."""
-    results = await _alone(backend, {"op": "group", "do": plan.operations}, writes=True)
-    for operation, result in zip(plan.operations, results["results"], strict=True):
-        if not result["ok"]:
-            try:
-                await _delete_in_parts(backend, operation["prefix"])
-            except RequestError as error:
-                raise _partly_done("some keys", error) from error
+    if error := await backend.flushes.flush(plan.operations):
+        raise ReplyError(
+            "UNCERTAIN the flush was interrupted. This gateway shows no old keys and goes on"
+            f" deleting them, but others still show some: repeat it to be sure ({error})"
+        )
     return OK
-
-
-async def _delete_in_parts(backend: Backend, prefix: bytes) -> None:
-    """Delete the keys with a prefix in their order, so that it ends while others write."""
-    start, end = prefix, prefix[:-1] + bytes([prefix[-1] + 1])
-    while start < end:
-        listed = {"op": "range", "start": start, "end": end, "keys_only": True}
-        result = await _alone(backend, {**listed, "limit": BATCH_OPS_MAX})
-        stop = result["items"][-1]["key"] if result["more"] else end
-        try:
-            await _alone(backend, {**DELETION, "start": start, "end": stop}, writes=True)
-        except TooLarge:  # Others have added thousands of keys since the page was read.
-            continue
-        start = stop
 
 
 def _partly_done(what: str, error: RequestError) -> ReplyError:

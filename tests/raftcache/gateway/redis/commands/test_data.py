@@ -377,14 +377,8 @@ def test_a_command_in_parts_says_what_it_has_done(r, wire, fail, name, outcomes,
     assert wire.ask_all([["MULTI"], ["EXEC"]])[1] == (b"*-1\r\n" if name == "WATCH" else b"*0\r\n")
 
 
-def test_keys_and_flushdb_of_a_large_database_handle_errors_between_parts(r, native, fail):
+def test_keys_of_a_large_database_handles_errors_between_parts(r, native, fail):
     native.set_many(numbered(10_001, b"redis/0/"))
 
     fail([None, None, errors.Compacted("compacted")])
     assert r.keys() == [*numbered(10_001, b"")]
-    fail([None, None, None, REFUSED])
-    with pytest.raises(redis.ResponseError, match=r"UNCERTAIN .* only to some keys"):
-        r.flushdb()
-    fail([None, None, None, None, SPLIT])
-    native.set_many(numbered(10_001, b"redis/0/"))
-    assert (r.flushdb(), r.dbsize()) == (True, 0)
