@@ -6,7 +6,15 @@ Clients repeat a command after ``LOADING``, ``TRYAGAIN``, ``MASTERDOWN``, ``CLUS
 
 from typing import Final
 
-from ....errors import NoLeader, NotLeader, Overloaded, OverQuota, RequestError, Unreachable
+from ....errors import (
+    InternalError,
+    NoLeader,
+    NotLeader,
+    Overloaded,
+    OverQuota,
+    RequestError,
+    Unreachable,
+)
 from ..replies import ReplyError
 
 _OUT_OF_MEMORY: Final = "OOM command not allowed when used memory > 'maxmemory'."
@@ -23,6 +31,8 @@ def reply_of(error: RequestError, *, writes: bool) -> ReplyError:
         )
     if isinstance(error, OverQuota):
         return ReplyError(_OUT_OF_MEMORY)
+    if isinstance(error, InternalError):
+        return ReplyError(f"ERR nothing was changed, because of an internal error ({error})")
     if error.applied != "no" or isinstance(error, NoLeader | NotLeader | Overloaded | Unreachable):
         outcome = "the write was not applied" if writes else "nothing was read"
         return ReplyError(

@@ -5,9 +5,9 @@ and a script. Operations and results are the maps of docs/protocol.md.
 """
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from itertools import islice
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 import msgspec
 
@@ -36,6 +36,8 @@ class Plan(msgspec.Struct, frozen=True):
     """Gets the results if no operation has failed."""
     expected: Mapping[str, str] | None = None
     """The error texts for error codes of the store."""
+    fallback: Callable[[], Coroutine[Any, Any, Reply]] | None = None
+    """Executes a read in several requests, if one reply has no room for its values."""
 
     @property
     def writes(self) -> bool:

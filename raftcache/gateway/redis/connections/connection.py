@@ -49,7 +49,7 @@ class Connection(asyncio.Protocol):
         largest = max(server.settings.value_bytes, MIB)
         self._limits = Limits(largest, max(COMMAND_BYTES_MAX, largest + MIB))
         self._parser = Parser(self._limits)
-        self._pipeline = Pipeline(server.backend, self._reply, self._advance)
+        self._pipeline = Pipeline(server.backend, server.data.scripts, self._reply, self._advance)
         self._output: list[bytes] = []
         self._output_bytes = 0
         self._replies = 0

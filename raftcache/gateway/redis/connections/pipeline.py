@@ -1,7 +1,8 @@
 """Executes the commands of one connection, so that they take effect in the order of their arrival.
 
 Consecutive reads share a request, and so do consecutive writes. A read never shares one with a
-later write, because it may have to be repeated.
+later write, because it may have to be repeated. Scripts share a commit, also with the plain
+commands between them.
 """
 
 import logging
@@ -13,7 +14,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from ....client.requests.codec import Fields
-from ....errors import RequestError, Unreachable
+from ....errors import RequestError, TooLarge, Unreachable
 from ..backend import (
     BYTES_MAX,
     OPERATIONS_MAX,
@@ -27,9 +28,11 @@ from ..backend import (
 from ..commands.failures import reply_of
 from ..commands.plans import Plan
 from ..replies import Reply, ReplyError
+from ..scripts.commands import ScriptCommand, Scripts, can_follow
+from ..scripts.commits import GROUP_MAX
 
 Work: TypeAlias = Coroutine[Any, Any, Reply]
-Step: TypeAlias = Plan | Work
+Step: TypeAlias = Plan | ScriptCommand | Work
 
 _SKIPPED: Final = Unreachable("it was not sent, because an earlier command got no answer")
 _DEFECT: Final = "ERR an error in the gateway: see its log; a write may have taken effect"
@@ -51,7 +54,11 @@ class Pipeline:
     """
 
     def __init__(
-        self, backend: Backend, reply: Callable[[Reply], None], resume: Callable[[], None]
+        self,
+        backend: Backend,
+        scripts: Scripts,
+        reply: Callable[[Reply], None],
+        resume: Callable[[], None],
     ) -> None:
         self.steps: deque[tuple[Step, Lane | None, int]] = deque()
         """Each with its size in bytes. It has no lane if it has no operations."""
@@ -61,6 +68,9 @@ class Pipeline:
         """Whether no majority has answered. Then commands that have already arrived fail at once,
         so that their timeouts do not add up."""
         self._backend = backend
+        self._scripts = scripts
+        self._shared_max = GROUP_MAX
+        """How many commands may try to share the commit of a script."""
         self._reply = reply
         self._resume = resume
         self._sent = 0
@@ -70,12 +80,15 @@ class Pipeline:
 
     def add(self, step: Step) -> bool:
         """Add a command; return whether the next one may begin before this one is answered."""
-        if not isinstance(step, Plan) or not step.operations:
+        if isinstance(step, ScriptCommand):
+            lane, size = None, sum(map(len, step.arguments))
+        elif isinstance(step, Plan) and step.operations:
+            lane, size = lane_of(step.operations), len(_encode(step.operations))
+        else:
             self.steps.append((step, None, 0))
             return isinstance(step, Plan) and len(self.steps) < OPERATIONS_MAX
-        size = len(_encode(step.operations))
         self.held_bytes += size
-        self.steps.append((step, lane_of(step.operations), size))
+        self.steps.append((step, lane, size))
         return self.held_bytes < BYTES_MAX and len(self.steps) < OPERATIONS_MAX
 
     def run(self) -> None:
@@ -84,7 +97,8 @@ class Pipeline:
         self._outages = self._backend.outages
         if not isinstance(step, Plan):
             self.is_waiting = True
-            self._backend.start(self._await(step))
+            work = self._run_scripts(step) if isinstance(step, ScriptCommand) else step
+            self._backend.start(self._await(work))
         elif lane is None:
             self._answer(step, [])
         elif self.is_failing:
@@ -105,7 +119,7 @@ class Pipeline:
     def close(self) -> None:
         """Drop the commands that were not sent."""
         for step, _, _ in islice(self.steps, int(self.is_waiting), None):
-            if not isinstance(step, Plan):
+            if not isinstance(step, Plan | ScriptCommand):
                 step.close()
 
     def _with_following(
@@ -124,6 +138,9 @@ class Pipeline:
     def _on_outcome(self, outcome: Outcome) -> None:
         if isinstance(outcome, PARTIAL_REFUSALS) and self._sent > 1:
             self._singly = self._sent
+        elif fallback := self._fallback_for(outcome):
+            self._backend.start(self._await(fallback))
+            return
         else:
             failed, end = isinstance(outcome, RequestError), 0
             self.is_failing = failed and self._backend.outages != self._outages
@@ -140,6 +157,33 @@ class Pipeline:
                 self._answer(plan, results)
         self.is_waiting = False
         self._resume()
+
+    def _fallback_for(self, outcome: Outcome) -> Work | None:
+        """Return what executes the first command, if it was too large for one request."""
+        plan = self.steps[0][0]
+        if not isinstance(plan, Plan) or plan.fallback is None:
+            return None
+        is_cut = isinstance(outcome, list) and is_cut_short(outcome[: len(plan.operations)])
+        return plan.fallback() if is_cut or isinstance(outcome, TooLarge) else None
+
+    async def _run_scripts(self, first: ScriptCommand) -> Reply:
+        """Answer a script and the commands that share its commit, but return the last reply."""
+        others: list[Plan | ScriptCommand] = []
+        for step, _, _ in islice(self.steps, 1, self._shared_max):
+            if not (
+                isinstance(step, ScriptCommand) or (isinstance(step, Plan) and can_follow(step))
+            ):
+                break
+            others.append(step)
+        while others and isinstance(others[-1], Plan):  # Without a copy, they cannot conflict.
+            others.pop()
+        *replies, last = await self._scripts.run_some(first, others)
+        shared = self._shared_max if len(replies) == len(others) else len(replies) + 1
+        self._shared_max = min(GROUP_MAX, 2 * shared)
+        for reply in replies:
+            self.held_bytes -= self.steps.popleft()[2]
+            self._reply(reply)
+        return last
 
     def _answer(self, plan: Plan, outcome: Outcome) -> None:
         self.held_bytes -= self.steps.popleft()[2]
@@ -170,7 +214,7 @@ class Pipeline:
         except Exception:  # noqa: BLE001 - as above
             reply = report_defect()
         self.is_failing |= isinstance(reply, ReplyError) and self._backend.outages != self._outages
-        self.steps.popleft()
+        self.held_bytes -= self.steps.popleft()[2]
         self._reply(reply)
         self.is_waiting = False
         self._resume()

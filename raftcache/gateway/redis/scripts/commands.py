@@ -13,12 +13,13 @@ from ....client.requests.codec import Fields
 from ...access.roles import Role
 from ..backend import Backend
 from ..commands.databases import Database, Shared
+from ..commands.large import SMALL_OPERATIONS
 from ..commands.plans import Arguments, Plan, constant, integer, name_of, numbered
 from ..commands.refusals import refusal
 from ..commands.table import COMMANDS, command_of
 from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status, shown
 from .commits import TOO_LATE, Step, Transactions
-from .scratch import Scratch, keys_of
+from .scratch import FullError, Scratch, first_uses, keys_of
 from .workers import Workers
 
 SCRIPTS_MAX: Final = 5_000
@@ -26,6 +27,20 @@ CACHE_BYTES_MAX: Final = 16 << 20
 """Beyond these limits, the script that was unused for the longest time is forgotten."""
 
 _NO_SCRIPT: Final = "NOSCRIPT No matching script. Please use EVAL."
+_COPIED: Final = frozenset(
+    {
+        "append",
+        "copy",
+        "delete",
+        "get",
+        "group",
+        "incr",
+        "incr_float",
+        "set",
+        "set_deadline",
+        "stat",
+    }
+)
 _FLAGS: Final = {
     b"no-writes",
     b"allow-oom",
@@ -74,18 +89,30 @@ class Scripts:
         is_read_only = _is_read_only(source, name_of(command.arguments).endswith("_ro"))
         return self._pools[command.role, is_read_only or not command.may_write]
 
-    async def run(self, command: ScriptCommand) -> Reply:
-        """Execute a command outside a transaction.
+    async def run_some(
+        self, first: ScriptCommand, others: list[Plan | ScriptCommand]
+    ) -> list[Reply]:
+        """Run a script, and as many of the next commands as share its commit; return the replies.
 
         Raises:
-            ReplyError: It has failed.
+            ReplyError: The script cannot be run.
         """
-        if name_of(command.arguments) == "script":
-            return await self._script(command)
-        step, keys = await self._evaluation(command)
-        replies = await self._transactions.execute([step], frozenset(keys), [])
-        assert replies is not None, "there are no conditions"
-        return replies[0]
+        commands = [await self._evaluation(first)]
+        for one in others:
+            if isinstance(one, Plan):
+                keys = [key for key, use in first_uses(one.operations).items() if use != "set"]
+                commands.append((partial(_run_plan, one), keys))
+            else:
+                commands.append((partial(self._run_later, one), _declared_keys(one)))
+        return await self._transactions.execute_some(commands)
+
+    async def _run_later(self, command: ScriptCommand, scratch: Scratch) -> Reply:
+        """Look a script up only in its turn, because the commands before it may load it."""
+        try:
+            step, _ = await self._evaluation(command)
+        except ReplyError as error:
+            return ReplyError(error.text)
+        return await step(scratch)
 
     async def run_all(
         self, commands: list[Plan | ScriptCommand], conditions: list[Fields]
@@ -102,7 +129,7 @@ class Scripts:
                 if isinstance(command, Plan):
                     step, own = _step_of(command)
                 elif name_of(command.arguments) == "script":
-                    step, own = _step_of(constant(await self._script(command)))
+                    step, own = _step_of(constant(await self.manage(command)))
                 else:
                     step, own = await self._evaluation(command)
             except ReplyError as error:
@@ -134,11 +161,7 @@ class Scripts:
             calls = _Calls(scratch, command.database, command.may_write, is_read_only)
             return await workers.run(source, rest[:number], rest[number:], calls.execute)
 
-        keys = []
-        for key in rest[:number]:
-            with contextlib.suppress(ReplyError):  # It is too long, which matters if it is used.
-                keys.append(command.database.key(key))
-        return step, keys
+        return step, _declared_keys(command)
 
     async def _load(self, command: ScriptCommand, source: bytes) -> bytes:
         """Keep a script if it can be compiled, and return its digest."""
@@ -159,7 +182,8 @@ class Scripts:
         self._sources[digest] = source
         return digest
 
-    async def _script(self, command: ScriptCommand) -> Reply:
+    async def manage(self, command: ScriptCommand) -> Reply:
+        """Execute ``SCRIPT``."""
         name, rest = shown(command.arguments[1]).lower(), command.arguments[2:]
         if name in ("flush", "kill") and not command.may_write:
             raise ReplyError(
@@ -187,6 +211,33 @@ class Scripts:
             case _:
                 given = shown(command.arguments[1])
                 raise ReplyError(f"ERR unknown subcommand '{given}'. Try SCRIPT HELP.")
+
+
+def can_follow(plan: Plan) -> bool:
+    """Return whether a plain command has the same result on a scratch copy as in the cluster."""
+    operations = [*plan.operations]
+    for one in operations:
+        operations += one.get("do", ())
+        if any(check["field"] != "exists" for check in one.get("compare", ())):
+            return False
+    return len(operations) <= SMALL_OPERATIONS and all(one["op"] in _COPIED for one in operations)
+
+
+async def _run_plan(plan: Plan, scratch: Scratch) -> Reply:
+    reply = await scratch.run(plan)
+    if isinstance(reply, ReplyError) and plan.fallback is not None:
+        raise FullError("its values need several replies")
+    return reply
+
+
+def _declared_keys(command: ScriptCommand) -> list[bytes]:
+    """Return the keys of a script. An invalid one matters only if it is used."""
+    keys = []
+    with contextlib.suppress(ReplyError):
+        for name in command.arguments[3:][: integer(command.arguments[2])]:
+            with contextlib.suppress(ReplyError):
+                keys.append(command.database.key(name))
+    return keys
 
 
 def _step_of(plan: Plan) -> tuple[Step, list[bytes]]:

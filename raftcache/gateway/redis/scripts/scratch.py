@@ -2,16 +2,20 @@
 
 The copy is a state machine like that of a node, so an operation means the same here as there. Its
 clock is the Unix time at which it was made, and stands still.
+
+The first operation on a key decides what must be fetched, and be unchanged at the commit: nothing
+for one that overwrites the key, its existence for a deletion, and otherwise value and deadline.
 """
 
 from collections.abc import Iterable, Iterator
+from itertools import chain, islice
 from typing import Final
 
 import msgspec
 
 from ....client.requests.codec import Fields, error_of
 from ....errors import TooLarge
-from ....operations import GROUP_OPS_MAX, WRITE_OPS
+from ....operations import GROUP_OPS_MAX, RANGE_LIMIT_MAX, WRITE_OPS
 from ....protocol.limits import Limits, Refused
 from ....protocol.replies import ReplyHeader, encode_refused, encode_reply
 from ....protocol.requests import decode_request
@@ -31,6 +35,14 @@ FETCH_KEYS: Final = 200
 _HEADER: Final = ReplyHeader("", 0, None, 0)
 _DECIDED: Final = ("only", "prev")
 """Fields that a commit leaves out: a comparison with the time could have another result there."""
+_LISTED: Final[Fields] = {"found": True}
+
+
+class FullError(StoppedError):
+    """The copy has exceeded a limit. Earlier scripts on the same copy may have contributed."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"{reason}; divide the work among several calls, such as one per SCAN")
 
 
 class Scratch:
@@ -43,51 +55,45 @@ class Scratch:
         self.requests = 0
         """How often the cluster was read."""
         self.used: set[bytes] = set()
-        """The keys that plans have named."""
+        """The keys that plans have named. Only they are in the copy, and count for its limits."""
+        self.conditions: list[Fields] = []
+        """They hold while all that plans have learned about these keys is true."""
+        self.expected: dict[bytes, None] = {}
+        """The keys that were declared or listed. When one is needed, others are fetched with it."""
         self._backend = backend
         self._shared = shared
         self._limits = Limits(value_bytes=backend.value_bytes, request_bytes=BYTES_MAX)
         self._fetched: dict[bytes, Fields] = {}
-        """The result of ``stat`` for each key of the copy."""
+        """What is known of keys in the cluster: ``found``, or all of ``stat`` and ``value``."""
+        self._fetched_bytes = 0
         self._machine = StateMachine()
         self._machine.apply(1, encode_commands([RaiseVersion(COMMAND_VERSION)], unix_ms()))
 
-    def conditions(self) -> list[Fields]:
-        """Return the conditions that the keys which plans have used are as they were fetched."""
-        return [
-            condition(key, field, self._fetched[key].get(field) or 0)
-            for key in self.used
-            for field in (
-                ("mod_rev", "deadline_ms") if self._fetched[key]["found"] else ("mod_rev",)
-            )
-        ]
-
-    async def fetch(self, keys: Iterable[bytes]) -> None:
-        """Add the first of these keys to the copy: as many as fit in one reply.
+    async def fetch(self, keys: Iterable[bytes], *, values: bool = True) -> None:
+        """Read the first of these keys from the cluster: as many as fit in one reply.
 
         Raises:
             RequestError: The cluster could not be read.
         """
-        wanted = [*keys][:FETCH_KEYS]
+        wanted = [*dict.fromkeys(islice(keys, FETCH_KEYS))]
         if not wanted:
             return
         self.requests += 1
-        results = await self._backend.execute(
-            [{"op": op, "key": key} for key in wanted for op in ("stat", "get")]
-        )
-        for key, stat, got in zip(wanted, results[::2], results[1::2], strict=True):
-            if failure := next((one for one in (stat, got) if not one["ok"]), None):
+        names = ("stat", "get") if values else ("stat",)
+        reads = [{"op": name, "key": key} for key in wanted for name in names]
+        results = iter(await self._backend.execute(reads))
+        for key in wanted:
+            stat, *got = islice(results, len(names))
+            if failure := next((one for one in (stat, *got) if not one["ok"]), None):
                 if failure["error"] == TooLarge.code and key != wanted[0]:
                     return
                 raise error_of(failure)
+            if values and stat["found"]:
+                stat["value"] = got[0]["value"]
+                self._fetched_bytes += len(stat["value"])
+            if (ttl_ms := stat.get("ttl_ms")) is not None and not stat["unix_ms"]:
+                stat["unix_ms"] = self._shared.to_unix_ms(stat["deadline_ms"], ttl_ms)
             self._fetched[key] = stat
-            if stat["found"]:
-                self._execute({"op": "set", "key": key, "value": got["value"]})
-            if (ttl_ms := stat.get("ttl_ms")) is not None:
-                at = stat["unix_ms"] or self._shared.to_unix_ms(stat["deadline_ms"], ttl_ms)
-                self._execute(
-                    {"op": "set_deadline", "key": key, "ttl_ms": max(1, ttl_ms), "unix_ms": at}
-                )
 
     async def run(self, plan: Plan) -> Reply:
         """Execute a plan, and return its reply.
@@ -98,12 +104,16 @@ class Scratch:
         """
         if any(operation["op"] == "delete_range" for operation in plan.operations):
             return ReplyError("ERR a database can't be flushed by a script, or in its transaction")
-        keys = {*keys_of(plan.operations)}
-        self.used |= keys
-        self._check_size()
-        while missing := keys - self._fetched.keys():
-            await self.fetch(missing)
-            self._check_size()
+        if len(plan.operations) > GROUP_OPS_MAX:
+            return ReplyError(f"ERR in a script, a command can have at most {GROUP_OPS_MAX} keys")
+        uses = first_uses(plan.operations)
+        for key, use in uses.items():
+            if key not in self.used:
+                if use != "set":
+                    await self._provide(key, uses, values=use != "delete")
+                    self._load(key, values=use != "delete")
+                self.used.add(key)
+                self._check_size()
         if plan.operations and plan.operations[0]["op"] == "range":
             results = [await self._list(operation) for operation in plan.operations]
         else:
@@ -117,6 +127,31 @@ class Scratch:
             return plan.answer(results)
         except ReplyError as error:
             return error
+
+    async def _provide(self, key: bytes, others: Iterable[bytes], *, values: bool) -> None:
+        """Fetch a key unless it is known, and with it those that will probably be needed next."""
+
+        def is_lacking(one: bytes) -> bool:
+            stat = self._fetched.get(one)
+            return stat is None or (values and stat["found"] and "value" not in stat)
+
+        if is_lacking(key):
+            if key in self.expected and self._fetched_bytes < BYTES_MAX:
+                others = chain(others, self.expected)
+            await self.fetch(chain([key], filter(is_lacking, others)), values=values)
+
+    def _load(self, key: bytes, *, values: bool) -> None:
+        """Put a fetched key into the copy, or only its existence; note what the commit checks."""
+        stat = self._fetched[key]
+        if stat["found"]:
+            self._execute({"op": "set", "key": key, "value": stat["value"] if values else b""})
+        if not (values and stat["found"]):
+            self.conditions.append(condition(key, "exists", stat["found"]))
+            return
+        self.conditions += [condition(key, f, stat.get(f) or 0) for f in ("mod_rev", "deadline_ms")]
+        if stat.get("ttl_ms") is not None:
+            times = {"ttl_ms": max(1, stat["ttl_ms"]), "unix_ms": stat["unix_ms"]}
+            self._execute({"op": "set_deadline", "key": key, **times})
 
     def _execute(self, operation: Fields) -> Fields:
         machine = self._machine
@@ -150,11 +185,11 @@ class Scratch:
 
     def _check_size(self) -> None:
         if len(self.used) > KEYS_MAX:
-            raise StoppedError(f"it uses more than {KEYS_MAX} keys")
+            raise FullError(f"it uses more than {KEYS_MAX} keys")
         if len(self.writes) > GROUP_OPS_MAX:
-            raise StoppedError(f"it has more than {GROUP_OPS_MAX} writes")
+            raise FullError(f"it has more than {GROUP_OPS_MAX} writes")
         if self._machine.data_bytes + self.written_bytes > BYTES_MAX:
-            raise StoppedError(f"its keys and writes have more than {BYTES_MAX >> 20} MiB")
+            raise FullError(f"its keys and writes have more than {BYTES_MAX >> 20} MiB")
 
     async def _list(self, operation: Fields) -> Fields:
         """List or count the keys of the cluster, as the writes so far have changed them."""
@@ -163,9 +198,12 @@ class Scratch:
         if not page["ok"]:
             return page
         listed = [item["key"] for item in page["items"]]
+        if len(self._fetched) < RANGE_LIMIT_MAX:
+            self._fetched = dict.fromkeys(listed, _LISTED) | self._fetched
+            self.expected |= dict.fromkeys(listed)
         known = {
             key
-            for key in self._fetched
+            for key in self.used
             if key.startswith(operation["prefix"])
             and key > operation.get("after", b"")
             and not (page["more"] and key > listed[-1])
@@ -174,8 +212,21 @@ class Scratch:
         keys = sorted({*listed} - known | present)
         if page["more"] and not keys:
             return await self._list({**operation, "after": listed[-1]})
+        if not operation.get("count_only"):
+            return {**page, "items": [{"key": key} for key in keys]}
+        for key in known:
+            await self._provide(key, known, values=False)
         added = len(present) - sum(self._fetched[key]["found"] for key in known)
-        return {**page, "items": [{"key": key} for key in keys], "count": page["count"] + added}
+        return {**page, "count": page["count"] + added}
+
+
+def first_uses(operations: list[Fields]) -> dict[bytes, str]:
+    """Return the name of the first operation on each key. ``set``: it keeps nothing of the key."""
+    uses: dict[bytes, str] = {}
+    for operation in operations:
+        for key in keys_of([operation]):
+            uses.setdefault(key, "get" if operation.get("keep_ttl") else operation["op"])
+    return uses
 
 
 def keys_of(operations: list[Fields]) -> Iterator[bytes]:

@@ -21,7 +21,7 @@ QUEUE_BYTES_MAX: Final = 8 * 1024 * 1024
 """The memory for the commands of a transaction, besides one value of the maximum size."""
 WATCHED_MAX: Final = GROUP_OPS_MAX // 2
 
-Work: TypeAlias = Plan | Coroutine[Any, Any, Reply]
+Work: TypeAlias = Plan | ScriptCommand | Coroutine[Any, Any, Reply]
 """A coroutine must run when the earlier commands of its connection are answered, and alone."""
 
 _QUEUED: Final = constant(Status(b"QUEUED"))
@@ -91,13 +91,17 @@ class Session:
             self._enqueue((command, arguments), arguments)
             return _QUEUED
         if command.is_for_scripts:
-            return self._data.scripts.run(ScriptCommand(self.database, arguments, self.role))
+            script = ScriptCommand(self.database, arguments, self.role)
+            return self._data.scripts.manage(script) if command.name == "script" else script
         if command.plan is None:
             return self._control(command.name, arguments)
         plan = command.plan(self.database, arguments)
         if command.run is None or large.is_small(plan):
             return plan
-        return self._run(command.run, plan, self.database, arguments)
+        run = partial(self._run, command.run, plan, self.database, arguments)
+        if command.run is large.values and len(plan.operations) <= large.SMALL_OPERATIONS:
+            return Plan(plan.operations, plan.reply, fallback=run)
+        return run()
 
     def enqueue(self, call: Callable[[], Reply], arguments: Sequence[bytes] = ()) -> Reply:
         """Queue a command that needs no data. ``call`` returns its reply at ``EXEC``."""

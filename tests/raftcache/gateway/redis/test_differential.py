@@ -215,9 +215,9 @@ def test_scripts_that_wait_for_each_other_keep_their_own_watches(
     """In the gateway, the first script is held until the others wait behind it."""
     fetch, queue_for, arrived = Scratch.fetch, Transactions._queue_for, []
 
-    async def held_fetch(self, keys):
+    async def held_fetch(self, keys, **options):
         await async_wait_until(lambda: not arrived)
-        await fetch(self, keys)
+        await fetch(self, keys, **options)
 
     def count(self, keys, **options):
         arrived.append(keys)

@@ -11,7 +11,7 @@ from raftcache.gateway.redis.commands.databases import Database, Shared
 from raftcache.gateway.redis.commands.table import command_of
 from raftcache.gateway.redis.connections.pipeline import Pipeline
 from raftcache.gateway.redis.replies import ReplyError
-from raftcache.gateway.redis.scripts import commits
+from raftcache.gateway.redis.scripts import commits, scratch
 from raftcache.gateway.redis.scripts.scratch import Scratch
 from raftcache.operations import GROUP_OPS_MAX
 
@@ -38,15 +38,20 @@ class Cluster(Backend):
         return plan("KEYS *").answer([self.store(plan("KEYS *").operations[0])])
 
     async def script(self, *commands):
-        steps = [lambda scratch, text=text: scratch.run(plan(text)) for text in commands]
+        steps = [lambda copy, text=text: copy.run(plan(text)) for text in commands]
         try:
             return await self.transactions.execute(steps, frozenset([b"redis/0/lock"]), [])
         except ReplyError as error:
             return error.text
 
+    async def shared(self, *commands):
+        """Run a command with the others as its followers; return the replies that there are."""
+        steps = [(lambda copy, text=text: copy.run(plan(text)), []) for text in commands]
+        return [getattr(one, "text", one) for one in await self.transactions.execute_some(steps)]
+
     async def pipeline(self, *commands):
         replies, resumed = [], asyncio.Queue()
-        pipeline = Pipeline(self, replies.append, lambda: resumed.put_nowait(None))
+        pipeline = Pipeline(self, None, replies.append, lambda: resumed.put_nowait(None))
         for text in commands:
             pipeline.add(plan(text))
         while pipeline.steps:
@@ -88,7 +93,8 @@ async def refuse(operations):
     ("trouble", "in_commit", "code"),
     [
         *((trouble, True, b"UNCERTAIN ") for trouble in (hang, crash)),
-        *((trouble, False, b"UNAVAILABLE ") for trouble in (hang, crash)),
+        (hang, False, b"UNAVAILABLE "),
+        (crash, False, b"ERR nothing was changed, because of an internal error"),
         *((refuse, in_commit, b"ERR ") for in_commit in (True, False)),
     ],
 )
@@ -104,7 +110,7 @@ def test_a_script_is_uncertain_only_if_its_commit_has_no_answer(trouble, in_comm
 
 @pytest.mark.parametrize(
     ("error", "code"),
-    [(errors.OverQuota, b"OOM "), (errors.TooLarge, b"ERR "), (None, b"UNAVAILABLE ")],
+    [(errors.OverQuota, b"OOM "), (errors.TooLarge, b"ERR "), (None, b"ERR nothing was changed")],
 )
 def test_a_script_that_fails_stores_nothing_and_others_run_at_most_once(error, code, monkeypatch):
     monkeypatch.setattr(commits, "GROUP_SECONDS", SECONDS)
@@ -121,7 +127,98 @@ def test_a_script_that_fails_stores_nothing_and_others_run_at_most_once(error, c
     (first, failed, last), names = run(work, before)
 
     assert failed.startswith(code)
-    assert (first, last, names) == (([1], [2], [b"n"]) if error else (failed, failed, []))
+    assert (first, last, names) == ([1], [2], [b"n"])
+
+
+@pytest.mark.parametrize("trouble", [hang, crash])
+def test_all_writes_of_an_unconfirmed_commit_are_uncertain_and_not_repeated(trouble):
+    async def before(operations, writes):
+        return await trouble(operations) if writes else None
+
+    replies, _ = run(lambda cluster: cluster.shared("INCR a", "GET a", "INCR b"), before)
+
+    assert [reply.startswith(b"UNCERTAIN") for reply in replies] == [True, False, True]
+
+
+@pytest.mark.parametrize("error", [errors.OverQuota, errors.TooLarge, errors.Unsupported])
+def test_a_follower_that_is_refused_is_left_to_its_connection(error):
+    async def before(operations, writes):
+        if writes and "'bad'" in repr(operations):
+            raise error("refused")
+
+    replies, names = run(lambda cluster: cluster.shared("INCR a", "SET b bad", "INCR c"), before)
+
+    assert (replies, names) == ([1], [b"a"])
+
+
+def test_a_slow_follower_does_not_use_up_the_time_of_the_first():
+    async def work(cluster):
+        async def slow(_copy):
+            loop = asyncio.get_running_loop()
+            loop.time = lambda time=loop.time: time() + 0.6 * SECONDS
+            await asyncio.Event().wait()
+
+        first = (lambda copy: copy.run(plan("INCR a")), [])
+        return await cluster.transactions.execute_some([first, (slow, [])])
+
+    assert run(work) == ([1], [b"a"])
+
+
+@pytest.mark.parametrize(
+    ("limit", "value"), [("KEYS_MAX", 3), ("GROUP_OPS_MAX", 3), ("BYTES_MAX", 1_200)]
+)
+def test_scripts_that_share_a_commit_do_not_share_the_limits(monkeypatch, limit, value):
+    monkeypatch.setattr(scratch, limit, value)
+    monkeypatch.setattr(commits, "GROUP_SECONDS", SECONDS)
+
+    async def work(cluster):
+        scripts = [[f"SET {key} {'v' * 50}" for key in keys] for keys in ("abc", "def", "ghi")]
+        too_large = [f"SET {key} {'v' * 50}" for key in range(9)]
+        return await asyncio.gather(*(cluster.script(*one) for one in [*scripts, too_large]))
+
+    (*valid, refused), _ = run(work)
+
+    assert valid == [[b"OK"] * 3] * 3
+    assert any(b"divide the work" in getattr(reply, "text", b"") for reply in refused)
+
+
+@pytest.mark.parametrize(
+    ("command", "change", "reply", "attempts"),
+    [
+        ("SET a 2", "SET a 3", b"OK", 1),
+        ("SET a 2", "DEL a", b"OK", 1),
+        ("DEL a", "SET a 3", 1, 1),
+        ("DEL a", "DEL a", 0, 2),
+        ("DEL b", "SET b 3", 1, 2),
+        ("SET a 2 KEEPTTL", "EXPIRE a 999", b"OK", 2),
+        ("SET a 2 XX", "DEL a", None, 2),
+        ("GETDEL a", "SET a 3", b"3", 2),
+        ("GETSET a 2", "SET a 3", b"3", 2),
+    ],
+)
+def test_a_commit_checks_only_what_the_script_has_learned(command, change, reply, attempts):
+    runs = []
+
+    async def work(cluster):
+        async def step(copy):
+            runs.append(await copy.run(plan(command)))
+            if len(runs) == 1:
+                await cluster.pipeline(change)
+            await copy.run(plan("SET done 1"))
+            return runs[-1]
+
+        await cluster.pipeline("SET a 1")
+        return await cluster.transactions.execute([step], frozenset(), [])
+
+    assert (run(work)[0], len(runs)) == ([reply], attempts)
+
+
+def test_a_script_counts_the_keys_that_it_has_overwritten_once():
+    async def work(cluster):
+        await cluster.pipeline("MSET a 1 b 1")
+        return await cluster.script("MSET a 2 c 2", "DBSIZE", "DEL b c", "DBSIZE", "GET b", "GET a")
+
+    assert run(work) == ([b"OK", 3, 2, 1, None, b"2"], [b"a"])
 
 
 def test_a_transaction_whose_replies_are_too_large_stores_nothing(monkeypatch):

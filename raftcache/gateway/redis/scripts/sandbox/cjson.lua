@@ -1,5 +1,5 @@
 -- The library `cjson`, with the default settings of Redis.
-local bad_argument, fail = ...
+local bad_argument, fail, readable = ...
 local char, concat, match = string.char, table.concat, string.match
 local abs, floor, huge, max = math.abs, math.floor, math.huge, math.max
 local next, rawget, select, type = next, rawget, select, type
@@ -36,6 +36,7 @@ local function encode(value, depth)
   if kind == "number" then fail("Cannot serialise number: must not be NaN or Inf") end
   if kind ~= "table" then fail("Cannot serialise " .. kind .. ": type not supported") end
   if depth > DEPTH_MAX then fail("Cannot serialise, excessive nesting (" .. depth .. ")") end
+  value = readable("encode", value)
   local parts = {}
   for n = 1, length_of(value) do parts[n] = encode(rawget(value, n), depth + 1) end
   if parts[1] then return "[" .. concat(parts, ",") .. "]" end

@@ -9,9 +9,10 @@ local pairs, rawget, setfenv, setmetatable = pairs, rawget, setfenv, setmetatabl
 local concat, max, min, tostring, type = table.concat, math.max, math.min, tostring, type
 local getmetatable, newproxy, next, rawset = getmetatable, newproxy, next, rawset
 local collectgarbage, exit, unpack, xpcall = collectgarbage, os.exit, unpack, xpcall
+local modf = math.modf
 
 local SOURCE = "@user_script"
-local environment, contents, protocol, last_line -- of the current script
+local environment, contents, tuning, protocol, last_line -- of the current script
 local runs = 0 -- that have ended
 
 -- After a tail call such as `return redis.call(...)`, the stack no longer has the line of the
@@ -47,8 +48,20 @@ local function ask(name, ...)
   return outcome
 end
 
+-- Read-only tables are empty, and forward to others. For those, return a copy of what they offer.
+local function readable(name, value)
+  if type(value) ~= "table" then bad_argument(name, 1, "table", value) end
+  if not contents[value] then return value end
+  local copy = {}
+  for _, source in pairs(contents[value]) do
+    for key, item in pairs(source) do copy[key] = item end
+  end
+  return copy
+end
+
 local libraries = {
-  bit = modules.bit(bad_argument), cjson = modules.cjson(bad_argument, fail), cmsgpack = {},
+  bit = modules.bit(bad_argument), cjson = modules.cjson(bad_argument, fail, readable),
+  cmsgpack = {},
   redis = {
     LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
     REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
@@ -158,30 +171,35 @@ local function with_error_as_text(succeeded, ...)
   return succeeded, ...
 end
 
--- Read-only tables are empty, and forward to others. For those, return a copy of what they offer.
-local function readable(name, value)
-  if type(value) ~= "table" then bad_argument(name, 1, "table", value) end
-  if not contents[value] then return value end
-  local copy = {}
-  for _, source in pairs(contents[value]) do
-    for key, item in pairs(source) do copy[key] = item end
+local function require_arguments(name, count, given)
+  if given < count then
+    fail("bad argument #" .. given + 1 .. " to '" .. name .. "' (value expected)")
   end
-  return copy
 end
 
 local globals = {
   next = function(value, key) return next(readable("next", value), key) end,
   pairs = function(value) return pairs(readable("pairs", value)) end,
-  rawget = function(value, key) return rawget(readable("rawget", value), key) end,
-  rawset = function(value, key, item)
+  rawget = function(...)
+    local value, key = readable("rawget", (...)), select(2, ...)
+    require_arguments("rawget", 2, select("#", ...))
+    return rawget(value, key)
+  end,
+  rawset = function(...)
+    local value, key, item = ...
     if readable("rawset", value) ~= value then error("Attempt to modify a readonly table", 0) end
+    require_arguments("rawset", 3, select("#", ...))
     if key == nil or key ~= key then error("table index is " .. (key and "NaN" or "nil"), 0) end
     return rawset(value, key, item)
   end,
   loadstring = compile,
   pcall = function(...) return with_error_as_text(pcall(...)) end,
-  collectgarbage = function(option)
-    return collectgarbage(option == "count" and option or option == "step" and option or "collect")
+  collectgarbage = function(option, value)
+    if not tuning[option or false] then return collectgarbage(option, value) end
+    collectgarbage("count", value) -- It checks the value.
+    local previous = tuning[option]
+    if option:match("^set") then tuning[option] = modf(value or 0) end
+    return previous
   end,
 }
 for name in ([[_VERSION assert error gcinfo getmetatable ipairs rawequal
@@ -200,6 +218,14 @@ local function read_only(index, ...)
   return value
 end
 
+-- These functions of Lua ignore metatables, so they would change or see an empty table.
+local foreach, insert = table.foreach, table.insert
+function table.foreach(value, visit) return foreach(readable("foreach", value), visit) end
+function table.insert(...)
+  if contents[(...) or false] then error("Attempt to modify a readonly table", 0) end
+  return insert(...)
+end
+
 local indexes = {coroutine = coroutine, math = math, string = string, table = table}
 for name, library in pairs(libraries) do
   indexes[name] = function(_, field)
@@ -210,6 +236,8 @@ end
 
 local function new_environment(keys, arguments)
   contents = {}
+  -- These options only return what Redis does: the limit of memory depends on the collector.
+  tuning = {stop = 0, restart = 0, setpause = 200, setstepmul = 200}
   local names = setmetatable({KEYS = keys, ARGV = arguments}, {__index = globals})
   for name, index in pairs(indexes) do names[name] = read_only(index, libraries[name] or index) end
   names._G = read_only(names, names, globals)

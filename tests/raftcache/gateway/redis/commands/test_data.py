@@ -173,7 +173,8 @@ def test_keys_and_flushdb_of_a_large_database_fail_inside_a_transaction(r, nativ
 
     replies = r.pipeline().keys().flushdb().dbsize().execute(raise_on_error=False)
 
-    assert ["send it outside MULTI" in str(reply) for reply in replies] == [True, True, False]
+    assert "send it by itself or use SCAN" in str(replies[0])
+    assert "send it outside MULTI" in str(replies[1])
     assert replies[2] == 10_001
 
 

@@ -198,6 +198,16 @@ return {rawget(_G, 'redis') == redis, rawget(string, 'rep') == string.rep, type(
     rawget(_G, 'KEYS')}
 rawset(_G, 'x', 1)
 rawset({}, nil, 1)
+return {(pcall(rawget, {})), (pcall(rawset, {}, 1)), (pcall(rawset, {})), (pcall(rawget, {}, nil)),
+    (pcall(rawset, {}, 1, nil))}
+return {(pcall(table.insert, math, 1)), (pcall(table.insert, _G, 1, 1)), #math,
+    (pcall(table.insert)), (pcall(table.insert, {}, 1, 2, 3))}
+return {(pcall(cjson.encode, redis)), (pcall(cjson.encode, {math})), (pcall(cjson.encode, _G))}
+return table.foreach(math, function(name, value) if name == 'pi' then return value end end)
+return {collectgarbage('setpause', 150.5), collectgarbage('setpause', 200),
+    collectgarbage('setstepmul', '300'), collectgarbage('setstepmul', 200)}
+return {(pcall(collectgarbage, 'other')), (pcall(collectgarbage, {})),
+    (pcall(collectgarbage, 'stop', 'x')), type(collectgarbage('step', 10))}
 return pairs(nil)
 return {next({}), select('#', next({})), rawset({}, 1, 2), pairs({}) == next}
 return {type(collectgarbage('count')), collectgarbage(), collectgarbage('stop'),

@@ -126,8 +126,8 @@ def interfere(gateway, monkeypatch):
     pending = []
     fetch = scratch.Scratch.fetch
 
-    async def fetch_and_interfere(self, keys):
-        await fetch(self, keys)
+    async def fetch_and_interfere(self, keys, **options):
+        await fetch(self, keys, **options)
         if keys and pending:
             await self._backend.execute([pending.pop(0)])
 
@@ -182,9 +182,10 @@ def test_a_transaction_runs_again_as_a_whole(wire, interfere):
 def test_plain_writes_wait_for_a_script_that_has_lost_three_times(wire, monkeypatch):
     fetch = scratch.Scratch.fetch
 
-    async def fetch_and_write(self, keys):
-        await fetch(self, keys)
-        self._backend.submit([{"op": "incr", "key": A}], Lane.WRITES, 0, lambda _: None)
+    async def fetch_and_write(self, keys, **options):
+        await fetch(self, keys, **options)
+        if keys:
+            self._backend.submit([{"op": "incr", "key": A}], Lane.WRITES, 0, lambda _: None)
 
     monkeypatch.setattr(scratch.Scratch, "fetch", fetch_and_write)
     monkeypatch.setattr(commits, "HOLD_SECONDS", 1_000)
@@ -327,7 +328,7 @@ def test_a_script_can_write_as_many_keys_as_the_limit(wire):
     wire.ask("MSET", *(part for key in keys for part in (key, 1)))
 
     reply = wire.ask("EVAL", script + " redis.call('get', 'more')", len(keys), *keys, "del")
-    assert reply.endswith(b"has changed nothing: it uses more than 3000 keys\r\n")
+    assert b"has changed nothing: it uses more than 3000 keys; divide the work" in reply
     assert wire.ask("DBSIZE") == b":3000\r\n"
     assert wire.ask("EVAL", script, len(keys), *keys, "del") == b"$-1\r\n"
     assert wire.ask("DBSIZE") == b":0\r\n"
