@@ -49,7 +49,7 @@ limits:
   value: 1MiB
   # Largest request, batches included.
   request: 4MiB
-  # Client connections per node. Each takes a file descriptor.
+  # Client connections per node, and per Redis gateway. Each takes a file descriptor.
   clients: 10000
   # Past changes that watches and `at_rev` can read, counted by their keys and previous values; at
   # least three times `limits.value`. Each 8MiB hold up to 10,000 changes, 100,000 at most. The
@@ -78,6 +78,10 @@ gateway:
   # Address for clients of Redis. `auto` is base_port + 79. An address that other hosts can reach
   # needs `gateway.tls`.
   redis: auto
+  # What happens to a Redis transaction that is too large for one request. `refuse`: it fails.
+  # `split`: if it only sets, deletes and expires keys, without conditions or `WATCH`, it runs in
+  # parts and is atomic only for each key. The bulk calls of Django and other libraries need that.
+  large_transactions: split
   # Adding and removing nodes over HTTP. `token`: needs the token that `up` prints. `open`: needs no
   # token. `off`: disabled.
   node_routes: token

@@ -40,6 +40,11 @@ def package(name: str, part: str) -> ModuleType:
         skip_missing(name, part)
 
 
+def haproxy() -> str:
+    """Return the path of HAProxy, which Debian puts outside the PATH of ordinary users."""
+    return shutil.which("haproxy", path="/usr/sbin") or program("haproxy", "system")
+
+
 def node_js() -> str:
     """Return the path of Node.js, which finds its packages with ``NODE_PATH=NODE_MODULES``."""
     if not NODE_MODULES.is_dir():

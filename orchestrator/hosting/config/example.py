@@ -23,7 +23,11 @@ def example() -> str:
     assert default.base_port is not None
     port = default.base_port + GATEWAY_OFFSET
     spec = Spec(
-        gateway_host=default.host, gateway_port=port, redis_host=default.host, chaos_enabled=True
+        gateway_host=default.host,
+        gateway_port=port,
+        redis_host=default.host,
+        large_transactions="split",
+        chaos_enabled=True,
     )
     text, section = _HEAD, ""
     for name, row in SETTINGS.items():

@@ -98,6 +98,16 @@ class Spec(SharedSettings, frozen=True, kw_only=True):
     """Empty if there is no Redis gateway."""
     redis_port: Annotated[int | None, _GATEWAY_REDIS] = None
     """None: ``base_port`` + :data:`REDIS_OFFSET`."""
+    large_transactions: Annotated[
+        Literal["refuse", "split"],
+        Setting(
+            "gateway.large_transactions",
+            "What happens to a Redis transaction that is too large for one request. `refuse`: it "
+            "fails. `split`: if it only sets, deletes and expires keys, without conditions or "
+            "`WATCH`, it runs in parts and is atomic only for each key. The bulk calls of Django "
+            "and other libraries need that.",
+        ),
+    ] = "refuse"
     gateway_certificate: Annotated[
         str,
         Setting(

@@ -19,7 +19,7 @@ def gateway_arguments(spec: Spec, hosts: Sequence[str], *, files: str, http_host
         files: the folder with the credential, the certificate, its key and the tokens.
         http_host: the address for HTTPS, with the probes and the metrics.
     """
-    value = SETTINGS["limits.value"]
+    limits = [SETTINGS["limits.value"], SETTINGS["limits.clients"]]
     return [
         f"--endpoints={','.join(f'{host}:{client_port(spec)}' for host in hosts)}",
         f"--key={files}/{CREDENTIAL}",
@@ -28,7 +28,8 @@ def gateway_arguments(spec: Spec, hosts: Sequence[str], *, files: str, http_host
         f"--tls-certificate={files}/{CERTIFICATE}",
         f"--tls-key={files}/{CERTIFICATE_KEY}",
         f"--tokens={files}/{TOKENS}",
-        f"--{value.flag}={value.text(spec)}",
+        *(f"--{row.flag}={row.text(spec)}" for row in limits),
+        f"--large-transactions={spec.large_transactions}",
     ]
 
 

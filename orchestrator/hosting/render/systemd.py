@@ -87,7 +87,7 @@ ExecStart=/opt/raftcache/bin/raftcache gateway \\
 
 User=raftcache
 Group=raftcache
-LimitNOFILE=65536
+LimitNOFILE=1048576
 
 # The gateway writes no files, and needs no privileges.
 {confinement}"""

@@ -6,7 +6,7 @@ Each setting is a flag or an environment variable; a flag takes precedence.
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from raftcache.errors import RaftCacheError
 from raftcache.gateway.http.listener import split_address
@@ -18,10 +18,10 @@ from raftcache.gateway.settings import (
     Tls,
     is_loopback,
 )
-from raftcache.settings import DEFAULTS
 
 from ...admin.addresses import parse_endpoints
 from ...errors import BadConfiguration, UsageError
+from ..config.spec import Spec
 from ..config.syntax import parse_names
 from ..config.table import SETTINGS
 from ..config.yaml_tree import Mark, Scalar
@@ -41,6 +41,11 @@ FLAGS: Final = {
     "tokens": ("FILE", "tokens that requests need; created if missing, required outside loopback"),
     "names": ("A,B,C", "host names by which clients reach the gateway, besides its address"),
     "limits-value": ("SIZE", "largest value, as the nodes have it (default: 1MiB)"),
+    "limits-clients": ("COUNT", "connections for Redis' protocol (default: 10000)"),
+    "large-transactions": (
+        "MODE",
+        "`split` runs a large Redis transaction of plain writes in parts (default: refuse)",
+    ),
 }
 """The flags that only this command has, with their placeholders and meanings."""
 _GENERAL: Final = {"endpoints": "RAFTCACHE_ENDPOINTS", "key": "RAFTCACHE_KEY"}
@@ -81,7 +86,9 @@ def read_gateway_settings(
             Address(*split_address(values[flag])) if values[flag] else None
             for flag in ("redis", "redis-advertise")
         )
-        value_bytes = _value_bytes(values["limits-value"])
+        value_bytes = _setting("limits.value", "limits-value", values)
+        connections = _setting("limits.clients", "limits-clients", values)
+        large_transactions = _setting("gateway.large_transactions", "large-transactions", values)
         seeds = parse_endpoints(values["endpoints"])
         names = parse_names(values["names"]) if values["names"] else ()
     except (RaftCacheError, ValueError) as error:
@@ -100,6 +107,8 @@ def read_gateway_settings(
         port=port,
         nodes=[],
         value_bytes=value_bytes,
+        connections=connections,
+        large_transactions=large_transactions,
         redis=redis,
         redis_advertised=advertised,
         seeds=[*seeds],
@@ -115,14 +124,13 @@ def read_gateway_settings(
     )
 
 
-def _value_bytes(text: str) -> int:
-    if not text:
-        return DEFAULTS.value_bytes
+def _setting(name: str, flag: str, values: Mapping[str, str]) -> Any:
+    """Return the value of a flag that has the rule and the default of a setting of cluster.yaml."""
+    row = SETTINGS[name]
     try:
-        size: int = SETTINGS["limits.value"].rule(Scalar(Mark(), text, quoted=False))
+        return row.rule(Scalar(Mark(), values[flag] or row.text(Spec()), quoted=False))
     except ValueError as error:
-        raise ValueError(f"--limits-value: {error}") from None
-    return size
+        raise ValueError(f"--{flag}: {error}") from None
 
 
 def _require_protection(host: str, values: Mapping[str, str]) -> None:

@@ -88,6 +88,11 @@ _REDIS: Final[Mapping[str, tuple[type[CounterMetricFamily | GaugeMetricFamily], 
     ),
     "commands": (CounterMetricFamily, "raftcache_redis_commands", "Answered commands."),
     "errors": (CounterMetricFamily, "raftcache_redis_errors", "Commands answered with an error."),
+    "split_transactions": (
+        CounterMetricFamily,
+        "raftcache_redis_split_transactions",
+        "Transactions that ran in parts, because they were too large for one request.",
+    ),
 }
 
 _COUNTERS: Final = (

@@ -50,7 +50,7 @@ class RedisServer:
             settings,
             listener.getsockname()[1],
             backend,
-            Data(backend),
+            Data(backend, may_split=settings.large_transactions == "split"),
             Majority(backend, seconds, settings.cluster, self._send_clients_away),
             None if tokens is None else partial(self._role_of, tokens),
             len(settings.nodes),
@@ -100,6 +100,7 @@ class RedisServer:
         """Return the counters, and the number and the memory of the connections."""
         return {
             **dataclasses.asdict(self._state.counters),
+            "split_transactions": self._state.data.split_transactions,
             "open_connections": len(self._connections),
             "held_bytes": sum(connection.held_bytes for connection in self._connections),
         }

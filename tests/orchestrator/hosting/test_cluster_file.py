@@ -31,7 +31,11 @@ def test_repository_cluster_yaml_matches_the_defaults() -> None:
     reading = parse_spec(text.encode())
 
     assert reading.spec == Spec(
-        chaos_enabled=True, gateway_host="127.0.0.1", gateway_port=7480, redis_host="127.0.0.1"
+        large_transactions="split",
+        chaos_enabled=True,
+        gateway_host="127.0.0.1",
+        gateway_port=7480,
+        redis_host="127.0.0.1",
     )
     assert reading.warnings == []
 

@@ -83,7 +83,7 @@ def test_a_gateway_takes_no_more_connections_than_a_node_clients(
     spec = Spec(gateway_host="127.0.0.1", clients=clients)
     gateway.write_settings(paths, state_of(spec), spec)
 
-    assert written(paths).connections == connections
+    assert (written(paths).connections, written(paths).http_connections) == (clients, connections)
 
 
 def test_requests_wait_longer_where_elections_take_longer(paths: Paths) -> None:

@@ -121,7 +121,7 @@ def test_the_limits_of_the_page_are_those_of_the_code():
         assert re.search(rf"^\| {what}.*\| {milliseconds // 1000} s", PAGE, re.MULTILINE), what
     assert f"| the path | {server.TARGET_BYTES_MAX // 1024} KiB |" in PAGE
     assert f"{server.HEADER_BYTES_MAX // 1024} KiB each; {server.HEADERS_MAX} headers" in PAGE
-    assert f"| connections | {defaults.connections:,}," in PAGE
+    assert f"| connections | {defaults.http_connections:,}," in PAGE
     assert f"| event streams | {defaults.streams};" in PAGE
     assert f"comment every {event_streams.HEARTBEAT_SECONDS:.0f} s" in PAGE
     assert f"unread for {event_streams.STALLED_SECONDS:.0f} s" in PAGE

@@ -83,7 +83,11 @@ async def in_parts(backend: Backend, plan: Plan, _database: Database, _: Argumen
                 most = len(part) // 2
                 continue
             if results and plan.writes:
-                raise _partly_done(f"the first {len(results)} keys", error) from error
+                raise partly_done(f"the first {len(results)} keys", error) from error
+            raise
+        except RequestError as error:  # Even if this part was applied, later ones were not.
+            if plan.writes and len(results) + len(part) < len(plan.operations):
+                raise partly_done(f"the first {len(results) + len(part)} keys", error) from error
             raise
         if not plan.writes:
             done = await _fitting(backend, part, done)
@@ -149,7 +153,8 @@ async def flush(backend: Backend, plan: Plan, _database: Database, _: Arguments)
     return OK
 
 
-def _partly_done(what: str, error: RequestError) -> ReplyError:
+def partly_done(what: str, error: RequestError) -> ReplyError:
+    """Return the reply of a write that has failed after some of its parts."""
     return ReplyError(
         f"UNCERTAIN the command was interrupted, and may have been applied only to {what}: repeat"
         f" it ({error})"

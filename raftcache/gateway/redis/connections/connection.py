@@ -16,11 +16,15 @@ from .server_commands import NOT_AUTHENTICATED, SERVER_COMMANDS, begin
 from .state import Client, ServerState
 
 MIB: Final = 1024 * 1024
-COMMAND_BYTES_MAX: Final = 16 * MIB
+COMMAND_BYTES_MAX: Final = 128 * MIB
 READ_AHEAD_BYTES: Final = MIB
 UNREAD_BYTES_MAX: Final = 16 * MIB
-"""With that many unread replies, no command is executed. As many bytes of commands are still
-received, because most clients send a whole pipeline before they read."""
+"""With that many unread replies, no command is executed."""
+WAITING_BYTES_MAX: Final = 128 * MIB
+"""That many bytes of commands are still received then, because most clients send a whole pipeline
+before they read."""
+DEADLOCK_SECONDS: Final = 1.0
+"""A client that has sent more, and reads nothing for that long, waits for its sending to end."""
 LIMITS_WITHOUT_TOKEN: Final = Limits(4_096, 8_192)
 READ_BYTES: Final = 64 * 1024
 FLUSH_BYTES: Final = 64 * 1024
@@ -46,15 +50,14 @@ class Connection(asyncio.Protocol):
         self.has_used_data = False
         self._server = server
         self._admit, self._forget, self._count = admit, forget, count
-        largest = max(server.settings.value_bytes, MIB)
-        self._limits = Limits(largest, max(COMMAND_BYTES_MAX, largest + MIB))
+        self._limits = Limits(max(server.settings.value_bytes, MIB), COMMAND_BYTES_MAX)
         self._parser = Parser(self._limits)
         self._pipeline = Pipeline(server.backend, server.data.scripts, self._reply, self._advance)
         self._output: list[bytes] = []
         self._output_bytes = 0
         self._replies = 0
         self._is_blocked = self._is_paused = self._is_yielding = False
-        self._is_ending = self._has_ended = False
+        self._is_ending = self._has_ended = self._may_be_deadlocked = False
         self._is_idle = False
         """Whether it has no commands, and would execute one at once."""
         self._outages = 0
@@ -95,6 +98,11 @@ class Connection(asyncio.Protocol):
         if self._is_idle and self._send(data):
             return
         self._parser.feed(data)
+        if self._parser.refusal:
+            try:
+                self._parser.drop_beyond(WAITING_BYTES_MAX)
+            except ProtocolError:
+                self.drop()
         self._advance()
         self._count(len(data))
 
@@ -110,7 +118,12 @@ class Connection(asyncio.Protocol):
     def resume_writing(self) -> None:
         """Go on."""
         self._is_blocked = False
-        self._yield()
+        if self._parser.refusal and not self._is_ending:
+            # The client has sent all, but some is still on its way, and needs replies as well.
+            self._is_yielding = True
+            asyncio.get_running_loop().call_later(LINGER_SECONDS, self._answer_the_rest)
+        else:
+            self._yield()
 
     @property
     def held_bytes(self) -> int:
@@ -126,7 +139,8 @@ class Connection(asyncio.Protocol):
         is_awaited = self._parser.has_input or self._is_blocked or self._is_ending
         if self._pipeline.is_waiting or not is_awaited:
             return None
-        return (self._replies, self._transport.get_write_buffer_size())
+        received = self._parser.held_bytes if self._is_blocked else 0
+        return (self._replies, self._transport.get_write_buffer_size() - received)
 
     def finish(self) -> None:
         """Answer the commands that have arrived, and then close."""
@@ -205,13 +219,39 @@ class Connection(asyncio.Protocol):
         self._is_yielding = False
         self._advance()
 
+    def _answer_the_rest(self) -> None:
+        self._is_yielding = False
+        self.finish()
+
     def _control_reading(self) -> None:
         is_busy = self._pipeline.is_waiting or self._is_yielding or self._is_blocked
-        limit = UNREAD_BYTES_MAX if self._is_blocked else READ_AHEAD_BYTES
-        is_full = is_busy and not self._has_ended and self._parser.held_bytes > limit
+        limit = WAITING_BYTES_MAX if self._is_blocked else READ_AHEAD_BYTES
+        is_discarding = self._has_ended or bool(self._parser.refusal)
+        is_full = is_busy and not is_discarding and self._parser.held_bytes > limit
         if is_full != self._is_paused and not self._transport.is_closing():
             self._is_paused = is_full
             (self._transport.pause_reading if is_full else self._transport.resume_reading)()
+        if not self._may_be_deadlocked:
+            self._check_deadlock(None)
+
+    def _check_deadlock(self, before: tuple[int, int] | None) -> None:
+        """If neither side reads, let the client send the rest, and refuse all of its commands.
+
+        The connection then ends, because later commands may depend on a ``SELECT`` or ``MULTI``.
+        """
+        self._may_be_deadlocked = self._is_paused and self._is_blocked and not self._has_ended
+        if not self._may_be_deadlocked:
+            return
+        if before is None or before != self.progress:
+            loop = asyncio.get_running_loop()
+            loop.call_later(DEADLOCK_SECONDS, self._check_deadlock, self.progress)
+            return
+        self._server.counters.dropped_connections += 1
+        self._parser.refusal = (
+            f"ERR the command was not executed, because more than {WAITING_BYTES_MAX >> 20} MiB of"
+            " commands waited for the client to read replies: send shorter pipelines"
+        )
+        self._control_reading()
 
     def _begin_commands(self) -> bool:
         """Pass commands to the pipeline while it takes them; return whether there was one."""

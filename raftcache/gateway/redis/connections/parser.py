@@ -3,6 +3,7 @@
 hiredis is not used: it parses replies, so it accepts any nesting, and has no limit for a length.
 """
 
+import contextlib
 import re
 from collections import deque
 from typing import Final, NamedTuple
@@ -12,6 +13,8 @@ from ..replies import ReplyError, shown
 LINE_BYTES_MAX: Final = 64 * 1024
 ARGUMENT_OVERHEAD_BYTES: Final = 64
 """About the memory that an argument takes besides its bytes."""
+COMMAND_ARGUMENTS_MAX: Final = 500_000
+"""Planning a command with more would keep other connections waiting for too long."""
 
 _ARGUMENTS_MAX: Final = 2**31 - 1
 _BULK_BYTES_MAX: Final = 512 * 1024 * 1024
@@ -74,6 +77,10 @@ class Parser:
         self._size = 0
         self._length = -1
         """The length of the argument whose header was read; of a refused one, what is left."""
+        self.refusal = ""
+        """If set, the error for every command, also for those that were already fed."""
+        self._dropped = 0
+        """How many commands were dropped, and not yet refused."""
 
     @property
     def held_bytes(self) -> int:
@@ -83,7 +90,7 @@ class Parser:
     @property
     def has_input(self) -> bool:
         """Whether a command, or a part of one, is left."""
-        return bool(self._data or self._chunks or self._missing)
+        return bool(self._data or self._chunks or self._missing or self._dropped)
 
     def feed(self, data: bytes) -> None:
         """Add received bytes."""
@@ -96,6 +103,18 @@ class Parser:
         else:
             self._chunks.append(bytearray(data))
 
+    def drop_beyond(self, size: int) -> None:
+        """Drop commands until at most that many bytes are held. It needs a ``refusal``.
+
+        Raises:
+            ProtocolError: The input cannot be parsed any further.
+        """
+        while self.held_bytes > size:
+            with contextlib.suppress(ReplyError):
+                if self._next() is None:
+                    return
+            self._dropped += 1
+
     def next_command(self) -> list[bytes] | None:
         """Return the next command; None if it is incomplete.
 
@@ -103,6 +122,15 @@ class Parser:
             ReplyError: Its header shows that it is too large. The rest of it will be skipped.
             ProtocolError: The input cannot be parsed any further.
         """
+        if not self.refusal:
+            return self._next()
+        if self._dropped:
+            self._dropped -= 1
+        elif self._next() is None:
+            return None
+        raise ReplyError(self.refusal)
+
+    def _next(self) -> list[bytes] | None:
         while True:
             command = self._parse() if self._data else None
             if command is None and not self._extend():
@@ -134,6 +162,8 @@ class Parser:
             if count is None or count <= 0:
                 return None if count is None else []
             self._missing, self._arguments = count, []
+            if count > COMMAND_ARGUMENTS_MAX:
+                raise self._refusal("the command", COMMAND_ARGUMENTS_MAX, "arguments")
             self._add(count * ARGUMENT_OVERHEAD_BYTES)
         while self._missing:
             if not (self._length >= 0 or self._begin_argument()) or not self._end_argument():
@@ -175,9 +205,9 @@ class Parser:
         if self._size > self.limits.command_bytes:
             raise self._refusal("the command", self.limits.command_bytes)
 
-    def _refusal(self, what: str, limit: int) -> ReplyError:
+    def _refusal(self, what: str, limit: int, unit: str = "bytes") -> ReplyError:
         self._arguments, self._size = None, 0
-        return ReplyError(f"ERR {what} is too large: the limit is {limit} bytes; nothing was done")
+        return ReplyError(f"ERR {what} is too large: the limit is {limit} {unit}; nothing was done")
 
     def _header(self, name: str, low: int, high: int) -> int | None:
         """Read a line with a type and a length; return the length."""

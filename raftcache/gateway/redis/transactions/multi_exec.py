@@ -1,14 +1,15 @@
 """Keeps a connection's database and watches, and queues its commands from MULTI to EXEC."""
 
+import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any, Final, TypeAlias
 
 from ....client.requests.codec import Fields
-from ....errors import RequestError
+from ....errors import RequestError, TooLarge
 from ....operations import GROUP_OPS_MAX
 from ...access.roles import Role
-from ..backend import Backend
+from ..backend import OPERATIONS_MAX, Backend
 from ..commands import large
 from ..commands.databases import Database, Shared
 from ..commands.failures import reply_of
@@ -16,25 +17,42 @@ from ..commands.plans import Arguments, Plan, condition, constant, numbered, siz
 from ..commands.table import Command, command_of
 from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status
 from ..scripts.commands import ScriptCommand, Scripts
+from .split import SplitTransaction
 
 QUEUE_BYTES_MAX: Final = 8 * 1024 * 1024
 """The memory for the commands of a transaction, besides one value of the maximum size."""
+SPLIT_BYTES_MAX: Final = 192 * 1024 * 1024
+"""The same if it may run in parts."""
+RUNNING_BYTES_MAX: Final = 256 * 1024 * 1024
+"""The memory for all transactions that run in parts at one time."""
 WATCHED_MAX: Final = GROUP_OPS_MAX // 2
 
 Work: TypeAlias = Plan | ScriptCommand | Coroutine[Any, Any, Reply]
 """A coroutine must run when the earlier commands of its connection are answered, and alone."""
+_Queue: TypeAlias = list[tuple[Command, Arguments] | Plan]
 
 _QUEUED: Final = constant(Status(b"QUEUED"))
 _OK: Final = constant(OK)
 _ARGUMENT_BYTES: Final = 64
 _NOT_QUEUED: Final = frozenset({"multi", "exec", "discard", "watch"})
+_REQUEST_BYTES_MIN: Final = 4_096
+_WHEN_SPLIT: Final = (
+    "With the setting `gateway.large_transactions: split`, a transaction runs in parts if it has no"
+    " WATCH, and only sets, deletes and expiries without conditions, of which those for each key"
+    " fit into one request"
+)
 
 
 class Data:
     """What the sessions of one gateway share."""
 
-    def __init__(self, backend: Backend) -> None:
+    def __init__(self, backend: Backend, *, may_split: bool = False) -> None:
         self.backend = backend
+        self.may_split = may_split
+        self.split_transactions = 0
+        """How many transactions have begun to run in parts."""
+        self.split_bytes = 0
+        """The memory of those that still run. They go on without their connections."""
         self.first_database = Database(0, Shared(backend.value_bytes))
         self.scripts = Scripts(backend, self.first_database.shared)
 
@@ -58,7 +76,7 @@ class Session:
 
     def _end_transaction(self) -> None:
         self.in_multi = self._is_aborted = False
-        self._queue: list[tuple[Command, Arguments] | Plan] = []
+        self._queue: _Queue = []
         self._queue_bytes = 0
         self._unwatch()
 
@@ -124,13 +142,16 @@ class Session:
         if self._is_aborted:
             return
         self._queue.append(step)
+        if isinstance(step, tuple) and step[0].last_key < 0:  # Further keys become operations.
+            self._queue_bytes += 2 * _ARGUMENT_BYTES * ((len(arguments) - 2) // step[0].step)
         self._queue_bytes += sum(map(len, arguments)) + _ARGUMENT_BYTES * (1 + len(arguments))
-        if self._queue_bytes > QUEUE_BYTES_MAX + self._data.backend.value_bytes:
+        if self._data.may_split and not self._marks:
+            if self._queue_bytes > SPLIT_BYTES_MAX:
+                self.abort()
+                raise ReplyError(f"ERR {_exceeds(SPLIT_BYTES_MAX)}")
+        elif self._queue_bytes > QUEUE_BYTES_MAX + self._data.backend.value_bytes:
             self.abort()
-            raise ReplyError(
-                f"ERR the transaction exceeds {QUEUE_BYTES_MAX >> 20} MiB: send fewer commands in"
-                " each, or a pipeline without MULTI"
-            )
+            raise ReplyError(f"ERR {_exceeds(QUEUE_BYTES_MAX)}. {_WHEN_SPLIT}")
 
     def _control(self, name: str, arguments: Arguments) -> Work:
         """Begin a command that changes the state of the connection."""
@@ -187,19 +208,62 @@ class Session:
     def _exec(self) -> Work:
         queue, is_aborted, has_failed_watch = self._queue, self._is_aborted, self._has_failed_watch
         conditions = [condition(key, "mark", mark) for key, mark in self._marks.items()]
+        size, value_bytes = self._queue_bytes, self._data.backend.value_bytes
         self._end_transaction()
         if is_aborted:
             raise ReplyError("EXECABORT Transaction discarded because of previous errors.")
         if has_failed_watch:
             return constant(NULL_ARRAY)
+        if size > QUEUE_BYTES_MAX + value_bytes:
+            return self._split(queue, size, _exceeds(QUEUE_BYTES_MAX))
         steps, database = _steps_of(queue, self.database, self.role)
         plans = [step for step in steps if isinstance(step, Plan)]
         if len(plans) < len(steps):
             return self._commit(partial(self._data.scripts.run_all, steps, conditions), database)
         plan = transaction(conditions, plans)
-        if database is self.database and size_of(plan.operations) <= large.SMALL_OPERATIONS:
+        fits = size <= max(value_bytes, _REQUEST_BYTES_MIN)  # `limits.request` is never less.
+        if (
+            fits
+            and database is self.database
+            and size_of(plan.operations) <= large.SMALL_OPERATIONS
+        ):
             return plan
-        return self._commit(partial(self._run, large.at_once, plan, database, []), database)
+        return self._exec_large(plan, database, queue, size)
+
+    async def _exec_large(self, plan: Plan, database: Database, queue: _Queue, size: int) -> Reply:
+        """Execute a transaction that may be too large for one request."""
+        run = partial(large.at_once, self._data.backend, plan, database, [])
+        try:
+            return await self._commit(run, database)
+        except TooLarge as error:
+            reason = str(error)
+        except RequestError as error:
+            return reply_of(error, writes=plan.writes)
+        if not self._data.may_split or plan.operations[0]["compare"]:
+            return ReplyError(f"ERR {reason}. {_WHEN_SPLIT}")
+        return await self._split(queue, size, reason)
+
+    async def _split(self, queue: _Queue, size: int, reason: str) -> Reply:
+        """Run a transaction in parts if its commands allow that. ``reason`` names its limit."""
+        data, database, split = self._data, self.database, SplitTransaction()
+        if data.split_bytes + size > RUNNING_BYTES_MAX:
+            return ReplyError(
+                f"ERR the large transactions of this gateway would exceed {RUNNING_BYTES_MAX >> 20}"
+                " MiB: nothing was done; try again when the others have ended"
+            )
+        data.split_bytes += size
+        try:
+            while queue:
+                steps, database = _steps_of(queue[:OPERATIONS_MAX], database, self.role)
+                del queue[:OPERATIONS_MAX]
+                for step in steps:
+                    if not (isinstance(step, Plan) and await split.add(step)):
+                        return ReplyError(f"ERR {reason}. {_WHEN_SPLIT}")
+                await asyncio.sleep(0)  # Other connections have their turn.
+            data.split_transactions += 1
+            return await self._commit(partial(split.run, data.backend), database)
+        finally:
+            data.split_bytes -= size
 
     async def _commit(self, run: Callable[[], Awaitable[Reply]], database: Database) -> Reply:
         """Execute a transaction. Only if it runs, its ``SELECT`` takes effect."""
@@ -209,8 +273,15 @@ class Session:
         return reply
 
 
+def _exceeds(size: int) -> str:
+    return (
+        f"the transaction exceeds {size >> 20} MiB: nothing was done; send fewer commands in each,"
+        " or a pipeline without MULTI"
+    )
+
+
 def _steps_of(
-    queue: list[tuple[Command, Arguments] | Plan], database: Database, role: Role
+    queue: _Queue, database: Database, role: Role
 ) -> tuple[list[Plan | ScriptCommand], Database]:
     """Return the plans and scripts of a transaction, and the database at its end."""
     plans: list[Plan | ScriptCommand] = []

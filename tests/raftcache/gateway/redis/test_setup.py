@@ -2,6 +2,7 @@
 
 import json
 import re
+import resource
 import socket
 
 import pytest
@@ -13,6 +14,7 @@ from orchestrator.hosting.config.example import example
 from orchestrator.hosting.standalone.gateway import read_gateway_settings
 from orchestrator.hosting.supervision.gateway import redis_address
 from orchestrator.hosting.temporary import TemporaryCluster
+from raftcache.gateway.main import _within_file_limit
 from raftcache.gateway.settings import Address
 from tests.support.redis_gateway import Wire
 
@@ -65,11 +67,30 @@ def test_the_flags_are_also_variables():
         ({"redis": "192.0.2.1:6379"}, "--tls-certificate, --tls-key, --tokens are missing"),
         ({"redis-advertise": "cache.example:6379"}, "--redis is missing"),
         ({"limits-value": "large"}, "--limits-value: "),
+        ({"limits-clients": "0"}, "--limits-clients: "),
+        ({"large-transactions": "yes"}, "--large-transactions: "),
     ],
 )
 def test_flags_that_cannot_work_are_refused(flags, problem):
     with pytest.raises(BadConfiguration, match=problem):
         read_gateway_settings({"endpoints": "n1", **flags}, {})
+
+
+@pytest.mark.parametrize(
+    ("hard", "admitted", "soft"),
+    [(resource.RLIM_INFINITY, 10_000, 12_300), (12_300, 10_000, 12_300), (4_096, 1_898, 4_096)],
+)
+def test_connections_follow_the_limit_of_clients_while_there_are_enough_files(
+    monkeypatch, caplog, hard, admitted, soft
+):
+    limits = []
+    monkeypatch.setattr(resource, "getrlimit", lambda _: (1_024, hard))
+    monkeypatch.setattr(resource, "setrlimit", lambda _, pair: limits.append(pair))
+    settings = read_gateway_settings({"endpoints": "n1", "redis": "[::1]:6379"}, {})
+
+    assert _within_file_limit(settings).connections == admitted
+    assert limits == [(soft, hard)]
+    assert ("needs `ulimit -Hn 12300`" in caplog.text) == (admitted < 10_000)
 
 
 @pytest.mark.processes

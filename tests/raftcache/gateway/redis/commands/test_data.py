@@ -364,6 +364,7 @@ SPLIT, REFUSED = errors.TooLarge("large"), errors.NoLeader("no leader")
         ("DEL", [SPLIT, REFUSED], b"-UNAVAILABLE", 400),
         ("DEL", [SPLIT, None, REFUSED], b"only to the first 200 keys", 200),
         ("DEL", [SPLIT, None, errors.Timeout("late")], b"-UNCERTAIN", 200),
+        ("DEL", [SPLIT, errors.OutcomeUnknown("lost")], b"only to the first 200 keys", 400),
         ("EXISTS", [SPLIT], b":400\r\n", 400),
         ("EXISTS", [SPLIT, None, REFUSED], b"nothing was read", 400),
         ("WATCH", [errors.Timeout("late")], b"nothing was read", 400),

@@ -207,4 +207,5 @@ def test_metrics_count_connections_commands_and_errors(endpoints):
         "raftcache_redis_dropped_connections_total 0.0",
         "raftcache_redis_commands_total 3.0",
         "raftcache_redis_errors_total 1.0",
+        "raftcache_redis_split_transactions_total 0.0",
     }

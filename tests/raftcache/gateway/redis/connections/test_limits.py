@@ -3,6 +3,7 @@
 import contextlib
 import logging
 import random
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -10,8 +11,10 @@ from raftcache.gateway.redis import server
 from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.gateway.redis.connections import connection
 from raftcache.gateway.redis.connections.server_commands import SERVER_COMMANDS
+from tests.raftcache.gateway.tokens import TOKENS, write_tokens
+from tests.support.certificates import make_certificate, trusting
 from tests.support.redis_gateway import RedisGateway, command
-from tests.support.waiting import wait_until
+from tests.support.waiting import BOUND_S, wait_until
 
 MIB = 1024 * 1024
 OK, PONG = b"+OK\r\n", b"+PONG\r\n"
@@ -64,19 +67,72 @@ def test_a_client_that_does_not_read_holds_little_memory_and_gets_all_replies_la
         assert slow.read() == OK
 
 
-def test_a_pipeline_larger_than_the_buffers_of_tcp_can_be_sent_before_reading(gateway):
-    with gateway.wire() as wire:
-        assert wire.ask_all([("ECHO", bytes(MIB))] * 28).count(LARGE) == 28
+@pytest.fixture(params=["plain", "TLS"])
+def connect(request, endpoints, tmp_path):
+    """Return a function that opens a connection, with or without TLS."""
+    write_tokens(tmp_path, TOKENS)
+    certificate = make_certificate(tmp_path, "cache.example")
+    secure = {"tls": certificate, "tokens_file": str(tmp_path / "tokens")}
+    with RedisGateway(endpoints, **secure if request.param == "TLS" else {}) as gateway:
+        gateway.tls = trusting(certificate) if request.param == "TLS" else None
+
+        def connect():
+            wire = gateway.wire()
+            wire.ask("AUTH", "default", TOKENS["write"])
+            return wire
+
+        yield connect
 
 
-def test_input_is_not_read_while_too_many_replies_are_unread(endpoints, monkeypatch):
+@pytest.mark.slow
+def test_several_clients_can_send_64_mib_before_they_read_as_much(connect):
+    def run(key):
+        with connect() as wire:
+            steps = [("SET", key, bytes(MIB)), *[("GET", key)] * 64, *[("STRLEN", key)] * 500]
+            replies = wire.ask_all([*steps, *[("SET", key, bytes(MIB))] * 64])
+        return replies.count(LARGE), replies.count(OK)
+
+    with ThreadPoolExecutor(2) as pool:
+        assert [*pool.map(run, "ab")] == [(64, 65)] * 2
+
+
+@pytest.mark.slow
+def test_a_longer_pipeline_gets_an_error_for_each_command_that_was_not_executed(
+    connect, monkeypatch
+):
+    monkeypatch.setattr(connection, "WAITING_BYTES_MAX", 2 * MIB)
+    monkeypatch.setattr(server, "MEMORY_BYTES_MAX", 40 * MIB)
+    with connect() as wire, connect() as other:
+        wire.ask("DEL", "echoes")
+        replies = wire.ask_all([("ECHO", bytes(MIB)), ("INCR", "echoes")] * 100)
+
+        assert wire.is_closed()
+        done = int(other.ask("GET", "echoes").split()[1])
+    executed = next(number for number, reply in enumerate(replies) if reply.startswith(b"-"))
+    assert executed // 2 == done
+    [error] = {*replies[executed:]}
+    assert error.startswith(b"-ERR the command was not executed, because more than 2 MiB")
+
+
+@pytest.mark.slow
+def test_a_client_that_reads_while_it_sends_has_no_limit(gateway, monkeypatch):
     monkeypatch.setattr(connection, "UNREAD_BYTES_MAX", MIB)
-    with RedisGateway(endpoints) as gateway, gateway.wire() as wire:
-        wire.socket.settimeout(0.5)
-        with contextlib.suppress(TimeoutError):
-            for _ in range(200):
-                wire.send(command("ECHO", bytes(MIB)))
+    monkeypatch.setattr(connection, "WAITING_BYTES_MAX", MIB)
+    monkeypatch.setattr(connection, "DEADLOCK_SECONDS", BOUND_S)
+    with gateway.wire() as wire, ThreadPoolExecutor(1) as pool:
+        pool.submit(wire.send, command("ECHO", bytes(MIB)) * 60)
+        wait_until(lambda: metric(gateway, "buffer_bytes") > 2 * MIB)
+
         assert metric(gateway, "buffer_bytes") < 6 * MIB
+        assert all(wire.read() == LARGE for _ in range(60))
+
+
+def test_pipelines_that_exceed_the_memory_of_all_connections_fail_and_do_not_hang(
+    gateway, monkeypatch
+):
+    monkeypatch.setattr(server, "MEMORY_BYTES_MAX", 24 * MIB)
+    with gateway.wire() as wire, pytest.raises(ConnectionError):
+        wire.send(command("ECHO", bytes(MIB)) * 64)
 
 
 def test_the_largest_connection_is_closed_when_all_hold_too_much(endpoints, monkeypatch):

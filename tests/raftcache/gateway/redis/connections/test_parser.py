@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from raftcache.gateway.redis.connections.parser import (
     ARGUMENT_OVERHEAD_BYTES,
+    COMMAND_ARGUMENTS_MAX,
     LINE_BYTES_MAX,
     Limits,
     OtherProtocolError,
@@ -105,6 +106,12 @@ def test_a_command_above_the_limit_is_skipped():
         "ERR the command is too large: the limit is 10000 bytes; nothing was done",
         fitting,
     ]
+
+
+@pytest.mark.parametrize(("more", "refusals"), [(0, 0), (1, 1)])
+def test_the_number_of_arguments_is_limited(more, refusals):
+    parser = Parser(Limits(1, 2**40))
+    assert len(parse(b"*%d\r\n" % (COMMAND_ARGUMENTS_MAX + more), parser=parser)) == refusals
 
 
 @pytest.mark.parametrize("head", [b"*1\r\n$500000000\r\n", b"*2000000000\r\n$500000000\r\n"])

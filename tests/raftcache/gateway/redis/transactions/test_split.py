@@ -1,0 +1,214 @@
+"""Transactions that are too large for one request, with both values of the setting."""
+
+import asyncio
+import random
+import threading
+
+import pytest
+
+from raftcache import errors
+from raftcache.gateway.redis.backend import Backend
+from raftcache.gateway.redis.commands import large
+from raftcache.gateway.redis.transactions import multi_exec, split
+from raftcache.operations import GROUP_OPS_MAX
+from tests.support.redis_gateway import RedisGateway, Wire, command
+from tests.support.waiting import BOUND_S, wait_until
+
+MIB = 1024 * 1024
+OK = b"+OK\r\n"
+SETTING = b"`gateway.large_transactions: split`"
+NAMES = [f"key:{number}" for number in range(GROUP_OPS_MAX // 2 + 1)]
+SET_MANY = [["MSET", *(part for name in NAMES for part in (name, 1))]]
+SET_MANY += [["EXPIRE", name, 1_000] for name in NAMES]
+"""What Django sends."""
+
+
+def pages(count):
+    return [["SET", f"page:{number}", bytes(MIB), "EX", 1_000] for number in range(count)]
+
+
+def transact(wire, commands):
+    return wire.ask_all([["MULTI"], *commands, ["EXEC"]])[-1]
+
+
+def split_count(gateway):
+    return gateway._gateway._redis.metrics()["split_transactions"]
+
+
+@pytest.fixture(scope="module")
+def splitting(endpoints):
+    with RedisGateway(endpoints, large_transactions="split") as running:
+        yield running
+
+
+@pytest.fixture
+def batch(splitting, wire):
+    with splitting.wire() as connection:
+        yield connection
+
+
+@pytest.fixture
+def intercept(monkeypatch):
+    """Return a function after which a coroutine is called with the number of each write."""
+
+    def intercept(before):
+        request, writes_seen = Backend.request, []
+
+        async def intercepted(self, op, fields, *, writes, **options):
+            if writes:
+                writes_seen.append(op)
+                await before(len(writes_seen))
+            return await request(self, op, fields, writes=writes, **options)
+
+        monkeypatch.setattr(Backend, "request", intercepted)
+
+    return intercept
+
+
+def random_write(chance):
+    a, b, c = (f"key:{chance.randrange(150)}" for _ in range(3))
+    value, seconds = chance.randrange(100), chance.choice([0, 10_000, 20_000, 10**12])
+    return chance.choice(
+        [
+            *(["SET", a, value], ["SET", a, value, "KEEPTTL"], ["SETEX", a, seconds, value]),
+            *(["SET", a, value, "EXAT", 1 + seconds * 10**6], ["MSET", a, 1, b, 2, c, value]),
+            *(["DEL", a, b, a], ["UNLINK", a], ["PERSIST", a], ["EXPIRE", a, seconds]),
+            *(["PEXPIREAT", a, seconds * 10**9], ["SELECT", value % 2], ["PING"]),
+        ]
+    )
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_the_replies_and_the_keys_are_those_of_redis(
+    splitting, batch, real_redis, monkeypatch, seed
+):
+    monkeypatch.setattr(large, "GROUP_OPS_MAX", 200)
+    monkeypatch.setattr(split, "BATCH_OPS_MAX", 20)
+    chance, before = random.Random(seed), split_count(splitting)
+    commands = [random_write(chance) for _ in range(600)]
+
+    def outcome(wire):
+        found = [wire.ask("FLUSHALL"), transact(wire, commands), wire.ask("MGET", *NAMES[:150])]
+        for number in (0, 1):
+            wire.ask("SELECT", number)
+            found += wire.ask_all([["GET", name] for name in NAMES[:150]])
+            ttls = wire.ask_all([["TTL", name] for name in NAMES[:150]])
+            found += [ttl if b"-" in ttl else len(str(int(ttl[1:]) + 1_000)) for ttl in ttls]
+        return found
+
+    with Wire(real_redis) as real:
+        assert outcome(batch) == outcome(real)
+    assert split_count(splitting) == before + 1
+
+
+@pytest.mark.parametrize("commands", [SET_MANY, pages(5), pages(10)], ids=["keys", "5MiB", "10MiB"])
+def test_the_default_refuses_and_names_the_setting_which_helps(wire, batch, commands):
+    replies = wire.ask_all([["MULTI"], *commands, ["EXEC"], ["DBSIZE"]])
+
+    assert any(SETTING in reply for reply in replies)
+    assert replies[-1] == b":0\r\n"
+    assert transact(batch, commands) == b"*%d\r\n" % len(commands) + b"".join(
+        b":1\r\n" if one[0] == "EXPIRE" else OK for one in commands
+    )
+    assert 0 < int(batch.ask("TTL", commands[-1][1])[1:]) <= 1_000
+
+
+def test_a_transaction_that_fits_is_not_split(splitting, batch):
+    before = split_count(splitting)
+
+    assert transact(batch, pages(3)) == b"*3\r\n" + OK * 3
+    assert transact(batch, [["DEL", *NAMES[1:] * 2]]) == b"*1\r\n:0\r\n"
+    assert split_count(splitting) == before
+
+
+@pytest.mark.parametrize("count", [5, 10])
+@pytest.mark.parametrize(
+    "last",
+    [
+        *("GET a", "INCR a", "SET a 1 NX", "SET a 1 GET", "MSETNX a 1", "EXPIRE a 1 GT"),
+        *("EXPIRE a 1 XX", "GETDEL a", "RENAME a b", "FLUSHDB", "EVAL return 0", "DBSIZE"),
+    ],
+)
+def test_any_other_command_keeps_a_transaction_from_being_split(batch, last, count):
+    assert transact(batch, [*pages(count), last.split()]).startswith(b"-ERR ")
+    assert batch.ask("DBSIZE") == b":0\r\n"
+
+
+@pytest.mark.parametrize("count", [5, 10])
+def test_a_transaction_with_watch_is_not_split(batch, count):
+    replies = batch.ask_all([["WATCH", "a"], ["MULTI"], *pages(count), ["EXEC"], ["DBSIZE"]])
+
+    assert any(SETTING in reply for reply in replies)
+    assert replies[-1] == b":0\r\n"
+
+
+@pytest.mark.parametrize(
+    "same", [[["SET", "a", bytes(MIB)]] * 5, [["DEL", *["a"] * (GROUP_OPS_MAX + 1)]]]
+)
+def test_nothing_is_written_if_one_key_has_too_much_for_a_request(batch, same):
+    assert transact(batch, [*pages(2), *same]).startswith(b"-ERR ")
+    assert batch.ask("DBSIZE") == b":0\r\n"
+
+
+def test_nothing_is_written_before_exec_or_beyond_the_limit(batch, wire, monkeypatch):
+    batch.ask_all([["MULTI"], *pages(10)])
+    assert wire.ask("DBSIZE") == b":0\r\n"
+    monkeypatch.setattr(multi_exec, "SPLIT_BYTES_MAX", 10 * MIB)
+
+    assert batch.ask("SET", "a", 1).startswith(b"-ERR the transaction exceeds 10 MiB")
+    assert batch.ask("EXEC").startswith(b"-EXECABORT")
+    assert wire.ask("DBSIZE") == b":0\r\n"
+
+
+@pytest.mark.parametrize(
+    ("part", "error", "start"),
+    [
+        (1, errors.OverQuota, b"-OOM "),
+        (1, errors.NoLeader, b"-UNAVAILABLE "),
+        (1, errors.OutcomeUnknown, b"-UNCERTAIN the command was interrupted"),
+        (3, errors.OverQuota, b"-UNCERTAIN the command was interrupted"),
+        (3, errors.NoLeader, b"-UNCERTAIN the command was interrupted"),
+    ],
+)
+def test_an_interruption_leaves_no_key_without_its_time_to_live(
+    batch, intercept, part, error, start
+):
+    async def fail(number):
+        if number == part:
+            raise error("failed")
+
+    intercept(fail)
+
+    assert transact(batch, SET_MANY).startswith(start)
+    written = (part - 1) * split.BATCH_OPS_MAX
+    assert batch.ask("DBSIZE") == b":%d\r\n" % written
+    assert b":-1\r\n" not in batch.ask_all([["TTL", name] for name in NAMES[:written]])
+
+
+def test_parts_become_smaller_until_the_nodes_accept_them(batch, monkeypatch):
+    monkeypatch.setattr(split, "PART_BYTES", 100 * MIB)
+
+    assert transact(batch, pages(10)) == b"*10\r\n" + OK * 10
+    assert batch.ask("DBSIZE") == b":10\r\n"
+
+
+def test_a_transaction_goes_on_without_its_client_and_counts_for_the_limit_of_all(
+    splitting, batch, intercept, monkeypatch
+):
+    has_begun, may_go_on = threading.Event(), threading.Event()
+
+    async def hold(_number):
+        has_begun.set()
+        await asyncio.to_thread(may_go_on.wait, BOUND_S)
+
+    intercept(hold)
+    monkeypatch.setattr(multi_exec, "RUNNING_BYTES_MAX", 15 * MIB)
+    with splitting.wire() as leaving:
+        leaving.ask_all([["MULTI"], *pages(10)])
+        leaving.send(command("EXEC"))
+        assert has_begun.wait(BOUND_S)
+
+    assert b"nothing was done; try again" in transact(batch, pages(11))
+    may_go_on.set()
+    wait_until(lambda: batch.ask("DBSIZE") == b":10\r\n")
+    wait_until(lambda: transact(batch, pages(11)).startswith(b"*11\r\n"))
