@@ -19,6 +19,7 @@ from raftcache.operations import (
     MEMBERS_MAX,
     RANGE_LIMIT_MAX,
     SESSION_TTL_MS_MAX,
+    TOKEN_BYTES_MAX,
     TTL_MS_MAX,
 )
 from raftcache.settings import LimitSettings
@@ -185,7 +186,7 @@ def _on_jobs(size: int) -> Iterator[Case]:
         return {**request, "prefix": prefix}
 
     def claim(send: Send) -> Fields:
-        fields = {"token": "t" * KEY_BYTES_MAX, "max_attempts": 1, "seq": 1, **_session(send)}
+        fields = {"token": "t" * TOKEN_BYTES_MAX, "max_attempts": 1, "seq": 1, **_session(send)}
         return stored({"op": "claim_job", **fields}, send)
 
     yield Case("claim_job", "exhausted jobs", claim)

@@ -10,7 +10,7 @@ from typing import Any, Final, Protocol
 from ..client import Client, Compare, Conflict, Incr
 from ..client.requests.records import TTL_S_MAX
 from ..errors import OutOfRange, WrongType
-from ..operations import KEY_BYTES_MAX
+from ..operations import SHORT_KEY_BYTES_MAX
 from . import bulk
 from .connection import Connection, log, shared_connection
 
@@ -19,7 +19,7 @@ MISSING: Final = object()
 _TTL_S_MIN: Final = 0.001
 _INTEGERS: Final = range(-(2**63), 2**63)
 """The integers that the cluster can add."""
-_HEAD_BYTES: Final = KEY_BYTES_MAX - 65
+_HEAD_BYTES: Final = SHORT_KEY_BYTES_MAX - 65
 """How much of a long key is kept. The byte 0xff, which no text has, and its SHA-256 follow."""
 _LOGGED_CHARACTERS: Final = 48
 """How much of a key is logged. The key of a login ends with its secret."""
@@ -87,7 +87,7 @@ class ObjectCache:
         """Return the key in the cluster."""
         prefix = self._prefix() if callable(self._prefix) else self._prefix
         name = f"{prefix}{key}".encode(errors="surrogatepass")
-        if len(name) <= KEY_BYTES_MAX:
+        if len(name) <= SHORT_KEY_BYTES_MAX:
             return name
         return name[:_HEAD_BYTES] + b"\xff" + hashlib.sha256(name).hexdigest().encode()
 

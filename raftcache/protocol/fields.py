@@ -19,16 +19,14 @@ from .schema import UNDECODABLE, decode_as
 _REVISION_DIGITS_MAX: Final = 19
 
 
-def key_of(raw: Any, *, json: bool, name: str = "key") -> bytes:
-    """Return a key: 1 to 1,024 bytes."""
+def key_of(raw: Any, *, json: bool, name: str = "key", limit: int = KEY_BYTES_MAX) -> bytes:
+    """Return a key, if its length is allowed."""
     key = raw if type(raw) is bytes else bytes_of(raw, json=json, name=name)
-    if 0 < len(key) <= KEY_BYTES_MAX:
+    if 0 < len(key) <= limit:
         return key
     if not key:
-        raise FieldError("bad_request", f"`{name}` is empty: a key has 1 to {KEY_BYTES_MAX} bytes")
-    raise FieldError(
-        "too_large", f"`{name}` has {len(key)} bytes: a key has at most {KEY_BYTES_MAX}"
-    )
+        raise FieldError("bad_request", f"`{name}` is empty: a key has 1 to {limit} bytes")
+    raise FieldError("too_large", f"`{name}` has {len(key)} bytes: a key has at most {limit}")
 
 
 def bound_of(raw: Any, *, json: bool, name: str) -> bytes:

@@ -8,7 +8,7 @@ from operator import itemgetter
 from typing import Final
 
 from ...errors import Conflict, DefiniteError, OutcomeUnknown, TooLarge, Unsupported
-from ...operations import KEY_BYTES_MAX, PINNED_SUFFIX
+from ...operations import PINNED_SUFFIX, SHORT_KEY_BYTES_MAX
 from .codec import Fields, error_of
 from .recipe_keys import DELAY_FOLDER, is_delay_key
 from .routing import Kind
@@ -68,13 +68,12 @@ class Clearing:
 
     def _must_be_read(self, key: bytes) -> bool:
         is_special = key.endswith(PINNED_SUFFIX) or DELAY_FOLDER in self._namespace + key
-        return is_special or not self._can_keep_bound
+        is_long = len(self._namespace + key) >= SHORT_KEY_BYTES_MAX  # Its range may not be valid.
+        return is_special or is_long or not self._can_keep_bound
 
     def _deletion(self, key: bytes) -> Fields:
         """Return the operation that deletes a key unless it is bound."""
-        is_longest = len(self._namespace + key) == KEY_BYTES_MAX
-        span = {"prefix": key} if is_longest else {"start": key, "end": key + b"\0"}
-        return {"op": "delete_range", "keep_bound": True, **span}
+        return {"op": "delete_range", "keep_bound": True, "start": key, "end": key + b"\0"}
 
     def _read_and_delete(self, keys: list[bytes]) -> Steps[tuple[list[bytes], bool]]:
         """Return the keys that are left, and whether they are fewer than before."""

@@ -9,6 +9,7 @@ from typing import Any, Final
 import msgspec
 from aiohttp.web_response import Response
 
+from ...operations import KEY_BYTES_MAX
 from ...program import PROGRAM
 from ..access.roles import Role
 from ..http import responses
@@ -31,7 +32,7 @@ _REFERENCE: Final = "#/components/schemas/{name}"
 
 PATH_PARAMETERS: Final[Mapping[str, Json]] = {
     "key": {
-        "description": "A key of 1 to 1,024 bytes. A slash is written as %2F.",
+        "description": f"A key of 1 to {KEY_BYTES_MAX:,} bytes. A slash is written as %2F.",
         "schema": {"type": "string", "minLength": 1, "maxLength": 1_024},
         "example": "greeting",
     },
@@ -92,7 +93,7 @@ ERRORS: Final[Mapping[HTTPStatus, tuple[str, str]]] = {
     S.REQUEST_ENTITY_TOO_LARGE: ("The body or value is too long.", "the body is too long"),
     S.REQUEST_URI_TOO_LONG: (
         "The path or key is too long.",
-        "the key has 1025 bytes: the maximum is 1024",
+        f"the key has {KEY_BYTES_MAX + 1} bytes: the maximum is {KEY_BYTES_MAX}",
     ),
     S.UNSUPPORTED_MEDIA_TYPE: (
         "The body has a `Content-Encoding`.",

@@ -51,7 +51,8 @@ def checked_key(key: bytes) -> bytes:
         HttpError: It is empty or too long.
     """
     if not key:
-        raise HttpError(HTTPStatus.BAD_REQUEST, "the key is empty: it must have 1 to 1024 bytes")
+        message = f"the key is empty: it must have 1 to {KEY_BYTES_MAX} bytes"
+        raise HttpError(HTTPStatus.BAD_REQUEST, message)
     if len(key) > KEY_BYTES_MAX:
         raise HttpError(
             HTTPStatus.REQUEST_URI_TOO_LONG,

@@ -15,7 +15,7 @@ from aiohttp.web_response import Response
 from msgspec import Meta
 
 from ...client import AsyncClient, Item, Page
-from ...operations import KEY_BYTES_MAX
+from ...operations import KEY_BYTES_MAX, SHORT_KEY_BYTES_MAX
 from ..access.roles import Role
 from ..api.routes import Content, Route
 from ..http import responses
@@ -167,10 +167,13 @@ class Folders:
         entries: list[FolderEntry] = []
         budget = VALUE_BYTES
         while True:
-            # A folder is skipped up to the last key that it can have.
-            last = after.ljust(KEY_BYTES_MAX, b"\xff") if _folder_of(prefix, after) else after
-            values = budget > 0
-            page = await read_page(self._client(), prefix, last, ROWS + 1, values=values)
+            values, is_folder = budget > 0, _folder_of(prefix, after)
+            # A folder is skipped up to the last key that it can have, first in older releases.
+            for length in (SHORT_KEY_BYTES_MAX, KEY_BYTES_MAX):
+                last = after.ljust(length, b"\xff") if is_folder else after
+                page = await read_page(self._client(), prefix, last, ROWS + 1, values=values)
+                if not (is_folder and page.items and page.items[0].key.startswith(after)):
+                    break
             budget -= sum(len(item.value) for item in page.items)
             for name, group in groupby(page.items, lambda one: _name_in(prefix, one.key)):
                 if len(entries) == ROWS:

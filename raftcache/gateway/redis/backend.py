@@ -34,7 +34,7 @@ from ...errors import (
     Unreachable,
     Unsupported,
 )
-from ...operations import BATCH_OPS_MAX, WRITE_OPS
+from ...operations import BATCH_OPS_MAX, SHORT_KEY_BYTES_MAX, WRITE_OPS
 from .flushes import Flushes
 
 OPERATIONS_MAX: Final = 500
@@ -60,6 +60,10 @@ _RESULT_LOST: Final = {
     "applied": "yes",
     "message": "its result is no longer stored: read the key again",
 }
+_TOO_LONG: Final = f"a key has at most {SHORT_KEY_BYTES_MAX}"
+_FINDING: Final = {"get", "stat", "delete", "set_deadline"}
+_MISS: Final = {"ok": True, "found": False, "deleted": 0, "changed": False}
+"""The result of these operations for a key that does not exist."""
 _NAME: Final = itemgetter("op")
 _IS_OK: Final = itemgetter("ok")
 
@@ -105,6 +109,21 @@ def _names(operations: list[Fields]) -> Iterator[str]:
     for operation in operations:
         yield operation["op"]
         yield from _names(operation.get("do", []))
+
+
+def _report_misses(request: Fields, reply: Fields) -> None:
+    """Replace the errors with which nodes of earlier releases refuse to look up a long key."""
+    operations = request.get("do") or request.get("ops", ())
+    for operation, result in zip(operations, reply.get("results", ()), strict=False):
+        if "do" in operation:
+            _report_misses(operation, result)
+        elif (
+            not result["ok"]
+            and operation["op"] in _FINDING
+            and result["message"].endswith(_TOO_LONG)
+        ):
+            result.clear()
+            result.update(_MISS)
 
 
 class _Entry(msgspec.Struct, gc=False):
@@ -196,10 +215,12 @@ class Backend:
             raise self._too_late()
         spec = RequestSpec(op, fields, kind, dict)
         try:
-            return await self.client._perform(spec, seconds)  # noqa: SLF001 - no classes needed
+            reply = await self.client._perform(spec, seconds)  # noqa: SLF001 - no classes needed
         except (IndefiniteError, NoLeader, Unreachable) as error:
             self.outages += error.applied != "yes"
             raise
+        _report_misses(fields, reply)
+        return reply
 
     def _too_late(self) -> RequestError:
         self.outages += 1

@@ -102,7 +102,7 @@ def test_the_longest_key_and_time_to_live_and_a_large_value_are_accepted():
         ("key,value\na,1,2\n", "line 2: column 3 has no name"),
         ('key,value\na,"1\nb,2\n', "line 2: unexpected end of data"),
         ("key,value\n,1\n", "line 2: the key has 0 bytes"),
-        (f"key,value\n{'k' * (KEY_BYTES_MAX + 1)},1\n", "line 2: the key has 1,025 bytes"),
+        (f"key,value\n{'k' * (KEY_BYTES_MAX + 1)},1\n", "line 2: the key has 2,305 bytes"),
         ("key,value,ttl\na,1,0\n", "line 2: a time to live is from"),
         (f"key,value,ttl_ms\na,1,{TTL_MS_MAX + 1}\n", "line 2: a time to live is from"),
         ("key,value,ttl\na,1,soon\n", "line 2: the time to live is invalid"),

@@ -307,7 +307,7 @@ def test_the_fence_of_a_lock_is_known_only_where_its_cluster_is_used(shell: Shel
 
 
 def test_too_long_lock_name_is_a_usage_error(shell: Shell) -> None:
-    code, _, err = shell("lock", "x" * 2_000, "--", "true")
+    code, _, err = shell("lock", "x" * 3_000, "--", "true")
 
     assert code == 64
     assert "the name of the lock is too long" in err

@@ -63,8 +63,8 @@ def test_only_bound_and_pinned_keys_and_those_of_delays_stay(client, release):
     held = client.recipe("Lock", "l", delay=1).acquire()
     client.wrap(client.wrap(client.namespace("in/")).lock("a/b", delay=1)).acquire()
     kept = client.collect(client.keys())
-    longest = "x" * (1_024 - len(client._prefix))
-    names = ["\0", "a", "a\0", "ab", "block-held/a", "lock-held/mine", "queue/z", longest]
+    long = ["x" * (length - len(client._prefix)) for length in (1_023, 1_024, 1_025, 2_304)]
+    names = ["\0", "a", "a\0", "ab", "block-held/a", "lock-held/mine", "queue/z", *long]
     client.set_many(dict.fromkeys([*names, b"\xff" * 9], "v"))
     client.set("expiring", "", ttl=600)
 

@@ -183,7 +183,7 @@ def test_many_calls_take_more_bytes_than_one_request_or_reply(client):
 
 
 def test_failed_set_many_says_whether_keys_were_written(client):
-    long_key = "x" * 1_025
+    long_key = "x" * 2_305
     with pytest.raises(TooLarge):
         client.set_many({"a": 1, long_key: 2})
     with pytest.raises(ValueError, match="NaN"):

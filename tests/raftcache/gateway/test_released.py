@@ -93,7 +93,7 @@ CONVERSATION = [
     Recorded(ask("GET", KEY), 400, ERROR, "Bad Request"),
     Recorded(ask("GET", f"{KEY}a?x=1"), 400, ERROR, "Bad Request"),
     Recorded(ask("PUT", f"{KEY}a?ttl=5", b""), 400, ERROR, "Bad Request"),
-    Recorded(ask("GET", f"{KEY}{'k' * 1025}"), 414, ERROR, "Request-URI Too Long"),
+    Recorded(ask("GET", f"{KEY}{'k' * 2305}"), 414, ERROR, "Request-URI Too Long"),
     Recorded(
         ask("POST", f"{KEY}a", b""),
         405,

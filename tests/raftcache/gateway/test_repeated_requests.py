@@ -56,7 +56,7 @@ def test_a_refused_request_does_not_affect_the_next(gateway):
             ("POST", f"{KEY}a", 405),
             ("PUT", f"{KEY}a?x", 400),
             ("GET", f"{KEY}missing", 404),
-            ("PUT", KEY + "k" * 1025, 414),
+            ("PUT", KEY + "k" * 2305, 414),
         ):
             body = b"GET /healthz HTTP/1.1\r\n\r\n"
             assert wire.ask(method, target, body).status == status

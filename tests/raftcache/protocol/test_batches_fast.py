@@ -43,7 +43,7 @@ FIELDS: dict[str, Any] = {
     "id": st.just(1),
     "ttl_ms": st.sampled_from([1, TTL_MS_MAX, 0, TTL_MS_MAX + 1, None, 1.5, "1"]),
 }
-KEY = st.sampled_from([b"k", "text", b"", b"x" * 1025])
+KEY = st.sampled_from([b"k", "text", b"", b"x" * 2305])
 PLAIN_OP = st.sampled_from(
     [
         {"op": "set", "key": b"k", "value": b"v"},

@@ -24,7 +24,7 @@ def decoded(frame: bytes) -> Any:
         return refused.code, refused.message, refused.id, refused.json, refused.b64
 
 
-KEYS = st.sampled_from([b"k", "text", b"", b"x" * 1024, b"x" * 1025, 5, None])
+KEYS = st.sampled_from([b"k", "text", b"", b"x" * 2304, b"x" * 2305, 5, None])
 IDS: st.SearchStrategy[Any] = st.sampled_from(
     [None, True, 7, -(2**63), 2**64 - 1, 1.5, "id", b"bin", [], "é" * 1024, "é" * 1025]
 )

@@ -112,7 +112,7 @@ def test_invalid_json_request_is_refused_in_json(target: Target, frame: bytes) -
         pytest.param({"op": "get", "key": 7}, "bad_request", "key", id="key of a wrong type"),
         pytest.param({"op": "get", "key": None}, "bad_request", "key", id="key is null"),
         pytest.param({"op": "get", "key": ""}, "bad_request", "key", id="empty key"),
-        pytest.param({"op": "get", "key": "k" * 1025}, "too_large", "key", id="key too long"),
+        pytest.param({"op": "get", "key": "k" * 2305}, "too_large", "key", id="key too long"),
         pytest.param({"op": "set", "key": KEY}, "bad_request", "value", id="no value"),
         pytest.param(
             {"op": "set", "key": KEY, "value": ["x"]},

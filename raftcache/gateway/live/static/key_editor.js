@@ -8,7 +8,7 @@ import { ask, Failure } from "./requests.js";
 import { bestView, EDITED_BYTES_MAX, Invalid, makeViews } from "./value_views.js";
 import { button } from "./widgets.js";
 
-const KEY_BYTES_MAX = 1024;
+const KEY_BYTES_MAX = 2304;
 const NEW = { value: NOTHING, mod_rev: 0 };
 
 export class KeyEditor {

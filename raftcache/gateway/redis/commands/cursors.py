@@ -7,7 +7,7 @@ from typing import Final
 from ..replies import ReplyError
 
 CURSORS_MAX: Final = 10_000
-"""How many unused cursors are kept, and as many used ones. Each holds a key of up to 1 KiB."""
+"""How many unused cursors are kept, and as many used ones. Each holds a key."""
 
 _NUMBERS: Final = 2**53 - 1  # JavaScript represents them exactly
 

@@ -53,7 +53,7 @@ def expire(option: bytes, database: Database, arguments: Arguments) -> Plan:
         raise ReplyError("ERR NX and XX, GT or LT options at the same time are not compatible")
     if flags >= {b"GT", b"LT"}:
         raise ReplyError("ERR GT and LT options at the same time are not compatible")
-    operation = deadline(database.key(arguments[1]), UNITS[option], arguments[2], arguments)
+    operation = deadline(database.lookup(arguments[1]), UNITS[option], arguments[2], arguments)
     if flags & {b"NX", b"XX"}:
         operation["if_ttl"] = b"XX" in flags
     if flags & {b"GT", b"LT"}:
@@ -63,7 +63,7 @@ def expire(option: bytes, database: Database, arguments: Arguments) -> Plan:
 
 def persist(database: Database, arguments: Arguments) -> Plan:
     """``PERSIST key``."""
-    return Plan([no_deadline(database.key(arguments[1]))], _changed)
+    return Plan([no_deadline(database.lookup(arguments[1]))], _changed)
 
 
 def _changed(results: Results) -> Reply:
@@ -85,4 +85,4 @@ def ttl(option: bytes, database: Database, arguments: Arguments) -> Plan:
             time_ms = stat["unix_ms"] or database.shared.to_unix_ms(stat["deadline_ms"], time_ms)
         return (time_ms + unit.ms // 2) // unit.ms
 
-    return Plan([{"op": "stat", "key": database.key(arguments[1])}], reply)
+    return Plan([{"op": "stat", "key": database.lookup(arguments[1])}], reply)

@@ -2,26 +2,26 @@
 
 from ..replies import OK, Reply, ReplyError, Status
 from .databases import Database
-from .plans import SYNTAX_ERROR, Arguments, Plan, Results, numbered
+from .plans import SYNTAX_ERROR, Arguments, Plan, Results, constant, numbered
 
 
 def count(op: str, field: str, database: Database, arguments: Arguments) -> Plan:
     """``DEL``, ``EXISTS`` and ``TOUCH``: an operation for each key, and the sum of a result."""
-    operations = [{"op": op, "key": database.key(name)} for name in arguments[1:]]
+    operations = [{"op": op, "key": database.lookup(name)} for name in arguments[1:]]
     return Plan(operations, lambda results: sum(result[field] for result in results))
 
 
 def type_(database: Database, arguments: Arguments) -> Plan:
     """``TYPE key``."""
     return Plan(
-        [{"op": "stat", "key": database.key(arguments[1])}],
+        [{"op": "stat", "key": database.lookup(arguments[1])}],
         lambda results: Status(b"string" if results[0]["found"] else b"none"),
     )
 
 
 def rename(database: Database, arguments: Arguments, *, replace: bool) -> Plan:
     """``RENAME key newkey`` and ``RENAMENX key newkey``."""
-    key, target = database.key(arguments[1]), database.key(arguments[2])
+    key, target = database.lookup(arguments[1]), database.key(arguments[2])
 
     def reply(results: Results) -> Reply:
         if not results[0]["found"]:
@@ -41,8 +41,10 @@ def _copy_to_other(key: bytes, target: bytes, **options: bool) -> Plan:
 
 def move(database: Database, arguments: Arguments) -> Plan:
     """``MOVE key db``."""
-    target = numbered(database, arguments[2]).key(arguments[1])
-    return _copy_to_other(database.key(arguments[1]), target, move=True, replace=False)
+    other, key = numbered(database, arguments[2]), database.lookup(arguments[1])
+    if not key.startswith(database.prefix):
+        return constant(0)
+    return _copy_to_other(key, other.key(arguments[1]), move=True, replace=False)
 
 
 def copy(database: Database, arguments: Arguments) -> Plan:
@@ -56,4 +58,4 @@ def copy(database: Database, arguments: Arguments) -> Plan:
             other = numbered(database, number)
         else:
             raise ReplyError(SYNTAX_ERROR)
-    return _copy_to_other(database.key(arguments[1]), other.key(arguments[2]), replace=replace)
+    return _copy_to_other(database.lookup(arguments[1]), other.key(arguments[2]), replace=replace)

@@ -49,24 +49,24 @@ def _one(_results: Results) -> Reply:
 
 def get(database: Database, arguments: Arguments) -> Plan:
     """``GET key``."""
-    return Plan([{"op": "get", "key": database.key(arguments[1])}], _value)
+    return Plan([{"op": "get", "key": database.lookup(arguments[1])}], _value)
 
 
 def mget(database: Database, arguments: Arguments) -> Plan:
     """``MGET key [key ...]``."""
-    gets = [{"op": "get", "key": database.key(name)} for name in arguments[1:]]
+    gets = [{"op": "get", "key": database.lookup(name)} for name in arguments[1:]]
     return Plan(gets, lambda results: [result.get("value") for result in results])
 
 
 def getdel(database: Database, arguments: Arguments) -> Plan:
     """``GETDEL key``."""
-    key = database.key(arguments[1])
+    key = database.lookup(arguments[1])
     return Plan([{"op": "get", "key": key}, {"op": "delete", "key": key}], _value)
 
 
 def getex(database: Database, arguments: Arguments) -> Plan:
     """``GETEX key [EX seconds | PX ms | EXAT time | PXAT time | PERSIST]``."""
-    key = database.key(arguments[1])
+    key = database.lookup(arguments[1])
     operations: list[Fields] = [{"op": "get", "key": key}]
     for option, time in _options(arguments[2:], [b"PERSIST"]).items():
         if option == b"PERSIST":
@@ -97,7 +97,7 @@ def getrange(database: Database, arguments: Arguments) -> Plan:
 
 def strlen(database: Database, arguments: Arguments) -> Plan:
     """``STRLEN key``."""
-    return Plan([{"op": "stat", "key": database.key(arguments[1])}], _size)
+    return Plan([{"op": "stat", "key": database.lookup(arguments[1])}], _size)
 
 
 def _set(database: Database, name: bytes, value: bytes) -> Fields:

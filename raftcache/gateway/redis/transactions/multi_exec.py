@@ -189,7 +189,7 @@ class Session:
 
     async def _watch(self, names: list[bytes], *, had_failed: bool) -> Reply:
         """Mark keys. Unless that succeeds, the next ``EXEC`` fails: it may be on its way."""
-        keys = [key for key in {*map(self.database.key, names)} if key not in self._marks]
+        keys = [key for key in {*map(self.database.lookup, names)} if key not in self._marks]
         if len(self._marks) + len(keys) > WATCHED_MAX:
             raise ReplyError(f"ERR a connection can watch at most {WATCHED_MAX} keys")
 

@@ -95,8 +95,8 @@ def test_keep_ttl_reaches_the_node(running, node):
         (f"{KEY}a?b#c", 400),
         (KEY.encode() + "k\u00e4se".encode(), 400),
         (KEY.encode() + b"a\0b", 400),
-        (f"{KEY}{'a' * 1025}", 414),
-        (f"{KEY}{'%61' * 1025}", 414),
+        (f"{KEY}{'a' * 2305}", 414),
+        (f"{KEY}{'%61' * 2305}", 414),
         (f"{KEY}a/b/c", 404),
         (f"{KEY}a/value/b/c", 404),
         ("/", 405),
@@ -128,7 +128,7 @@ def test_an_empty_value_in_the_path_is_refused_with_the_way_to_write_one(gateway
 
 
 def test_the_shortest_and_the_longest_key(gateway):
-    for size, status in ((0, 400), (1, 404), (1_024, 404), (1_025, 414)):
+    for size, status in ((0, 400), (1, 404), (2_304, 404), (2_305, 414)):
         assert gateway.ask("GET", KEY + "-" * size).status == status
 
 

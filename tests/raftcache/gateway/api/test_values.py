@@ -151,7 +151,7 @@ def test_cache_control_prevents_stale_responses(gateway):
     for method, target in (
         ("GET", f"{KEY}nobody"),
         ("POST", f"{KEY}fresh"),
-        ("GET", KEY + "k" * 1025),
+        ("GET", KEY + "k" * 2305),
         ("BREW", KEY),
         ("GET", "/healthz"),
         ("GET", "/api/v1/cluster"),

@@ -154,7 +154,7 @@ def compacted_before(oldest):
         (f"?from_rev={2**63}", {}, 400),
         ("?key=a", {}, 400),
         ("?prefix=a&prefix=b", {}, 400),
-        (f"?prefix={'a' * 1025}", {}, 414),
+        (f"?prefix={'a' * 2305}", {}, 414),
         ("", {"Last-Event-ID": "x"}, 400),
         ("", {"Last-Event-ID": "-1"}, 400),
         ("", {"Last-Event-ID": "1.0"}, 400),

@@ -87,8 +87,8 @@ def test_a_folder_lists_its_folders_and_keys(running, cache):
 @pytest.mark.parametrize("rows", [1, 2, 3, 100])
 def test_pages_have_every_entry_once(running, cache, monkeypatch, rows):
     monkeypatch.setattr(folders, "ROWS", rows)
-    longest = b"f/".ljust(1_024, b"\xff")
-    large = [longest, *(b"f/%d" % n for n in range(7))]
+    longest = [b"f/".ljust(length, b"\xff") for length in (1_024, 1_025, 2_304)]
+    large = [*longest, *(b"f/%d" % n for n in range(5))]
     fill(cache, [b"\n", b"..", b"f", *large, b"f0", b"g:1", b"g:2", b"\xff/\xff", b"\xff\xff"])
 
     found = [(bytes_of(one["name"]), one.get("count")) for one in entries(running)]

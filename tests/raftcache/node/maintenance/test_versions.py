@@ -223,3 +223,36 @@ def test_operations_of_version_5_wait_for_all_members(request_: dict[str, object
     cluster.process("n1").server.maintenance.versions.own = COMMAND_VERSION
     cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
     assert cluster.ask(leader, **request_)["ok"]
+
+
+LONG = b"k" * 1_025
+
+
+@pytest.mark.parametrize("version", [1, 5])
+@pytest.mark.parametrize(
+    "request_",
+    [
+        {"op": "set", "key": LONG, "value": b"1"},
+        {"op": "incr", "key": LONG},
+        {"op": "copy", "key": b"k", "target": LONG},
+        {"op": "batch", "ops": [{"op": "set", "key": LONG, "value": b"1"}]},
+        {"op": "txn", "else": [{"op": "append", "key": LONG, "value": b"1"}]},
+        {"op": "group", "do": [{"op": "group", "do": [{"op": "incr", "key": LONG}]}]},
+    ],
+    ids=lambda request: request["op"],
+)
+def test_long_keys_wait_for_all_members(request_: dict[str, object], version: int) -> None:
+    cluster = SimulatedCluster(1).up()
+    cluster.process("n1").server.maintenance.versions.own = version
+    leader = cluster.elect()
+    cluster.run_until(lambda: versions(cluster) == {version})
+
+    reply = cluster.ask(leader, **request_)
+
+    assert (reply["error"], reply["applied"]) == ("unsupported", "no")
+    assert reply["message"].startswith("a key of more than 1024 bytes needs support on every node")
+    assert cluster.ask(leader, op="set", key=LONG[1:], value=b"1")["ok"]
+    assert cluster.ask(leader, op="delete", key=LONG)["deleted"] == 0
+    cluster.process("n1").server.maintenance.versions.own = COMMAND_VERSION
+    cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
+    assert cluster.ask(leader, **request_)["ok"]

@@ -218,7 +218,7 @@ def test_transactions_with_watch_lose_no_update(r):
     assert r.get("n") == b"60"
 
 
-@pytest.mark.parametrize(("number", "most"), [(0, 1016), (10, 1015)])
+@pytest.mark.parametrize(("number", "most"), [(0, 2296), (10, 2295)])
 def test_a_key_that_is_too_long_is_refused_and_mset_writes_nothing(wire, number, most):
     wire.ask("SELECT", number)
 
@@ -227,7 +227,7 @@ def test_a_key_that_is_too_long_is_refused_and_mset_writes_nothing(wire, number,
     assert refusal == b"-ERR the key has %d bytes, and the limit is %d\r\n" % (most + 1, most)
     assert wire.ask("DBSIZE") == b":0\r\n"
     assert wire.ask("SET", "k" * most, 1) == OK
-    assert wire.ask("KEYS", "k" * 2_000) == b"*0\r\n"
+    assert wire.ask("KEYS", "k" * 3_000) == b"*0\r\n"
 
 
 def test_a_value_cannot_grow_beyond_the_limit(r):

@@ -315,7 +315,7 @@ def test_a_script_reads_more_large_values_than_fit_in_one_reply_of_a_node(wire):
     ],
 )
 def test_a_refused_command_fails_the_script_and_undoes_nothing(wire, call, message):
-    reply = wire.ask("EVAL", f"redis.call('set', 'a', 1) redis.call({call})", 1, "k" * 2000)
+    reply = wire.ask("EVAL", f"redis.call('set', 'a', 1) redis.call({call})", 1, "k" * 3000)
 
     assert reply.startswith(b"-ERR")
     assert message in reply
