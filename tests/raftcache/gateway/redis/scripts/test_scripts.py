@@ -308,7 +308,7 @@ def test_a_script_reads_more_large_values_than_fit_in_one_reply_of_a_node(wire):
     [
         ("'lpush', 'b', 1", b"but not lists"),
         ("'flushdb'", b"can't be flushed by a script"),
-        ("'get', ('k'):rep(2000)", b"the key has 2000 bytes"),
+        ("'incr', ('k'):rep(3000)", b"the key has 3000 bytes"),
         ("'set', 'b', ('v'):rep(2^20 + 1)", b"limits.value"),
         ("'setrange', 'b', 2^20, 'v'", b"limits.value"),
         ("'set', 'b', ('v'):rep(2^23)", b"at most 8 MiB"),
