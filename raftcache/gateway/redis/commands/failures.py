@@ -6,21 +6,14 @@ Clients repeat a command after ``LOADING``, ``TRYAGAIN``, ``MASTERDOWN``, ``CLUS
 
 from typing import Final
 
-from ....errors import (
-    InternalError,
-    NoLeader,
-    NotLeader,
-    Overloaded,
-    OverQuota,
-    RequestError,
-    Unreachable,
-)
+from .... import errors
 from ..replies import ReplyError
 
 _OUT_OF_MEMORY: Final = "OOM command not allowed when used memory > 'maxmemory'."
+_NO_MAJORITY: Final = (errors.NoLeader, errors.NotLeader, errors.Overloaded, errors.Unreachable)
 
 
-def reply_of(error: RequestError, *, writes: bool) -> ReplyError:
+def reply_of(error: errors.RequestError, *, writes: bool) -> ReplyError:
     """Return the reply of a command that has failed. ``writes``: it may change keys."""
     if writes and error.applied == "yes":
         return ReplyError(f"UNCERTAIN the write was applied, but its reply is lost ({error})")
@@ -29,11 +22,11 @@ def reply_of(error: RequestError, *, writes: bool) -> ReplyError:
             "UNCERTAIN the cluster did not confirm the write, which may have been applied or may"
             f" still be: read before you repeat it ({error})"
         )
-    if isinstance(error, OverQuota):
+    if isinstance(error, errors.OverQuota):
         return ReplyError(_OUT_OF_MEMORY)
-    if isinstance(error, InternalError):
+    if isinstance(error, errors.InternalError):
         return ReplyError(f"ERR nothing was changed, because of an internal error ({error})")
-    if error.applied != "no" or isinstance(error, NoLeader | NotLeader | Overloaded | Unreachable):
+    if error.applied != "no" or isinstance(error, _NO_MAJORITY):
         outcome = "the write was not applied" if writes else "nothing was read"
         return ReplyError(
             f"UNAVAILABLE no majority of the nodes answered in time, and {outcome}: try again"

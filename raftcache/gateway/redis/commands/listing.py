@@ -107,11 +107,5 @@ def flush(database: Database, arguments: Arguments) -> Plan:
         raise ReplyError(SYNTAX_ERROR)
     prefixes = PREFIXES if name_of(arguments) == "flushall" else [database.prefix]
     operations = [{**DELETION, "prefix": prefix} for prefix in prefixes]
-    return Plan(operations, ok, {"too_large": _too_many_keys(arguments)})
-
-
-def _too_many_keys(arguments: Arguments) -> str:
-    return (
-        f"ERR there are too many keys for '{name_of(arguments)}' in a transaction: send it outside"
-        " MULTI"
-    )
+    problem = f"ERR there are too many keys for '{name_of(arguments)}' in a transaction"
+    return Plan(operations, ok, {"too_large": f"{problem}: send it outside MULTI"})

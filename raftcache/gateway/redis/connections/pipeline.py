@@ -61,7 +61,7 @@ class Pipeline:
         resume: Callable[[], None],
     ) -> None:
         self.steps: deque[tuple[Step, Lane | None, int]] = deque()
-        """Each with its size in bytes. It has no lane if it has no operations."""
+        """Each with its size in bytes. Only a plan with operations has a lane."""
         self.held_bytes = 0
         self.is_waiting = False
         self.is_failing = False
@@ -81,7 +81,7 @@ class Pipeline:
     def add(self, step: Step) -> bool:
         """Add a command; return whether the next one may begin before this one is answered."""
         if isinstance(step, ScriptCommand):
-            lane, size = None, sum(map(len, step.arguments))
+            lane, size = None, len(_encode(step.arguments))
         elif isinstance(step, Plan) and step.operations:
             lane, size = lane_of(step.operations), len(_encode(step.operations))
         else:
