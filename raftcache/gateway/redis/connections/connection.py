@@ -100,7 +100,7 @@ class Connection(asyncio.Protocol):
         self._parser.feed(data)
         if self._parser.refusal:
             try:
-                self._parser.drop_beyond(WAITING_BYTES_MAX)
+                self._parser.drop_beyond(self._waiting_bytes_max)
             except ProtocolError:
                 self.drop()
         self._advance()
@@ -141,6 +141,10 @@ class Connection(asyncio.Protocol):
             return None
         received = self._parser.held_bytes if self._is_blocked else 0
         return (self._replies, self._transport.get_write_buffer_size() - received)
+
+    @property
+    def _waiting_bytes_max(self) -> int:
+        return READ_AHEAD_BYTES if self.client.role is Role.NONE else WAITING_BYTES_MAX
 
     def finish(self) -> None:
         """Answer the commands that have arrived, and then close."""
@@ -225,7 +229,7 @@ class Connection(asyncio.Protocol):
 
     def _control_reading(self) -> None:
         is_busy = self._pipeline.is_waiting or self._is_yielding or self._is_blocked
-        limit = WAITING_BYTES_MAX if self._is_blocked else READ_AHEAD_BYTES
+        limit = self._waiting_bytes_max if self._is_blocked else READ_AHEAD_BYTES
         is_discarding = self._has_ended or bool(self._parser.refusal)
         is_full = is_busy and not is_discarding and self._parser.held_bytes > limit
         if is_full != self._is_paused and not self._transport.is_closing():
@@ -248,8 +252,8 @@ class Connection(asyncio.Protocol):
             return
         self._server.counters.dropped_connections += 1
         self._parser.refusal = (
-            f"ERR the command was not executed, because more than {WAITING_BYTES_MAX >> 20} MiB of"
-            " commands waited for the client to read replies: send shorter pipelines"
+            f"ERR the command was not executed, because more than {self._waiting_bytes_max >> 20}"
+            " MiB of commands waited for the client to read replies: send shorter pipelines"
         )
         self._control_reading()
 

@@ -127,6 +127,19 @@ def test_a_client_that_reads_while_it_sends_has_no_limit(gateway, monkeypatch):
         assert all(wire.read() == LARGE for _ in range(60))
 
 
+@pytest.mark.slow
+def test_a_client_without_a_token_cannot_make_many_commands_wait(endpoints, tmp_path, monkeypatch):
+    monkeypatch.setattr(connection, "UNREAD_BYTES_MAX", MIB)
+    write_tokens(tmp_path, TOKENS)
+    with (
+        RedisGateway(endpoints, tokens_file=str(tmp_path / "tokens")) as gateway,
+        gateway.wire() as wire,
+    ):
+        wire.send(command("HELLO", 3) * 100_000 + command("ECHO", bytes(4_000)) * 15_000)
+
+        assert gateway._gateway._redis.metrics()["held_bytes"] < 3 * MIB
+
+
 def test_pipelines_that_exceed_the_memory_of_all_connections_fail_and_do_not_hang(
     gateway, monkeypatch
 ):
