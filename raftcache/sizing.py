@@ -9,6 +9,9 @@ import msgspec
 
 from .settings import KIB, MIB, Eviction
 
+RECORD_BYTES: Final = 192
+DEADLINE_BYTES: Final = 16
+"""What a key takes besides its name and value, and what a deadline adds; part of version 5."""
 VALUES_IN_HISTORY: Final = 3
 """The history has room for so many of the largest values, whatever its setting."""
 PROCESS_BYTES: Final = 128 * MIB

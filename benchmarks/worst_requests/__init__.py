@@ -210,6 +210,9 @@ def _without_keys(size: int) -> Iterator[Case]:
         "an unknown name": {"op": "member_remove", "id": "n9"},
         "long names": {"op": "member_change", "remove": [_NAME] * MEMBERS_MAX},
         "a long name": {"op": "leader_transfer", "to": _NAME},
+        "a cursor": {"op": "redis_cursor", "name": "1", "value": b"k" * KEY_BYTES_MAX},
+        "a long script": {"op": "redis_script", "name": "0" * 40, "value": b"-" * size},
+        "all scripts": {"op": "redis_script_flush", "generation": 1},
         "too many rules": {"op": "fault_set", "rules": [{"peer": "n9", "direction": "in"}] * size},
     }
     for title, request in requests.items():

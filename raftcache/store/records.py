@@ -13,6 +13,8 @@ from zlib import crc32
 
 import msgspec
 
+from ..sizing import DEADLINE_BYTES, RECORD_BYTES
+
 NEVER: Final = 2**63
 """Later than any deadline."""
 UNIX_TIME: Final = 2**63
@@ -57,7 +59,11 @@ class MemoryCosts(msgspec.Struct, frozen=True, gc=False):
         return self.record_bytes * records + self.deadline_bytes * deadlines
 
 
-_MEMORY_COSTS: Final = {1: MemoryCosts(64, 0), 3: MemoryCosts(216, 136), 5: MemoryCosts(192, 16)}
+_MEMORY_COSTS: Final = {
+    1: MemoryCosts(64, 0),
+    3: MemoryCosts(216, 136),
+    5: MemoryCosts(RECORD_BYTES, DEADLINE_BYTES),
+}
 """By the version that introduced them. The newest are measured, to a few per cent."""
 
 

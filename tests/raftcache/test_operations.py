@@ -86,6 +86,7 @@ def in_batch(row):
 
 
 PROTOCOL_ONLY = {"set_deadline", "mark", "stat", "group"}
+PROTOCOL_ONLY |= {"redis_cursor", "redis_script", "redis_script_flush"}
 """The Redis gateway sends these itself."""
 OF_QUEUES = {"claim_job", "next_job"}
 """Work queues send these. Histories have no jobs: the chaos scenario of queues judges them."""

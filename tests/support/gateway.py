@@ -18,6 +18,7 @@ from raftcache.gateway.settings import NodeAddress, Settings
 from raftcache.protocol.limits import Limits, Refused
 from raftcache.protocol.replies import ReplyHeader, encode_refused, encode_reply
 from raftcache.protocol.requests import decode_request
+from raftcache.redis_state import RedisState
 from raftcache.store.commands import encode_commands
 from raftcache.store.machine import StateMachine
 from raftcache.store.results import Failure
@@ -45,6 +46,7 @@ class Store:
     def __init__(self, before: Callable[[Request], Fields | None] = lambda _: None) -> None:
         self.machine = StateMachine()
         self.before = before
+        self._redis = RedisState().operations
         self._lock = threading.Lock()
 
     def __call__(self, _node: FakeNode, request: Request) -> Fields:
@@ -79,6 +81,8 @@ class Store:
             result = changes
             if not isinstance(changes, Failure):
                 result = self.machine.feed.events_for(changes, decoded.watch)
+        elif decoded.op in self._redis:
+            result = self._redis[decoded.op](**decoded.arguments)
         elif decoded.command is not None:
             data = encode_commands([decoded.command], 0)
             [result] = self.machine.apply(self.machine.last_applied + 1, data)

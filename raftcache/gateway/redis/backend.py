@@ -13,7 +13,7 @@ import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from operator import itemgetter
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias, TypeVar
 
 import msgspec
 
@@ -50,6 +50,7 @@ PARTIAL_REFUSALS: Final = (BadRequest, NoSpace, OverQuota, TooLarge, Unsupported
 
 Outcome: TypeAlias = list[Fields] | RequestError
 
+_T = TypeVar("_T")
 _IN_BATCHES: Final = ({"get"}, {"set", "delete", "incr"})
 """Requests with only these operations are batches, which all releases of nodes know."""
 _WITH_BUDGET: Final = {"get", "range", "delete_range"}
@@ -159,7 +160,7 @@ class Backend:
         """How many more entries are expected before the next request."""
         self._has_arrived = asyncio.Event()
         self._large_reads = asyncio.Semaphore(LARGE_READS_MAX)
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: set[asyncio.Task[Any]] = set()
 
     def submit(
         self, operations: list[Fields], lane: Lane, size: int, deliver: Callable[[Outcome], None]
@@ -248,11 +249,12 @@ class Backend:
                 raise Unreachable(_NOT_SENT)
             yield
 
-    def start(self, work: Coroutine[Any, Any, None]) -> None:
+    def start(self, work: Coroutine[Any, Any, _T]) -> asyncio.Task[_T]:
         """Run a coroutine until it ends or the gateway stops."""
         task = self._loop.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
+        return task
 
     async def close(self) -> None:
         """Cancel what is under way."""

@@ -48,7 +48,7 @@ class Flushes:
     """The flushes of one gateway. ``start`` runs a coroutine, and ``seconds`` limits a request."""
 
     def __init__(
-        self, send: Send, start: Callable[[Coroutine[Any, Any, None]], None], seconds: float
+        self, send: Send, start: Callable[[Coroutine[Any, Any, None]], object], seconds: float
     ) -> None:
         self._send, self._start, self._seconds = send, start, seconds
         self._requests: set[asyncio.Future[None]] = set()

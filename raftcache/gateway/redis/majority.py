@@ -2,21 +2,24 @@
 
 import asyncio
 import contextlib
+import math
+import time
 from collections.abc import Callable
 from typing import Final
 
 from ...errors import RequestError
 from .backend import Backend
+from .replies import ReplyError
 
 PAUSE_SECONDS: Final = 0.5
 _PREFIX: Final = b"\0ready"
 
 
 class Majority:
-    """Reads from the cluster twice a second, from the first call of :meth:`is_reached` on.
+    """Reads from the cluster to see whether it answers within ``seconds``.
 
-    ``on_failure`` is called whenever a read gets no answer within ``seconds``. ``cluster`` is the
-    name of the cluster; if it is empty, a node is asked for it.
+    From the first call of :meth:`is_reached` on it reads twice a second, and calls ``on_failure``
+    whenever that fails. ``cluster`` is the name of the cluster; if it is empty, a node is asked.
     """
 
     def __init__(
@@ -26,8 +29,28 @@ class Majority:
         self._backend = backend
         self._seconds = seconds
         self._on_failure = on_failure
-        self._is_reached = False
+        self._has_failed = False
+        self._answered = -math.inf
+        self._reading: asyncio.Task[None] | None = None
         self._is_known: asyncio.Event | None = None
+
+    @property
+    def has_just_answered(self) -> bool:
+        """Whether :meth:`require` has nothing to wait for."""
+        return not self._has_failed and time.monotonic() - self._answered < PAUSE_SECONDS
+
+    async def require(self) -> None:
+        """Wait for a majority: through a failover, but only briefly if the last read has failed.
+
+        Raises:
+            ReplyError: None has answered.
+        """
+        if not self.has_just_answered:
+            seconds = PAUSE_SECONDS if self._has_failed else None
+            await asyncio.wait([self._start_read()], timeout=seconds)
+        if self._has_failed:
+            self._backend.outages += 1
+            raise ReplyError("UNAVAILABLE this gateway reaches no majority of the nodes")
 
     async def is_reached(self) -> bool:
         """Return whether the last read was answered."""
@@ -35,25 +58,30 @@ class Majority:
             self._is_known = asyncio.Event()
             self._backend.start(self._watch(self._is_known))
         await self._is_known.wait()
-        return self._is_reached
+        return not self._has_failed
 
     async def _watch(self, is_known: asyncio.Event) -> None:
         while True:
-            self._is_reached = await self._read()
+            await self._start_read()
+            if not self.cluster and not self._has_failed:
+                with contextlib.suppress(RequestError):
+                    status = await self._backend.client.status(timeout=self._seconds)
+                    self.cluster = status["cluster"]
             is_known.set()
-            if self._is_reached:
-                await asyncio.sleep(PAUSE_SECONDS)
-            else:
+            if self._has_failed:
                 self._on_failure()
-                await asyncio.sleep(PAUSE_SECONDS / 10)
+            await asyncio.sleep(PAUSE_SECONDS / 10 if self._has_failed else PAUSE_SECONDS)
 
-    async def _read(self) -> bool:
-        client = self._backend.client
+    def _start_read(self) -> asyncio.Task[None]:
+        if self._reading is None or self._reading.done():
+            self._reading = self._backend.start(self._read())
+        return self._reading
+
+    async def _read(self) -> None:
         try:
-            await client.count(_PREFIX, timeout=self._seconds)  # A `get` would count as a miss.
+            # A `get` would count as a miss.
+            await self._backend.client.count(_PREFIX, timeout=self._seconds)
         except RequestError:
-            return False
-        if not self.cluster:
-            with contextlib.suppress(RequestError):
-                self.cluster = (await client.status(timeout=self._seconds))["cluster"]
-        return True
+            self._has_failed = True
+        else:
+            self._has_failed, self._answered = False, time.monotonic()

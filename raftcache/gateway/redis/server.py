@@ -5,6 +5,7 @@ import dataclasses
 import logging
 import socket
 import ssl
+from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
@@ -12,11 +13,13 @@ from ...client import AsyncClient
 from ..access.roles import Role
 from ..access.tls_listener import TlsListener
 from ..access.token_file import TokenFile
-from ..settings import Settings, SettingsError
+from ..settings import NodeAddress, Settings, SettingsError
 from .backend import Backend
 from .connections.connection import MIB, Connection
 from .connections.state import ServerState
+from .connections.statistics import Statistics
 from .majority import Majority
+from .nodes import Nodes
 from .replies import ReplyError
 from .transactions.multi_exec import Data
 
@@ -46,14 +49,16 @@ class RedisServer:
         """The last problem with the file of the tokens, which is logged once."""
         backend = Backend(client, TIMEOUT_SHARE * settings.timeout_ms / 1_000, settings.value_bytes)
         seconds = max(settings.ready_timeout_ms, settings.timeout_ms * 0.4) / 1_000
+        nodes = Nodes(backend, settings)
         self._state = ServerState(
             settings,
             listener.getsockname()[1],
             backend,
-            Data(backend, may_split=settings.large_transactions == "split"),
+            Data(backend, nodes, may_split=settings.large_transactions == "split"),
             Majority(backend, seconds, settings.cluster, self._send_clients_away),
             None if tokens is None else partial(self._role_of, tokens),
-            len(settings.nodes),
+            nodes,
+            Statistics(nodes),
         )
         self._connections: dict[Connection, None] = {}
         """In the order of their start."""
@@ -72,9 +77,10 @@ class RedisServer:
             self._accepting.start(backlog)
         self._state.backend.start(self._drop_stalled())
 
-    def use(self, client: AsyncClient, nodes: int) -> AsyncClient:
-        """Use this client of so many nodes for new requests; return the former one."""
-        backend, self._state.nodes = self._state.backend, nodes
+    def use(self, client: AsyncClient, nodes: Sequence[NodeAddress]) -> AsyncClient:
+        """Use this client of these nodes for new requests; return the former one."""
+        self._state.nodes.use(nodes)
+        backend = self._state.backend
         former, backend.client = backend.client, client
         return former
 
@@ -94,6 +100,7 @@ class RedisServer:
             connection.drop()
         await self._state.backend.close()
         await self._state.data.close()
+        await self._state.nodes.close()
         await self._state.backend.client.close()
 
     def metrics(self) -> dict[str, int]:

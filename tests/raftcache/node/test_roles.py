@@ -14,8 +14,17 @@ from tests.support.protocol_page import examples
 from tests.support.simulated_nodes import elected
 
 READING = {"get", "stat", "range", "next_job", "watch", "ping", "status", "members", "hash"}
+READING |= {"redis_cursor", "redis_script"}
 WRITING = {"set", "delete", "delete_range", "incr", "expire", "batch", "txn", "group"}
-WRITING |= {"incr_float", "append", "copy", "set_deadline", "mark", "claim_job"}
+WRITING |= {
+    "incr_float",
+    "append",
+    "copy",
+    "set_deadline",
+    "mark",
+    "claim_job",
+    "redis_script_flush",
+}
 SESSIONS = {"session_open", "session_keepalive", "session_close"}
 ALLOWED = {
     None: set(),

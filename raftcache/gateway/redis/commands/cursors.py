@@ -1,47 +1,61 @@
 """The cursors of ``SCAN``. Clients need numbers, but a scan continues after a key."""
 
+import asyncio
 import secrets
-from collections import OrderedDict
 from typing import Final
 
+from ....redis_state import CursorTable
+from ..nodes import GRACE_SECONDS, Nodes
 from ..replies import ReplyError
-
-CURSORS_MAX: Final = 10_000
-"""How many unused cursors are kept, and as many used ones. Each holds a key."""
 
 _NUMBERS: Final = 2**53 - 1  # JavaScript represents them exactly
 
 
 class Cursors:
-    """The cursors of one gateway. They are random, so that no other process knows them.
+    """Random numbers for keys. Other gateways get them from the ``nodes``."""
 
-    Used ones are kept apart, for a client that repeats a command. So a long scan does not displace
-    the cursor of a slow one.
-    """
+    def __init__(self, nodes: Nodes | None = None) -> None:
+        self._nodes = nodes
+        self._table = CursorTable()
+        self._sharing: asyncio.Task[object] | None = None
 
-    def __init__(self) -> None:
-        self._unused: OrderedDict[int, bytes] = OrderedDict()
-        self._used: OrderedDict[int, bytes] = OrderedDict()
-
-    def add(self, name: bytes) -> int:
-        """Return a new cursor, which continues after ``name``."""
+    def add(self, name: bytes, used: int = 0) -> int:
+        """Return a new cursor, which continues after ``name``, and follows the one ``used``."""
         cursor = 1 + secrets.randbelow(_NUMBERS)
-        _keep(self._unused, cursor, name)
+        self._table.put(str(cursor), name)
+        if (nodes := self._nodes) is not None:
+            fields = {"name": str(cursor), "value": name, "used": str(used)}
+            self._sharing = nodes.backend.start(nodes.try_to_ask("redis_cursor", fields))
         return cursor
+
+    async def wait_until_shared(self) -> None:
+        """Wait until the nodes have the newest cursor."""
+        if self._sharing is not None and not self._sharing.done():
+            await asyncio.wait([self._sharing])
+
+    async def fetch(self, argument: bytes) -> None:
+        """Get the cursor that a command names from the nodes, if this gateway lacks it.
+
+        Raises:
+            ReplyError: No node has answered.
+        """
+        number = int(argument) if len(argument) <= 20 and argument.isdigit() else 0
+        if not number or self._nodes is None or self._table.get(str(number)) is not None:
+            return
+        # Transactions and scripts do not wait for the nodes, so their cursor may be on its way.
+        for pause in (0, GRACE_SECONDS):
+            await asyncio.sleep(pause)
+            for reply in await self._nodes.ask("redis_cursor", {"name": str(number)}, of_all=True):
+                if reply["value"] is not None:
+                    self._table.put(str(number), reply["value"])
+                    return
 
     def use(self, cursor: int) -> bytes:
         """Return the name after which a cursor continues."""
-        name = self._unused.pop(cursor, self._used.get(cursor))
+        name = self._table.get(str(cursor))
         if name is None:
             raise ReplyError(
                 "ERR invalid cursor: it is too old, or from another gateway or before a restart;"
                 " start again with cursor 0"
             )
-        _keep(self._used, cursor, name)
         return name
-
-
-def _keep(cursors: OrderedDict[int, bytes], cursor: int, name: bytes) -> None:
-    cursors[cursor] = name
-    if len(cursors) > CURSORS_MAX:
-        cursors.popitem(last=False)

@@ -1,8 +1,11 @@
-"""The commands that test, delete, rename and copy keys."""
+"""The commands that test, measure, delete, rename and copy keys."""
 
-from ..replies import OK, Reply, ReplyError, Status
+from itertools import zip_longest
+
+from ....sizing import DEADLINE_BYTES, RECORD_BYTES
+from ..replies import OK, Reply, ReplyError, Status, shown
 from .databases import Database
-from .plans import SYNTAX_ERROR, Arguments, Plan, Results, constant, numbered
+from .plans import SYNTAX_ERROR, Arguments, Plan, Results, constant, integer, numbered, wrong_arity
 
 
 def count(op: str, field: str, database: Database, arguments: Arguments) -> Plan:
@@ -17,6 +20,29 @@ def type_(database: Database, arguments: Arguments) -> Plan:
         [{"op": "stat", "key": database.lookup(arguments[1])}],
         lambda results: Status(b"string" if results[0]["found"] else b"none"),
     )
+
+
+def memory(database: Database, arguments: Arguments) -> Plan:
+    """``MEMORY USAGE key [SAMPLES count]``: what the key takes of ``cache.max_bytes``."""
+    if arguments[1].upper() != b"USAGE":
+        raise ReplyError(
+            f"ERR 'memory|{shown(arguments[1]).lower()}' is not supported: try MEMORY USAGE key,"
+            " or INFO memory"
+        )
+    if len(arguments) < 3:
+        raise wrong_arity([b"memory|usage"])
+    for option, count in zip_longest(arguments[3::2], arguments[4::2]):
+        if option.upper() != b"SAMPLES" or count is None or integer(count) < 0:
+            raise ReplyError(SYNTAX_ERROR)
+    key = database.lookup(arguments[2])
+
+    def reply(results: Results) -> Reply:
+        if not results[0]["found"]:
+            return None
+        size: int = len(key) + results[0]["size"] + RECORD_BYTES
+        return size + DEADLINE_BYTES if results[0]["deadline_ms"] else size
+
+    return Plan([{"op": "stat", "key": key}], reply)
 
 
 def rename(database: Database, arguments: Arguments, *, replace: bool) -> Plan:

@@ -62,8 +62,9 @@ def scan(database: Database, arguments: Arguments) -> Plan:
         names = names_in(database, results[0]) if kind == b"string" else []
         found = [*filter(pattern.matches, names)]
         if len(found) > count:
-            return [b"%d" % cursors.add(found[count - 1]), found[:count]]
-        return [b"%d" % (cursors.add(names[-1]) if names and results[0]["more"] else 0), found]
+            return [b"%d" % cursors.add(found[count - 1], cursor), found[:count]]
+        has_more = names and results[0]["more"]
+        return [b"%d" % (cursors.add(names[-1], cursor) if has_more else 0), found]
 
     # If few keys match, pages of `count` keys would take too many round trips.
     limit = min(count if pattern.is_prefix else max(count, RANGE_LIMIT_DEFAULT), RANGE_LIMIT_MAX)

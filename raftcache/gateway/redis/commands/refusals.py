@@ -41,6 +41,11 @@ def refusal(arguments: Arguments) -> ReplyError:
             f"ERR '{name.lower()}' is not supported: Raft Cache offers the commands for strings,"
             f" keys and expiry, but not {what}"
         )
+    if arguments[0].upper() in (b"LATENCY", b"SLOWLOG"):
+        return ReplyError(
+            f"ERR '{name.lower()}' is not supported: Raft Cache shows the duration of requests in"
+            " its metrics for Prometheus (docs/monitoring.md)"
+        )
     start = b""
     for argument in arguments[1:]:
         if len(start) >= _SHOWN_BYTES:

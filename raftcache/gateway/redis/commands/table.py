@@ -73,6 +73,7 @@ _TABLE: Final = (
     Command("copy", -3, _WRITE, *_TWO, keys.copy),
     Command("del", -2, _WRITE, *_ALL, _DELETE, large.in_parts),
     Command("exists", -2, _READ, *_ALL, partial(keys.count, "stat", "found"), large.in_parts),
+    Command("memory", -2, _READ, *_NONE, keys.memory),
     Command("move", 3, _WRITE, *_ONE, keys.move),
     Command("rename", 3, _WRITE, *_TWO, partial(keys.rename, replace=True)),
     Command("renamenx", 3, _WRITE, *_TWO, partial(keys.rename, replace=False)),

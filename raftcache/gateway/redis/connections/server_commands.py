@@ -1,22 +1,18 @@
 """The commands about the connection and the server. They do not touch keys."""
 
-import os
 import time
 from collections.abc import Callable, Iterable
-from fnmatch import fnmatchcase
 from typing import Final, NamedTuple, TypeAlias
 
-from .... import __version__
 from ...access.roles import Role
 from ..commands.plans import SYNTAX_ERROR, Arguments, Plan, constant, integer, wrong_arity
 from ..commands.table import COMMANDS
 from ..replies import OK, Members, Reply, ReplyError, Status, Verbatim, shown
+from .information import REDIS_VERSION, config, info, needs_for_config, needs_for_info
 from .pipeline import Step
 from .sentinel import SENTINEL_ARITIES, sentinel
-from .state import Client
+from .state import Client, Wait
 
-REDIS_VERSION: Final = b"7.0.15"
-"""The release of Redis whose replies the gateway gives. Clients choose their commands by it."""
 NOT_AUTHENTICATED: Final = "NOAUTH Authentication required."
 LABEL_BYTES_MAX: Final = 1_024
 
@@ -35,6 +31,8 @@ class ServerCommand(NamedTuple):
     flags: tuple[str, ...] = ()
     subcommands: dict[bytes, int] = {}  # noqa: RUF012 - never changed
     """Their arities."""
+    needs: Callable[[Client, Arguments], Wait | None] = lambda _client, _arguments: None
+    """Returns what must be awaited before ``run``."""
 
     @property
     def needs_token(self) -> bool:
@@ -45,14 +43,28 @@ class ServerCommand(NamedTuple):
 def begin(command: ServerCommand, client: Client, arguments: Arguments) -> Step:
     """Return the step that executes a command, or queue it for ``EXEC``."""
     _check_arguments(command, arguments)
-    run, session = command.run, client.session
+    run, session, wait = command.run, client.session, command.needs(client, arguments)
     if session.in_multi and run not in {_quit, _reset}:
         if run is None or "no_multi" in command.flags:
             raise ReplyError("ERR Command not allowed inside a transaction")
-        return constant(session.enqueue(lambda: run(client, arguments), arguments))
+        queued = session.enqueue(lambda: run(client, arguments), arguments)
+        return constant(queued) if wait is None else session.queued_after(wait)
     if run is None:
         return sentinel(client, arguments)
+    if wait is not None:
+        return _after(wait, lambda: run(client, arguments))
     return Plan([], lambda _: run(client, arguments))
+
+
+async def _after(wait: Wait, run: Callable[[], Reply]) -> Reply:
+    await wait()
+    return run()
+
+
+def _majority(client: Client, _arguments: Arguments) -> Wait | None:
+    """Make a command fail without a majority, because health checks send it."""
+    majority = client.server.majority
+    return None if majority.has_just_answered else majority.require
 
 
 def _check_arguments(command: ServerCommand, arguments: Arguments) -> None:
@@ -195,62 +207,6 @@ def _describe(clients: Iterable[Client]) -> Verbatim:
     return Verbatim("".join(lines).encode())
 
 
-def _info(client: Client, arguments: Arguments) -> Reply:
-    """Describe the gateway. It does not ask the cluster, because clients send it to connect."""
-    server, counters = client.server, client.server.counters
-    sections: dict[str, dict[str, object]] = {
-        "Server": {
-            "redis_version": REDIS_VERSION.decode(),
-            "raftcache_version": __version__,
-            "redis_mode": "standalone",
-            "arch_bits": 64,
-            "process_id": os.getpid(),
-            "tcp_port": server.port,
-            "uptime_in_seconds": int(time.monotonic() - server.started),
-        },
-        "Clients": {
-            "connected_clients": len(server.clients),
-            "maxclients": server.settings.connections,
-            "blocked_clients": 0,
-        },
-        "Persistence": {"loading": 0},
-        "Stats": {
-            "total_connections_received": counters.connections,
-            "total_commands_processed": counters.commands,
-            "rejected_connections": counters.refused_connections,
-            "total_error_replies": counters.errors,
-        },
-        "Replication": {"role": "master", "connected_slaves": 0},
-        "Cluster": {"cluster_enabled": 0},
-    }
-    wanted = {name.lower() for name in arguments[1:]} or {b"all"}
-    texts = [
-        "".join([f"# {title}\r\n", *(f"{name}:{value}\r\n" for name, value in fields.items())])
-        for title, fields in sections.items()
-        if wanted & {b"all", b"default", b"everything", title.lower().encode()}
-    ]
-    return Verbatim("\r\n".join(texts).encode())
-
-
-def _config(client: Client, arguments: Arguments) -> Reply:
-    settings = client.server.settings
-    values = {
-        b"appendonly": b"yes",
-        b"databases": b"16",
-        b"maxclients": b"%d" % settings.connections,
-        b"notify-keyspace-events": b"",
-        b"proto-max-bulk-len": b"%d" % settings.value_bytes,
-        b"save": b"",
-        b"timeout": b"0",
-    }
-    patterns = [pattern[:128].lower() for pattern in arguments[2:130]]
-    return {
-        name: value
-        for name, value in values.items()
-        if any(fnmatchcase(name, pattern) for pattern in patterns)
-    }
-
-
 def _command(_client: Client, arguments: Arguments) -> Reply:
     known = [*COMMANDS, *SERVER_COMMANDS]
     names = [name.upper() for name in arguments[2:]] or known
@@ -294,7 +250,7 @@ def _wait(client: Client, arguments: Arguments) -> Reply:
     integer(arguments[1])
     if integer(arguments[2]) < 0:
         raise ReplyError("ERR timeout is negative")
-    return client.server.nodes // 2
+    return client.server.nodes.count // 2
 
 
 def _no_cluster(_client: Client, _arguments: Arguments) -> Reply:
@@ -306,11 +262,11 @@ SERVER_COMMANDS: Final = {
     b"HELLO": ServerCommand(-1, _hello, ("no_auth", "no_multi")),
     b"QUIT": ServerCommand(-1, _quit, ("no_auth",)),
     b"RESET": ServerCommand(1, _reset, ("no_auth",)),
-    b"PING": ServerCommand(-1, _ping),
+    b"PING": ServerCommand(-1, _ping, needs=_majority),
     b"ECHO": ServerCommand(2, lambda _, arguments: arguments[1]),
     b"TIME": ServerCommand(1, _time),
-    b"INFO": ServerCommand(-1, _info),
-    b"ROLE": ServerCommand(1, lambda *_: [b"master", 0, []]),
+    b"INFO": ServerCommand(-1, info, needs=needs_for_info),
+    b"ROLE": ServerCommand(1, lambda *_: [b"master", 0, []], needs=_majority),
     b"WAIT": ServerCommand(3, _wait),
     b"CLIENT": ServerCommand(
         -2,
@@ -318,7 +274,7 @@ SERVER_COMMANDS: Final = {
         (),
         {b"GETNAME": 2, b"ID": 2, b"INFO": 2, b"LIST": -2, b"SETINFO": 4, b"SETNAME": 3},
     ),
-    b"CONFIG": ServerCommand(-2, _config, (), {b"GET": -3}),
+    b"CONFIG": ServerCommand(-2, config, (), {b"GET": -3}, needs_for_config),
     b"COMMAND": ServerCommand(
         -1, _command, (), {b"COUNT": 2, b"DOCS": -2, b"GETKEYS": -4, b"INFO": -2, b"LIST": 2}
     ),

@@ -1,14 +1,20 @@
 """What the commands about connections and the server can see and change."""
 
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from typing import TypeAlias
 
 from ...access.roles import Role
 from ...settings import Settings
 from ..backend import Backend
 from ..majority import Majority
+from ..nodes import Nodes
 from ..transactions.multi_exec import Data, Session
+from .statistics import Statistics
+
+Wait: TypeAlias = Callable[[], Awaitable[None]]
+"""Fetches what a command needs from the cluster, or raises a ``ReplyError``."""
 
 
 @dataclass(slots=True)
@@ -34,7 +40,8 @@ class ServerState:
     majority: Majority
     role_of: Callable[[bytes], Role] | None
     """Returns the role of a token, or raises a ``ReplyError``. None: no token is needed."""
-    nodes: int
+    nodes: Nodes
+    statistics: Statistics
     clients: dict[int, "Client"] = field(default_factory=dict)
     counters: Counters = field(default_factory=Counters)
     started: float = field(default_factory=time.monotonic)

@@ -2,9 +2,7 @@
 
 import asyncio
 import contextlib
-import hashlib
 import time
-from collections import OrderedDict
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -20,11 +18,8 @@ from ..commands.table import COMMANDS, command_of
 from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status, shown
 from .commits import TOO_LATE, Step, Transactions
 from .scratch import FullError, Scratch, first_uses, keys_of
+from .sources import Sources, digest_of
 from .workers import Workers
-
-SCRIPTS_MAX: Final = 5_000
-CACHE_BYTES_MAX: Final = 16 << 20
-"""Beyond these limits, the script that was unused for the longest time is forgotten."""
 
 _NO_SCRIPT: Final = "NOSCRIPT No matching script. Please use EVAL."
 _COPIED: Final = frozenset(
@@ -49,8 +44,8 @@ _FLAGS: Final = {
     b"allow-cross-slot-keys",
 }
 _HELP: Final = (
-    b"SCRIPT LOAD <script>: keep a script in this gateway, and return its SHA-1 digest.",
-    b"SCRIPT EXISTS <digest> [<digest> ...]: tell which scripts this gateway has.",
+    b"SCRIPT LOAD <script>: keep a script for all gateways, and return its SHA-1 digest.",
+    b"SCRIPT EXISTS <digest> [<digest> ...]: tell which scripts are loaded.",
     b"SCRIPT FLUSH [ASYNC|SYNC]: forget all scripts.",
     b"SCRIPT KILL: stop the scripts that are running. They change nothing.",
 )
@@ -73,12 +68,11 @@ class ScriptCommand:
 class Scripts:
     """The scripts of one gateway."""
 
-    def __init__(self, backend: Backend, shared: Shared) -> None:
+    def __init__(self, backend: Backend, sources: Sources, shared: Shared) -> None:
         self._seconds = backend.seconds
         self._transactions = Transactions(backend, shared)
         self._pools = {(role, reads): Workers() for role in Role for reads in (False, True)}
-        self._sources: OrderedDict[bytes, bytes] = OrderedDict()
-        self._bytes = 0
+        self._sources = sources
 
     async def close(self) -> None:
         """End the processes that interpret Lua."""
@@ -97,6 +91,7 @@ class Scripts:
         Raises:
             ReplyError: The script cannot be run.
         """
+        await self._sources.drop_flushed()
         commands = [await self._evaluation(first)]
         for one in others:
             if isinstance(one, Plan):
@@ -122,6 +117,7 @@ class Scripts:
         Raises:
             ReplyError: The transaction has failed as a whole.
         """
+        await self._sources.drop_flushed()
         steps: list[Step] = []
         keys: set[bytes] = set()
         for command in commands:
@@ -148,10 +144,12 @@ class Scripts:
             raise ReplyError("ERR Number of keys can't be greater than number of args")
         if number < 0:
             raise ReplyError("ERR Number of keys can't be negative")
-        digest = script.lower() if name.startswith("evalsha") else await self._load(command, script)
-        if (source := self._sources.get(digest)) is None:
+        if not name.startswith("evalsha"):
+            await self._load(command, source := script)
+        elif (found := await self._sources.find(script)) is None:
             raise ReplyError(_NO_SCRIPT)
-        self._sources.move_to_end(digest)
+        else:
+            source = found
         is_read_only = _is_read_only(source, name.endswith("_ro"))
         if name.endswith("_ro") and not is_read_only:
             raise ReplyError("ERR Can not execute a script with write flag using *_ro command.")
@@ -165,8 +163,9 @@ class Scripts:
 
     async def _load(self, command: ScriptCommand, source: bytes) -> bytes:
         """Keep a script if it can be compiled, and return its digest."""
-        digest = hashlib.sha1(source, usedforsecurity=False).hexdigest().encode()
-        if digest not in self._sources:
+        digest = digest_of(source)
+        is_new = self._sources.find_here(digest) is None
+        if is_new:
             try:
                 async with asyncio.timeout(self._seconds):
                     error = await self._workers(command, source).compile(source)
@@ -174,13 +173,9 @@ class Scripts:
                 raise ReplyError(TOO_LATE) from None
             if isinstance(error, ReplyError):
                 raise error
-        self._bytes += len(source) - len(self._sources.pop(digest, b""))
-        while self._sources and (
-            len(self._sources) >= SCRIPTS_MAX or self._bytes > CACHE_BYTES_MAX
-        ):
-            self._bytes -= len(self._sources.popitem(last=False)[1])
-        self._sources[digest] = source
-        return digest
+        if is_new or name_of(command.arguments) == "script":
+            await self._sources.add(digest, source)
+        return digest.encode()
 
     async def manage(self, command: ScriptCommand) -> Reply:
         """Execute ``SCRIPT``."""
@@ -189,16 +184,16 @@ class Scripts:
             raise ReplyError(
                 f"NOPERM this user has no permissions to run the 'script|{name}' command"
             )
+        await self._sources.drop_flushed()
         match name, rest:
             case "load", [source]:
                 return await self._load(command, source)
             case "exists", [_, *_]:
-                return [int(digest.lower() in self._sources) for digest in rest]
+                return [int(await self._sources.find(digest) is not None) for digest in rest]
             case "flush", _:
                 if [option.upper() for option in rest] not in ([], [b"SYNC"], [b"ASYNC"]):
                     raise ReplyError("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
-                self._sources.clear()
-                self._bytes = 0
+                await self._sources.flush()
                 return OK
             case "kill", []:
                 if not sum(pool.kill_busy() for pool in self._pools.values()):
@@ -275,6 +270,8 @@ class _Calls:
 
     async def execute(self, arguments: Arguments) -> Reply:
         try:
+            if arguments[0].upper() == b"SCAN" and len(arguments) > 1:
+                await self.database.shared.cursors.fetch(arguments[1])
             plan = self._plan(arguments)
         except ReplyError as error:
             return error

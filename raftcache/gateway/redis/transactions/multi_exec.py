@@ -11,12 +11,16 @@ from ....operations import GROUP_OPS_MAX
 from ...access.roles import Role
 from ..backend import OPERATIONS_MAX, Backend
 from ..commands import large
+from ..commands.cursors import Cursors
 from ..commands.databases import Database, Shared
 from ..commands.failures import reply_of
+from ..commands.listing import scan
 from ..commands.plans import Arguments, Plan, condition, constant, numbered, size_of, transaction
 from ..commands.table import Command, command_of
+from ..nodes import Nodes
 from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status
 from ..scripts.commands import ScriptCommand, Scripts
+from ..scripts.sources import Sources
 from .split import SplitTransaction
 
 QUEUE_BYTES_MAX: Final = 8 * 1024 * 1024
@@ -46,15 +50,15 @@ _WHEN_SPLIT: Final = (
 class Data:
     """What the sessions of one gateway share."""
 
-    def __init__(self, backend: Backend, *, may_split: bool = False) -> None:
+    def __init__(self, backend: Backend, nodes: Nodes, *, may_split: bool = False) -> None:
         self.backend = backend
         self.may_split = may_split
         self.split_transactions = 0
         """How many transactions have begun to run in parts."""
         self.split_bytes = 0
         """The memory of those that still run. They go on without their connections."""
-        self.first_database = Database(0, Shared(backend.value_bytes))
-        self.scripts = Scripts(backend, self.first_database.shared)
+        self.first_database = Database(0, Shared(backend.value_bytes, Cursors(nodes)))
+        self.scripts = Scripts(backend, Sources(nodes), self.first_database.shared)
 
     async def close(self) -> None:
         """Release what the sessions have started."""
@@ -107,7 +111,11 @@ class Session:
             raise
         if self.in_multi and command.name not in _NOT_QUEUED:
             self._enqueue((command, arguments), arguments)
+            if command.name == "scan":
+                return self.queued_after(partial(self.database.shared.cursors.fetch, arguments[1]))
             return _QUEUED
+        if command.name == "scan":
+            return self._scan(arguments)
         if command.is_for_scripts:
             script = ScriptCommand(self.database, arguments, self.role)
             return self._data.scripts.manage(script) if command.name == "script" else script
@@ -131,6 +139,15 @@ class Session:
                 return error
 
         self._enqueue(Plan([], reply), arguments)
+        return _QUEUED.answer([])
+
+    async def queued_after(self, prepare: Callable[[], Awaitable[None]]) -> Reply:
+        """Reply ``QUEUED`` when what the last command will need at ``EXEC`` has arrived."""
+        try:
+            await prepare()
+        except ReplyError:
+            self.abort()
+            raise
         return _QUEUED.answer([])
 
     def abort(self) -> None:
@@ -186,6 +203,14 @@ class Session:
             return await run(self._data.backend, plan, database, arguments)
         except RequestError as error:
             return reply_of(error, writes=plan.writes)
+
+    async def _scan(self, arguments: Arguments) -> Reply:
+        """Execute ``SCAN``, so that any gateway can have begun the scan, and can continue it."""
+        database, cursors = self.database, self.database.shared.cursors
+        await cursors.fetch(arguments[1])
+        reply = await self._run(large.at_once, scan(database, arguments), database, arguments)
+        await cursors.wait_until_shared()
+        return reply
 
     async def _watch(self, names: list[bytes], *, had_failed: bool) -> Reply:
         """Mark keys. Unless that succeeds, the next ``EXEC`` fails: it may be on its way."""

@@ -93,7 +93,8 @@ def test_random_commands_get_the_replies_of_redis(gateway, real_redis, seed, mix
 def test_the_random_commands_cover_the_table():
     names = {form.split()[0].encode() for form in FORMS} | {b"FLUSHDB", b"FLUSHALL"}
 
-    assert {name for name in COMMANDS if not name.startswith((b"EVAL", b"SCRIPT"))} <= names
+    left_out = (b"EVAL", b"SCRIPT", b"MEMORY")
+    assert {name for name in COMMANDS if not name.startswith(left_out)} <= names
 
 
 CHANGES = [

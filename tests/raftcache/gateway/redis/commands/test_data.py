@@ -14,7 +14,6 @@ from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.gateway.redis.connections.server_commands import SERVER_COMMANDS
 from raftcache.operations import GROUP_OPS_MAX, TTL_MS_MAX
 from tests.support.paths import ROOT
-from tests.support.redis_gateway import RedisGateway
 from tests.support.waiting import wait_until
 
 MIB = 1024 * 1024
@@ -250,13 +249,11 @@ def test_a_scan_returns_each_key_once_while_others_are_deleted(r, match):
     assert found == expected
 
 
-def test_a_cursor_can_be_used_again_but_not_at_another_gateway(r, endpoints):
+def test_a_cursor_can_be_used_again(r):
     r.mset(numbered(30))
     cursor, _ = r.scan(0)
 
     assert r.scan(cursor)[1] == r.scan(cursor)[1] == [*numbered(20)][10:]
-    with RedisGateway(endpoints) as other, other.wire() as wire:
-        assert wire.ask("SCAN", cursor).startswith(b"-ERR invalid cursor")
 
 
 def test_randomkey_reaches_all_parts_of_a_database(r):

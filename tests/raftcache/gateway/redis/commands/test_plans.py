@@ -4,11 +4,12 @@ import pytest
 
 from raftcache import errors
 from raftcache.gateway.redis.commands import databases
-from raftcache.gateway.redis.commands.cursors import CURSORS_MAX, Cursors
+from raftcache.gateway.redis.commands.cursors import Cursors
 from raftcache.gateway.redis.commands.failures import reply_of
 from raftcache.gateway.redis.commands.patterns import PATTERN_BYTES_MAX, Pattern
 from raftcache.gateway.redis.commands.table import COMMANDS, command_of
 from raftcache.gateway.redis.replies import ReplyError
+from raftcache.redis_state import CURSORS_MAX
 
 
 @pytest.mark.parametrize(
@@ -93,7 +94,7 @@ def test_an_error_says_whether_a_write_may_have_happened(error, writes, start, o
 @pytest.mark.parametrize("name", [name for name, command in COMMANDS.items() if command.plan])
 def test_a_command_needs_the_role_write_exactly_if_it_can_change_keys(name):
     command = COMMANDS[name]
-    special = {b"GETEX": [b"k", b"PERSIST"], b"SCAN": [b"0"]}
+    special = {b"GETEX": [b"k", b"PERSIST"], b"SCAN": [b"0"], b"MEMORY": [b"USAGE", b"k"]}
     arguments = [name, *special.get(name, [b"1", b"2", b"3"][: abs(command.arity) - 1])]
 
     plan = command.plan(databases.Database(0, databases.Shared(100)), arguments)

@@ -10,7 +10,7 @@ import pytest
 
 from raftcache.errors import NoLeader, OutcomeUnknown, OverQuota
 from raftcache.gateway.redis.backend import Backend, Lane
-from raftcache.gateway.redis.scripts import commands, commits, scratch
+from raftcache.gateway.redis.scripts import commits, scratch
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.redis_gateway import RedisGateway, Wire, command
 from tests.support.waiting import wait_until
@@ -339,17 +339,6 @@ def test_writes_that_do_not_fit_in_a_request_change_nothing(wire):
 
     assert reply.startswith(b"-ERR too_large")
     assert wire.ask("DBSIZE") == b":0\r\n"
-
-
-@pytest.mark.parametrize(("limit", "value"), [("SCRIPTS_MAX", 2), ("CACHE_BYTES_MAX", 16)])
-def test_the_script_that_was_unused_longest_is_forgotten(wire, monkeypatch, limit, value):
-    monkeypatch.setattr(commands, limit, value)
-    digests = [wire.ask("SCRIPT", "LOAD", f"return {n}").split()[1] for n in (1, 2)]
-    wire.ask("EVALSHA", digests[0], 0)
-
-    digests.append(wire.ask("SCRIPT", "LOAD", "return 3").split()[1])
-
-    assert wire.ask("SCRIPT", "EXISTS", *digests) == b"*3\r\n:1\r\n:0\r\n:1\r\n"
 
 
 def test_a_script_has_the_role_of_its_connection(endpoints, wire, tmp_path):

@@ -1,0 +1,88 @@
+"""The numbers of the whole cluster for ``INFO`` and ``CONFIG GET``. No key is read for them."""
+
+from operator import itemgetter
+from typing import Final
+
+from ....client.requests.codec import Fields
+from ....client.requests.routing import Kind
+from ....client.requests.specs import RequestSpec
+from ....errors import RequestError
+from ..commands.databases import PREFIXES
+from ..commands.failures import reply_of
+from ..nodes import Nodes, SharedRefresh
+
+_COUNTS: Final = [{"op": "range", "prefix": prefix, "count_only": True} for prefix in PREFIXES]
+_COUNT_KEYS: Final[RequestSpec[Fields]] = RequestSpec("batch", {"ops": _COUNTS}, Kind.READ, dict)
+
+
+class Statistics:
+    """What the nodes have reported at the last :meth:`update`."""
+
+    def __init__(self, nodes: Nodes) -> None:
+        self._nodes = nodes
+        self._refresh = SharedRefresh(self._ask)
+        self._error: RequestError | None = None
+        self._keys: list[int] = []
+        self._newest: Fields = {}
+        """The status of the node that has applied most entries."""
+        self._counts: dict[str, Fields] = {}
+        """By node. Those of a node that stops answering stay, so that the sums do not fall."""
+
+    async def update(self) -> None:
+        """Ask the cluster.
+
+        Raises:
+            ReplyError: It has not answered.
+        """
+        await self._refresh.wait()
+        if self._error is not None:
+            raise reply_of(self._error, writes=False)
+
+    async def _ask(self) -> None:
+        backend = self._nodes.backend
+        try:  # Not `backend.request`: during a flush, that would list the keys to count them.
+            reply = await backend.client._perform(_COUNT_KEYS, backend.seconds)  # noqa: SLF001
+        except RequestError as error:
+            self._error = error
+            return
+        self._error, self._keys = None, [result["count"] for result in reply["results"]]
+        replies = await self._nodes.try_to_ask("status", {}, of_all=True) or []
+        statuses = [status for status in replies if "counts" in status]
+        self._counts |= {status["node"]: status["counts"] for status in statuses}
+        self._newest = max(statuses, key=itemgetter("applied"), default=self._newest)
+
+    def memory(self) -> dict[str, object]:
+        """Return the section ``Memory``. Nodes of earlier releases do not tell their policy."""
+        fields: dict[str, object] = {}
+        for name, own in (("used_memory", "bytes"), ("maxmemory", "bytes_max")):
+            if (size := self._newest.get("sizes", {}).get(own)) is not None:
+                fields |= {name: size, f"{name}_human": _readable(size)}
+        if policy := self._newest.get("eviction"):
+            fields["maxmemory_policy"] = "noeviction" if policy == "none" else policy
+        return fields
+
+    def uses(self) -> dict[str, object]:
+        """Return fields of ``Stats``. One node counts a read, and all count a removed key."""
+        counts = self._counts.values()
+        return {
+            "expired_keys": max((one["expiries"] for one in counts), default=0),
+            "evicted_keys": max((one["evictions"] for one in counts), default=0),
+            "keyspace_hits": sum(one["hits"] for one in counts),
+            "keyspace_misses": sum(one["misses"] for one in counts),
+        }
+
+    def keyspace(self) -> dict[str, object]:
+        """Return the section ``Keyspace``, with the databases that have keys."""
+        expiring = {number: rest for number, *rest in self._newest.get("redis_expiring", [])}
+        fields: dict[str, object] = {}
+        for number, keys in enumerate(self._keys):
+            count, ttl_ms = expiring.get(number, (0, 0))
+            if keys:
+                fields[f"db{number}"] = f"keys={keys},expires={min(count, keys)},avg_ttl={ttl_ms}"
+        return fields
+
+
+def _readable(size: int) -> str:
+    """Return a size as Redis shows it."""
+    power = min(max(0, size.bit_length() - 1) // 10, 4)
+    return f"{size / 1024**power:.2f}{'BKMGT'[power]}" if power else f"{size}B"

@@ -1,0 +1,96 @@
+"""The texts of the loaded scripts, which gateways share through the nodes.
+
+``SCRIPT FLUSH`` begins a new generation at the nodes. A gateway uses its own copies only within
+``LEASE_SECONDS`` after it has asked for the generation, and the flush waits that long. So no
+gateway runs a flushed script, although most calls ask no node.
+"""
+
+import asyncio
+import hashlib
+import time
+from typing import Final
+
+from ....client.requests.codec import Fields
+from ....redis_state import SCRIPTS_MAX, RecentValues
+from ..commands.databases import unix_ms
+from ..nodes import Nodes, SharedRefresh
+
+LEASE_SECONDS: Final = 0.1
+RENEWAL_SECONDS: Final = 5.0
+"""So often the nodes get a script that is in use, because they may have restarted or dropped it."""
+
+
+def digest_of(source: bytes) -> str:
+    """Return the name of a script."""
+    return hashlib.sha1(source, usedforsecurity=False).hexdigest()
+
+
+class Sources:
+    """The scripts by their digests. Methods raise a ``ReplyError`` if no node answers."""
+
+    def __init__(self, nodes: Nodes) -> None:
+        self._nodes = nodes
+        self._copies = RecentValues(SCRIPTS_MAX)
+        self._generation = 0
+        self._lease = SharedRefresh(self._ask_for_generation)
+        self._renewed: set[str] = set()
+        self._renewal_due = 0.0
+
+    async def drop_flushed(self) -> None:
+        """Learn of flushes at other gateways. Call it between a command's arrival and its start."""
+        await self._lease.wait(LEASE_SECONDS)
+
+    def find_here(self, digest: str) -> bytes | None:
+        """Return a script of which this gateway has a copy."""
+        source = self._copies.get(digest)
+        if source is not None and digest not in self._renewed:
+            self._renewed.add(digest)
+            fields = {"name": digest, "value": source, "generation": self._generation}
+            self._nodes.backend.start(self._nodes.try_to_ask("redis_script", fields))
+        return source
+
+    async def find(self, argument: bytes) -> bytes | None:
+        """Return the script with this digest, whichever gateway has loaded it."""
+        if len(argument) != 40 or not argument.isalnum():
+            return None
+        digest = argument.decode().lower()
+        if (source := self.find_here(digest)) is not None:
+            return source
+        before = self._generation
+        replies = await self._nodes.ask("redis_script", {"name": digest}, of_all=True)
+        newest = self._note_generation(replies)
+        if self._generation in (before, newest):  # Otherwise a flush has overtaken the replies.
+            for reply in replies:
+                source = reply["value"] if reply["generation"] == newest else None
+                if source is not None and digest_of(source) == digest:
+                    self._copies.put(digest, source)
+                    return bytes(source)
+        return None
+
+    async def add(self, digest: str, source: bytes) -> None:
+        """Keep a script, for all gateways."""
+        fields = {"name": digest, "value": source}
+        self._note_generation(await self._nodes.ask("redis_script", fields))
+        self._copies.put(digest, source)
+        self._renewed.add(digest)
+
+    async def flush(self) -> None:
+        """Forget all scripts, at all gateways."""
+        # The time makes it a later generation also if all nodes have restarted.
+        fields = {"generation": max(self._generation + 1, unix_ms())}
+        self._note_generation(await self._nodes.ask("redis_script_flush", fields, of_all=True))
+        self._copies = RecentValues(SCRIPTS_MAX)
+        await asyncio.sleep(LEASE_SECONDS)
+
+    async def _ask_for_generation(self) -> None:
+        replies = await self._nodes.try_to_ask("redis_script", {"name": ""}, is_urgent=True)
+        self._note_generation(replies or [])
+        if time.monotonic() >= self._renewal_due:
+            self._renewed, self._renewal_due = set(), time.monotonic() + RENEWAL_SECONDS
+
+    def _note_generation(self, replies: list[Fields]) -> int:
+        """Return the newest generation in the replies. If it is a new one, forget the copies."""
+        newest: int = max((reply["generation"] for reply in replies), default=0)
+        if newest > self._generation:
+            self._generation, self._copies = newest, RecentValues(SCRIPTS_MAX)
+        return newest

@@ -1,0 +1,166 @@
+"""Gateways of one cluster behave like one server."""
+
+import hashlib
+from itertools import cycle
+
+import pytest
+import redis
+
+from raftcache import Client
+from raftcache.gateway.redis.scripts import sources
+from tests.support.fake_node import FakeNode, refusal
+from tests.support.gateway import Store
+from tests.support.memory_node import MemoryNode
+from tests.support.nodes import Nodes
+from tests.support.redis_gateway import RedisGateway
+from tests.support.waiting import BOUND_S, wait_until
+
+SCRIPT = "return redis.call('exists', 'a') + 7"
+DIGEST = hashlib.sha1(SCRIPT.encode(), usedforsecurity=False).hexdigest()
+NAMES = [b"", *(b"key%d" % number for number in range(7)), b"z" * 1_000]
+
+
+@pytest.fixture
+def connect(request):
+    """Return a function that starts a gateway, and returns a client of it."""
+
+    def start(endpoints, **settings):
+        gateway = RedisGateway(endpoints, **settings).__enter__()
+        request.addfinalizer(gateway.stop)
+        client = redis.from_url(gateway.redis_url, socket_timeout=BOUND_S)
+        request.addfinalizer(client.close)
+        return client
+
+    return start
+
+
+@pytest.fixture
+def node():
+    with MemoryNode() as running:
+        yield running
+
+
+def plainly(client, cursor):
+    return client.scan(cursor, count=2)
+
+
+def in_transaction(client, cursor):
+    return client.pipeline().scan(cursor, count=2).execute()[0]
+
+
+def in_script(client, cursor):
+    cursor, names = client.eval("return redis.call('scan', ARGV[1], 'count', 2)", 0, cursor)
+    return int(cursor), names
+
+
+def scan_in_turns(clients, step=plainly, cursor=0):
+    found = []
+    for client in cycle(clients):
+        cursor, names = step(client, cursor)
+        found += names
+        assert 0 <= cursor < 2**53
+        if not cursor:
+            break
+    return found
+
+
+@pytest.mark.parametrize("step", [plainly, in_transaction, in_script])
+def test_any_gateway_continues_a_scan(node, connect, step):
+    clients = [connect([node.endpoint]) for _ in range(2)]
+    clients[0].mset(dict.fromkeys(NAMES, 1))
+
+    assert scan_in_turns(clients, step) == NAMES
+
+
+@pytest.mark.parametrize("load", [("SCRIPT", "LOAD", SCRIPT), ("EVAL", SCRIPT, 0)])
+def test_scripts_are_loaded_and_flushed_for_all_gateways(node, connect, load):
+    first, second = (connect([node.endpoint]) for _ in range(2))
+
+    for loads, flushes in [(first, first), (first, second), (second, first)]:
+        loads.execute_command(*load)
+        for client in (first, second):
+            assert client.script_exists(DIGEST.upper(), "0" * 40, b"\xff" * 40) == [1, 0, 0]
+            assert client.evalsha(DIGEST, 0) == 7
+        flushes.script_flush()
+        for client in (first, second):
+            with pytest.raises(redis.exceptions.NoScriptError):
+                client.evalsha(DIGEST, 0)
+
+
+def test_a_script_with_another_digest_is_not_run(node, connect):
+    node.edit = lambda request, reply: (
+        reply | {"value": b"return 666"} if request["op"] == "redis_script" else reply
+    )
+
+    with pytest.raises(redis.exceptions.NoScriptError):
+        connect([node.endpoint]).evalsha(DIGEST, 0)
+
+
+def test_sharing_writes_nothing_and_needs_only_the_role_read(node, connect):
+    connect([node.endpoint]).mset(dict.fromkeys(NAMES, 1))
+    server = node._cluster.process("n1").server
+    server.client_role, server._role_of = None, lambda *_: "read"
+    first, second = (connect([node.endpoint]) for _ in range(2))
+    with Client([node.endpoint], timeout=BOUND_S) as native:
+        before = native.status()["store_rev"]
+
+        assert scan_in_turns([first, second]) == NAMES
+        assert second.evalsha(first.script_load(SCRIPT), 0) == 7
+        with pytest.raises(redis.ResponseError, match="may only read"):
+            first.script_flush()
+
+        assert native.status()["store_rev"] == before
+
+
+def test_with_nodes_of_an_earlier_release_each_gateway_has_its_own(connect):
+    store = Store(lambda one: refusal("bad_request") if one["op"].startswith("redis_") else None)
+    with FakeNode(store) as old:
+        client = connect([old.endpoint])
+        client.mset(dict.fromkeys(NAMES, 1))
+
+        assert scan_in_turns([client]) == NAMES
+        assert client.script_exists(client.script_load(SCRIPT)) == [True]
+        assert client.script_flush()
+        assert client.script_exists(DIGEST) == [False]
+
+
+@pytest.mark.processes
+@pytest.mark.slow
+def test_scripts_and_cursors_survive_the_loss_of_nodes(tmp_path, connect, monkeypatch):
+    monkeypatch.setattr(sources, "RENEWAL_SECONDS", 0)
+    with Nodes(tmp_path) as nodes:
+        nodes.start()
+        leader = nodes.wait_ready()
+        first, second = (connect(nodes.endpoints) for _ in range(2))
+        first.mset(dict.fromkeys(NAMES, 1))
+        first.script_load(SCRIPT)
+        cursor, names = plainly(first, 0)
+
+        nodes[leader].kill()
+        assert names + scan_in_turns([second, first], cursor=cursor) == NAMES
+        assert second.evalsha(DIGEST, 0) == 7
+
+        nodes.kill()
+        nodes.start()
+        third = connect(nodes.endpoints)
+        wait_until(lambda: first.evalsha(DIGEST, 0) == 7 and third.script_exists(DIGEST)[0])
+
+
+@pytest.mark.parametrize("check", [["PING"], ["ROLE"], ["INFO"], ["INFO", "replication"]])
+def test_health_checks_fail_exactly_while_there_is_no_majority(check):
+    errors = []
+    store = Store(lambda _: refusal(errors[0]) if errors else None)
+    with (
+        FakeNode(store) as node,
+        RedisGateway([node.endpoint], timeout_ms=500, ready_timeout_ms=200) as gateway,
+        gateway.wire() as wire,
+    ):
+        wait_until(lambda: not wire.ask(*check).startswith(b"-"))
+        wire.ask("GET", "a")
+
+        errors.append("no_leader")
+        wait_until(lambda: wire.ask(*check).startswith(b"-UNAVAILABLE"))
+        assert wire.ask("ECHO", "up") == b"$2\r\nup\r\n"
+
+        errors.clear()
+        wait_until(lambda: not wire.ask(*check).startswith(b"-"))
