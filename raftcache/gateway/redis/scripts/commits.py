@@ -30,7 +30,7 @@ from dataclasses import dataclass, field
 from itertools import islice, takewhile
 from typing import Final, TypeAlias
 
-from ....client.requests.codec import Fields
+from ....client.requests.codec import Fields, error_of
 from ....errors import InternalError, OutcomeUnknown, RequestError, TooLarge
 from ..backend import PARTIAL_REFUSALS, Backend
 from ..commands.databases import Shared
@@ -268,10 +268,15 @@ class Transactions:
         plan = guarded(watches, checked, None)
         for transaction in group:
             transaction.is_committing = bool(scratch.writes)
-        if not is_held:
-            return plan.answer(await self._backend.execute(plan.operations))
-        reply = await self._backend.request("group", {"do": plan.operations}, writes=plan.writes)
-        return plan.answer(reply["results"])
+        if is_held:
+            fields = {"do": plan.operations}
+            results = (await self._backend.request("group", fields, writes=plan.writes))["results"]
+        else:
+            results = await self._backend.execute(plan.operations)
+        for result in (*results, *results[0].get("results", ())):  # Those of the two guards.
+            if not result["ok"]:
+                raise error_of(result)
+        return plan.answer(results)
 
     def _deliver(
         self, group: list[_Transaction], replies: list[list[Reply]], outcome: Reply

@@ -15,7 +15,7 @@ import msgspec
 
 from ....client.requests.codec import Fields, error_of
 from ....errors import TooLarge
-from ....operations import GROUP_OPS_MAX, RANGE_LIMIT_MAX, WRITE_OPS
+from ....operations import GROUP_OPS_MAX, RANGE_LIMIT_MAX, SHORT_KEY_BYTES_MAX, WRITE_OPS
 from ....protocol.limits import Limits, Refused
 from ....protocol.replies import ReplyHeader, encode_refused, encode_reply
 from ....protocol.requests import decode_request
@@ -109,7 +109,8 @@ class Scratch:
         uses = first_uses(plan.operations)
         for key, use in uses.items():
             if key not in self.used:
-                if use != "set":
+                # Earlier releases refuse a long key. With a condition, they refuse all writes.
+                if use != "set" or len(key) > SHORT_KEY_BYTES_MAX:
                     await self._provide(key, uses, values=use != "delete")
                     self._load(key, values=use != "delete")
                 self.used.add(key)

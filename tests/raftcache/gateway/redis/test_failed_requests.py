@@ -151,6 +151,18 @@ def test_a_follower_that_is_refused_is_left_to_its_connection(error):
     assert (replies, names) == ([1], [b"a"])
 
 
+def test_a_long_key_that_an_earlier_release_refuses_does_not_fail_the_others_of_its_commit():
+    async def before(operations, writes):
+        checks = operations[0]["do"][0]["compare"] if writes else []
+        if any(len(check["key"]) > 1_024 for check in checks):
+            return [{"ok": True, "succeeded": True, "results": [TOO_LARGE]}]
+        return None
+
+    commands = "INCR a", f"SET {'k' * 1_100} 1", "INCR b"
+
+    assert run(lambda cluster: cluster.shared(*commands), before) == ([1], [b"a"])
+
+
 def test_a_slow_follower_does_not_use_up_the_time_of_the_first():
     async def work(cluster):
         async def slow(_copy):
