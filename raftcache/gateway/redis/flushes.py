@@ -26,7 +26,6 @@ from ...client.requests.codec import Fields
 from ...client.requests.routing import Kind
 from ...errors import RequestError, TooLarge, Unreachable
 from ...operations import BATCH_OPS_MAX, RANGE_LIMIT_DEFAULT, RANGE_LIMIT_MAX
-from ...store.records import prefix_end
 
 RETRY_SECONDS: Final = 0.5
 
@@ -70,7 +69,12 @@ class Flushes:
         with self._under_way() as end:
             self._beginning[end] = prefixes
             seconds = self._seconds - await _wait_for(earlier)
-            reply = await self._send("group", {"do": operations}, Kind.MUTATION, seconds)
+            try:
+                reply = await self._send("group", {"do": operations}, Kind.MUTATION, seconds)
+            except RequestError as error:
+                if error.applied == "yes":  # The lost result may have been "too many keys".
+                    error.applied = "unknown"
+                raise
         *deletions, count = reply["results"]
         large = [prefix for prefix, one in zip(prefixes, deletions, strict=True) if not one["ok"]]
         for prefix in large:
@@ -162,7 +166,8 @@ class Flushes:
         databases = self._keys_by_database(request, _KEYS).items()
         try:
             for prefix, keys, rev in [(*one, self._running[one[0]].rev) for one in databases]:
-                first = {"op": "range", "end": prefix_end(prefix), "keys_only": True, "limit": 1}
+                end = prefix[:-1] + bytes([prefix[-1] + 1])
+                first = {"op": "range", "end": end, "keys_only": True, "limit": 1}
                 pages = await self._execute([{**first, "start": key} for key in keys], Kind.READ)
                 items = [item for page in pages for item in page.get("items", ())]
                 await self._delete([item for item in items if item["key"] in keys], rev)
@@ -198,7 +203,9 @@ class Flushes:
         """Execute the reads of separate commands, each range in a request of its own."""
         results: list[Fields] = []
         for is_range, run in groupby(operations, lambda one: one["op"] == "range"):
-            for one in run if is_range else [{"op": "group", "do": [*run]}]:
+            reads = [*run]
+            requests: list[Fields] = reads if is_range else [{"op": "group", "do": reads}]
+            for one in requests:
                 fields = {name: value for name, value in one.items() if name != "op"}
                 reply = await self.request(one["op"], fields, Kind.READ, self._seconds)
                 results += [reply] if is_range else reply["results"]

@@ -220,3 +220,11 @@ def test_a_bound_key_stays_and_is_seen_during_the_flush(gateway, control, native
 
     assert (r.get("old:00"), r.keys()) == (b"bound", [b"old:00"])
     finish(control, native, {b"old:00": b"bound"})
+
+
+def test_a_flush_whose_first_result_is_lost_does_not_count_as_applied(gateway, control):
+    lost = errors.OutcomeUnknown("lost", applied="yes")
+    control.fails = lambda *request: has_operation("delete_range")(*request) and lost
+
+    with gateway.wire() as wire:
+        assert wire.ask("FLUSHDB").startswith(b"-UNCERTAIN the cluster did not confirm")
