@@ -33,7 +33,7 @@ _REFERENCE: Final = "#/components/schemas/{name}"
 PATH_PARAMETERS: Final[Mapping[str, Json]] = {
     "key": {
         "description": f"A key of 1 to {KEY_BYTES_MAX:,} bytes. A slash is written as %2F.",
-        "schema": {"type": "string", "minLength": 1, "maxLength": 1_024},
+        "schema": {"type": "string", "minLength": 1, "maxLength": KEY_BYTES_MAX},
         "example": "greeting",
     },
     "value": {
