@@ -84,7 +84,8 @@ class Nodes:
         spec = specs.ask(op, endpoint, fields)
         reply: Fields | RequestError
         try:
-            reply = {**await self._client._perform(spec, self.backend.seconds)}  # noqa: SLF001
+            found = await self._client._perform(spec, self.backend.seconds)  # noqa: SLF001
+            reply = dict(found)
         except (Forbidden, *PARTIAL_REFUSALS) as refusal:
             reply = refusal
         except RequestError as error:

@@ -1,6 +1,5 @@
 """The numbers of the whole cluster for ``INFO`` and ``CONFIG GET``. No key is read for them."""
 
-from operator import itemgetter
 from typing import Final
 
 from ....client.requests.codec import Fields
@@ -24,7 +23,7 @@ class Statistics:
         self._error: RequestError | None = None
         self._keys: list[int] = []
         self._newest: Fields = {}
-        """The status of the node that has applied most entries."""
+        """The most complete and recent status."""
         self._counts: dict[str, Fields] = {}
         """By node. Those of a node that stops answering stay, so that the sums do not fall."""
 
@@ -49,7 +48,7 @@ class Statistics:
         replies = await self._nodes.try_to_ask("status", {}, of_all=True) or []
         statuses = [status for status in replies if "counts" in status]
         self._counts |= {status["node"]: status["counts"] for status in statuses}
-        self._newest = max(statuses, key=itemgetter("applied"), default=self._newest)
+        self._newest = max(statuses, key=_rank, default=self._newest)
 
     def memory(self) -> dict[str, object]:
         """Return the section ``Memory``. Nodes of earlier releases do not tell their policy."""
@@ -80,6 +79,11 @@ class Statistics:
             if keys:
                 fields[f"db{number}"] = f"keys={keys},expires={min(count, keys)},avg_ttl={ttl_ms}"
         return fields
+
+
+def _rank(status: Fields) -> tuple[bool, int]:
+    """Prefer upgraded nodes, which report more, and then those that have applied most entries."""
+    return "eviction" in status, status["applied"]
 
 
 def _readable(size: int) -> str:
