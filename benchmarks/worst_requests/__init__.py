@@ -37,6 +37,8 @@ LARGEST: Final = "1" * _LIMITS.value_bytes
 LARGE_KEYS: Final = 16
 _CONTAINED: Final = _LIMITS.request_bytes // _LIMITS.value_bytes - 1
 """So many of the largest values fit in a request."""
+_GROUP_KEY_BYTES: Final = _LIMITS.request_bytes // GROUP_OPS_MAX - 64
+"""The length of keys with which the largest group nearly fills a request."""
 _REWRITTEN: Final = FILLED_BYTES_MAX // _LIMITS.value_bytes
 _SUMS: Final = FILLED_BYTES_MAX // (SUM_WEIGHT * sum_bytes_max(b"1e4932"))
 _NAME: Final = "n" * 64 * 1024
@@ -78,7 +80,7 @@ _STEPS: Final = (
     _Step("set_deadline", "the largest value", {**_KEY, "ttl_ms": INT64_MAX}, LARGEST),
     _Step("append", "a gap", {**_KEY, "value": "1", "offset": len(LARGEST) - 1}, most=_REWRITTEN),
     _Step("copy", "the largest value", {**_KEY, "target": "copy{}"}, LARGEST, _REWRITTEN),
-    _Step("mark", "a long key", {"key": "{}" + "k" * (KEY_BYTES_MAX // 3)}),
+    _Step("mark", "a long key", {"key": "{}" + "k" * _GROUP_KEY_BYTES}),
     _Step("stat", "the largest value", _KEY, LARGEST),
     _Step("get", "the largest value", _KEY, LARGEST),
     _Step("range", "the longest page", {"prefix": "", "limit": RANGE_LIMIT_MAX}, "1"),
