@@ -57,6 +57,7 @@ Reply: TypeAlias = (
 )
 
 OK: Final = Status(b"OK")
+QUEUED: Final = Status(b"QUEUED")
 NULL_ARRAY: Final = Null.ARRAY
 
 _ONE_LINE: Final = bytes.maketrans(b"\r\n", b"  ")

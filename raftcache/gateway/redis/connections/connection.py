@@ -8,7 +8,7 @@ from typing import Final, cast
 from ...access.roles import Role
 from ..backend import COMMON_LANES, OPERATIONS_MAX, Outcome
 from ..commands.plans import Plan, constant
-from ..replies import Reply, ReplyError, encode
+from ..replies import QUEUED, Reply, ReplyError, encode
 from ..transactions.multi_exec import Session
 from .parser import Limits, OtherProtocolError, Parser, ProtocolError, short_command
 from .pipeline import Pipeline, Step, report_defect
@@ -31,6 +31,12 @@ FLUSH_BYTES: Final = 64 * 1024
 LINGER_SECONDS: Final = 1.0
 """How long input is discarded after the last reply. Closing a connection with unread data resets
 it, and the client could not read that reply."""
+WITHHELD_BYTES: Final = 9_000
+"""So much of the replies ``QUEUED`` is sent slowly while further commands are unanswered. Then a
+client that has sent ``EXEC`` with them does not time out while the transaction runs in parts."""
+REPLY_PAUSE_SECONDS: Final = 0.5
+BYTE_PAUSE_SECONDS: Final = 2.5
+"""The pauses between withheld replies, and between the bytes of the last one."""
 
 
 class Connection(asyncio.Protocol):
@@ -55,6 +61,8 @@ class Connection(asyncio.Protocol):
         self._pipeline = Pipeline(server.backend, server.data.scripts, self._reply, self._advance)
         self._output: list[bytes] = []
         self._output_bytes = 0
+        self._withheld = bytearray()
+        self._has_timer = False
         self._replies = 0
         self._is_blocked = self._is_paused = self._is_yielding = False
         self._is_ending = self._has_ended = self._may_be_deadlocked = False
@@ -209,6 +217,9 @@ class Connection(asyncio.Protocol):
             left -= 1
             if not left:
                 self._yield()
+        if self._withheld:
+            self._release(len(self._withheld) - (0 if self._is_idle else WITHHELD_BYTES))
+            self._send_withheld_later()
         if self._output:
             self._flush()
         if self._is_paused or parser.held_bytes > READ_AHEAD_BYTES:
@@ -323,10 +334,35 @@ class Connection(asyncio.Protocol):
         counters.errors += type(reply) is ReplyError
         self._replies += 1
         data = encode(reply, self.client.protocol)
+        if reply is QUEUED and self._server.data.may_split:
+            self._withheld += data
+            return
+        if self._withheld:
+            self._release(len(self._withheld))
         self._output.append(data)
         self._output_bytes += len(data)
         if self._output_bytes > FLUSH_BYTES:
             self._flush()
+
+    def _release(self, size: int) -> None:
+        """Move so many withheld bytes to the output."""
+        if size > 0:
+            self._output.append(bytes(self._withheld[:size]))
+            del self._withheld[:size]
+
+    def _send_withheld_later(self) -> None:
+        if self._withheld and not (self._has_timer or self._has_ended):
+            self._has_timer = True
+            seconds = REPLY_PAUSE_SECONDS if b"+" in self._withheld[1:] else BYTE_PAUSE_SECONDS
+            asyncio.get_running_loop().call_later(seconds, self._send_withheld)
+
+    def _send_withheld(self) -> None:
+        """Send a whole reply, which some clients need within their timeout; of the last, a byte."""
+        self._has_timer = False
+        if self._withheld:
+            self._release(max(self._withheld.find(b"+", 1), 1))
+            self._flush()
+            self._send_withheld_later()
 
     def _flush(self) -> None:
         data = b"".join(self._output)
@@ -338,6 +374,7 @@ class Connection(asyncio.Protocol):
             self._count(len(data))
 
     def _end(self) -> None:
+        self._release(len(self._withheld))
         self._flush()
         self._has_ended = self._is_ending = True
         if self._transport.can_write_eof():

@@ -18,7 +18,7 @@ from ..commands.listing import scan
 from ..commands.plans import Arguments, Plan, condition, constant, numbered, size_of, transaction
 from ..commands.table import Command, command_of
 from ..nodes import Nodes
-from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status
+from ..replies import NULL_ARRAY, OK, QUEUED, Reply, ReplyError
 from ..scripts.commands import ScriptCommand, Scripts
 from ..scripts.sources import Sources
 from .split import SplitTransaction
@@ -35,7 +35,7 @@ Work: TypeAlias = Plan | ScriptCommand | Coroutine[Any, Any, Reply]
 """A coroutine must run when the earlier commands of its connection are answered, and alone."""
 _Queue: TypeAlias = list[tuple[Command, Arguments] | Plan]
 
-_QUEUED: Final = constant(Status(b"QUEUED"))
+_QUEUED: Final = constant(QUEUED)
 _OK: Final = constant(OK)
 _ARGUMENT_BYTES: Final = 64
 _NOT_QUEUED: Final = frozenset({"multi", "exec", "discard", "watch"})
@@ -139,7 +139,7 @@ class Session:
                 return error
 
         self._enqueue(Plan([], reply), arguments)
-        return _QUEUED.answer([])
+        return QUEUED
 
     async def queued_after(self, prepare: Callable[[], Awaitable[None]]) -> Reply:
         """Reply ``QUEUED`` when what the last command will need at ``EXEC`` has arrived."""
@@ -148,7 +148,7 @@ class Session:
         except ReplyError:
             self.abort()
             raise
-        return _QUEUED.answer([])
+        return QUEUED
 
     def abort(self) -> None:
         """Make the present transaction fail, if there is one, because a command was refused."""

@@ -9,10 +9,11 @@ import pytest
 from raftcache import errors
 from raftcache.gateway.redis.backend import Backend
 from raftcache.gateway.redis.commands import large
+from raftcache.gateway.redis.connections import connection
 from raftcache.gateway.redis.transactions import multi_exec, split
 from raftcache.operations import GROUP_OPS_MAX
 from tests.support.redis_gateway import RedisGateway, Wire, command
-from tests.support.waiting import BOUND_S, wait_until
+from tests.support.waiting import BOUND_S, async_wait_until, wait_until
 
 MIB = 1024 * 1024
 OK = b"+OK\r\n"
@@ -43,8 +44,8 @@ def splitting(endpoints):
 
 @pytest.fixture
 def batch(splitting, wire):
-    with splitting.wire() as connection:
-        yield connection
+    with splitting.wire() as opened:
+        yield opened
 
 
 @pytest.fixture
@@ -212,3 +213,30 @@ def test_a_transaction_goes_on_without_its_client_and_counts_for_the_limit_of_al
     may_go_on.set()
     wait_until(lambda: batch.ask("DBSIZE") == b":10\r\n")
     wait_until(lambda: transact(batch, pages(11)).startswith(b"*11\r\n"))
+
+
+@pytest.mark.parametrize(("count", "sends"), [(1, 9), (3, 11)])
+def test_the_client_receives_something_while_the_parts_run(
+    batch, intercept, monkeypatch, count, sends
+):
+    """Its timeout begins anew with each reply, or with each byte."""
+    sent, flush = [], connection.Connection._flush
+
+    def note(self):
+        sent.append(b"".join(self._output))
+        flush(self)
+
+    async def hold(_number):
+        await async_wait_until(lambda: b"".join(sent).count(b"+QUEUED\r\n") == count)
+
+    intercept(hold)
+    monkeypatch.setattr(connection.Connection, "_flush", note)
+    monkeypatch.setattr(connection, "REPLY_PAUSE_SECONDS", 0.001)
+    monkeypatch.setattr(connection, "BYTE_PAUSE_SECONDS", 0.001)
+    monkeypatch.setattr(large, "GROUP_OPS_MAX", 100)
+    monkeypatch.setattr(split, "BATCH_OPS_MAX", 20)
+
+    replies = batch.ask_all([["MULTI"], *[["DEL", *NAMES[:101]]] * count, ["EXEC"]])
+
+    assert replies == [OK, *[b"+QUEUED\r\n"] * count, b"*%d\r\n" % count + b":0\r\n" * count]
+    assert sum(map(bool, sent)) == 1 + sends + 1
