@@ -48,7 +48,10 @@ async def execute(backend: Backend, plan: Plan) -> Results:
         )
     if is_group:
         return [await _alone(backend, operations[0], writes=plan.writes)]
-    reply = await backend.request("group", {"do": operations}, writes=plan.writes)
+    # Nodes need half as long for a batch of `set`.
+    is_batch = size <= BATCH_OPS_MAX and all(one["op"] == "set" for one in operations)
+    op, field = ("batch", "ops") if is_batch else ("group", "do")
+    reply = await backend.request(op, {field: operations}, writes=plan.writes)
     results: Results = reply["results"]
     return results
 
