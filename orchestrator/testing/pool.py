@@ -90,11 +90,13 @@ def _settings(shape: Shape, settings: Any) -> str:
             f"settings={settings!r}: expected settings of cluster.yaml, "
             'for example {"raft": {"heartbeat": "20ms"}}'
         )
-    for name in settings:
-        if name in _OURS:
-            raise UsageError(f"settings: `{name}` is decided by the fixture")
     storage = {"durability": shape.durability, **settings.get("storage", {})}
     asked = {**settings, "storage": storage}
+    for name, value in settings.items():
+        if name == "gateway" and isinstance(value, Mapping) and [*value] == ["large_transactions"]:
+            asked[name] = {**value, "redis": "auto"}
+        elif name in _OURS:
+            raise UsageError(f"settings: `{name}` is decided by the fixture")
     # JSON is valid YAML. Sorted keys make equal settings equal texts.
     return "".join(f"{name}: {json.dumps(asked[name], sort_keys=True)}\n" for name in sorted(asked))
 

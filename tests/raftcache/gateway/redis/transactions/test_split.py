@@ -15,6 +15,8 @@ from raftcache.operations import GROUP_OPS_MAX
 from tests.support.redis_gateway import RedisGateway, Wire, command
 from tests.support.waiting import BOUND_S, async_wait_until, wait_until
 
+pytest_plugins = ["orchestrator.testing"]
+
 MIB = 1024 * 1024
 OK = b"+OK\r\n"
 SETTING = b"`gateway.large_transactions: split`"
@@ -240,3 +242,26 @@ def test_the_client_receives_something_while_the_parts_run(
 
     assert replies == [OK, *[b"+QUEUED\r\n"] * count, b"*%d\r\n" % count + b":0\r\n" * count]
     assert sum(map(bool, sent)) == 1 + sends + 1
+
+
+@pytest.mark.processes
+@pytest.mark.raft_cluster(
+    nodes=1,
+    fresh=True,
+    settings={
+        "cache": {"max_bytes": "16MiB", "eviction": "none"},
+        "gateway": {"large_transactions": "split"},
+    },
+)
+def test_a_cache_that_becomes_full_interrupts_a_transaction(raft_cluster):
+    names = [f"key:{number}" for number in range(12_000)]
+    write = ["MSET", *(part for name in names for part in (name, bytes(2_000)))]
+    with Wire(int(raft_cluster.redis_url.rpartition(":")[2])) as wire:
+        reply = transact(wire, [write, *(["EXPIRE", name, 1_000] for name in names)])
+
+        assert reply.startswith(b"-UNCERTAIN the command was interrupted")
+        assert 0 < (written := int(wire.ask("DBSIZE")[1:])) < len(names)
+        assert b"keys=%d,expires=%d," % (written, written) in wire.ask("INFO", "keyspace")
+        assert wire.ask("MSET", *write[-2_000:]).startswith(b"-OOM ")
+        assert wire.ask("DBSIZE") == b":%d\r\n" % written
+        assert transact(wire, [["DEL", *names]]) == b"*1\r\n:%d\r\n" % written
