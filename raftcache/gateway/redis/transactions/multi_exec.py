@@ -1,7 +1,8 @@
 """Keeps a connection's database and watches, and queues its commands from MULTI to EXEC."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+import contextlib
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
 from functools import partial
 from typing import Any, Final, TypeAlias
 
@@ -28,7 +29,9 @@ QUEUE_BYTES_MAX: Final = 8 * 1024 * 1024
 SPLIT_BYTES_MAX: Final = 192 * 1024 * 1024
 """The same if it may run in parts."""
 RUNNING_BYTES_MAX: Final = 256 * 1024 * 1024
-"""The memory for all transactions that run in parts at one time."""
+"""The memory for all transactions that run in parts at one time, and for large commands."""
+LARGE_COMMAND_BYTES: Final = 16 * 1024 * 1024
+"""A command counts for that limit if it has more, besides one value of the maximum size."""
 WATCHED_MAX: Final = GROUP_OPS_MAX // 2
 
 Work: TypeAlias = Plan | ScriptCommand | Coroutine[Any, Any, Reply]
@@ -55,10 +58,28 @@ class Data:
         self.may_split = may_split
         self.split_transactions = 0
         """How many transactions have begun to run in parts."""
-        self.split_bytes = 0
-        """The memory of those that still run. They go on without their connections."""
+        self._running_bytes = 0
         self.first_database = Database(0, Shared(backend.value_bytes, Cursors(nodes)))
         self.scripts = Scripts(backend, Sources(nodes), self.first_database.shared)
+
+    @contextlib.contextmanager
+    def running(self, size: int) -> Iterator[None]:
+        """Count the memory of work that runs in parts. It goes on without its connection.
+
+        Raises:
+            ReplyError: Other such work leaves no room.
+        """
+        if self._running_bytes + size > RUNNING_BYTES_MAX:
+            raise ReplyError(
+                "ERR the large commands and transactions of this gateway would exceed"
+                f" {RUNNING_BYTES_MAX >> 20} MiB: nothing was done; try again when the others have"
+                " ended"
+            )
+        self._running_bytes += size
+        try:
+            yield
+        finally:
+            self._running_bytes -= size
 
     async def close(self) -> None:
         """Release what the sessions have started."""
@@ -159,9 +180,10 @@ class Session:
         if self._is_aborted:
             return
         self._queue.append(step)
-        if isinstance(step, tuple) and step[0].last_key < 0:  # Further keys become operations.
-            self._queue_bytes += 2 * _ARGUMENT_BYTES * ((len(arguments) - 2) // step[0].step)
-        self._queue_bytes += sum(map(len, arguments)) + _ARGUMENT_BYTES * (1 + len(arguments))
+        further_keys = 0
+        if isinstance(step, tuple) and step[0].last_key < 0:
+            further_keys = (len(arguments) - 2) // step[0].step
+        self._queue_bytes += _bytes_of(arguments, further_keys)
         if self._data.may_split and not self._marks:
             if self._queue_bytes > SPLIT_BYTES_MAX:
                 self.abort()
@@ -199,8 +221,10 @@ class Session:
     async def _run(
         self, run: large.Runner, plan: Plan, database: Database, arguments: Arguments
     ) -> Reply:
+        data, size = self._data, _bytes_of(arguments, len(plan.operations))
         try:
-            return await run(self._data.backend, plan, database, arguments)
+            with data.running(size if size > LARGE_COMMAND_BYTES + data.backend.value_bytes else 0):
+                return await run(data.backend, plan, database, arguments)
         except RequestError as error:
             return reply_of(error, writes=plan.writes)
 
@@ -271,13 +295,7 @@ class Session:
     async def _split(self, queue: _Queue, size: int, reason: str) -> Reply:
         """Run a transaction in parts if its commands allow that. ``reason`` names its limit."""
         data, database, split = self._data, self.database, SplitTransaction()
-        if data.split_bytes + size > RUNNING_BYTES_MAX:
-            return ReplyError(
-                f"ERR the large transactions of this gateway would exceed {RUNNING_BYTES_MAX >> 20}"
-                " MiB: nothing was done; try again when the others have ended"
-            )
-        data.split_bytes += size
-        try:
+        with data.running(size):
             while queue:
                 steps, database = _steps_of(queue[:OPERATIONS_MAX], database, self.role)
                 del queue[:OPERATIONS_MAX]
@@ -287,8 +305,6 @@ class Session:
                 await asyncio.sleep(0)  # Other connections have their turn.
             data.split_transactions += 1
             return await self._commit(partial(split.run, data.backend), database)
-        finally:
-            data.split_bytes -= size
 
     async def _commit(self, run: Callable[[], Awaitable[Reply]], database: Database) -> Reply:
         """Execute a transaction. Only if it runs, its ``SELECT`` takes effect."""
@@ -296,6 +312,11 @@ class Session:
         if isinstance(reply, list):
             self.database = database
         return reply
+
+
+def _bytes_of(arguments: Sequence[bytes], keys: int) -> int:
+    """Return about the memory of a command, of which so many keys become operations."""
+    return sum(map(len, arguments)) + _ARGUMENT_BYTES * (1 + len(arguments) + 2 * keys)
 
 
 def _exceeds(size: int) -> str:
