@@ -83,6 +83,11 @@ class Flushes:
             self._running.setdefault(prefix, _Flush(0)).rev = count["at_rev"]
         return await self._outcome(large)
 
+    async def wait_until_done(self) -> None:
+        """Wait until no stale key is left."""
+        while self._running:
+            await self._outcome([*self._running][:1])
+
     @property
     def prefixes(self) -> tuple[bytes, ...]:
         """The prefixes of the databases that are being flushed."""

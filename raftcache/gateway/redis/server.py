@@ -1,6 +1,7 @@
 """Accepts connections, and limits their number, their memory and how long they may stall."""
 
 import asyncio
+import contextlib
 import dataclasses
 import logging
 import socket
@@ -85,17 +86,21 @@ class RedisServer:
         return former
 
     async def close(self) -> None:
-        """Accept no more connections, answer the commands that have arrived, and close."""
+        """Accept no more connections, answer the commands that have arrived, end flushes, close."""
         if isinstance(self._accepting, TlsListener):
             await self._accepting.close()
         else:
             self._accepting.close()
         for connection in [*self._connections]:
             connection.finish()
-        if self._connections:
-            waiting = asyncio.create_task(self._is_empty.wait())
-            await asyncio.wait([waiting], timeout=self._state.settings.stop_ms / 1_000)
-            waiting.cancel()
+        flushes = self._state.backend.flushes
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(self._state.settings.stop_ms / 1_000):
+                if self._connections:
+                    await self._is_empty.wait()
+                await flushes.wait_until_done()
+        for prefix in flushes.prefixes:
+            _log.warning("stopping while old keys are left in %s: flush again", prefix.decode())
         for connection in [*self._connections]:
             connection.drop()
         await self._state.backend.close()

@@ -228,3 +228,20 @@ def test_a_flush_whose_first_result_is_lost_does_not_count_as_applied(gateway, c
 
     with gateway.wire() as wire:
         assert wire.ask("FLUSHDB").startswith(b"-UNCERTAIN the cluster did not confirm")
+
+
+@pytest.mark.parametrize("has_time", [True, False])
+def test_a_gateway_that_stops_ends_a_flush_or_warns(node, native, control, caplog, has_time):
+    with RedisGateway([node.endpoint], stop_ms=1_000 * int(BOUND_S) * has_time) as gateway:
+        server = gateway._gateway._redis
+        control.fails = lambda *request: is_next_part(*request) and errors.Timeout("late")
+        control.release()
+        with gateway.wire() as wire:
+            assert wire.ask("FLUSHDB").startswith(b"-UNCERTAIN the flush was interrupted")
+        wait_until(lambda: not server._connections)
+        control.fails = lambda *_: (
+            (server._accepting.is_serving() or not has_time) and errors.Timeout("late")
+        )
+
+    assert native.get_many(OLD) == ({} if has_time else OLD)
+    assert ("old keys are left in redis/0/: flush again" in caplog.text) is not has_time
