@@ -3,9 +3,9 @@
 import asyncio
 import contextlib
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from ....client.requests.codec import Fields
 from ...access.roles import Role
@@ -17,7 +17,7 @@ from ..commands.refusals import refusal
 from ..commands.table import COMMANDS, command_of
 from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status, shown
 from .commits import TOO_LATE, Step, Transactions
-from .scratch import FullError, Scratch, first_uses, keys_of
+from .scratch import KEYS_MAX, FullError, Scratch, first_uses, keys_of
 from .sources import Sources, digest_of
 from .workers import Workers
 
@@ -157,7 +157,13 @@ class Scripts:
 
         async def step(scratch: Scratch) -> Reply:
             calls = _Calls(scratch, command.database, command.may_write, is_read_only)
-            return await workers.run(source, rest[:number], rest[number:], calls.execute)
+            before = len(scratch.writes), len(scratch.conditions)
+            reply = await workers.run(source, rest[:number], rest[number:], calls.execute)
+            # Keys of a cache expire all the time. A script that only clears what it has listed, and
+            # reports nothing, leaves the same state if one of them is already gone.
+            if calls.listed and reply is None:
+                scratch.ignore_existence(calls.listed, *before)
+            return reply
 
         return step, _declared_keys(command)
 
@@ -267,15 +273,22 @@ class _Calls:
     database: Database
     may_write: bool
     is_read_only: bool
+    listed: set[bytes] = field(default_factory=set)
+    """The keys that ``KEYS`` and ``SCAN`` have returned, up to about as many as it may use."""
 
     async def execute(self, arguments: Arguments) -> Reply:
+        name = arguments[0].upper()
         try:
-            if arguments[0].upper() == b"SCAN" and len(arguments) > 1:
+            if name == b"SCAN" and len(arguments) > 1:
                 await self.database.shared.cursors.fetch(arguments[1])
             plan = self._plan(arguments)
         except ReplyError as error:
             return error
-        return await self.scratch.run(plan)
+        reply = await self.scratch.run(plan)
+        if name in (b"KEYS", b"SCAN") and isinstance(reply, list) and len(self.listed) <= KEYS_MAX:
+            names: Any = reply if name == b"KEYS" else reply[1]
+            self.listed.update(map(self.database.key, names))
+        return reply
 
     def _plan(self, arguments: Arguments) -> Plan:
         match arguments[0].upper(), arguments[1:]:

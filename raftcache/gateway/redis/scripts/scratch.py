@@ -129,6 +129,19 @@ class Scratch:
         except ReplyError as error:
             return error
 
+    def ignore_existence(self, keys: set[bytes], writes: int, conditions: int) -> None:
+        """Do not check that these keys still exist, if a script has only deleted all of them.
+
+        The numbers are those of the writes and conditions before the script.
+        """
+        own = {(one["op"], one["key"]) for one in self.writes[writes:]}
+        if own == {("delete", key) for key in keys}:
+            self.conditions[conditions:] = [
+                one
+                for one in self.conditions[conditions:]
+                if one["field"] != "exists" or one["key"] not in keys
+            ]
+
     async def _provide(self, key: bytes, others: Iterable[bytes], *, values: bool) -> None:
         """Fetch a key unless it is known, and with it those that will probably be needed next."""
 

@@ -144,3 +144,34 @@ def test_a_script_deletes_2900_listed_keys_while_others_overwrite_them(wire, mon
     assert wire.ask("EVAL", EACH.format(LISTED, "'del', k"), 0) == b":2900\r\n"
     assert sent == ["range", "group"]
     assert wire.ask("DBSIZE") == b":0\r\n"
+
+
+@pytest.mark.parametrize(
+    ("body", "end", "runs", "reply"),
+    [
+        ("redis.call('del', k)", "", 1, b"$-1"),
+        ("redis.call('del', k)", "return #keys", 2, b":2"),
+        ("redis.call('del', k)", "redis.call('set', 'n', #keys)", 2, b"$-1"),
+        ("redis.call('del', k) break", "", 2, b"$-1"),
+        ("redis.call('getdel', k)", "", 2, b"$-1"),
+    ],
+)
+@pytest.mark.parametrize("listing", [LISTED, "redis.call('scan', 0)[2]"])
+def test_only_a_script_that_just_clears_keys_ignores_that_one_is_gone(  # noqa: PLR0913, PLR0917
+    wire, monkeypatch, listing, body, end, runs, reply
+):
+    wire.ask("MSET", "k1", 1, "k2", 1, "k3", 1)
+    execute, sent = Backend.execute, []
+
+    async def delete_before_the_commit(self, operations):
+        sent.append(operations[0]["op"])
+        if sent[-1] == "group":
+            await execute(self, [{"op": "delete", "key": b"redis/0/k1"}])
+        return await execute(self, operations)
+
+    monkeypatch.setattr(Backend, "execute", delete_before_the_commit)
+    script = f"local keys = {listing} for _, k in ipairs(keys) do {body} end {end}"
+
+    assert wire.ask("EVAL", script, 0) == reply + b"\r\n"
+    assert sent.count("range") == runs
+    assert wire.ask("EXISTS", "k1", "k2") == b":0\r\n"
