@@ -75,6 +75,21 @@ for _, name in pairs(host_functions) do
     return unpack(results, 1, results.count)
   end
 end
+
+-- Python would see a read-only table as empty.
+local function refuse_read_only(value, seen)
+  if contents[value] then fail("a library or _G can't be packed") end
+  seen[value] = true
+  for key, item in next, value do
+    if type(key) == "table" and not seen[key] then refuse_read_only(key, seen) end
+    if type(item) == "table" and not seen[item] then refuse_read_only(item, seen) end
+  end
+end
+function libraries.cmsgpack.pack(...)
+  refuse_read_only({...}, {})
+  return ask("cmsgpack.pack", ...)[1]
+end
+
 local random, randomseed = modules.random(bad_argument, fail)
 math.random, math.randomseed, string.dump = random, randomseed, nil
 getmetatable("").__metatable = false

@@ -385,3 +385,8 @@ def test_the_gateway_does_not_import_lupa():
     program = "import sys, raftcache.gateway.main; sys.exit('lupa' in sys.modules)"
 
     assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
+
+
+@pytest.mark.parametrize("value", ["math", "1, {{redis}}", "{[_G] = 1}"])
+def test_a_library_is_not_packed_as_an_empty_table(wire, value):
+    assert b"can't be packed" in wire.ask("EVAL", f"return cmsgpack.pack({value})", 0)
