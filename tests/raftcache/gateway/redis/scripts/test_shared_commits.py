@@ -157,7 +157,7 @@ def test_a_script_deletes_2900_listed_keys_while_others_overwrite_them(wire, mon
     ],
 )
 @pytest.mark.parametrize("listing", [LISTED, "redis.call('scan', 0)[2]"])
-def test_only_a_script_that_just_clears_keys_ignores_that_one_is_gone(  # noqa: PLR0913, PLR0917
+def test_only_a_script_that_just_clears_keys_ignores_that_one_is_gone(
     wire, monkeypatch, listing, body, end, runs, reply
 ):
     wire.ask("MSET", "k1", 1, "k2", 1, "k3", 1)
