@@ -10,9 +10,10 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Any, Self, TypeVar, Unpack, overload
 
 from raftcache.client import Client, Delete, RequestError
+from raftcache.client.client_base import BytesOptions, CodecOptions
 
 from ..admin.observe.failover import Failover
 from ..admin.observe.view import ClusterView
@@ -54,7 +55,7 @@ class RaftCluster:
         self._endpoints = dict(site.endpoints)
         self._recording = Recording()
         self._recorders = 0
-        self._clients: list[Client[bytes]] = []
+        self._clients: list[Client[Any]] = []
         self._suspect = False
         """Whether a test may have left something that must be healed."""
         self._actions: list[str] = []
@@ -118,9 +119,14 @@ class RaftCluster:
 
     # Clients and the check of their history
 
-    def client(self, *, timeout: float = 5.0, exactly_once: bool = True) -> Client[bytes]:
-        """Return a new client, which is closed after the test."""
-        client = Client(self.endpoints, timeout=timeout, exactly_once=exactly_once, key="")
+    @overload
+    def client(self, **options: Unpack[BytesOptions]) -> Client[bytes]: ...
+    @overload
+    def client(self, **options: Unpack[CodecOptions[Any]]) -> Client[Any]: ...
+    def client(self, *, timeout: Any = 5.0, exactly_once: bool = True, **options: Any) -> Any:
+        """Return a new client, which is closed after the test. It takes the options of `Client`."""
+        options.setdefault("key", "")  # RAFTCACHE_KEY is the credential for another cluster
+        client = Client(self.endpoints, timeout=timeout, exactly_once=exactly_once, **options)
         self._clients.append(client)
         return client
 

@@ -45,7 +45,8 @@ class Current:
 
     def choose(self) -> None:
         """Return the last cluster that the test uses, else the last of all."""
-        used = getattr(self._test, "funcargs", {}).values()
+        # pytest sets ``funcargs`` to None when it has left a test, also after Ctrl-C.
+        used = (getattr(self._test, "funcargs", None) or {}).values()
         numbers = {
             number: cluster
             for cluster, (number, test) in self._alive.items()

@@ -74,6 +74,11 @@ class TestThree:
         raise AssertionError("on purpose")
 
 
+def test_client_takes_the_options_of_client(raft_cluster: RaftCluster) -> None:
+    raft_cluster.client(codec="json", session_ttl=30, timeout=60).set("list", [1])
+    assert raft_cluster.client(timeout=60).get("list") == b"[1]"
+
+
 def test_one_node_is_what_the_settings_say(raft_cluster: RaftCluster) -> None:
     assert raft_cluster.nodes == ["n1"]
     environment = raft_cluster.environment
@@ -132,7 +137,7 @@ def temporary() -> Iterator[Path]:
 def test_a_suite_runs_its_tests_against_real_clusters(tmp_path: Path, temporary: Path) -> None:
     done = run_suite(tmp_path, SUITE, TMPDIR=str(temporary))
 
-    assert "1 failed, 8 passed, 1 error" in done.stdout, done.stdout + done.stderr
+    assert "1 failed, 9 passed, 1 error" in done.stdout, done.stdout + done.stderr
     assert "has no `node`: did you mean nodes? it takes nodes, durability" in done.stdout
     assert "cluster of raft_cluster" in done.stdout, "a failure describes the cluster"
     assert "pause leader\n" in done.stdout
@@ -147,3 +152,11 @@ def test_killed_test_suite_leaves_no_cluster_behind(tmp_path: Path, temporary: P
     port = int((tmp_path / "endpoint").read_text().rpartition(":")[2])
     wait_until(lambda: not [*temporary.glob("raftcache-*")], "the folder is deleted")
     assert is_free("127.0.0.1", port)
+
+
+def test_ctrl_c_ends_the_suite_in_order(tmp_path: Path, temporary: Path) -> None:
+    done = run_suite(tmp_path, KILLED.replace("SIGKILL", "SIGINT"), TMPDIR=str(temporary))
+
+    assert done.returncode == pytest.ExitCode.INTERRUPTED, done.stdout + done.stderr
+    assert not done.stderr
+    assert not [*temporary.glob("raftcache-*")]
