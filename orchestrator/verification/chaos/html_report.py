@@ -102,6 +102,7 @@ def _facts(results: Mapping[str, Any]) -> list[tuple[str, str]]:
     healed = "no" if results["healed_s"] is None else f"{results['healed_s']:.1f} s"
     return [
         ("operations", f"{results['operations']:,}"),
+        *([("less load than planned", results["shortfall"])] if results.get("shortfall") else []),
         ("acknowledged writes", f"{results['acknowledged']:,}"),
         ("lost writes", f"{results['lost']:,}"),
         ("unknown outcome", f"{results['unknown']:,}"),

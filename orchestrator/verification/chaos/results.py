@@ -60,6 +60,8 @@ class Results(msgspec.Struct, frozen=True, kw_only=True):
     healed_s: float | None
     """How long the cluster took to recover after the last step; None: it did not."""
     expectations: Sequence[Expectation] = ()
+    shortfall: str = ""
+    """The rate of the load in words, if it was much lower than planned."""
 
     @property
     def missed(self) -> list[str]:
@@ -87,6 +89,7 @@ class Results(msgspec.Struct, frozen=True, kw_only=True):
             "elections": [self._election(one) for one in self.elections],
             "faults": [self._fault(fault) for fault in self.faults],
             "healed_s": self.healed_s,
+            "shortfall": self.shortfall or None,
             "expectations": msgspec.to_builtins(self.expectations),
             "exit_code": self.exit_code,
             "folder": str(self.folder),
@@ -198,6 +201,9 @@ def summary_rows(results: Results, windows_max: int | None = None) -> list[str]:
     if not results.windows:
         longest = f"{results.longest_gap_ms:,.0f} ms"
         rows += summary_row("unavailable", longest, "at most, between two acknowledged writes")
+    if results.shortfall:
+        why = "each client waits for its answer, and faults or a busy host delayed them"
+        rows += summary_row("load", "", f"only {results.shortfall}: {why}")
     if skipped := sum(bool(fault.skipped) for fault in results.faults):
         rows += summary_row("skipped", f"{skipped:,}", f"of {len(results.faults):,} steps")
     healed = "no" if results.healed_s is None else f"{results.healed_s:.1f} s"

@@ -217,7 +217,11 @@ class _Run:
             unavailable_ms=results.longest_gap_ms,
             failed_requests=failed,
         )
-        return msgspec.structs.replace(results, expectations=[*compared, *commands.expectations])
+        return msgspec.structs.replace(
+            results,
+            expectations=[*compared, *commands.expectations],
+            shortfall=load.shortfall(results.seconds),
+        )
 
     def _go_on(self, load: Workload, recorder: HistoryRecorder, now_ms: float) -> bool:
         load.check()

@@ -17,6 +17,8 @@ from .recording import HistoryRecorder, RecordingClient
 from .redis_operations import RedisConnection, RedisOperations
 from .scenario import Load
 
+_RATE_SHARE_MIN = 0.8
+
 
 class Workload:
     """The clients of a load, from :meth:`start` to :meth:`stop`.
@@ -40,6 +42,7 @@ class Workload:
         self._seed = seed
         self._key_file = key_file
         self._stop = threading.Event()
+        self._performed = [0] * load.clients
         self._errors: list[BaseException] = []
         self._threads = [
             threading.Thread(target=self._run, args=(number,), name=f"client {number}")
@@ -67,6 +70,13 @@ class Workload:
         if self._errors:
             raise RuntimeError("a recording client failed") from self._errors[0]
 
+    def shortfall(self, seconds: float) -> str:
+        """Describe the rate of a run of this length, if it was much lower than planned."""
+        rate, planned = sum(self._performed) / seconds, self._load.rate
+        if planned is None or not self._threads or rate >= planned * _RATE_SHARE_MIN:
+            return ""
+        return f"{rate:,.0f} of {planned:,g} operations/s"
+
     def _run(self, number: int) -> None:
         chance = random.Random(f"{self._seed}: client {number}")
         try:
@@ -74,6 +84,7 @@ class Workload:
                 while not self._stop.is_set():
                     began = time.monotonic()
                     operations.perform()
+                    self._performed[number - 1] += 1
                     self._pause(began, chance)
         except BaseException as error:  # noqa: BLE001 - `check` raises it on the main thread
             self._errors.append(error)
