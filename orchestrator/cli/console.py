@@ -26,7 +26,7 @@ class Console:
         self.as_json = as_json
         self._coloured = (
             sys.stdout.isatty()
-            and "NO_COLOR" not in os.environ
+            and not os.environ.get("NO_COLOR")
             and os.environ.get("TERM") != "dumb"
         )
 

@@ -1,12 +1,12 @@
 """Decides whether a command is for a cluster of this host or for one at given endpoints."""
 
 import argparse
-import os
 import re
 from typing import TYPE_CHECKING
 
 from raftcache.client.client_key import KEY_VARIABLE
 from raftcache.client.discovery import ENDPOINTS_VARIABLE
+from raftcache.environment import read_variable
 from raftcache.program import PROGRAM
 
 from ..display import shell_word
@@ -35,12 +35,12 @@ def endpoints_of(text: str) -> tuple[str, ...]:
 
 def find_remote(options: argparse.Namespace, console: Console) -> "RemoteAccess | None":
     """Return access to the cluster at the endpoints that the user has named, if they count."""
-    named = os.environ.get(ENDPOINTS_VARIABLE, "").strip()
+    named = read_variable(ENDPOINTS_VARIABLE).strip()
     if options.endpoints is None and not named:
         return None
     from ..admin.remote.access import RemoteAccess
 
-    key = options.key_file or os.environ.get(KEY_VARIABLE, "")
+    key = options.key_file or read_variable(KEY_VARIABLE)
     if options.endpoints is not None:
         return RemoteAccess(options.endpoints, FLAG, key)
     try:
@@ -73,7 +73,7 @@ def explain_missing_file(error: OrchestratorError, verb: str) -> None:
         error.hint += (
             f"\n{PROGRAM} {verb} {FLAG} HOST   for nodes that `raftcache node` has started"
         )
-    elif os.environ.get(ENDPOINTS_VARIABLE, "").strip():
+    elif read_variable(ENDPOINTS_VARIABLE).strip():
         reason, hint = _local_only(verb, ENDPOINTS_VARIABLE)
         error.message = f"{reason}, and {error.message}"
         error.hint = hint

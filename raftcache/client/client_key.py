@@ -3,7 +3,6 @@
 The file is read again for each new connection, so a running client uses a replaced credential.
 """
 
-import os
 from collections import Counter
 from contextlib import suppress
 from pathlib import Path
@@ -11,6 +10,7 @@ from typing import Final
 
 import zmq
 
+from ..environment import read_variable
 from ..errors import KeyFileError
 from ..key_files import ClientKeys, encrypt, read_client_keys
 
@@ -55,5 +55,5 @@ def find_key(path: str | Path | None) -> ClientKey | None:
     Raises:
         KeyFileError: The file cannot be used.
     """
-    found = os.environ.get(KEY_VARIABLE, "") if path is None else path
+    found = read_variable(KEY_VARIABLE) if path is None else path
     return ClientKey(found) if found else None

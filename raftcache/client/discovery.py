@@ -8,6 +8,8 @@ from typing import Any, Final
 
 import msgspec
 
+from ..environment import read_variable
+
 ENDPOINTS_VARIABLE: Final = "RAFTCACHE_ENDPOINTS"
 _PORT: Final = 7400
 """The default port for clients of a node that `raftcache node` runs."""
@@ -45,7 +47,7 @@ def local_endpoints(folder: str | Path | None = None) -> tuple[str, ...]:
     Raises:
         NoLocalCluster: No cluster was found, or it is not running.
     """
-    named = os.environ.get(ENDPOINTS_VARIABLE, "")
+    named = read_variable(ENDPOINTS_VARIABLE)
     if folder is None and named.strip():
         found = tuple(_with_port(part.strip()) for part in named.split(",") if part.strip())
         if not found:
@@ -81,7 +83,7 @@ def local_arguments(folder: str | Path | None, options: dict[str, Any]) -> dict[
     RAFTCACHE_KEY belongs to the endpoints in RAFTCACHE_ENDPOINTS. The cluster of a folder has no
     keys.
     """
-    is_named = folder is None and os.environ.get(ENDPOINTS_VARIABLE, "").strip() != ""
+    is_named = folder is None and read_variable(ENDPOINTS_VARIABLE).strip() != ""
     without_key = {} if is_named else {"key": ""}
     return {"endpoints": local_endpoints(folder), **without_key, **options}
 

@@ -5,12 +5,12 @@ may also keep the client for the next test, which can have a different cluster.
 """
 
 import contextlib
-import os
 import sys
 import threading
 import weakref
 from typing import Any, Final, TypeVar
 
+from ..environment import read_variable
 from .client_base import ClientBase
 from .discovery import ENDPOINTS_VARIABLE, NoLocalCluster, local_arguments
 
@@ -104,7 +104,7 @@ class _FixtureClient(_Base):  # type: ignore[misc]
         with self._lock:
             if self._was_closed or not self._is_outdated():
                 return
-            if self._number and not fixture.number and not os.environ.get(ENDPOINTS_VARIABLE):
+            if self._number and not fixture.number and not read_variable(ENDPOINTS_VARIABLE):
                 raise NoLocalCluster(
                     "this client was used in a test that has ended, and so has the test's cluster:"
                     " add the fixture `raft_cluster` to the current test. The cluster of the folder"

@@ -1,7 +1,6 @@
 """`bench`: measures throughput and latency, and compares them with a server that only replies."""
 
 import argparse
-import os
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -12,6 +11,7 @@ from typing import Any
 import msgspec
 
 from raftcache.client.discovery import ENDPOINTS_VARIABLE as ENDPOINTS
+from raftcache.environment import read_variable
 
 from ...display import counted
 from ...errors import EXIT_OK, UsageError
@@ -151,7 +151,7 @@ def run_bench(call: Call) -> int:
 def _site(call: Call) -> Iterator[Site]:
     with site(call.paths_if_any) as where:
         if where.own:
-            others = f", not that of {ENDPOINTS}" if os.environ.get(ENDPOINTS) else ""
+            others = f", not that of {ENDPOINTS}" if read_variable(ENDPOINTS) else ""
             call.console.note(f"no cluster is running here: a temporary one is measured{others}")
         yield where
 

@@ -3,6 +3,8 @@
 import os
 from pathlib import Path
 
+from raftcache.environment import read_variable
+
 from ...display import counted
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, UsageError
 from ...hosting.config import FILE_NAME, STATE_NAME
@@ -49,7 +51,7 @@ def _cluster_without_file(call: Call) -> Paths | None:
     if file is not None:
         folders = [] if os.path.lexists(file) else [Path(file).resolve().parent]
     else:
-        folders = [] if here is None or os.environ.get(FILE_VARIABLE) else [here, *here.parents]
+        folders = [] if here is None or read_variable(FILE_VARIABLE) else [here, *here.parents]
     for folder in folders:
         if (folder / FILE_NAME).is_file():
             break

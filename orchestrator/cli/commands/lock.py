@@ -4,7 +4,6 @@ The lock is that of the client library. The command receives the fence of the lo
 fence are refused when another client holds the lock, even if this process has not noticed it.
 """
 
-import os
 import shlex
 import signal
 import time
@@ -13,6 +12,7 @@ from types import FrameType
 from typing import TYPE_CHECKING
 
 from raftcache.client.client_key import KEY_VARIABLE
+from raftcache.environment import read_variable
 from raftcache.program import PROGRAM
 
 from ...admin.cluster import ClusterInfo
@@ -155,7 +155,7 @@ def _environment(call: Call, held: "Held", endpoints: list[str]) -> dict[str, st
         FENCE_CREATE_REV: str(held.fence.create_rev),
         KEY_VARIABLE: _credential_path(call),
     }
-    if call.remote is None and FILE_VARIABLE in os.environ:
+    if call.remote is None and read_variable(FILE_VARIABLE):
         environment[FILE_VARIABLE] = str(call.paths.file)  # that of `run` may be another cluster's
     return environment
 

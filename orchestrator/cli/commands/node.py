@@ -3,6 +3,8 @@
 import os
 from typing import Any
 
+from raftcache.environment import read_variable
+
 from ...hosting.standalone.launch import become_node
 from ...hosting.standalone.options import flags, read_options, variable_of
 from ..command import Call, argument, command
@@ -32,6 +34,6 @@ def run_node(call: Call) -> int:
         bin/cluster node --config n1.yaml
     """
     given = {flag: getattr(call.options, flag.replace("-", "_")) for flag in flags()}
-    file = call.options.config or os.environ.get(variable_of("config"))
+    file = call.options.config or read_variable(variable_of("config"))
     note = call.console.note
     become_node(read_options(given, os.environ, file, note), note)

@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from raftcache.environment import read_variable
 from raftcache.errors import RaftCacheError
 from raftcache.gateway.http.listener import split_address
 from raftcache.gateway.settings import (
@@ -72,7 +73,7 @@ def read_gateway_settings(
     values = {
         flag: given.get(flag)
         or own.get(variable_of(flag))
-        or environment.get(_GENERAL.get(flag, ""), "")
+        or read_variable(_GENERAL.get(flag, ""), environment)
         for flag in (*FLAGS, *_GENERAL)
     }
     if not values["endpoints"]:

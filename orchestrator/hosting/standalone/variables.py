@@ -4,10 +4,13 @@ Kubernetes sets variables for each Service in a namespace, and Docker for each l
 Their names begin with that of the Service or the link, which may well be ``raftcache-node``.
 """
 
+import os
 import re
 from collections.abc import Callable, Collection, Mapping
 from difflib import get_close_matches
 from typing import Final
+
+from raftcache.environment import read_variable
 
 from ...errors import BadConfiguration
 
@@ -31,12 +34,14 @@ def setting_variables(
     """Return the ``known`` variables, and warn of unknown ones with the prefix.
 
     Raises:
-        BadConfiguration: one is a misspelling of a known one.
+        BadConfiguration: one is a misspelling of a known one, or it is unclear which path it names.
     """
     found = {
         name: value
-        for name, value in environment.items()
-        if name.startswith(prefix) and not _OF_LINKS.match(f"{name}={value}")
+        for name in environment
+        if name.startswith(prefix)
+        and (value := read_variable(name, environment))
+        and not _OF_LINKS.match(f"{name}={value}")
     }
     endings = [name.removeprefix(prefix) for name in known]
     for name in sorted(found.keys() - known):
@@ -45,4 +50,10 @@ def setting_variables(
             raise BadConfiguration(problem, hint=f"did you mean {prefix}{near[0]}?")
         warn(f"warning: {problem}, so it is ignored")
         del found[name]
+    for name, value in found.items():
+        if value != environment[name] and os.path.lexists(environment[name]):
+            raise BadConfiguration(
+                f"{name} ends with a line ending, and {environment[name]!r} exists with that name",
+                hint=f"if it has the data, rename it to {value!r}; then correct the variable",
+            )
     return found

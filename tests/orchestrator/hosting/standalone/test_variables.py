@@ -94,3 +94,28 @@ def test_commands_work_beside_services(tmp_path, monkeypatch):
         monkeypatch.setenv(name, text)
     with cluster_in(tmp_path, "nodes: 1\nbase_port: auto\ngateway: {http: auto}\n") as shell:
         assert shell.status("ok")["gateway"]["state"] == "ready"
+
+
+@pytest.mark.parametrize("empty", ["", "\r"])
+@pytest.mark.parametrize(
+    ("read", "name"),
+    [
+        *((read_node, options.variable_of(flag)) for flag in (*options.flags(), "nmae")),
+        *((read_gateway, gateway.variable_of(flag)) for flag in gateway.FLAGS),
+        (read_gateway, "RAFTCACHE_KEY"),
+    ],
+)
+def test_an_empty_variable_counts_as_unset(read, name, empty):
+    assert read({name: empty}, pytest.fail) == read({}, pytest.fail)
+
+
+@pytest.mark.parametrize("ending", ["\r", "\n", "\r\n"])
+def test_a_line_ending_selects_no_other_data_folder(tmp_path, ending):
+    def read(folder):
+        return options.read_options({}, {"RAFTCACHE_NODE_DATA": folder}, None, pytest.fail)
+
+    assert read(f"{tmp_path}/data{ending}") == read(f"{tmp_path}/data")
+
+    (tmp_path / f"data{ending}").mkdir()
+    with pytest.raises(BadConfiguration, match="ends with a line ending"):
+        read(f"{tmp_path}/data{ending}")
