@@ -6,7 +6,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from .. import __version__
+from ..build import running_build
 from ..errors import RaftCacheError
 from ..raft.types import Options
 from ..settings import SETTINGS_FORMAT, SharedSettings, from_sections
@@ -124,6 +124,6 @@ def node_info(settings: Settings, incarnation: int) -> NodeInfo:
         node_id=settings.node_id,
         incarnation=incarnation,
         durability=settings.durability,
-        build=__version__,
+        build=running_build(),
         pid=os.getpid(),
     )

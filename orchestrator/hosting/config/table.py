@@ -1,5 +1,6 @@
 """Derives from the declarations how each setting is read and written as text."""
 
+from collections.abc import Mapping
 from typing import Any, Literal, NamedTuple, get_args, get_origin
 
 from raftcache.settings import Setting, declarations
@@ -80,3 +81,14 @@ NODE_SETTINGS = [
     row for section in NODE_SECTIONS for row in SETTINGS.values() if row.setting.section == section
 ]
 """The settings that are flags of `raftcache node`."""
+
+
+def settings_as_text(values: Mapping[str, Any]) -> dict[str, str]:
+    """Return the ``settings`` in the status of a node with the names and units of cluster.yaml.
+
+    Settings that only a later release knows are left out.
+    """
+    spec = Spec(**{field: values[field] for field in Spec.__struct_fields__ if field in values})
+    return {
+        name: row.text(spec) for name, row in SETTINGS.items() if values.keys() >= {*row.fields}
+    }

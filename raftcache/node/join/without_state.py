@@ -13,6 +13,7 @@ from ...protocol.replies import ReplyHeader, ping_fields
 from ...protocol.requests import decode_request, request_frame, split_envelope
 from ...raft.configuration import server_id_of
 from ...raft.types import ServerId
+from ...settings import shared_values
 from ..interfaces import Effects, NodeInfo
 from ..messages.outbox import Outbox, Outgoing
 from ..messages.pending import ClientOrigin, Pending
@@ -181,6 +182,7 @@ class NodeWithoutState:
             "uptime_ms": self.now_ms - self.started_ms,
             "pid": self.info.pid,
             "build": self.info.build,
+            "settings": shared_values(self._limits),
             "durability": self.info.durability,
             "trusted_keys": self.trusted_keys,
             "alarms": [self._alarm] if self._alarm else [],

@@ -1,0 +1,37 @@
+"""Identifies the code of a node or a gateway, also between commits with the same version number."""
+
+import os
+import zlib
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+from . import __version__
+
+PACKAGE: Final = Path(__file__).resolve().parent
+_SUFFIXES: Final = (".py", ".lua", ".js", ".css", ".html", ".svg")
+"""The files that count. Bytecode and the backups of editors do not."""
+
+
+def build_in(package: Path = PACKAGE) -> str:
+    """Return the version and a checksum of the present code, as in ``0.1.0+5d41402a``.
+
+    It depends only on names and contents, so a clone and its wheel have the same one on any host.
+    """
+    checksum, top = 0, str(package)  # hashlib would load OpenSSL into each node.
+    for folder, folders, files in os.walk(top):
+        folders[:] = sorted(name for name in folders if name != "__pycache__")
+        for name in sorted(name for name in files if name.endswith(_SUFFIXES) and name[0] != "."):
+            try:
+                data = Path(folder, name).read_bytes()
+            except OSError:  # An upgrade has just removed it.
+                continue
+            title = os.fsencode(f"{folder.removeprefix(top)}/{name} {len(data)} ")
+            checksum = zlib.crc32(title + data, checksum)
+    return f"{__version__}+{checksum:08x}"
+
+
+@cache
+def running_build() -> str:
+    """Return the build of this process. Call it at the start: the files may be replaced later."""
+    return build_in()
