@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from ..narration.names import in_order, join_names
-from .links import Pair, cuts_of, describe_cuts
+from .links import Pair, cuts_of, describe_cuts, partition_of
 from .model import Health, Link, NodeHealth
 
 SETTLE_MS: Final = 300
@@ -212,13 +212,22 @@ class History:
 
     def _describe_cuts(self) -> str:
         assert self._health is not None, "links come from a judgement"
-        groups = [", ".join(group.nodes) for group in self._health.groups]
-        cuts = cuts_of(self._links.values())
-        parts = [one.removeprefix("cut: ") for one in describe_cuts(cuts, [*self._nodes])]
+        cuts, names = cuts_of(self._links.values()), [*self._nodes]
+        if groups := partition_of(cuts, names):
+            return _describe_partition(groups)
+        parts = [one.removeprefix("cut: ") for one in describe_cuts(cuts, names)]
         if len(parts) <= _PARTS_MAX:
-            return f"cut: {'; '.join(parts)}"
-        count = len({frozenset(pair) for pair in cuts})
-        return f"cut: {' | '.join(groups)}" if groups[1:] else f"cut: {count} links"
+            return f"links are cut: {'; '.join(parts)}"
+        if self._health.groups[1:]:
+            return _describe_partition([group.nodes for group in self._health.groups])
+        return f"{len({frozenset(pair) for pair in cuts})} links are cut"
+
+
+def _describe_partition(groups: Sequence[Sequence[str]]) -> str:
+    if groups[2:]:
+        return f"the nodes are cut into {len(groups)} groups: {'; '.join(map(join_names, groups))}"
+    few, many = sorted(groups, key=len)
+    return f"{join_names(few)} {'are' if few[1:] else 'is'} cut off from {join_names(many)}"
 
 
 def _line(at_ms: float, what: str, names: Sequence[str], text: str) -> Line:

@@ -86,13 +86,17 @@ def describe_cuts(cuts: AbstractSet[Pair], nodes: Sequence[str]) -> list[str]:
         return [*describe_cuts(cuts - of_clients, nodes), *_by_link(of_clients, [CLIENTS, *nodes])]
     if not cuts:
         return []
-    if all((target, source) in cuts for source, target in cuts):
-        touched = [name for name in nodes if any(name in pair for pair in cuts)]
-        groups = _connected_groups(cuts, touched)
-        if cuts_between(groups) == cuts:
-            return [describe_groups(groups, nodes)]
+    if groups := partition_of(cuts, nodes):
+        return [describe_groups(groups, nodes)]
     left = set(cuts)
     return [*_by_node(left, nodes), *_by_link(left, nodes)]
+
+
+def partition_of(cuts: AbstractSet[Pair], nodes: Sequence[str]) -> list[list[str]]:
+    """Return the groups between which exactly these links are cut; none if there are no such."""
+    touched = [name for name in nodes if any(name in pair for pair in cuts)]
+    groups = _connected_groups(cuts, touched)
+    return groups if cuts_between(groups) == cuts else []
 
 
 def describe_groups(groups: Sequence[Sequence[str]], nodes: Sequence[str]) -> str:

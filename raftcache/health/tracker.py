@@ -32,7 +32,12 @@ DECISIVE: Final = {
     "status": ("pid", "term", "role", "caught_up", "alarms", "trusted_keys"),
 }
 """The fields of regular events whose change can change the judgement."""
-_PROCESS_STATES: Final = {"ended": "down", "stopped": "stopped", "paused": "paused"}
+_PROCESS_STATES: Final = {
+    "ended": "down",
+    "killed": "killed",
+    "stopped": "stopped",
+    "paused": "paused",
+}
 _AFTER_ACTION: Final = {
     "kill": "killed",
     "stop": "stopped",

@@ -155,7 +155,7 @@ class _Assessment:
         if self._voters.spare(self._with_data) < 0:
             return self._too_few(self._with_data, "answer and have data")
         voters = self._voters.incoming
-        return f"no {majority(voters)} of the {len(voters)} nodes reach each other"
+        return f"too many links are cut, {majority(voters)} of {len(voters)} nodes must be in touch"
 
     def _too_few(self, names: Sequence[str], what: str) -> str:
         voters = self._voters.decisive(names)

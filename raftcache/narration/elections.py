@@ -1,11 +1,12 @@
 """Derives elections from the events of the nodes, and explains them in sentences.
 
-An election consists of all events since the last one was won.
+An election consists of all events since the last one was won. A sentence says only what these
+events tell: a node may break the rules, and one of an earlier release reports less.
 """
 
 import re
-from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -13,6 +14,17 @@ from .names import in_order, join_names
 
 _BEFORE_WINNER_MS_MAX: Final = 2_000
 """A node that has lost its leader so long before the winner was cut off: no election began then."""
+
+
+class LogEnd(NamedTuple):
+    """The last entry of a log. The greater one belongs to the log that is ahead (§5.4.1)."""
+
+    term: int
+    position: int
+
+    def __str__(self) -> str:
+        """Return the entry in words."""
+        return f"entry {self.position} of term {self.term}"
 
 
 class Election(msgspec.Struct, frozen=True, kw_only=True):
@@ -31,11 +43,15 @@ class Election(msgspec.Struct, frozen=True, kw_only=True):
     """Why the winner started the election, as it reported."""
     votes: list[str]
     late: list[str]
-    """Nodes whose votes came after the majority was reached."""
+    """Nodes whose votes were not among those of the majority."""
     refusals: dict[str, str]
-    """Nodes that refused the winner a vote, with the reasons."""
+    """Nodes that refused the winner a vote or a pre-vote for this term, with the reasons."""
     rivals: list[str]
     """Other candidates."""
+    pre_rivals: list[str] = []
+    """Other nodes that only asked for pre-votes."""
+    logs: dict[str, LogEnd] = {}
+    """The logs of the winner and its voters at the election, as far as they reported them."""
 
 
 class Elections:
@@ -48,9 +64,10 @@ class Elections:
     def _begin(self) -> None:
         self._signs_ms: dict[str, float] = {}
         """When each node without a leader first reported that."""
-        self._refusals: dict[str, dict[str, str]] = {}
-        self._granted: dict[str, set[str]] = {}
-        self._rivals: set[str] = set()
+        self._answers: dict[tuple[str, Any], dict[str, Mapping[str, Any]]] = {}
+        """The last answer of each node, by candidate and term. A candidate answers itself."""
+        self._stages: dict[str, set[Any]] = {}
+        """What each node has asked for: pre-votes, votes or both."""
 
     def add(self, event: Mapping[str, Any]) -> Election | None:
         """Process the next event; return the election that it completes, if any."""
@@ -60,30 +77,29 @@ class Elections:
         if kind in {"leader_lost", "election_started"}:
             self._signs_ms.setdefault(node, float(at_ms))
         if kind == "election_started":
-            self._rivals.add(node)
+            self._stages.setdefault(node, set()).add(event.get("stage"))
+            if event.get("stage") != "pre_vote":
+                self._answers.setdefault((node, event.get("term")), {})[node] = event
         elif kind == "leader" and event.get("leader") != node:
             # It lost the election and follows a leader, as usual for a node that was cut off.
             self._signs_ms.pop(node, None)
-            self._refusals.pop(node, None)
-            self._rivals.discard(node)
-        elif kind == "vote_granted" and not event.get("pre_vote"):
-            self._granted.setdefault(str(event.get("candidate")), set()).add(node)
-        elif kind == "vote_refused":
-            candidate = str(event.get("candidate"))
-            reason = str(event.get("reason") or "for no reason it gave")
-            self._refusals.setdefault(candidate, {})[node] = reason
+            self._stages.pop(node, None)
+            self._answers = {key: one for key, one in self._answers.items() if key[0] != node}
+        elif kind in {"vote_granted", "vote_refused"}:
+            ballot = (str(event.get("candidate")), event.get("candidate_term", event.get("term")))
+            self._answers.setdefault(ballot, {})[node] = event
         elif kind == "role" and event.get("role") == "leader":
             return self._won(event, node, float(at_ms))
         return None
 
     def _won(self, event: Mapping[str, Any], node: str, at_ms: float) -> Election:
         votes = in_order(str(name) for name in event.get("votes") or ())
-        refused = {
-            voter: reason
-            for voter, reason in self._refusals.get(node, {}).items()
-            if voter not in votes
-        }
-        late = in_order(self._granted.get(node, set()) - set(votes) - {node})
+        answers = self._answers.get((node, event.get("term")), {})
+        others = {name: one for name, one in answers.items() if name not in {node, *votes}}
+        refused = {name: one for name, one in others.items() if one["kind"] == "vote_refused"}
+        late = [name for name in others.keys() - refused if not others[name].get("pre_vote")]
+        self._stages.pop(node, None)
+        pre_rivals = [name for name, stages in self._stages.items() if stages == {"pre_vote"}]
         stood_ms = self._signs_ms.get(node)
         earliest_ms = (at_ms if stood_ms is None else stood_ms) - _BEFORE_WINNER_MS_MAX
         signs_ms = [one for one in self._signs_ms.values() if one >= earliest_ms]
@@ -96,9 +112,15 @@ class Elections:
             before=self.leader,
             reason=str(event.get("reason") or ""),
             votes=votes,
-            late=late,
-            refusals={voter: why for voter, why in refused.items() if voter not in late},
-            rivals=in_order(self._rivals - {node}),
+            late=in_order(late),
+            refusals={name: str(one.get("reason") or "no reason") for name, one in refused.items()},
+            rivals=in_order(self._stages.keys() - pre_rivals),
+            pre_rivals=in_order(pre_rivals),
+            logs={
+                name: LogEnd(one["last_log_term"], one["last_log_index"])
+                for name, one in answers.items()
+                if "last_log_term" in one and not one.get("pre_vote")
+            },
         )
         self.leader = node
         self._begin()
@@ -114,25 +136,40 @@ def explain(election: Election, nodes: Sequence[str] = ()) -> list[str]:
     took_ms = election.won_ms - election.began_ms
     took = f", elected in {took_ms:.0f} ms" if took_ms >= 1 else ""
     lines = [f"{leader} leads in term {election.term}{took}", f"why: {_why(election)}"]
-    others = [name for name in election.votes if name != leader]
-    if others:
-        whose = "its log is not ahead" if len(others) == 1 else "their logs are not ahead"
-        heard = "it hears" if len(others) == 1 else "they hear"
-        free = "" if election.reason.startswith("transfer") else f", and {heard} no leader"
-        lines.append(f"{join_names(others)} voted for {leader}: {whose} of {leader}'s{free}")
-    elif election.votes and len(nodes) == 1:
+    lines += _votes(election)
+    if election.votes and len(nodes) == 1:
         lines.append("it needs no vote but its own")
     if election.late:
-        lines.append(f"{join_names(election.late)} did too, when a majority was there already")
+        lines.append(f"{join_names(election.late)} voted for it too, but that was not needed")
     lines += [
-        f"{voter} did not: {election.refusals[voter]}" for voter in in_order(election.refusals)
+        f"{voter} refused: {election.refusals[voter]}" for voter in in_order(election.refusals)
     ]
     silent = set(nodes) - {leader, *election.votes, *election.late, *election.refusals}
     if silent and election.votes:
         lines.append(f"{join_names(silent)}: no vote was heard, and none was needed")
     if election.rivals:
-        lines.append(f"{join_names(election.rivals)} asked for votes as well, and got too few")
+        lines.append(f"{join_names(election.rivals)} asked for votes as well, and did not win")
+    if election.pre_rivals:
+        lines.append(f"{join_names(election.pre_rivals)} asked only for pre-votes")
     return lines
+
+
+def _votes(election: Election) -> Iterator[str]:
+    """Yield who voted for the winner, and how their logs compare with the winner's."""
+    leader, logs = election.leader, election.logs
+    voters = [name for name in election.votes if name != leader]
+    known = [name for name in voters if name in logs and leader in logs]
+    ahead = [name for name in known if logs[name] > logs[leader]]
+    for name in ahead:
+        yield (
+            f"{name} voted for {leader}, although its log is ahead: it ends at {logs[name]}, "
+            f"and {leader}'s at {logs[leader]}"
+        )
+    if fair := [name for name in known if name not in ahead]:
+        whose = "their logs are" if fair[1:] else "its log is"
+        yield f"{join_names(fair)} voted for {leader}: {whose} not ahead of {leader}'s"
+    if unknown := [name for name in voters if name not in known]:
+        yield f"{join_names(unknown)} voted for {leader}"
 
 
 def summarize(election: Election) -> str:
@@ -157,7 +194,7 @@ def _why(election: Election) -> str:
         return f"{election.leader} knew no leader for a whole election timeout"
     ended = re.fullmatch(r"connection refused: (\S+) is gone", reason)
     if ended:
-        return f"the process of {ended[1]}, its leader, has ended"
+        return f"{ended[1]}, its leader, no longer accepted connections"
     handed = re.fullmatch(r"transfer from (\S+)", reason)
     if handed:
         return f"{handed[1]} transferred the leadership"

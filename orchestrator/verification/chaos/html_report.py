@@ -13,7 +13,7 @@ from ..report.report import Expectation, Fault, Run, write_report
 from . import results as files
 from .analysis import describe
 from .faults import Fault as InjectedFault
-from .scenario import LASTING
+from .scenario import BREAKING, LASTING
 
 REPORT = "report.html"
 
@@ -80,7 +80,16 @@ def faults_of_report(faults: Iterable[InjectedFault], ended_ms: float) -> Iterab
                 fault.action,
                 _kind(fault),
                 is_harmless=fault.action not in {*LASTING, "restart"},
+                ends_leadership=_ends_leadership(fault),
             )
+
+
+def _ends_leadership(fault: InjectedFault) -> bool:
+    if fault.action == "partition":
+        sides = [side.split(", ") for side in fault.words.split(" | ")]
+        return any(fault.leader in side and 2 * len(side) <= len(fault.targets) for side in sides)
+    removes = fault.action in {*BREAKING, "restart", "isolate", "remove"}
+    return fault.action == "transfer" or (removes and fault.leader in fault.targets)
 
 
 def skipped_steps(faults: Iterable[InjectedFault]) -> list[str]:

@@ -18,7 +18,7 @@ from ..report.elections import after_fault
 from .analysis import Judgement, describe, describe_end
 from .expectations import describe_expectation
 from .faults import Fault
-from .html_report import REPORT
+from .html_report import REPORT, faults_of_report
 from .recording import HistoryRecorder
 from .results import WIDTH, Results, summary_row, summary_rows
 from .runner import RunObserver
@@ -45,8 +45,8 @@ class Printer(RunObserver):
         self._zero_ms = float("inf")
         self._terminal = sys.stderr.isatty()
         self._progress_at = 0.0
-        self._faults: list[tuple[float, str]] = []
-        """The times and actions of the faults since the last election."""
+        self._faults: list[Fault] = []
+        """The faults since the last election."""
         self._lock = threading.Lock()
 
     def begin(self, scenario: Scenario, seed: int) -> None:
@@ -79,7 +79,7 @@ class Printer(RunObserver):
         if fault.skipped:
             self._line(fault.at_ms, describe(fault))
             return
-        self._faults.append((fault.at_ms, fault.action))
+        self._faults.append(fault)
         is_plain = fault.action in {"add", "run"} or fault.selector in {
             ",".join(fault.targets),
             fault.words,
@@ -91,8 +91,8 @@ class Printer(RunObserver):
         """Print who was elected, and how long after a fault."""
         if election.won_ms < self._zero_ms:
             return
-        after = after_fault(election, self._faults)
-        self._faults = [one for one in self._faults if one[0] > election.won_ms]
+        after = after_fault(election, faults_of_report(self._faults, election.won_ms))
+        self._faults = [one for one in self._faults if one.at_ms > election.won_ms]
         votes = f", by the votes of {join_names(election.votes)}" if election.votes else ""
         self._line(
             election.won_ms, f"{election.leader} leads in term {election.term}{votes}{after}"

@@ -61,11 +61,16 @@ class DemoPrinter(Printer):
     def event(self, event: dict[str, Any]) -> None:
         """Print an event, if it is worth a line."""
         line = narrate(event)
-        if line is not None:
-            self._add(line)
+        if line is None:
+            return
+        if event.get("role") == "leader" and self._killed_ms is not None:
+            after = f", {line.at_ms - self._killed_ms:.0f} ms after the kill"
+            line = Line(line.at_ms, line.text + after, line.rule, headline=True)
+            self._killed_ms = None
+        self._add(line)
 
     def fault(self, fault: Fault) -> None:
-        """Count times from the kill, until the node is started again."""
+        """Note the time of the kill, to tell how long the failover takes."""
         self._killed_ms = fault.at_ms if fault.undone_ms is None else None
 
     def election(self, election: Election) -> None:
@@ -92,9 +97,7 @@ class DemoPrinter(Printer):
             self._print([f"{'':11}{self._paint(line.rule, 'dim')}"])
 
     def _time(self, at_ms: float) -> str:
-        if self._killed_ms is None or at_ms < self._killed_ms:
-            return super()._time(at_ms)
-        return f"{at_ms - self._killed_ms:+6.0f} ms"
+        return f"{(at_ms - self._zero_ms) / 1_000:7.3f} s"  # An election takes milliseconds.
 
 
 def run_demo(printer: DemoPrinter) -> Results:

@@ -6,7 +6,7 @@ from typing import Any, Final
 from raftcache.narration.elections import Election, Elections, explain
 from raftcache.narration.names import in_order
 
-from .run import Run
+from .run import Fault, Run
 
 _AFTER_FAULT_MS_MAX: Final = 5_000
 """An election that begins later than this after a fault has another cause."""
@@ -20,22 +20,24 @@ _NOUNS: Final = {
 }
 
 
-def after_fault(election: Election, faults: Iterable[tuple[float, str]]) -> str:
-    """Say how long after its cause an election was won; nothing if no fault was its cause.
+def after_fault(election: Election, faults: Iterable[Fault]) -> str:
+    """Say how long after its cause an election was won; nothing if the cause is not known.
 
-    ``faults`` are the times and actions since the last election. The cause is the last one before
-    the winner was without a leader.
+    ``faults`` are those since the last election. Of those before the winner was without a leader,
+    the cause is the last one that ended the leadership, or else the only one.
     """
     stood_ms = election.stood_ms or election.won_ms
-    causes = [
-        (at_ms, action)
-        for at_ms, action in faults
-        if action != "run" and 0 <= stood_ms - at_ms < _AFTER_FAULT_MS_MAX
+    recent = [
+        one
+        for one in faults
+        if one.action != "run" and 0 <= stood_ms - one.from_ms < _AFTER_FAULT_MS_MAX
     ]
+    causes = [one for one in recent if one.ends_leadership or len(recent) == 1]
     if not causes:
         return ""
-    at_ms, action = max(causes, key=lambda cause: cause[0])
-    return f", {election.won_ms - at_ms:.0f} ms after the {_NOUNS.get(action, action)}"
+    cause = max(causes, key=lambda one: one.from_ms)
+    noun = _NOUNS.get(cause.action, cause.action)
+    return f", {election.won_ms - cause.from_ms:.0f} ms after the {noun}"
 
 
 def elections_of(run: Run) -> list[Election]:
@@ -53,7 +55,7 @@ def describe_elections(
         won = run.since(election.won_ms)
         present = (one for one in lanes if one["from"] <= won and one["condition"] != "removed")
         nodes = {one["node"] for one in present if won <= one["to"]}
-        faults = [(one.from_ms, one.action) for one in run.faults if before_ms < one.from_ms]
+        faults = [one for one in run.faults if before_ms < one.from_ms]
         messages = [*_messages(run, election)]
         ends = {one[end] for one in messages for end in ("from", "to")}
         yield {

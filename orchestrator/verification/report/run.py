@@ -21,6 +21,8 @@ class Fault(msgspec.Struct, frozen=True):
     """Its kind in several words, if one is not enough."""
     is_harmless: bool = False
     """It is another step of a scenario, such as a repair."""
+    ends_leadership: bool = False
+    """It removes the leader, or separates it from the majority."""
 
 
 class Expectation(msgspec.Struct, frozen=True):

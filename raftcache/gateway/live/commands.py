@@ -22,6 +22,7 @@ from ..http import responses
 from ..http.call import Call
 from ..http.responses import HttpError
 from ..settings import NodeAddress, Settings
+from .processes import ProcessWatch
 
 BODY_BYTES_MAX: Final = 4 * 1024
 
@@ -79,8 +80,11 @@ class Done(msgspec.Struct, frozen=True):
 class Commands:
     """Runs commands that change the cluster."""
 
-    def __init__(self, command: ClusterCommand, settings: Settings) -> None:
+    def __init__(
+        self, command: ClusterCommand, settings: Settings, processes: ProcessWatch
+    ) -> None:
         self._command = command
+        self._processes = processes
         self._nodes: Sequence[NodeAddress] = settings.nodes
         names = REMOTE if settings.is_remote else VERBS.keys()
         self._verbs = {name: VERBS[name] for name in names}
@@ -131,7 +135,8 @@ class Commands:
             raise HttpError(HTTPStatus.NOT_FOUND, f"there is no such command: use {known}")
         wanted = await call.document(Selection, BODY_BYTES_MAX, '{"nodes": ["n1"]}')
         arguments = self._arguments(name, verb, wanted.nodes)
-        await self._command.run(arguments)
+        with self._processes.killing(wanted.nodes if name == "kill" else ()):
+            await self._command.run(arguments)
         return responses.document(Done(shlex.join([PROGRAM, *arguments])))
 
     def _arguments(self, name: str, verb: _Verb, chosen: Sequence[str]) -> list[str]:

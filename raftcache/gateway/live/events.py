@@ -47,6 +47,7 @@ _TEXTS = {
     "running": "{} runs",
     "paused": "{} is paused: its process gets no CPU time",
     "stopped": "{} was stopped",
+    "killed": "{} was killed",
     "ended": "{} was killed, or has crashed",
 }
 """The sentences about the states of processes."""
@@ -100,7 +101,8 @@ class LiveEvents:
         self._ask = ask
         self._times = EventTimes() if settings.is_remote else None
         self._nodes: Sequence[NodeAddress] = settings.nodes
-        self._collector = _Collector(settings, self._times)
+        self.processes = ProcessWatch()
+        self._collector = _Collector(settings, self._times, self.processes)
         self._history = _History()
         self._news = asyncio.Condition()
         self._followers = 0
@@ -187,7 +189,9 @@ class LiveEvents:
 class _Collector:
     """Receives the events, and completes them. What it knows stays while it is disconnected."""
 
-    def __init__(self, settings: Settings, times: EventTimes | None) -> None:
+    def __init__(
+        self, settings: Settings, times: EventTimes | None, processes: ProcessWatch
+    ) -> None:
         self._cluster = settings.cluster
         self._times = times
         """None: the nodes run on this host, so their times are comparable."""
@@ -201,7 +205,7 @@ class _Collector:
         self._held: list[dict[str, Any]] = []
         self._heard: dict[str, dict[str, Any]] = {}
         """The last event of each node."""
-        self._processes = ProcessWatch()
+        self._processes = processes
         self._changes: list[ProcessChange] = []
         """Those whose time is not known yet."""
         self._shown: dict[str, ProcessState] = {}

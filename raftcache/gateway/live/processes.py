@@ -1,7 +1,8 @@
 """Tells whether the processes of the nodes run, as the kernel of this host sees them."""
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -17,7 +18,7 @@ class ProcessState(NamedTuple):
     """The state of a process, and its memory."""
 
     state: str
-    """running, paused, ended, stopped (on request) or unknown."""
+    """running, paused, ended, stopped (on request), killed (by this gateway) or unknown."""
     memory_bytes: int
 
 
@@ -98,7 +99,8 @@ class ProcessWatch:
         self.states: dict[str, ProcessState] = {}
         """The last known state of each process, by node."""
         self._pids: dict[str, int] = {}
-        self._is_stopping: set[str] = set()
+        self._endings: dict[str, str] = {}
+        """The state of a process after its end, if the cause of that is known."""
         self._heard_ms: dict[str, float] = {}
         """The time of the last event of each node."""
         self._down_ms: dict[str, float] = {}
@@ -111,10 +113,22 @@ class ProcessWatch:
         self._heard_ms[node] = time_of(event)
         if event.get("kind") == "status":
             if self._pids.get(node) != event["pid"]:
-                self._is_stopping.discard(node)
+                self._endings.pop(node, None)
             self._pids[node] = int(event["pid"])
         elif event.get("kind") == "stopping":
-            self._is_stopping.add(node)
+            self._endings[node] = "stopped"
+
+    @contextmanager
+    def killing(self, nodes: Sequence[str]) -> Iterator[None]:
+        """Note that the block kills the processes of these nodes, unless it fails."""
+        alive = [one for one in nodes if self.states.get(one, UNKNOWN).state in _EXISTS]
+        self._endings.update(dict.fromkeys(alive, "killed"))
+        try:
+            yield
+        except Exception:
+            for node in alive:
+                self._endings.pop(node, None)
+            raise
 
     def look(self, nodes: Sequence[str], now_ms: float) -> list[ProcessChange]:
         """Read the present states; return the changes."""
@@ -140,7 +154,7 @@ class ProcessWatch:
             return
         for node in lost:
             if node in running:
-                self._is_stopping.discard(node)
+                self._endings.pop(node, None)
             self._pids[node] = running.get(node, _NO_PROCESS)
 
     def _state_of(self, node: str, now_ms: float) -> ProcessState:
@@ -156,6 +170,6 @@ class ProcessWatch:
         if found.state == "ended":
             if self._heard_ms.get(node, 0.0) > down_ms:
                 return ProcessState("running", 0)  # A new one, whose number is not known yet.
-            if node in self._is_stopping:
-                return ProcessState("stopped", 0)
+            if node in self._endings:
+                return ProcessState(self._endings[node], 0)
         return found

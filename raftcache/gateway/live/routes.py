@@ -68,7 +68,7 @@ class Live:
         self._watches = watches
         self._page = LivePage()
         self._events = LiveEvents(settings, ask)
-        self._commands = Commands(command, settings)
+        self._commands = Commands(command, settings, self._events.processes)
 
     def use(self, nodes: Sequence[NodeAddress]) -> None:
         """Show these nodes."""

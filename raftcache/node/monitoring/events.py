@@ -67,6 +67,8 @@ class EventBridge:
             self.elections += 1
         self._log.transition(event, self._now_ms)
         fields = {name: without_incarnations(value) for name, value in event.fields.items()}
+        if event.kind in {"voted", "campaigned"}:
+            fields |= {"last_log_index": event.last_index, "last_log_term": event.last_term}
         self._publish(_KINDS.get(event.kind, event.kind), {"term": event.term, **fields})
 
     def on_leader(self, term: Term, leader: ServerId | None) -> None:

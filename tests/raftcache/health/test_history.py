@@ -65,7 +65,19 @@ def test_a_partition_that_reaches_the_nodes_one_by_one_is_one_line():
 
     lines = texts(*[judged(5, "n3", cuts) for cuts in steps], step_ms=SETTLE_MS - 1)
 
-    assert lines == ["cut: n1, n2 | n3, n4, n5"]
+    assert lines == ["n1 and n2 are cut off from n3, n4 and n5"]
+
+
+@pytest.mark.parametrize(
+    ("cuts", "line"),
+    [
+        (cuts_between([["n1", "n3"], ["n2"]]), "n2 is cut off from n1 and n3"),
+        (cuts_between([["n1"], ["n2"], ["n3"]]), "the nodes are cut into 3 groups: n1; n2; n3"),
+        ({("n2", "n3")}, "links are cut: n3 does not hear n2"),
+    ],
+)
+def test_cuts_are_described_in_sentences(cuts, line):
+    assert texts(judged(3), judged(3, "n1", cuts)) == [line]
 
 
 def test_the_end_of_nodes_does_not_heal_their_links():

@@ -69,7 +69,9 @@ def test_three_small_groups_have_no_quorum():
     health = judged(5, "n1", cuts_between([["n1", "n2"], ["n3", "n4"], ["n5"]]))
 
     assert health.verdict == "no quorum"
-    assert health.summary == "no 3 of the 5 nodes reach each other; writes will wait"
+    assert health.summary == (
+        "too many links are cut, 3 of 5 nodes must be in touch; writes will wait"
+    )
     assert [one.has_quorum for one in health.groups] == [False] * 3
 
 

@@ -24,7 +24,8 @@ FAILOVER = [
     event(100, "n3", "leader_lost", 1, leader="n1"),
     event(103, "n2", "vote_granted", 1, candidate="n3", pre_vote=True),
     event(105, "n3", "role", role="candidate", reason=SILENT),
-    event(109, "n2", "vote_granted", candidate="n3", pre_vote=False),
+    event(105, "n3", "election_started", stage="request_vote", last_log_index=7, last_log_term=2),
+    event(109, "n2", "vote_granted", candidate="n3", last_log_index=7, last_log_term=2),
     event(110, "n3", "role", role="leader", votes=["n2", "n3"], reason=SILENT),
 ]
 
@@ -33,7 +34,7 @@ def test_election_is_explained_with_its_cause_and_every_vote() -> None:
     assert explain(settled(*FAILOVER), ["n1", "n2", "n3"]) == [
         "n3 leads in term 2, elected in 10 ms",
         "why: n3 heard nothing from n1, its leader, for a whole election timeout",
-        "n2 voted for n3: its log is not ahead of n3's, and it hears no leader",
+        "n2 voted for n3: its log is not ahead of n3's",
         "n1: no vote was heard, and none was needed",
     ]
 
@@ -43,7 +44,7 @@ def test_vote_refusal_is_explained_with_its_reason() -> None:
 
     told = explain(settled(*FAILOVER[:-1], refused, FAILOVER[-1]))
 
-    assert "n4 did not: log ends at 5@1, behind 6@1" in told
+    assert "n4 refused: log ends at 5@1, behind 6@1" in told
 
 
 def test_node_that_refused_then_voted_counts_as_a_voter() -> None:
@@ -52,12 +53,52 @@ def test_node_that_refused_then_voted_counts_as_a_voter() -> None:
     assert settled(FAILOVER[0], refused, *FAILOVER[1:]).refusals == {}
 
 
-def test_rival_candidate_is_reported() -> None:
-    rival = event(104, "n4", "election_started", 1, stage="pre_vote", reason=SILENT)
+@pytest.mark.parametrize(
+    ("log", "end"),
+    [
+        ({"last_log_index": 9, "last_log_term": 1}, ": its log is not ahead of n3's"),
+        ({"last_log_index": 8, "last_log_term": 2}, "ahead: it ends at entry 8 of term 2, and "),
+        ({"last_log_index": 1, "last_log_term": 3}, "and n3's at entry 7 of term 2"),
+    ],
+)
+def test_vote_is_explained_with_the_recorded_logs(log, end) -> None:
+    vote = event(109, "n2", "vote_granted", candidate="n3", **log)
+
+    assert end in explain(settled(*FAILOVER[:-2], vote, FAILOVER[-1]))[2]
+
+
+@pytest.mark.parametrize("missing", [4, 5], ids=["candidate", "voter"])
+def test_vote_gets_no_reason_if_a_log_is_not_recorded(missing) -> None:
+    events = [*FAILOVER]
+    events[missing] = {name: one for name, one in events[missing].items() if "log" not in name}
+
+    assert explain(settled(*events))[2:] == ["n2 voted for n3"]
+
+
+def test_answers_for_an_earlier_term_are_not_part_of_the_election() -> None:
+    earlier = [
+        event(50, "n4", "vote_granted", 1, candidate="n3", candidate_term=1),
+        event(50, "n5", "vote_refused", 1, candidate="n3", candidate_term=1, reason="voted"),
+    ]
+
+    found = settled(*earlier, *FAILOVER)
+
+    assert (found.late, found.refusals) == ([], {})
+
+
+@pytest.mark.parametrize(
+    ("stage", "sentence"),
+    [
+        ("pre_vote", "n4 asked only for pre-votes"),
+        ("request_vote", "n4 asked for votes as well, and did not win"),
+    ],
+)
+def test_rival_candidate_is_reported(stage, sentence) -> None:
+    rival = event(104, "n4", "election_started", 1, stage=stage, reason=SILENT)
 
     told = explain(settled(*FAILOVER[:-1], rival, FAILOVER[-1]))
 
-    assert told[-1] == "n4 asked for votes as well, and got too few"
+    assert told[-1] == sentence
 
 
 def test_failed_pre_vote_of_a_returning_node_is_not_the_election_start() -> None:
@@ -69,7 +110,7 @@ def test_failed_pre_vote_of_a_returning_node_is_not_the_election_start() -> None
 
     found = settled(*in_vain, *FAILOVER)
 
-    assert (found.began_ms, found.rivals) == (100, [])
+    assert (found.began_ms, found.pre_rivals) == (100, [])
 
 
 @pytest.mark.parametrize(("lost_ms", "began_ms"), [(-1_900, -1_900), (-1_901, 100)])
@@ -107,7 +148,7 @@ def test_second_election_keeps_no_state_of_the_first() -> None:
 
     second = elections.add(event(500, "n3", "role", 3, role="leader", votes=["n1", "n3"]))
 
-    assert (first.rivals, first.late) == (["n4"], [])
+    assert (first.pre_rivals, first.late) == (["n4"], [])
     assert second == Election(
         began_ms=500,
         won_ms=500,

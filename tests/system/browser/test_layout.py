@@ -124,6 +124,34 @@ def test_cluster_and_all_controls_are_visible_at_1440_by_900(
     assert viewer.tab.evaluate(BOXES, PARTS) == before
 
 
+def test_the_logs_of_nine_nodes_and_the_legend_fit_a_laptop(
+    viewer: LivePage, tmp_path: Path
+) -> None:
+    viewer.tab.set_viewport_size({"width": 1366, "height": 768})
+    show(viewer, tmp_path, names_of(9))
+    viewer.choose()
+
+    seek(viewer, "leaderless")
+
+    heights = [
+        bottom - top for _, top, _, bottom in viewer.tab.evaluate(BOXES, "#entries, #selection")
+    ]
+    assert heights[0] > heights[1]
+    for part in viewer.tab.locator(":is(#entries, #selection) .scroll").all():
+        assert part.evaluate("(part) => part.scrollHeight <= part.clientHeight")
+    assert viewer.tab.locator("#ring .message.pre-vote").count() > 0
+    assert "leader copies" not in viewer.text("#caption")
+
+
+def test_a_phone_shows_the_lost_writes_with_the_picture(viewer: LivePage) -> None:
+    viewer.tab.set_viewport_size({"width": 390, "height": 844})
+    viewer.tab.evaluate("scrollTo(0, 0)")
+
+    *shown, time = viewer.tab.evaluate(BOXES, '#ring, [data-counter="lost"], #time')
+
+    assert [0 <= top < bottom <= time[1] for _, top, _, bottom in shown] == [True, True]
+
+
 def test_the_groups_of_a_partition_move_apart(viewer: LivePage, tmp_path: Path) -> None:
     viewer.tab.set_viewport_size({"width": 1440, "height": 900})
     show(viewer, tmp_path, names_of(9))

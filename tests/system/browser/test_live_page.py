@@ -50,9 +50,23 @@ def test_a_killed_leader_is_replaced_and_the_election_explained(page: LivePage) 
     page.node(former, "down").wait_for()
     page.verdict("degraded")
     page.see("#summary", "one more failure would stop writes")
-    page.see('#feed [data-what="down"]', f"{former} was killed")
+    assert (
+        "crashed" not in page.see('#feed [data-what="down"]', f"{former} was killed").inner_text()
+    )
     page.see("#feed .election", f"{page.leader()} leads in term")
     page.see("#feed .election", "because")
+    page.see("#feed .election", "The failover took")
+    page.repair()
+
+
+def test_the_report_of_an_action_ends_with_the_next_change(page: LivePage, shell: Shell) -> None:
+    page.repair()
+    page.see("#command", "Resumed and started all nodes")
+
+    shell("pause", followers(page)[0])
+
+    page.see('#feed [data-what="paused"]', "is paused")
+    assert "Resumed" not in page.text("#command")
     page.repair()
 
 
@@ -273,7 +287,7 @@ def test_a_recording_without_verdicts_is_judged_by_the_gateway(
     page.see("#connection", "a recorded run")
     page.tab.locator("#slider").press("End")
     page.see("#summary", "n5 leads in term 7")
-    page.see('#feed [data-what="cut"]', "n1, n2 | n3, n4, n5")
+    page.see('#feed [data-what="cut"]', "n1 and n2 are cut off from n3, n4 and n5")
 
 
 def test_a_file_that_is_no_recording_is_refused(page: LivePage, tmp_path: Path) -> None:

@@ -89,7 +89,7 @@ class Faults:
         self.cuts |= {*product(side, rest), *product(rest, side)}
         groups = "|".join(",".join(sorted(group)) for group in (side, rest))
         selector = groups if action == "partition" else node
-        return Step(line=1, action=action, selector=selector, direction=direction), "cut: "
+        return Step(line=1, action=action, selector=selector, direction=direction), " cut"
 
 
 def of_text(text, verdict):

@@ -4,7 +4,7 @@ A script only decides what chance decides in a real cluster: whose election time
 messages are lost or late, and when a process dies. Everything else is done by the nodes.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from math import inf
 from typing import Any
 
@@ -113,7 +113,7 @@ class Script:
 
     def kill(self, name: str) -> None:
         """Kill a node."""
-        self._begin_fault("kill", name)
+        self._begin_fault("kill", name, [name])
         self.cluster.kill(name)
 
     def start(self, name: str) -> None:
@@ -124,7 +124,8 @@ class Script:
     def partition(self, group: list[str]) -> None:
         """Cut the links between a group and all other nodes."""
         others = [name for name in self.cluster.names if name not in group]
-        self._begin_fault("partition", f"{', '.join(group)} | {', '.join(others)}")
+        words = f"{', '.join(group)} | {', '.join(others)}"
+        self._begin_fault("partition", words, min(group, others, key=len))
         self.cluster.network.cut(links_between(group, others, both_ways=True))
 
     def lose(self, what: str, is_lost: Callable[[str, str, Message], bool]) -> None:
@@ -147,8 +148,10 @@ class Script:
         self._end_faults(lambda fault: fault.action != "kill")
         self.cluster.heal()
 
-    def _begin_fault(self, action: str, words: str) -> None:
-        self.faults.append(Fault(self.now_ms, inf, f"{action} {words}", action))
+    def _begin_fault(self, action: str, words: str, taken_away: Iterable[str] = ()) -> None:
+        ends = any(map(self.leads, taken_away))
+        text = f"{action} {words}"
+        self.faults.append(Fault(self.now_ms, inf, text, action, ends_leadership=ends))
 
     def _end_faults(self, ends: Callable[[Fault], bool]) -> None:
         for position, fault in enumerate(self.faults):

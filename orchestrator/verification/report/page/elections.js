@@ -32,7 +32,7 @@ function diagram(election, parent) {
     const away = from < to ? -7 : 7;
     const stroke = message.granted ? "var(--text)" : "var(--soft)";
     const dashes = message.granted ? "none" : "4 3";
-    shape("text", { x: 0, y: y + 4, class: "soft" }, svg, `+${(message.at - election.began).toFixed(1)} ms`);
+    shape("text", { x: 0, y: y + 4, class: "soft" }, svg, seconds(message.at));
     if (from !== to) {
       shape("line", { x1: from, y1: y, x2: to, y2: y, stroke, "stroke-width": 1.5, "stroke-dasharray": dashes }, svg);
       shape("path", { d: `M${to} ${y} l${away} -4 v8 z`, fill: stroke }, svg);

@@ -7,7 +7,7 @@ import { Labels } from "./labels.js";
 import { layOut } from "./layout.js";
 import { describeMessage } from "./messages.js";
 import { drawNode, newNode, reachOf } from "./node_shape.js";
-import { signOfCondition } from "./signs.js";
+import { dotOf, signOfCondition } from "./signs.js";
 
 const MOVE_MS = 600;
 const FEW_NODES = 7; // with more, only the links of the leader and faulty ones are drawn
@@ -15,8 +15,8 @@ const FEW_LINKS = 48;
 const SAME_NOTES = 4; // a note that more nodes have is left to their colours and signs
 const [RIGHT, DOWN, LEFT, UP] = [0, Math.PI / 2, Math.PI, -Math.PI / 2];
 const KINDS = {
-  PreVote: "vote", RequestVote: "vote", TimeoutNow: "vote",
-  PreVoteResponse: "answer", RequestVoteResponse: "answer", AppendEntriesResponse: "stored",
+  PreVote: "pre-vote", RequestVote: "vote", TimeoutNow: "vote",
+  PreVoteResponse: "pre-answer", RequestVoteResponse: "answer", AppendEntriesResponse: "stored",
 };
 const stillness = matchMedia("(prefers-reduced-motion: reduce)");
 
@@ -144,7 +144,7 @@ export class ClusterPicture {
 
   newDot(message) {
     const dot = shape("g", { "aria-label": `${message.from} to ${message.to}: ${describeMessage(message)}` },
-      shape("circle", { class: "reach", r: 11 }), shape("circle", { class: "dot", r: this.radius > 24 ? 6 : 4 }));
+      shape("circle", { class: "reach", r: 11 }), dotOf(KINDS[message.type], this.radius > 24 ? 6 : 4));
     return onPress(dot, () => this.selection.chooseMessage(message), "pointerdown"); // it has moved on before a click ends
   }
 
@@ -166,7 +166,7 @@ function isObstructed({ from, to }, view) {
 
 /* Returns the note beside a node. Those with a low rank get their places first. */
 function noteOf(node, view) {
-  const votes = `${node.votes.length} of ${view.quorum} votes`;
+  const votes = `${node.votes.length} of ${view.quorum} ${node.role === "pre_candidate" ? "pre-votes" : "votes"}`;
   if (node.votes.length && node.condition !== "cut off") return { rank: 0, text: votes, style: "strong" };
   if (node.label) return { rank: node.role === "leader" ? 0 : 1, text: node.label, style: `strong ${signOfCondition(node.condition).tone}` };
   if (node.client_faults) return { rank: 1, text: `clients: ${node.client_faults}`, style: "strong warn" };

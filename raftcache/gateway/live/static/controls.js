@@ -6,29 +6,33 @@ import { byId, element, prose, set } from "./dom.js";
 const runs = (node) => node.condition !== "down";
 const may = (condition) => (node) => [condition, "unknown"].includes(node.condition);
 
-/* The actions on selected nodes. `fits` tells to which nodes one applies; `done` is its report. */
+/* The actions on selected nodes. `fits` tells to which nodes one applies; `done` is its report; `effects` are the
+   lines of the history that it causes. */
 const GROUPS = {
   Process: [
-    { verb: "kill", label: "Kill", done: "Killed %", fits: runs, tip: "End the process at once, as a crash does" },
-    { verb: "stop", label: "Stop", done: "Stopped %", fits: runs, tip: "End the process in order; a leader hands over first" },
-    { verb: "start", label: "Start", done: "Started %", fits: may("down"), tip: "Start the process again" },
-    { verb: "pause", label: "Pause", done: "Paused %", fits: (node) => runs(node) && node.condition !== "paused", tip: "Suspend the process, as on a host that hangs" },
-    { verb: "resume", label: "Resume", done: "Resumed %", fits: may("paused"), tip: "Continue the paused process" },
+    { verb: "kill", label: "Kill", done: "Killed %", effects: ["down"], fits: runs, tip: "End the process at once, as a crash does" },
+    { verb: "stop", label: "Stop", done: "Stopped %", effects: ["down"], fits: runs, tip: "End the process in order; a leader hands over first" },
+    { verb: "start", label: "Start", done: "Started %", effects: ["started"], fits: may("down"), tip: "Start the process again" },
+    { verb: "pause", label: "Pause", done: "Paused %", effects: ["paused"], fits: (node) => runs(node) && node.condition !== "paused", tip: "Suspend the process, as on a host that hangs" },
+    { verb: "resume", label: "Resume", done: "Resumed %", effects: ["resumed"], fits: may("paused"), tip: "Continue the paused process" },
   ],
   Links: [
-    { verb: "isolate", label: "Isolate", done: "Isolated %", tip: "Cut the links to all other nodes" },
-    { verb: "partition", label: "Partition", done: "Separated % from the rest", tip: "Cut the links between the selected nodes and the rest" },
-    { verb: "slow", label: "Slow", done: "Slowed down the links of %", tip: "Delay the messages on all links of one node, or on those between several" },
-    { verb: "lossy", label: "Lossy", done: "The links of % lose messages", tip: "Lose messages on all links of one node, or on those between several" },
-    { verb: "heal", label: "Heal", done: "Healed the links of %", tip: "Remove the faults of these links" },
+    { verb: "isolate", label: "Isolate", done: "Isolated %", effects: ["cut"], tip: "Cut the links to all other nodes" },
+    { verb: "partition", label: "Partition", done: "Separated % from the rest", effects: ["cut"], tip: "Cut the links between the selected nodes and the rest" },
+    { verb: "slow", label: "Slow", done: "Slowed down the links of %", effects: ["disturbed"], tip: "Delay the messages on all links of one node, or on those between several" },
+    { verb: "lossy", label: "Lossy", done: "The links of % lose messages", effects: ["disturbed"], tip: "Lose messages on all links of one node, or on those between several" },
+    { verb: "heal", label: "Heal", done: "Healed the links of %", effects: ["healed"], tip: "Remove the faults of these links" },
   ],
   Membership: [
-    { verb: "transfer", label: "Make leader", done: "Transferred the leadership to %", most: 1, fits: (node) => node.isUp && node.role !== "leader", tip: "Transfer the leadership to this node" },
-    { verb: "remove", label: "Remove…", done: "Removed %", isFinal: true, tip: "Remove from the cluster permanently" },
+    { verb: "transfer", label: "Make leader", done: "Transferred the leadership to %", effects: ["election"], most: 1, fits: (node) => node.isUp && node.role !== "leader", tip: "Transfer the leadership to this node" },
+    { verb: "remove", label: "Remove…", done: "Removed %", effects: ["removed", "down"], isFinal: true, tip: "Remove from the cluster permanently" },
   ],
 };
 const KILL = GROUPS.Process[0];
-const ADD = { verb: "add", label: "Add a node", done: "Added a node" };
+const ADD = { verb: "add", label: "Add a node", done: "Added a node", effects: ["added"] };
+const REPAIR = { label: "Repair everything", done: "Resumed and started all nodes, and healed all links", effects: ["resumed", "started", "healed"] };
+const NOISE = ["alarm", "alarm ended", "silent", "answers", "election", "transfer"]; // these may follow any action
+const REPORT_MS = 30000; // a page that was hidden or disconnected has missed changes
 const INVITATION = "Break the cluster, and watch what it does. Select a node for more actions.";
 const REMOTE = "The nodes run on other hosts, so their processes and links can't be controlled here.";
 
@@ -38,9 +42,9 @@ export class Controls {
     this.page = page;
     this.selection = selection;
     this.isRunning = false;
-    this.report = null; // of the last command: its state, a sentence, and the command line
+    this.report = null; // of the last command: its state, a sentence, the command line, and what it has done since when
     this.killLeader = this.button({ class: "primary" }, "Kill the leader", () => this.perform(KILL, [this.presentLeader()]));
-    this.repair = this.button({}, "Repair everything", () => this.repairAll());
+    this.repair = this.button({}, REPAIR.label, () => this.repairAll());
     this.add = this.button({ "data-verb": "add" }, ADD.label, () => this.perform(ADD, []));
     byId("controls").append(this.killLeader, this.repair, this.add);
     this.groups = Object.entries(GROUPS).map(([title, actions]) => this.group(title, actions));
@@ -61,9 +65,9 @@ export class Controls {
       const attributes = { title: action.tip, "data-verb": action.verb, class: action.isFinal ? "danger" : null };
       return [action, this.button(attributes, action.label, () => this.press(action))];
     }));
-    const parts = [element("h3", {}, title), element("div", { class: "buttons", role: "group", "aria-label": title }, ...buttons.values())];
-    byId("actions").append(...parts);
-    return { parts, buttons };
+    const row = element("div", { class: "buttons", role: "group", "aria-label": title }, ...buttons.values());
+    byId("actions").append(row);
+    return { row, buttons };
   }
 
   /* The picture is a moment behind the last event. */
@@ -80,14 +84,23 @@ export class Controls {
     this.add.hidden = !access.offers("add");
     this.killLeader.disabled = !isReady || !view.leader || !this.presentLeader();
     this.repair.disabled = this.add.disabled = !isReady;
-    for (const { parts, buttons } of this.groups) {
+    for (const { row, buttons } of this.groups) {
       for (const [{ verb, most = Infinity, fits = () => true }, button] of buttons) {
         button.hidden = !access.offers(verb);
         button.disabled = !isReady || chosen.length > most || !chosen.some(fits);
       }
-      for (const part of parts) part.hidden = [...buttons.values()].every((button) => button.hidden);
+      row.hidden = [...buttons.values()].every((button) => button.hidden);
     }
+    if (this.report && !this.isRunning && this.isOutdated(this.report)) this.report = null;
     this.say(refusal ? { text: refusal } : this.report ?? { text: access.offers("kill") ? INVITATION : REMOTE });
+  }
+
+  /* Tells whether the cluster has changed in another way than the report says. */
+  isOutdated({ since_ms, ended_ms, effects = [], names = [] }) {
+    return Date.now() > ended_ms + REPORT_MS || this.page.recording.feed.some(({ t_ms, kind, what = kind, node, nodes = [node] }) => {
+      if (t_ms <= since_ms) return false;
+      return effects.includes(what) ? names.length > 0 && !nodes.some((name) => names.includes(name)) : !NOISE.includes(what);
+    });
   }
 
   say({ state = "", text, command = "" }) {
@@ -105,14 +118,9 @@ export class Controls {
     await this.perform(action, names);
   }
 
-  perform({ verb, label, done }, names) {
-    const doing = `${label.replace("…", "")}${names.length ? ` (${names.join(", ")})` : ""}`;
-    return this.show(doing, done.replace("%", () => names.join(", ")), () => this.send(verb, names));
-  }
-
   repairAll() {
     const hasFaultyLinks = this.page.view().links.length > 0;
-    return this.show("Repair everything", "Resumed and started all nodes, and healed all links", async () => {
+    return this.perform(REPAIR, [], async () => {
       await this.send("resume", []);
       // A cluster that allows no faults of links refuses `heal`.
       await this.send("heal", []).catch((error) => (hasFaultyLinks ? Promise.reject(error) : null));
@@ -121,15 +129,18 @@ export class Controls {
   }
 
   /* Reports on work while it runs, and on its end. */
-  async show(doing, done, work) {
+  async perform({ verb, label, done, effects }, names, work = () => this.send(verb, names)) {
+    const doing = `${label.replace("…", "")}${names.length ? ` (${names.join(", ")})` : ""}`;
+    const since_ms = this.page.recording.last_ms;
     this.isRunning = true;
     this.report = { state: "running", text: `${doing}: running…` };
     this.draw();
     try {
-      this.report = { state: "done", text: `${done}.`, command: await work() };
+      this.report = { state: "done", text: `${done.replace("%", () => names.join(", "))}.`, command: await work(), since_ms, effects, names };
     } catch (error) {
-      this.report = { state: "failed", text: `${doing} failed: ${error.message}` };
+      this.report = { state: "failed", text: `${doing} failed: ${error.message}`, since_ms: this.page.recording.last_ms };
     }
+    this.report.ended_ms = Date.now();
     this.isRunning = false;
     this.draw();
   }

@@ -1,6 +1,7 @@
 /* The list of what has happened, with an explanation of each election. */
 
 import { element, reconcile, write } from "./dom.js";
+import { elapsed } from "./format.js";
 import { countUntil } from "./search.js";
 import { icon } from "./signs.js";
 
@@ -16,13 +17,15 @@ export class Feed {
     this.page = page;
   }
 
-  /* Draws the last events up to a time. A replay keeps all in place, with the button that began it. */
+  /* Draws the last events up to a time. A replay keeps all in place, with the button that began it, and
+     fades those that are yet to come. */
   draw(t) {
     const { recording, player } = this.page;
     const until = player.script ? Infinity : t;
     const events = recording.feed.slice(0, countUntil(recording.feed, until)).slice(-SHOWN).reverse();
     reconcile(this.list, new Map(events.map((event) => [event, event])), (event) => this.item(event), (item, event) => {
       write(item.querySelector("time"), recording.clock(event.t_ms));
+      item.classList.toggle("later", event.t_ms > t);
     });
   }
 
@@ -41,10 +44,17 @@ export class Feed {
     why.addEventListener("click", () => why.setAttribute("aria-expanded", String(!reasons.toggleAttribute("hidden"))));
     const replay = element("button", { type: "button", class: "quiet" }, "Replay slowly");
     replay.addEventListener("click", () => this.page.replay(scriptOf(election, this.page.recording)));
+    item.querySelector("p").append(". ", element("b", {}, describeDuration(election, this.page.recording)));
     if (election.details.length) more.append(why);
     if (election.began_ms >= this.page.recording.first_ms) more.append(replay);
     item.append(reasons);
   }
+}
+
+/* A failover lasts from the loss of a leader, so it includes the time that the others need to notice that. */
+export function describeDuration(election, recording) {
+  const lost_ms = recording.leaderLost(election);
+  return `The ${lost_ms === null ? "election" : "failover"} took ${elapsed(election.t_ms - (lost_ms ?? election.began_ms))}.`;
 }
 
 /* Returns the replay of an election. Its captions are the sentences of its events, the first of each sort. */

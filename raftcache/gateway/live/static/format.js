@@ -8,6 +8,7 @@ const known = (format) => (value) => (value === null || value === undefined ? UN
 
 export const count = known((value) => (value < 100 ? fine : whole).format(value));
 export const milliseconds = known((value) => `${count(value)} ms`);
+export const elapsed = known((ms) => (ms >= 1000 ? `${count(ms / 1000)} s` : milliseconds(Math.round(ms))));
 export const percent = known((value) => `${count(value)} %`);
 
 /* Returns the largest of 1, 1024, 1024², ... that a number of bytes contains. */

@@ -1,10 +1,11 @@
 /* Draws the ends of the nodes' logs, one row for each node, aligned by index. */
 
 import { fit } from "./canvas.js";
-import { set, shape } from "./dom.js";
+import { byId, set, shape, write } from "./dom.js";
 
 const CELL = 23;
-const ROW = 22;
+const [ROW_MIN, ROW_MAX] = [17, 56];
+const CELL_HEIGHT_MAX = 36;
 const LABEL = 46;
 const TOP = 16;
 const TERM_COLOURS = 6;
@@ -25,12 +26,16 @@ export class LogPicture {
     const last = Math.max(0, ...view.nodes.map((node) => node.last_index ?? 0));
     const first = Math.max(1, last - columns + 1);
     const rows = view.nodes.map((node) => rowOf(node, view.leader, first));
-    const key = JSON.stringify([width, first, rows]);
+    const room = this.svg.parentNode.clientHeight - TOP;
+    const step = Math.max(ROW_MIN, Math.min(ROW_MAX, Math.floor(room / rows.length)));
+    const key = JSON.stringify([width, room, first, rows]);
     if (key === this.drawn) return;
     this.drawn = key;
-    const height = TOP + ROW * rows.length;
+    write(byId("more-logs"), step * rows.length > room ? `scroll for all ${rows.length} nodes` : "");
+    const cell = Math.min(step, CELL_HEIGHT_MAX);
+    const height = TOP + step * rows.length;
     set(this.svg, { viewBox: `0 0 ${width} ${height}`, height });
-    this.content.replaceChildren(...indexes(first, columns, last), ...rows.flatMap((row, n) => drawRow(row, TOP + n * ROW, first)));
+    this.content.replaceChildren(...indexes(first, columns, last), ...rows.flatMap((row, n) => drawRow(row, TOP + n * step + (step - cell) / 2, cell, first)));
   }
 }
 
@@ -49,22 +54,22 @@ function indexes(first, columns, last) {
   return found;
 }
 
-function drawRow(row, y, first) {
+function drawRow(row, y, height, first) {
   const name = row.isLeader ? `${fit(row.id, LABEL - 16)} ★` : fit(row.id, LABEL - 2);
-  const label = shape("text", { class: `name${row.isLeader ? " leads" : ""}${row.isUp ? "" : " off"}`, x: 0, y: y + ROW / 2 }, name);
+  const label = shape("text", { class: `name${row.isLeader ? " leads" : ""}${row.isUp ? "" : " off"}`, x: 0, y: y + height / 2 }, name);
   const cells = row.entries.map(([index, term, kind]) => {
     const isCommitted = index <= row.commit;
     const x = LABEL + (index - first) * CELL + 1;
     const title = `${row.id}, entry ${index}: term ${term}, ${kind}, ${isCommitted ? "committed" : "not yet committed"}`;
     return shape("g", { class: `entry term-${term % TERM_COLOURS} ${isCommitted ? "committed" : "open"}${row.isUp ? "" : " off"}` },
       shape("title", {}, title),
-      shape("rect", { x, y: y + 2, width: CELL - 2, height: ROW - 4, rx: 4 }),
-      shape("text", { x: x + (CELL - 2) / 2, y: y + ROW / 2 }, term < 100 ? String(term) : `'${String(term).slice(-2)}`));
+      shape("rect", { x, y: y + 2, width: CELL - 2, height: height - 4, rx: 4 }),
+      shape("text", { x: x + (CELL - 2) / 2, y: y + height / 2 }, term < 100 ? String(term) : `'${String(term).slice(-2)}`));
   });
-  if (row.last < first) cells.push(shape("text", { class: "name off", x: LABEL, y: y + ROW / 2 }, `ends at entry ${row.last}`));
+  if (row.last < first) cells.push(shape("text", { class: "name off", x: LABEL, y: y + height / 2 }, `ends at entry ${row.last}`));
   if (row.match !== null && row.match >= first) {
     const x = LABEL + (row.match - first + 1) * CELL;
-    cells.push(shape("path", { class: "match", d: `M${x} ${y + 1} v${ROW - 2}` }, shape("title", {}, `the leader knows that ${row.id} has stored the log up to entry ${row.match}`)));
+    cells.push(shape("path", { class: "match", d: `M${x} ${y + 1} v${height - 2}` }, shape("title", {}, `the leader knows that ${row.id} has stored the log up to entry ${row.match}`)));
   }
   return [label, ...cells];
 }

@@ -1,5 +1,6 @@
 /* The live page: creates its parts, and draws each as often as it needs. */
 
+import { captionOf } from "./caption.js";
 import { ClusterPicture } from "./cluster_picture.js";
 import { Controls } from "./controls.js";
 import { offerTokenDialog } from "./dialogs.js";
@@ -19,7 +20,6 @@ const IDLE_FRAME_MS = 20; // heartbeats never end, so they get half the frames
 const TEXTS_MS = 100;
 const CHARTS_MS = 1000;
 const SLOWEST_WITH_SAMPLES = 0.05;
-const INTRODUCTION = "The leader copies each write to the other nodes. If it fails, they elect a new one.";
 
 const page = new PageContext();
 const selection = new Selection(page);
@@ -34,7 +34,7 @@ const table = new NodeTable(byId("nodes"), (id) => {
   selection.select([id]);
   page.tabs.show("cluster");
 });
-const drawn = { texts: -Infinity, charts: -Infinity, health: null };
+const drawn = { texts: -Infinity, charts: -Infinity, health: null, state: null };
 const requestFrame = once(drawFrame);
 let idleTimer = null;
 
@@ -51,8 +51,9 @@ function drawFrame() {
     Object.assign(drawn, { texts: now, health: view.t_ms });
     drawTexts(view);
   }
-  if (now - drawn.charts >= CHARTS_MS) {
-    drawn.charts = now;
+  const state = `${view.verdict} ${view.leader?.id}`;
+  if (now - drawn.charts >= CHARTS_MS || state !== drawn.state) {
+    Object.assign(drawn, { charts: now, state });
     drawCharts(view);
   }
   if (ring.isMoving || (page.isPast && player.isPlaying)) requestFrame();
@@ -76,8 +77,8 @@ function drawTexts(view) {
   selection.draw(view);
   feed.draw(view.t);
   log.draw(view);
-  const caption = page.player.caption(view.t);
-  write(set(byId("caption"), { class: page.player.script ? "step" : null }), page.player.script ? caption : INTRODUCTION);
+  const caption = page.player.script ? page.player.caption(view.t) : captionOf(view, page.recording);
+  write(set(byId("caption"), { class: page.player.script ? "step" : null }), caption);
   if (page.tab === "nodes") table.draw(view);
 }
 

@@ -1,7 +1,7 @@
 /* "Prove the claim": a switch that sends writes, their counters, and the replay of one write. */
 
 import { element, set, write } from "./dom.js";
-import { count, milliseconds } from "./format.js";
+import { count, elapsed } from "./format.js";
 import { sleep } from "./requests.js";
 import { addStates, storyOf } from "./write_story.js";
 import { Writer } from "./writer.js";
@@ -74,8 +74,7 @@ export class Proof {
     this.one.disabled = Boolean(refusal) || this.isReplaying;
     for (const control of [this.switch.parentNode, this.one]) set(control, { title: refusal || null });
     for (const name of ["acknowledged", "lost", "unknown"]) write(this.tiles[name].firstChild, count(ledger[name]));
-    const pause = ledger.pause(performance.now());
-    write(this.tiles.pause.firstChild, pause >= 1000 ? `${count(pause / 1000)} s` : milliseconds(pause && Math.round(pause)));
+    write(this.tiles.pause.firstChild, elapsed(ledger.pause(performance.now())));
     this.tiles.lost.classList.toggle("bad", ledger.lost > 0);
     this.tiles.lost.classList.toggle("good", ledger.lost === 0 && readBack(ledger) > 0);
     const note = this.describe();
@@ -84,6 +83,7 @@ export class Proof {
 
   describe() {
     const { ledger, isRunning, isClean, session, problem } = this.writer;
+    if (this.page.isPast && ledger.acknowledged) return "The counters show the present, not the past.";
     if (problem) return `${isRunning ? "Waiting" : "Failed"}: ${problem}.`;
     if (!ledger.acknowledged) return "Send writes, then kill the leader. Each write is read back.";
     const parts = [`${count(readBack(ledger))} read back`];

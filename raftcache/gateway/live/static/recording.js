@@ -130,6 +130,16 @@ export class Recording {
     return found;
   }
 
+  /* Returns since when there was no leader before an election; null if the loss of the last one was
+     not recorded, or was noticed only when the election had begun. */
+  leaderLost({ t_ms, began_ms }) {
+    const periods = this.periods().filter((one) => one.from < t_ms);
+    const last = periods.findLastIndex((one) => one.leader !== null);
+    const without = periods.slice(last + 1);
+    const isKnown = last >= 0 && without.every((one, n) => one.verdict !== "unknown" && one.from === periods[last + n].to);
+    return isKnown && without[0]?.from <= began_ms + 1 ? without[0].from : null;
+  }
+
   /* Returns the next or previous event of the feed, seen from a time. */
   neighbour(t, direction) {
     const index = countUntil(this.feed, direction > 0 ? t + 0.5 : t - 0.5);

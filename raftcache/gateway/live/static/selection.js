@@ -4,6 +4,7 @@ import { byId, element, reconcile, shape, write } from "./dom.js";
 import { milliseconds } from "./format.js";
 import { describeMessage, detailsOf } from "./messages.js";
 import { NODE_FIELDS } from "./node_fields.js";
+import { dotOf } from "./signs.js";
 
 export class Selection {
   constructor(page) {
@@ -69,15 +70,17 @@ function describeNodes(nodes) {
 
 /* Returns what explains the signs of the picture. */
 function legend() {
-  const entry = (name, part, r, text) => element("li", {},
-    shape("svg", { width: 20, height: 20, viewBox: "-10 -10 20 20", "aria-hidden": "true" }, shape("g", { class: name }, shape("circle", { class: part, r }))), text);
-  const node = (name, text) => entry(`node ${name}`, "disc", 8, text);
-  const message = (name, text) => entry(`message ${name}`, "dot", 5, text);
+  const entry = (name, sign, text, title = null) => element("li", { title },
+    shape("svg", { width: 18, height: 18, viewBox: "-9 -9 18 18", "aria-hidden": "true" }, shape("g", { class: name }, sign)), text);
+  const node = (name, text, title, part = "disc") => entry(`node ${name}`, shape("circle", { class: part, r: 7 }), text, title);
+  const message = (name, text) => entry(`message ${name}`, dotOf(name, 5), text);
   return [
-    element("p", { class: "hint" }, "Click a node for its fields and actions, or a message for its fields."),
-    element("ul", {}, node("leads", "leader: accepts the writes"), node("", "follower: keeps a copy"), node("candidate", "candidate: asks for votes"),
-      node("warn", "cut off, behind or without a leader"), node("off bad", "down or paused"), entry("node", "timer", 8, "time left until an election")),
-    element("ul", {}, message("heartbeat", "heartbeat of the leader"), message("entries", "log entries"), message("stored", "answer of a follower"),
-      message("vote", "request for a vote"), message("answer", "vote")),
+    element("ul", {}, node("leads", "leader", "It accepts the writes."), node("", "follower", "It keeps a copy."),
+      node("pre_candidate", "asks for pre-votes"), node("candidate", "candidate", "It asks for votes."),
+      node("warn", "not ready", "It is cut off, behind or without a leader."), node("off bad", "down or paused"),
+      node("", "election timer", "The time left until it asks for pre-votes.", "timer")),
+    element("ul", {}, message("heartbeat", "heartbeat"), message("entries", "log entries"), message("stored", "follower's answer"),
+      message("pre-vote", "pre-vote request"), message("pre-answer", "pre-vote answer"), message("vote", "vote request"), message("answer", "vote answer")),
+    element("p", { class: "hint" }, "Pre-vote: a node first asks whether it could win. Only then does it become a candidate."),
   ];
 }

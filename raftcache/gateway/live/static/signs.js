@@ -41,6 +41,13 @@ export const signOfVerdict = (verdict) => VERDICTS[verdict] ?? UNKNOWN;
 export const signOfCondition = (condition) => CONDITIONS[condition] ?? UNKNOWN;
 export const roleName = (role) => (role === "pre_candidate" ? "pre-vote" : role ?? "");
 
+/* Returns the sign of a message: a diamond for those of a pre-vote, else a circle. */
+export function dotOf(kind, r) {
+  const corner = r * 1.25;
+  if (kind?.startsWith("pre-")) return shape("path", { class: "dot", d: `M0 ${-corner}L${corner} 0L0 ${corner}L${-corner} 0z` });
+  return shape("circle", { class: "dot", r });
+}
+
 export function icon(name) {
   return shape("svg", { class: "icon", viewBox: "0 0 16 16", "aria-hidden": "true" }, shape("path", { d: ICONS[name] }));
 }

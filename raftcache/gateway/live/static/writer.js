@@ -6,6 +6,7 @@ import { ask, Failure, sleep } from "./requests.js";
 const GAP_MS = 50;
 const RETRY_MS = 200;
 const READ_MS = 1000; // so a key is read several times before it is written again
+const UNAVAILABLE = [503, 504];
 const QUIET_MS = 250; // before a single write, so that the nodes have reported all earlier ones
 
 export class Writer {
@@ -86,7 +87,7 @@ export class Writer {
       this.problem = "";
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
-      this.problem = error.message;
+      this.problem = UNAVAILABLE.includes(error.status) ? "the cluster confirms no writes at present" : error.message;
     }
     this.onChange();
   }

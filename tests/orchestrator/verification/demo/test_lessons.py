@@ -183,3 +183,15 @@ def test_the_installed_package_breaks_a_rule(programs):
     result = json.loads(done.stdout)
     assert re.search(DAMAGE["election-restriction"], result["verdict"])
     assert Path(result["report"]).is_file()
+
+
+@pytest.mark.parametrize("is_broken", [False, True])
+def test_the_elections_of_a_lesson_are_explained_by_what_it_has_recorded(is_broken):
+    lesson = BY_RULE["election-restriction"]
+
+    data = page_data(run_lesson(lesson, lesson.rule if is_broken else None))
+
+    _, second, third = (one["lines"] for one in data["elections"])
+    assert second[0].endswith("after the partition")
+    assert third[0].endswith("after the kill")
+    assert ("although its log is ahead" if is_broken else "its log is not ahead") in third[2]

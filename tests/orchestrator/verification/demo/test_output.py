@@ -30,14 +30,14 @@ def printed(capsys: pytest.CaptureFixture[str], *, explain: bool = False) -> lis
     return capsys.readouterr().out.splitlines()
 
 
-def test_times_count_from_the_kill_until_the_node_is_started_again(
+def test_all_lines_have_one_clock_and_the_election_is_timed_from_the_kill(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     assert printed(capsys)[-4:] == [
-        "   0.00 s  3 nodes start",
-        "   2.00 s  kill n2, the leader of term 1",
-        "   +43 ms  n3 leads in term 2, by the votes of n1 and n3",
-        "   4.00 s  n2 is started again",
+        "  0.000 s  3 nodes start",
+        "  2.000 s  kill n2, the leader of term 1",
+        "  2.043 s  n3 leads in term 2, by the votes of n1 and n3, 43 ms after the kill",
+        "  4.000 s  n2 is started again",
     ]
 
 

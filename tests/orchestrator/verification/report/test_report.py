@@ -188,19 +188,30 @@ def test_only_the_first_election_after_a_fault_is_timed_from_it() -> None:
     ]
 
 
-def test_an_election_is_timed_from_the_last_fault_before_its_winner_lost_the_leader() -> None:
+def test_an_election_is_timed_from_the_fault_that_ended_the_leadership() -> None:
     events = [
         *BEFORE,
         event(1_200, "n3", "leader_lost"),
         event(1_600, "n2", "leader_lost"),
         *leads(9_000, "n2", 2),
     ]
-    times = {"isolate": 1_100, "kill": 1_500, "run": 1_550, "start": 8_000}
-    faults = [Fault(at_ms, at_ms, action, action) for action, at_ms in times.items()]
+    times = {"isolate": 1_100, "kill": 1_500, "link": 1_550, "start": 8_000}
+    faults = [
+        Fault(at_ms, at_ms, action, action, ends_leadership=action == "kill")
+        for action, at_ms in times.items()
+    ]
 
     (shown,) = page_data(run([], events=events, faults=faults, ended_ms=10_000))["elections"]
 
     assert shown["lines"][0] == "n2 leads in term 2, 7500 ms after the kill"
+
+
+def test_no_cause_is_named_if_several_faults_may_be_it() -> None:
+    faults = [Fault(at_ms, at_ms, "link", "link") for at_ms in (1_100, 1_500)]
+
+    data = page_data(run([], events=[*BEFORE, *leads(1_700, "n2", 2)], faults=faults))
+
+    assert data["elections"][0]["lines"][0] == "n2 leads in term 2"
 
 
 def test_an_election_does_not_show_a_node_that_was_added_later() -> None:

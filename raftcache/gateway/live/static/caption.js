@@ -1,0 +1,21 @@
+/* The sentence below the picture, which says what the cluster is doing. */
+
+import { describeDuration } from "./feed.js";
+import { lastUntil } from "./search.js";
+
+const NEWS_MS = 20000;
+const WITHOUT_LEADER = {
+  "no leader": "There is no leader. Writes wait until a majority of the nodes has elected one.",
+  "no quorum": "Without a majority, no node can be elected and no write is confirmed.",
+};
+
+export function captionOf(view, recording) {
+  if (!view.leader) return WITHOUT_LEADER[view.verdict] ?? "";
+  const last = lastUntil(recording.feed.filter((event) => event.kind === "election"), view.t);
+  if (last?.node === view.leader.id && last.before && view.t < last.t_ms + NEWS_MS) {
+    return `${last.node} was elected in term ${last.term}. ${describeDuration(last, recording)}`;
+  }
+  if (view.nodes.length === 1) return "The only node stores each write. If it fails, no other can take over.";
+  const tail = view.may_fail === 0 ? "" : " If it fails, they elect a new one.";
+  return `The leader copies each write to the ${view.verdict === "ok" ? "other nodes" : "nodes that it reaches"}.${tail}`;
+}

@@ -1,0 +1,30 @@
+"""What the report of a chaos run knows about its faults."""
+
+import pytest
+
+from orchestrator.verification.chaos.faults import Fault
+from orchestrator.verification.chaos.html_report import faults_of_report
+
+ALL = ["n1", "n2", "n3"]
+
+
+@pytest.mark.parametrize(
+    ("action", "targets", "words", "ends"),
+    [
+        ("kill", ["n1"], "", True),
+        ("kill", ["n2"], "", False),
+        ("isolate", ["n1"], "n1", True),
+        ("partition", ALL, "n1 | n2, n3", True),
+        ("partition", ALL, "n1, n2 | n3", False),
+        ("link", ALL, "n1 <-> n2: 5 ms late", False),
+        ("transfer", ["n2"], "", True),
+        ("heal", ALL, "", False),
+    ],
+)
+def test_a_fault_ends_the_leadership_only_if_it_hits_the_leader(action, targets, words, ends):
+    fault = Fault(
+        number=1, line=1, action=action, selector="", planned_ms=0, at_ms=0,
+        targets=targets, words=words, leader="n1", term=1,
+    )  # fmt: skip
+
+    assert [one.ends_leadership for one in faults_of_report([fault], 1)] == [ends]
