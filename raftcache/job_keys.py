@@ -21,6 +21,7 @@ from typing import Final
 
 from .operations import PINNED_SUFFIX
 
+COUNTER: Final = b"last" + PINNED_SUFFIX
 DATA: Final = b"data/"
 STATE: Final = b"state/"
 JOBS: Final = STATE + b"jobs/"

@@ -115,7 +115,7 @@ class _Call(Call):
     refusal: RequestError | None = None
     """The last error that a node has replied with."""
 
-    def ask_for_members(self, send: Callable[[bytes], bool], now_ms: float) -> None:
+    def ask_for_members(self, connection: object, now_ms: float) -> None:
         """Do nothing, because the caller knows the members."""
 
     def next_step(self, now_ms: float) -> Step:

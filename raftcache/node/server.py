@@ -232,6 +232,7 @@ class Server(NodeContext):
     def on_client_gone(self, socket: int, client: bytes) -> None:
         """Remove the watches of a client that has disconnected."""
         self.router.watches.remove_client((socket, client))
+        self.replies.log.forget_client(socket, client)
 
     def on_peer_frame(self, data: bytes) -> None:
         """Take one frame from the peers' socket.

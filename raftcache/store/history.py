@@ -8,10 +8,10 @@
 """
 
 from array import array
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Iterator
-from itertools import chain
+from itertools import chain, pairwise
 from typing import Final, TypeAlias
 
 import msgspec
@@ -21,6 +21,8 @@ from .records import Change, Record, Span
 
 DROPPED_BYTES_MAX: Final = 1024 * 1024
 """The size of the dropped changes that a batch may keep in memory."""
+TIMES_VERSION: Final = 6
+"""The first version of commands that keeps the times of revisions."""
 
 
 class ChangeBatch(msgspec.Struct, frozen=True, gc=False):
@@ -210,3 +212,36 @@ def _record_of(before: Packed | None) -> Record | None:
 
 def _changes_of(step: _Step) -> list[Change]:
     return step.changes() if isinstance(step, ChangeBatch) else [step]
+
+
+class RevisionTimes:
+    """At which cluster time revisions were made, to a second or a sixteenth of their age.
+
+    That gives the age of a job without a time in each record. It is for operators, and in no
+    digest. A year needs less than 500 points.
+    """
+
+    def __init__(self) -> None:
+        self.points: list[tuple[int, int]] = []
+        """Revisions in rising order, each with its time, which also stands for the next ones."""
+        self.next_ms = 0
+        """When the next point is due."""
+
+    def add(self, rev: int, time_ms: int) -> None:
+        """Record the time of the next revision, and drop points that have become too close."""
+        points = [*(point for point in self.points if point[0] < rev), (rev, time_ms)]
+        self.points = kept = points[:1]
+        for point, (_, following_ms) in pairwise(points[1:]):
+            if following_ms - kept[-1][1] > (time_ms - following_ms) // 16:
+                kept.append(point)
+        self.load(points[1:][-1:])
+
+    def load(self, points: list[tuple[int, int]]) -> None:
+        """Append points."""
+        self.points += points
+        self.next_ms = self.points[-1][1] + 1_000 if self.points else 0
+
+    def time_of(self, rev: int) -> int | None:
+        """Return about when a revision was made; None: before times were kept."""
+        position = bisect_right(self.points, rev, key=lambda point: point[0])
+        return self.points[position - 1][1] if position else None

@@ -4,10 +4,11 @@ The index is derived from the records alone, and is in no snapshot. It has a job
 is valid and pinned, and no claim of it is bound to a session.
 """
 
+from collections.abc import Iterable
 from itertools import islice
 from typing import Final
 
-from ..job_keys import CLAIMS, DATA, DUE, ERRORS, JOBS, job_key, parse_key, parse_state
+from ..job_keys import CLAIMS, COUNTER, DATA, DUE, ERRORS, JOBS, job_key, parse_key, parse_state
 from ..progress import with_progress
 from .containers import OrderedKeys, ShardedDict
 from .packed import Packed, unpack
@@ -23,6 +24,8 @@ class JobIndex:
         self._records = records
         self._queues: dict[bytes, OrderedKeys] = {}
         """An entry is the end of a delay, or 0, followed by the bits of the ID."""
+        self.prefixes = OrderedKeys()
+        """The prefixes that have a counter of jobs: the queues, also those without a job."""
         self.changed: dict[bytes, Packed | None] = {}
         """The pinned and bound keys that have changed, each with its former record if pinned."""
         self.removed: set[tuple[bytes, int]] = set()
@@ -32,6 +35,7 @@ class JobIndex:
     def update(self) -> None:
         """Apply the changes."""
         changed, self.changed = self.changed, {}
+        self._list_queues(changed)
         jobs = set()
         for queue, folder, job_id in filter(None, map(parse_key, with_progress([*changed]))):
             if folder not in (DATA, ERRORS):
@@ -67,6 +71,11 @@ class JobIndex:
         entries = self._queues.get(queue)
         return None if entries is None else max(0, (entries[0] >> _ID_BITS) - time_ms)
 
+    def count_delayed(self, queue: bytes, time_ms: int) -> int:
+        """Return the number of jobs whose delay ends after ``time_ms``."""
+        entries = self._queues.get(queue)
+        return len(entries) - entries.bisect_left(time_ms + 1 << _ID_BITS) if entries else 0
+
     def last_due_ms(self) -> int:
         """Return when the last delay of any queue ends; 0: no job has one."""
         if self._last_due_ms is None:
@@ -84,6 +93,15 @@ class JobIndex:
             if len(entries):
                 self._queues[queue] = entries
         return not self._queues
+
+    def _list_queues(self, changed: Iterable[bytes]) -> None:
+        for key in changed:
+            if key.endswith(COUNTER):
+                prefix = key.removesuffix(COUNTER)
+                if key not in self._records:
+                    self.prefixes.discard(prefix)
+                elif prefix not in self.prefixes:
+                    self.prefixes.add(prefix)
 
     def _ids(self, queue: bytes, first_ms: int, last_ms: int, count: int) -> list[int]:
         if queue not in self._queues:

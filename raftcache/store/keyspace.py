@@ -20,7 +20,7 @@ from typing import Any, Final, Protocol, TypeGuard
 from ..progress import with_progress
 from .changed_keys import ChangedKeys
 from .commands import Set, SetExpiring
-from .history import ChangeBatch, History
+from .history import ChangeBatch, History, RevisionTimes
 from .marks import Marks
 from .packed import unpack
 from .records import (
@@ -76,6 +76,7 @@ class Keyspace:
         self.command_version = 1
         self.sessions = Sessions()
         self.marks = Marks()
+        self.times = RevisionTimes()
         self._table = RecordTable(self.sessions)
         self._ordered = self._table.ordered
         self.deadlines = self._table.deadlines

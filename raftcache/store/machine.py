@@ -34,6 +34,7 @@ from .commands import (
 )
 from .context import AccessStats, ExecutionContext, Handler, StoreLimits, empty_keyspace
 from .dry_run import Effect, dry_run
+from .history import TIMES_VERSION
 from .keyspace import Keyspace, are_plain
 from .records import KeySummary, Record
 from .results import CompactResult, ExpireResult, Failure, Result, SingleResult
@@ -162,6 +163,11 @@ class StateMachine:
         self._context.stats = stats
 
     @property
+    def keyspace(self) -> Keyspace:
+        """The keys and sessions, for a caller that only reads them."""
+        return self._keyspace
+
+    @property
     def feed(self) -> EventFeed:
         """The changes of this state, new and past, for watches."""
         return EventFeed(self._keyspace)
@@ -247,6 +253,8 @@ class StateMachine:
         if stamp_ms is not None:
             assert stamp_ms >= keyspace.time_ms, "cluster time never falls"
             keyspace.time_ms = stamp_ms
+            if keyspace.times.next_ms <= stamp_ms and keyspace.command_version >= TIMES_VERSION:
+                keyspace.times.add(keyspace.store_rev + 1, stamp_ms)
             if keyspace.deadlines.next_ms <= stamp_ms or keyspace.sessions.due_ms <= stamp_ms:
                 self._expire_due()
             # The results of reads within an entry must be the same on every server.

@@ -18,6 +18,7 @@ from .commands import (
     IdempotentCommand,
     KeepAlive,
     OpenDistinctSession,
+    OpenNamedSession,
     OpenSession,
 )
 from .context import ExecutionContext, Handler
@@ -39,6 +40,8 @@ def open_session(
     session_id = sessions.begin(command.ttl_ms, context.keyspace.time_ms, step)
     if session_id is None:
         return sessions.full()
+    if isinstance(command, OpenNamedSession):
+        sessions.name(session_id, command.client, context.keyspace.time_ms)
     return SessionResult(session_id, command.ttl_ms)
 
 
@@ -127,6 +130,7 @@ def _remove_bound(keyspace: Keyspace, keys: list[bytes], kind: int) -> None:
 HANDLERS: Final[Mapping[type, Handler]] = {
     OpenSession: open_session,
     OpenDistinctSession: open_session,
+    OpenNamedSession: open_session,
     KeepAlive: keep_alive,
     CloseSession: close_session,
     IdempotentCommand: execute_once,

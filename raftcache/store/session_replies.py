@@ -77,6 +77,10 @@ class Session:
     keys: dict[bytes, None] = field(default_factory=dict)
     """The bound keys. Snapshots leave them out, because the records have the session."""
     share: int = 0
+    client: str | None = None
+    """The name that its client has given. It is for operators, and in no digest."""
+    opened_ms: int = 0
+    """The cluster time at which a session with a name was opened."""
 
     @property
     def keys_bytes(self) -> int:

@@ -126,6 +126,16 @@ class Sessions:
         self.due_ms = self._ends[0][0]
         return self.last_id
 
+    def name(self, session_id: int, client: str, opened_ms: int) -> None:
+        """Record who has opened a session, and when."""
+        session = self._table[session_id]
+        session.client, session.opened_ms = client, opened_ms
+
+    def names(self) -> list[tuple[int, str, int]]:
+        """Return the arguments of :meth:`name` for each session that has one."""
+        sessions = self._table.values()
+        return [(one.session_id, one.client, one.opened_ms) for one in sessions if one.client]
+
     def keep_alive(self, session_id: int, time_ms: int) -> int | None:
         """Restart a session's time to live and return that; None: the session has ended."""
         session = self._table.get(session_id)

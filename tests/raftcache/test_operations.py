@@ -111,7 +111,7 @@ LAYERS = [
         "raftcache/client/commands.py",
         of_clients,
         lambda row: hasattr(client.Client, row.name) and hasattr(client.AsyncClient, row.name),
-        PROTOCOL_ONLY | OF_QUEUES,
+        PROTOCOL_ONLY | OF_QUEUES | {"inspect"},
     ),
     Layer(
         "raftcache/client/pipeline.py",

@@ -186,7 +186,7 @@ class AsyncConnection:
             entry = self._in_flight.get(waiting[0])
             # Requests whose call has ended or was cancelled are not sent.
             if entry is not None and entry.task.cancelling() == entry.cancellations:
-                entry.call.ask_for_members(self._connection.try_send, now_ms())
+                entry.call.ask_for_members(self._connection, now_ms())
                 entry.sent = True  # it may have been sent if an exception interrupts the next line
                 entry.sent = self._connection.try_send(entry.request)
                 if not entry.sent:

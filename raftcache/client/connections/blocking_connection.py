@@ -71,6 +71,8 @@ class Connection:
 
     _generation: int | None = None
     """Of the process that has opened the sockets. None: there are none."""
+    is_named = False
+    """Whether the node was told who uses it."""
 
     def __init__(
         self,

@@ -214,7 +214,7 @@ class BlockingTransport:
         return False
 
     def _try_send(self, call: routing.Call, connection: Connection, request: bytes) -> bool:
-        call.ask_for_members(connection.try_send, now_ms())
+        call.ask_for_members(connection, now_ms())
         return connection.try_send(request)
 
     def _await_connection(

@@ -160,7 +160,7 @@ class DirectCalls:
         """Return whether the request was sent. One that can't be repeated needs more care."""
         if not connection.has_answered or (kind is _MUTATION and connection.has_ended()):
             return False
-        self._routing.nodes.ask(connection.try_send, self._routing.leader, now)
+        self._routing.nodes.ask(connection, self._routing.leader, now)
         return connection.try_send(request)
 
     def _await_success(self, attempt: _Attempt, by_ms: float) -> bool:

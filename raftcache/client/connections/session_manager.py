@@ -26,6 +26,7 @@ from ...errors import (
 from ..requests import codec
 from ..requests.clock import now_ms
 from ..requests.codec import Fields
+from ..requests.members import client_name
 from ..requests.records import Delete
 from ..requests.routing import Call, Kind
 from ..requests.sessions import WINDOW, AllocatedNumbers, BoundKey, OpenBackoff, Session, State
@@ -221,9 +222,8 @@ class SessionManager:
         sent_ms = now_ms()
         if self._alive() or sent_ms < self._backoff.retry_at_ms:
             return
-        call = Call(transport.routing, Kind.READ, deadline_ms)
         try:
-            reply = await transport.perform(call, "session_open", {"ttl_ms": self._ttl_ms})
+            reply = await _request_session(transport, self._ttl_ms, deadline_ms)
         except (Unsupported, BadRequest):
             await transport.sleep(self._backoff.on_refusal(now_ms(), deadline_ms) / 1_000)
             return
@@ -264,6 +264,15 @@ class SessionManager:
     def _notify(self) -> None:
         """Tell the listeners the state of the current session, unless they know it already."""
         raise NotImplementedError
+
+
+async def _request_session(transport: Transport, ttl_ms: int, deadline_ms: float) -> Fields:
+    """Open a session with the name of the client, or without it if not all nodes are upgraded."""
+    with suppress(Unsupported):
+        call, fields = Call(transport.routing, Kind.READ, deadline_ms), {"client": client_name()}
+        return await transport.perform(call, "session_open", {"ttl_ms": ttl_ms, **fields})
+    call = Call(transport.routing, Kind.READ, deadline_ms)
+    return await transport.perform(call, "session_open", {"ttl_ms": ttl_ms})
 
 
 def _numbered(

@@ -68,7 +68,7 @@ class _Watches(_Thread):
             for group in {*reads.groups([*self._memories])} - waiting:
                 steps, request_id = reads.poll(group, REQUEST_S, HOLD_MS), self.next_id()
                 fields = cast("Within", next(steps)).spec.fields
-                self.routing.nodes.ask(connection.try_send, None, now_ms())
+                self.routing.nodes.ask(connection, None, now_ms())
                 request = codec.encode_request(
                     "watch", fields, request_id=request_id, timeout_ms=POLL_MS
                 )

@@ -1,18 +1,39 @@
 """The nodes that a client knows: those it was given, and the current members. No I/O."""
 
 import math
-from collections.abc import Callable, Iterable
-from typing import Any, Final
+import os
+from collections.abc import Iterable
+from typing import Any, Final, Protocol
 
 import msgspec
 
+from ...operations import CLIENT_NAME_MAX
 from .listeners import WatchOutage
 
 REFRESH_MS: Final = 3_000
 """How often a client asks for the members while it sends requests."""
 MEMBERS_ID: Final = -1
 """The id of that request. No call waits for its reply."""
-_REQUEST: Final = msgspec.msgpack.encode({"op": "members", "id": MEMBERS_ID})
+_REQUEST: Final = {"op": "members", "id": MEMBERS_ID}
+
+purpose = ""
+"""Follows the name of this process. The gateway sets it."""
+
+
+def client_name() -> str:
+    """Return the name by which operators know this process: ``host:pid``."""
+    name = f"{os.uname().nodename}:{os.getpid()}{purpose}"
+    return name.encode("unicode_escape").decode()[-CLIENT_NAME_MAX:]
+
+
+class NodeConnection(Protocol):
+    """A connection to a node."""
+
+    is_named: bool
+    """Whether the node was told who uses it."""
+
+    def try_send(self, request: bytes, /) -> bool:
+        """Return whether the request was sent."""
 
 
 class _Member(msgspec.Struct):
@@ -30,24 +51,31 @@ class KnownNodes(tuple[str, ...]):  # noqa: SLOT001 - a tuple can't have slots
     def __init__(self, _endpoints: Iterable[str]) -> None:
         self.watch_outage = WatchOutage()
 
-    def ask(self, send: Callable[[bytes], bool], leader: str | None, now_ms: float) -> None:
+    def ask(self, connection: NodeConnection, leader: str | None, now_ms: float) -> None:
         """Send a request for the members if it is time, or if ``leader`` is not one of them.
 
         Call this just before another request is sent: a node answers at once, so that the call
-        receives both replies and does not take longer.
+        receives both replies and does not take longer. The first request of a connection is always
+        sent, and has the name of the client.
         """
         is_known = leader in self or leader in self.learned or leader in (None, self._last_stranger)
-        if (now_ms >= self._ask_at_ms or not is_known) and send(_REQUEST):
+        if is_known and now_ms < self._ask_at_ms and connection.is_named:
+            return
+        request = _REQUEST if connection.is_named else {**_REQUEST, "client": client_name()}
+        if connection.try_send(msgspec.msgpack.encode(request)):
+            connection.is_named = True
             self._ask_at_ms = now_ms + REFRESH_MS
             self._last_stranger = self._last_stranger if is_known else leader
 
     def learn(self, reply: dict[str, Any]) -> None:
         """Take the members from a reply, unless the node has no leader and may be out of date."""
+        if reply.get("error") == "unsupported":  # Nodes of earlier releases refuse the name.
+            self._ask_at_ms = -math.inf
         try:
             members = msgspec.convert(reply.get("members"), list[_Member])
         except msgspec.ValidationError:
             return  # an error reply
-        if reply.get("leader") is not None or not self.learned:
+        if members and (reply.get("leader") is not None or not self.learned):
             endpoints = dict.fromkeys(member.client for member in members)
             self.learned = tuple(
                 one for one in endpoints if one.startswith("tcp://") and one not in self

@@ -3,7 +3,7 @@
 import re
 from typing import Any, Final
 
-from ...job_keys import parse_key
+from ...job_keys import COUNTER, parse_key
 from ...operations import PINNED_SUFFIX
 from .values import Codec
 
@@ -16,7 +16,7 @@ _PATTERN: Final = re.compile(
 )
 """It may follow the prefix of any namespace."""
 DELAY_FOLDER: Final = b"lock-held/"
-JOB_COUNTER: Final = b"last" + PINNED_SUFFIX
+JOB_COUNTER: Final = COUNTER
 IMPORT_PROGRESS: Final = b"state/import" + PINNED_SUFFIX
 """A queue has this key while `import` writes it, and after that was interrupted."""
 _QUEUE: Final = re.compile(rb"queue//?[^/]+/\Z")

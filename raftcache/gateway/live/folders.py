@@ -4,7 +4,6 @@ Every request does a bounded amount of work, and tells where the next one contin
 ranges, because a ``get`` would extend a sliding key and count as a use for eviction.
 """
 
-import re
 from collections.abc import Callable
 from http import HTTPStatus
 from itertools import groupby
@@ -15,6 +14,7 @@ from aiohttp.web_response import Response
 from msgspec import Meta
 
 from ...client import AsyncClient, Item, Page
+from ...inspect_replies import folder_of
 from ...operations import KEY_BYTES_MAX, SHORT_KEY_BYTES_MAX
 from ..access.roles import Role
 from ..api.routes import Content, Route
@@ -32,8 +32,6 @@ PAGES: Final = 10
 """How many of these pages one search reads."""
 VALUE_BYTES: Final = 2 * 1024 * 1024
 """After so many bytes of values, a request reads no more of them."""
-
-_SEPARATOR: Final = re.compile(rb"[/:]")
 
 
 class FolderQuery(msgspec.Struct, frozen=True):
@@ -167,7 +165,7 @@ class Folders:
         entries: list[FolderEntry] = []
         budget = VALUE_BYTES
         while True:
-            values, is_folder = budget > 0, _folder_of(prefix, after)
+            values, is_folder = budget > 0, folder_of(prefix, after)
             # A folder is skipped up to the last key that it can have, first in older releases.
             for length in (SHORT_KEY_BYTES_MAX, KEY_BYTES_MAX):
                 last = after.ljust(length, b"\xff") if is_folder else after
@@ -180,7 +178,7 @@ class Folders:
                     return entries, after
                 items, after = [*group], name
                 size = sum(len(item.value) for item in items) if values else None
-                if not _folder_of(prefix, name):
+                if not folder_of(prefix, name):
                     entries.append(_key_entry(items[0], size))
                 elif page.more and items[-1] is page.items[-1]:
                     entries.append(FolderEntry(text_of(name), await self._count(name)))
@@ -219,14 +217,8 @@ async def read_page(
     return await result_of(requested, is_read=True)
 
 
-def _folder_of(prefix: bytes, key: bytes) -> bytes:
-    """Return the folder directly below ``prefix`` that contains a key; empty if there is none."""
-    found = _SEPARATOR.search(key, len(prefix))
-    return key[: found.end()] if found else b""
-
-
 def _name_in(prefix: bytes, key: bytes) -> bytes:
-    return _folder_of(prefix, key) or key
+    return folder_of(prefix, key) or key
 
 
 def _key_entry(item: Item[bytes], size: int | None) -> FolderEntry:

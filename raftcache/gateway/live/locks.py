@@ -3,18 +3,17 @@
 ``client.recipes.lease_queue`` describes their keys.
 """
 
-import re
 from collections import defaultdict
 from collections.abc import Callable
 from http import HTTPStatus
 from operator import attrgetter
 from typing import Final
-from urllib.parse import unquote_to_bytes
 
 import msgspec
 from aiohttp.web_response import Response
 
 from ...client import AsyncClient, Item
+from ...inspect_replies import LOCK_KEY, LOCK_KINDS, recipe_name
 from ...operations import RANGE_LIMIT_MAX
 from ..access.roles import Role
 from ..api.routes import Content, Route
@@ -24,9 +23,6 @@ from ..http.json_text import Text, text_of
 from ..http.urls import checked_prefix
 from .folders import PAGE_KEYS, PAGES, FolderQuery, PartQuery, read_page
 
-_KINDS: Final = (b"lock", b"semaphore", b"election")
-_KEY: Final = re.compile(rb"(%b)/(/?[^/]+)/[0-9a-f]+-[0-9a-f]+\Z" % b"|".join(_KINDS))
-"""It follows the prefix of a namespace."""
 _LABEL_BYTES: Final = 200
 
 
@@ -89,15 +85,15 @@ class Locks:
         namespace: bytes = call.query.prefix
         queues: defaultdict[tuple[bytes, bytes], list[Item[bytes]]] = defaultdict(list)
         more = False
-        for kind in _KINDS:
+        for kind in LOCK_KINDS:
             prefix = checked_prefix(namespace + kind + b"/")
             page = await read_page(self._client(), prefix, b"", RANGE_LIMIT_MAX, values=True)
             for item in page.items:
-                if found := _KEY.match(item.key, len(namespace)):
+                if found := LOCK_KEY.match(item.key, len(namespace)):
                     queues[kind, found[2]].append(item)
             if page.more:
                 more = True
-                if cut := _KEY.match(page.items[-1].key, len(namespace)):
+                if cut := LOCK_KEY.match(page.items[-1].key, len(namespace)):
                     del queues[kind, cut[2]]  # Its holder may be among the keys that follow.
         shown = [_queue(*names, items) for names, items in queues.items()]
         return responses.document(LockQueues(shown, more))
@@ -108,7 +104,7 @@ class Locks:
         found: set[bytes] = set()
         for _ in range(PAGES):
             page = await read_page(self._client(), prefix, after, PAGE_KEYS)
-            matches = (_KEY.search(item.key) for item in page.items if item.session)
+            matches = (LOCK_KEY.search(item.key) for item in page.items if item.session)
             found.update(match.string[: match.start()] for match in matches if match)
             after = page.items[-1].key if page.more else b""
             if not after:
@@ -118,9 +114,8 @@ class Locks:
 
 
 def _queue(kind: bytes, folder: bytes, items: list[Item[bytes]]) -> LockQueue:
-    name = unquote_to_bytes(folder[1:]) if folder.startswith(b"/") else folder
     contenders = [
         Contender(text_of(item.value[:_LABEL_BYTES]), item.session, item.create_rev)
         for item in sorted(items, key=attrgetter("create_rev"))
     ]
-    return LockQueue(kind.decode(), text_of(name), contenders)
+    return LockQueue(kind.decode(), text_of(recipe_name(folder)), contenders)

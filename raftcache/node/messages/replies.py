@@ -14,6 +14,7 @@ from ...store.results import BatchResult, Failure, Result, TxnResult, WatchResul
 from ..monitoring.metrics import FORWARDED, OK, NodeMetrics, Reply
 from .outbox import Outbox
 from .pending import ClientOrigin, Origin, Pending
+from .request_log import Answered, RequestLog
 
 RETRY_AFTER_MS = 50
 NOT_APPLIED = "no"
@@ -35,6 +36,7 @@ class ReplySender:
     ) -> None:
         self.header = header
         self.metrics = metrics
+        self.log = RequestLog(header.node)
         self._on_refused = on_refused
         self.turn_bytes = 0
         """The size of the replies of this turn."""
@@ -42,6 +44,8 @@ class ReplySender:
         self._replies: list[tuple[int, list[bytes], bytes]] = []
         self._counted: list[Reply] = []
         """What ``metrics`` has to count at the end of the turn."""
+        self._answered: list[Answered] = []
+        """The same for ``log``."""
 
     def result(
         self,
@@ -56,8 +60,8 @@ class ReplySender:
             code = result.error
         elif type(result) is BatchResult or type(result) is TxnResult:
             self.metrics.on_batch(result.results, is_mutation=pending.request.is_mutation)
-        self._count(pending, code)
-        self.raw(pending.origin, encode_reply(pending.request, self.header, result, age_ms=age_ms))
+        reply = encode_reply(pending.request, self.header, result, age_ms=age_ms)
+        self._send(pending, code, reply, result)
 
     def refused(self, origin: Origin, refused: Refused) -> None:
         """Reply to a request that could not be decoded."""
@@ -67,10 +71,9 @@ class ReplySender:
         self, pending: Pending, code: str, message: str, *, applied: str = NOT_APPLIED, **extra: Any
     ) -> None:
         """Reply with an error: what failed, where, and what to do next."""
-        self._count(pending, code)
         self._on_refused(pending.frame)
         reply = encode_error(pending.request, self.header, code, message, applied, **extra)
-        self.raw(pending.origin, reply)
+        self._send(pending, code, reply, None)
 
     def refuse_overloaded(self, pending: Pending, why: str = "has a full queue") -> None:
         """Reply that the node can't take the request now, and when to try again."""
@@ -83,8 +86,7 @@ class ReplySender:
 
     def forwarded(self, pending: Pending, frame: bytes) -> None:
         """Pass on the reply of the node that answered the request."""
-        self._count(pending, FORWARDED)
-        self.raw(pending.origin, frame)
+        self._send(pending, FORWARDED, frame, None)
 
     def raw(self, origin: Origin, frame: bytes) -> None:
         """Send an encoded reply."""
@@ -94,14 +96,19 @@ class ReplySender:
         else:
             self._outbox.add_answer(origin.peer, Answer(origin.number, frame))
 
-    def _count(self, pending: Pending, result: str) -> None:
+    def _send(self, pending: Pending, code: str, reply: bytes, result: object) -> None:
         request = pending.request
-        self._counted.append((request.op, result, pending.deadline_ms - request.timeout_ms))
+        self._counted.append((request.op, code, pending.deadline_ms - request.timeout_ms))
+        self._answered.append((pending, code, len(reply), result))
+        self.raw(pending.origin, reply)
 
     def take(self) -> list[tuple[int, list[bytes], bytes]]:
         """Return the replies of this turn: socket, envelope and frame."""
         if self._counted:
-            self.metrics.on_replies(self._counted)
-            self._counted = []
+            if self.metrics.on_replies(self._counted):
+                self.log.keep_slow(self._answered, self.metrics.clock_us // 1_000)
+            if self.log.is_sampling:
+                self.log.count_keys(self._answered, self.metrics.clock_us // 1_000)
+            self._counted, self._answered = [], []
         replies, self._replies, self.turn_bytes = self._replies, [], 0
         return replies

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 from ...histogram import Histogram
+from ...inspect_replies import SLOW_MS
 from ...operations import BACKGROUND_OPS, OPERATIONS
 from ...raft.messages import (
     AppendEntries,
@@ -26,6 +27,7 @@ FORWARDED = "forwarded"
 
 Reply: TypeAlias = tuple[str, str, int]
 """Operation, result, and when the request arrived, in milliseconds."""
+_SLOW_SECONDS: Final = SLOW_MS / 1_000
 _MEASURED_OPS: Final = OPERATIONS.keys() - BACKGROUND_OPS
 
 
@@ -58,16 +60,20 @@ class NodeMetrics:
         """The present time of the clock in microseconds; 0 if there is none."""
         return 0 if self._clock is None else int(self._clock() * 1_000_000)
 
-    def on_replies(self, replies: Iterable[Reply]) -> None:
-        """Count the replies of a turn. Many of them are equal, so they are counted as groups."""
+    def on_replies(self, replies: Iterable[Reply]) -> bool:
+        """Count the replies of a turn, equal ones as groups; return whether one was slow."""
         groups: dict[Reply, int] = {}
         for reply in replies:
             groups[reply] = groups.get(reply, 0) + 1
         now_s = None if self._clock is None else self._clock()
+        has_slow = False
         for (op, result, arrival_ms), times in groups.items():
             self.requests[op, result] += times
             if now_s is not None and op in _MEASURED_OPS:
-                self.latency.observe(max(0.0, now_s - arrival_ms / 1_000), times)
+                seconds = max(0.0, now_s - arrival_ms / 1_000)
+                self.latency.observe(seconds, times)
+                has_slow = has_slow or seconds >= _SLOW_SECONDS
+        return has_slow
 
     def on_batch(self, results: Sequence[SingleResult], *, is_mutation: bool) -> None:
         """Count the operations of a batch or of a transaction."""

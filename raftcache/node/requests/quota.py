@@ -20,7 +20,7 @@ from typing import Any, Final
 
 from ...operations import PINNED_SUFFIX
 from ...raft.types import Index, Term
-from ...store.commands import Evict, KeepAlive, OpenSession, keys_of, may_fill
+from ...store.commands import Evict, KeepAlive, OpenNamedSession, OpenSession, keys_of, may_fill
 from ...store.context import FILLED_BYTES_MAX
 from ..context import NodeContext
 from ..messages.pending import Pending
@@ -41,7 +41,7 @@ SMALL_KEY_BYTES: Final = 512
 ALARM_MS: Final = 300_000
 """How long the alarm lasts after a larger write was refused, unless there is room for it again."""
 
-_NEVER_WAIT: Final = frozenset({OpenSession, KeepAlive})
+_NEVER_WAIT: Final = frozenset({OpenSession, OpenNamedSession, KeepAlive})
 
 
 def reserve_bytes(cache_bytes: int) -> int:

@@ -28,6 +28,7 @@ from raftcache.store.commands import (
     IncrStrictly,
     Mark,
     OpenDistinctSession,
+    OpenNamedSession,
     RaiseVersion,
     Range,
     RejectedOperation,
@@ -118,6 +119,7 @@ def test_version_3_encoding_matches_golden_bytes(command: Command, golden: str) 
     ("version", "command", "golden"),
     [
         (4, OpenDistinctSession(5, 7), "93190507"),
+        (6, OpenNamedSession(5, 7, "c"), "94280507a163"),
         (5, ResizeHistory(1, 2), "931a0102"),
         (5, SetKeepingTtl(b"k", b"v"), "961bc4016bc40176c0c0c2"),
         (5, IncrStrictly(b"k", -1), "931cc4016bff"),

@@ -121,6 +121,7 @@ class ModelStore:
             c.IdempotentBatch: self._run,
             c.OpenSession: self._open,
             c.OpenDistinctSession: self._open,
+            c.OpenNamedSession: self._open,
             c.KeepAlive: self._keep_alive,
             c.CloseSession: self._close,
             c.RejectedOperation: _refuse,

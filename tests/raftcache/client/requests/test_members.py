@@ -1,5 +1,9 @@
 """A client learns the members, and uses them while the endpoints that it was given fail."""
 
+import os
+from types import SimpleNamespace
+
+import msgspec
 import pytest
 
 from raftcache.client.requests import members
@@ -55,11 +59,12 @@ def test_members_are_neither_learned_from_a_named_node_nor_used_without_need(kin
 
 
 def test_members_are_asked_for_after_the_interval_and_once_for_an_unknown_leader():
-    nodes = KnownNodes([GIVEN])
+    nodes, connection = KnownNodes([GIVEN]), SimpleNamespace(is_named=False)
 
     def asks(leader, now_ms, *, is_sent=True):
         sent = []
-        nodes.ask(lambda request: sent.append(request) or is_sent, leader, now_ms)
+        connection.try_send = lambda request: sent.append(request) or is_sent
+        nodes.ask(connection, leader, now_ms)
         return bool(sent)
 
     assert asks(None, 0, is_sent=False)
@@ -68,6 +73,24 @@ def test_members_are_asked_for_after_the_interval_and_once_for_an_unknown_leader
     assert asks(GIVEN, REFRESH_MS)
     assert asks(NEW, REFRESH_MS)
     assert not asks(NEW, REFRESH_MS)
+
+
+def test_each_connection_is_named_once_and_a_node_that_refuses_the_name_is_asked_again():
+    nodes, sent = KnownNodes([GIVEN]), []
+
+    def send(request):
+        sent.append(msgspec.msgpack.decode(request).get("client"))
+        return True
+
+    first, second = (SimpleNamespace(is_named=False, try_send=send) for _ in range(2))
+    for connection in (first, first, second, second):
+        nodes.ask(connection, GIVEN, 0)
+    nodes.learn(refusal("unsupported"))
+    nodes.ask(second, GIVEN, 0)
+    nodes.ask(second, GIVEN, 0)
+
+    name = f"{os.uname().nodename}:{os.getpid()}"
+    assert sent == [name, name, None]
 
 
 @pytest.mark.parametrize(

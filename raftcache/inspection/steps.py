@@ -1,0 +1,148 @@
+"""The steps of a collection: it asks nodes, or pauses. Also how to perform them with asyncio."""
+
+from base64 import b64encode
+from collections.abc import Generator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
+
+import msgspec
+
+from ..client.requests import specs
+from ..client.requests.steps import Pause, await_steps
+from ..errors import RequestError, Unreachable, Unsupported
+
+if TYPE_CHECKING:
+    from ..client import AsyncClient
+
+T = TypeVar("T")
+
+ANSWER_SECONDS: Final = 2.0
+SILENT: Final = "does not answer"
+EARLIER_RELEASE: Final = "runs an earlier release"
+
+Reply: TypeAlias = Mapping[str, Any]
+
+
+class Ask(msgspec.Struct, frozen=True):
+    """Step: send a request to these nodes at once; None: to all.
+
+    The result has for each node its reply, which may be an error, or None if it has sent none.
+    """
+
+    request: dict[str, Any]
+    nodes: Sequence[str] | None = None
+
+
+Collection: TypeAlias = Generator[Ask | Pause, Any, T]
+
+
+def ask_all(
+    request: dict[str, Any], nodes: Sequence[str] | None = None
+) -> Collection[tuple[dict[str, Reply], dict[str, str]]]:
+    """Return the successful replies, and why the other nodes have given none.
+
+    Raises:
+        Unsupported: All nodes that answer run an earlier release.
+        Unreachable: No node has given a reply for another reason.
+    """
+    replies: dict[str, Reply | None] = yield Ask(request, nodes)
+    good = {node: reply for node, reply in replies.items() if reply and reply["ok"]}
+    unknown = {node: _reason(reply) for node, reply in replies.items() if node not in good}
+    if not good:
+        raise _failure(unknown)
+    return good, unknown
+
+
+def _reason(reply: Reply | None) -> str:
+    if reply is None:
+        return SILENT
+    is_unknown = reply["error"] in ("bad_request", "unsupported") and "`op`" in reply["message"]
+    return EARLIER_RELEASE if is_unknown else f"has refused: {reply['message']}"
+
+
+def _failure(unknown: dict[str, str]) -> RequestError:
+    reasons = "; ".join(f"{node} {reason}" for node, reason in unknown.items())
+    if {*unknown.values()} - {SILENT} == {EARLIER_RELEASE}:
+        return Unsupported(f"this needs a newer release on the nodes: {reasons}")
+    return Unreachable(f"no node can be inspected: {reasons or 'none is known'}")
+
+
+class PageReader:
+    """Reads pages of the replicated state from a follower that is up to date, else the leader."""
+
+    def __init__(self, statuses: dict[str, Reply]) -> None:
+        self.node = ""
+        """The node that has sent the last page."""
+        self._store_rev = max(status["store_rev"] for status in statuses.values())
+        self._nodes = sorted(
+            statuses,
+            key=lambda node: (statuses[node]["role"] == "leader", -statuses[node]["store_rev"]),
+        )
+        self._unknown: dict[str, str] = {}
+
+    def page(self, topic: str, **fields: Any) -> Collection[Reply]:
+        """Return one page. It is outdated only if all nodes that can be inspected are behind."""
+        request, outdated = {"op": "inspect", "topic": topic, **fields}, {}
+        for node in self._nodes:
+            if node in self._unknown:
+                continue
+            reply: Reply | None = (yield Ask(request, [node]))[node]
+            if reply is None or not reply["ok"]:
+                self._unknown[node] = _reason(reply)
+            elif reply["store_rev"] < self._store_rev:
+                outdated[node] = reply
+            else:
+                self.node = node
+                return reply
+        if not outdated:
+            raise _failure(self._unknown)
+        self.node = max(outdated, key=lambda node: outdated[node]["store_rev"])
+        return outdated[self.node]
+
+    def items(self, topic: str, cursor: str, kind: type[T]) -> Collection[list[T]]:
+        """Return the items of all pages. ``cursor`` is the field that tells where one begins."""
+        page = yield from self.page(topic)
+        items = [*page["items"]]
+        while page["next"] is not None:
+            page = yield from self.page(topic, **{cursor: page["next"]})
+            items += page["items"]
+        return [msgspec.convert(item, kind) for item in items]
+
+
+async def run_async(steps: Collection[T], client: "AsyncClient", nodes: Mapping[str, str]) -> T:
+    """Perform the steps of a topic. ``nodes`` has the client endpoint of each node."""
+    import asyncio  # noqa: PLC0415 - the command line starts faster without it
+
+    async def ask(node: str, request: dict[str, Any]) -> Reply | None:
+        spec = specs.ask(request["op"], nodes[node], request)
+        try:
+            return await client._perform(spec, ANSWER_SECONDS)  # noqa: SLF001 - it has no method
+        except RequestError as error:
+            refusal = {"ok": False, "error": error.code, "message": error.message}
+            return None if error.node is None else refusal
+
+    async def perform(step: Ask | Pause) -> object:
+        if isinstance(step, Pause):
+            return await asyncio.sleep(step.seconds)
+        names = [*nodes] if step.nodes is None else step.nodes
+        replies = await asyncio.gather(*(ask(node, step.request) for node in names))
+        return dict(zip(names, replies, strict=True))
+
+    performed: Any = steps
+    result: T = await await_steps(performed, perform)
+    return result
+
+
+def as_json(report: object) -> Any:
+    """Return a report as plain values. Keys are strings if they are text, else ``{"b64": …}``."""
+    return _with_text(msgspec.to_builtins(report, builtin_types=(bytes,)))
+
+
+def _with_text(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {name: _with_text(one) for name, one in value.items()}
+    if isinstance(value, list):
+        return [*map(_with_text, value)]
+    try:
+        return value.decode() if isinstance(value, bytes) else value
+    except UnicodeDecodeError:
+        return {"b64": b64encode(value).decode()}

@@ -1,0 +1,159 @@
+"""The topics about who uses the cluster and how: hot keys, slow requests and clients.
+
+``unknown`` of a report tells which nodes are missing in it, and why.
+"""
+
+import secrets
+import time
+from collections import Counter
+from collections.abc import Iterable
+from operator import attrgetter
+
+import msgspec
+
+from ..client.requests.steps import Pause
+from ..errors import Unsupported
+from ..inspect_replies import (
+    LOCK_KEY,
+    SLOW_MS,
+    KeyCount,
+    Sample,
+    SessionInfo,
+    SlowRequest,
+    recipe_name,
+)
+from .steps import Collection, PageReader, ask_all
+
+
+class Hot(msgspec.Struct, frozen=True):
+    """The operations on single keys during a sample, on all nodes."""
+
+    seconds: float
+    reads: int
+    writes: int
+    most_read: list[KeyCount]
+    most_written: list[KeyCount]
+    unknown: dict[str, str]
+
+
+class Slow(msgspec.Struct, frozen=True):
+    """The slow requests that the nodes have kept."""
+
+    threshold_ms: int
+    requests: list[SlowRequest]
+    """The newest first."""
+    slowest: list[SlowRequest]
+    """The slowest of each kind, in descending order."""
+    unknown: dict[str, str]
+
+
+class Place(msgspec.Struct, frozen=True):
+    """A lock, semaphore or election that a session wants. The one at position 1 holds it."""
+
+    kind: str
+    name: bytes
+    namespace: bytes
+    position: int
+
+
+class ClientSession(msgspec.Struct, frozen=True):
+    """A session. Its client and age are None if the client has not given its name."""
+
+    id: int
+    client: str | None
+    age_ms: int | None
+    ttl_ms: int
+    locks: list[Place]
+    bound_count: int
+    """How many keys are bound to it, with those of its locks."""
+    bound_keys: list[bytes]
+    """The first of them that belong to no lock."""
+
+
+class NodeClients(msgspec.Struct, frozen=True):
+    """The clients of a node, without the one that asks."""
+
+    node: str
+    connections: int
+    watches: int | None
+
+
+class Clients(msgspec.Struct, frozen=True):
+    """Who is connected. ``sessions`` is None if all nodes run an earlier release."""
+
+    sessions: list[ClientSession] | None
+    nodes: list[NodeClients]
+    unknown: dict[str, str]
+
+
+def hot(seconds: float = 3.0, limit: int = 10) -> Collection[Hot]:
+    """Let all nodes count the uses of keys for a while."""
+    request = {"op": "inspect", "topic": "hot", "sample": secrets.randbits(48)}
+    started, unknown = yield from ask_all({**request, "sample_ms": round(seconds * 1_000)})
+    yield Pause(seconds)
+    replies, lost = yield from ask_all(request, [*started])
+    samples = [msgspec.convert(reply, Sample) for reply in replies.values()]
+    return Hot(
+        seconds,
+        sum(sample.reads for sample in samples),
+        sum(sample.writes for sample in samples),
+        _most_used((one for sample in samples for one in sample.most_read), limit),
+        _most_used((one for sample in samples for one in sample.most_written), limit),
+        unknown | lost,
+    )
+
+
+def _most_used(counts: Iterable[KeyCount], limit: int) -> list[KeyCount]:
+    sums: Counter[bytes] = Counter()
+    for one in counts:
+        sums[one.key] += one.count
+    return [KeyCount(*item) for item in sums.most_common(limit)]
+
+
+def slow() -> Collection[Slow]:
+    """Read the slow requests of all nodes. Their times are those of this host's clock."""
+    now_ms = round(time.time() * 1_000)  # Not later: the step also waits for silent nodes.
+    replies, unknown = yield from ask_all({"op": "inspect", "topic": "slow"})
+    requests = [
+        msgspec.convert({**item, "unix_ms": now_ms + item["unix_ms"]}, SlowRequest)
+        for reply in replies.values()
+        for item in reply["items"]
+    ]
+    slowest: dict[tuple[str, int], SlowRequest] = {}
+    for request in sorted(requests, key=attrgetter("duration_ms"), reverse=True):
+        slowest.setdefault(request.kind, request)
+    requests.sort(key=attrgetter("unix_ms"), reverse=True)
+    return Slow(SLOW_MS, requests, [*slowest.values()], unknown)
+
+
+def clients() -> Collection[Clients]:
+    """List the sessions, and count the connections and watches of each node."""
+    statuses, unknown = yield from ask_all({"op": "status"})
+    nodes = [
+        NodeClients(node, max(0, status.get("clients", 0) - 1), status.get("watches"))
+        for node, status in statuses.items()
+    ]
+    try:
+        sessions = yield from PageReader(statuses).items("sessions", "after_session", SessionInfo)
+    except Unsupported:
+        return Clients(None, nodes, unknown)
+    return Clients(_with_locks(sessions), nodes, unknown)
+
+
+def _with_locks(sessions: list[SessionInfo]) -> list[ClientSession]:
+    """Tell the keys of locks from the others. The order of their creation is that of the queue."""
+    found = {
+        one.id: ClientSession(one.id, one.client, one.age_ms, one.ttl_ms, [], one.bound_count, [])
+        for one in sessions
+    }
+    positions: Counter[bytes] = Counter()
+    keys = [(bound.create_rev, bound.key, one.id) for one in sessions for bound in one.bound]
+    for _, key, session_id in sorted(keys):
+        if lock := LOCK_KEY.search(key):
+            queue, name = key[: lock.end(2)], recipe_name(lock[2])
+            positions[queue] += 1
+            place = Place(lock[1].decode(), name, key[: lock.start()], positions[queue])
+            found[session_id].locks.append(place)
+        else:
+            found[session_id].bound_keys.append(key)
+    return [*found.values()]

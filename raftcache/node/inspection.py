@@ -1,0 +1,197 @@
+"""Answers the operation ``inspect`` from the node's own state.
+
+Each request does a bounded amount of work, and tells where the next one continues. No value is
+returned but the errors of jobs, and nothing counts as a use of a key.
+"""
+
+import re
+from bisect import bisect_right
+from heapq import nlargest
+from itertools import groupby, islice
+from typing import Any, Final
+
+import msgspec
+
+from ..inspect_replies import (
+    LOCK_KEY,
+    BoundKey,
+    FailureReason,
+    KeySize,
+    MemoryPage,
+    QueueInfo,
+    SessionInfo,
+    Usage,
+    common_folder,
+    folder_of,
+    recipe_name,
+)
+from ..job_keys import CLAIMS, DATA, ERRORS, JOBS, job_key, parse_key
+from ..operations import PINNED_SUFFIX
+from ..protocol.limits import Limits
+from ..store.keyspace import Keyspace
+from ..store.records import Record, Span, prefix_end
+from ..store.session_replies import BINDER_BYTES
+from .context import NodeContext
+from .messages.pending import Pending
+
+PAGE_KEYS: Final = 1_000
+"""About how many keys one request examines. That takes a few milliseconds."""
+LARGEST_KEYS: Final = 10
+BOUND_KEYS_SHOWN: Final = 10
+ERRORS_READ: Final = 500
+"""Of so many jobs of a queue the errors are read."""
+REASONS_SHOWN: Final = 5
+REASON_BYTES: Final = 200
+_ROW_WORK: Final = 10
+"""A session or a queue is as much work as so many keys."""
+_QUEUE: Final = re.compile(rb"(.*)queue/(/?[^/]+)/", re.DOTALL)
+
+
+def answer_inspect(node: NodeContext, pending: Pending) -> None:
+    """Answer with a page of a topic."""
+    arguments, log, keyspace = pending.request.arguments, node.replies.log, node.store.keyspace
+    prefix, after = arguments.get("prefix", b""), arguments.get("after", b"")
+    time_ms = max(keyspace.time_ms, node.store.latest_time_ms)
+    found: Any
+    match arguments["topic"]:
+        case "memory":
+            found = _memory(keyspace, prefix, after, node.limits, time_ms)
+        case "queues":
+            found = _queues(keyspace, after, time_ms)
+        case "sessions":
+            found = _sessions(keyspace, arguments["after_session"], time_ms)
+        case "slow":
+            found = {"items": log.slow_requests(node.now_ms)}
+        case _:
+            if "sample_ms" in arguments:
+                log.start_sample(arguments["sample"], node.now_ms + arguments["sample_ms"])
+            found = log.sample(arguments["sample"])
+    if found is None:
+        message = f"{node.info.node_id} does not have this sample: start one with `sample_ms`"
+        node.replies.refuse(pending, "conflict", message)
+    else:
+        node.replies.result(pending, msgspec.to_builtins(found, builtin_types=(bytes,)))
+
+
+def _span(prefix: bytes) -> Span:
+    return Span(prefix, prefix_end(prefix))
+
+
+def _record(keyspace: Keyspace, key: bytes) -> Record:
+    record = keyspace.get(key)
+    assert record is not None, "the key was listed in the same turn"
+    return record
+
+
+def _memory(
+    keyspace: Keyspace, prefix: bytes, after: bytes, limits: Limits, time_ms: int
+) -> MemoryPage:
+    rest = Span(max(prefix, after + b"\0"), prefix_end(prefix))
+    keys = [*islice(keyspace.keys_in(rest), PAGE_KEYS)]
+    folders, direct = [], Usage(prefix)
+    sizes: list[tuple[int, bytes]] = []
+    for folder, group in groupby(keys, lambda key: folder_of(prefix, key)):
+        members, usage = [*group], direct
+        if folder:
+            folders.append(usage := Usage(common_folder(members[0], members[-1])))
+        sizes += [(_count(keyspace, key, usage, limits.eviction), key) for key in members]
+    largest = []
+    for size, key in nlargest(LARGEST_KEYS, sizes):
+        deadline_ms = _record(keyspace, key).deadline_ms
+        largest.append(KeySize(key, size, max(0, deadline_ms - time_ms) if deadline_ms else None))
+    count = None if after else keyspace.count(_span(prefix), {})
+    last = keys[-1] if len(keys) == PAGE_KEYS else None
+    cache = keyspace.data_bytes, limits.cache_bytes, limits.eviction
+    return MemoryPage(folders, direct, largest, count, last, *cache)
+
+
+def _count(keyspace: Keyspace, key: bytes, usage: Usage, eviction: str) -> int:
+    """Add a key to ``usage``, and return its memory."""
+    record = _record(keyspace, key)
+    size = keyspace.size_of(key, record)
+    if session := record.session and keyspace.sessions.get(record.session):
+        if key == next(iter(session.keys)):  # The table of a session's keys counts once.
+            size += BINDER_BYTES
+        usage.bound_bytes += size
+    elif not record.deadline_ms and key.endswith(PINNED_SUFFIX):
+        usage.pinned_bytes += size
+    elif eviction.startswith("allkeys") or (record.deadline_ms and eviction != "none"):
+        usage.evictable_bytes += size
+    if record.deadline_ms:
+        usage.expiring_bytes += size
+    usage.keys += 1
+    usage.size_bytes += size
+    return size
+
+
+def _sessions(keyspace: Keyspace, after: int, time_ms: int) -> dict[str, Any]:
+    ids, items, work = keyspace.sessions.ids(), [], 0
+    for session_id in ids[bisect_right(ids, after) :]:
+        if work >= PAGE_KEYS:
+            return {"items": items, "next": after}
+        session, after = keyspace.sessions.get(session_id), session_id
+        assert session is not None, "it was listed in the same turn"
+        locks = islice(filter(LOCK_KEY.search, session.keys), PAGE_KEYS)
+        others = (key for key in session.keys if not LOCK_KEY.search(key))
+        shown = [*locks, *islice(others, BOUND_KEYS_SHOWN)]
+        bound = [BoundKey(key, _record(keyspace, key).create_rev) for key in shown]
+        age_ms = None if session.client is None else time_ms - session.opened_ms
+        count = len(session.keys)
+        items.append(SessionInfo(session_id, session.client, age_ms, session.ttl_ms, count, bound))
+        work += _ROW_WORK + count
+    return {"items": items, "next": None}
+
+
+def _queues(keyspace: Keyspace, after: bytes, time_ms: int) -> dict[str, Any]:
+    items, work = [], 0
+    for prefix in keyspace.jobs.prefixes.keys_in(Span(after + b"\0", None)):
+        if work >= PAGE_KEYS:
+            return {"items": items, "next": after}
+        errors = [*islice(keyspace.keys_in(_span(prefix + ERRORS), reverse=True), ERRORS_READ)]
+        if named := _QUEUE.fullmatch(prefix):
+            items.append(_queue(keyspace, named, errors, time_ms))
+        after, work = prefix, work + _ROW_WORK + 2 * len(errors)
+    return {"items": items, "next": None}
+
+
+def _queue(
+    keyspace: Keyspace, named: re.Match[bytes], errors: list[bytes], time_ms: int
+) -> QueueInfo:
+    prefix, namespace, name = named[0], named[1], named[2]
+    jobs, unfinished, claimed = (
+        keyspace.count(_span(prefix + folder), {}) for folder in (DATA, JOBS, CLAIMS)
+    )
+    delayed, failed = keyspace.jobs.count_delayed(prefix, time_ms), max(0, jobs - unfinished)
+    oldest = parse_key(next(keyspace.keys_in(_span(prefix + JOBS)), b""))
+    data = oldest and keyspace.get(job_key(prefix, DATA, oldest[2]))
+    added_ms = keyspace.times.time_of(data.create_rev) if data else None
+    reasons = _reasons(keyspace, errors)
+    unknown = failed - sum(reason.failed for reason in reasons)
+    if unknown > 0 and len(errors) < ERRORS_READ:
+        reasons.append(FailureReason(None, unknown))
+    return QueueInfo(
+        recipe_name(name),
+        namespace,
+        prefix,
+        max(0, unfinished - claimed - delayed),
+        delayed,
+        claimed,
+        failed,
+        None if added_ms is None else time_ms - added_ms,
+        nlargest(REASONS_SHOWN, reasons, key=lambda reason: reason.failed + reason.retried),
+        len(reasons) > REASONS_SHOWN or len(errors) == ERRORS_READ,
+    )
+
+
+def _reasons(keyspace: Keyspace, errors: list[bytes]) -> list[FailureReason]:
+    """Count the jobs of each error."""
+    reasons: dict[str, FailureReason] = {}
+    for key in errors:
+        if job := parse_key(key):
+            error = _record(keyspace, key).value[:REASON_BYTES].decode(errors="replace")
+            reason = reasons.setdefault(error, FailureReason(error))
+            if keyspace.has(job_key(job[0], JOBS, job[2])):
+                reason.retried += 1
+            else:
+                reason.failed += 1
+    return [*reasons.values()]
