@@ -1,4 +1,4 @@
-"""`check` and `schema`: check a cluster.yaml or a recorded history, and print the JSON Schema."""
+"""`init`, `check` and `schema`: write and check a cluster.yaml. `check` also takes histories."""
 
 import json
 from pathlib import Path
@@ -10,8 +10,10 @@ from raftcache.program import PROGRAM
 
 from ...display import counted, shell_word
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, BadConfiguration, NoCluster
+from ...hosting.config import FILE_NAME
 from ...hosting.config.characters import encoding_of
 from ...hosting.config.cluster_file import read_spec
+from ...hosting.config.example import example
 from ...hosting.config.schema import schema
 from ...hosting.folder.paths import describe_non_file
 from ..command import Call, argument, command
@@ -141,3 +143,34 @@ def run_schema(call: Call) -> int:
     call.console.say(json.dumps(made, indent=2))
     call.console.document(json_schema=made)
     return EXIT_OK
+
+
+@command(argument("--force", action="store_true", help="replace an existing file"))
+def run_init(call: Call) -> int:
+    """Write a cluster.yaml with comments to the current folder.
+
+    Examples:
+        bin/cluster init && bin/cluster up
+    """
+    path = write_cluster_file(Path.cwd(), force=call.options.force)
+    call.console.say(f"wrote {path}")
+    call.console.document(file=str(path))
+    return EXIT_OK
+
+
+def write_cluster_file(folder: Path, *, force: bool = False) -> Path:
+    """Write the file and return its path.
+
+    Raises:
+        BadConfiguration: there is one, or the folder is not writable.
+    """
+    path = folder / FILE_NAME
+    text = example()
+    try:
+        with path.open("w" if force else "x", encoding="utf-8") as file:
+            file.write(text)
+    except FileExistsError:
+        raise BadConfiguration(f"{path} exists", hint="--force replaces it") from None
+    except OSError as error:
+        raise BadConfiguration(f"{path}: {error.strerror}") from error
+    return path

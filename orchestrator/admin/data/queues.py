@@ -1,0 +1,79 @@
+"""Changes the jobs of a work queue with the steps of the client. Each write is applied once."""
+
+import sys
+from collections.abc import Iterator
+from functools import partial
+from typing import Any, TypeVar
+
+from raftcache import errors
+from raftcache.client.recipes.job_store import JobStore
+from raftcache.client.requests.routing import Kind
+from raftcache.client.requests.sessions import Session
+from raftcache.client.requests.specs import RequestSpec
+from raftcache.client.requests.steps import Steps, Within, run_steps
+
+from ...errors import CheckFailed, NoCluster, NoQuorum, OutcomeUnknown, TryAgain, UsageError
+from .client import OneShotClient
+
+T = TypeVar("T")
+
+JOBS_AT_ONCE = 200
+
+
+class QueueAdmin:
+    """Changes the queue with this prefix."""
+
+    def __init__(self, client: OneShotClient, prefix: bytes) -> None:
+        self._client = client
+        self._store = JobStore(prefix)
+
+    def change(self, action: str, ids: list[int]) -> Iterator[int]:
+        """Retry or discard these failed jobs (none: all of them), or clear the queue.
+
+        Yields:
+            how many jobs a step has changed.
+        """
+        store, seconds = self._store, self._client.seconds
+        with self._client.session() as session:
+            if action == "clear":
+                yield self._run(session, store.clear(seconds))
+                return
+            ids = ids or self._run(session, store.failed(sys.maxsize, seconds))
+            for start in range(0, len(ids), JOBS_AT_ONCE):
+                yield from self._change_failed(session, action, ids[start : start + JOBS_AT_ONCE])
+
+    def _change_failed(self, session: Session, action: str, ids: list[int]) -> Iterator[int]:
+        """Change all jobs at once. If one has not failed, or they are too many, do it in halves."""
+        change = self._store.retry if action == "retry" else self._store.discard
+        try:
+            is_done = self._run(session, change(*ids))
+        except UsageError:  # The limit of requests may be low.
+            if len(ids) == 1:
+                raise
+            is_done = False
+        if is_done:
+            yield len(ids)
+        elif half := len(ids) // 2:
+            yield from self._change_failed(session, action, ids[:half])
+            yield from self._change_failed(session, action, ids[half:])
+
+    def _run(self, session: Session, steps: Steps[T]) -> T:
+        return run_steps(steps, partial(self._perform, session))
+
+    def _perform(self, session: Session, step: Within | RequestSpec[Any]) -> Any:
+        spec = step.spec if isinstance(step, Within) else step
+        try:
+            if spec.kind is Kind.MUTATION:
+                return self._client.send_once(session, spec)
+            return spec.read(self._client.send(spec))
+        except CheckFailed as error:
+            if isinstance(error.__cause__, errors.Compacted):  # The steps read again.
+                raise error.__cause__ from None
+            raise
+        except (TryAgain, NoCluster, NoQuorum) as error:
+            if isinstance(error.__cause__, errors.OverQuota | errors.NoSpace):
+                raise
+            raise OutcomeUnknown(
+                "the cluster has stopped answering: some jobs may have been changed",
+                hint="the same command changes the others, when the cluster answers again",
+            ) from error

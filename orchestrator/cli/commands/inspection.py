@@ -1,0 +1,142 @@
+"""`inspect`: looks inside the cache."""
+
+import os
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from typing import Any
+
+from raftcache import errors, inspection
+from raftcache.client.requests.steps import Pause, run_steps
+from raftcache.inspection.steps import ANSWER_SECONDS, ask_all
+from raftcache.operations import KEY_BYTES_MAX, SAMPLE_MS_MAX
+from raftcache.program import PROGRAM
+
+from ...errors import EXIT_OK, TryAgain, UsageError
+from ...hosting.config.table import settings_as_text
+from ...progress import ProgressNotes
+from .. import inspection_tables as tables
+from ..command import Call, argument, command, number, to_seconds
+
+_PRINTERS: dict[str, Callable[..., None]] = {
+    "memory": tables.print_memory,
+    "hot": tables.print_hot,
+    "slow": tables.print_slow,
+    "clients": tables.print_clients,
+    "queues": tables.print_queues,
+    "settings": tables.print_settings,
+}
+_SAMPLE_SECONDS = 3.0
+
+
+def _sample_seconds(text: str) -> float:
+    if not 0 < (seconds := to_seconds(text)) <= SAMPLE_MS_MAX / 1_000:
+        raise ValueError(f"a sample takes from 1ms to {SAMPLE_MS_MAX // 1_000}s")
+    return seconds
+
+
+@command(
+    argument("topic", choices=[*_PRINTERS], metavar="TOPIC", help=", ".join(_PRINTERS)),
+    argument("prefix", nargs="?", metavar="PREFIX", help="memory: only the keys that begin so"),
+    argument(
+        "--for",
+        dest="seconds",
+        type=_sample_seconds,
+        metavar="3s",
+        help="hot: how long to count (default: 3s)",
+    ),
+    argument(
+        "--limit",
+        type=number(1, 1_000),
+        default=20,
+        metavar="N",
+        help="the most prefixes, hot keys, slow requests or sessions to print (default: 20)",
+    ),
+)
+def run_inspect(call: Call) -> int:
+    """Show what uses the memory, hot keys, slow requests, clients, queues or settings.
+
+    It reads a little at a time, fetches no values and changes nothing, so it is safe on a large and
+    busy cluster. It also works without a quorum.
+
+    Examples:
+        bin/cluster inspect memory         # by prefix, and the largest keys
+        bin/cluster inspect memory user:   # the same within a prefix
+        bin/cluster inspect hot --for 10s  # the most read and written keys
+        bin/cluster inspect slow           # the latest slow requests
+        bin/cluster inspect clients        # sessions, locks and connections
+        bin/cluster inspect queues         # jobs, and why they have failed
+        bin/cluster inspect settings       # those in force on each node
+    """
+    topic = call.options.topic
+    steps = _steps(call)
+    with _performer(call) as perform:
+        try:
+            report = run_steps(steps, perform)
+        except errors.Unsupported as error:
+            hint = f"upgrade them; until then, `{PROGRAM} status` shows the size of the cache"
+            raise UsageError(error.message, hint=hint) from error
+        except errors.Unreachable as error:
+            raise TryAgain(error.message, hint=f"{PROGRAM} status") from error
+    if call.console.as_json:
+        call.console.document(topic=topic, **inspection.as_json(report))
+    else:
+        _PRINTERS[topic](call.console, report, call.options.limit)
+    return EXIT_OK
+
+
+def _steps(call: Call) -> Any:
+    options, notes = call.options, ProgressNotes(call.console.note)
+    if options.prefix is not None and options.topic != "memory":
+        raise UsageError("only `inspect memory` takes a PREFIX")
+    if options.seconds is not None and options.topic != "hot":
+        raise UsageError("--for is an option of `inspect hot`")
+    if len(prefix := os.fsencode(options.prefix or "")) > KEY_BYTES_MAX:
+        raise UsageError(f"a prefix has at most {KEY_BYTES_MAX} bytes")
+
+    def on_progress(so_far: inspection.Memory) -> None:
+        notes.say(f"measured {so_far.total.keys:,} of about {so_far.keys_expected:,} keys")
+
+    return {
+        "memory": inspection.memory(prefix, on_progress, options.limit),
+        "hot": inspection.hot(options.seconds or _SAMPLE_SECONDS, options.limit),
+        "slow": inspection.slow(),
+        "clients": inspection.clients(),
+        "queues": inspection.queues(),
+        "settings": _settings(),
+    }[options.topic]
+
+
+def _settings() -> inspection.Collection[dict[str, Any]]:
+    """Collect the settings of each node. Nodes of earlier releases report only two of them."""
+    statuses, unknown = yield from ask_all({"op": "status"})
+    nodes = {}
+    for node, status in statuses.items():
+        earlier = {
+            "cache_bytes": status["sizes"].get("bytes_max"),
+            "durability": status["durability"],
+        }
+        values = status.get("settings") or {field: one for field, one in earlier.items() if one}
+        nodes[node] = {"build": status["build"], **settings_as_text(values)}
+    return {"nodes": nodes, "unknown": unknown}
+
+
+@contextmanager
+def _performer(call: Call) -> Iterator[Callable[[inspection.Ask | Pause], object]]:
+    """Return the function that performs a step. It asks only nodes that answer now."""
+    cluster = call.cluster
+    state = cluster.load_running()
+    with closing(cluster.prober(state)) as prober:
+        view = cluster.observe(state, prober, ANSWER_SECONDS)
+
+        def perform(step: inspection.Ask | Pause) -> object:
+            if isinstance(step, Pause):
+                if not call.console.as_json:
+                    call.console.note(f"counting for {step.seconds:g} s")
+                return time.sleep(step.seconds)
+            names = step.nodes or [node.name for node in view.nodes]
+            answering = [name for name in names if view.node(name).status]
+            asked = prober.ask(answering, step.request, ANSWER_SECONDS)
+            return {name: asked[name].reply if name in asked else None for name in names}
+
+        yield perform

@@ -1,0 +1,254 @@
+"""Prints the reports of `inspect`. Each function prints at most ``limit`` rows of a long list."""
+
+import time
+from collections import defaultdict
+from typing import Any
+
+from raftcache.inspect_replies import KeyCount, QueueInfo, SlowRequest, Usage
+from raftcache.inspection import Clients, Hot, Memory, Queues, Slow
+from raftcache.inspection.traffic import ClientSession
+from raftcache.program import PROGRAM
+
+from ..display import counted, shell_word
+from ..units import format_size
+from .console import Console, one_line
+
+_BAR_WIDTH = 12
+_NAME_CHARACTERS = 70
+_UNKNOWN = "(dim)unknown"
+
+
+def print_memory(console: Console, report: Memory, _limit: int) -> None:
+    """Print the fill of the cache, the memory by prefix, and the largest keys."""
+    total, used, most = report.total, report.used_bytes, report.max_bytes
+    fill = f"{format_size(used)} of {format_size(most)} ({_percent(used, most)})"
+    console.say(f"cache  {_bar(used, most)}  {fill}, eviction {report.eviction}\n")
+    if not total.keys:
+        console.say(f"no key begins with {_text(report.prefix)}" if report.prefix else "no keys")
+        return
+    rows = [(usage, _cell(usage.prefix)) for usage in report.folders]
+    if report.direct.keys:
+        rows.append((report.direct, "(dim)keys without a further / or :"))
+    rows.sort(key=lambda row: -row[0].size_bytes)
+    if report.other_folders:
+        rows.append((report.other, f"(dim){report.other_folders:,} more"))
+    rows.append((total, "(bold)total"))
+    head = ["memory", "share", "", "keys", "expires", "evictable", "prefix"]
+    console.table(head, [[*_usage(one, total), name] for one, name in rows], "rlrrrrl")
+    console.say(
+        f"\n{format_size(total.expiring_bytes)} expire, {format_size(total.evictable_bytes)} may be"
+        f" evicted, {format_size(total.pinned_bytes)} are pinned,"
+        f" {format_size(total.bound_bytes)} are bound to sessions\n"
+    )
+    largest = [
+        [format_size(one.size_bytes), _span(one.ttl_ms, "never"), _cell(one.key)]
+        for one in report.largest
+    ]
+    console.table(["memory", "expires", "largest keys"], largest, "rrl")
+
+
+def _usage(usage: Usage, total: Usage) -> list[str]:
+    size = usage.size_bytes
+    return [
+        format_size(size),
+        "" if usage is total else _bar(size, total.size_bytes),
+        _percent(size, total.size_bytes),
+        f"{usage.keys:,}",
+        _percent(usage.expiring_bytes, size),
+        _percent(usage.evictable_bytes, size),
+    ]
+
+
+def print_hot(console: Console, report: Hot, _limit: int) -> None:
+    """Print the most read and the most written keys."""
+    reads, writes = counted(report.reads, "read"), counted(report.writes, "write")
+    console.say(f"{reads} and {writes} of single keys in {report.seconds:g} s")
+
+    def row(one: KeyCount, total: int) -> list[str]:
+        share = [_bar(one.count, total), _percent(one.count, total)]
+        return [f"{one.count:,}", f"{one.count / report.seconds:,.1f}", *share, _cell(one.key)]
+
+    for noun, title, counts, total in (
+        ("reads", "most read", report.most_read, report.reads),
+        ("writes", "most written", report.most_written, report.writes),
+    ):
+        if counts:
+            console.say()
+            head = [noun.rjust(6), "per s", "share", "", title]
+            console.table(head, [row(one, total) for one in counts], "rrlrl")
+    _print_unknown(console, report.unknown)
+
+
+def print_slow(console: Console, report: Slow, limit: int) -> None:
+    """Print the slowest request of each kind, and the latest ones."""
+    head = ["time", "duration", "size", "node", "client", "operation", "key"]
+    if report.requests:
+        latest = f"\nthe latest that took {report.threshold_ms} ms or more"
+        for title, requests in (
+            ("the slowest of each operation and size", report.slowest),
+            (latest, report.requests),
+        ):
+            console.say(console.paint(title, "bold"))
+            console.table(head, [*map(_slow_row, requests[:limit])], "lrrllll")
+    else:
+        console.say(f"no request has taken {report.threshold_ms} ms or more")
+    _print_unknown(console, report.unknown)
+
+
+def _slow_row(request: SlowRequest) -> list[str]:
+    when = time.localtime(request.unix_ms / 1_000)
+    operation = request.op
+    if request.within and request.operations > 1:
+        operation += f" ({request.within} of {request.operations:,})"
+    if request.result not in ("ok", "forwarded"):
+        operation = f"(red){operation}: {request.result}"
+    return [
+        time.strftime("%H:%M:%S" if when[:3] == time.localtime()[:3] else "%Y-%m-%d %H:%M", when),
+        f"{request.duration_ms:,} ms",
+        format_size(request.size_bytes),
+        request.node,
+        _client(request.client),
+        operation,
+        _cell(request.key) if request.key else "-",
+    ]
+
+
+def print_clients(console: Console, report: Clients, limit: int) -> None:
+    """Print the connections of each node, and the sessions: first those that have keys."""
+    rows = [[one.node, f"{one.connections:,}", _count(one.watches)] for one in report.nodes]
+    console.table(["node", "connections", "watches"], rows, "lrr")
+    console.say()
+    sessions = sorted(report.sessions or [], key=lambda one: (not one.locks, -one.bound_count))
+    if sessions:
+        rows = [row for session in sessions[:limit] for row in _session_rows(session)]
+        console.table(["session", "client", "age", "ttl", "locks and bound keys"], rows, "llrrl")
+    if report.sessions is None:
+        console.say("the sessions are unknown: the nodes run an earlier release")
+    else:
+        more = "; --limit or --json shows more" if len(sessions) > limit else ""
+        console.say(f"{counted(len(sessions), 'session')}{more}")
+    _print_unknown(console, report.unknown)
+
+
+def _session_rows(session: ClientSession) -> list[list[str]]:
+    lines = []
+    for place in session.locks:
+        name = f"{place.kind} {_text(place.name)}{_namespace(place.namespace)}"
+        if place.position == 1:
+            lines.append(f"holds {name}")
+        else:  # How many places a semaphore has is known only to its clients.
+            verb = "wants" if place.kind == "semaphore" else "waits for"
+            lines.append(f"{verb} {name}, at position {place.position:,}")
+    lines = [*lines, *map(_cell, session.bound_keys)][:10]
+    if session.bound_count > len(lines):
+        lines.append(f"(dim)and {session.bound_count - len(lines):,} more")
+    about = [str(session.id), _client(session.client), _span(session.age_ms), _span(session.ttl_ms)]
+    first, *others = lines or ["-"]
+    return [[*about, first], *(["", "", "", "", line] for line in others)]
+
+
+def print_queues(console: Console, report: Queues, _limit: int) -> None:
+    """Print the jobs of each queue by their states, and the errors."""
+    if not report.queues:
+        console.say("no queues")
+        return
+    longest = max(queue.waiting for queue in report.queues)
+    head = ["waiting", "", "delayed", "claimed", "failed", "oldest", "queue"]
+    console.table(head, [_queue_row(queue, longest) for queue in report.queues], "rlrrrrl")
+    for queue in report.queues:
+        rows = [[f"{one.failed:,}", f"{one.retried:,}", _error(one.error)] for one in queue.reasons]
+        if queue.has_more_reasons:
+            rows.append(["", "", "(dim)not all errors are counted"])
+        if rows:
+            console.say()
+            console.table(["failed", "retrying", f"errors of {_queue_name(queue)}"], rows, "rrl")
+        if queue.failed:
+            namespace = f" --namespace {shell_word(_text(queue.namespace))}" * bool(queue.namespace)
+            retry = f"{PROGRAM} queue {shell_word(_text(queue.name))} retry{namespace}"
+            console.say(f"{retry}   lets the failed jobs wait again")
+
+
+def _queue_row(queue: QueueInfo, longest: int) -> list[str]:
+    has_jobs = queue.waiting or queue.delayed or queue.claimed
+    return [
+        f"{queue.waiting:,}",
+        _bar(queue.waiting, longest),
+        f"{queue.delayed:,}",
+        f"{queue.claimed:,}",
+        f"(red){queue.failed:,}" if queue.failed else "0",
+        _span(queue.oldest_ms) if has_jobs else "-",
+        f"(){_queue_name(queue)}",
+    ]
+
+
+def print_settings(console: Console, report: dict[str, Any], _limit: int) -> None:
+    """Print each setting with its nodes; one that differs between them has several rows."""
+    nodes: dict[str, dict[str, str]] = report["nodes"]
+    rows = []
+    for name in dict.fromkeys(
+        name for one in sorted(nodes.values(), key=len)[::-1] for name in one
+    ):
+        groups = defaultdict(list)
+        for node, settings in nodes.items():
+            groups[settings.get(name, "unknown")].append(node)
+        colour = "(yellow)" if len(groups) > 1 else ""
+        rows += [[name, colour + value, ", ".join(names)] for value, names in groups.items()]
+    console.table(["setting", "value", "nodes"], rows, "lll")
+    _print_unknown(console, report["unknown"])
+
+
+def _print_unknown(console: Console, unknown: dict[str, str]) -> None:
+    for node, reason in unknown.items():
+        console.say(console.paint(f"unknown for {node}: it {reason}", "yellow"))
+
+
+def _text(name: bytes) -> str:
+    return one_line(name, characters_max=_NAME_CHARACTERS)
+
+
+def _cell(name: bytes) -> str:
+    """Return text of a user for a table, which would take a leading parenthesis for a colour."""
+    return f"(){_text(name)}"
+
+
+def _client(name: str | None) -> str:
+    return _UNKNOWN if name is None else f"(){name}"
+
+
+def _error(error: str | None) -> str:
+    return _UNKNOWN if error is None else f"(){one_line(error.encode())}"
+
+
+def _queue_name(queue: QueueInfo) -> str:
+    return _text(queue.name) + _namespace(queue.namespace)
+
+
+def _namespace(prefix: bytes) -> str:
+    return f" in {_text(prefix)}" if prefix else ""
+
+
+def _count(count: int | None) -> str:
+    return _UNKNOWN if count is None else f"{count:,}"
+
+
+def _bar(part: int, whole: int) -> str:
+    return ("█" * min(_BAR_WIDTH, round(_BAR_WIDTH * part / (whole or 1)))).ljust(_BAR_WIDTH, "·")
+
+
+def _percent(part: int, whole: int) -> str:
+    """Return a share, which is 0% or 100% only if that is exact."""
+    percent = round(100 * part / (whole or 1))
+    if 0 < part < whole and percent in (0, 100):
+        return "<1%" if percent == 0 else ">99%"
+    return f"{percent}%"
+
+
+def _span(milliseconds: int | None, if_none: str = _UNKNOWN) -> str:
+    """Return a duration in the largest unit of which it has at least two."""
+    if milliseconds is None:
+        return if_none
+    seconds = milliseconds // 1_000
+    for unit, length in (("d", 86_400), ("h", 3_600), ("m", 60)):
+        if seconds >= 2 * length:
+            return f"{seconds // length}{unit}"
+    return f"{seconds}s"

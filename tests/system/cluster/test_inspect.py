@@ -1,0 +1,138 @@
+"""`inspect` reveals what is hidden in a cluster under load, and `queue` changes jobs."""
+
+import os
+from contextlib import suppress
+
+import pytest
+
+from orchestrator.admin.data import queues
+from raftcache import Client
+from tests.support import hidden_problems as hidden
+from tests.support.shell import SMALL_LOG, cluster_in
+from tests.support.waiting import BOUND_S, wait_until
+
+pytestmark = pytest.mark.processes
+
+CLIENT = f"{os.uname().nodename}:{os.getpid()}"
+
+
+@pytest.fixture(scope="module")
+def running(tmp_path_factory):
+    with cluster_in(tmp_path_factory.mktemp("running"), SMALL_LOG + "base_port: auto\n") as shell:
+        yield shell
+
+
+@pytest.fixture(scope="module")
+def endpoints(running):
+    return [node["client"] for node in running.status("ok")["nodes"]]
+
+
+@pytest.fixture
+def client(endpoints):
+    with Client(endpoints, timeout=BOUND_S) as client:
+        yield client
+
+
+def screen(shell, *arguments):
+    code, out, err = shell(*arguments)
+    assert code == 0, err
+    return out
+
+
+def test_the_command_reveals_all_four_problems(running, endpoints):
+    def is_slow(one):
+        return (one["op"], one["key"], one["client"]) == (hidden.SLOW_OP, hidden.SLOW_KEY, CLIENT)
+
+    with hidden.hidden_problems(endpoints):
+        for where in ([], ["--endpoints", endpoints[0]]):
+
+            def report(*arguments, where=where):
+                return running.document("inspect", *arguments, *where)
+
+            assert report("memory")["folders"][0]["prefix"] == hidden.LARGE_PREFIX
+            wait_until(
+                lambda: (
+                    [one["key"] for one in report("hot", "--for", "500ms")["most_read"][:1]]
+                    == [hidden.HOT_KEY]
+                ),
+                "the hot key is the first",
+            )
+            wait_until(lambda: any(map(is_slow, report("slow")["slowest"])), "a slow range")
+            (stuck,) = [one for one in report("queues")["queues"] if one["waiting"]]
+            assert (stuck["name"], stuck["waiting"]) == (hidden.STUCK_QUEUE, hidden.WAITING_JOBS)
+            assert stuck["reasons"] == [
+                {"error": hidden.FAILURE, "failed": hidden.FAILED_JOBS, "retried": 0}
+            ]
+            assert stuck["oldest_ms"] >= 0
+
+        assert hidden.LARGE_PREFIX in screen(running, "inspect", "memory").splitlines()[3]
+        assert hidden.SLOW_KEY in screen(running, "inspect", "slow")
+        assert hidden.FAILURE in screen(running, "inspect", "queues")
+        wait_until(
+            lambda: hidden.HOT_KEY in screen(running, "inspect", "hot", "--for", "500ms"),
+            "the hot key is printed",
+        )
+
+    told = screen(running, "logs") + screen(running, "status", "--json")
+    assert not [
+        key for key in (hidden.LARGE_PREFIX, hidden.HOT_KEY, hidden.SLOW_KEY) if key in told
+    ]
+
+
+def test_names_of_keys_cannot_disturb_the_terminal(running, client):
+    client.set_many(dict.fromkeys([b"(\x1b[2J\n/a", b"(red)", b"(\xff" + b"x" * 1_000], "1"))
+
+    lines = screen(running, "inspect", "memory", "(").splitlines()
+
+    assert all(line.isprintable() and len(line) < 120 for line in lines)
+    for name in ("(\\x1b[2J\\n/", "(red)", "x… (1,002 bytes)"):
+        assert any(line.endswith(name) for line in lines), lines
+
+
+def test_clients_and_settings_are_shown_for_each_node(running, client):
+    with client.lock("deploy/eu"):
+        out = screen(running, "inspect", "clients")
+    settings = running.document("inspect", "settings")["nodes"]
+
+    assert any(CLIENT in line and "holds lock deploy/eu" in line for line in out.splitlines()), out
+    assert [node["storage.segment"] for node in settings.values()] == ["256KiB"] * 3
+    assert "volatile-lru" in screen(running, "inspect", "settings")
+
+
+def test_failed_jobs_are_retried_or_discarded_and_a_queue_is_cleared(running, client, monkeypatch):
+    monkeypatch.setattr(queues, "JOBS_AT_ONCE", 2)
+    queue = client.namespace("shop:").queue("a/b", max_attempts=1)
+    queue.put_many(["job"] * 7)
+    for _ in range(6):
+        with suppress(KeyError), queue.get():
+            raise KeyError
+
+    def change(*arguments, code=0):
+        changed = running.document("queue", "a/b", *arguments, "--namespace", "shop:", code=code)
+        stats = queue.stats()
+        return changed["jobs"], stats.waiting, stats.failed
+
+    assert change("discard", "1", "6", "7", code=1) == (2, 1, 4)
+    assert change("retry", "2") == (1, 2, 3)
+    assert change("retry") == (3, 5, 0)
+    assert change("discard") == (0, 5, 0)
+    assert change("clear") == (5, 0, 0)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "message"),
+    [
+        (["inspect", "hot", "user:"], 64, "takes a PREFIX"),
+        (["inspect", "slow", "--for", "1s"], 64, "option of `inspect hot`"),
+        (["inspect", "hot", "--for", "61s"], 64, "from 1ms to 60s"),
+        (["inspect", "memory", "x" * 1_025], 64, "at most 1024 bytes"),
+        (["queue", "", "retry"], 64, "the name is empty"),
+        (["queue", "\udcff", "retry"], 64, "not the name of a queue"),
+        (["queue", "mail", "clear", "1"], 64, "takes no ID"),
+        (["queue", "mial", "clear"], 1, "no such queue"),
+    ],
+)
+def test_mistakes_are_explained(running, arguments, code, message):
+    found, _, err = running(*arguments)
+
+    assert (found, message in err) == (code, True), err
