@@ -8,6 +8,7 @@ import time
 from collections import Counter
 from collections.abc import Iterable
 from operator import attrgetter
+from typing import Final
 
 import msgspec
 
@@ -23,6 +24,9 @@ from ..inspect_replies import (
     recipe_name,
 )
 from .steps import Collection, PageReader, ask_all
+
+_CONNECT_SECONDS: Final = 0.1
+"""After this time the nodes have counted the connections of the one who asks."""
 
 
 class Hot(msgspec.Struct, frozen=True):
@@ -128,6 +132,7 @@ def slow() -> Collection[Slow]:
 
 def clients() -> Collection[Clients]:
     """List the sessions, and count the connections and watches of each node."""
+    yield Pause(_CONNECT_SECONDS)
     statuses, unknown = yield from ask_all({"op": "status"})
     nodes = [
         NodeClients(node, max(0, status.get("clients", 0) - 1), status.get("watches"))

@@ -7,7 +7,7 @@ returned but the errors of jobs, and nothing counts as a use of a key.
 import re
 from bisect import bisect_right
 from heapq import nlargest
-from itertools import groupby, islice
+from itertools import filterfalse, groupby, islice
 from typing import Any, Final
 
 import msgspec
@@ -27,6 +27,7 @@ from ..inspect_replies import (
 )
 from ..job_keys import CLAIMS, DATA, ERRORS, JOBS, job_key, parse_key
 from ..operations import PINNED_SUFFIX
+from ..progress import with_progress
 from ..protocol.limits import Limits
 from ..store.keyspace import Keyspace
 from ..store.records import Record, Span, prefix_end
@@ -47,8 +48,11 @@ _ROW_WORK: Final = 10
 _QUEUE: Final = re.compile(rb"(.*)queue/(/?[^/]+)/", re.DOTALL)
 
 
-def answer_inspect(node: NodeContext, pending: Pending) -> None:
-    """Answer with a page of a topic."""
+def answer_inspect(node: NodeContext, pending: Pending, *, is_restoring: bool) -> None:
+    """Answer with a page of a topic. ``is_restoring``: the node has no complete state now."""
+    if is_restoring:
+        node.replies.refuse_overloaded(pending, "is installing a snapshot")
+        return
     arguments, log, keyspace = pending.request.arguments, node.replies.log, node.store.keyspace
     prefix, after = arguments.get("prefix", b""), arguments.get("after", b"")
     time_ms = max(keyspace.time_ms, node.store.latest_time_ms)
@@ -131,12 +135,13 @@ def _sessions(keyspace: Keyspace, after: int, time_ms: int) -> dict[str, Any]:
             return {"items": items, "next": after}
         session, after = keyspace.sessions.get(session_id), session_id
         assert session is not None, "it was listed in the same turn"
-        locks = islice(filter(LOCK_KEY.search, session.keys), PAGE_KEYS)
-        others = (key for key in session.keys if not LOCK_KEY.search(key))
+        keys = [*session.keys]
+        locks = islice(filter(LOCK_KEY.search, with_progress(keys)), PAGE_KEYS)
+        others = filterfalse(LOCK_KEY.search, with_progress(keys))
         shown = [*locks, *islice(others, BOUND_KEYS_SHOWN)]
         bound = [BoundKey(key, _record(keyspace, key).create_rev) for key in shown]
         age_ms = None if session.client is None else time_ms - session.opened_ms
-        count = len(session.keys)
+        count = len(keys)
         items.append(SessionInfo(session_id, session.client, age_ms, session.ttl_ms, count, bound))
         work += _ROW_WORK + count
     return {"items": items, "next": None}

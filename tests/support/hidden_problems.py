@@ -5,6 +5,8 @@ import threading
 from contextlib import contextmanager, suppress
 
 from raftcache import Client
+from raftcache.client.requests.routing import Kind
+from raftcache.client.requests.specs import RequestSpec
 from raftcache.errors import RequestError
 
 from .waiting import BOUND_S, wait_until
@@ -15,6 +17,9 @@ SLOW_OP, SLOW_KEY = "range", "orders:"
 STUCK_QUEUE, FAILURE = "mail", "ConnectionRefusedError: the mail server is down"
 WAITING_JOBS, FAILED_JOBS = 30, 3
 _ORDERS = 10_000
+_ALL_ORDERS = {"op": SLOW_OP, "prefix": SLOW_KEY, "limit": _ORDERS}
+_REPORT = RequestSpec("batch", {"ops": [_ALL_ORDERS] * 3}, Kind.READ, dict)
+"""Three times, so that it is slow on a fast host too."""
 
 
 def _fill(client):
@@ -37,7 +42,7 @@ def _load(client, stop, rounds):
     for turn in itertools.count():
         with suppress(RequestError):  # A busy host may cause an election.
             if turn % 100 == 0:
-                client.range(SLOW_KEY, limit=_ORDERS)
+                client._perform(_REPORT, None)
             client.get(HOT_KEY)
             client.get(f"user:{turn % 500}:name")
             client.set(f"visit:{turn % 200}", "1", ttl=60)

@@ -13,7 +13,6 @@ from raftcache.operations import KEY_BYTES_MAX, SAMPLE_MS_MAX
 from raftcache.program import PROGRAM
 
 from ...errors import EXIT_OK, TryAgain, UsageError
-from ...hosting.config.table import settings_as_text
 from ...progress import ProgressNotes
 from .. import inspection_tables as tables
 from ..command import Call, argument, command, number, to_seconds
@@ -109,6 +108,8 @@ def _steps(call: Call) -> Any:
 
 def _settings() -> inspection.Collection[dict[str, Any]]:
     """Collect the settings of each node. Nodes of earlier releases report only two of them."""
+    from ...hosting.config.table import settings_as_text  # It needs the extra `cluster`.
+
     statuses, unknown = yield from ask_all({"op": "status"})
     nodes = {}
     for node, status in statuses.items():
@@ -131,7 +132,7 @@ def _performer(call: Call) -> Iterator[Callable[[inspection.Ask | Pause], object
 
         def perform(step: inspection.Ask | Pause) -> object:
             if isinstance(step, Pause):
-                if not call.console.as_json:
+                if call.options.topic == "hot" and not call.console.as_json:
                     call.console.note(f"counting for {step.seconds:g} s")
                 return time.sleep(step.seconds)
             names = step.nodes or [node.name for node in view.nodes]

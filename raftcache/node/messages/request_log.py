@@ -35,9 +35,9 @@ SLOW_OF_KIND: Final = 16
 LARGE_OPERATION_BYTES: Final = 1024
 """A slow request is searched for its largest operation if they have this size on average."""
 SAMPLES_MAX: Final = 8
-COUNTED_KEYS_MAX: Final = 8_000
+COUNTED_KEYS_MAX: Final = 4_000
 """When a sample has so many keys, it forgets all but :data:`KEPT_KEYS`."""
-KEPT_KEYS: Final = 1_000
+KEPT_KEYS: Final = 500
 NAMES_MAX: Final = 100_000
 """The end of a connection is not always noticed. So the oldest names are forgotten."""
 

@@ -7,6 +7,7 @@ import pytest
 
 from orchestrator.admin.data import queues
 from raftcache import Client
+from raftcache.operations import KEY_BYTES_MAX
 from tests.support import hidden_problems as hidden
 from tests.support.shell import SMALL_LOG, cluster_in
 from tests.support.waiting import BOUND_S, wait_until
@@ -125,7 +126,7 @@ def test_failed_jobs_are_retried_or_discarded_and_a_queue_is_cleared(running, cl
         (["inspect", "hot", "user:"], 64, "takes a PREFIX"),
         (["inspect", "slow", "--for", "1s"], 64, "option of `inspect hot`"),
         (["inspect", "hot", "--for", "61s"], 64, "from 1ms to 60s"),
-        (["inspect", "memory", "x" * 1_025], 64, "at most 1024 bytes"),
+        (["inspect", "memory", "x" * (KEY_BYTES_MAX + 1)], 64, "a prefix has at most"),
         (["queue", "", "retry"], 64, "the name is empty"),
         (["queue", "\udcff", "retry"], 64, "not the name of a queue"),
         (["queue", "mail", "clear", "1"], 64, "takes no ID"),
