@@ -27,7 +27,7 @@ def folder_of(prefix: bytes, key: bytes) -> bytes:
 
 def common_folder(first: bytes, last: bytes) -> bytes:
     """Return the deepest folder that contains two keys, and so all keys between them."""
-    common = commonprefix([first, last])  # noqa: RUF071 - keys are no paths
+    common = first if first == last else commonprefix([first, last]) or b""  # noqa: RUF071 - no paths
     return common[: max(common.rfind(b"/"), common.rfind(b":")) + 1]
 
 

@@ -1,6 +1,7 @@
 """The steps of a collection: it asks nodes, or pauses. Also how to perform them with asyncio."""
 
 from base64 import b64encode
+from collections import Counter
 from collections.abc import Generator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
@@ -18,6 +19,7 @@ T = TypeVar("T")
 ANSWER_SECONDS: Final = 2.0
 SILENT: Final = "does not answer"
 EARLIER_RELEASE: Final = "runs an earlier release"
+_ATTEMPTS: Final = 2
 
 Reply: TypeAlias = Mapping[str, Any]
 
@@ -60,7 +62,7 @@ def _reason(reply: Reply | None) -> str:
 
 
 def _failure(unknown: dict[str, str]) -> RequestError:
-    reasons = "; ".join(f"{node} {reason}" for node, reason in unknown.items())
+    reasons = "; ".join(f"{node} {reason}" for node, reason in sorted(unknown.items()))
     if {*unknown.values()} - {SILENT} == {EARLIER_RELEASE}:
         return Unsupported(f"this needs a newer release on the nodes: {reasons}")
     return Unreachable(f"no node can be inspected: {reasons or 'none is known'}")
@@ -78,21 +80,25 @@ class PageReader:
             key=lambda node: (statuses[node]["role"] == "leader", -statuses[node]["store_rev"]),
         )
         self._unknown: dict[str, str] = {}
+        self._failures: Counter[str] = Counter()
+        """How often in a row a node has sent no page."""
 
     def page(self, topic: str, **fields: Any) -> Collection[Reply]:
         """Return one page. It is outdated only if all nodes that can be inspected are behind."""
         request, outdated = {"op": "inspect", "topic": topic, **fields}, {}
-        for node in self._nodes:
-            if node in self._unknown:
+        for node in self._nodes * _ATTEMPTS:
+            if self._failures[node] == _ATTEMPTS:
                 continue
             reply: Reply | None = (yield Ask(request, [node]))[node]
             if reply is None or not reply["ok"]:
                 self._unknown[node] = _reason(reply)
-            elif reply["store_rev"] < self._store_rev:
-                outdated[node] = reply
-            else:
+                self._failures[node] += 1
+                continue
+            self._failures[node] = 0
+            if reply["store_rev"] >= self._store_rev:
                 self.node = node
                 return reply
+            outdated[node] = reply
         if not outdated:
             raise _failure(self._unknown)
         self.node = max(outdated, key=lambda node: outdated[node]["store_rev"])
@@ -122,7 +128,8 @@ async def run_async(steps: Collection[T], client: "AsyncClient", nodes: Mapping[
 
     async def perform(step: Ask | Pause) -> object:
         if isinstance(step, Pause):
-            return await asyncio.sleep(step.seconds)
+            await asyncio.sleep(step.seconds)
+            return None
         names = [*nodes] if step.nodes is None else step.nodes
         replies = await asyncio.gather(*(ask(node, step.request) for node in names))
         return dict(zip(names, replies, strict=True))

@@ -129,7 +129,8 @@ def _count(keyspace: Keyspace, key: bytes, usage: Usage, eviction: str) -> int:
 
 
 def _sessions(keyspace: Keyspace, after: int, time_ms: int) -> dict[str, Any]:
-    ids, items, work = keyspace.sessions.ids(), [], 0
+    items: list[SessionInfo] = []
+    ids, work = keyspace.sessions.ids(), 0
     for session_id in ids[bisect_right(ids, after) :]:
         if work >= PAGE_KEYS:
             return {"items": items, "next": after}
@@ -148,7 +149,8 @@ def _sessions(keyspace: Keyspace, after: int, time_ms: int) -> dict[str, Any]:
 
 
 def _queues(keyspace: Keyspace, after: bytes, time_ms: int) -> dict[str, Any]:
-    items, work = [], 0
+    items: list[QueueInfo] = []
+    work = 0
     for prefix in keyspace.jobs.prefixes.keys_in(Span(after + b"\0", None)):
         if work >= PAGE_KEYS:
             return {"items": items, "next": after}

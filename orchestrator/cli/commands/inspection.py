@@ -8,7 +8,7 @@ from typing import Any
 
 from raftcache import errors, inspection
 from raftcache.client.requests.steps import Pause, run_steps
-from raftcache.inspection.steps import ANSWER_SECONDS, ask_all
+from raftcache.inspection.steps import ANSWER_SECONDS, EARLIER_RELEASE, ask_all
 from raftcache.operations import KEY_BYTES_MAX, SAMPLE_MS_MAX
 from raftcache.program import PROGRAM
 
@@ -119,6 +119,8 @@ def _settings() -> inspection.Collection[dict[str, Any]]:
         }
         values = status.get("settings") or {field: one for field, one in earlier.items() if one}
         nodes[node] = {"build": status["build"], **settings_as_text(values)}
+        if "settings" not in status:
+            unknown[node] = EARLIER_RELEASE
     return {"nodes": nodes, "unknown": unknown}
 
 
@@ -134,7 +136,8 @@ def _performer(call: Call) -> Iterator[Callable[[inspection.Ask | Pause], object
             if isinstance(step, Pause):
                 if call.options.topic == "hot" and not call.console.as_json:
                     call.console.note(f"counting for {step.seconds:g} s")
-                return time.sleep(step.seconds)
+                time.sleep(step.seconds)
+                return None
             names = step.nodes or [node.name for node in view.nodes]
             answering = [name for name in names if view.node(name).status]
             asked = prober.ask(answering, step.request, ANSWER_SECONDS)

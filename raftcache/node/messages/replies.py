@@ -42,10 +42,8 @@ class ReplySender:
         """The size of the replies of this turn."""
         self._outbox = outbox
         self._replies: list[tuple[int, list[bytes], bytes]] = []
-        self._counted: list[Reply] = []
-        """What ``metrics`` has to count at the end of the turn."""
         self._answered: list[Answered] = []
-        """The same for ``log``."""
+        """What ``metrics`` and ``log`` get at the end of the turn."""
 
     def result(
         self,
@@ -61,7 +59,8 @@ class ReplySender:
         elif type(result) is BatchResult or type(result) is TxnResult:
             self.metrics.on_batch(result.results, is_mutation=pending.request.is_mutation)
         reply = encode_reply(pending.request, self.header, result, age_ms=age_ms)
-        self._send(pending, code, reply, result)
+        self._answered.append((pending, code, reply, result))
+        self.raw(pending.origin, reply)
 
     def refused(self, origin: Origin, refused: Refused) -> None:
         """Reply to a request that could not be decoded."""
@@ -73,7 +72,8 @@ class ReplySender:
         """Reply with an error: what failed, where, and what to do next."""
         self._on_refused(pending.frame)
         reply = encode_error(pending.request, self.header, code, message, applied, **extra)
-        self._send(pending, code, reply, None)
+        self._answered.append((pending, code, reply, None))
+        self.raw(pending.origin, reply)
 
     def refuse_overloaded(self, pending: Pending, why: str = "has a full queue") -> None:
         """Reply that the node can't take the request now, and when to try again."""
@@ -86,7 +86,8 @@ class ReplySender:
 
     def forwarded(self, pending: Pending, frame: bytes) -> None:
         """Pass on the reply of the node that answered the request."""
-        self._send(pending, FORWARDED, frame, None)
+        self._answered.append((pending, FORWARDED, frame, None))
+        self.raw(pending.origin, frame)
 
     def raw(self, origin: Origin, frame: bytes) -> None:
         """Send an encoded reply."""
@@ -96,19 +97,18 @@ class ReplySender:
         else:
             self._outbox.add_answer(origin.peer, Answer(origin.number, frame))
 
-    def _send(self, pending: Pending, code: str, reply: bytes, result: object) -> None:
-        request = pending.request
-        self._counted.append((request.op, code, pending.deadline_ms - request.timeout_ms))
-        self._answered.append((pending, code, len(reply), result))
-        self.raw(pending.origin, reply)
-
     def take(self) -> list[tuple[int, list[bytes], bytes]]:
         """Return the replies of this turn: socket, envelope and frame."""
-        if self._counted:
-            if self.metrics.on_replies(self._counted):
+        if self._answered:
+            groups: dict[Reply, int] = {}
+            for pending, code, _, _ in self._answered:
+                request = pending.request
+                group = request.op, code, pending.deadline_ms - request.timeout_ms
+                groups[group] = groups.get(group, 0) + 1
+            if self.metrics.on_replies(groups):
                 self.log.keep_slow(self._answered, self.metrics.clock_us // 1_000)
             if self.log.is_sampling:
                 self.log.count_keys(self._answered, self.metrics.clock_us // 1_000)
-            self._counted, self._answered = [], []
+            self._answered = []
         replies, self._replies, self.turn_bytes = self._replies, [], 0
         return replies

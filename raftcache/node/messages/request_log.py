@@ -41,8 +41,8 @@ KEPT_KEYS: Final = 500
 NAMES_MAX: Final = 100_000
 """The end of a connection is not always noticed. So the oldest names are forgotten."""
 
-Answered: TypeAlias = tuple[Pending, str, int, Any]
-"""A request, its result code, the size of its reply, and the result if this node has made it."""
+Answered: TypeAlias = tuple[Pending, str, bytes, Any]
+"""A request, its result code, its reply, and the result if this node has made it."""
 _SEQUENCES: Final = frozenset({Batch, IdempotentBatch, Group, Txn})
 
 
@@ -92,7 +92,7 @@ class RequestLog:
         largest: dict[str, tuple[int, Answered]] = {}
         for one in answered:
             pending = one[0]
-            request, size = pending.request, len(pending.frame) + one[2]
+            request, size = pending.request, len(pending.frame) + len(one[2])
             if (
                 (request.op not in largest or size > largest[request.op][0])
                 and now_ms - pending.deadline_ms + request.timeout_ms >= SLOW_MS
@@ -121,7 +121,8 @@ class RequestLog:
         """Add the operations that this node has executed to the samples that run."""
         running = [sample for sample in self._samples.values() if now_ms < sample.end_ms]
         self.is_sampling = bool(running)
-        read, written = [], []
+        read: list[bytes] = []
+        written: list[bytes] = []
         for pending, _, _, result in answered if running else ():
             if result is not None:
                 for op, _ in _executed(pending.request.command or pending.request.query, result):

@@ -5,7 +5,7 @@ Everything counts from the start of the process. Nothing here affects what the n
 
 import resource
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
@@ -60,11 +60,8 @@ class NodeMetrics:
         """The present time of the clock in microseconds; 0 if there is none."""
         return 0 if self._clock is None else int(self._clock() * 1_000_000)
 
-    def on_replies(self, replies: Iterable[Reply]) -> bool:
-        """Count the replies of a turn, equal ones as groups; return whether one was slow."""
-        groups: dict[Reply, int] = {}
-        for reply in replies:
-            groups[reply] = groups.get(reply, 0) + 1
+    def on_replies(self, groups: Mapping[Reply, int]) -> bool:
+        """Count the replies of a turn, given how many are equal; return whether one was slow."""
         now_s = None if self._clock is None else self._clock()
         has_slow = False
         for (op, result, arrival_ms), times in groups.items():
@@ -72,7 +69,8 @@ class NodeMetrics:
             if now_s is not None and op in _MEASURED_OPS:
                 seconds = max(0.0, now_s - arrival_ms / 1_000)
                 self.latency.observe(seconds, times)
-                has_slow = has_slow or seconds >= _SLOW_SECONDS
+                if seconds >= _SLOW_SECONDS:
+                    has_slow = True
         return has_slow
 
     def on_batch(self, results: Sequence[SingleResult], *, is_mutation: bool) -> None:

@@ -1,5 +1,7 @@
 """What `inspect` finds out about memory and queues."""
 
+import itertools
+
 import msgspec
 import pytest
 
@@ -93,6 +95,20 @@ def test_nodes_that_are_behind_or_of_an_earlier_release_are_passed_over():
         cluster.kill(node)
     with pytest.raises(Unreachable, match="n1 does not answer"):
         collect(cluster, inspection.queues())
+
+
+def test_a_scan_continues_although_every_other_reply_is_lost(monkeypatch):
+    monkeypatch.setattr(pages, "PAGE_KEYS", 1)
+    cluster, leader, followers = ready()
+    store(cluster, leader, dict.fromkeys([b"a/1", b"a/2", b"a/3"], b""))
+    for node in followers:
+        cluster.kill(node)
+    ask, losses = cluster.ask, itertools.cycle([False, True])
+    monkeypatch.setattr(
+        cluster, "ask", lambda node, **fields: None if next(losses) else ask(node, **fields)
+    )
+
+    assert collect(cluster, inspection.memory()).total.keys == 3
 
 
 @pytest.mark.parametrize("page_keys", [1, 1_000])
