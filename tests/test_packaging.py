@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from raftcache.build import build_in
 from tests.support.nowhere import NOWHERE
 from tests.support.paths import ROOT
 
@@ -239,3 +240,9 @@ def test_the_installed_command_line_starts_a_cluster(programs: Path, tmp_path: P
     finally:
         down = command("down")
     assert down.returncode == 0, (down.stdout, down.stderr)
+
+
+def test_the_wheel_is_the_same_build_as_its_source(fresh: Path, tmp_path: Path) -> None:
+    program = "from raftcache.build import build_in; print(build_in())"
+
+    assert run(fresh, "-c", program, cwd=tmp_path).stdout.strip() == build_in()

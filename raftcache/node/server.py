@@ -56,6 +56,7 @@ from .requests.eviction import Evictor
 from .requests.log_entries import EntryBuilder
 from .requests.quota import Quota
 from .requests.router import RequestRouter
+from .settings import SettingsFile
 from .snapshots.manager import SnapshotManager
 from .startup import RecoveredState
 from .status import status_fields
@@ -84,6 +85,7 @@ class ServerSetup(NamedTuple):
     announcement: Announcement | None = None
     """Where a node that nobody manages listens. Such a node also admits new members."""
     live: LiveTopic | None = None
+    settings_file: SettingsFile | None = None
 
 
 class Server(NodeContext):
@@ -149,6 +151,7 @@ class Server(NodeContext):
             faults=setup.faults,
         )
         self.client_role = setup.client_role
+        self._settings_file = setup.settings_file
         self._random = random
         self._duplicates = DuplicateFilter()
         self._forwarded: deque[tuple[ServerId, ForwardedRequest]] = deque()
@@ -302,7 +305,11 @@ class Server(NodeContext):
         self.disk.on_tick()
         self.raft.tick()
         self.readiness.on_tick()
+        if self._settings_file is not None:
+            self.limits = self._settings_file.renew(self.limits, self.now_ms)
         self.maintenance.on_tick(self._propose_own)
+        if self.maintenance.time.is_active() and self._quota.evict_excess(self._propose_own):
+            self._idle.active_ms = self.now_ms
         self.refresh_header()
         self.router.retry_waiting()
         self.router.expire(self.now_ms)

@@ -1,5 +1,6 @@
 """The settings of a node process: a JSON file that the orchestrator writes."""
 
+import logging
 import os
 from pathlib import Path
 from typing import Any, Literal
@@ -9,8 +10,13 @@ import msgspec
 from ..build import running_build
 from ..errors import RaftCacheError
 from ..raft.types import Options
-from ..settings import SETTINGS_FORMAT, SharedSettings, from_sections
+from ..settings import LIVE_SETTINGS, SETTINGS_FORMAT, LimitSettings, SharedSettings, from_sections
 from .interfaces import NodeInfo
+
+CHECK_MS = 200
+"""How often a node looks whether its settings file has changed."""
+
+_log = logging.getLogger("raftcache.node")
 
 
 class SettingsError(RaftCacheError):
@@ -99,6 +105,39 @@ def read_settings(path: str) -> Settings:
             f"{path}: format {settings.format} is not {SETTINGS_FORMAT}, which this version reads"
         )
     return settings
+
+
+class SettingsFile:
+    """Follows the settings that change without a restart.
+
+    The file is the only way in which they arrive. So a node that was paused, joining or down
+    meanwhile gets them too, and has the same after a restart.
+    """
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+        self._due_ms = 0
+        self._version: tuple[int, ...] = ()
+
+    def renew(self, limits: LimitSettings, now_ms: int) -> LimitSettings:
+        """Return the limits with the values of the file; unchanged if it can't be used."""
+        if now_ms < self._due_ms:
+            return limits
+        self._due_ms = now_ms + CHECK_MS
+        try:
+            found = Path(self._path).stat()
+            version = (found.st_ino, found.st_ctime_ns, found.st_size)
+            if version == self._version:
+                return limits
+            stored = read_settings(self._path)
+        except (OSError, SettingsError):  # It is read again at the next check.
+            return limits
+        self._version = version
+        for name, field in LIVE_SETTINGS.items():
+            if (value := getattr(stored, field)) != getattr(limits, field):
+                _log.info("%s is now %s", name, value)
+                limits = msgspec.structs.replace(limits, **{field: value})
+        return limits
 
 
 def tick_ms_of(settings: SharedSettings) -> int:

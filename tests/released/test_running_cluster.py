@@ -65,7 +65,13 @@ def test_released_cluster_can_be_used_upgraded_and_stopped(shell):
         assert cache.get("greeting") == b"hello"
     assert pids_without_gateway(shell) == before, "no command has ended or restarted a node"
 
+    outdated = {one["name"]: one["command"] for one in shell.status("ok")["differences"]}
+    assert outdated.keys() >= {"n1", "n2", "n3"}
+    assert {*outdated.values()} == {"bin/cluster restart --rolling"}
+
     assert sorted(shell.document("restart", "--rolling")["nodes"]) == ["n1", "n2", "n3"]
+    status = shell.status("ok")
+    assert (status["differences"], status["gateway"]["build"]) == ([], status["build"])
     after = pids_without_gateway(shell)
     assert all(after[name] != before[name] for name in ("n1", "n2", "n3"))
     assert shell("get", "greeting")[1] == "hello\n"

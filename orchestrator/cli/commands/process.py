@@ -14,10 +14,14 @@ from ...admin.observe.failover import Failover
 from ...admin.observe.view import ClusterView
 from ...admin.selectors import HELP
 from ...errors import EXIT_OK
+from ...hosting.folder.state import load_existing
 from ...hosting.lifecycle import process_control
 from ...hosting.lifecycle.cleanup import CleanupStack
+from ...hosting.lifecycle.differences import compare
+from ...hosting.supervision.gateway import read_status
 from ..command import Call, argument, command, to_seconds
 from ..console import Console
+from ..differences import describe_comparison
 from ..tables import view_as_json
 
 NODES = argument("nodes", nargs="+", metavar="NODES", help=HELP)
@@ -192,10 +196,17 @@ def _start(call: Call, nodes: list[str]) -> dict[str, Any]:
 
 @command(
     argument("nodes", nargs="*", default=["all"], metavar="NODES", help=HELP),
-    argument("--rolling", action="store_true", help="one node after the other, the leader last"),
+    argument(
+        "--rolling",
+        action="store_true",
+        help="apply cluster.yaml: one node after the other, the leader last, then the gateway",
+    ),
 )
 def run_restart(call: Call) -> int:
     """Stop nodes and start them again; without NODES, all.
+
+    With --rolling, nothing is stopped if cluster.yaml is invalid or has a setting that can't
+    change. The gateway is restarted only if its build or its settings differ.
 
     Examples:
         bin/cluster restart n2
@@ -207,6 +218,11 @@ def run_restart(call: Call) -> int:
         call.paths, options.nodes, rolling=options.rolling, notify=console.note
     )
     fields = _report_started(console, "restarted", names, view, began)
+    state = load_existing(call.paths)
+    for line in describe_comparison(
+        compare(call.paths, state, view, read_status(call.paths, state))
+    ):
+        console.note(line)
     console.document(nodes=names, **fields)
     return EXIT_OK
 

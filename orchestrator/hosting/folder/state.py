@@ -48,6 +48,9 @@ class ClusterState(ClusterInfo, kw_only=True):
     durability: str = "fsync"
     """The value at the last `up`. With ``memory``, the data is lost once no node runs."""
 
+    slow: int = 1
+    """The factor of `up --slow` at the last `up`."""
+
     change: MembershipChange | None = None
     """A membership change that is under way or was interrupted."""
 

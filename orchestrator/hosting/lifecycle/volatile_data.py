@@ -33,7 +33,7 @@ def reset_if_data_lost(paths: Paths, spec: Spec, notify: Callable[[str], None]) 
     if state is None or not state.bootstrapped:
         return
     alive = any(child.has_process for child in Supervisor(paths).children().values())
-    _require_same_durability(state, spec, alive=alive)
+    require_same_durability(state, spec, alive=alive)
     if state.durability != MEMORY or alive:
         return
     kill_leftovers(state.run_id)
@@ -73,7 +73,8 @@ def stop_loses_data(paths: Paths) -> bool:
     )
 
 
-def _require_same_durability(state: ClusterState, spec: Spec, *, alive: bool) -> None:
+def require_same_durability(state: ClusterState, spec: Spec, *, alive: bool) -> None:
+    """Refuse a change of ``durability`` that would lose data. ``alive``: some node runs."""
     if (state.durability == MEMORY) == (spec.durability == MEMORY):
         return
     if spec.durability == MEMORY:

@@ -50,7 +50,7 @@ class MembershipEffects(MembershipRequests):
     def stop(self, name: str) -> None:
         """Stop a node, which stays down."""
         if name in self._supervisor.children():
-            self._supervisor.shut_down_nodes([name])
+            self._supervisor.shut_down([name])
 
     def unregister(self, names: list[str]) -> None:
         """Remove nodes from supervisord, and delete their settings."""

@@ -140,18 +140,20 @@ def processes_of_run(run_id: str) -> list[Process]:
 
 def processes_with_run_id() -> Iterator[tuple[int, str]]:
     """Yield the pid and the run id of every process that has one."""
-    wanted = f"{RUN_ID_VARIABLE}=".encode()
     pids = sorted(int(folder.name) for folder in _PROC.iterdir() if folder.name.isdigit())
     for pid in pids:
-        try:
-            environment = _environment(_PROC / str(pid))
-        except OSError:  # it has ended, or belongs to another user
-            continue
-        if wanted in environment:
-            for variable in environment.split(b"\0"):
-                if variable.startswith(wanted):
-                    yield pid, variable.removeprefix(wanted).decode("ascii", "replace")
-                    break
+        if (run_id := variable_of(pid, RUN_ID_VARIABLE)) is not None:
+            yield pid, run_id.decode("ascii", "replace")
+
+
+def variable_of(pid: int, name: str) -> bytes | None:
+    """Return a variable with which a process was started; None if it has none, or that's hidden."""
+    try:
+        environment = _environment(_PROC / str(pid))
+    except OSError:  # it has ended, or belongs to another user
+        return None
+    _, found, rest = (b"\0" + environment).partition(f"\0{name}=".encode())
+    return rest.partition(b"\0")[0] if found else None
 
 
 def command_line(pid: int) -> str:

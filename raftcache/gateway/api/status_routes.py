@@ -7,6 +7,7 @@ from typing import Any
 
 from aiohttp.web_response import Response
 
+from ...build import running_build
 from ...client import (
     AsyncClient,
     RequestError,
@@ -45,6 +46,7 @@ class StatusRoutes:
                 "cluster": self._cluster,
                 "leader": leader and leader["id"],
                 "term": leader and leader["term"],
+                "gateway_build": running_build(),
                 "nodes": nodes,
             }
         )
@@ -75,7 +77,7 @@ class StatusRoutes:
         except RequestError as error:
             return about | {"answers": False, "message": error.message}
         self._cluster = self._cluster or str(status.get("cluster", ""))
-        shown = ("role", "term", "commit", "applied", "store_rev", "caught_up", "alarms")
+        shown = ("role", "term", "commit", "applied", "store_rev", "caught_up", "alarms", "build")
         about |= {"answers": True, **{name: status.get(name) for name in shown}}
         if progress := status.get("snapshot_progress"):
             about["snapshot_progress"] = progress

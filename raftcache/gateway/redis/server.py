@@ -1,12 +1,12 @@
 """Accepts connections, and limits their number, their memory and how long they may stall."""
 
 import asyncio
-import contextlib
 import dataclasses
 import logging
 import socket
 import ssl
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -91,18 +91,13 @@ class RedisServer:
             await self._accepting.close()
         else:
             self._accepting.close()
-        for connection in [*self._connections]:
-            connection.finish()
+        while self._connections:
+            await self._finish_connections()
         flushes = self._state.backend.flushes
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(self._state.settings.stop_ms / 1_000):
-                if self._connections:
-                    await self._is_empty.wait()
-                await flushes.wait_until_done()
+        with suppress(TimeoutError):
+            await asyncio.wait_for(flushes.wait_until_done(), self._state.settings.stop_ms / 1_000)
         for prefix in flushes.prefixes:
             _log.warning("stopping while old keys are left in %s: flush again", prefix.decode())
-        for connection in [*self._connections]:
-            connection.drop()
         await self._state.backend.close()
         await self._state.data.close()
         await self._state.nodes.close()
@@ -116,6 +111,17 @@ class RedisServer:
             "open_connections": len(self._connections),
             "held_bytes": sum(connection.held_bytes for connection in self._connections),
         }
+
+    async def _finish_connections(self) -> None:
+        """Wait a while for all replies to be sent, and drop the clients that read none of them."""
+        for connection in [*self._connections]:
+            connection.finish()
+        before = {connection: connection.progress for connection in self._connections}
+        with suppress(TimeoutError):
+            await asyncio.wait_for(self._is_empty.wait(), self._state.settings.stop_ms / 1_000)
+        for connection in [*self._connections]:
+            if connection.progress is not None and connection.progress == before.get(connection):
+                connection.drop()
 
     def _connect(self) -> Connection:
         return Connection(self._state, self._admit, self._forget, self._count)

@@ -53,8 +53,8 @@ class Evictor:
         """The size of each chosen key."""
         self._going_bytes = 0
         self._examined = 0
-        self._checked_index = -1
-        """The candidates were evictable when this entry was the last one applied."""
+        self._checked: tuple[int, str] | None = None
+        """The last applied entry and the policy with which the candidates were evictable."""
 
     def begin_turn(self) -> None:
         """Allow the work of one more turn."""
@@ -65,16 +65,19 @@ class Evictor:
         kept_bytes = sum([size for _, size, _ in self._evictable(kept)])
         return max(0, evictable_bytes(self._node) - self._going_bytes - kept_bytes)
 
-    def choose(self, bytes_min: int, kept: set[bytes]) -> tuple[list[Evict], int]:
+    def choose(
+        self, bytes_min: int, kept: set[bytes], keys_max: int = EVICTIONS_MAX
+    ) -> tuple[list[Evict], int]:
         """Return evictions that free so many bytes, and their size; fewer if the turn is over.
 
-        Assumes that some keys may be evicted. Those in ``kept`` stay.
+        Assumes that some keys may be evicted. Those in ``kept`` stay. At most ``keys_max``
+        evictions are under way afterwards.
         """
         self._check_candidates()
         usage, going = self._usage, self._going
         found: list[Evict] = []
         freed = 0
-        while freed < bytes_min and len(going) < EVICTIONS_MAX:
+        while freed < bytes_min and len(going) < keys_max:
             if usage.candidates:
                 mod_rev, size, key = usage.candidates.popitem()[1]
                 if key not in kept:
@@ -98,9 +101,9 @@ class Evictor:
 
     def _check_candidates(self) -> None:
         """Drop the candidates that were used or changed since they were sampled."""
-        usage, applied = self._usage, self._node.store.last_applied
-        if applied != self._checked_index:
-            self._checked_index = applied
+        usage, present = self._usage, (self._node.store.last_applied, self._node.limits.eviction)
+        if present != self._checked:
+            self._checked = present
             usage.update()
             before = usage.candidates
             now = self._evictable(before)

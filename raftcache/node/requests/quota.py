@@ -7,6 +7,7 @@
   it. Writes that need no room (``room``) still work; locks have a reserve above the limit.
 - A write may use the memory that it frees itself, but no other write may before it is applied: it
   could fail. If that amount depends on earlier writes, it waits for them and gets a dry run.
+- After the limit was lowered, the leader evicts a few keys at each tick, also if nobody writes.
 - The effect of entries that are not yet applied is estimated. The next write corrects errors of the
   estimate.
 - Copies and appends rewrite values that they do not contain (``rewrites``). That takes time and
@@ -22,7 +23,7 @@ from ...operations import PINNED_SUFFIX
 from ...raft.types import Index, Term
 from ...store.commands import Evict, KeepAlive, OpenNamedSession, OpenSession, keys_of, may_fill
 from ...store.context import FILLED_BYTES_MAX
-from ..context import NodeContext
+from ..context import NodeContext, Propose
 from ..messages.pending import Pending
 from .eviction import Evictor
 from .rewrites import Lengths, Rewrites
@@ -40,6 +41,9 @@ SMALL_KEY_BYTES: Final = 512
 """A cache without room for this has an alarm, even before it refuses a write."""
 ALARM_MS: Final = 300_000
 """How long the alarm lasts after a larger write was refused, unless there is room for it again."""
+EXCESS_KEYS_MAX: Final = 500
+EXCESS_BYTES_MAX: Final = 16 * 1024 * 1024
+"""What one step evicts of the data above the limit, so that requests are served in between."""
 
 _NEVER_WAIT: Final = frozenset({OpenSession, OpenNamedSession, KeepAlive})
 
@@ -75,6 +79,8 @@ class Quota:
         self._term: Term = 0
         self._last_write: Index = 0
         """The last entry that may change keys, except by expiry."""
+        self._inherited: Index = 0
+        """The last entry whose effect is unknown, because it is older than these plans."""
         self._entry = Plan()
         """The effect of the entry that is being built."""
         self._reused: set[bytes] = set()
@@ -154,6 +160,27 @@ class Quota:
         self._is_stuck &= bool(waiting)
         self._evictor.begin_turn()
         return waiting
+
+    def evict_excess(self, propose: Propose) -> bool:
+        """Evict a part of the data above the limit; return whether there is more to evict."""
+        node, store = self._node, self._node.store
+        excess = store.data_bytes - node.limits.cache_bytes
+        may_propose = excess > 0 and node.raft.accepts_proposals and node.has_room
+        if not may_propose or store.command_version < EVICTING_VERSION:
+            return False
+        self._forget_applied()
+        if self._pending_freed or store.last_applied < self._inherited:
+            return True  # The excess is known when those entries are applied.
+        kept = {key for _, plan in self._unapplied for key in plan.reused}
+        size = min(excess, EXCESS_BYTES_MAX, self._evictor.evictable_bytes(kept))
+        if size <= 0:
+            return False
+        evictions, freed = self._evictor.choose(size, kept, EXCESS_KEYS_MAX)
+        self._evictor.begin_turn()
+        if evictions:
+            self._entry = Plan(freed=freed, evictions=evictions, has_writes=True)
+            self.on_proposed(propose(evictions))
+        return True
 
     def _fit_easily(self, requests: list[Pending], *, fills: bool) -> bool:
         """Return whether half of the cache stays free, so that commands need not be examined."""
@@ -298,6 +325,7 @@ class Quota:
             self._evictor.forget(self._unapplied.popleft()[1].evictions)
         if term != self._term:
             self._term, self._last_write = term, self._node.raft.state.log.last_index
+            self._inherited = self._last_write
 
     @property
     def _why_full(self) -> str:

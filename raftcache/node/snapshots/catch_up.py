@@ -36,15 +36,12 @@ class _Slowing:
 
 
 class CatchUpLimit:
-    """Limits the room of a leader's log, of which ``held_bytes_max`` stays in memory."""
+    """Limits the room of a leader's log, of which only a part stays in memory."""
 
-    def __init__(
-        self, node: NodeContext, snapshots: Snapshots, sender: SnapshotSender, held_bytes_max: int
-    ) -> None:
+    def __init__(self, node: NodeContext, snapshots: Snapshots, sender: SnapshotSender) -> None:
         self._node = node
         self._snapshots = snapshots
         self._sender = sender
-        self._held_bytes_max = held_bytes_max
         self._slowing: _Slowing | None = None
         self._rests_until_ms = 0
 
@@ -68,7 +65,7 @@ class CatchUpLimit:
             self._rests_until_ms = now_ms + SLOWING_REST_MS
             return
         # To take and to send the snapshot may use a third of the log that is kept.
-        allowed = moved_bytes * self._held_bytes_max // (6 * self._node.store.snapshot_bytes)
+        allowed = moved_bytes * trimmer.held_bytes_max // (6 * self._node.store.snapshot_bytes)
         allowed += slowing.entry_bytes // 2 + elapsed_ms * WRITE_BYTES_PER_MS
         written = trimmer.total_bytes - slowing.log_bytes
         state.room_bytes = min(state.room_bytes, allowed - written)

@@ -45,8 +45,7 @@ class DiskSpace:
     def __init__(self, node: NodeContext, setup: SnapshotSetup, sizing: Sizing) -> None:
         self._node = node
         self._setup = setup
-        self._sizing = sizing
-        self._limit_bytes = sizing.disk_bytes
+        self.sizing = sizing
         self._stored = dict(setup.stored_bytes)
         self._released: Index = 0
         self._jobs = 0
@@ -71,7 +70,7 @@ class DiskSpace:
     @property
     def has_closed_segment(self) -> bool:
         """Whether the log has a file that another snapshot would free."""
-        return self._node.storage.size_bytes > self._sizing.segment_bytes
+        return self._node.storage.size_bytes > self.sizing.segment_bytes
 
     def measure(
         self, state_bytes: int, begun: UnfinishedFile | None, in_use: Mapping[Index, int]
@@ -83,7 +82,7 @@ class DiskSpace:
             begun: the snapshot that is being taken or received.
             in_use: the sizes of open snapshots, which take space even after they are removed.
         """
-        storage, sizing = self._node.storage, self._sizing
+        storage, sizing = self._node.storage, self.sizing
         files, newest = {**self._stored, **in_use}, max(self._stored, default=0)
         older = sum(size for index, size in files.items() if index < newest and index not in in_use)
         next_bytes, submitted, written = begun or (state_bytes, 0, 0)
@@ -98,7 +97,7 @@ class DiskSpace:
         margin = 2 * sizing.segment_bytes + 2 * sizing.request_bytes
         # The data exceeds the settings of this node if they were lowered, or the leader's differ.
         least = files.get(newest, 0) + max(next_bytes, sizing.snapshot_bytes) + next_bytes // 8
-        free = max(self._limit_bytes, least + sizing.segment_bytes + margin) - used - margin
+        free = max(sizing.disk_bytes, least + sizing.segment_bytes + margin) - used - margin
         room = free + older + written - reserved
         # The file system must also have room for the segment that follows the next one.
         entry_bytes = min(sizing.request_bytes, sizing.segment_bytes)

@@ -45,7 +45,7 @@ class LogTrimmer:
     ) -> None:
         self._raft = raft
         self._applied_bytes = min(applied_bytes, held_bytes_max)
-        self._held_bytes_max = held_bytes_max
+        self.held_bytes_max = held_bytes_max
         self._return_memory = release_memory
         self._size_bytes = self._most_bytes = self._fresh_bytes = 0
         self._free_all_to: Index = 0
@@ -66,7 +66,7 @@ class LogTrimmer:
     @property
     def holds_much(self) -> bool:
         """Whether followers lack much more than the entries that stay in any case."""
-        return self._size_bytes > min(2 * self._applied_bytes, self._held_bytes_max // 2)
+        return self._size_bytes > min(2 * self._applied_bytes, self.held_bytes_max // 2)
 
     def on_applied(self, size_bytes: int) -> None:
         """Count an entry of this size that was just applied."""
@@ -113,7 +113,7 @@ class LogTrimmer:
         for entry in islice(log.entries, max(0, last - log.base_index)):
             if cut_bytes >= bytes_max:
                 break
-            stays = self._applied_bytes if entry.index <= unneeded else self._held_bytes_max
+            stays = self._applied_bytes if entry.index <= unneeded else self.held_bytes_max
             if entry.index > free_all_to and size_bytes - cut_bytes <= stays:
                 break
             cut_bytes += len(entry.data) + ENTRY_OVERHEAD_BYTES

@@ -2,6 +2,8 @@
 
 from random import Random
 
+import msgspec
+
 from ...protocol.peer import PeerFrame
 from ...raft.types import Index
 from ...sizing import Sizing
@@ -36,10 +38,10 @@ class SnapshotManager:
             held_bytes_max=sizing.log_bytes // 2,
             retention=self._retention,
         )
-        self._flow_control = FlowControl(node, sizing, self.snapshots, disk)
+        self._flow_control = FlowControl(node, self.snapshots, disk)
         self._sender = SnapshotSender(node, setup, self.snapshots)
         self._installer = SnapshotInstaller(node, setup, self.snapshots, disk)
-        self._catch_up = CatchUpLimit(node, self.snapshots, self._sender, sizing.log_bytes // 2)
+        self._catch_up = CatchUpLimit(node, self.snapshots, self._sender)
         self.downloads = SnapshotDownloads(setup)
         self._awaited: tuple[Index, int] = (0, 0)
         """The open snapshot whose space is needed, and when it is closed."""
@@ -82,6 +84,8 @@ class SnapshotManager:
 
     def on_tick(self) -> None:
         """Process one tick."""
+        if self.sizing.cache_bytes != self._node.limits.cache_bytes:
+            self._resize()
         self._disk.on_tick()
         self.snapshots.on_tick()
         self._sender.on_tick()
@@ -99,6 +103,21 @@ class SnapshotManager:
         if is_full and in_use and (oldest := min(in_use)) < self.snapshots.newest_index:
             self._close_if_slow(oldest)
         return self._sender.take()
+
+    def _resize(self) -> None:
+        """Take the bounds of a new ``cache.max_bytes``.
+
+        Lower ones apply once the newest snapshot and its log fit: writes would wait until then.
+        """
+        node, snapshots = self._node, self.snapshots
+        sizing = msgspec.structs.replace(self.sizing, cache_bytes=node.limits.cache_bytes)
+        stored_bytes = 0 if snapshots.newest is None else snapshots.newest.size_bytes
+        if sizing.cache_bytes > self.sizing.cache_bytes or (
+            max(stored_bytes, node.store.snapshot_bytes) <= sizing.snapshot_bytes
+            and snapshots.bytes_since_newest <= sizing.log_bytes // 2
+        ):
+            self.sizing = self._disk.sizing = sizing
+            snapshots.log.held_bytes_max = sizing.log_bytes // 2
 
     def _retention(self) -> LogRetention:
         return self._sender.retention()

@@ -15,8 +15,8 @@ BOUND_BUGS = (
         "the log in memory is bounded with any node down",
         Edit(
             "raftcache.node.snapshots.log_trim:LogTrimmer.__init__",
-            "self._held_bytes_max = held_bytes_max",
-            "self._held_bytes_max = 2**40",
+            "self.held_bytes_max = held_bytes_max",
+            "self.held_bytes_max = 2**40",
         ),
     ),
     bug(

@@ -7,6 +7,7 @@ import pytest
 
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.config.spec import GATEWAY, Spec
+from orchestrator.hosting.config.table import SETTINGS
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import ClusterState, new_state
 from orchestrator.hosting.supervision import gateway
@@ -173,3 +174,9 @@ def test_only_a_gateway_that_answers_200_works(reply: bytes, works: bool) -> Non
         finally:
             thread.join()
     assert not gateway.is_answering(address), "nobody listens there any more"
+
+
+def test_every_setting_of_the_gateway_is_compared(paths: Paths) -> None:
+    compared = gateway.wanted_settings(paths, state_of(SPEC), SPEC)
+
+    assert compared.keys() >= {name for name in SETTINGS if name.startswith("gateway.")}

@@ -7,7 +7,7 @@ import pytest
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.node_settings import extend_settings, write_settings
 from orchestrator.hosting.folder.state import new_record, new_state
-from raftcache.node.settings import SettingsError, read_settings
+from raftcache.node.settings import CHECK_MS, SettingsError, SettingsFile, read_settings
 from raftcache.settings import MIB, to_sections
 
 
@@ -83,3 +83,20 @@ def test_a_node_refuses_a_wrong_field_in_its_settings(paths, change, message) ->
 
     with pytest.raises(SettingsError, match=message):
         read_settings(str(file))
+
+
+def test_a_running_node_takes_only_the_cache_settings_from_its_file(paths) -> None:
+    state, path = new_state(Spec(), 1, 7400), paths.settings("n1")
+    write_settings(paths, state, Spec())
+    started, file = read_settings(str(path)), SettingsFile(str(path))
+    assert file.renew(started, 0) is started
+
+    write_settings(paths, state, Spec(cache_bytes=MIB, eviction="none", value_bytes=1))
+
+    assert file.renew(started, CHECK_MS - 1) is started
+    renewed = file.renew(started, CHECK_MS)
+    assert (renewed.cache_bytes, renewed.eviction, renewed.value_bytes) == (MIB, "none", MIB)
+    path.write_text("{")
+    assert file.renew(renewed, 2 * CHECK_MS) is renewed
+    path.unlink()
+    assert file.renew(renewed, 3 * CHECK_MS) is renewed

@@ -114,7 +114,7 @@ def test_the_limits_of_the_page_are_those_of_the_code():
         "the head of a request": defaults.header_timeout_ms,
         "its body": defaults.body_timeout_ms,
         "an idle connection": defaults.keepalive_ms,
-        "requests under way": defaults.stop_ms,
+        "requests under way": defaults.timeout_ms + defaults.stop_ms,
     }
 
     for what, milliseconds in seconds.items():

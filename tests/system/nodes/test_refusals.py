@@ -14,7 +14,9 @@ from tests.support.nodes import Nodes, write_settings
 def refusal(nodes, caplog, monkeypatch):
     """Return a function that starts n1, and returns the reason for its refusal."""
     monkeypatch.setattr(resource, "setrlimit", lambda *_: None)
-    monkeypatch.setattr("raftcache.node.main._serve", lambda *_: pytest.fail("it has started"))
+    monkeypatch.setattr(
+        "raftcache.node.main._serve", lambda *_, **__: pytest.fail("it has started")
+    )
 
     def start():
         assert main([str(nodes["n1"].settings)], Mock()) == 78

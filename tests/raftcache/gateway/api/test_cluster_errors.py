@@ -197,12 +197,39 @@ def test_shutdown_lets_in_flight_requests_finish(slow):
         running.stop()
 
 
-def test_shutdown_closes_connections_after_its_timeout(
-    slow,
-):
+def test_shutdown_completes_a_request_whose_body_is_under_way():
+    with (
+        FakeNode(lambda *_: {"mod_rev": 1, "created": True}) as node,
+        Running([node.endpoint], stop_ms=30_000) as running,
+        running.connect() as wire,
+        running.connect() as idle,
+    ):
+        wire.send(wire.head("PUT", KEY, b"value") + b"va")
+        assert idle.ask("GET", "/healthz").status == 200
+        running.begin_stop()
+        assert idle.is_closed()
+        wire.send(b"lue")
+        assert wire.read().status == 201
+        assert wire.is_closed()
+        running.stop()
+
+
+def test_shutdown_drops_a_client_that_does_not_send_its_body():
+    with Running([NOWHERE], stop_ms=50, timeout_ms=50) as running, running.connect() as wire:
+        wire.send(wire.head("PUT", KEY, b"value") + b"va")
+        assert running.ask("GET", "/healthz").status == 200
+        running.stop()
+        assert wire.is_closed()
+
+
+def test_shutdown_answers_a_request_that_the_cluster_does_not_answer(slow):
     node, _ = slow
-    with Running([node.endpoint], stop_ms=50) as running, running.connect() as wire:
+    with (
+        Running([node.endpoint], stop_ms=100, timeout_ms=500) as running,
+        running.connect() as wire,
+    ):
         wire.send(wire.head("PUT", KEY, b"v") + b"v")
         wait_until(lambda: node.requests)
         running.stop()
+        assert wire.read().status == 504
         assert wire.is_closed()

@@ -19,7 +19,7 @@ from raftcache.gateway.http.server import (
     HttpServer,
 )
 
-PRIVATE = {"_current_request", "_messages", "_version", "_waiter"}
+PRIVATE = {"_close", "_current_request", "_messages", "_parser", "_version", "_waiter"}
 LIMITS = ConnectionLimits(connections=10, header_seconds=10, idle_seconds=75)
 
 

@@ -170,7 +170,7 @@ def test_fatal_error_logs_advice_and_exits_with_a_no_restart_code(
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    def serve(*_: object) -> int:
+    def serve(*_: object, **__: object) -> int:
         raise error
 
     settings = Settings(

@@ -67,6 +67,7 @@ def test_eviction_starts_only_above_the_exact_memory_limit(over: int) -> None:
     for number in range(20):
         assert put(cluster, leader, b"%04d" % number)["ok"]
     limit(cluster, "allkeys-lru", weight(cluster, leader) - over)
+    cluster.run_until(lambda: cluster.process(leader).server.key_count == 20 - over)
     for number in range(20, 50):
         assert cluster.ask(leader, "delete", key=keys(cluster, leader)[0])["ok"]
 

@@ -195,6 +195,25 @@ def test_connections_continue_when_the_nodes_change_and_end_with_the_gateway(end
         assert wire.is_closed()
 
 
+def test_a_gateway_that_stops_answers_all_commands_that_it_has_received(endpoints):
+    """Reads and writes alternate, so that they take much longer than it waits for a client."""
+    with RedisGateway(endpoints, stop_ms=20) as gateway, gateway.wire() as wire:
+        wire.send(b"INCR drained\nEXISTS drained\n" * 300)
+        assert wire.read() == b":1\r\n"
+        gateway.stop()
+        assert [wire.read() for _ in range(599)][-2:] == [b":300\r\n", b":1\r\n"]
+        assert wire.is_closed()
+
+
+def test_a_client_that_does_not_read_does_not_keep_the_gateway_from_stopping(endpoints):
+    with RedisGateway(endpoints, stop_ms=20) as gateway, gateway.wire() as wire:
+        assert wire.ask("SET", "unread", b"v" * 1_000_000) == b"+OK\r\n"
+        wire.send(b"PING\n" + b"GET unread\n" * 50)
+        assert wire.read() == b"+PONG\r\n"
+        gateway.stop()
+        assert sum(map(len, iter(lambda: wire.socket.recv(1 << 20), b""))) < 50_000_000
+
+
 def test_metrics_count_connections_commands_and_errors(endpoints):
     with RedisGateway(endpoints) as gateway, gateway.wire() as wire:
         wire.ask_all([("PING",), ("GET", "a"), ("NOTHING",)])

@@ -1,0 +1,67 @@
+"""Says where the builds and the settings in force are not the wanted ones."""
+
+from collections.abc import Iterable
+
+from ..admin.observe.view import ClusterView
+from ..hosting.config import FILE_NAME
+from ..hosting.config.spec import GATEWAY
+from ..hosting.config.table import settings_as_text
+from ..hosting.lifecycle.differences import Comparison, Difference
+from ..units import format_size
+
+
+def describe_comparison(comparison: Comparison) -> list[str]:
+    """Return a line for each group of processes with the same difference."""
+    lines = []
+    if comparison.file_problem:
+        first, *more = comparison.file_problem.splitlines()
+        lines += [f"{FILE_NAME} can't be applied: {first}", *(f"  {line}" for line in more)]
+    described = [(one.name, text) for one in comparison.differences for text in _describe(one)]
+    for text, names in _grouped(described).items():
+        who = ", ".join(f"the {name}" if name == GATEWAY else name for name in names)
+        lines.append(f"{who} still {'runs' if len(names) == 1 else 'run'} {text}")
+    return lines
+
+
+def _describe(difference: Difference) -> Iterable[str]:
+    if (build := difference.build) is not None:
+        yield f"an old build ({build.running}, not {build.wanted}):  {difference.command}"
+    if changes := difference.settings.items():
+        values = "; ".join(f"{name}: {one.running}, not {one.wanted}" for name, one in changes)
+        yield f"with the old settings ({values}):  {difference.command}"
+
+
+def describe_disagreements(view: ClusterView) -> list[str]:
+    """Return in what the nodes differ from each other. What their hosts have is not known here."""
+    told = {
+        name: {"build": status["build"], **settings_as_text(status.get("settings", {}))}
+        for name, status in view.statuses.items()
+    }
+    lines = []
+    for what in dict.fromkeys(what for values in told.values() for what in values):
+        groups = _grouped((name, values[what]) for name, values in told.items() if what in values)
+        if len(groups) > 1:
+            listed = "; ".join(f"{value} on {', '.join(names)}" for value, names in groups.items())
+            lines.append(f"{what} differs ({listed}): update and restart one node after the other")
+    return lines
+
+
+def describe_excess(view: ClusterView) -> list[str]:
+    """Return what becomes of the data above the limit of the leader, if there is any."""
+    sizes = view.statuses.get(view.leader or "", {}).get("sizes", {})
+    if "evictable_bytes" not in sizes or (excess := sizes["bytes"] - sizes["bytes_max"]) <= 0:
+        return []
+    above = f"the data is {format_size(excess)} above cache.max_bytes"
+    if sizes["evictable_bytes"] < excess:
+        few = f"too few keys may be evicted ({format_size(sizes['evictable_bytes'])})"
+        return [f"{above}, and {few}: delete keys, raise the limit, or change cache.eviction"]
+    is_evicting = "settings" in view.statuses[view.leader or ""]  # Old releases wait for writes.
+    return [f"{above}: keys are evicted {'in the background' if is_evicting else 'by writes'}"]
+
+
+def _grouped(pairs: Iterable[tuple[str, str]]) -> dict[str, list[str]]:
+    """Return the names by their texts."""
+    groups: dict[str, list[str]] = {}
+    for name, text in pairs:
+        groups.setdefault(text, []).append(name)
+    return groups

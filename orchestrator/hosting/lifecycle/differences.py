@@ -1,0 +1,157 @@
+"""Compares the nodes and the gateway that run with cluster.yaml and with the installed code."""
+
+from collections.abc import Mapping
+from importlib.util import find_spec
+
+import msgspec
+
+from raftcache.build import build_in
+from raftcache.program import PROGRAM
+from raftcache.settings import LIVE_SETTINGS, shared_values
+
+from ...admin.observe.view import ClusterView
+from ...errors import BadConfiguration
+from ..config import FILE_NAME
+from ..config.cluster_file import read_spec
+from ..config.spec import GATEWAY, Spec
+from ..config.table import settings_as_text
+from ..folder.paths import Paths
+from ..folder.state import ClusterState
+from ..supervision import gateway
+from ..supervision.gateway import GatewayView
+from ..supervision.supervisor import Supervisor
+from .volatile_data import MEMORY, require_same_durability
+
+_KEEP_DATA = (
+    f"or make a new cluster with the same data, once this one is down:  {PROGRAM} snapshot save "
+    f"FILE --offline && {PROGRAM} snapshot restore FILE --wipe && {PROGRAM} up"
+)
+
+
+class Change(msgspec.Struct, frozen=True):
+    """A value in force, and the one that should replace it."""
+
+    running: str
+    wanted: str
+
+
+class Difference(msgspec.Struct, frozen=True):
+    """In what a node or the gateway is outdated."""
+
+    name: str
+    build: Change | None
+    settings: dict[str, Change]
+    """By their names in cluster.yaml."""
+    command: str = ""
+    """What brings it up to date."""
+
+
+class Comparison(msgspec.Struct, frozen=True):
+    """The result of :func:`compare`."""
+
+    build: str
+    """The installed one."""
+    differences: list[Difference]
+    file_problem: str
+    """Why cluster.yaml can't be applied, and what to do; empty if it can."""
+
+
+def compare(
+    paths: Paths, state: ClusterState, view: ClusterView, served: GatewayView | None
+) -> Comparison:
+    """Compare the nodes that answer, and the gateway. Without a valid file, only their builds."""
+    build, spec, problem = build_in(), None, ""
+    try:
+        if paths.file is not None and find_spec("yaml"):  # `status` works without the extra.
+            spec = slowed(read_spec(paths.file).spec, state.slow)
+            require_changeable(paths, state, spec)
+    except BadConfiguration as error:
+        problem = f"{error.message}\n{error.hint}".strip()
+    wanted = {} if spec is None else settings_as_text(shared_values(spec))
+    found = [
+        _difference(name, told["build"], build, settings_as_text(told.get("settings", {})), wanted)
+        for name, told in view.statuses.items()
+    ]
+    needs_restart = any(one.build or one.settings.keys() - LIVE_SETTINGS.keys() for one in found)
+    wanted = {} if spec is None else gateway.wanted_settings(paths, state, spec)
+    if served is None:
+        found.append(_difference(GATEWAY, build, build, gateway.NOT_SERVING, wanted))
+    elif served.state == "ready" or served.build:
+        found.append(_difference(GATEWAY, served.build, build, served.settings, wanted))
+    command = f"{PROGRAM} up" + (f" --slow {state.slow}" if state.slow > 1 else "")
+    package = None if state.supervisor is None else Supervisor(paths).package(state.supervisor)
+    if package is not None and any(one.build for one in found) and build_in(package) != build:
+        # supervisord takes the code from another installation than this command.
+        command = _full_restart(state)
+    elif needs_restart:
+        command = f"{PROGRAM} restart --rolling"
+    outdated = [one for one in found if one.build or one.settings]
+    return Comparison(
+        build, [msgspec.structs.replace(one, command=command) for one in outdated], problem
+    )
+
+
+def _difference(
+    name: str,
+    build: str | None,
+    installed: str,
+    settings: Mapping[str, str],
+    wanted: Mapping[str, str],
+) -> Difference:
+    changes = {
+        setting: Change(value, wanted[setting])
+        for setting, value in settings.items()
+        if wanted.get(setting, value) != value
+    }
+    other = None if build == installed else Change(build or "unknown", installed)
+    return Difference(name, other, changes)
+
+
+def _full_restart(state: ClusterState) -> str:
+    loss = "   (loses the data, which is only in memory)" if state.durability == MEMORY else ""
+    return f"{PROGRAM} down && {PROGRAM} up{loss}"
+
+
+def require_changeable(paths: Paths, state: ClusterState, spec: Spec) -> None:
+    """Check that a running cluster can get these settings.
+
+    Raises:
+        BadConfiguration: one of them can't change while it runs, or not at all.
+    """
+    require_same_identity(state, spec)
+    require_same_durability(state, spec, alive=True)
+    if (policy := Supervisor(paths).restart_policy()) not in {None, spec.restart}:
+        raise BadConfiguration(
+            f"restart: {spec.restart} can't replace {policy} while the cluster runs",
+            hint=f"write restart: {policy}   in {FILE_NAME}\nor apply it:  {_full_restart(state)}",
+        )
+
+
+def require_same_identity(state: ClusterState, spec: Spec) -> None:
+    """Check the settings that an existing cluster can't change.
+
+    Raises:
+        BadConfiguration: its name or its addresses differ.
+    """
+    if state.cluster and spec.cluster != state.cluster:  # "" after cluster.json was rebuilt
+        raise BadConfiguration(
+            f"the cluster here is called '{state.cluster}', not '{spec.cluster}'",
+            hint=f"write cluster: {state.cluster}   in {FILE_NAME}\n{_KEEP_DATA}",
+        )
+    moved = spec.base_port is not None and spec.base_port != state.base_port
+    if moved or spec.host != state.host:
+        raise BadConfiguration(
+            f"the cluster here uses {state.host} and base_port {state.base_port}; the addresses of "
+            "its nodes can't be changed",
+            hint=f"write base_port: {state.base_port}   in {FILE_NAME}\n{_KEEP_DATA}",
+        )
+
+
+def slowed(spec: Spec, times: int) -> Spec:
+    """Return the settings with the timings of `up --slow`."""
+    return msgspec.structs.replace(
+        spec,
+        heartbeat_ms=spec.heartbeat_ms * times,
+        election_timeout_min_ms=spec.election_timeout_min_ms * times,
+        election_timeout_max_ms=spec.election_timeout_max_ms * times,
+    )
