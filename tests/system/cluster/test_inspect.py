@@ -1,12 +1,13 @@
 """`inspect` reveals what is hidden in a cluster under load, and `queue` changes jobs."""
 
+import asyncio
 import os
 from contextlib import suppress
 
 import pytest
 
 from orchestrator.admin.data import queues
-from raftcache import Client
+from raftcache import AsyncClient, Client, inspection
 from raftcache.operations import KEY_BYTES_MAX
 from tests.support import hidden_problems as hidden
 from tests.support.shell import SMALL_LOG, cluster_in
@@ -88,6 +89,19 @@ def test_names_of_keys_cannot_disturb_the_terminal(running, client):
     assert all(line.isprintable() and len(line) < 120 for line in lines)
     for name in ("(\\x1b[2J\\n/", "(red)", "x… (1,002 bytes)"):
         assert any(line.endswith(name) for line in lines), lines
+
+
+def test_the_same_steps_run_with_asyncio(endpoints, client):
+    client.set("asyncio/key", "1")
+
+    async def collect(steps):
+        async with AsyncClient(endpoints) as asking:
+            return await inspection.run_async(
+                steps, asking, dict(zip("abc", endpoints, strict=True))
+            )
+
+    assert asyncio.run(collect(inspection.memory(b"asyncio/"))).total.keys == 1
+    assert asyncio.run(collect(inspection.hot(0.01))).seconds == 0.01
 
 
 def test_clients_and_settings_are_shown_for_each_node(running, client):
