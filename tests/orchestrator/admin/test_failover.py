@@ -136,7 +136,7 @@ def test_node_alarm_makes_health_degraded() -> None:
 def test_status_reports_a_removed_node_that_still_runs(capsys: pytest.CaptureFixture[str]) -> None:
     record = new_state(Spec(), 3, 7400).nodes[2]
     alarms = ["removed: n3#1 is no member any more"]
-    reply = {"role": "removed", "term": 4, "alarms": alarms, "sizes": {"keys": 0}}
+    reply = {"role": "removed", "term": 4, "alarms": alarms, "sizes": {"keys": 0}, "build": "1"}
     child = Child("n3", "RUNNING", 1, 0)
 
     seen = view._node_view(record, access._process_view(record, child, None), reply)
