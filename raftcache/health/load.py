@@ -42,6 +42,14 @@ class Load(Figures, frozen=True, kw_only=True):
 
     nodes: dict[str, Figures] = {}
     """Those that answer."""
+    cache_bytes: int | None = None
+    """What counts towards ``cache_bytes_max``."""
+    cache_bytes_max: int | None = None
+    hit_percent: float | None = None
+    """Of the reads of single keys; None also if there were none."""
+    evictions: float | None = None
+    """Keys per second."""
+    expiries: float | None = None
 
 
 class _Rates(NamedTuple):
@@ -53,6 +61,8 @@ class _Rates(NamedTuple):
     cpu_percent: float
     durations: Sequence[int]
     """Requests by duration, in the buckets of :mod:`raftcache.histogram`."""
+    counts: Mapping[str, float]
+    """Hits, misses, evictions and expiries per second, as far as the node counts them."""
 
 
 class LoadMeter:
@@ -80,7 +90,25 @@ class LoadMeter:
             keys=_highest(node.keys for node in nodes.values()),
             lag=_highest(node.lag for node in nodes.values()),
             nodes=nodes,
+            hit_percent=_hit_percent(known),
+            **self._cache_fields(health.leader),
         )
+
+    def _cache_fields(self, leader: str | None) -> dict[str, Any]:
+        """Return the figures that all nodes have in common, from the one that is least behind."""
+        if not self._last:
+            return {}
+        name = max(
+            self._last, key=lambda one: (one == leader, self._last[one][0].get("applied", 0))
+        )
+        status, rates = self._last[name]
+        sizes, counts = status.get("sizes", {}), {} if rates is None else rates.counts
+        return {
+            "cache_bytes": sizes.get("bytes"),
+            "cache_bytes_max": sizes.get("bytes_max"),
+            "evictions": counts.get("evictions"),
+            "expiries": counts.get("expiries"),
+        }
 
     def _rates(self, name: str, new: Status) -> _Rates | None:
         old, rates = self._last.get(name, ({}, None))
@@ -90,12 +118,14 @@ class LoadMeter:
         if seconds == 0:
             return rates
         # In a container, a new process has the number of the previous one.
-        return _between(old["metrics"], new["metrics"], seconds) if seconds > 0 else None
+        return _between(old, new, seconds) if seconds > 0 else None
 
 
-def _between(old: Status, new: Status, seconds: float) -> _Rates | None:
+def _between(before: Status, after: Status, seconds: float) -> _Rates | None:
+    old, new = before["metrics"], after["metrics"]
+    uses = {name: after["counts"][name] - count for name, count in before.get("counts", {}).items()}
     counts = [late - early for late, early in zip(_counts(new), _counts(old), strict=True)]
-    if min(counts) < 0:
+    if min(*counts, *uses.values()) < 0:
         return None
     reads, writes, opaque, *durations = counts
     cpu = new["process"].get("cpu_seconds", 0.0) - old["process"].get("cpu_seconds", 0.0)
@@ -105,6 +135,7 @@ def _between(old: Status, new: Status, seconds: float) -> _Rates | None:
         None if opaque else writes / seconds,
         100 * cpu / seconds,
         durations,
+        {name: round(count / seconds, 2) for name, count in uses.items()},
     )
 
 
@@ -141,6 +172,11 @@ def _rate_fields(rates: Sequence[_Rates]) -> dict[str, Any]:
         "p99_ms": quantile_ms(durations, 0.99),
         "cpu_percent": round(max(one.cpu_percent for one in rates), 1),
     }
+
+
+def _hit_percent(rates: Sequence[_Rates]) -> float | None:
+    hits, misses = (sum(one.counts.get(name, 0) for one in rates) for name in ("hits", "misses"))
+    return round(100 * hits / (hits + misses), 1) if hits or misses else None
 
 
 def _total(values: Sequence[float | None]) -> float | None:

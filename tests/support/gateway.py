@@ -23,7 +23,7 @@ from raftcache.store.commands import encode_commands
 from raftcache.store.machine import StateMachine
 from raftcache.store.results import Failure
 
-from .fake_node import FakeNode, Fields, Request
+from .fake_node import FakeNode, Fields, Request, refusal
 from .waiting import BOUND_S
 
 VALUE_BYTES = 64 * 1024
@@ -63,6 +63,8 @@ class Store:
                 "caught_up": True,
                 "alarms": [],
             }
+        if request["op"] == "inspect":
+            return refusal("unsupported")
         with self._lock:
             reply: Fields = msgspec.msgpack.decode(self._reply(request))
         del reply["leader"]  # The fake node names itself.

@@ -109,6 +109,7 @@ class Screen(msgspec.Struct, kw_only=True):
             Part(health.tolerance, style),
             Part(f"{time.strftime('%H:%M:%S')}   {rates}"),
             Part(f"{_number(load.keys)} keys   {latency}"),
+            Part(_cache(load)),
             Part(_sparkline(self.history, width), "good"),
         ]
 
@@ -161,6 +162,15 @@ def _keys(width: int) -> str:
     while names and len("  ".join([*names, _LAST_KEYS])) > width:
         names.pop()
     return "  ".join([*names, _LAST_KEYS])
+
+
+def _cache(load: Load) -> str:
+    used, limit = load.cache_bytes, load.cache_bytes_max
+    fill = "-" if used is None else format_size(used)
+    if used is not None and limit:
+        fill += f" of {format_size(limit)} ({used / limit:.0%})"
+    hits = "-" if load.hit_percent is None else f"{load.hit_percent:g}%"
+    return f"cache {fill}   hit ratio {hits}   {_number(load.evictions)} evictions/s"
 
 
 def _number(value: float | None) -> str:

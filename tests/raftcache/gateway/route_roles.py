@@ -14,6 +14,7 @@ READING = {
         f"GET /api/v1/browser/{name}"
         for name in ("folder", "folder-size", "key-size", "locks", "namespaces")
     ),
+    *(f"GET /api/v1/browser/{name}" for name in ("memory", "hot", "slow", "queues")),
 }
 WRITING_KEYS = {
     "PUT /api/v1/key/{key}",

@@ -75,3 +75,16 @@ def test_quantiles_are_interpolated_within_their_bucket():
 
     assert [quantile_ms(durations, share) for share in (0.25, 0.99, 1)] == [0.05, 0.5, 5_000]
     assert quantile_ms(EMPTY, 0.5) is None
+
+
+def test_hits_are_those_of_all_nodes_and_evictions_count_once():
+    def counted(seconds, hits, misses, evictions):
+        counts = {"hits": hits, "misses": misses, "evictions": evictions, "expiries": 0}
+        return status(seconds) | {"counts": counts, "sizes": {"bytes": 5, "bytes_max": 8}}
+
+    before = dict.fromkeys(("n1", "n2"), counted(1, 100, 100, 4))
+    load = measured(before, {"n1": counted(3, 130, 100, 10), "n2": counted(3, 100, 110, 99)})
+
+    assert (load.hit_percent, load.evictions, load.expiries) == (75, 3, 0)
+    assert (load.cache_bytes, load.cache_bytes_max) == (5, 8)
+    assert measured(before, dict.fromkeys(before, counted(2, 100, 100, 4))).hit_percent is None

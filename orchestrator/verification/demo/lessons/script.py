@@ -125,7 +125,7 @@ class Script:
         """Cut the links between a group and all other nodes."""
         others = [name for name in self.cluster.names if name not in group]
         words = f"{', '.join(group)} | {', '.join(others)}"
-        self._begin_fault("partition", words, min(group, others, key=len))
+        self._begin_fault("partition", words, group if len(group) < len(others) else others)
         self.cluster.network.cut(links_between(group, others, both_ways=True))
 
     def lose(self, what: str, is_lost: Callable[[str, str, Message], bool]) -> None:

@@ -11,14 +11,15 @@ const TOOLTIP_LINES = 8;
 
 export class Chart {
   /* `format` returns a value as text. `unit` returns the size of the unit in which a value is written.
-     The axis reaches `least` or more. */
-  constructor(place, { title, format, unit = () => 1, least = 0 }) {
-    Object.assign(this, { title, format, unit, least });
+     The axis reaches `least` or more. `headline` returns a text about the latest point. */
+  constructor(place, { title, format, unit = () => 1, least = 0, headline = () => "" }) {
+    Object.assign(this, { title, format, unit, least, headline });
+    this.latest = element("b");
     this.pointer = null; // a share of the width
     this.canvas = element("canvas", { role: "img", tabindex: 0 });
     this.legend = element("p", { class: "values" });
     this.tooltip = element("div", { class: "tooltip", hidden: "" });
-    place.append(element("figure", { class: "panel" }, element("figcaption", {}, title), this.legend, this.canvas, this.tooltip));
+    place.append(element("figure", { class: "panel" }, element("figcaption", {}, title, this.latest), this.legend, this.canvas, this.tooltip));
     this.canvas.addEventListener("pointermove", (event) => this.point((event.offsetX - LEFT) / (this.canvas.clientWidth - LEFT - RIGHT)));
     for (const kind of ["pointerleave", "blur"]) this.canvas.addEventListener(kind, () => this.point(null));
     this.canvas.addEventListener("keydown", (event) => {
@@ -38,6 +39,7 @@ export class Chart {
     this.data = data;
     const { points, series, from, to, marks, gaps, latest } = data;
     const named = series.filter((one) => one.colour);
+    write(this.latest, latest ? this.headline(latest) : "");
     this.list(this.legend, named, latest, series.length - named.length);
     set(this.canvas, { "aria-label": `${this.title}: ${this.legend.textContent}` });
     const size = prepare(this.canvas);

@@ -2,6 +2,8 @@
 
    EventSource can't send a token, so the stream is read with `fetch`. */
 
+import { eventsOf } from "./requests.js";
+
 const RETRY_MS = 1000;
 const SILENCE_MS = 10000; // a gateway that works sends something every second
 
@@ -50,20 +52,11 @@ export class Connection {
     if (state === "lost") this.timer = setTimeout(() => this.open(), RETRY_MS);
   }
 
-  /* Reads Server-Sent Events: lines with the fields `id` and `data`, and an empty line at the end. */
   async read(body, stream) {
-    const reader = body.pipeThrough(new TextDecoderStream()).getReader();
-    let rest = "";
-    for (;;) {
-      const { value, done } = await reader.read();
-      if (done) return;
-      const messages = (rest + value).split("\n\n");
-      rest = messages.pop();
-      for (const message of messages) {
-        if (this.stream !== stream) return;
-        this.expectData(stream);
-        this.take(message);
-      }
+    for await (const fields of eventsOf(body)) {
+      if (this.stream !== stream) return;
+      this.expectData(stream);
+      this.take(fields);
     }
   }
 
@@ -73,8 +66,7 @@ export class Connection {
     this.timer = setTimeout(() => stream.abort(), SILENCE_MS);
   }
 
-  take(message) {
-    const fields = new Map(message.split("\n").map((line) => line.split(/: (.*)/s, 2)));
+  take(fields) {
     if (fields.has("id")) this.last = Number(fields.get("id"));
     if (!fields.has("data")) return;
     this.onEvents(JSON.parse(fields.get("data")));

@@ -96,7 +96,7 @@ export class Controls {
   }
 
   /* Tells whether the cluster has changed in another way than the report says. */
-  isOutdated({ since_ms, ended_ms, effects = [], names = [] }) {
+  isOutdated({ since_ms, ended_ms, effects, names }) {
     return Date.now() > ended_ms + REPORT_MS || this.page.recording.feed.some(({ t_ms, kind, what = kind, node, nodes = [node] }) => {
       if (t_ms <= since_ms) return false;
       return effects.includes(what) ? names.length > 0 && !nodes.some((name) => names.includes(name)) : !NOISE.includes(what);
@@ -136,11 +136,11 @@ export class Controls {
     this.report = { state: "running", text: `${doing}: running…` };
     this.draw();
     try {
-      this.report = { state: "done", text: `${done.replace("%", () => names.join(", "))}.`, command: await work(), since_ms, effects, names };
+      this.report = { state: "done", text: `${done.replace("%", () => names.join(", "))}.`, command: await work(), since_ms };
     } catch (error) {
       this.report = { state: "failed", text: `${doing} failed: ${error.message}`, since_ms: this.page.recording.last_ms };
     }
-    this.report.ended_ms = Date.now();
+    Object.assign(this.report, { ended_ms: Date.now(), effects, names });
     this.isRunning = false;
     this.draw();
   }

@@ -1,14 +1,13 @@
 /* Lists keys as folders, searches them and deletes folders. Keys and values are only shown as text. */
 
-import { decode, encode, equal, escaped, fromJson, NOTHING, unescaped } from "./bytes.js";
+import { decode, equal, escaped, fromJson, NOTHING, unescaped } from "./bytes.js";
 import { element, set, write } from "./dom.js";
 import { count } from "./format.js";
 import { KeyEditor } from "./key_editor.js";
 import { KeyTable } from "./key_table.js";
 import { ask, Failure, Poll } from "./requests.js";
-import { button, counted } from "./widgets.js";
+import { button, counted, pathButtons, SEPARATORS } from "./widgets.js";
 
-const SEPARATORS = encode("/:");
 const ROWS = 100; // a page of a search is full with so many
 const TYPING_MS = 200;
 const CHANGES = 30;
@@ -82,10 +81,7 @@ export class DataBrowser {
   enter(prefix) {
     this.prefix = prefix;
     this.search.value = "";
-    const ends = [...prefix.keys()].filter((n) => SEPARATORS.includes(prefix[n])).map((n) => n + 1);
-    this.path.replaceChildren(...[0, ...ends].map((end, n, all) =>
-      button(n ? escaped(prefix.subarray(all[n - 1], end)) : "All keys", () => this.enter(prefix.subarray(0, end)),
-        { class: "quiet", "aria-current": end === prefix.length && "location" })));
+    this.path.replaceChildren(...pathButtons(prefix, (start) => this.enter(start)));
     this.startWatch();
     this.turnTo([NOTHING]);
   }

@@ -10,6 +10,7 @@ export const count = known((value) => (value < 100 ? fine : whole).format(value)
 export const milliseconds = known((value) => `${count(value)} ms`);
 export const elapsed = known((ms) => (ms >= 1000 ? `${count(ms / 1000)} s` : milliseconds(Math.round(ms))));
 export const percent = known((value) => `${count(value)} %`);
+export const share = (part, all) => (part > 0 && part < all / 1000 ? "< 0.1 %" : percent(all ? Math.floor((1000 * part) / all) / 10 : 0));
 
 /* Returns the largest of 1, 1024, 1024², ... that a number of bytes contains. */
 export const byteUnit = (value) => 1024 ** Math.min(4, Math.floor(Math.log2(Math.max(1, value)) / 10));

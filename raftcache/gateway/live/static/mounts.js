@@ -1,5 +1,6 @@
 /* The parts of the page that read and write keys. */
 
+import { mountCacheLists } from "./cache_lists.js";
 import { DataBrowser } from "./data_browser.js";
 import { byId } from "./dom.js";
 import { LockList } from "./lock_list.js";
@@ -8,5 +9,6 @@ import { Proof } from "./proof.js";
 export function mount(page) {
   new DataBrowser(byId("browser"), page);
   new LockList(byId("lock-list"), page);
+  mountCacheLists(byId("cache-lists"), page);
   new Proof(byId("proof"), page);
 }

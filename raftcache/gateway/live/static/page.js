@@ -12,7 +12,7 @@ import { LogPicture } from "./log_picture.js";
 import { mount } from "./mounts.js";
 import { NodeTable } from "./node_table.js";
 import { PageContext } from "./page_context.js";
-import { Plots } from "./plots.js";
+import { CACHE_CHARTS, CLUSTER_CHARTS, Plots } from "./plots.js";
 import { Selection } from "./selection.js";
 import { TimeControls } from "./time_controls.js";
 
@@ -28,7 +28,7 @@ const time = new TimeControls(page);
 const ring = new ClusterPicture(byId("ring"), selection);
 const log = new LogPicture(byId("log"));
 const feed = new Feed(byId("feed"), page);
-const plots = new Plots(byId("plots"), selection);
+const plots = { cluster: new Plots(byId("plots"), CLUSTER_CHARTS, selection), cache: new Plots(byId("cache-plots"), CACHE_CHARTS) };
 const lines = new LogLines(byId("logs"), page);
 const table = new NodeTable(byId("nodes"), (id) => {
   selection.select([id]);
@@ -84,7 +84,7 @@ function drawTexts(view) {
 
 function drawCharts(view) {
   time.drawAxis();
-  plots.draw(page.recording, view);
+  plots[page.tab]?.draw(page.recording, view);
   if (page.tab === "logs") lines.draw(view.t);
 }
 

@@ -1,7 +1,7 @@
 /* The charts of the page. Their points are the events `load` of the gateway. */
 
 import { Chart } from "./chart.js";
-import { byteUnit, bytes, count, milliseconds, percent } from "./format.js";
+import { byteUnit, bytes, count, milliseconds, percent, share } from "./format.js";
 import { VALID_MS } from "./recording.js";
 import { countUntil } from "./search.js";
 import { signOfVerdict } from "./signs.js";
@@ -12,7 +12,7 @@ const COLOURS = 6;
 const WHOLE_STEPS = 3; // an axis that is so long has no fractions
 
 /* A chart has lines for `fields` of the whole cluster, or a line for a field `ofNodes`. */
-const CHARTS = [
+export const CLUSTER_CHARTS = [
   { title: "Operations per second", format: count, fields: { reads: "reads", writes: "writes" } },
   { title: "Latency of requests", format: milliseconds, fields: { median: "p50_ms", "99th percentile": "p99_ms" } },
   { title: "Lag: committed entries not yet applied", format: count, least: WHOLE_STEPS, ofNodes: "lag" },
@@ -21,10 +21,22 @@ const CHARTS = [
   { title: "Memory", format: bytes, unit: byteUnit, ofNodes: "memory_bytes" },
 ];
 
+export const CACHE_CHARTS = [
+  {
+    title: "Fill", format: bytes, unit: byteUnit, fields: { used: "cache_bytes", limit: "cache_bytes_max" },
+    headline: (point) => (point.cache_bytes_max ? share(point.cache_bytes, point.cache_bytes_max) : ""),
+  },
+  {
+    title: "Hit ratio", format: percent, least: 100, fields: { "reads that found their key": "hit_percent" },
+    headline: (point) => percent(point.hit_percent),
+  },
+  { title: "Keys removed per second", format: count, least: WHOLE_STEPS, fields: { evictions: "evictions", expiries: "expiries" } },
+];
+
 export class Plots {
-  constructor(place, selection) {
+  constructor(place, kinds, selection) {
     this.selection = selection;
-    this.charts = CHARTS.map((kind) => ({ kind, chart: new Chart(place, kind) }));
+    this.charts = kinds.map((kind) => ({ kind, chart: new Chart(place, kind) }));
   }
 
   draw(recording, view) {

@@ -29,6 +29,18 @@ export async function ask(access, method, path, { query = {}, body } = {}) {
   throw new Failure(await messageOf(response), response.status);
 }
 
+/* Yields the fields of each Server-Sent Event: lines such as `id` and `data`, and an empty line at the end. */
+export async function* eventsOf(body) {
+  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
+  for (let rest = ""; ;) {
+    const { value, done } = await reader.read();
+    if (done) return;
+    const messages = (rest + value).split("\n\n");
+    rest = messages.pop();
+    for (const message of messages) yield new Map(message.split("\n").map((line) => line.split(/: (.*)/s, 2)));
+  }
+}
+
 export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
 /* Runs `work` again and again while `isWanted()`. It waits at least `idleShare` times as

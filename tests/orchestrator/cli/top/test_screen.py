@@ -10,6 +10,7 @@ from raftcache.health.load import Figures, Load
 from tests.raftcache.health.clusters import judged, names
 
 BUSY = {"operations": 1234567.0, "reads": 1234000.0, "writes": 567.0, "p99_ms": 1234.5}
+CACHE = {"cache_bytes": 2**27, "cache_bytes_max": 2**29, "hit_percent": 99.9, "evictions": 12.0}
 
 
 def shown(health, width=79, height=24, **changes):
@@ -18,7 +19,7 @@ def shown(health, width=79, height=24, **changes):
     screen = Screen(
         cluster="demo",
         health=health,
-        load=Load(**BUSY, nodes={"n1": figures}),
+        load=Load(**BUSY, **CACHE, nodes={"n1": figures}),
         history=deque([1.0, 0.0, 3.0]),
         **{"chosen": "n2", "events": [f"event {number}" for number in range(100)], **changes},
     )
@@ -52,6 +53,7 @@ def test_the_screen_shows_the_judgement_and_the_last_events():
     assert "demo: degraded, n1 leads in term 3, 2 of 3 nodes are ready" in text
     assert "one more failure would stop writes" in text
     assert "1,234,567 operations/s (1,234,000 reads, 567 writes)" in text
+    assert "cache 128MiB of 512MiB (25%)   hit ratio 99.9%   12 evictions/s" in text
     assert [" ".join(line.split()) for line in text.splitlines() if line.startswith(">")] == [
         "> n2 killed - - - - - - -"
     ]

@@ -1,0 +1,45 @@
+/* What the lists of the tab Cache have in common. Keys are only shown as text. */
+
+import { escaped, fromJson } from "./bytes.js";
+import { element, set, write } from "./dom.js";
+import { UNKNOWN } from "./format.js";
+import { table } from "./widgets.js";
+
+/* A panel with a heading, a line about the state of its content, and the content. */
+export class Panel {
+  constructor(place, id, title, ...controls) {
+    this.state = element("p", { class: "hint state" });
+    this.content = element("div", { class: "content" });
+    this.heading = element("div", { class: "heading" }, element("h2", {}, title), ...controls);
+    place.append(element("div", { id, class: "panel" }, this.heading, this.state, this.content));
+  }
+
+  say(text, isBad = false) {
+    set(write(this.state, text), { class: `hint state${isBad ? " bad" : ""}` });
+  }
+
+  /* Replaces the content only if it differs, so that selected text stays selected. */
+  show(...parts) {
+    const content = element("div", { class: "content" }, ...parts);
+    if (content.isEqualNode(this.content)) return;
+    this.content.replaceWith(content);
+    this.content = content;
+  }
+}
+
+export const keyText = (key) => (key === null ? UNKNOWN : escaped(fromJson(key)));
+export const nothing = (text) => element("p", { class: "empty" }, text);
+
+/* Returns a table. Each heading is a text and a class, which the cells below it get too. A cell may be too
+   narrow, so its title has all of its text. */
+export function grid(headings, rows) {
+  const row = (cells) => element("tr", {}, ...cells.map((cell, n) => element("td", { class: headings[n][1], title: cell.textContent ?? cell }, cell)));
+  return table(element("tbody", {}, ...rows.map(row)), ...headings);
+}
+
+/* Returns a label above a bar, whose length is the share of `part` in `all`. */
+export function bar(label, part, all) {
+  const made = element("div", { class: "bar" }, label);
+  made.style.setProperty("--share", `${all ? Math.min(100, (100 * part) / all) : 0}%`);
+  return made;
+}
