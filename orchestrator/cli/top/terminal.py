@@ -54,6 +54,8 @@ class Monitor:
         self._history = History()
         self._meter = LoadMeter()
         self._asked_ms = time.monotonic() * 1_000
+        self._done_ms = float("inf")
+        """When the command of the last key has ended. A later change outdates its message."""
         health, load = self._assess()
         self.screen = Screen(
             cluster=self._state.cluster,
@@ -98,7 +100,10 @@ class Monitor:
         gateway = read_status(paths, state)
         health = view.assess(has_problem=gateway is not None and gateway.state != "ready")
         self._history.add(since_ms, health)
-        self._events += [(line.t_ms, line.text) for line in self._history.take(since_ms)]
+        for line in self._history.take(since_ms):
+            self._events.append((line.t_ms, line.text))
+            if line.t_ms > self._done_ms:
+                self.screen.message = ""
         return health, self._meter.measure(view.statuses, health)
 
     def move(self, by: int) -> None:
@@ -133,6 +138,7 @@ class Monitor:
             operation.transfer([name])
 
     def _carry_out(self, words: str, action: Callable[[], object]) -> None:
+        self._done_ms = float("inf")
         self.screen.message = f"{words} ..."
         try:
             action()
@@ -140,6 +146,7 @@ class Monitor:
             self.screen.message = f"{words}: {error.message}"
         else:
             self.screen.message = f"{words}: done"
+        self._done_ms = time.monotonic() * 1_000
 
     def _listen(self) -> None:
         """Collect the elections as sentences."""

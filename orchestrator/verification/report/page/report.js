@@ -17,7 +17,7 @@ function legend() {
   const looks = new Set(run.roles.map((span) => lookOf(span).name));
   const { outcome, point } = run.operations;
   const ofNodes = [
-    ["leader", "leader"], ["follower", run.roles.some((span) => span.role === "learner") ? "follower, or learner: a new node that catches up before it votes" : "follower"], ["candidate", "candidate: asks for votes"],
+    ["leader", "leader"], ["follower", run.roles.some((span) => span.role === "learner") ? "follower, or learner: a new node that catches up before it votes" : "follower"], ["candidate", "candidate: asks for pre-votes or votes"],
     ["cut-off", "cut off: can't reach a majority, so it can commit nothing"],
     ["paused", "paused: the process is suspended"], ["down", "down: no process runs"],
     ["starting", "starting"], ["unknown", "unknown: nothing was heard of the node"],

@@ -67,6 +67,7 @@ class HotPanel {
   async sample() {
     this.hasBegun = this.button.disabled = true;
     this.panel.say("Sampling for a few seconds…");
+    this.panel.show();
     this.hasBegun = await load(this.page, this.panel, "hot", (report) => this.describe(report));
     this.button.disabled = false;
   }

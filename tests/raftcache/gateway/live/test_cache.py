@@ -44,7 +44,7 @@ def test_scans_report_progress_take_turns_and_end_with_their_clients(monkeypatch
 
 @pytest.mark.parametrize("topic", ["memory", "hot", "slow", "queues"])
 def test_a_refusal_of_the_nodes_reaches_the_page(topic):
-    with FakeNode(lambda *_: refusal("overloaded")) as node, Running([node.endpoint]) as running:
+    with FakeNode(lambda *_: refusal("unsupported")) as node, Running([node.endpoint]) as running:
         if topic == "memory":
             with running.connect() as wire:
                 *_, last = scan(wire)
