@@ -23,6 +23,7 @@ _DONE = {"retry": "retried", "discard": "discarded", "clear": "deleted"}
     argument(
         "ids",
         nargs="*",
+        default=[],
         type=number(1, INT64_MAX),
         metavar="ID",
         help="retry, discard: only these jobs (default: all that have failed)",
