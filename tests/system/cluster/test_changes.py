@@ -120,14 +120,16 @@ def test_a_file_that_cannot_be_applied_stops_and_changes_nothing(running, text, 
 def test_another_build_is_reported_until_all_processes_run_it(tmp_path):
     for package in ("raftcache", "orchestrator"):
         shutil.copytree(ROOT / package, tmp_path / package)
-    shell = Shell(tmp_path, BASE + GATEWAY, root=tmp_path)
+    shell = Shell(tmp_path, BASE.replace("nodes: 1", "nodes: 2") + GATEWAY, root=tmp_path)
     try:
         shell.document("up")
         with (tmp_path / "raftcache/__init__.py").open("a") as code:
             code.write("# another commit\n")
-        assert differences(shell) == dict.fromkeys(("n1", "gateway"), (["build"], ROLLING))
+        assert differences(shell) == dict.fromkeys(("n1", "n2", "gateway"), (["build"], ROLLING))
         gateway = shell.document("up")["gateway"]
-        assert "the gateway still runs an old build" in shell("restart", "n1")[2]
+        shell.document("restart", "n1", "--rolling")
+        assert [*differences(shell)] == ["n2", "gateway"], "the gateway waits for the last node"
+        assert "the gateway still runs an old build" in shell("restart", "n2")[2]
 
         assert shell.document("up")["gateway"]["build"] != gateway["build"]
 
