@@ -55,6 +55,23 @@ def test_a_vote_counts_when_it_has_reached_the_candidate(tab):
     assert tab.evaluate(VOTES_AT, [events, [19, 20]]) == ["n1", "n1 n2 n3"]
 
 
+@pytest.mark.parametrize(("term", "indexes"), [(1, [5, 6, 7]), (2, [5])])
+def test_a_candidate_is_shown_with_the_log_that_it_asks_with(tab, term, indexes):
+    """Entries of which the term is not known are not made up."""
+    asks = {"kind": "election_started", "last_log_index": 7, "last_log_term": term}
+    events = [
+        {"t_ms": 1, "node": "n1", "kind": "state", "log": [[5, 1, "commands"]]},
+        {"t_ms": 9, "node": "n1", **asks},
+    ]
+    script = """async (events) => {
+        const recording = new (await import("./static/recording.js")).Recording();
+        recording.addAll(events);
+        return [8, 9].map((t) => recording.nodeAt({ id: "n1" }, t).log.map(([index]) => index));
+    }"""
+
+    assert tab.evaluate(script, events) == [[5], indexes]
+
+
 def test_each_caption_of_a_replay_gets_the_same_time_and_its_stops_share_it(tab):
     times = tab.evaluate("""async () => {
         const { Player } = await import("./static/player.js");

@@ -91,7 +91,7 @@ export class MemoryPanel {
   tables({ total, folders, other, other_folders, direct, largest }) {
     const name = (prefix) => button(escaped(prefix.subarray(this.prefix.length)), () => this.enter(prefix), { class: "quiet mono" });
     const rest = (text) => element("span", { class: "hint" }, text);
-    const parts = [...folders.map((one) => [name(fromJson(one.prefix)), one]), [rest(counted(other_folders, "smaller folder")), other], [rest("keys in no folder"), direct]];
+    const parts = [...folders.map((one) => [name(fromJson(one.prefix)), one]), [rest(counted(other_folders, "smaller folder")), other], [rest(`keys in no ${this.prefix.length ? "subfolder" : "folder"}`), direct]];
     const tile = (size, text) => element("div", { class: "tile" }, element("b", {}, bytes(size)), element("span", {}, text));
     return [
       element("div", { class: "tiles" }, tile(total.expiring_bytes, "expires"), tile(total.evictable_bytes, "may be evicted"), tile(total.pinned_bytes, "is pinned")),

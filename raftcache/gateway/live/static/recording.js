@@ -8,6 +8,7 @@ import { countUntil, insert, lastUntil } from "./search.js";
 
 const KEPT_MS = 10 * 60 * 1000;
 export const VALID_MS = 5000; // the gateway repeats `health` and `load` every second
+const LOG_ENTRIES = 12; // as many as a state has
 const CANDIDATES = new Set(["candidate", "pre_candidate"]);
 const LISTS = { health: "healths", load: "loads", members: "members", vote_granted: "votes", history: "feed", election: "feed", transfer: "feed" };
 const LISTS_OF_NODE = { state: "states", status: "statuses", role: "roles" };
@@ -42,6 +43,7 @@ export class Recording {
     if (kind === "messages") this.messages.add(event);
     if (Object.hasOwn(LISTS, kind)) insert(this[LISTS[kind]], event);
     if (Object.hasOwn(LISTS_OF_NODE, kind)) insert(this.node(event.node)[LISTS_OF_NODE[kind]], event);
+    if (event.last_log_index) this.extendLog(event);
     if (kind === "members") this.cluster = event.cluster;
     if (event.wall_ms) this.setWallOffset(event.wall_ms - t_ms);
     if (kind === "log" || kind === "election") return; // they may be much older than all others
@@ -49,6 +51,16 @@ export class Recording {
     if (event === this.healths[0]) this.first_ms = t_ms;
     else this.first_ms ??= t_ms;
     this.last_ms = Math.max(this.last_ms ?? t_ms, t_ms);
+  }
+
+  /* A state may be 100 ms old, so a candidate would seem to be behind its voters. Their events tell the ends of their logs. */
+  extendLog({ t_ms, node, last_log_index, last_log_term }) {
+    const { states } = this.node(node);
+    const state = lastUntil(states, t_ms);
+    const [index, term] = state?.log?.at(-1) ?? [];
+    if (term !== last_log_term || index >= last_log_index) return;
+    const added = Array.from({ length: Math.min(LOG_ENTRIES, last_log_index - index) }, (_, n) => [last_log_index - n, term, "kind unknown"]);
+    insert(states, { ...state, t_ms, last_index: last_log_index, log: [...state.log, ...added.reverse()] });
   }
 
   /* Small differences are errors of measurement. They would change all times that are shown. */

@@ -11,6 +11,8 @@ import termios
 
 import pytest
 
+from orchestrator.cli.top.terminal import Monitor
+from orchestrator.hosting.cluster import Cluster
 from orchestrator.testing import RaftCluster
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
@@ -52,3 +54,19 @@ def test_keys_show_the_help_kill_the_selected_node_and_quit(raft_cluster: RaftCl
     assert process.returncode == 0
     os.close(terminal)
     os.close(inside)
+
+
+def test_the_message_of_a_key_ends_with_the_next_change(raft_cluster: RaftCluster) -> None:
+    with contextlib.closing(Monitor(Cluster.at(raft_cluster.folder / "cluster.yaml"))) as monitor:
+
+        def message() -> str:
+            monitor.refresh()
+            return monitor.screen.message
+
+        monitor.press("r")
+        wait_until(lambda: monitor.screen.message.startswith("resume n") and "..." not in message())
+        assert message()
+
+        raft_cluster.pause(monitor.screen.chosen)
+
+        wait_until(lambda: not message(), "the message is gone")
