@@ -26,8 +26,9 @@ class MemoryNode(FakeNode):
         )
         self._cluster = SimulatedCluster(1, profile)
         self._cluster.checks.enabled = False
-        self._versions = self._cluster.up().process("n1").server.maintenance.versions
-        self._versions._known_to_all = lambda: version
+        server = self._cluster.up().process("n1").server
+        self._versions, server_id = server.maintenance.versions, server.raft.state.server_id
+        self._versions._members_below = lambda wanted: [server_id] if wanted > version else []
         self._name = self._cluster.elect()
         self._zero_us = time.monotonic_ns() // 1_000 - self._cluster.scheduler.now_us
         self.edit = lambda _request, reply: reply
@@ -35,7 +36,7 @@ class MemoryNode(FakeNode):
         super().__init__(MemoryNode._serve)
 
     def upgrade(self):
-        del self._versions._known_to_all
+        del self._versions._members_below
 
     def _serve(self, request):
         envelope = self._envelope
