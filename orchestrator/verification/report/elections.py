@@ -83,10 +83,10 @@ def _messages(run: Run, election: Election) -> Iterable[dict[str, Any]]:
             continue
         if not election.began_ms <= at_ms <= election.won_ms:
             continue
-        message = {"at": run.since(at_ms), "from": node, "to": node}
-        vote = "pre-vote" if event.get("pre_vote") else "vote"
+        is_pre = bool(event.get("pre_vote")) or event.get("stage") == "pre_vote"
+        message = {"at": run.since(at_ms), "from": node, "to": node, "is_pre_vote": is_pre}
+        vote = "pre-vote" if is_pre else "vote"
         if kind == "election_started":
-            is_pre = event.get("stage") == "pre_vote"
             text = "asks for pre-votes" if is_pre else f"asks for votes in term {event['term']}"
             yield {**message, "text": text, "granted": None}
         elif kind in {"vote_granted", "vote_refused"} and event.get("candidate"):

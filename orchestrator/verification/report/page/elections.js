@@ -10,7 +10,7 @@ function shape(name, attributes, parent, text = "") {
   return made;
 }
 
-/* Messages of an election: time runs down, and each node has a line. */
+/* Messages of an election: time runs down, and each node has a line. A pre-vote ends in a hollow diamond. */
 function diagram(election, parent) {
   const names = election.nodes;
   const step = Math.max(30, 420 / names.length);
@@ -34,10 +34,11 @@ function diagram(election, parent) {
     const dashes = message.granted ? "none" : "4 3";
     shape("text", { x: 0, y: y + 4, class: "soft" }, svg, seconds(message.at));
     if (from !== to) {
-      shape("line", { x1: from, y1: y, x2: to, y2: y, stroke, "stroke-width": 1.5, "stroke-dasharray": dashes }, svg);
-      shape("path", { d: `M${to} ${y} l${away} -4 v8 z`, fill: stroke }, svg);
+      shape("line", { x1: from, y1: y, x2: to, y2: y, stroke, "stroke-width": message.is_pre_vote ? 1 : 2, "stroke-dasharray": dashes }, svg);
+      const head = message.is_pre_vote ? `l${away} -4 l${away} 4 l${-away} 4` : `l${away} -4 v8`;
+      shape("path", { d: `M${to} ${y} ${head} z`, stroke, fill: message.is_pre_vote ? "var(--back)" : stroke }, svg);
     }
-    shape("text", { ...side((from + to) / 2), y: y - 5 }, svg, message.text);
+    shape("text", { ...side((from + to) / 2), y: y - 5, class: message.is_pre_vote ? "soft" : "" }, svg, message.text);
   });
 }
 

@@ -234,7 +234,9 @@ def test_an_election_has_its_messages() -> None:
     vote = {"node": "n3", "candidate": "n2", "term": 2, "pre_vote": False}
     won = {"node": "n2", "kind": "role", "role": "leader", "term": 2, "votes": ["n2", "n3"]}
     events = [
-        {"t_ms": 1_100, "kind": "election_started", "node": "n2", "term": 2, "stage": "vote"},
+        {"t_ms": 1_100, "kind": "election_started", "node": "n2", "term": 2, "stage": "pre_vote"},
+        {"t_ms": 1_101, "kind": "vote_granted", **vote, "pre_vote": True},
+        {"t_ms": 1_102, "kind": "election_started", "node": "n2", "term": 2, "stage": "vote"},
         {"t_ms": 1_105, "kind": "vote_granted", **vote},
         {"t_ms": 1_110, **won},
         {"t_ms": 1_500, "kind": "vote_granted", **vote},
@@ -243,7 +245,10 @@ def test_an_election_has_its_messages() -> None:
     (shown,) = page_data(run([], events=events))["elections"]
 
     assert shown["lines"][0] == "n2 leads in term 2, elected in 10 ms"
+    assert [one["is_pre_vote"] for one in shown["messages"]] == [True, True, False, False]
     assert [(one["from"], one["to"], one["text"]) for one in shown["messages"]] == [
+        ("n2", "n2", "asks for pre-votes"),
+        ("n3", "n2", "pre-vote"),
         ("n2", "n2", "asks for votes in term 2"),
         ("n3", "n2", "vote"),
     ]
