@@ -67,6 +67,19 @@ def test_a_folder_is_measured_once_and_its_name_is_only_text(page: LivePage, cac
     page.see("#memory .empty", "The cache is empty")
 
 
+def test_a_long_name_takes_one_line_and_each_list_gives_its_time(
+    page: LivePage, cache: Client
+) -> None:
+    cache.set("x" * 2_000 + "/a", "1")
+    page.open_tab("Cache")
+
+    page.see("#memory .bar button", "xxx").click()
+
+    assert page.see("#memory .path button", "xxx").bounding_box()["height"] < 50
+    for topic in ("memory", "hot", "slow", "queues"):
+        page.see(f"#{topic} .state", "As of")
+
+
 def test_a_measurement_can_be_stopped(page: LivePage) -> None:
     page.tab.route("**/browser/memory*", lambda _: None)  # It is never answered.
     page.open_tab("Cache")

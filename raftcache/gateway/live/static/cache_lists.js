@@ -1,14 +1,17 @@
 /* The lists of the tab Cache: memory, hot keys, slow requests and queues. Nothing is asked while another tab is shown. */
 
 import { MemoryPanel } from "./cache_memory.js";
-import { bar, grid, keyText, nothing, Panel } from "./cache_panel.js";
+import { asOf, bar, grid, keyText, nothing, Panel } from "./cache_panel.js";
 import { byId, element, write } from "./dom.js";
 import { bytes, count, duration, elapsed, share, timeOfDay, UNKNOWN } from "./format.js";
 import { ask, Failure, Poll } from "./requests.js";
 import { button, counted } from "./widgets.js";
 
 const [HOT_SHOWN, SLOW_SHOWN, QUEUES_SHOWN] = [5, 12, 50];
-const IDLE_SHARE = 10;
+const TOPICS = [
+  { topic: "slow", title: "Slow requests", describe: describeSlow, idleShare: 1 }, // takes long only if a node is silent
+  { topic: "queues", title: "Queues", describe: describeQueues, idleShare: 10 },
+];
 
 export function mountCacheLists(place, page) {
   const [left, right] = [element("div"), element("div")];
@@ -16,9 +19,9 @@ export function mountCacheLists(place, page) {
   const isShown = () => page.tab === "cache" && !page.isRecording;
   const memory = new MemoryPanel(left, page);
   const hot = new HotPanel(right, page);
-  const polls = [["slow", "Slow requests", describeSlow], ["queues", "Queues", describeQueues]].map(([topic, title, describe]) => {
+  const polls = TOPICS.map(({ topic, title, describe, idleShare }) => {
     const panel = new Panel(right, topic, title);
-    return new Poll((isCurrent) => load(page, panel, topic, describe, isCurrent), isShown, IDLE_SHARE);
+    return new Poll((isCurrent) => load(page, panel, topic, describe, isCurrent), isShown, idleShare);
   });
   let before = false;
   page.onChange(() => {
@@ -38,7 +41,8 @@ async function load(page, panel, topic, describe, isCurrent = () => true) {
   try {
     const report = await ask(page.access, "GET", `browser/${topic}`);
     if (!isCurrent()) return true;
-    const [sentence, ...content] = describe(report);
+    const [text, ...content] = describe(report);
+    const sentence = `${text} ${asOf(page.recording)}`.trim();
     const unknown = Object.entries(report.unknown ?? {}).map(([node, why]) => `${node} ${why}`);
     panel.say(unknown.length ? `${sentence} This is incomplete: ${unknown.join("; ")}.` : sentence);
     panel.show(...content);
@@ -73,10 +77,8 @@ class HotPanel {
   }
 
   describe({ seconds, reads, writes, most_read, most_written }) {
-    const { recording } = this.page;
-    const until = recording.last_ms === null ? "" : `, until ${recording.clock(recording.last_ms, 0)}`;
-    const sentence = `${counted(reads, "read")} and ${counted(writes, "write")} in ${count(seconds)} s${until}.`;
-    if (!reads && !writes) return [sentence, nothing("No key was used during the sample.")];
+    const sentence = `${counted(reads, "read")} and ${counted(writes, "write")} in ${count(seconds)} s.`;
+    if (!reads && !writes) return [sentence, nothing("No use of a key was counted.")];
     const list = (title, keys, all) => grid([[title, "name"], ["Share", "number"]],
       keys.slice(0, HOT_SHOWN).map((one) => [bar(element("span", { class: "mono" }, keyText(one.key)), one.count, all), share(one.count, all)]));
     return [sentence, element("div", { class: "pair" }, list("Most read", most_read, reads), list("Most written", most_written, writes))];

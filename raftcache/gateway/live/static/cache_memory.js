@@ -2,13 +2,14 @@
 
 import { messageOf } from "./access.js";
 import { escaped, fromJson, NOTHING, percentEncoded } from "./bytes.js";
-import { bar, grid, keyText, nothing, Panel } from "./cache_panel.js";
+import { asOf, bar, grid, keyText, nothing, Panel } from "./cache_panel.js";
 import { element, set, write } from "./dom.js";
 import { bytes, count, duration, share } from "./format.js";
 import { eventsOf, Failure } from "./requests.js";
 import { button, counted, pathButtons } from "./widgets.js";
 
 const LARGEST_SHOWN = 5;
+const MOMENT_MS = 2000; // in a longer scan, evictions can make the sum exceed the limit
 
 export class MemoryPanel {
   constructor(place, page) {
@@ -44,8 +45,9 @@ export class MemoryPanel {
     const scan = (this.scan = new AbortController());
     this.drawProgress(null);
     try {
+      const began = performance.now();
       const report = await this.measure(prefix, scan.signal);
-      const result = { report, t_ms: this.page.recording.last_ms };
+      const result = { report, took_ms: performance.now() - began, time: asOf(this.page.recording) };
       this.results.set(escaped(prefix), result);
       if (scan === this.scan) this.finish(result);
     } catch (error) {
@@ -82,9 +84,9 @@ export class MemoryPanel {
     write(this.button, "Measure again");
     this.progress.hidden = true;
     if (!result) return;
-    const { report, t_ms } = result;
-    const time = t_ms === null ? "" : ` at ${this.page.recording.clock(t_ms, 0)}`;
-    this.panel.say(`${bytes(report.total.bytes)} in ${counted(report.total.keys, "key")}, as the limit counts them. Measured on ${report.node}${time}.`);
+    const { report, took_ms, time } = result;
+    const caveat = took_ms < MOMENT_MS ? "" : ` over ${duration(took_ms)}, so the sums are not those of one moment`;
+    this.panel.say(`${bytes(report.total.bytes)} in ${counted(report.total.keys, "key")}, as the limit counts them. Measured on ${report.node}${caveat}. ${time}`);
     this.panel.show(...(report.total.keys ? this.tables(report) : [nothing(this.prefix.length ? "There are no keys with this prefix." : "The cache is empty.")]));
   }
 

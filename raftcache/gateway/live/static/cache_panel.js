@@ -28,6 +28,7 @@ export class Panel {
 }
 
 export const keyText = (key) => (key === null ? UNKNOWN : escaped(fromJson(key)));
+export const asOf = (recording) => (recording.last_ms === null ? "" : `As of ${recording.clock(recording.last_ms, 0)}.`);
 export const nothing = (text) => element("p", { class: "empty" }, text);
 
 /* Returns a table. Each heading is a text and a class, which the cells below it get too. A cell may be too
