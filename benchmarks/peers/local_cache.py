@@ -6,6 +6,7 @@ from typing import Any
 
 from raftcache.node.maintenance.key_usage import KeyUsage
 from raftcache.node.requests.eviction import Evictor
+from raftcache.node.scheduler import Scheduler
 from raftcache.settings import Eviction, LimitSettings
 from raftcache.store.commands import COMMAND_VERSION, Command, RaiseVersion, Set, encode_commands
 from raftcache.store.machine import StateMachine
@@ -29,6 +30,7 @@ class LocalCache:
         """Forget what only the leader knows."""
         raft = SimpleNamespace(is_leader=True)
         node: Any = SimpleNamespace(store=self.store, limits=self._limits, raft=raft, server_id="n")
+        node.scheduler = Scheduler(10)
         self._usage = KeyUsage(node)
         self._evictor = Evictor(node, self._usage)
         self._usage.on_tick()

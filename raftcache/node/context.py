@@ -23,6 +23,7 @@ from .interfaces import NodeInfo, Storage
 from .messages.outbox import Outbox
 from .messages.replies import ReplySender
 from .monitoring.events import EventBridge
+from .scheduler import Scheduler
 
 Propose: TypeAlias = Callable[[Sequence[Command]], Index]
 """Appends commands of the leader itself to the log, as one entry; returns its index."""
@@ -43,6 +44,7 @@ class NodeContext:
     outbox: Outbox
     replies: ReplySender
     events: EventBridge
+    scheduler: Scheduler
     budget: Budget
     """Limits the time in which a turn applies entries and answers reads."""
     now_ms: int = 0
@@ -59,18 +61,6 @@ class NodeContext:
     """Faults injected into the links to the peers; None: ``chaos.enabled`` is not set."""
     slow_clients: AbstractSet[bytes] = frozenset()
     """The routing ids of clients that have many replies left to read. Their reads wait."""
-    has_background_work: bool = True
-    """Whether membership changes, transfers of the leadership or snapshots may have work to do.
-
-    Set it where such work begins. Every tick sets it, too.
-    """
-    is_settled: bool = False
-    """Whether the input since the last whole turn needs nothing but the output that it has made.
-
-    Other input resets it.
-    """
-    elapsed_ticks: int = 1
-    """How many ticks the present one counts for: more than one after idle ticks."""
     _header_leader: ServerId | None = None
 
     def refresh_header(self) -> None:

@@ -24,7 +24,7 @@ class NodeInfo(msgspec.Struct, frozen=True, kw_only=True):
     pid: int
 
 
-class Effects(msgspec.Struct, frozen=True, gc=False):
+class Effects(msgspec.Struct, gc=False):
     """What the loop has to send after a turn."""
 
     replies: list[tuple[int, list[bytes], bytes]]

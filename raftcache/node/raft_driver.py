@@ -9,15 +9,17 @@ A vote, an acknowledgement and the leader's own part in a majority count only wh
 """
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from ..raft.core import PersistMark, Ready
+from ..raft.lease import vote_delay_us
 from ..raft.messages import Message
 from ..raft.replication import waits_for_own_disk
 from ..raft.types import Entry, EntryKind
 from ..storage.wal import Batch
 from .context import NodeContext
 from .requests.router import RequestRouter
+from .scheduler import LOG_TIMERS, Step
 from .snapshots.manager import SnapshotManager
 
 LONG_BYTES = 16 * 1024
@@ -25,13 +27,19 @@ LONG_BYTES = 16 * 1024
 
 
 class RaftDriver:
-    """Carries out what Raft's core returns."""
+    """Carries out what Raft's core returns. ``on_applied`` is called after entries are applied."""
 
     def __init__(
-        self, node: NodeContext, router: RequestRouter, snapshots: SnapshotManager
+        self,
+        node: NodeContext,
+        router: RequestRouter,
+        snapshots: SnapshotManager,
+        on_applied: Callable[[], None],
     ) -> None:
+        self._on_applied = on_applied
         self._node = node
         self._raft = node.raft
+        self._scheduler = node.scheduler
         self._storage = node.storage
         self._outbox = node.outbox
         self._router = router
@@ -39,19 +47,12 @@ class RaftDriver:
         self._last_ticket = 0
         self._ready: Ready | None = None
         """The ``Ready`` that :meth:`run` has started and :meth:`apply` will complete."""
-        self._has_more = False
-        """The next turn has to process what became durable in this one."""
         self._unpersisted: deque[tuple[int, PersistMark | None, list[Message]]] = deque()
 
     @property
     def awaits_disk(self) -> bool:
         """Whether something was handed to the disk and is not durable yet."""
         return self._last_ticket > self._storage.persisted
-
-    @property
-    def has_more(self) -> bool:
-        """Whether the next turn has work without new input."""
-        return self._has_more or self._raft.has_more
 
     @property
     def wants_disk(self) -> bool:
@@ -70,6 +71,13 @@ class RaftDriver:
     def run(self, now_us: int) -> None:
         """Carry out a ``Ready`` up to the messages; :meth:`apply` does the rest."""
         self._ready = ready = self._raft.ready(now_us)
+        scheduler = self._scheduler
+        scheduler.ready.discard(Step.REPLICATE)  # This `Ready` has all that was proposed.
+        scheduler.wake(Step.APPLY)
+        if ready.mark is not None or ready.committed:
+            scheduler.wake_at_tick(*LOG_TIMERS)
+        if delay_us := vote_delay_us(self._raft.state):
+            scheduler.wake_at(Step.REPLICATE, self._node.now_ms + 1 + delay_us // 1_000)
         # (1) Persist. The write starts after the messages of this turn were sent (``Disk.begin``):
         # a leader sends in parallel with its own write (§10.2.1). A batch survives as a whole or
         # not at all.
@@ -84,10 +92,10 @@ class RaftDriver:
         self._hold_back(ready)
         # A log in memory is durable at once. Another turn is needed only if that decides something
         # on this node: a vote, or a commit of a single node.
-        self._has_more = False
         if ready.mark is not None and not self.awaits_disk:
             self.on_persisted()
-            self._has_more = ready.hard_state is not None or self._leads_alone
+            if ready.hard_state is not None or self._leads_alone:
+                scheduler.wake(Step.REPLICATE)
 
     @property
     def must_send_first(self) -> bool:
@@ -131,6 +139,9 @@ class RaftDriver:
             if budget.is_used_up:
                 self._raft.postpone(entry.index)
                 break
+        self._on_applied()
+        if self._raft.has_unapplied:
+            self._scheduler.wake(Step.REPLICATE)
 
     def on_persisted(self) -> bool:
         """Send what waited for the disk, in its order; return whether anything did."""

@@ -1,12 +1,13 @@
 """One node: Raft, the store and the waiting requests, without I/O and clock.
 
-The ``on_`` methods take input. :meth:`Server.propose_and_replicate` and then
-:meth:`Server.apply_and_reply` return the output for all of it. The same code runs in a process
-(``loop``) and in simulations with virtual time.
+The ``on_`` methods take input, and register the steps that it needs (``scheduler``).
+:meth:`Server.propose_and_replicate` and then :meth:`Server.apply_and_reply` run them, and return
+the output. The same code runs in a process (``loop``) and in simulations with virtual time.
 """
 
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from random import Random
 from typing import Any, NamedTuple
 
@@ -20,11 +21,11 @@ from ..protocol.peer import ForwardedRequest, PeerFrame, decode_peer_frame
 from ..protocol.replies import ReplyHeader
 from ..protocol.requests import request_frame, split_envelope
 from ..protocol.senders import AuthenticatedClient
-from ..raft import lease, membership, transfer
+from ..raft import membership, transfer
 from ..raft.configuration import server_id_of
 from ..raft.core import Raft
 from ..raft.messages import AppendEntriesResponse, Message
-from ..raft.types import Options, Role, ServerId
+from ..raft.types import Options, Role, ServerId, TraceEvent
 from ..store.commands import Get
 from ..transport.fault_injection import LinkFaults
 from .access.roles import refusal_of
@@ -37,11 +38,11 @@ from .interfaces import ADMIN_SOCKET, Effects, NodeInfo, Storage
 from .leadership.busy_heartbeats import BusyHeartbeats
 from .leadership.disk_health import DiskWatch
 from .leadership.leader_changes import LeadershipObserver
+from .leadership.raft_timers import RaftTimers
 from .leadership.read_lease import LeasePolicy, LeaseSetup
 from .leadership.readiness import ReadinessTracker
 from .leadership.transfer import Transfers
 from .live_events import LiveEvents, LiveTopic
-from .maintenance.idle import IdleTicks
 from .maintenance.maintenance import Maintenance
 from .membership.changes import MEMBER_OPS, Membership
 from .membership.peers import Announcement, PeerRegistry
@@ -56,6 +57,7 @@ from .requests.eviction import Evictor
 from .requests.log_entries import EntryBuilder
 from .requests.quota import Quota
 from .requests.router import RequestRouter
+from .scheduler import AFTER_SENDING, BEFORE_SENDING, LOG_TIMERS, Scheduler, Step
 from .settings import SettingsFile
 from .snapshots.manager import SnapshotManager
 from .startup import RecoveredState
@@ -121,7 +123,7 @@ class Server(NodeContext):
         setup: ServerSetup = ServerSetup(),  # noqa: B008 - a frozen value
     ) -> None:
         server_id = server_id_of(info.node_id, info.incarnation)
-        events = EventBridge(publish)
+        self.events, self.scheduler = EventBridge(publish), Scheduler(tick_ms)
         raft = Raft(
             server_id,
             recovered.configuration,
@@ -130,7 +132,7 @@ class Server(NodeContext):
             hard_state=recovered.hard_state,
             entries=recovered.entries,
             snapshot=recovered.position,
-            trace=events.on_trace,
+            trace=self._on_trace,
         )
         outbox = Outbox(info.cluster_id, server_id)
         header = ReplyHeader(info.node_id, raft.current_term, None, 0, info.cluster_id)
@@ -146,7 +148,8 @@ class Server(NodeContext):
             storage=storage,
             outbox=outbox,
             replies=ReplySender(header, outbox, metrics, self._decoder.forget),
-            events=events,
+            events=self.events,
+            scheduler=self.scheduler,
             budget=Budget(setup.clock),
             faults=setup.faults,
         )
@@ -156,14 +159,14 @@ class Server(NodeContext):
         self._duplicates = DuplicateFilter()
         self._forwarded: deque[tuple[ServerId, ForwardedRequest]] = deque()
         self._first_term = raft.current_term
-        self._campaign_ms: int | None = None
-        """When :meth:`on_time` has work; None: never."""
-        self._wants_disk = self._is_crowded = False
-        """As of the last whole turn."""
+        self._campaign_ms = 0
+        """When the last early election was to begin."""
+        self._output = Effects([], [], [])
         self._now_us = leases.now_us
         self._leases = LeasePolicy(self, leases)
         raft.honour_earlier_promise()
         self._create_parts(recovered, setup)
+        self._assign_steps()
 
     def _create_parts(self, recovered: RecoveredState, setup: ServerSetup) -> None:
         """Create each part after those that it needs."""
@@ -182,16 +185,42 @@ class Server(NodeContext):
             self.peers.announce(setup.announcement)
         self.membership = Membership(self, self.peers, self.router.wait_for_leader)
         self.snapshots = SnapshotManager(self, recovered.snapshots, random)
-        self._driver = RaftDriver(self, self.router, self.snapshots)
+        self._driver = RaftDriver(
+            self, self.router, self.snapshots, maintenance.state_checker.report
+        )
         self.transfers = Transfers(self)
         self.disk = DiskWatch(self, self._driver)
         self.readiness = ReadinessTracker(self)
         self._leadership = LeadershipObserver(self, self.readiness, self.router, self.membership)
         self.operations = NodeOperations(self, self.snapshots, self.status)
-        self._idle = IdleTicks(self, self._waiting_ms)
-        self.idle_ticks = self._idle.count
+        self._timers = RaftTimers(self, maintenance.time, self.readiness)
+        self.on_ticks_passed = self._timers.on_ticks_passed
         self.on_progress = BusyHeartbeats(self, self._now_us).take_due
         self.live = setup.live and LiveEvents(self, setup.live, self.status, self.readiness)
+
+    def _assign_steps(self) -> None:
+        maintenance, propose = self.maintenance, self._propose_own
+        self.scheduler.actions |= {
+            Step.DISK: self.disk.on_tick,
+            Step.TICK: self._timers.on_tick,
+            Step.CLOCK: partial(maintenance.time.on_tick, propose),
+            Step.MAINTENANCE: self._maintain,
+            Step.KEY_USAGE: maintenance.usage.on_tick,
+            Step.DEADLINES: self._check_deadlines,
+            Step.MEMBERS: self.membership.on_tick,
+            Step.ELECTION: self._campaign,
+            Step.FORWARDED: self._take_forwarded,
+            Step.TTL_REFRESH: partial(maintenance.ttl_refresher.on_turn, propose),
+            Step.REPLICATE: self._replicate,
+            Step.APPLY: self._driver.apply,
+            Step.MEMBERSHIP: self.membership.on_turn,
+            Step.LEADERSHIP: self._leadership.update,
+            Step.TRANSFER: self.transfers.update,
+            Step.SNAPSHOTS: self._continue_snapshots,
+            Step.PEERS: self._contact_peers,
+        }
+        if self.live is not None:
+            self.scheduler.actions[Step.LIVE_EVENTS] = self.live.on_tick
 
     def status(self) -> dict[str, Any]:
         """Return the fields of the reply to ``status``."""
@@ -210,10 +239,10 @@ class Server(NodeContext):
     def start(self, now_ms: int) -> None:
         """Record when the node started, in milliseconds of a monotonic clock."""
         self.now_ms = self.started_ms = now_ms
+        self.scheduler.start(now_ms)
 
     def on_client(self, socket: int, frames: list[bytes]) -> None:
         """Take one message from the clients' or the administrators' socket."""
-        self._idle.active_ms = self.now_ms
         envelope, body = split_envelope(frames)
         origin = ClientOrigin(socket, envelope)
         try:
@@ -242,9 +271,9 @@ class Server(NodeContext):
 
         Frames of unknown senders are counted and dropped.
         """
-        self.is_settled = False
+        self.scheduler.wake(Step.REPLICATE)
         if is_join_frame(data):
-            self.has_background_work = True
+            self.scheduler.wake(Step.PEERS)
             self.membership.on_frame(data)
             return
         try:
@@ -267,7 +296,6 @@ class Server(NodeContext):
         self.peers.on_heard(frame.source, frame.reply_to)
         self.maintenance.on_peer_frame(frame)
         if frame.chunks or frame.acks:
-            self.has_background_work = True
             self.snapshots.on_peer_frame(frame)
 
     def _take_message(self, sender: ServerId, message: Message) -> None:
@@ -289,99 +317,12 @@ class Server(NodeContext):
         )
         # The acknowledgement of a follower is complete: it needs no rule of Raft.
         if not (self._driver.on_persisted() and was_following):
-            self.is_settled = False
-
-    def on_idle_ticks(self, count: int) -> None:
-        """Count the ticks that this node has slept through (:attr:`idle_ticks`)."""
-        if count:
-            self.is_settled = False
-            self._idle.on_passed(count)
-            self.maintenance.time.on_idle_ticks(count)
-
-    def on_tick(self) -> None:
-        """Advance Raft's time by one tick, and reply to requests whose deadline has passed."""
-        self.has_background_work, self.is_settled = True, False
-        self._idle.on_tick()
-        self.disk.on_tick()
-        self.raft.tick()
-        self.readiness.on_tick()
-        if self._settings_file is not None:
-            self.limits = self._settings_file.renew(self.limits, self.now_ms)
-        self.maintenance.on_tick(self._propose_own)
-        if self.maintenance.time.is_active() and self._quota.evict_excess(self._propose_own):
-            self._idle.active_ms = self.now_ms
-        self.refresh_header()
-        self.router.retry_waiting()
-        self.router.expire(self.now_ms)
-        self.operations.on_tick()
-        self.snapshots.on_tick()
-        self.membership.on_tick()
-        self.peers.on_tick()
-        self.events.on_tick(self.now_ms, self.raft.current_term, self.raft.state.commit_index)
-        if self.live is not None:
-            self.live.on_tick()
+            self.scheduler.wake(Step.REPLICATE)
+        self.scheduler.wake_at_tick(*LOG_TIMERS)
 
     def on_not_sent(self, outgoing: Outgoing) -> None:
         """Handle a frame that could not be sent. Raft repeats its messages; requests wait."""
         self.router.on_not_sent(outgoing.forwarded)
-
-    def propose_and_replicate(self) -> Effects | None:
-        """Propose the collected writes, and hand Raft's output to the disk and to the outbox.
-
-        Return the frames that must be sent before entries are applied. If this is None,
-        :meth:`apply_and_reply` returns them.
-        """
-        if self._forwarded:
-            self._take_forwarded()
-        self.maintenance.on_turn(self._propose_own)
-        self.router.start_turn()
-        if not self.is_header_current:
-            self.refresh_header()
-        # Not `now_ms`: the process may have been paused after that, before it read its input.
-        self._driver.run(self._now_us())
-        if not self._driver.must_send_first:
-            return None
-        wanted, crowded = self._driver.wants_disk, self.router.is_crowded
-        return Effects([], self.outbox.take(), [], None, wanted, crowded)
-
-    def apply_and_reply(self) -> Effects:
-        """Apply committed entries and answer what can be answered."""
-        self._driver.apply()
-        if self.has_background_work:
-            # This comes before the change of leader is noticed: a leader that has removed itself
-            # still has to reply to the request for that.
-            self.membership.on_turn()
-        self._leadership.update()
-        chunks: list[Outgoing] = []
-        join_frames: list[Outgoing] = []
-        endpoints = None
-        if self.has_background_work:
-            chunks = self._do_background_work()
-            join_frames, endpoints = self.peers.take(), self.peers.endpoints()
-        frames, replies = self.outbox.take() + join_frames, self.replies.take()
-        self._wants_disk, self._is_crowded = self._driver.wants_disk, self.router.is_crowded
-        self.is_settled = not (
-            self.has_background_work
-            or self.router.needs_turn
-            or self.maintenance.ttl_refresher.waiting
-            or self.has_more
-            or self.due_ms is not None
-        )
-        return Effects(replies, frames, chunks, endpoints, self._wants_disk, self._is_crowded)
-
-    def take_output(self) -> Effects:
-        """Return the output of a turn that ends early, because the node :attr:`is_settled`."""
-        replies, frames = self.replies.take(), self.outbox.take()
-        return Effects(replies, frames, [], None, self._wants_disk, self._is_crowded)
-
-    def _do_background_work(self) -> list[Outgoing]:
-        """Continue transfers of the leadership and snapshots; return the chunks to be sent."""
-        self.transfers.update()
-        chunks = self.snapshots.turn()
-        self.has_background_work = (
-            self.membership.has_work or self.transfers.has_work or self.snapshots.has_work
-        )
-        return chunks
 
     def on_peer_gone(self, peer: ServerId) -> None:
         """Record that the process of a peer has ended: nothing listens on its port any more.
@@ -389,39 +330,82 @@ class Server(NodeContext):
         If it was the leader, this node starts an election after a random delay. Waiting for the
         next tick would not separate the nodes, because their ticks may coincide.
         """
-        self.is_settled = False
-        if self.raft.peer_disconnected(peer) and self._campaign_ms is None:
+        self.scheduler.wake(Step.REPLICATE)
+        if self.raft.peer_disconnected(peer) and self._campaign_ms < self.now_ms:
             self._campaign_ms = self.now_ms + self._random.randint(0, self.tick_ms)
+            self.scheduler.wake_at(Step.ELECTION, self._campaign_ms)
 
-    def on_time(self) -> None:
-        """Start an election if that is due. Raft checks whether the leader is still gone."""
-        if self._campaign_ms is not None and self.now_ms >= self._campaign_ms:
-            self._campaign_ms = None
-            self.raft.campaign_early()
+    def propose_and_replicate(self) -> Effects | None:
+        """Run the steps that hand Raft's output to the disk and to the outbox.
 
-    @property
-    def due_ms(self) -> int | None:
-        """When a turn is needed for an early election or a vote that waits; None: never."""
-        delay_us = lease.vote_delay_us(self.raft.state)
-        if not delay_us:
-            return self._campaign_ms
-        vote_ms = self.now_ms + 1 + delay_us // 1_000
-        return min(vote_ms, self._campaign_ms or vote_ms)
+        Return the frames that must be sent before entries are applied. If this is None,
+        :meth:`apply_and_reply` returns them.
+        """
+        self.scheduler.run(BEFORE_SENDING)
+        if not self._driver.must_send_first:
+            return None
+        wanted, crowded = self._driver.wants_disk, self.router.is_crowded
+        return Effects([], self.outbox.take(), [], None, wanted, crowded)
+
+    def apply_and_reply(self) -> Effects:
+        """Run the other steps, such as applying committed entries, and return the output."""
+        self._output = output = Effects([], [], [])
+        if self.scheduler.ready:
+            self.scheduler.run(AFTER_SENDING)
+        output.peer_frames[:0], output.replies = self.outbox.take(), self.replies.take()
+        output.wants_disk, output.is_crowded = self._driver.wants_disk, self.router.is_crowded
+        return output
+
+    def _on_trace(self, event: TraceEvent) -> None:
+        if event.kind != "committed":
+            self.events.on_trace(event)
+            self.scheduler.wake(Step.LEADERSHIP)
+
+    def _maintain(self) -> None:
+        """Follow changed settings, and propose what the cluster needs without a request."""
+        if self._settings_file is not None:
+            self.limits = self._settings_file.renew(self.limits, self.now_ms)
+        self.maintenance.on_tick(self._propose_own)
+        if self.maintenance.time.is_active() and self._quota.evict_excess(self._propose_own):
+            self.scheduler.wake_at_tick(Step.MAINTENANCE)
+
+    def _check_deadlines(self) -> None:
+        """Retry the requests that wait, and reply to those whose deadline has passed."""
+        self.refresh_header()
+        self.router.retry_waiting()
+        self.router.expire(self.now_ms)
+        self.operations.on_tick()
+        if self.router.is_idle and self.operations.is_idle:
+            self.scheduler.wake_at(Step.DEADLINES, self.router.watches.next_deadline_ms)
+        else:
+            self.scheduler.wake_at_tick(Step.DEADLINES)
+
+    def _campaign(self) -> None:
+        """Start an early election. Raft checks whether the leader is still gone."""
+        self.raft.campaign_early()
+        self.scheduler.wake(Step.REPLICATE)
+
+    def _replicate(self) -> None:
+        """Propose the collected writes, and run the rules of Raft."""
+        self.maintenance.on_turn(self._propose_own)
+        self.router.start_turn()
+        if not self.is_header_current:
+            self.refresh_header()
+        # Not `now_ms`: the process may have been paused after that, before it read its input.
+        self._driver.run(self._now_us())
+        if not self.scheduler.takes_next_tick:
+            self._timers.schedule()
+
+    def _continue_snapshots(self) -> None:
+        self._output.bulk = self.snapshots.turn()
+
+    def _contact_peers(self) -> None:
+        self._output.peer_frames, self._output.endpoints = self.peers.take(), self.peers.endpoints()
 
     @property
     def key_count(self) -> int:
         """The number of keys that the node stores."""
         return self.store.key_count
-
-    @property
-    def has_more(self) -> bool:
-        """Whether another turn has work without new input."""
-        watches = self.router.watches
-        if self._driver.has_more or self.router.has_reads or self._forwarded:
-            return True
-        if self.router.has_writes or (watches.is_awake and watches.has_more):
-            return True
-        return self.has_background_work and self.snapshots.has_more
 
     def on_long_turn(self, turn_ms: float, cpu_ms: float) -> None:
         """Record a turn that was slow, or the longest so far.
@@ -437,7 +421,7 @@ class Server(NodeContext):
     def begin_stop(self) -> None:
         """Transfer the leadership, if another voter can take it (thesis §3.10)."""
         self.publish("stopping")
-        self.is_settled = False
+        self.scheduler.wake(Step.REPLICATE)
         target = transfer.best_target(self.raft.state) if self.raft.accepts_proposals else None
         if target is not None:
             self.raft.transfer_leadership(target)
@@ -458,14 +442,8 @@ class Server(NodeContext):
         self.operations.close()
         return Effects(self.replies.take(), self.outbox.take(), [])
 
-    def _waiting_ms(self) -> int:
-        """Return when a request that waits needs a tick: a watch at its deadline, others now."""
-        is_idle = self.router.is_idle and self.membership.is_idle and self.operations.is_idle
-        return self.router.watches.next_deadline_ms if is_idle else self.now_ms
-
     def _administer(self, pending: Pending) -> None:
         """Carry out a request about the cluster, as its leader."""
-        self.has_background_work = True
         if pending.request.op == TRANSFER_OP:
             self.transfers.start(pending)
         else:
@@ -480,7 +458,7 @@ class Server(NodeContext):
     def _route(self, pending: Pending) -> None:
         request = pending.request
         if request.is_own:
-            self.has_background_work, self.is_settled = True, False
+            self.scheduler.wake_at_tick(Step.DEADLINES)
             self.refresh_header()
             if request.op in LEADER_OPS:
                 self.router.route(pending)
@@ -499,10 +477,7 @@ class Server(NodeContext):
         elif type(request.query) is not Get or not self.router.read_at_once(
             pending, self._now_us()
         ):
-            self.is_settled = False
             self.router.route(pending)
-        if self.maintenance.ttl_refresher.waiting:
-            self.is_settled = False
 
     def _refusal(self, frame: PeerFrame) -> str:
         """Return what is wrong with the sender or the target of a frame; empty if nothing is."""
@@ -522,6 +497,7 @@ class Server(NodeContext):
         Their work must not delay the heartbeats that arrive after them.
         """
         self._forwarded.extend((frame.source, request) for request in frame.forwarded)
+        self.scheduler.wake(Step.FORWARDED)
 
     def _take_forwarded(self) -> None:
         """Take forwarded requests, up to the limit of a turn."""
@@ -530,6 +506,8 @@ class Server(NodeContext):
             source, request = self._forwarded.popleft()
             left_bytes -= len(request.frame)
             self._on_forwarded(source, request)
+        if self._forwarded:
+            self.scheduler.wake(Step.FORWARDED)
 
     def _on_forwarded(self, source: ServerId, forwarded: ForwardedRequest) -> None:
         # This request was sent to an earlier process of this node. Do not reply: the outcome is

@@ -7,7 +7,6 @@ connection prove nothing. Nothing here blocks; open connections are polled.
 
 import errno
 import socket as sockets
-from collections.abc import Set as AbstractSet
 from contextlib import suppress
 from typing import Final
 
@@ -36,7 +35,8 @@ class DisconnectWatch:
         self._addresses: dict[str, tuple[str, int]] = {}
         self._probes_left: dict[str, int] = {}
         self._probes: dict[str, sockets.socket] = {}
-        self._sources: set[Source] = set()
+        self.sources: set[Source] = set()
+        """If the poller reports one of these, call :meth:`take_gone`."""
 
     def add(self, peer: str, connection: PeerConnection) -> None:
         """Monitor the connection to a peer. Peers on other hosts are ignored.
@@ -48,7 +48,7 @@ class DisconnectWatch:
             return
         self._connections[peer] = connection
         self._addresses[peer] = address
-        self._sources.add(connection.monitor)
+        self.sources.add(connection.monitor)
         self._poller.register(connection.monitor)
 
     def remove(self, peer: str) -> None:
@@ -58,12 +58,8 @@ class DisconnectWatch:
             del self._addresses[peer]
             self._probes_left.pop(peer, None)
             self._end_probe(peer)
-            self._sources.remove(connection.monitor)
+            self.sources.remove(connection.monitor)
             self._poller.unregister(connection.monitor)
-
-    def has_events(self, ready: AbstractSet[Source]) -> bool:
-        """Return whether one of the ready sources needs :meth:`take_gone`."""
-        return not self._sources.isdisjoint(ready)
 
     @property
     def is_probing(self) -> bool:
@@ -111,7 +107,7 @@ class DisconnectWatch:
         code = probe.connect_ex(self._addresses[peer])
         if code == errno.EINPROGRESS:
             self._probes[peer] = probe
-            self._sources.add(probe.fileno())
+            self.sources.add(probe.fileno())
             self._poller.register(probe.fileno(), zmq.POLLOUT)
             return self._is_refused_now(peer)  # On the same host the result is immediate.
         probe.close()
@@ -133,7 +129,7 @@ class DisconnectWatch:
     def _end_probe(self, peer: str) -> None:
         probe = self._probes.pop(peer, None)
         if probe is not None:
-            self._sources.remove(probe.fileno())
+            self.sources.remove(probe.fileno())
             self._poller.unregister(probe.fileno())
             probe.close()
 

@@ -7,15 +7,14 @@ sockets' file descriptors and checks no socket.
 But libzmq signals a descriptor only once, and only for events after the socket was last found
 empty. Therefore:
 
-- After a signal, the caller reads until the socket is empty, or polls it again itself.
 - A newly registered socket is checked once.
-- Sending may consume the signal, so the caller checks a socket that it has sent on before it waits
-  again.
+- After a signal, the caller reads until the socket is empty, or calls :meth:`Poller.recheck`.
+- Sending may consume the signal, so it does the same for a socket that it has sent on.
 """
 
 import select
 import struct
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final, TypeAlias
 
 import zmq
@@ -26,20 +25,26 @@ Source: TypeAlias = Socket | int
 """A ZeroMQ socket or a file descriptor."""
 
 
+def has_input(socket: Socket) -> bool:
+    """Return whether a socket has a message to receive."""
+    return bool(int(socket.getsockopt(EVENTS)) & POLLIN)
+
+
 class Poller:
     """Waits until a source may be ready."""
 
     def __init__(self) -> None:
         self._poll = select.poll()
         self._sources: dict[int, Source] = {}
-        self._added: set[Socket] = set()
+        self._checks: dict[Socket, Callable[[Socket], bool]] = {}
+        self._paused: set[Socket] = set()
 
     def register(self, source: Source, flags: int = zmq.POLLIN) -> None:
         """Add a source. ``flags`` apply to file descriptors; sockets signal all events."""
         descriptor = _descriptor_of(source)
         self._sources[descriptor] = source
         if not isinstance(source, int):
-            self._added.add(source)
+            self.recheck(source)
         is_output = isinstance(source, int) and flags & zmq.POLLOUT
         self._poll.register(descriptor, select.POLLOUT if is_output else select.POLLIN)
 
@@ -48,17 +53,22 @@ class Poller:
         descriptor = _descriptor_of(source)
         del self._sources[descriptor]
         if not isinstance(source, int):
-            self._added.discard(source)
+            self._checks.pop(source, None)
         self._poll.unregister(descriptor)
+
+    def recheck(self, socket: Socket, check: Callable[[Socket], bool] = has_input) -> None:
+        """Check a socket before the next wait, because it may have input without a signal."""
+        self._checks[socket] = check
 
     def pause(self, socket: Socket) -> None:
         """Ignore this socket until :meth:`resume`. Its events are kept."""
-        self._added.discard(socket)
+        self._paused.add(socket)
         self._poll.modify(_descriptor_of(socket), 0)
 
     def resume(self, socket: Socket) -> None:
         """Wait for this socket again, and check it once."""
-        self._added.add(socket)
+        self._paused.discard(socket)
+        self._checks.setdefault(socket, has_input)
         self._poll.modify(_descriptor_of(socket), select.POLLIN)
 
     @property
@@ -68,20 +78,17 @@ class Poller:
 
     def poll(self, timeout_ms: int) -> set[Source]:
         """Wait until a source may be ready, at most ``timeout_ms``; return all such sources."""
-        ready = self._check_added() if self._added else set()
+        ready: set[Source] = set()
+        if self._checks:
+            checks, self._checks = self._checks, {}
+            for socket, check in checks.items():
+                if socket in self._paused:
+                    self._checks[socket] = check
+                elif check(socket):
+                    ready.add(socket)
         for descriptor, _ in self._poll.poll(0 if ready else timeout_ms):
             ready.add(self._sources[descriptor])
         return ready
-
-    def _check_added(self) -> set[Source]:
-        """Return the newly added sockets that have input already."""
-        added, self._added = self._added, set()
-        return {socket for socket in added if has_input(socket)}
-
-
-def has_input(socket: Socket) -> bool:
-    """Return whether a socket has a message to receive."""
-    return bool(int(socket.getsockopt(EVENTS)) & POLLIN)
 
 
 def _descriptor_of(source: Source) -> int:

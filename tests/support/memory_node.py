@@ -21,9 +21,7 @@ class MemoryNode(FakeNode):
     _idle_ms = 20
 
     def __init__(self, version=COMMAND_VERSION, **settings):
-        profile = Profile(
-            nodes=1, durability="memory", sleeps_when_idle=True, **_AT_ONCE, **settings
-        )
+        profile = Profile(nodes=1, durability="memory", **_AT_ONCE, **settings)
         self._cluster = SimulatedCluster(1, profile)
         self._cluster.checks.enabled = False
         server = self._cluster.up().process("n1").server

@@ -428,7 +428,7 @@ class SimulatedCluster:
         if self.record.verbose:
             self.record.message(f"{source} -> {target}  {describe_frame(data)}")
         if process is not None:
-            process.heard[source] = process.ticks
+            process.hear(source)
             process.on_peer_frame(data)
 
     def retire(self, name: str) -> None:

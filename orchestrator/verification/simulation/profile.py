@@ -23,8 +23,6 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """The rate of each node's clock, in thousandths. The last one is used for all further nodes."""
     read_lease: ReadLease = "never"
     """Each node has a host of its own, so only `always` turns read leases on."""
-    sleeps_when_idle: bool = False
-    """Whether idle nodes sleep through their ticks, as processes do."""
     segment_bytes: int = 8192
     cache_bytes: int = NO_LIMIT_BYTES
     """The size of keys and values above which keys are evicted."""

@@ -20,6 +20,7 @@ from ..messages.pending import ClientOrigin, Pending
 from ..messages.replies import ReplySender
 from ..monitoring.events import EventBridge, EventSink
 from ..monitoring.metrics import NodeMetrics
+from ..scheduler import TIMERS, Scheduler, Step
 
 
 class NodeWithoutState:
@@ -33,15 +34,15 @@ class NodeWithoutState:
         publish: takes events.
     """
 
-    has_more = is_settled = False
     may_stop = True
-    due_ms = None
 
     def __init__(
         self, *, info: NodeInfo, why: str, tick_ms: int, limits: Limits, publish: EventSink
     ) -> None:
         self.info = info
         self.tick_ms = tick_ms
+        self.scheduler = Scheduler(tick_ms)
+        self.scheduler.actions[Step.TICK] = self.on_tick
         self.now_ms = self.started_ms = 0
         self.client_count = 0
         self.counters = Counters()
@@ -81,14 +82,12 @@ class NodeWithoutState:
     def start(self, now_ms: int) -> None:
         """Record when the node started."""
         self.now_ms = self.started_ms = now_ms
+        self.scheduler.start(now_ms)
         self._events.publish("joining", 0, reason=self._why)
 
-    def idle_ticks(self) -> int:
-        """Return 0: this node takes every tick."""
-        return 0
-
-    def on_idle_ticks(self, count: int) -> None:
-        """Do nothing: there are none."""
+    def on_ticks_passed(self) -> None:
+        """Take the next tick too: this node never sleeps longer."""
+        self.scheduler.wake_at_tick(*TIMERS)
 
     def on_persisted(self) -> None:
         """Do nothing: this node has written nothing."""
@@ -107,14 +106,13 @@ class NodeWithoutState:
     def on_peer_gone(self, peer: ServerId) -> None:
         """Do nothing: the request is repeated."""
 
-    def on_time(self) -> None:
-        """Do nothing: ticks are sufficient."""
-
     def begin_stop(self) -> None:
         """Do nothing: this node does not lead."""
 
     def propose_and_replicate(self) -> Effects | None:
-        """Do nothing: this node has no log."""
+        """Run the timers: this node has no log."""
+        self.scheduler.run(Step)
+        return None
 
     def finish_stop(self) -> Effects:
         """Send the last replies."""
@@ -148,8 +146,6 @@ class NodeWithoutState:
         changed = endpoints != self._endpoints
         self._endpoints = endpoints
         return Effects(self._replies.take(), outgoing, [], endpoints if changed else None)
-
-    take_output = apply_and_reply
 
     def _publish_progress(self, message: str) -> None:
         if message != self._message:

@@ -4,6 +4,7 @@ from ...raft.types import Role, ServerId
 from ..context import NodeContext
 from ..membership.changes import Membership
 from ..requests.router import RequestRouter
+from ..scheduler import TIMERS, Step
 from .readiness import ReadinessTracker
 
 
@@ -33,6 +34,8 @@ class LeadershipObserver:
         """React to what this turn has changed. Call it after Raft has processed its input."""
         node, state = self._node, self._node.raft.state
         role, term, leader = state.role, state.current_term, state.leader_id
+        if not self._was_ready:
+            node.scheduler.retry(Step.LEADERSHIP)
         if (role, term, leader) == (self._role, self._term, self._leader):
             if not self._was_ready and self._readiness.has_caught_up:
                 self._was_ready = True
@@ -42,7 +45,8 @@ class LeadershipObserver:
         leads_on = led and role is Role.LEADER and term == self._term
         self._note_election(role, leads_on=leads_on)
         self._role, self._term, self._leader = role, term, leader
-        node.has_background_work = True
+        node.scheduler.wake(Step.SNAPSHOTS)
+        node.scheduler.wake_at_tick(*TIMERS)
         node.refresh_header()
         if led and not leads_on:
             self._router.on_leadership_lost()

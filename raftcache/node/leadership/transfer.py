@@ -13,6 +13,7 @@ from ..context import NodeContext
 from ..messages.pending import Pending
 from ..messages.replies import UNKNOWN
 from ..monitoring.events import name_of
+from ..scheduler import Step
 
 LAG_ENTRIES_MAX = 1_000
 """A target that lacks more entries could not catch up within an election timeout."""
@@ -32,16 +33,12 @@ class Transfers:
         else:
             self._begin(pending, pending.request.arguments.get("to"))
 
-    @property
-    def has_work(self) -> bool:
-        """Whether a transfer is under way."""
-        return self._waiting is not None
-
     def update(self) -> None:
         """Reply if the transfer has ended. Call it after Raft has processed its input."""
         if self._waiting is None:
             return
         node = self._node
+        node.scheduler.retry(Step.TRANSFER)
         pending, target, term = self._waiting
         state = node.raft.state
         if state.current_term > term and state.leader_id is not None:
@@ -97,6 +94,7 @@ class Transfers:
             return
         node.raft.transfer_leadership(target)
         self._waiting = (pending, target, state.current_term)
+        node.scheduler.wake(Step.TRANSFER)
 
     def _objection(self, target: ServerId) -> str:
         """Return why this member can't take over now; empty if it can."""

@@ -11,6 +11,7 @@ from ...protocol.peer import KeysRead
 from ...sizing import usage_table_bytes
 from ...store.records import KeySummary
 from ..context import NodeContext
+from ..scheduler import Step
 from .evictable_keys import EvictableKeys
 from .frequency import LfuEstimate
 from .recency import LruEstimate
@@ -40,6 +41,8 @@ class KeyUsage:
     def on_read(self, key: bytes) -> None:
         """Record that a key was read, on this node or on another one."""
         if self._counts_reads and len(self._reads) < COLLECTED_MAX:
+            if not self._reads:
+                self._node.scheduler.wake_at_tick(Step.KEY_USAGE)
             self._reads.append(key)
             if len(self._reads) == COLLECTED_MAX and self._node.raft.is_leader:
                 self.update()
@@ -57,6 +60,8 @@ class KeyUsage:
         self._counts_reads = eviction.endswith("lfu") or (eviction != "none" and is_half_full)
         node.store.stats.reports_all_reads = self._counts_reads and eviction != "volatile-lru"
         self.evictable.update(is_needed=eviction != "none" and is_half_full)
+        if self.evictable.is_building:
+            node.scheduler.wake_at_tick(Step.KEY_USAGE)
 
     def update(self) -> None:
         """Bring the estimate and the candidates of a leader up to date."""

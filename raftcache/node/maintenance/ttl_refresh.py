@@ -17,6 +17,7 @@ from ...raft.types import Index, Term
 from ...store.commands import Touch
 from ...store.records import NEVER, Record
 from ..context import NodeContext, Propose
+from ..scheduler import Step
 from .cluster_clock import ClusterTime
 
 WAITING_MAX: Final = 10_000
@@ -33,7 +34,7 @@ class TtlRefresher:
     def __init__(self, node: NodeContext, time: ClusterTime) -> None:
         self._node = node
         self._time = time
-        self.waiting: dict[bytes, int] = {}
+        self._waiting: dict[bytes, int] = {}
         """The keys to report, with their ``mod_rev``."""
         self._reported_ms: dict[bytes, int] = {}
         """When each key was last reported, in cluster time."""
@@ -49,8 +50,9 @@ class TtlRefresher:
         reported_ms = self._reported_ms.get(key)
         if reported_ms is not None and now_ms - reported_ms < tenth_ms:
             return
-        if len(self.waiting) < WAITING_MAX:
-            self.waiting[key] = record.mod_rev
+        if len(self._waiting) < WAITING_MAX:
+            self._waiting[key] = record.mod_rev
+            self._node.scheduler.wake(Step.TTL_REFRESH)
             self._urgent_ms = min(self._urgent_ms, record.deadline_ms - record.ttl_ms // 2)
             if len(self._reported_ms) >= REPORTED_MAX:
                 self._reported_ms.clear()
@@ -63,6 +65,8 @@ class TtlRefresher:
 
         Without a leader they are dropped: no time passes then.
         """
+        if not self._waiting:
+            return
         raft, leader = self._node.raft, self._node.raft.state.leader_id
         if raft.is_leader:
             if self._time.is_active() and self._may_propose():
@@ -73,6 +77,8 @@ class TtlRefresher:
             self._node.outbox.frame(leader).keys_read.append(keys_read)
         else:
             self._take()
+        if self._waiting:
+            self._node.scheduler.retry(Step.TTL_REFRESH)
 
     def _may_propose(self) -> bool:
         node = self._node
@@ -83,8 +89,8 @@ class TtlRefresher:
         return node.raft.accepts_proposals and node.has_room
 
     def _take(self) -> list[tuple[bytes, int]]:
-        waiting = [*self.waiting.items()]
-        self.waiting = dict(waiting[TOUCHES_MAX:])
-        if not self.waiting:
+        waiting = [*self._waiting.items()]
+        self._waiting = dict(waiting[TOUCHES_MAX:])
+        if not self._waiting:
             self._urgent_ms = NEVER
         return waiting[:TOUCHES_MAX]

@@ -111,9 +111,9 @@ class DiskSpace:
         queued = 2 * storage.queued_bytes
         return Space(free - queued - (submitted - written), room - queued, is_short)
 
-    def on_tick(self) -> None:
-        """Process one tick."""
-        self._rest_ticks = max(0, self._rest_ticks - self._node.elapsed_ticks)
+    def on_tick(self, ticks: int) -> None:
+        """Count the ticks since the last call."""
+        self._rest_ticks = max(0, self._rest_ticks - ticks)
 
     def count(self, stored: StoredSnapshot) -> None:
         """Count a new snapshot."""

@@ -10,6 +10,7 @@ from ...sizing import Sizing
 from ..context import NodeContext
 from ..messages.message_checks import is_plausible_snapshot
 from ..messages.outbox import Outgoing
+from ..scheduler import Step
 from .catch_up import SLOWING_REST_MS, CatchUpLimit
 from .disk_space import DiskSpace
 from .download import SnapshotDownloads
@@ -49,16 +50,6 @@ class SnapshotManager:
         self.on_applied = self.snapshots.on_applied
 
     @property
-    def has_work(self) -> bool:
-        """Whether anything is under way. Work begins with a tick or a frame."""
-        return self.snapshots.has_work or self._sender.has_work or self._installer.has_work
-
-    @property
-    def has_more(self) -> bool:
-        """Whether the next turn has work without new input."""
-        return self.snapshots.has_more or self._installer.has_more
-
-    @property
     def is_restoring(self) -> bool:
         """Whether a snapshot is being installed, so that nothing can be read."""
         return self._installer.is_restoring
@@ -71,6 +62,7 @@ class SnapshotManager:
     def on_peer_frame(self, frame: PeerFrame) -> None:
         """Process chunks of the leader's snapshot, and acknowledgements of our own."""
         node = self._node
+        node.scheduler.wake(Step.SNAPSHOTS)
         for chunk in frame.chunks:
             head = chunk.head
             to_us = head.source == frame.source and head.target == node.server_id
@@ -82,18 +74,15 @@ class SnapshotManager:
         for ack in frame.acks:
             self._sender.on_ack(frame.source, ack)
 
-    def on_tick(self) -> None:
-        """Process one tick."""
-        if self.sizing.cache_bytes != self._node.limits.cache_bytes:
-            self._resize()
-        self._disk.on_tick()
-        self.snapshots.on_tick()
-        self._sender.on_tick()
-        self._installer.on_tick()
-        self.downloads.on_tick(self._node.now_ms)
-
     def turn(self) -> list[Outgoing]:
         """Do one step of everything that is under way; return the chunks to be sent."""
+        node, state = self._node, self._node.raft.state
+        if ticks := node.scheduler.take_ticks(Step.SNAPSHOTS):
+            for part in (self._disk, self.snapshots, self._sender, self._installer):
+                part.on_tick(ticks)
+            self.downloads.on_tick(node.now_ms)
+        if self.sizing.cache_bytes != self._node.limits.cache_bytes:
+            self._resize()
         self.snapshots.on_turn()
         self._installer.on_turn()
         self._sender.on_turn()
@@ -102,6 +91,8 @@ class SnapshotManager:
         self._catch_up.update()
         if is_full and in_use and (oldest := min(in_use)) < self.snapshots.newest_index:
             self._close_if_slow(oldest)
+        if state.is_disk_short or not state.accepts_commands or self._disk.is_freeing:
+            node.scheduler.wake_at_tick(Step.DISK, Step.SNAPSHOTS)
         return self._sender.take()
 
     def _resize(self) -> None:

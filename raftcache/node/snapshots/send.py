@@ -14,6 +14,7 @@ from ...storage.snapshot_file import SnapshotReader, StoredSnapshot
 from ..context import NodeContext
 from ..messages.outbox import Outgoing
 from ..monitoring.events import name_of
+from ..scheduler import Step
 from .setup import SnapshotSetup
 from .take import LogRetention, Snapshots, position_of
 
@@ -74,7 +75,7 @@ class SnapshotSender:
         """The snapshot that is being taken for a follower."""
 
     @property
-    def has_work(self) -> bool:
+    def _is_active(self) -> bool:
         """Whether a follower is being sent a snapshot, or catches up after one."""
         return bool(self._by_peer or self._catching_up)
 
@@ -99,6 +100,8 @@ class SnapshotSender:
                 self._pump(peer, sending)
             elif not self._rest_ticks and self._examined is None:
                 self._begin(peer)
+        if self._is_active:
+            self._node.scheduler.retry(Step.SNAPSHOTS)
 
     def _forget_caught_up(self) -> None:
         """Keep no log for followers that have caught up, need another snapshot, or are gone."""
@@ -113,7 +116,7 @@ class SnapshotSender:
             ):
                 del self._catching_up[peer]
 
-    def on_tick(self) -> None:
+    def on_tick(self, ticks: int) -> None:
         """Return to the last acknowledgement of a silent receiver.
 
         Chunks or acknowledgements were lost.
@@ -121,7 +124,7 @@ class SnapshotSender:
         A receiver that had the whole file but has not installed it may have restarted, or its disk
         may be full. Sending the last chunk again makes it report its state.
         """
-        self._rest_ticks = max(0, self._rest_ticks - self._node.elapsed_ticks)
+        self._rest_ticks = max(0, self._rest_ticks - ticks)
         for sending in self._by_peer.values():
             if sending.is_lost:
                 continue
@@ -160,7 +163,7 @@ class SnapshotSender:
         These are the entries after each snapshot that is being taken for one or sent, and those
         that a follower lacks after it has installed one.
         """
-        if not self.has_work and self._awaited is None:
+        if not self._is_active and self._awaited is None:
             return LogRetention(None, 0)
         progress = self._raft.state.progress
         sent = [sending for sending in self._by_peer.values() if not sending.is_lost]

@@ -101,7 +101,7 @@ LEASE_BUGS = (
         "checks its read lease by the time at which the turn began",
         "step 7: the clock is read after the request has arrived",
         Edit(
-            "raftcache.node.server:Server.propose_and_replicate",
+            "raftcache.node.server:Server._replicate",
             "self._now_us()",
             "self.now_ms * 1_000",
         ),

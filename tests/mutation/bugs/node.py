@@ -124,8 +124,8 @@ NODE_BUGS = (
         "thesis §6.4, step 4: once the read index is applied",
         Edit(
             f"{_REQUESTS}:RequestRouter._answer_released",
-            "if index > applied or self.has_reads:",
-            "if index > applied + 2 or self.has_reads:",
+            "if index > applied or self._is_turn_over:",
+            "if index > applied + 2 or self._is_turn_over:",
         ),
     ),
     bug(

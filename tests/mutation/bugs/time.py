@@ -20,7 +20,7 @@ TIME_BUGS = (
         "lets cluster time jump over its own stop",
         "nothing ends early because a leader was paused",
         Edit(
-            f"{_TIME}:ClusterTime.on_turn",
+            f"{_TIME}:ClusterTime.advance",
             "min(clock_ms - self._clock_ms, self._step_ms_max)",
             "clock_ms - self._clock_ms",
         ),
@@ -28,13 +28,13 @@ TIME_BUGS = (
     bug(
         "lets cluster time pass while nobody answers",
         "time stands still without a majority",
-        Edit(f"{_TIME}:ClusterTime.on_turn", "self._quorum_answers", "True"),
+        Edit(f"{_TIME}:ClusterTime.advance", "self._quorum_answers", "True"),
     ),
     bug(
         "takes a new leader's own clock for the cluster's",
         "only differences of a clock count",
         Edit(
-            f"{_TIME}:ClusterTime.on_turn",
+            f"{_TIME}:ClusterTime.advance",
             "if self._clock_ms is not None and self._quorum_answers:",
             "if self._clock_ms is None:\n"
             "    self.now_ms = max(self.now_ms, clock_ms)\n"
@@ -91,11 +91,7 @@ TIME_BUGS = (
     bug(
         "counts the ticks that it slept through",
         "a node's own stall is nobody's silence",
-        Edit(
-            "raftcache.node.turn:TickClock.take",
-            "ticked_ms = now_ms if self.is_late(now_ms) else self.due_ms",
-            "ticked_ms = self.due_ms",
-        ),
+        Edit("raftcache.node.scheduler:Scheduler._count_ticks", "min(passed, planned)", "passed"),
     ),
     bug(
         "proposes what some member can't read yet",

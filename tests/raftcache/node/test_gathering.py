@@ -15,6 +15,7 @@ from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET, Effects
 from raftcache.node.loop import Loop, Sockets, Waker
 from raftcache.node.messages.outbox import Outgoing
 from raftcache.node.requests.router import CROWD
+from raftcache.node.scheduler import Scheduler, Step
 from raftcache.parent_watch import ParentWatch
 from raftcache.storage.memory import MemoryLog
 from raftcache.transport.client_socket import ClientSocket
@@ -57,30 +58,29 @@ class _Driven:
     longest_turn_ms = 0.0
     key_count = 0
     now_ms = 0
-    has_more = is_finished = is_settled = False
+    is_finished = False
     slow_clients = frozenset()
     may_stop = True
-    due_ms = None
 
     def __init__(self) -> None:
         self.is_crowded = False
         self.counters = Counters()
         self.taken: list[tuple[int, bytes]] = []
-        self.ticks = 0
+        self.scheduler = Scheduler(self.tick_ms)
         self.is_over: Callable[[], bool] = lambda: False
         self.stop: Callable[[], None] = lambda: None
 
     def on_client(self, socket: int, frames: list[bytes]) -> None:
         self.taken.append((socket, frames[-1]))
 
-    def on_tick(self) -> None:
-        self.ticks += 1
+    def start(self, now_ms: int) -> None:
+        self.scheduler.start(now_ms)
 
-    def idle_ticks(self) -> int:
-        return 0
+    def on_ticks_passed(self) -> None:
+        self.scheduler.wake_at_tick(Step.TICK)
 
     def propose_and_replicate(self) -> None:
-        return None
+        self.scheduler.run(Step)
 
     def apply_and_reply(self) -> Effects:
         if self.is_over():
@@ -91,7 +91,7 @@ class _Driven:
         return Effects([], [], [], is_crowded=self.is_crowded)
 
     def __getattr__(self, name: str) -> Callable[..., None]:
-        assert name.startswith(("on_", "start", "begin_stop")), name
+        assert name.startswith(("on_", "begin_stop")), name
         return lambda *_args: None
 
 
@@ -167,12 +167,12 @@ def bench(monkeypatch: pytest.MonkeyPatch) -> Iterator[_Bench]:
 def test_client_requests_stay_in_the_socket_while_the_node_is_crowded(bench: _Bench) -> None:
     driven, asking = bench.driven, bench.asking
     driven.is_crowded = True
-    bench.run_until(lambda: driven.ticks >= 1)
+    bench.run_until(lambda: driven.scheduler.ticks >= 1)
     asking[CLIENT_SOCKET].send(b"one")
     asking[CLIENT_SOCKET].send(b"two")
     asking[ADMIN_SOCKET].send(b"status")
-    ticks = driven.ticks
-    bench.run_until(lambda: driven.ticks >= ticks + 10)
+    ticks = driven.scheduler.ticks
+    bench.run_until(lambda: driven.scheduler.ticks >= ticks + 10)
     assert driven.taken == [(ADMIN_SOCKET, b"status")]
 
     driven.is_crowded = False

@@ -13,35 +13,7 @@ from raftcache.node.runtime import (
     YOUNG_OBJECTS_MAX,
     GcScheduler,
 )
-from raftcache.node.turn import TickClock
 from tests.support.simulated_nodes import elected, elections
-
-
-def test_ticks_come_one_by_one() -> None:
-    clock = TickClock(10, 1_000)
-
-    due = [now_ms for now_ms in range(1_000, 1_060) if clock.take(now_ms)]
-
-    assert due == [1_010, 1_020, 1_030, 1_040, 1_050]
-
-
-def test_process_pause_counts_as_one_tick() -> None:
-    clock = TickClock(10, 1_000)
-    assert clock.is_late(3_601_000)
-
-    taken = [clock.take(3_601_000) for _ in range(3)]
-
-    assert taken == [True, False, False]
-    assert clock.due_ms == 3_601_010
-    assert not clock.is_late(3_601_010)
-
-
-def test_a_tick_that_is_a_little_late_does_not_shift_the_others() -> None:
-    clock = TickClock(10, 1_000)
-
-    due = [now_ms for now_ms in (1_013, 1_020, 1_029, 1_030) if clock.take(now_ms)]
-
-    assert due == [1_013, 1_020, 1_030]
 
 
 def test_resumed_follower_reads_heartbeats_before_it_ticks() -> None:

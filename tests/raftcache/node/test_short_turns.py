@@ -31,11 +31,11 @@ def leased():
     whole = Counter()
     for process in cluster.running:
 
-        def counted(process=process, real=process.server.apply_and_reply):
+        def counted(now_us, process=process, real=process.server.raft.ready):
             whole[process.name] += 1
-            return real()
+            return real(now_us)
 
-        process.server.apply_and_reply = counted
+        process.server.raft.ready = counted
     return cluster, leader, whole
 
 

@@ -90,7 +90,7 @@ def test_committed_entries_are_delivered_in_bounded_batches() -> None:
     raft.step(success("n2", term=2, match_index=index))
 
     portions: list[list[int]] = []
-    while raft.has_more or not portions:
+    while raft.has_unapplied or not portions:
         ready = raft.ready()
         portions.append([len(entry.data) for entry in ready.committed])
         persist(raft, ready)

@@ -103,7 +103,7 @@ def test_requests_of_ended_connections_are_dropped_under_overload(
     assert listener._stopped_early, "not everything was taken that had come in"
 
     received = []
-    while not received or listener.has_more():
+    while not received or listener.router.poll(0):
         assert listener.router.poll(BOUND_MS)
         received += listener.receive(2)
 

@@ -99,7 +99,7 @@ def test_closed_connection_is_no_peer_exit_while_the_port_listens(
 
         assert found == []
         assert len(waiter.sources) == 1, "no question is left open"
-        assert not watch.has_events({*range(1_000)}), "nor is one waited for"
+        assert watch.sources.isdisjoint(range(1_000)), "nor is one waited for"
         peers.close()
 
 
@@ -227,13 +227,13 @@ def test_removed_peer_is_no_longer_probed(context: zmq.Context[Socket]) -> None:
         end(listener, connection)
         assert wait_until_gone(watch, waiter) == ["n2#1"]
         [monitor] = waiter.sources
-        assert watch.has_events({monitor})
+        assert monitor in watch.sources
 
         peers.follow({})
 
         assert waiter.sources == []
         assert watch.take_gone() + watch.probe_again() == []
-        assert not watch.has_events({monitor})
+        assert monitor not in watch.sources
     wait_until(lambda: count_descriptors() <= before + 5, "libzmq has closed the sockets")
     peers.close()
 

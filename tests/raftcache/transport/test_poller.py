@@ -1,6 +1,7 @@
 """The poller misses no message, although the descriptors of libzmq are edge-triggered."""
 
 import os
+import select
 import time
 from collections.abc import Callable, Iterator
 
@@ -41,11 +42,6 @@ def connected(context: zmq.Context[Socket]) -> Iterator[Callable[[Socket], Socke
         dealer.close(0)
 
 
-def is_left(clients: ClientSocket) -> bool:
-    """Return whether messages are left, checking as the loop does."""
-    return clients.may_have_more and clients.has_more()
-
-
 def test_poll_reports_messages_queued_before_registration(
     connected: Callable[[Socket], Socket], clients: ClientSocket
 ) -> None:
@@ -53,7 +49,7 @@ def test_poll_reports_messages_queued_before_registration(
     assert clients.router.poll(WAIT_MS)
     waiter = Poller()
 
-    waiter.register(clients.router)
+    clients.register(waiter)
 
     assert waiter.poll(WAIT_MS) == {clients.router}
     assert len(clients.receive(10)) == 1
@@ -63,7 +59,7 @@ def test_poll_wakes_only_for_new_messages(
     connected: Callable[[Socket], Socket], clients: ClientSocket
 ) -> None:
     waiter = Poller()
-    waiter.register(clients.router)
+    clients.register(waiter)
     dealer = connected(clients.router)
     for number in range(20):
         dealer.send(b"%d" % number)
@@ -72,7 +68,6 @@ def test_poll_wakes_only_for_new_messages(
             assert waiter.poll(WAIT_MS), "a message wakes the loop"
             received = clients.receive(10)
         assert [frames[-1] for frames in received] == [b"%d" % number]
-        assert not is_left(clients)
     waiter.poll(0)
     clients.receive(10)
 
@@ -83,19 +78,20 @@ def test_request_is_found_after_a_send_consumed_the_edge_trigger(
     connected: Callable[[Socket], Socket], clients: ClientSocket
 ) -> None:
     waiter = Poller()
-    waiter.register(clients.router)
+    clients.register(waiter)
     dealer = connected(clients.router)
     dealer.send(b"first")
     requests = wait_until(lambda: waiter.poll(WAIT_MS) and clients.receive(10))
     for _ in range(10):
         dealer.send(b"next")
-        assert waiter.poll(WAIT_MS)
-        while waiter.poll(0):
+        descriptor = clients.router.getsockopt(zmq.FD)
+        assert select.select([descriptor], [], [], WAIT_MS / 1_000)[0]
+        while select.select([descriptor], [], [], 0)[0]:
             # libzmq looks for news when it sends, but not within a millisecond of the last time.
             time.sleep(0.002)
             clients.send(requests[0][:1], b"reply")
 
-        assert is_left(clients)
+        assert waiter.poll(0)
         assert [frames[-1] for frames in clients.receive(10)] == [b"next"]
 
 
@@ -104,19 +100,18 @@ def test_client_socket_reports_messages_left_by_the_receive_limit(
     connected: Callable[[Socket], Socket], clients: ClientSocket, bound: int
 ) -> None:
     waiter = Poller()
-    waiter.register(clients.router)
+    clients.register(waiter)
     dealer = connected(clients.router)
     for _ in range(2 * bound):
         dealer.send(b"hello")
     found = 0
     while found < 2 * bound:
-        assert is_left(clients) or waiter.poll(WAIT_MS)
+        assert waiter.poll(WAIT_MS)
         found += len(clients.receive(bound))
 
     assert found == 2 * bound
     assert clients.receive(bound) == []
-    assert not is_left(clients), "a loop that is told otherwise never rests"
-    assert not clients.may_have_more
+    assert not waiter.poll(0), "a loop that is told otherwise never rests"
 
 
 def test_peer_socket_reports_messages_left_by_the_receive_limit(
@@ -124,17 +119,17 @@ def test_peer_socket_reports_messages_left_by_the_receive_limit(
 ) -> None:
     peers = PeerSockets(context, "tcp://127.0.0.1:*", frame_bytes_max=10_000, connections_max=10)
     waiter = Poller()
-    waiter.register(peers.router)
+    peers.register(waiter)
     dealer = connected(peers.router)
     for _ in range(9):
         dealer.send(b"frame")
     found = 0
     while found < 9:
-        assert peers.has_more or waiter.poll(WAIT_MS)
+        assert waiter.poll(WAIT_MS)
         found += len(peers.receive(3))
     peers.receive(3)
 
-    assert not peers.has_more
+    assert not waiter.poll(0)
     peers.close()
 
 
@@ -142,7 +137,7 @@ def test_resumed_socket_reports_messages_queued_while_paused(
     connected: Callable[[Socket], Socket], clients: ClientSocket
 ) -> None:
     waiter = Poller()
-    waiter.register(clients.router)
+    clients.register(waiter)
     dealer = connected(clients.router)
     dealer.send(b"before")
     assert clients.router.poll(WAIT_MS)
@@ -154,7 +149,7 @@ def test_resumed_socket_reports_messages_queued_while_paused(
     waiter.resume(clients.router)
     received: list[list[bytes]] = []
     while len(received) < 2:
-        assert is_left(clients) or waiter.poll(WAIT_MS) == {clients.router}
+        assert waiter.poll(WAIT_MS) == {clients.router}
         received += clients.receive(10)
     assert [frames[-1] for frames in received] == [b"before", b"meanwhile"]
 
@@ -181,18 +176,19 @@ def test_second_request_is_found_after_requests_came_one_at_a_time(
     clients = ClientSocket(context, "inproc://single", frame_bytes_max=100, connections_max=10)
     dealer = context.socket(zmq.DEALER)
     dealer.connect("inproc://single")
+    clients.register(waiter := Poller())
     assert clients.router.poll(0) == 0
     dealer.send(b"alone")
     assert clients.router.poll(WAIT_MS)
     [(client, _)] = clients.receive(10)
     clients.send([client], b"reply")
-    assert not is_left(clients)
+    assert not waiter.poll(0)
 
     for body in (b"1", b"2", b"3"):
         dealer.send(body)
 
     assert clients.receive(10) == [[client, b"1"]]
-    assert is_left(clients)
+    assert waiter.poll(0)
     assert clients.receive(10) == [[client, b"2"], [client, b"3"]]
     dealer.close(0)
     clients.close()

@@ -21,7 +21,7 @@ def test_receive_stops_at_the_byte_limit(context: zmq.Context[Socket]) -> None:
         assert listener.router.poll(BOUND_MS), "no request came"
         taken.append(len(listener.receive(1_000, 250)))
         if taken[-1] == 3:
-            assert listener.may_have_more
+            assert listener._poller.poll(0) == {listener.router}
 
     assert max(taken) <= 3
     client.close()

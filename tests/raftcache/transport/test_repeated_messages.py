@@ -5,6 +5,7 @@ import zmq
 
 from raftcache.transport import client_socket, repeated_messages
 from raftcache.transport.client_socket import ClientSocket
+from raftcache.transport.poller import Poller
 from raftcache.transport.repeated_messages import RepeatedMessages
 
 from .peers import BOUND_MS
@@ -33,9 +34,10 @@ def passed(listener, context, requests, messages_max):
     client.connect(listener.router.getsockopt_string(zmq.LAST_ENDPOINT))
     for request in (*requests, b"end"):
         client.send_multipart([b"", request])
-    received = []
+    received, poller = [], Poller()
+    listener.register(poller)
     while received[-1:] != [b"end"]:
-        assert listener.may_have_more or listener.router.poll(BOUND_MS), "no request came"
+        assert poller.poll(BOUND_MS), "no request came"
         received += [frames[-1] for frames in listener.receive(messages_max)]
     client.close()
     return received[:-1]

@@ -17,6 +17,7 @@ from raftcache.node.interfaces import Effects, NodeInfo
 from raftcache.node.join.joiner import Joiner, JoinTarget
 from raftcache.node.leadership.read_lease import LeaseSetup
 from raftcache.node.messages.outbox import Outgoing
+from raftcache.node.scheduler import Step
 from raftcache.node.server import Server
 from raftcache.node.startup import (
     DataDirectory,
@@ -25,7 +26,7 @@ from raftcache.node.startup import (
     restore_state,
     start_incarnation,
 )
-from raftcache.node.turn import LATE_ROUNDS_MAX, TickClock, take_turn
+from raftcache.node.turn import LATE_ROUNDS_MAX, take_turn
 from raftcache.progress import listen_to_progress
 from raftcache.protocol.join import JoinAnswer
 from raftcache.raft.types import ServerId
@@ -175,12 +176,13 @@ class Process:
         self._busy_until_us = 0
         """Until then the loop is busy with its last iteration."""
         self._stop_deadline_ms = 0
-        self._timers = 0
+        self._timers = self._due_ms = 0
+        self._senders: set[str] = set()
+        """The nodes whose frames have arrived since the last turn."""
         environment.disk.before_change = self._before_change
-        self._ticks = TickClock(profile.tick_ms, self.now_ms())
         self._target = self._open_or_join()
         self._target.start(self.now_ms())
-        self._wake_at_tick()
+        self._set_timer()
 
     def _open_or_join(self) -> Server | Joiner:
         environment = self._environment
@@ -252,6 +254,11 @@ class Process:
             self._world.record.event(self._mark + frame)
             self._peer_frames.append(frame)
             self._wake()
+
+    def hear(self, source: str) -> None:
+        """Record a frame of a node. The next turn adds the ticks that were slept through."""
+        self.heard[source] = self.ticks
+        self._senders.add(source)
 
     def on_client(self, socket: int, frames: list[bytes]) -> None:
         """Receive a request. A dead process never answers."""
@@ -336,7 +343,7 @@ class Process:
     def set_clock(self, *, rate: int | None = None, jump_ms: int = 0) -> None:
         """Change the clock's rate, or let it jump ahead."""
         self.clock.set(rate=rate, jump_ms=jump_ms)
-        self._wake_at_tick(self._ticks.idle_ticks)  # The present timer has the old clock.
+        self._set_timer()  # The present timer has the old clock.
 
     def _wake(self) -> None:
         if not self._turn_is_due and self.alive:
@@ -345,19 +352,18 @@ class Process:
             delay_us = max(delay_us, self._busy_until_us - self._world.scheduler.now_us)
             self._world.scheduler.after(delay_us, lambda: self.guarded(self._turn))
 
-    def _wake_at(self, due_ms: int, action: Callable[[], None]) -> None:
-        wait_us = self.clock.wait_us(due_ms)
-        self._world.scheduler.after(wait_us, lambda: self.guarded(action))
-
-    def _wake_at_tick(self, idle_ticks: int = 0) -> None:
+    def _set_timer(self) -> None:
+        """Wake the loop when its next step is due, and no longer at the former time."""
         self._timers += 1
-        number = self._timers
+        number, self._due_ms = self._timers, self._target.scheduler.due_ms
 
         def wake() -> None:
             if number == self._timers:
+                self._due_ms = 0
                 self._wake()
 
-        self._wake_at(self._ticks.sleep(idle_ticks), wake)
+        wait_us = self.clock.wait_us(self._due_ms)
+        self._world.scheduler.after(wait_us, lambda: self.guarded(wake))
 
     def _turn(self) -> None:
         """Run one iteration of the loop, with the code of ``raftcache.node.turn``."""
@@ -369,11 +375,7 @@ class Process:
             self._stop_deadline_ms = target.now_ms + STOP_MS
             target.begin_stop()
         with listen_to_progress(self._on_progress):
-            take_turn(target, self._ticks, self)
-        if self._profile.sleeps_when_idle:
-            self._wake_at_tick(target.idle_ticks())
-        if target.due_ms is not None:
-            self._wake_at(target.due_ms, self._wake)
+            take_turn(target, self)
         if self.is_open:
             self._world.on_turn(self)
         self._end_turn(target)
@@ -394,8 +396,10 @@ class Process:
             if self.storage is not None:
                 self.storage.close(clean=True)
             self._exit(EXIT_STOPPED, None)
-        elif target.has_more or self._peer_frames or self._requests:
+        elif target.scheduler.ready or self._peer_frames or self._requests:
             self._wake()
+        elif target.scheduler.due_ms != self._due_ms:
+            self._set_timer()
 
     def _become_member(self, granted: JoinAnswer) -> None:
         """Start as the new member, as ``main`` does."""
@@ -433,16 +437,15 @@ class Process:
             yield socket, request
             self.point("request", request)
 
-    def begin_tick(self) -> None:
-        """Count a tick."""
-        self._world.record.event(b"tick " + self._mark)
-        self.ticks += 1
-
-    def gone(self, *, has_ticked: bool) -> list[ServerId]:
-        """Return the peers that are known to have ended. After a tick, set the next timer."""
-        if has_ticked:
+    def gone(self) -> list[ServerId]:
+        """Return the peers that are known to have ended, and count the ticks of this turn."""
+        scheduler = self._target.scheduler
+        self.ticks += scheduler.take_ticks(Step.PROCESS)
+        self.heard |= dict.fromkeys(self._senders, self.ticks)
+        self._senders.clear()
+        if Step.TICK in scheduler.ready:
+            self._world.record.event(b"tick " + self._mark)
             self.point("tick")
-            self._wake_at_tick()
         gone, self._gone = self._gone, []
         return gone
 

@@ -219,15 +219,15 @@ def test_a_stalled_turn_moves_time_by_one_election_timeout_at_most() -> None:
     server = cluster.process(leader).server
     time = ClusterTime(server)
     server.now_ms = 1_000
-    time.on_turn()
+    time.advance(server.now_ms)
     time.on_tick(lambda _: 0)
     begun_ms = time.now_ms
 
     server.now_ms = 1_100
-    time.on_turn()
+    time.advance(server.now_ms)
     assert time.now_ms == begun_ms + 100
     server.now_ms = 9_000
-    time.on_turn()
+    time.advance(server.now_ms)
     assert time.now_ms == begun_ms + 100 + 10 * CALM.election_ticks_min
 
 

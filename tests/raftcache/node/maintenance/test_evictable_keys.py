@@ -9,6 +9,7 @@ import pytest
 from raftcache.node.maintenance import evictable_keys
 from raftcache.node.maintenance.key_usage import KeyUsage
 from raftcache.node.requests.eviction import Evictor
+from raftcache.node.scheduler import Scheduler
 from raftcache.settings import LimitSettings
 from raftcache.store import commands as c
 from raftcache.store.machine import StateMachine
@@ -32,7 +33,9 @@ def filled(policy, kind, count):
     apply(store, *[c.SetExpiring(b"%05d/" % n, b"", HOUR_MS) for n in range(0, count, count // 20)])
     limits = LimitSettings(cache_bytes=store.data_bytes, eviction=policy)
     raft = SimpleNamespace(is_leader=True)
-    return SimpleNamespace(store=store, limits=limits, raft=raft, server_id="n")
+    return SimpleNamespace(
+        store=store, limits=limits, raft=raft, server_id="n", scheduler=Scheduler(10)
+    )
 
 
 @pytest.mark.parametrize("count", [1_200, 6_000])

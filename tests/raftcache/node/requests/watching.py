@@ -56,4 +56,4 @@ def is_empty(holder: Watches) -> bool:
             "_of_client",
         )
     ]
-    return not any(map(len, containers)) and not places["_lengths"] and not holder.has_more
+    return not any(map(len, containers)) and not places["_lengths"]

@@ -25,7 +25,7 @@ FREE = 4_200 - 220
 def disk_with(stored, **storage):
     """Return the disk space, its node, and its setup, whose jobs wait for `finish_job`."""
     fields = {"size_bytes": 100, "free_bytes": 10**6, "queued_bytes": 0, "is_releasing": False}
-    node = Mock(storage=Mock(**fields | storage), elapsed_ticks=RETRY_TICKS - 1)
+    node = Mock(storage=Mock(**fields | storage))
     setup = Mock(stored_bytes=stored, kept=2)
     setup.catalog.find.return_value = SimpleNamespace(damaged=[])
     return DiskSpace(node, setup, SIZING), node, setup
@@ -97,7 +97,7 @@ def test_nothing_is_freed_for_a_while_if_the_last_snapshot_is_damaged():
 
     setup.catalog.retain.assert_not_called()
     node.storage.release.assert_not_called()
-    disk.on_tick()
+    disk.on_tick(RETRY_TICKS - 1)
     assert not disk.can_shrink
-    disk.on_tick()
+    disk.on_tick(RETRY_TICKS - 1)
     assert disk.may_free

@@ -7,15 +7,12 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import CALM
-from orchestrator.verification.simulation.run import Options, run_seed
-from raftcache.node.maintenance.idle import WHOLE_TICK_MS
 from raftcache.node.maintenance.state_check import CHECK_TICKS, GRID
-from raftcache.node.turn import TickClock
+from raftcache.node.scheduler import CHECK_MS, LOG_TIMERS, TIMERS, Step
 from raftcache.raft.types import Role
-from tests.support.effort import thinned
 from tests.support.simulated_nodes import commit_index, elected, elections, fill, keep_copies
 
-SLEEPY = msgspec.structs.replace(CALM, sleeps_when_idle=True, delay_us=(50, 200))
+SLEEPY = msgspec.structs.replace(CALM, delay_us=(50, 200))
 TICK_MS = SLEEPY.tick_ms
 HEARTBEAT_MS = SLEEPY.heartbeat_ticks * TICK_MS
 
@@ -26,31 +23,12 @@ def idle_cluster(seed=1, **fields) -> tuple[SimulatedCluster, str, list[str]]:
     return cluster, leader, followers
 
 
-def whole_ticks(cluster: SimulatedCluster, duration_ms: int) -> list[int]:
-    before = [process.ticks for process in cluster.running]
-    cluster.run_ms(duration_ms)
-    return [process.ticks - ticks for process, ticks in zip(cluster.running, before, strict=True)]
-
-
-def test_the_tick_clock_counts_idle_ticks_that_have_passed_and_cancels_the_others() -> None:
-    clock = TickClock(10, 0)
-    assert clock.sleep(0) == 10
-    assert clock.sleep(5) == 50
-    assert clock.take_idle(9) == 0
-
-    clock.sleep(5)
-    assert clock.take_idle(30) == 3
-    assert not clock.take(39)
-    assert (clock.take_idle(40), clock.take(40)) == (0, True)
-
-
-def test_a_pause_counts_as_the_planned_idle_ticks_and_one_more() -> None:
-    clock = TickClock(10, 0)
-    clock.sleep(5)
-
-    assert clock.take_idle(9_000) == 5
-    assert clock.is_late(9_000)
-    assert [clock.take(9_000), clock.take(9_000)] == [True, False]
+def count_steps(cluster: SimulatedCluster, name: str) -> Counter[Step]:
+    """Return a counter of the steps that a node runs from now on."""
+    counts, actions = Counter(), cluster.process(name).server.scheduler.actions
+    for step, action in actions.items():
+        actions[step] = lambda step=step, action=action: (counts.update([step]), action())
+    return counts
 
 
 def test_idle_nodes_wake_for_little_more_than_heartbeats() -> None:
@@ -61,11 +39,13 @@ def test_idle_nodes_wake_for_little_more_than_heartbeats() -> None:
     cluster.run_ms(500)
     turns = Counter()
     cluster.watched["turn"] = [lambda process, _: turns.update([process.name])]
+    steps = [count_steps(cluster, name) for name in cluster.names]
 
-    ticks = whole_ticks(cluster, 3_000)
+    cluster.run_ms(3_000)
 
     heartbeats = 3_000 // HEARTBEAT_MS
-    assert all(3_000 // WHOLE_TICK_MS <= count <= heartbeats // 4 for count in ticks)
+    for step in TIMERS - {Step.TICK, Step.CLOCK}:
+        assert [counts[step] for counts in steps] == [3_000 // CHECK_MS] * 3
     assert all(turns[name] <= 1.5 * heartbeats for name in followers)
 
 
@@ -135,26 +115,23 @@ def test_the_pause_between_two_comparisons_of_data_includes_idle_ticks() -> None
     for _ in range(2):
         fill(cluster, leader, GRID)
         written = commit_index(cluster, leader)
-        cluster.run_ms(CHECK_TICKS * TICK_MS + WHOLE_TICK_MS)
+        cluster.run_ms(CHECK_TICKS * TICK_MS + CHECK_MS)
         assert commit_index(cluster, leader) == written + 1
 
 
-def test_a_node_takes_every_tick_while_requests_arrive() -> None:
+def test_reads_run_no_timer_and_writes_only_those_of_the_log() -> None:
     cluster, leader, _ = idle_cluster()
-    process = cluster.process(leader)
-    before = process.ticks
+    for op, fields, expected in (
+        ("get", {"read": "local"}, set()),
+        ("set", {"value": "v"}, {Step.TICK, Step.CLOCK, Step.DEADLINES, *LOG_TIMERS}),
+    ):
+        steps = count_steps(cluster, leader)
 
-    for _ in range(20):
-        cluster.request(leader, "get", key="a", read="local")
-        cluster.run_ms(TICK_MS)
+        for _ in range(20):
+            cluster.request(leader, op, key="a", **fields)
+            cluster.run_ms(TICK_MS)
 
-    assert process.ticks - before >= 19
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", thinned(range(2)))
-def test_simulations_with_faults_pass_while_idle_nodes_sleep(seed) -> None:
-    assert run_seed(seed, Options(changes={"sleeps_when_idle": True})).failure is None
+        assert {step for step in TIMERS if steps[step] > 10} == expected
 
 
 @pytest.mark.parametrize("asks_leader", [True, False])

@@ -1,0 +1,81 @@
+"""Advances Raft's timers, and registers the tick at which one of them can have an effect.
+
+To wake up costs more than most turns. So the ticks before that one are counted when the node is
+awake anyway, before its input. All timeouts keep their length.
+"""
+
+from ...raft.configuration import has_quorum
+from ...raft.types import Index, Role
+from ..context import NodeContext
+from ..maintenance.cluster_clock import ClusterTime
+from ..scheduler import TIMERS, Step
+from .readiness import ReadinessTracker
+
+_LATER_TIMERS = [step for step in TIMERS if step > Step.TICK]
+
+
+class RaftTimers:
+    """Passes the ticks of the scheduler to Raft."""
+
+    def __init__(self, node: NodeContext, time: ClusterTime, readiness: ReadinessTracker) -> None:
+        self._node = node
+        self._scheduler = node.scheduler
+        self._time = time
+        self._readiness = readiness
+        self._options = node.raft.state.options
+        self._configuration_index: Index = 0
+        """The last configuration that all timers have seen committed."""
+
+    def on_ticks_passed(self) -> None:
+        """Count the ticks that passed before the input of this turn, except for one that is due."""
+        count = self._scheduler.take_ticks(Step.TICK) - (Step.TICK in self._scheduler.ready)
+        if count and not self._scheduler.is_late:
+            self._time.on_slept(count)
+        for _ in range(count):
+            self._node.raft.tick()
+
+    def on_tick(self) -> None:
+        """Count the tick that is due. While the cluster changes, all timers run with it."""
+        node, raft, state = self._node, self._node.raft, self._node.raft.state
+        raft.tick()
+        self._readiness.on_tick()
+        node.events.on_tick(node.now_ms, state.current_term, state.commit_index)
+        self._scheduler.ready.update((Step.CLOCK, Step.REPLICATE))
+        index, configuration = state.configurations[-1]
+        if (
+            state.leader_id is None
+            or index != self._configuration_index
+            or configuration.learners
+            or raft.peers_in_need_of_snapshot
+        ):
+            self._scheduler.ready.update(_LATER_TIMERS)
+            if not raft.change_in_progress:
+                self._configuration_index = index
+
+    def schedule(self) -> None:
+        """Register the next tick that Raft needs. Call it after its rules have run."""
+        node, scheduler = self._node, self._scheduler
+        ticks = self._leader_ticks() if node.raft.is_leader else self._follower_ticks()
+        scheduler.wake_at(Step.TICK, scheduler.next_tick_ms + (ticks - 1) * node.tick_ms)
+
+    def _leader_ticks(self) -> int:
+        """Return the ticks up to the next heartbeat, if a majority answers and nothing waits."""
+        state, heartbeat = self._node.raft.state, self._options.heartbeat_ticks
+        is_waiting = state.read_under_way is not None or state.transfer_target is not None
+        if is_waiting or state.commit_index < state.log.last_index:
+            return 0
+        is_heard = has_quorum(
+            state.configuration,
+            lambda voter: (
+                voter == state.server_id or state.progress[voter].ticks_since_contact < heartbeat
+            ),
+        )
+        return heartbeat - state.heartbeat_ticks if is_heard else 0
+
+    def _follower_ticks(self) -> int:
+        """Return the ticks until the next heartbeat is overdue; 0 without a leader."""
+        state, options = self._node.raft.state, self._options
+        if state.role is not Role.FOLLOWER or state.leader_id is None:
+            return 0
+        overdue = min(options.heartbeat_ticks + 1, options.election_ticks_min - 1)
+        return overdue - state.election_ticks

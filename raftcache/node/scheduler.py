@@ -1,0 +1,154 @@
+"""Decides which work a turn does, and when the next turn is needed.
+
+A part of the node registers its :class:`Step` when it has work or a deadline. A turn runs the
+registered steps in their order, and the loop sleeps until the next one is due or input arrives.
+"""
+
+from collections.abc import Callable, Iterable
+from enum import IntEnum, auto
+
+from ..store.records import NEVER
+
+CHECK_MS = 300
+"""All timers run at least this often, to notice what nothing reports, such as a full disk."""
+
+
+class Step(IntEnum):
+    """The work that follows the input of a turn, in its order."""
+
+    # Timers. They run at ticks only, so they may count them.
+    CHECK = auto()
+    DISK = auto()
+    TICK = auto()
+    """Raft's timers. It runs whenever another timer does."""
+    CLOCK = auto()
+    MAINTENANCE = auto()
+    KEY_USAGE = auto()
+    DEADLINES = auto()
+    MEMBERS = auto()
+    LIVE_EVENTS = auto()
+    PROCESS = auto()
+    """The work of the loop itself, such as limiting connections."""
+    # What leads to entries and to Raft's messages.
+    ELECTION = auto()
+    FORWARDED = auto()
+    TTL_REFRESH = auto()
+    REPLICATE = auto()
+    # What those messages need not wait for.
+    APPLY = auto()
+    MEMBERSHIP = auto()
+    """Before ``LEADERSHIP``: a leader that has removed itself still replies to that request."""
+    LEADERSHIP = auto()
+    TRANSFER = auto()
+    SNAPSHOTS = auto()
+    PEERS = auto()
+
+
+TIMERS = frozenset(step for step in Step if step < Step.ELECTION) | {Step.SNAPSHOTS}
+LOG_TIMERS = (Step.DISK, Step.KEY_USAGE, Step.SNAPSHOTS)
+"""The timers that have work after entries were written or applied."""
+BEFORE_SENDING = tuple(step for step in Step if step < Step.APPLY)
+AFTER_SENDING = tuple(step for step in Step if step >= Step.APPLY)
+
+
+class Scheduler:
+    """The steps that are registered, and the count of ticks."""
+
+    def __init__(self, tick_ms: int) -> None:
+        self._tick_ms = tick_ms
+        self.ticks = 0
+        """How many ticks have passed. A pause of the process adds none after the first deadline."""
+        self.next_tick_ms = 0
+        self.is_late = False
+        """Whether this turn comes at least a tick after it was due."""
+        self.actions: dict[Step, Callable[[], object]] = dict.fromkeys(Step, lambda: None)
+        """What each step does."""
+        self.actions[Step.CHECK] = self._check
+        self.ready: set[Step] = set()
+        self._retried: set[Step] = set()
+        self._at_tick: set[Step] = set()
+        self._deadlines: dict[Step, int] = {}
+        self._deadline_ms = NEVER
+        self._counted = dict.fromkeys(Step, 0)
+        self.wake = self.ready.add
+        """Run a step in this turn, or at once in another if its place in this one has passed."""
+        self.retry = self._retried.add
+        """Run a step in the next turn, whatever causes that; with the next tick at the latest."""
+
+    def start(self, now_ms: int) -> None:
+        """Begin to count ticks. Every step runs once, and registers what it needs."""
+        self.next_tick_ms = now_ms + self._tick_ms
+        self._at_tick.update(Step)
+        self._retried.update(set(Step) - TIMERS)
+
+    def wake_at_tick(self, *steps: Step) -> None:
+        """Run these steps with the next tick."""
+        self._at_tick.update(steps)
+
+    def wake_at(self, step: Step, due_ms: int) -> None:
+        """Run a step at this time instead of its former deadline; a timer with the tick then."""
+        if step < Step.ELECTION:
+            due_ms = max(self.next_tick_ms, due_ms + (self.next_tick_ms - due_ms) % self._tick_ms)
+        self._deadlines[step] = due_ms
+        self._deadline_ms = min(self._deadlines.values())
+
+    @property
+    def takes_next_tick(self) -> bool:
+        """Whether a step waits for the next tick."""
+        return bool(self._at_tick)
+
+    def take_ticks(self, step: Step) -> int:
+        """Return how many ticks have passed since the last call for this step."""
+        before, self._counted[step] = self._counted[step], self.ticks
+        return self.ticks - before
+
+    @property
+    def due_ms(self) -> int:
+        """When the next turn is needed if no input arrives."""
+        if self.ready:
+            return 0
+        if (self._at_tick or self._retried) and self.next_tick_ms < self._deadline_ms:
+            return self.next_tick_ms
+        return self._deadline_ms
+
+    def begin_turn(self, now_ms: int) -> bool:
+        """Make the steps ready that are due; return whether ticks have passed."""
+        self.is_late = False
+        has_ticked = now_ms >= self.next_tick_ms
+        if has_ticked:
+            self._count_ticks(now_ms)
+        if now_ms >= self._deadline_ms:
+            due = [step for step, due_ms in self._deadlines.items() if due_ms <= now_ms]
+            for step in due:
+                del self._deadlines[step]
+            self._deadline_ms = min(self._deadlines.values(), default=NEVER)
+            self.ready.update(due)
+        if self._retried:
+            self.ready.update(self._retried)
+            self._retried.clear()
+        if has_ticked and not self.ready.isdisjoint(TIMERS):
+            self.wake(Step.TICK)
+        return has_ticked
+
+    def run(self, steps: Iterable[Step]) -> None:
+        """Run those of the steps that are ready, or become so before their place."""
+        ready = self.ready
+        for step in filter(ready.__contains__, steps):
+            ready.remove(step)
+            self.actions[step]()
+
+    def _count_ticks(self, now_ms: int) -> None:
+        """Count the ticks up to the one at which a step was due: later ones were a pause."""
+        tick_ms, first_ms = self._tick_ms, self.next_tick_ms
+        due_ms = first_ms if self._at_tick or self._retried else self._deadline_ms
+        planned = max(0, due_ms - first_ms + tick_ms - 1) // tick_ms + 1
+        passed = (now_ms - first_ms) // tick_ms + 1
+        self.ticks += min(passed, planned)
+        self.next_tick_ms += passed * tick_ms
+        self.is_late = passed > planned
+        self.ready.update(self._at_tick)
+        self._at_tick.clear()
+
+    def _check(self) -> None:
+        self.ready.update(TIMERS - {Step.CHECK})
+        self.wake_at(Step.CHECK, self.next_tick_ms - self._tick_ms + CHECK_MS)
