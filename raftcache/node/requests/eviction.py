@@ -53,8 +53,10 @@ class Evictor:
         """The size of each chosen key."""
         self._going_bytes = 0
         self._examined = 0
-        self._checked: tuple[int, str] | None = None
-        """The last applied entry and the policy with which the candidates were evictable."""
+        self._seen: tuple[int, str] | None = None
+        """The last applied entry and the policy at the last choice."""
+        self._is_sample_new = False
+        """Whether the candidates were sampled since these have changed."""
 
     def begin_turn(self) -> None:
         """Allow the work of one more turn."""
@@ -73,14 +75,17 @@ class Evictor:
         Assumes that some keys may be evicted. Those in ``kept`` stay. At most ``keys_max``
         evictions are under way afterwards.
         """
-        self._check_candidates()
         usage, going = self._usage, self._going
+        present = (self._node.store.last_applied, self._node.limits.eviction)
+        if present != self._seen:
+            self._seen, self._is_sample_new = present, False
+            usage.update()
         found: list[Evict] = []
         freed = 0
         while freed < bytes_min and len(going) < keys_max:
             if usage.candidates:
-                mod_rev, size, key = usage.candidates.popitem()[1]
-                if key not in kept:
+                mod_rev, size, key = candidate = usage.candidates.popitem()[1]
+                if key not in kept and self._is_unchanged(candidate):
                     going[key] = size
                     found.append(Evict(key, mod_rev))
                     freed += size
@@ -99,22 +104,16 @@ class Evictor:
         """Return whether the eviction of a key is not yet applied."""
         return key in self._going
 
-    def _check_candidates(self) -> None:
-        """Drop the candidates that were used or changed since they were sampled."""
-        usage, present = self._usage, (self._node.store.last_applied, self._node.limits.eviction)
-        if present != self._checked:
-            self._checked = present
-            usage.update()
-            before = usage.candidates
-            now = self._evictable(before)
-            usage.candidates = {one[2]: one for one in now if one == before[one[2]]}
+    def _is_unchanged(self, candidate: KeySummary) -> bool:
+        """Return whether a key is as it was when it was sampled."""
+        return self._is_sample_new or self._evictable([candidate[2]]) == [candidate]
 
     def _sample(self, kept: set[bytes]) -> None:
         """Look for new candidates."""
         if not self._usage.evictable.update():
             self._examined += SCANNED_KEYS
             return
-        keys = self._random_keys()
+        keys, self._is_sample_new = self._random_keys(), True
         self._examined += max(SAMPLE_SIZE, len(keys))
         if sample := self._evictable(filterfalse(kept.__contains__, keys)):
             self._usage.choose_candidates(sample)
