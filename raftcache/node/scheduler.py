@@ -25,6 +25,7 @@ class Step(IntEnum):
     MAINTENANCE = auto()
     KEY_USAGE = auto()
     DEADLINES = auto()
+    SNAPSHOT_TIMERS = auto()
     MEMBERS = auto()
     LIVE_EVENTS = auto()
     PROCESS = auto()
@@ -44,8 +45,8 @@ class Step(IntEnum):
     PEERS = auto()
 
 
-TIMERS = frozenset(step for step in Step if step < Step.ELECTION) | {Step.SNAPSHOTS}
-LOG_TIMERS = (Step.DISK, Step.KEY_USAGE, Step.SNAPSHOTS)
+TIMERS = frozenset(step for step in Step if step < Step.ELECTION)
+LOG_TIMERS = (Step.DISK, Step.KEY_USAGE, Step.SNAPSHOT_TIMERS)
 """The timers that have work after entries were written or applied."""
 BEFORE_SENDING = tuple(step for step in Step if step < Step.APPLY)
 AFTER_SENDING = tuple(step for step in Step if step >= Step.APPLY)
@@ -96,6 +97,10 @@ class Scheduler:
     def takes_next_tick(self) -> bool:
         """Whether a step waits for the next tick."""
         return bool(self._at_tick)
+
+    def is_waiting(self, step: Step) -> bool:
+        """Return whether a step will run in the next turn."""
+        return step in self.ready or step in self._retried
 
     def take_ticks(self, step: Step) -> int:
         """Return how many ticks have passed since the last call for this step."""

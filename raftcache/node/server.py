@@ -207,6 +207,7 @@ class Server(NodeContext):
             Step.MAINTENANCE: self._maintain,
             Step.KEY_USAGE: maintenance.usage.on_tick,
             Step.DEADLINES: self._check_deadlines,
+            Step.SNAPSHOT_TIMERS: self.snapshots.on_tick,
             Step.MEMBERS: self.membership.on_tick,
             Step.ELECTION: self._campaign,
             Step.FORWARDED: self._take_forwarded,

@@ -15,9 +15,10 @@
 """
 
 from collections import deque
-from dataclasses import dataclass, field
 from itertools import filterfalse
 from typing import Any, Final
+
+import msgspec
 
 from ...operations import PINNED_SUFFIX
 from ...raft.types import Index, Term
@@ -53,18 +54,17 @@ def reserve_bytes(cache_bytes: int) -> int:
     return min(cache_bytes // 8, RESERVE_BYTES_MAX)
 
 
-@dataclass(slots=True)
-class Plan:
+class Plan(msgspec.Struct):
     """The estimated effect of one entry."""
 
     added: int = 0
     freed: int = 0
-    evictions: list[Evict] = field(default_factory=list)
+    evictions: list[Evict] = []
     rewritten: int = 0
-    lengths: Lengths = field(default_factory=Lengths)
+    lengths: Lengths = msgspec.field(default_factory=Lengths)
     has_writes: bool = False
     """Whether it may change keys."""
-    reused: dict[bytes, int] = field(default_factory=dict)
+    reused: dict[bytes, int] = {}
     """The sizes of the keys that its writes remove or shorten to get the memory that they need."""
 
 

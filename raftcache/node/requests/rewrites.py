@@ -7,8 +7,9 @@ commands. Conditions and deletions are ignored: an estimate may be too high.
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass, field
 from typing import Any, Final
+
+import msgspec
 
 from ...progress import with_progress
 from ...store.commands import Append, Copy, IncrFloat, Memory
@@ -22,16 +23,15 @@ _SUM_BYTES: Final = 100
 _SHORT_NUMBER: Final = re.compile(rb"[-+]?\d{0,20}(\.\d{0,40})?")
 
 
-@dataclass(slots=True)
-class Lengths:
+class Lengths(msgspec.Struct):
     """What the commands of one entry do to the lengths of values."""
 
-    unexamined: list[Any] = field(default_factory=list)
+    unexamined: list[Any] = []
     """Commands without copies and appends. They are examined only if a later command has some."""
-    written: dict[bytes, int] = field(default_factory=dict)
+    written: dict[bytes, int] = {}
     """The longest value that each key gets."""
-    appended: dict[bytes, int] = field(default_factory=dict)
-    unknown: set[bytes] = field(default_factory=set)
+    appended: dict[bytes, int] = {}
+    unknown: set[bytes] = set()
     """The keys whose new value may stand for a long number, as ``1e4900`` does."""
 
     def write(self, key: bytes, length: int) -> None:

@@ -10,7 +10,7 @@ from ...sizing import Sizing
 from ..context import NodeContext
 from ..messages.message_checks import is_plausible_snapshot
 from ..messages.outbox import Outgoing
-from ..scheduler import Step
+from ..scheduler import LOG_TIMERS, Step
 from .catch_up import SLOWING_REST_MS, CatchUpLimit
 from .disk_space import DiskSpace
 from .download import SnapshotDownloads
@@ -74,15 +74,19 @@ class SnapshotManager:
         for ack in frame.acks:
             self._sender.on_ack(frame.source, ack)
 
-    def turn(self) -> list[Outgoing]:
-        """Do one step of everything that is under way; return the chunks to be sent."""
-        node, state = self._node, self._node.raft.state
-        if ticks := node.scheduler.take_ticks(Step.SNAPSHOTS):
-            for part in (self._disk, self.snapshots, self._sender, self._installer):
-                part.on_tick(ticks)
-            self.downloads.on_tick(node.now_ms)
+    def on_tick(self) -> None:
+        """Process the ticks since the last call."""
         if self.sizing.cache_bytes != self._node.limits.cache_bytes:
             self._resize()
+        scheduler = self._node.scheduler
+        ticks = scheduler.take_ticks(Step.SNAPSHOT_TIMERS)
+        for part in (self._disk, self.snapshots, self._sender, self._installer):
+            part.on_tick(ticks)
+        self.downloads.on_tick(self._node.now_ms)
+        scheduler.wake(Step.SNAPSHOTS)
+
+    def turn(self) -> list[Outgoing]:
+        """Do one step of everything that is under way; return the chunks to be sent."""
         self.snapshots.on_turn()
         self._installer.on_turn()
         self._sender.on_turn()
@@ -91,8 +95,10 @@ class SnapshotManager:
         self._catch_up.update()
         if is_full and in_use and (oldest := min(in_use)) < self.snapshots.newest_index:
             self._close_if_slow(oldest)
-        if state.is_disk_short or not state.accepts_commands or self._disk.is_freeing:
-            node.scheduler.wake_at_tick(Step.DISK, Step.SNAPSHOTS)
+        scheduler, state = self._node.scheduler, self._node.raft.state
+        is_short = state.is_disk_short or not state.accepts_commands
+        if is_short or self._disk.is_freeing or scheduler.is_waiting(Step.SNAPSHOTS):
+            scheduler.wake_at_tick(*LOG_TIMERS)
         return self._sender.take()
 
     def _resize(self) -> None:

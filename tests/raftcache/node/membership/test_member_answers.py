@@ -8,6 +8,7 @@ from raftcache.errors import WrongDirectory
 from raftcache.node.membership import changes, peers
 from raftcache.node.membership.moved_peers import MovedPeers
 from raftcache.node.membership.peers import CALLER_MS, CALLERS_MAX, Announcement
+from raftcache.node.scheduler import CHECK_MS
 from raftcache.protocol.join import (
     DiscoveryAnswer,
     DiscoveryRequest,
@@ -138,7 +139,9 @@ def test_the_name_of_a_silent_node_is_free_after_two_election_timeouts():
 
     def message_after(ticks):
         progress = state.progress[f"{follower}#1"]
-        cluster.run_until(lambda: progress.ticks_since_contact >= ticks)
+        while progress.ticks_since_contact < ticks:
+            cluster.request(leader, "ping")  # A node that sleeps counts its ticks later.
+            cluster.run_ms(1)
         return deliver(cluster, leader, request_in_place(cluster, follower)).message
 
     assert "runs at" in message_after(2 * state.options.election_ticks_max - 1)
@@ -190,7 +193,7 @@ def test_nodes_that_ask_are_limited_in_number_and_forgotten_after_a_while():
 
     cluster.run_ms(CALLER_MS - 50)
     assert deliver(cluster, follower, request("late")) is None
-    cluster.run_ms(100)
+    cluster.run_ms(50 + CHECK_MS)
     assert deliver(cluster, follower, request("late")) is not None
 
 
