@@ -9,7 +9,7 @@ A vote, an acknowledgement and the leader's own part in a majority count only wh
 """
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 from ..raft.core import PersistMark, Ready
 from ..raft.lease import vote_delay_us
@@ -27,16 +27,11 @@ LONG_BYTES = 16 * 1024
 
 
 class RaftDriver:
-    """Carries out what Raft's core returns. ``on_applied`` is called after entries are applied."""
+    """Carries out what Raft's core returns."""
 
     def __init__(
-        self,
-        node: NodeContext,
-        router: RequestRouter,
-        snapshots: SnapshotManager,
-        on_applied: Callable[[], None],
+        self, node: NodeContext, router: RequestRouter, snapshots: SnapshotManager
     ) -> None:
-        self._on_applied = on_applied
         self._node = node
         self._raft = node.raft
         self._scheduler = node.scheduler
@@ -139,7 +134,6 @@ class RaftDriver:
             if budget.is_used_up:
                 self._raft.postpone(entry.index)
                 break
-        self._on_applied()
         if self._raft.has_unapplied:
             self._scheduler.wake(Step.REPLICATE)
 

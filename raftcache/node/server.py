@@ -185,9 +185,7 @@ class Server(NodeContext):
             self.peers.announce(setup.announcement)
         self.membership = Membership(self, self.peers, self.router.wait_for_leader)
         self.snapshots = SnapshotManager(self, recovered.snapshots, random)
-        self._driver = RaftDriver(
-            self, self.router, self.snapshots, maintenance.state_checker.report
-        )
+        self._driver = RaftDriver(self, self.router, self.snapshots)
         self.transfers = Transfers(self)
         self.disk = DiskWatch(self, self._driver)
         self.readiness = ReadinessTracker(self)

@@ -31,11 +31,6 @@ class EvictableKeys:
         self._cursor: bytes | None = None
         """The index lacks keys after this one; None: it is complete."""
 
-    @property
-    def is_building(self) -> bool:
-        """Whether the index needs further calls of :meth:`update`."""
-        return self._cursor is not None
-
     def summarize(self, keys: Iterable[bytes]) -> list[KeySummary]:
         """Return those of these keys that are evictable."""
         store, timed = self._node.store, self._is_volatile

@@ -60,8 +60,6 @@ class KeyUsage:
         self._counts_reads = eviction.endswith("lfu") or (eviction != "none" and is_half_full)
         node.store.stats.reports_all_reads = self._counts_reads and eviction != "volatile-lru"
         self.evictable.update(is_needed=eviction != "none" and is_half_full)
-        if self.evictable.is_building:
-            node.scheduler.wake_at_tick(Step.KEY_USAGE)
 
     def update(self) -> None:
         """Bring the estimate and the candidates of a leader up to date."""
