@@ -80,7 +80,8 @@ class NodeContext:
         )
 
     def replace_store(self, store: StateMachine) -> None:
-        """Continue with another state. The counters of this process stay."""
+        """Continue with another state. The counters and the revision in replies stay."""
+        self.refresh_header()
         store.stats = self.store.stats
         self.store = store
 

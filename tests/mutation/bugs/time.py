@@ -91,7 +91,11 @@ TIME_BUGS = (
     bug(
         "counts the ticks that it slept through",
         "a node's own stall is nobody's silence",
-        Edit("raftcache.node.scheduler:Scheduler._count_ticks", "min(passed, planned)", "passed"),
+        Edit(
+            "raftcache.node.scheduler:Scheduler._count_ticks",
+            "self.next_tick_ms += passed * tick_ms",
+            "self.next_tick_ms += min(passed, planned) * tick_ms",
+        ),
     ),
     bug(
         "proposes what some member can't read yet",

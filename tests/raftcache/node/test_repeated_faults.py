@@ -140,6 +140,7 @@ def test_status_reports_current_values() -> None:
     cluster, leader, (away, other) = elected()
     for _ in range(2):
         fill(cluster, leader, 20)
+        cluster.run_until(cluster.is_settled)
         cluster.kill(away)
         fill(cluster, leader, 7)
         cluster.run_ms(700)

@@ -171,8 +171,7 @@ def test_a_leader_whose_newest_snapshot_is_damaged_takes_another(seed: int) -> N
 def test_truncated_snapshot_is_detected_while_it_is_sent() -> None:
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     host = cluster.hosts[leader]
-    # Wait for the snapshot in progress, which would replace the one that is sent.
-    cluster.run_until(lambda: "snapshot-next.tmp" not in host.disk.names(host.directory))
+    cluster.run_ms(500)  # A snapshot that is due or in progress would replace the one that is sent.
     size = snapshot_size(cluster, leader)
     cluster.start(behind)
     cluster.run_until(lambda: cluster.bulk_bytes[leader, behind] > size // 3)
