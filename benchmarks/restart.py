@@ -1,40 +1,53 @@
-"""Measures how long nodes with many keys take to start, just before a snapshot is due.
+"""Measures how long nodes with many keys take to start, and to install a snapshot.
 
-    benchmarks/run restart [--keys 3000000] [--snapshot-wal 64MiB]
+    benchmarks/run restart [--keys 1000000] [--ttl] [--large] [--eviction volatile-lru]
+                           [--snapshot-wal 64MiB]
 
-Three nodes (fsync) are filled with keys of 13 bytes and values of 100, and take a snapshot. Then
-the keys are overwritten until a node begins its next snapshot, and all nodes are killed. So each
-node has to restore all keys, and to apply a long log.
+Three nodes (fsync) are filled with keys of 13 bytes and values of 100, and take a snapshot. All of
+them are killed and started, then one follower, and then a follower without its data, which installs
+the leader's snapshot. The times last until the nodes have caught up; the CPU time is that of one
+node since its process began.
 
-The results are the times for the start of all nodes, for the start of one follower, and for a
-rolling restart. During the rolling restart, a client writes all the time.
+Then the keys are overwritten until a node begins its next snapshot, and the starts are repeated. So
+each node also has to apply a long log. At last, a client writes during a rolling restart.
 """
 
 import argparse
 import itertools
+import shutil
 import sys
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
+from random import Random
+from statistics import mean
+from typing import Final, get_args
+
+import psutil
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 sys.path.insert(0, str(Path(__file__).resolve().parent))
 
-from fill import PAUSE_SECONDS, VALUE, batches, fill_by_batches
+from fill import PAUSE_SECONDS, TIMEOUT_SECONDS, VALUE, batches
 from growth import take_snapshots
 
 from orchestrator.admin.observe.events import subscribe
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.temporary import TemporaryCluster
-from raftcache.client import Client
+from raftcache.client import Client, Set
 from raftcache.errors import RequestError
+from raftcache.settings import Eviction
+
+RANDOM: Final = Random(0)  # noqa: S311 - the same times to live in each run
+LARGE_VALUE: Final = bytes(50_000)
+TTL_SECONDS: Final = range(3_600, 7_200)
 
 
 def until_snapshot(cluster: Cluster, count: int) -> Iterator[list[str]]:
     """Yield batches of the keys, again and again, until a node begins a snapshot."""
-    endless = itertools.cycle(batches(0, count, count))
+    endless = itertools.cycle(batches(0, count, count, scatter=True))
     for event in subscribe([node.events for node in cluster.state.nodes], poll_ms=0):
         if event is None:
             yield next(endless)
@@ -42,16 +55,50 @@ def until_snapshot(cluster: Cluster, count: int) -> Iterator[list[str]]:
             return
 
 
-def prepare(cluster: Cluster, count: int) -> None:
-    """Give each node a snapshot with all keys, and as much log as makes the next one due."""
-    print(f"writing {count:,} keys", file=sys.stderr)
-    fill_by_batches(cluster.client_endpoints, batches(0, count, count))
+def write(cluster: Cluster, portions: Iterator[list[str]], given: argparse.Namespace) -> None:
+    """Write batches of keys, with the times to live and large values that were asked for."""
+    with Client(cluster.client_endpoints, timeout=TIMEOUT_SECONDS) as client:
+        for keys in portions:
+            values = [LARGE_VALUE if given.large else VALUE] + [VALUE] * (len(keys) - 1)
+            ttls = RANDOM.choices(TTL_SECONDS if given.ttl else [None], k=len(keys))
+            items = zip(keys, values, ttls, strict=True)
+            client.batch([Set(key, value, ttl=ttl) for key, value, ttl in items])
+
+
+def fill(cluster: Cluster, given: argparse.Namespace) -> None:
+    """Give each node a snapshot with all keys."""
+    print(f"writing {given.keys:,} keys", file=sys.stderr)
+    write(cluster, batches(0, given.keys, given.keys, scatter=True), given)
     print("taking snapshots", file=sys.stderr)
     names = [node.name for node in cluster.wait("ready").nodes]
     for _ in range(2):  # The first request may get a snapshot that began before the last write.
         take_snapshots(cluster, names)
-    print("overwriting keys until a snapshot is due", file=sys.stderr)
-    fill_by_batches(cluster.client_endpoints, until_snapshot(cluster, count))
+
+
+def measure_start(cluster: Cluster, title: str) -> None:
+    """Start the nodes that are down; print the time, and the mean CPU time of these nodes."""
+    began = time.monotonic()
+    names, view = cluster.start()
+    seconds = time.monotonic() - began
+    cpu = mean(sum(psutil.Process(view.node(name).pid).cpu_times()[:2]) for name in names)
+    print(f"{title}: {seconds:.1f} s, CPU time {cpu:.2f} s", flush=True)
+
+
+def measure_starts(cluster: Cluster, state: str) -> None:
+    """Kill and start all nodes, and then one follower."""
+    cluster.kill("all", wait=False)
+    measure_start(cluster, f"start of all nodes {state}")
+    cluster.kill("one-follower")
+    measure_start(cluster, f"start of one node {state}")
+
+
+def measure_installation(cluster: Cluster) -> None:
+    """Start a follower without its data."""
+    view = cluster.wait("ready")
+    follower = next(node.name for node in view.nodes if node.name != view.leader)
+    cluster.kill(follower)
+    shutil.rmtree(cluster.paths.data(follower))
+    measure_start(cluster, "installation of a snapshot")
 
 
 @contextmanager
@@ -80,28 +127,33 @@ def measure_rolling_restart(cluster: Cluster) -> None:
 
 
 def main() -> None:
-    """Fill a cluster, and restart its nodes in three ways."""
+    """Fill a cluster, and restart its nodes in several ways."""
     parser = argparse.ArgumentParser(
         prog="benchmarks/run restart",
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--keys", type=int, default=3_000_000)
+    parser.add_argument("--keys", type=int, default=1_000_000)
+    parser.add_argument("--ttl", action="store_true", help="keys expire after one or two hours")
+    parser.add_argument("--large", action="store_true", help="one value in 1,000 has 50,000 bytes")
+    parser.add_argument("--eviction", choices=get_args(Eviction), default="volatile-lru")
     parser.add_argument("--snapshot-wal", default="64MiB", help="storage.snapshot_wal")
     given = parser.parse_args()
     if given.keys < 1:
         parser.error("--keys must be at least 1")
-    shape = f"cache: {{max_bytes: 4GiB}}\nstorage: {{snapshot_wal: {given.snapshot_wal}}}\n"
+    shape = (
+        f"cache: {{max_bytes: 4GiB, eviction: {given.eviction}}}\n"
+        f"storage: {{snapshot_wal: {given.snapshot_wal}}}\n"
+    )
     with TemporaryCluster(shape=shape) as temporary:
         temporary.up()
         cluster = temporary.cluster
-        prepare(cluster, given.keys)
-        cluster.kill("all", wait=False)
-        with timed("start of all nodes"):
-            cluster.start()
-        cluster.kill("one-follower")
-        with timed("start of one node"):
-            cluster.start()
+        fill(cluster, given)
+        measure_starts(cluster, "from a snapshot")
+        measure_installation(cluster)
+        print("overwriting keys until a snapshot is due", file=sys.stderr)
+        write(cluster, until_snapshot(cluster, given.keys), given)
+        measure_starts(cluster, "with a long log")
         measure_rolling_restart(cluster)
 
 

@@ -141,7 +141,7 @@ def _restored(
 ) -> StateMachine:
     if stored is None:
         return StateMachine()
-    restorer = Restorer()
+    restorer = Restorer(trusts_digests=True)
     reader = catalog.open(position_of(stored.meta))
     restored_bytes = 0
     try:

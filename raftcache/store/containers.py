@@ -63,12 +63,6 @@ class ShardedDict(Generic[_T]):
         """Return whether the key exists."""
         return key in self.dicts[crc32(key[SHARED]) & BUCKET_MASK]
 
-    def put_all(self, keys: Iterable[bytes], items: Iterable[_T]) -> None:
-        """Store an item for each of ``keys``."""
-        dicts = self.dicts
-        for key, item in zip(keys, items, strict=True):
-            dicts[crc32(key[SHARED]) & BUCKET_MASK][key] = item
-
     def free(self, count: int) -> bool:
         """Remove ``count`` keys, or all that are left; return whether the map is empty.
 

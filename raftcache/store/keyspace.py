@@ -2,7 +2,7 @@
 
 - Every change uses :meth:`Keyspace.put` or :meth:`Keyspace.remove`, takes the next revision, and
   adds the previous record to the history. An older state can therefore be read by undoing later
-  changes. Only snapshots are loaded in another way, by :meth:`Keyspace.load` and
+  changes. Only snapshots are loaded in another way, by :meth:`RecordTable.load` and
   :meth:`Keyspace.load_change`.
 - A new deadline (:meth:`Keyspace.touch`) takes no revision, and the history has no deadlines.
 - :meth:`Keyspace.put_all` and :meth:`Keyspace.remove_each` change many keys at a time. The result
@@ -98,6 +98,7 @@ class Keyspace:
         self.on_keys_changed: Callable[[Sequence[bytes]], None] | None = None
         """Called with keys after they were written or removed, or got another deadline."""
         self.get = self._table.get
+        self.load = self._table.load
         self.count_evictable = self._table.count_evictable
         self.keys_in = self._ordered.keys_in
         self.has = self._table.packed.__contains__
@@ -406,13 +407,6 @@ class Keyspace:
         """
         assert watcher is None or self._watcher is None, "one snapshot is taken at a time"
         self._watcher = watcher
-
-    def load(self, keys: list[bytes], records: list[Record]) -> None:
-        """Append ``records`` after all present keys, without a new revision.
-
-        The keys must be sorted, distinct, and greater than all present ones.
-        """
-        self._table.load(keys, records)
 
     def load_change(
         self, key: bytes, before: Record | None, rev: int | None = None, kind: int = UNKNOWN_KIND

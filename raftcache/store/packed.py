@@ -4,12 +4,15 @@ As separate objects, a record, its value and its numbers take up to 150 bytes mo
 never written to a file or sent, so it may change freely.
 """
 
+from collections.abc import Iterable, Sequence
+from itertools import repeat
+from operator import add
 from struct import Struct as Packer
 from typing import Final, TypeAlias
 
 import msgspec
 
-from .records import ExpiringRecord, Record
+from .records import ExpiringRecord, Record, RecordColumns
 
 _HEADER: Final = Packer("<QQQQQQIB")
 """``mod_rev``, ``create_rev``, ``key_version``, the digest, ``deadline_ms``, the time and the run
@@ -57,6 +60,21 @@ def pack(record: Record, digest: int, entry_ms: int = 0, run: int = 0) -> Packed
     if is_extended:
         header += _EXTENSION.pack(record.ttl_ms, record.session)
     return header + value if len(value) <= COPIED_BYTES_MAX else LargeRecord(header, value)
+
+
+def pack_headers(columns: RecordColumns, digests: Sequence[int], run: int) -> Iterable[bytes]:
+    """Return the headers of records whose deadlines get their entries in this run."""
+    deadlines_ms, ttls_ms, sessions = columns.lifetimes()
+    revisions = columns.mod_revs, columns.create_revs, columns.key_versions
+    fields = *revisions, digests, deadlines_ms, deadlines_ms, repeat(run)
+    if not columns.ttls_ms and not columns.sessions:
+        return map(pack_header, *fields, repeat(HEADER_BYTES))
+    extensions = [
+        _EXTENSION.pack(ttl_ms, session) if ttl_ms or session else b""
+        for ttl_ms, session in zip(ttls_ms, sessions, strict=True)
+    ]
+    lengths = [HEADER_BYTES + len(extension) for extension in extensions]
+    return map(add, map(pack_header, *fields, lengths), extensions)
 
 
 def unpack(packed: Packed) -> Record:

@@ -8,7 +8,7 @@
 from collections.abc import Sequence
 from struct import Struct as Packer
 from struct import pack, unpack
-from typing import ClassVar, Final, TypeAlias
+from typing import ClassVar, Final, NamedTuple, TypeAlias
 from zlib import crc32
 
 import msgspec
@@ -108,6 +108,42 @@ class ExpiringRecord(Record, frozen=True, gc=False):
     deadline_ms: int  # type: ignore[misc] # the many that have none have no room for it
     ttl_ms: int  # type: ignore[misc]
     session: int  # type: ignore[misc]
+
+
+class RecordColumns(NamedTuple):
+    """Many records, with one list for each field. The last three may be empty if all are 0."""
+
+    values: list[bytes]
+    mod_revs: list[int]
+    create_revs: list[int]
+    key_versions: list[int]
+    deadlines_ms: list[int]
+    ttls_ms: list[int]
+    sessions: list[int]
+
+    @classmethod
+    def of(cls, records: list[Record]) -> "RecordColumns":
+        """Return the fields of ``records``."""
+        deadlines_ms = [record.deadline_ms for record in records]
+        ttls_ms = [record.ttl_ms for record in records]
+        sessions = [record.session for record in records]
+        return cls(
+            [record.value for record in records],
+            [record.mod_rev for record in records],
+            [record.create_rev for record in records],
+            [record.key_version for record in records],
+            *(column if any(column) else [] for column in (deadlines_ms, ttls_ms, sessions)),
+        )
+
+    def records(self) -> list[Record]:
+        """Return the records."""
+        revisions = zip(self.mod_revs, self.create_revs, self.key_versions, strict=True)
+        return [*map(make_record, self.values, revisions, *self.lifetimes())]
+
+    def lifetimes(self) -> list[list[int]]:
+        """Return the last three lists in their full length."""
+        zeros = [0] * len(self.values)
+        return [self.deadlines_ms or zeros, self.ttls_ms or zeros, self.sessions or zeros]
 
 
 KeySummary: TypeAlias = tuple[int, int, bytes]

@@ -4,8 +4,10 @@ The table knows nothing of the history. Its methods for many keys have the same 
 one key, and are written out for speed; tests compare them.
 """
 
+from bisect import bisect_left
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
+from itertools import compress
+from typing import Final, NamedTuple
 from zlib import crc32
 
 from ..operations import PINNED_SUFFIX, REDIS_PREFIXES
@@ -21,6 +23,7 @@ from .packed import (
     header_of,
     pack,
     pack_header,
+    pack_headers,
     unpack,
     unpack_header,
     unpack_summary,
@@ -29,11 +32,15 @@ from .records import (
     KeySummary,
     MemoryCosts,
     Record,
+    RecordColumns,
     digest_with_lifetime,
     fields_digest,
+    prefix_end,
     record_digest,
 )
 from .sessions import Sessions
+
+_REDIS_SPANS: Final = [(prefix, prefix_end(prefix) or b"") for prefix in REDIS_PREFIXES]
 
 
 class Replaced(NamedTuple):
@@ -219,14 +226,40 @@ class RecordTable:
         self.ordered.remove_all(keys)
         return replaced
 
-    def load(self, keys: list[bytes], records: list[Record]) -> None:
-        """Add records whose keys are sorted, distinct, and greater than all present ones."""
-        run, pairs = self.deadlines.open_run(), [*zip(keys, records, strict=True)]
-        packed = [pack(r, self._add(key, r), r.deadline_ms, run) for key, r in pairs]
+    def load(self, keys: list[bytes], columns: RecordColumns, digests: Sequence[int]) -> None:
+        """Add records whose keys are sorted, distinct, and greater than all present ones.
+
+        This is most of the time of a start, so there is no call of a method for a usual record.
+        """
+        dicts, values = self.packed.dicts, columns.values
+        headers = pack_headers(columns, digests, self.deadlines.open_run())
+        for key, header, value in zip(keys, headers, values, strict=True):
+            dicts[crc32(key[SHARED]) & BUCKET_MASK][key] = (
+                header + value if len(value) <= COPIED_BYTES_MAX else LargeRecord(header, value)
+            )
         self.ordered.append_sorted(keys)
-        self.packed.put_all(keys, packed)
-        self.deadlines.add_all([(r.deadline_ms, key) for key, r in pairs if r.deadline_ms])
-        self.jobs.update()
+        self.digest_sum += sum(digests)
+        all_keys = b"".join(keys)
+        self.payload_bytes += len(all_keys) + sum(map(len, values))
+        if columns.deadlines_ms:
+            self._load_deadlines(keys, values, columns.deadlines_ms)
+        if columns.sessions or PINNED_SUFFIX in all_keys:
+            for key, session in zip(keys, columns.lifetimes()[-1], strict=True):
+                if session or key.endswith(PINNED_SUFFIX):
+                    self._count_unevictable(key, unpack(self.packed[key]))
+            self.jobs.update()
+
+    def _load_deadlines(self, keys: list[bytes], values: list[bytes], times_ms: list[int]) -> None:
+        if not all(times_ms):
+            keys, values = [*compress(keys, times_ms)], [*compress(values, times_ms)]
+            times_ms = [*filter(None, times_ms)]
+        self.deadlines.add_all([*zip(times_ms, keys, strict=True)])
+        self._timed_payload_bytes += sum(map(len, keys)) + sum(map(len, values))
+        for prefix, end in _REDIS_SPANS if keys else ():
+            if prefix <= keys[-1] and keys[0] < end:
+                found = times_ms[bisect_left(keys, prefix) : bisect_left(keys, end)]
+                self.redis_deadlines[prefix][0] += len(found)
+                self.redis_deadlines[prefix][1] += sum(found)
 
     def free(self, keys_max: int) -> bool:
         """Free about so many keys of a table that is no longer used; True: all are freed."""
@@ -246,11 +279,16 @@ class RecordTable:
         if record.deadline_ms:
             self._timed_payload_bytes += size
             self._count_deadline(key, record.deadline_ms, 1)
+        if record.session or key.endswith(PINNED_SUFFIX):
+            self._count_unevictable(key, record)
+        return digest
+
+    def _count_unevictable(self, key: bytes, record: Record) -> None:
+        """Count a record that is added, and is bound or has the suffix of pinned keys."""
         if record.session:
             self._count_bound(key, record, 1)
-        elif not record.deadline_ms and key.endswith(PINNED_SUFFIX):
-            self._count_pinned(key, size)
-        return digest
+        elif not record.deadline_ms:
+            self._count_pinned(key, len(key) + len(record.value))
 
     def _subtract(self, key: bytes, packed: Packed) -> tuple[int, int, int]:
         """Subtract a record from the totals; return its size, and the time and run of its entry."""

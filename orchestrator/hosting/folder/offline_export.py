@@ -25,7 +25,7 @@ from raftcache.storage.snapshot_format import SnapshotMeta, SnapshotTime
 from raftcache.store.commands import COMMAND_VERSION
 from raftcache.store.context import StoreLimits, empty_keyspace
 from raftcache.store.machine import StateMachine
-from raftcache.store.records import Record, make_record
+from raftcache.store.records import Record, RecordColumns, make_record, record_digest
 from raftcache.store.snapshots.new_cluster import skip_revisions
 from raftcache.store.snapshots.reader import Restorer
 from raftcache.store.snapshots.writer import SnapshotRun
@@ -111,7 +111,8 @@ def data_in_memory(state: ClusterState, notes: ProgressNotes) -> ClusterData:
     with closing(OneShotClient(state)) as client:
         for page in client.pages(b"", keys_only=True, snapshot=False):
             if records := dict(_records(client, [item.key for item in page])):
-                keyspace.load([*records], [*records.values()])
+                digests = [*map(record_digest, records, records.values())]
+                keyspace.load([*records], RecordColumns.of([*records.values()]), digests)
             notes.say(f"reading the keys: {len(keyspace):,} so far")
         reply = client.send(FROM_NOW)
         skip_revisions(keyspace, FROM_NOW.read(reply))

@@ -199,10 +199,10 @@ SESSION_BUGS = (
         "§7: all that answers depend on is in the snapshot",
         Edit(
             "raftcache.store.table:RecordTable.load",
-            "self.ordered.append_sorted(keys)",
-            "self.ordered.append_sorted(keys)\n"
-            "for key, record in pairs:\n"
-            "    self._sessions.unbind(record.session, key)",
+            "self.jobs.update()",
+            "self.jobs.update()\n"
+            "for key, session in zip(keys, columns.sessions):\n"
+            "    self._sessions.unbind(session, key)",
         ),
     ),
     bug(

@@ -69,8 +69,8 @@ TIME_BUGS = (
         "§7: all that answers depend on is in the snapshot",
         Edit(
             "raftcache.store.snapshots.reader:Restorer._on_records",
-            "_with_lifetimes(made, _records(made))",
-            "_records(made)",
+            "columns_of(made)",
+            "columns_of(made)._replace(deadlines_ms=[])",
         ),
     ),
     bug(

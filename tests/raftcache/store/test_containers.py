@@ -29,9 +29,8 @@ def test_sharded_dict_matches_a_dict_model(changes: list[tuple[bytes, int | None
 def test_keys_that_differ_only_in_a_number_are_spread_evenly() -> None:
     buckets: ShardedDict[int] = ShardedDict()
 
-    numbers = [*range(64_000)]
-    keys = [b"user:%08d:name" % number for number in numbers]
-    buckets.put_all(keys, numbers)
+    for number in range(64_000):
+        buckets[b"user:%08d:name" % number] = number
 
     sizes = [len(each) for each in buckets.dicts]
     assert sum(sizes) == 64_000
@@ -41,16 +40,16 @@ def test_keys_that_differ_only_in_a_number_are_spread_evenly() -> None:
 def test_no_bucket_gets_most_of_the_keys_that_end_in_a_binary_number() -> None:
     buckets: ShardedDict[int] = ShardedDict()
 
-    numbers = range(300_000)
-    buckets.put_all([number.to_bytes(8, "big") for number in numbers], numbers)
+    for number in range(300_000):
+        buckets[number.to_bytes(8, "big")] = number
 
     assert max(len(each) for each in buckets.dicts) == 2**16
 
 
 def test_buckets_are_freed_incrementally() -> None:
     buckets: ShardedDict[int] = ShardedDict()
-    keys = [b"%d" % number for number in range(1_000)]
-    buckets.put_all(keys, range(1_000))
+    for number in range(1_000):
+        buckets[b"%d" % number] = number
 
     steps = 0
     while not buckets.free(100):
