@@ -27,7 +27,8 @@ class SnapshotSizes(msgspec.Struct, frozen=True, kw_only=True):
     slice_bytes: int = 16 * 1024
     """A slice, which one turn of the loop reads; more while much is written (``in_progress``)."""
     pace_bytes: int = 128 * 1024
-    """What one tick reads at most; half of it while much is written (``in_progress``)."""
+    """What one tick reads at most; half of it while much is written (``in_progress``). One turn
+    restores as much of a leader's snapshot."""
     chunk_bytes: int = 64 * 1024
     """The part of a file in one message to a follower."""
     applied_bytes: int = 8 * 1024 * 1024
