@@ -17,8 +17,7 @@ from typing import Any, Final
 import msgspec
 
 from .containers import ShardedDict
-from .packed import Packed, header_of, with_entry
-from .records import NEVER
+from .records import NEVER, Packed, header_of, with_entry
 
 RUN_ENTRIES: Final = 256
 """With so many entries the open run is full."""

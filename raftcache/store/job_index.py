@@ -11,7 +11,7 @@ from typing import Final
 from ..job_keys import CLAIMS, COUNTER, DATA, DUE, ERRORS, JOBS, job_key, parse_key, parse_state
 from ..progress import with_progress
 from .containers import OrderedKeys, ShardedDict
-from .packed import Packed, unpack
+from .records import Packed, unpack
 
 _ID_BITS: Final = 64
 _ID_MASK: Final = 2**_ID_BITS - 1

@@ -18,11 +18,9 @@ from itertools import accumulate, islice
 from typing import Any, Final, Protocol, TypeGuard
 
 from ..progress import with_progress
-from .changed_keys import ChangedKeys
 from .commands import Set, SetExpiring
-from .history import ChangeBatch, History, RevisionTimes
+from .history import ChangeBatch, ChangedKeys, History, RevisionTimes
 from .marks import Marks
-from .packed import unpack
 from .records import (
     DELETE,
     EXPIRE,
@@ -35,6 +33,7 @@ from .records import (
     make_record,
     memory_costs,
     state_digest,
+    unpack,
     version_digest,
     with_lifetime,
 )

@@ -15,28 +15,26 @@ from .commands import Set, SetExpiring
 from .containers import BUCKET_MASK, SHARED, OrderedKeys, ShardedDict
 from .deadlines import DeadlineIndex
 from .job_index import JobIndex
-from .packed import (
+from .records import (
     COPIED_BYTES_MAX,
     HEADER_BYTES,
-    LargeRecord,
-    Packed,
-    header_of,
-    pack,
-    pack_header,
-    pack_headers,
-    unpack,
-    unpack_header,
-    unpack_summary,
-)
-from .records import (
     KeySummary,
+    LargeRecord,
     MemoryCosts,
+    Packed,
     Record,
     RecordColumns,
     digest_with_lifetime,
     fields_digest,
+    header_of,
+    pack,
+    pack_header,
+    pack_headers,
     prefix_end,
     record_digest,
+    unpack,
+    unpack_header,
+    unpack_summary,
 )
 from .sessions import Sessions
 

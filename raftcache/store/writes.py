@@ -22,8 +22,7 @@ from .commands import (
     Touch,
 )
 from .context import ExecutionContext, Handler
-from .packed import COPIED_BYTES_MAX
-from .records import EVICT, Record
+from .records import COPIED_BYTES_MAX, EVICT, Record
 from .results import DeleteResult, ExpireResult, Failure, IncrResult, SetResult, SingleResult
 
 INTEGER_MIN: Final = -(2**63)

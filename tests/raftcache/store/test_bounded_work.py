@@ -28,8 +28,13 @@ from raftcache.store.commands import (
     Txn,
 )
 from raftcache.store.machine import StateMachine
-from raftcache.store.packed import COPIED_BYTES_MAX
-from raftcache.store.records import UNIX_TIME, digest_with_lifetime, make_record, record_digest
+from raftcache.store.records import (
+    COPIED_BYTES_MAX,
+    UNIX_TIME,
+    digest_with_lifetime,
+    make_record,
+    record_digest,
+)
 
 LARGE = b"1" * (COPIED_BYTES_MAX + 1)
 LIFETIMES = [*product([0, 1, 2**62 + 7], [0, 5_000, UNIX_TIME + 2**63 - 1], [0, 2**53 - 1])]

@@ -11,8 +11,7 @@ from raftcache.store.commands import Delete, Evict, Expire, RaiseVersion, Set, S
 from raftcache.store.context import StoreLimits
 from raftcache.store.deadlines import AHEAD_MS, RUN_ENTRIES, RUN_ENTRIES_MIN
 from raftcache.store.machine import StateMachine
-from raftcache.store.packed import COPIED_BYTES_MAX
-from raftcache.store.records import EXPIRE, NEVER, record_digest
+from raftcache.store.records import COPIED_BYTES_MAX, EXPIRE, NEVER, record_digest
 from tests.support.effort import thinned
 
 from .snapshots import assert_same, at, next_deadline_of, restored, slices_of

@@ -19,7 +19,7 @@ from raftcache.store.commands import (
 )
 from raftcache.store.keyspace import SEVERAL, are_plain
 from raftcache.store.machine import StateMachine
-from raftcache.store.packed import COPIED_BYTES_MAX
+from raftcache.store.records import COPIED_BYTES_MAX
 
 from .snapshots import SMALL, apply, next_deadline_of, rest_of, restored, slices_of
 

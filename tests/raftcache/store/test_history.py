@@ -10,8 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftcache.store.history import ChangeBatch, History, change_size
-from raftcache.store.packed import pack
-from raftcache.store.records import DELETE, SET, Change, Record, Span
+from raftcache.store.records import DELETE, SET, Change, Record, Span, pack
 
 KEYS = st.sampled_from([b"a", b"b", b"cc", b"d"])
 BEFORES = st.one_of(st.none(), st.builds(Record, st.binary(max_size=30), *[st.just(1)] * 3))

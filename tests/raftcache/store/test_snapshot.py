@@ -20,8 +20,7 @@ from raftcache.store.commands import (
 )
 from raftcache.store.context import StoreLimits
 from raftcache.store.keyspace import Keyspace
-from raftcache.store.packed import pack
-from raftcache.store.records import Record
+from raftcache.store.records import Record, pack
 from raftcache.store.snapshots import record_scan
 from raftcache.store.snapshots.format import SLICE_BYTES_MIN
 

@@ -12,7 +12,7 @@ from raftcache.store.commands import (
     SetFully,
 )
 from raftcache.store.machine import StateMachine
-from raftcache.store.packed import COPIED_BYTES_MAX
+from raftcache.store.records import COPIED_BYTES_MAX
 from raftcache.store.snapshots import reader
 from raftcache.store.snapshots.format import (
     RECORD_DIGESTS_VERSION,

@@ -3,7 +3,7 @@
 import pytest
 
 from raftcache.node.requests import watch_histories
-from raftcache.store import changed_keys
+from raftcache.store import history
 from tests.support.simulated_nodes import configure, ready, sizes
 
 from .watching import events_of, watches_of
@@ -41,7 +41,7 @@ def histories(cluster, node):
 
 @WATCHED
 def test_a_node_keeps_the_changes_of_a_watch_between_its_requests(watched, monkeypatch):
-    monkeypatch.setattr(changed_keys, "BYTES_MAX", 500)
+    monkeypatch.setattr(history, "CHANGED_KEYS_BYTES_MAX", 500)
     cluster, leader, node = small_history()
     write(cluster, leader, b"own", b"2")
     next_rev = poll(cluster, node, **watched)["next_rev"]
