@@ -27,10 +27,9 @@ class SnapshotSizes(msgspec.Struct, frozen=True, kw_only=True):
     slice_bytes: int = 16 * 1024
     """A slice, which one turn of the loop reads; more while much is written (``in_progress``)."""
     pace_bytes: int = 128 * 1024
-    """What one tick reads at most; half of it while much is written (``in_progress``). One turn
-    restores as much of a leader's snapshot."""
+    """What one tick reads at most; half of it while much is written (``in_progress``)."""
     chunk_bytes: int = 64 * 1024
-    """The part of a file in one message to a follower."""
+    """The part of a file in one message to a follower, and that it restores in one turn."""
     applied_bytes: int = 8 * 1024 * 1024
     """Applied entries that stay in memory even if all followers have them."""
     tail_bytes: int = 4 * 1024 * 1024

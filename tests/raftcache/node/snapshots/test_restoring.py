@@ -3,8 +3,10 @@
 from collections.abc import Iterator
 
 import pytest
+from msgspec.structs import replace
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
+from raftcache.node.snapshots import install, take
 from tests.support.simulated_nodes import SNAPPY, elected, fill, lose
 
 
@@ -79,3 +81,27 @@ def test_hash_is_refused_during_a_snapshot_restore(
 
     assert is_restoring(cluster, behind)
     assert (told["error"], told["applied"]) == ("overloaded", "no")
+
+
+def test_slices_are_restored_together_only_when_the_old_state_is_freed(monkeypatch) -> None:
+    monkeypatch.setattr(take, "KEYS_FREED_PER_TURN", 1)
+    cluster, leader, (_, behind) = elected(profile=replace(SNAPPY, chunk_bytes=4_096))
+    for number in range(30):
+        cluster.ask(leader, "set", key=b"old-%d" % number, value=b"")
+    cluster.run_until(cluster.is_settled)
+    lose(cluster, lambda source, target, _: behind in (source, target))
+    fill(cluster, leader, 40, size=3_000)
+    snapshots, step = cluster.process(behind).server.snapshots.snapshots, install._Restoring.step
+    fed = {True: [], False: []}
+
+    def measured(restoring, *arguments):
+        before = restoring.fed_bytes
+        store = step(restoring, *arguments)
+        fed[snapshots.is_freeing].append(restoring.fed_bytes - before)
+        return store
+
+    monkeypatch.setattr(install._Restoring, "step", measured)
+    cluster.heal()
+    cluster.run_until(lambda: cluster.published[behind, "snapshot_installed"] == 1)
+
+    assert 0 < max(fed[True]) <= SNAPPY.slice_bytes < max(fed[False]) < 4_096 + SNAPPY.slice_bytes
