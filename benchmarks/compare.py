@@ -30,9 +30,11 @@ from peers.work import CACHE_MIXES, MIXES, Work, works_of
 
 SYSTEMS: tuple[System, ...] = (
     RaftCache("raft cache, Client", "fsync").as_cache(),
+    RaftCache("raft cache, wait=False", "fsync").as_cache("ours_no_wait"),
     Etcd("etcd, blocking calls", "fsync").as_cache(),
     Redis("redis, redis-py", "fsync").as_cache(),
     RaftCache("raft cache, Client", "memory").as_cache(),
+    RaftCache("raft cache, wait=False", "memory").as_cache("ours_no_wait"),
     Redis("redis, redis-py", "memory").as_cache(),
     RaftCache("raft cache", "fsync"),
     RaftCache("raft cache, AsyncClient", "fsync", "ours_async"),

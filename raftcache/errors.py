@@ -38,7 +38,7 @@ Errors of requests are divided first by whether the operation may have taken eff
         └── DiskFailed            a write or fsync failed, and the process must end
 """
 
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Final
 
 
 class RaftCacheError(Exception):
@@ -298,3 +298,7 @@ def _by_code() -> dict[str, type[RequestError]]:
 
 ERRORS_BY_CODE: dict[str, type[RequestError]] = _by_code()
 """Maps error codes to classes. For other codes, ``applied`` decides (docs/protocol.md)."""
+NO_ANSWER: Final = (NoLeader, Overloaded, Unreachable, IndefiniteError)
+"""The errors of a cluster that does not answer."""
+REFUSALS: Final = (TooLarge, OverQuota, NoSpace)
+"""The errors for a value that the cluster can't store."""

@@ -280,6 +280,12 @@ def ours_blocking(target: str, work: Work) -> Sample:
     return _run_cache_workload(partial(_cache_workload().RaftCacheConnection, target), work)
 
 
+def ours_no_wait(target: str, work: Work) -> Sample:
+    """Use the blocking client, and do not wait for its sets."""
+    connect = partial(_cache_workload().RaftCacheConnection, target, wait=False)
+    return _run_cache_workload(connect, work)
+
+
 def redis_blocking(target: str, work: Work) -> Sample:
     """Use redis-py."""
     return _run_cache_workload(partial(_RedisConnection, target), work)
@@ -367,6 +373,7 @@ DRIVERS: Final[dict[str, Callable[[str, Work], Sample]]] = {
         etcd,
         redis,
         ours_blocking,
+        ours_no_wait,
         etcd_blocking,
         redis_blocking,
     )

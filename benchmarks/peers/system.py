@@ -44,10 +44,10 @@ class System:
         self.target = ""
         """Where the driver connects."""
 
-    def as_cache(self) -> Self:
+    def as_cache(self, driver: str = "") -> Self:
         """Make it a system for the cache workload: with a memory limit and a blocking client."""
         self.is_cache, self.mixes = True, tuple(CACHE_MIXES)
-        self.driver = f"{self.driver.partition('_')[0]}_blocking"
+        self.driver = driver or f"{self.driver.partition('_')[0]}_blocking"
         return self
 
     def missing(self) -> str:

@@ -207,8 +207,7 @@ class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
         return self._watch(Cursor(self._requests.codec, key, prefix, from_rev=from_rev, prev=prev))
 
     def _watch(self, cursor: Cursor[V]) -> AsyncWatch[V]:
-        if self._is_closing:
-            raise ValueError(_CLOSED)
+        self._check_usable()
         watch = AsyncWatch(cursor, self._transport, self._transport_of_loop)
         self._watches.add(watch)
         return watch
@@ -220,13 +219,12 @@ class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
             Unsupported: The client was created with ``exactly_once=False``, or the cluster does not
                 support sessions yet.
         """
-        if self._is_closing:
-            raise ValueError(_CLOSED)
+        self._check_usable()
         self._own_loop()
         return await self._sessions.require(self._transport, self._deadline_ms(timeout))
 
     async def close(self) -> None:
-        """End the session and close all connections. Closing a client twice has no effect.
+        """Send queued writes, end the session and close all connections. Doing so twice is safe.
 
         Calls that are still running fail at once: with ``OutcomeUnknown`` if they are writes that
         were already sent, otherwise with ``ValueError``. Later calls raise ``ValueError``. Watches
@@ -242,6 +240,8 @@ class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
         tasks = [task for queue in self._queues.values() for task in queue.close()]
         tasks += self._sessions.stop()
         try:
+            if self._write_queue is not None:
+                await self._run(self._write_queue.finish())
             await self._sessions.close(self._transport)
         finally:
             self._transport.close()
@@ -252,7 +252,7 @@ class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
         self._notice_fork()
         if self._transport.closed:
             self._connect()
-            self._is_closing = False
+            self._is_closing, self._write_queue = False, None
         return self
 
     async def __aexit__(
@@ -266,10 +266,12 @@ class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
 
     async def _perform(self, spec: RequestSpec[T], timeout: Seconds | None) -> T:
         """Send one request, in a batch if possible, and return the result of its method."""
-        if self._is_closing:
-            raise ValueError(_CLOSED)
+        self._check_usable()
         loop = self._own_loop()
         deadline_ms = self._deadline_ms(timeout)
+        if self._write_queue is not None and (keys := self._write_queue.keys_of(spec.fields)):
+            await self._run(self._write_queue.wait(keys, deadline_ms))
+            self._check_usable()
         if spec.joins and self._coalesce:
             queue = self._queues.get(spec.kind)
             if queue is None:
@@ -305,6 +307,10 @@ class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
     def _start_cleanup(self, cleanup: Cleanup) -> None:
         self._own_loop()
         self._sessions.start_cleanup(cleanup)
+
+    def _check_usable(self) -> None:
+        if self._is_closing:
+            raise ValueError(_CLOSED)
 
     def _own_loop(self) -> asyncio.AbstractEventLoop:
         """Return the running event loop, which the client belongs to from now on.

@@ -265,7 +265,7 @@ class Client(DerivedCommands[V], ClientBase[V], Closeable):
         )
 
     def close(self) -> None:
-        """End the session and close all connections. Closing a client twice has no effect.
+        """Send queued writes, end the session and close all connections. Doing so twice is safe.
 
         If another thread is waiting for a call, that call soon fails: with ``OutcomeUnknown`` if it
         is a write that was already sent, otherwise with ``ValueError``. Later calls raise
@@ -277,6 +277,8 @@ class Client(DerivedCommands[V], ClientBase[V], Closeable):
         self._is_closing = True
         for watch in [*self._watches]:
             watch.close()
+        if self._write_queue is not None:
+            self._run(self._write_queue.finish())
         self._keepalive.close()
         self._drivers.close()
         self._dropped.detach()
@@ -285,6 +287,8 @@ class Client(DerivedCommands[V], ClientBase[V], Closeable):
         """Send one request and return the result of its method."""
         deadline_ms = self._deadline_ms(timeout)
         self._check_usable()
+        if self._write_queue is not None and (keys := self._write_queue.keys_of(spec.fields)):
+            self._run(self._write_queue.wait(keys, deadline_ms))
         try:
             reply = self._drivers.send(spec, deadline_ms)
         except Interrupted:

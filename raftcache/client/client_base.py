@@ -7,12 +7,14 @@ from typing import Any, Generic, Literal, TypeAlias, TypedDict, TypeVar
 
 from .client_key import find_key
 from .connections.session_manager import NO_CHANGE, Cleanup, SessionManager, Undo
-from .forks import RenewedAfterFork
+from .connections.write_queue import WriteQueue
+from .forks import RenewedAfterFork, process_lock
 from .requests import specs
 from .requests.clock import left, now_ms
+from .requests.codec import Fields
 from .requests.routing import Routing
 from .requests.sessions import Listener, Session, State
-from .requests.steps import Await, Changed, NeedSession, Pause, Step, Within
+from .requests.steps import Await, Changed, NeedSession, Pause, Step, Steps, Within
 from .requests.values import Codec, CodecName, Seconds, V, codec_of
 from .resources import NotCopyable
 
@@ -83,6 +85,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         self._exactly_once = exactly_once
         self._ttl_ms = specs.parse_session_ttl(session_ttl)
         self._is_closing = False
+        self._write_queue: WriteQueue | None = None
         self._listeners: list[Listener] = []
         self._watches: weakref.WeakSet[Any] = weakref.WeakSet()
         """Everything that is closed with the client."""
@@ -96,6 +99,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
 
     def _after_fork(self) -> None:
         """Begin anew in a child process. The session and its locks are still the parent's."""
+        self._write_queue = None
         if self._is_closing:
             return
         self._routing = Routing(self._routing.endpoints, key=self._routing.key)
@@ -148,6 +152,36 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         self._notice_fork()
         session = self._session
         return None if session is None else session.state(now_ms())
+
+    def write_stats(self) -> dict[str, int]:
+        """Return how many writes with ``wait=False`` were ``written``, and have ``failed``."""
+        self._notice_fork()
+        queue = self._write_queue
+        return {"written": queue.written if queue else 0, "failed": queue.failed if queue else 0}
+
+    def _enqueue(self: Any, ops: Sequence[Fields], repair: Sequence[Fields] = ()) -> None:
+        """Queue a write with whole keys, as :meth:`WriteQueue.put` describes."""
+        self._check_usable()
+        self._notice_fork()
+        with process_lock():
+            if (queue := self._write_queue) is None:
+                queue = WriteQueue(self._routing, self._ttl_ms, exactly_once=self._exactly_once)
+                self._write_queue = queue
+                self._watches.add(queue)
+                weakref.finalize(self, queue.close).atexit = False
+        queue.put(ops, repair)
+        if self._near_background is not None:
+            self._near_background.drop(ops[0]["key"])
+
+    def _set_later(self, fields: Fields) -> Steps[int]:
+        self._root._enqueue([{**fields, "key": self._prefix + fields["key"]}])  # noqa: SLF001
+        yield from ()
+        return 0
+
+    def _flush(self, timeout: Seconds | None) -> Steps[None]:
+        self._notice_fork()
+        if self._write_queue is not None:
+            yield from self._write_queue.wait(None, self._deadline_ms(timeout))
 
     def _delete_later(self, session: Session, spec: specs.RequestSpec[specs.Results]) -> None:
         """Delete keys in the background, for recipes that could not delete them.

@@ -60,6 +60,7 @@ class Commands(Generic[V]):
     """
 
     _requests: RequestBuilder[V]
+    _set_later: Callable[..., Steps[int]]
 
     @overload
     def get(
@@ -107,6 +108,7 @@ class Commands(Generic[V]):
         if_value: V | Text | None = None,
         fence: Fence | None = None,
         timeout: Seconds | None = None,
+        wait: bool = True,
     ) -> int:
         """Write a key and return its new revision.
 
@@ -123,6 +125,8 @@ class Commands(Generic[V]):
             if_value: Write only if this is the current value of the key.
             fence: Write only if this lock is still held, as in ``fence=held.fence``.
             timeout: The deadline in seconds.
+            wait: False: queue the write and return 0 at once. It is not acknowledged and may be
+                lost. That excludes ``bind``, conditions, ``fence`` and ``timeout``.
 
         Raises:
             Conflict: ``if_mod_rev`` or ``if_value`` does not match. The error has the current
@@ -130,7 +134,11 @@ class Commands(Generic[V]):
             Fenced: The lock is no longer held.
         """
         operation = Set(key, value, if_mod_rev, if_value, ttl, sliding, bind, fence, keep_ttl)
-        return self._write(operation, codec.mod_rev_of, timeout)
+        if wait:
+            return self._write(operation, codec.mod_rev_of, timeout)
+        if bind or any(one is not None for one in (if_mod_rev, if_value, fence, timeout)):
+            raise ValueError("wait=False excludes bind, if_mod_rev, if_value, fence and timeout")
+        return self._run(self._set_later(operation.fields(self._requests.codec)))
 
     def write(  # noqa: PLR0913 - as above
         self,

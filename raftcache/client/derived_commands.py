@@ -23,6 +23,7 @@ class DerivedCommands(Commands[V]):
 
     _timeout: float
     _prefix: bytes
+    _flush: Callable[..., Any]
 
     def exists(self, key: Text, *, timeout: Seconds | None = None) -> bool:
         """Return whether a key exists. That does not restart a sliding TTL."""
@@ -140,6 +141,10 @@ class DerivedCommands(Commands[V]):
         """
         return self._run(Clearing(self._prefix, self._seconds(timeout)).run())
 
+    def flush(self, *, timeout: Seconds | None = None) -> None:
+        """Wait until each earlier write with ``wait=False`` is done or has failed."""
+        return self._run(self._flush(timeout))
+
     def _seconds(self, timeout: Seconds | None) -> float:
         return self._timeout if timeout is None else parse_timeout(timeout)
 
@@ -158,6 +163,7 @@ class AsyncDerivedCommands(AsyncCommands[V]):
     add = _coroutine(DerivedCommands[V].add)
     delete_many = _coroutine(DerivedCommands[V].delete_many)
     clear = _coroutine(DerivedCommands[V].clear)
+    flush = _coroutine(DerivedCommands[V].flush)
     _seconds = DerivedCommands._seconds  # noqa: SLF001 - the same method
 
     if TYPE_CHECKING:  # These accept coroutine functions, or have a type variable of their own.

@@ -70,17 +70,9 @@ class _FixtureClient(_Base):  # type: ignore[misc]
         self._was_closed = True
         return super().close()
 
-    def _watch(self, cursor: Any) -> Any:
+    def _check_usable(self) -> None:
         self._follow()
-        return super()._watch(cursor)
-
-    def session(self, **options: Any) -> Any:
-        self._follow()
-        return super().session(**options)
-
-    def _perform(self, *arguments: Any) -> Any:
-        self._follow()
-        return super()._perform(*arguments)
+        super()._check_usable()
 
     def _after_fork(self) -> None:
         self._lock = threading.RLock()

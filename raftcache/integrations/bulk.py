@@ -5,8 +5,7 @@ from contextlib import suppress
 from typing import Final
 
 from ..client import Client
-from ..client.recipes.outages import REFUSALS
-from ..errors import DefiniteError, TooLarge
+from ..errors import REFUSALS, DefiniteError, TooLarge
 
 _PAGE: Final = 10_000
 

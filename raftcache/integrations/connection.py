@@ -5,8 +5,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
 from ..client import Client, NoLocalCluster
-from ..client.recipes.outages import NO_ANSWER, outage_of
-from ..errors import NoSpace
+from ..client.recipes.outages import outage_of
+from ..errors import NO_ANSWER, NoSpace
 from . import bulk
 
 T = TypeVar("T")
@@ -140,15 +140,16 @@ def shared_connection(endpoints: str | Sequence[str], options: Mapping[str, Any]
     Frameworks create a backend for each thread, and all of them can use one connection.
 
     Raises:
-        ValueError: The option ``timeout`` or ``ignore_exc`` is not valid.
+        ValueError: The option ``timeout``, ``ignore_exc`` or ``wait`` is not valid.
     """
     timeout, ignore_exc = options.get("timeout"), options.get("ignore_exc")
     if timeout is None:
         timeout = TIMEOUT_S
     if not isinstance(timeout, int | float) or not timeout > 0:
         raise ValueError(f"the cache option timeout is {timeout!r}: give seconds, more than 0")
-    if ignore_exc not in (None, True, False):
-        raise ValueError(f"the cache option ignore_exc is {ignore_exc!r}: give True or False")
+    for name in ("ignore_exc", "wait"):
+        if options.get(name) not in (None, True, False):
+            raise ValueError(f"the cache option {name} is {options[name]!r}: give True or False")
     kind = OptionalConnection if ignore_exc else Connection
     text = endpoints if isinstance(endpoints, str) else ",".join(endpoints or ())
     text = text.replace(";", ",")

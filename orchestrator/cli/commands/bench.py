@@ -17,7 +17,7 @@ from ...display import counted
 from ...errors import EXIT_OK, UsageError
 from ...units import format_size, parse_size_bytes
 from ...verification.bench.cache_workload import cache_bytes
-from ...verification.bench.loads import CACHE, MIXES, Load
+from ...verification.bench.loads import CACHES, MIXES, Load
 from ...verification.bench.measure import Row, Times
 from ...verification.bench.profiling import Profile
 from ...verification.bench.python_build import describe_python
@@ -73,7 +73,7 @@ def _value(text: str) -> int:
         "--mix",
         choices=MIXES,
         help="operations; 90/10: nine gets for each set; cache: the same from Python processes "
-        "(default: 8), with expiring keys in a full cache",
+        "(default: 8), with expiring keys in a full cache; cache-nowait: its sets have wait=False",
     ),
     argument("--value", type=_value, metavar="SIZE", help="size of the values (default: 256B)"),
     argument("--seconds", type=number(1, 3_600), metavar="S", help="duration of each load"),
@@ -112,7 +112,7 @@ def run_bench(call: Call) -> int:
     progress = _Progress(console, len(loads))
     rows: list[Row] = []
     shares: Mapping[str, float] = {}
-    for is_cache, group in groupby(loads, lambda load: load.mix == CACHE):
+    for is_cache, group in groupby(loads, lambda load: load.mix in CACHES):
         same = list(group)
         with small_cache_site(same[0].value_bytes) if is_cache else _site(call) as where:
             if options.profile is not None:
@@ -138,9 +138,9 @@ def run_bench(call: Call) -> int:
         durability=where.durability,
         python=describe_python(),
         seconds=times.cluster,
-        loads=[_as_json(row) for row in rows if row.load.mix != CACHE],
+        loads=[_as_json(row) for row in rows if row.load.mix not in CACHES],
         cache_loads=[
-            {**_as_json(row), "hit_ratio": row.hit_ratio} for row in rows if row.load.mix == CACHE
+            {**_as_json(row), "hit_ratio": row.hit_ratio} for row in rows if row.load.mix in CACHES
         ],
         **(profiled if shares else {}),
     )
@@ -160,7 +160,7 @@ def _title(where: Site, load: Load) -> str:
     limit = format_size(cache_bytes(load.value_bytes))
     return (
         f"{counted(len(where.pids), 'node')}, durability {where.durability}, "
-        + (f"a full cache of {limit}, " if load.mix == CACHE else "")
+        + (f"a full cache of {limit}, " if load.mix in CACHES else "")
         + f"values of {format_size(load.value_bytes)}; times in ms"
     )
 
@@ -171,7 +171,7 @@ def _loads(options: argparse.Namespace) -> list[Load]:
         if options.value is None:
             return list(SUITE)
         return [msgspec.structs.replace(load, value_bytes=options.value) for load in SUITE]
-    is_cache = options.mix == CACHE
+    is_cache = options.mix in CACHES
     clients, in_flight = options.clients or (8 if is_cache else 64), options.in_flight or 1
     if is_cache and (clients > PROCESSES_MAX or in_flight > 1 or (options.batch or 1) > 1):
         raise UsageError(

@@ -67,10 +67,12 @@ class Connection(Protocol):
 
 
 class RaftCacheConnection(Client[bytes]):
-    """The blocking client with its defaults."""
+    """The blocking client with its defaults. ``wait`` applies to each set."""
 
-    def __init__(self, endpoint: str) -> None:
+    def __init__(self, endpoint: str, *, wait: bool = True) -> None:
         super().__init__(endpoint, timeout=60, key="")
+        if not wait:
+            self.set = partial(self.set, wait=False)  # type: ignore[method-assign]
 
     def fill(self, keys: Sequence[bytes], value: bytes, ttl: int) -> None:
         """Write the keys in one batch."""

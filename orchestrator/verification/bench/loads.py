@@ -19,7 +19,8 @@ NOT_OK: Final = b"\xa2ok\xc2"
 ID: Final = b"\xa2id" + bytes([0xA0 | SLOT_DIGITS])
 """The field name ``id`` and the header of a text: the number of a slot, with a fixed width."""
 CACHE: Final = "cache"
-MIXES: Final = (CACHE, "set", "get", "90/10")
+CACHES: Final = (CACHE, "cache-nowait")
+MIXES: Final = (*CACHES, "set", "get", "90/10")
 _STRIDE: Final = 7_919  # a prime: all keys are used, and neighbours are far apart
 _encode = msgspec.msgpack.Encoder().encode
 

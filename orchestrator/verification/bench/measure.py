@@ -20,7 +20,7 @@ from ...units import format_size
 from . import cache_workload
 from . import echo_server as floor_program
 from .load_generator import Clock, drive, slot_in
-from .loads import CACHE, Load, Request, fill_requests, requests_of, whole
+from .loads import CACHE, CACHES, Load, Request, fill_requests, requests_of, whole
 
 ANSWER_MS = 10_000
 _REPLY_BYTES = 120
@@ -79,7 +79,7 @@ def measure_both(
     requests = requests_of(load)
     hit_ratio = None
     try:
-        if load.mix == CACHE:
+        if load.mix in CACHES:
             cluster, hit_ratio = _measure_cache(endpoint, load, pids, times, tick)
             sizes = {"set": _REPLY_BYTES, "get": _REPLY_BYTES + load.value_bytes}
         else:
@@ -105,7 +105,7 @@ def _measure_cache(
             tick(0, 0.0)
 
     workload = cache_workload.Workload(load.clients, times.cluster, times.warm_up, load.value_bytes)
-    connect = partial(cache_workload.RaftCacheConnection, endpoint)
+    connect = partial(cache_workload.RaftCacheConnection, endpoint, wait=load.mix == CACHE)
     try:
         calls = cache_workload.run(connect, workload, read_cpu, read_cpu)
     except RequestError as error:

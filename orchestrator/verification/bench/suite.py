@@ -15,12 +15,11 @@ from ...hosting.folder.state import load as load_state
 from ...hosting.supervision.supervisor import Supervisor
 from ...hosting.temporary import TemporaryCluster
 from .cache_workload import cache_bytes
-from .loads import CACHE, KEY_PREFIX, Load
+from .loads import CACHES, KEY_PREFIX, Load
 from .measure import Row, Times, measure_both
 
 SUITE = (
-    Load(clients=1, mix=CACHE),
-    Load(clients=8, mix=CACHE),
+    *[Load(clients=clients, mix=mix) for mix in CACHES for clients in (1, 8)],
     Load(clients=1),
     Load(clients=64),
     Load(clients=4, in_flight=256),

@@ -130,6 +130,12 @@ class Background:
         """Keep a memory current from now on. The caller holds the lock of the process."""
         self._memories.add(memory)
 
+    def drop(self, key: bytes) -> None:
+        """Let the next read of a key ask the cluster."""
+        for memory in [] if self.is_closed else [*self._memories]:
+            if key.startswith(memory.prefix):
+                memory.drop(key)
+
     def wake(self) -> None:
         """Start the threads, or resume the renewals."""
         if not self._is_watching:  # that thread is never idle, so more jobs would pile up

@@ -258,6 +258,8 @@ class Memory:
                 self._entries[key] = Entry(0)
                 self._resize(key, self._entries[key], None)
         entries = [self._entries.get(key) for key in keys]
+        if not for_caller:  # the first read of an entry may be waiting for a queued write
+            entries = [one if one and (one.value or one.until > 0) else None for one in entries]
         return Read(Position(self._epoch, self._rev, self.clock()), keys, entries, for_caller)
 
     @_atomic

@@ -27,6 +27,7 @@ def async_cached(
     patience: Seconds = PATIENCE_S,
     key: Callable[..., str] | None = None,
     near: bool | AsyncNearCache[Any] = False,
+    wait_for_write: bool = True,
 ) -> Callable[[Callable[P, Awaitable[R]]], AsyncCachedFunction[P, R]]:
     """Return a decorator that stores a coroutine function's results in the cluster.
 
@@ -38,6 +39,7 @@ def async_cached(
         caching = Caching(
             client, function, ttl=ttl, stale=stale, wait=wait, patience=patience, key=key, near=near
         )
+        caching.waits_for_write = wait_for_write
 
         @functools.wraps(function)
         async def call(*args: P.args, **kwargs: P.kwargs) -> R:

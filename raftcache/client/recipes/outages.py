@@ -10,14 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from ...errors import (
-    IndefiniteError,
-    NoLeader,
-    NoSpace,
-    Overloaded,
-    OverQuota,
     RequestError,
-    TooLarge,
-    Unreachable,
 )
 from ..client_key import ClientKey
 from ..connections.background import BackgroundTransport
@@ -29,10 +22,6 @@ from ..requests.sessions import Session
 from ..requests.specs import RequestSpec
 from ..requests.steps import NeedSession, Steps, Within
 
-NO_ANSWER: Final = (NoLeader, Overloaded, Unreachable, IndefiniteError)
-"""The errors of a cluster that does not answer."""
-REFUSALS: Final = (TooLarge, OverQuota, NoSpace)
-"""The errors for a value that the cluster can't store."""
 ANSWER_MS: Final = 1_000
 """The timeout of a probe."""
 RETRY_S: Final = 0.1

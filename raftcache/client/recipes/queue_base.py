@@ -11,7 +11,15 @@ from functools import cached_property, partial
 from itertools import dropwhile
 from typing import Any, Final, Generic, TypeAlias, TypeVar
 
-from ...errors import Fenced, IndefiniteError, NoSpace, OutcomeUnknown, OverQuota, RequestError
+from ...errors import (
+    NO_ANSWER,
+    Fenced,
+    IndefiniteError,
+    NoSpace,
+    OutcomeUnknown,
+    OverQuota,
+    RequestError,
+)
 from ..client_base import ClientBase, check_client
 from ..requests import comparisons
 from ..requests.codec import decoded
@@ -24,7 +32,6 @@ from ..resources import NotCopyable
 from .job_claims import Claim, JobClaims, Undos
 from .job_store import JobStore
 from .lease_queue import Held, Queue
-from .outages import NO_ANSWER
 
 J = TypeVar("J")
 Take: TypeAlias = Callable[[Undos], Steps[Claim | None]]

@@ -1,5 +1,6 @@
-"""Moves a request into a namespace: adds a prefix to its keys, and removes it in the reply."""
+"""Finds the keys of a request, and moves it into a namespace by adding a prefix to them."""
 
+from collections.abc import Collection
 from typing import Final, TypeVar
 
 from msgspec.structs import replace
@@ -37,3 +38,15 @@ def with_prefix(prefix: bytes, fields: Fields) -> Fields:
         elif name == "fence" and not isinstance(value, WholeKeyFields):
             moved[name] = with_prefix(prefix, value)
     return moved
+
+
+def keys_used(fields: Fields, keys: Collection[bytes]) -> list[bytes]:
+    """Return those of ``keys`` that a request may read or change. A watch does neither."""
+    found = [fields[name] for name in ("key", "target") if fields.get(name) in keys]
+    if "prefix" in fields and "wait_ms" not in fields:
+        found += [key for key in [*keys] if key.startswith(fields["prefix"])]
+    elif "start" in fields:
+        found += [key for key in [*keys] if fields["start"] <= key < fields["end"]]
+    for name in _LISTS.intersection(fields):
+        found += [key for one in fields[name] for key in keys_used(one, keys)]
+    return found + keys_used(fields["fence"], keys) if "fence" in fields else found

@@ -1,0 +1,315 @@
+"""Writes with ``wait=False``: their order, their bounds and their failures."""
+
+import gc
+import os
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from raftcache.client import (
+    AsyncNearCache,
+    Client,
+    Compare,
+    Fence,
+    Get,
+    NearCache,
+    Timeout,
+    Unreachable,
+)
+from raftcache.client.connections import write_queue
+from raftcache.client.requests.prefixes import keys_used
+from raftcache.operations import OPERATIONS
+from tests.support.clients import connected
+from tests.support.fake_node import FakeNode, refusal
+from tests.support.memory_node import MemoryNode
+from tests.support.waiting import BOUND_S, wait_until
+
+from .forking import fork_in_c, in_child
+
+plain = pytest.mark.parametrize("variant", ["plain"])
+
+
+@pytest.fixture(autouse=True)
+def _sent_only_on_demand(monkeypatch):
+    monkeypatch.setattr(write_queue, "COLLECT_MS", 600_000)
+    monkeypatch.setattr(write_queue, "SEND_MS", 600_000)
+
+
+@pytest.fixture
+def node(request):
+    with MemoryNode(**getattr(request, "param", {})) as made:
+        yield made
+
+
+def batches(node):
+    return [one["ops"] for one in node.requests if one["op"] == "batch"]
+
+
+def in_pipeline(client):
+    pipeline = client.wrap(client.pipeline())
+    result = pipeline.get("k")
+    pipeline.send()
+    return result.result()
+
+
+CALLS = {
+    "get": lambda c: c.get("k") == b"1",
+    "local get": lambda c: c.get("k", local=True) == b"1",
+    "get_many": lambda c: c.get_many(["a", "k"]) == {"k": b"1"},
+    "exists": lambda c: c.exists("k"),
+    "range": lambda c: c.range(start="a", end="l").count == 1,
+    "keys": lambda c: c.collect(c.keys()) == [b"k"],
+    "count": lambda c: c.count() == 1,
+    "set": lambda c: not c.write("k", "2").created,
+    "add": lambda c: not c.add("k", "2"),
+    "cas": lambda c: c.cas("k", "2", if_value="1"),
+    "update": lambda c: c.update("k", lambda old: old * 2) == b"11",
+    "delete": lambda c: c.delete("k"),
+    "delete_many": lambda c: c.delete_many(["k"]) == 1,
+    "delete_range": lambda c: c.delete_range("k") == 1,
+    "clear": lambda c: c.clear() == 1,
+    "incr": lambda c: c.incr("k") == 2,
+    "incr_float": lambda c: c.incr_float("k", 0.5) == 1.5,
+    "append": lambda c: c.append("k", "x") == 2,
+    "expire": lambda c: c.expire("k", 60),
+    "copy from": lambda c: c.copy("k", "other"),
+    "copy to": lambda c: c.set("a", "2") and not c.copy("a", "k", replace=False),
+    "compare": lambda c: c.txn([Compare("k", "exists", "=", to=True)]).succeeded,
+    "txn": lambda c: c.txn([], [Get("k")]).results[0].value == b"1",
+    "batch": lambda c: c.batch([Get("a"), Get("k")])[1].value == b"1",
+    "pipeline": lambda c: in_pipeline(c) == b"1",
+}
+
+
+@pytest.mark.parametrize("variant", ["plain", "namespace"])
+def test_later_calls_see_the_write(client):
+    for name, call in CALLS.items():
+        client.delete_range("")
+        assert client.set("k", "1", wait=False) == 0
+        assert call(client), name
+
+
+def test_every_field_that_names_keys_counts():
+    requests = {
+        "key": {"key": b"k"},
+        "target": {"key": b"a", "target": b"k"},
+        "prefix": {"prefix": b""},
+        "start": {"start": b"k", "end": b"k\0"},
+        "fence": {"key": b"a", "fence": {"key": b"k"}},
+        **{name: {name: [{"key": b"k"}]} for name in ("ops", "compare", "then", "else")},
+    }
+    for row in OPERATIONS.values():
+        # Only the gateway sends groups, and a watch reports the write as an event.
+        if row.scope == "keys" and row.name not in {"group", "watch"}:
+            names = requests.keys() & row.request.__struct_encode_fields__
+            assert names - {"fence"}, row.name
+            assert all(keys_used(requests[name], {b"k"}) == [b"k"] for name in names)
+
+
+@plain
+def test_calls_on_other_keys_do_not_wait(client):
+    client.set("k", "1", wait=False)
+    client.set("kk", "2")
+    assert client.get("j") is None
+    assert client.range(start="a", end="k").count == client.count("l") == 0
+    with client.wrap(client.lock("lock")):
+        assert client.write_stats() == {"written": 0, "failed": 0}
+
+
+def test_writes_are_sent_together_and_in_order(client, node):
+    for number in range(50):
+        client.set("k", str(number), ttl=60, wait=False)
+    client.flush()
+    assert client.write_stats() == {"written": 50, "failed": 0}
+    assert {len(ops) for ops in batches(node)} == {50}
+    assert client.get_record("k").key_version == 50
+    assert client.get("k") == b"49"
+
+
+@plain
+def test_writes_are_sent_without_another_call(client, monkeypatch):
+    monkeypatch.setattr(write_queue, "COLLECT_MS", 1)
+    for number in (1, 2):
+        client.set("k", "1", wait=False)
+        wait_until(lambda: client.write_stats()["written"] == number)  # noqa: B023
+
+
+def test_threads_see_the_writes_of_each_other(node):
+    with Client(node.endpoint, timeout=BOUND_S) as client, ThreadPoolExecutor(8) as pool:
+
+        def write(key):
+            client.set(key, key, wait=False)
+            return pool.submit(client.get, key)
+
+        keys = [b"%d" % number for number in range(200)]
+        assert [read.result() for read in pool.map(write, keys)] == keys
+
+
+@pytest.mark.parametrize("variant", ["plain", "namespace"])
+def test_near_caches_see_the_write(client, kind):
+    make = NearCache if kind == "sync" else AsyncNearCache
+    near = client.wrap(make(client.inner, "", max_age=600))
+    for writer, value in ((near, b"1"), (client, b"2")):
+        wait_until(lambda hits=near.stats().hits: [near.get("k")] and near.stats().hits > hits)  # noqa: B008
+        writer.set("k", value, wait=False)
+        assert near.get("k") == value
+
+
+@plain
+@pytest.mark.parametrize(
+    "option",
+    [
+        {"bind": True},
+        {"if_mod_rev": 0},
+        {"if_value": ""},
+        {"fence": Fence(b"l", 1)},
+        {"timeout": 1},
+    ],
+)
+def test_options_that_need_a_reply_are_refused(client, option):
+    with pytest.raises(ValueError, match="wait=False excludes"):
+        client.set("k", "1", wait=False, **option)
+
+
+@plain
+@pytest.mark.parametrize(
+    "node", [{"value_bytes_max": 1_000, "request_bytes": 20_000}], indirect=True
+)
+def test_bad_writes_fail_alone_and_are_logged_once(client, caplog):
+    client.set("large", "old")
+    for key, size in (("a", 1), ("large", 1_001), ("", 1), ("huge", 30_000), ("z", 1)):
+        client.set(key, b"v" * size, wait=False)
+    assert client.get_many(["a", "large", "huge", "z"]) == {"a": b"v", "large": b"old", "z": b"v"}
+    assert client.write_stats() == {"written": 2, "failed": 3}
+    assert ["b'large'" in record.message for record in caplog.records] == [True]
+
+
+@plain
+@pytest.mark.parametrize("node", [{"cache_bytes": 2**15, "eviction": "none"}], indirect=True)
+def test_a_full_cache_stores_what_fits(client):
+    for number in range(60):
+        client.set(str(number), b"v" * 1_000, wait=False)
+    stored = client.count()
+    assert 0 < stored < 60
+    assert client.write_stats() == {"written": stored, "failed": 60 - stored}
+
+
+@plain
+def test_a_full_queue_drops_new_writes(client, monkeypatch):
+    monkeypatch.setattr(write_queue, "BYTES_MAX", 2 * 502)
+    for rounds in (1, 2):
+        for key in "abc":
+            client.set(key, "1", wait=False)
+        assert [*client.get_many([*"abc"])] == ["a", "b"]
+        assert client.write_stats() == {"written": 2 * rounds, "failed": rounds}
+
+
+def test_writes_are_dropped_in_an_outage(kind, store, monkeypatch):
+    is_down = [True]
+
+    def script(node, request):
+        return refusal("no_leader") if is_down else store.script(node, request)
+
+    with FakeNode(script) as node, connected(kind, node) as client:
+        monkeypatch.setattr(write_queue, "SEND_MS", 900)
+        client.set("k", "old", wait=False)
+        with pytest.raises(Unreachable, match="earlier writes"):
+            client.get("k", timeout=0)
+        with pytest.raises(Timeout, match="earlier writes"):
+            client.flush(timeout=0)
+        client.flush()
+        is_down.clear()
+        assert client.get("k") is None
+        assert client.write_stats() == {"written": 0, "failed": 1}
+
+
+@plain
+def test_an_unanswered_write_can_not_arrive_after_a_later_delete(client, node, monkeypatch):
+    client.set("a", "1", wait=False)
+    client.flush()
+    held, serve = [], node._script
+
+    def hold(node, request):
+        if any(op.get("key") == b"k" for op in request.get("ops", ())):
+            return held.append(request)
+        return serve(node, request)
+
+    node._script = hold
+    monkeypatch.setattr(write_queue, "SEND_MS", 2_000)
+    client.set("k", "late", wait=False)
+    assert not client.delete("k")
+    node._script = lambda node, request: serve(node, held[0] | {"id": -5}) or serve(node, request)
+    assert client.get("k") is None
+    assert client.write_stats() == {"written": 1, "failed": 1}
+
+
+def test_close_sends_the_queue_and_ends_its_session_and_threads(kind, node):
+    before = {*threading.enumerate()}
+    with connected(kind, node) as client:
+        client.set("k", "1", wait=False)
+    assert client.write_stats() == {"written": 1, "failed": 0}
+    assert node.requests[-1]["op"] == "session_close"
+    wait_until(lambda: {*threading.enumerate()} <= before)
+
+
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
+def test_a_dropped_client_sends_its_queue(node):
+    Client(node.endpoint).set("k", "1", wait=False)
+    gc.collect()
+    wait_until(lambda: node.requests and node.requests[-1]["op"] == "session_close")
+    assert len(batches(node)) == 1
+
+
+@pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+@pytest.mark.parametrize("fork", [os.fork, fork_in_c])
+def test_a_child_process_has_a_queue_of_its_own(node, fork):
+    with Client(node.endpoint, timeout=BOUND_S) as client:
+        client.set("parent", "1", wait=False)
+
+        def child():
+            client.set("child", "1", wait=False)
+            assert [*client.keys()] == [b"child"]
+            client.close()
+
+        in_child(fork, child)
+        assert client.get_record("parent").key_version == 1
+
+
+PROGRAMS = {
+    "exit": "c = Client(sys.argv[1]); c.set('k', '1', wait=False)",
+    "asyncio": "c = AsyncClient(sys.argv[1]); asyncio.run(c.set('k', '1', wait=False))",
+}
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("name", PROGRAMS)
+def test_the_end_of_the_interpreter_waits(node, name):
+    program = f"import asyncio, sys\nfrom raftcache.client import *\n{PROGRAMS[name]}"
+    done = subprocess.run(
+        [sys.executable, "-c", program, node.endpoint], capture_output=True, text=True, check=False
+    )
+    assert (done.returncode, done.stderr) == (0, "")
+    with Client(node.endpoint, timeout=BOUND_S) as client:
+        assert client.get("k") == b"1"
+
+
+@plain
+def test_cached_functions_need_not_wait(client):
+    calls = []
+    double = client.cached(lambda n: calls.append(n) or 2 * n, wait_for_write=False, key=str)
+    assert double(1) == 2
+    assert client.write_stats()["written"] == 0
+    assert (double(1), double(2), calls) == (2, 4, [1, 2])
+    double.invalidate(2)
+    assert client.count("cached/") == 1
+
+
+@plain
+def test_a_lost_result_frees_its_claim(client, monkeypatch):
+    monkeypatch.setattr(write_queue, "BYTES_MAX", 0)
+    double = client.cached(lambda n: 2 * n, wait_for_write=False, key=str)
+    assert double(1) == 2
+    assert client.count("cached/") == 0
