@@ -35,11 +35,11 @@ def test_baselines_alternate_and_produce_table_chart_and_json(tmp_path):
 
 
 def test_the_cache_workload_runs_without_a_peer_that_is_not_installed(tmp_path):
-    done, [result] = compare(tmp_path, "--mix", "cache", "--durability", "memory", "--rounds", "1")
+    done, results = compare(tmp_path, "--mix", "cache", "--durability", "memory", "--rounds", "1")
 
     assert "left out: redis, redis-py needs Debian's package redis-server" in done.stderr
-    assert result["system"] == "raft cache, Client"
-    assert result["samples"][0]["per_second"] > 0
+    assert {"raft cache, Client", "raft cache, wait=False"} <= {row["system"] for row in results}
+    assert all(row["samples"][0]["per_second"] > 0 for row in results)
 
 
 def test_unknown_benchmark_is_refused_with_the_available_names():
