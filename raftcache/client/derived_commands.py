@@ -11,6 +11,7 @@ from .requests.clearing import Clearing
 from .requests.codec import mod_rev_of
 from .requests.records import Fence, Set
 from .requests.specs import parse_timeout
+from .requests.steps import Steps
 from .requests.values import Seconds, Text, V
 
 K = TypeVar("K", bound=Text)
@@ -23,7 +24,7 @@ class DerivedCommands(Commands[V]):
 
     _timeout: float
     _prefix: bytes
-    _flush: Callable[..., Any]
+    _flush: Callable[..., Steps[None]]
 
     def exists(self, key: Text, *, timeout: Seconds | None = None) -> bool:
         """Return whether a key exists. That does not restart a sliding TTL."""
