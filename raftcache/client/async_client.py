@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
 from ..errors import TooLarge
 from .async_watch import AsyncWatch
 from .client_base import ClientBase, Endpoints, Folder
+from .connections.async_direct_calls import AsyncDirectCalls, Deliver
 from .connections.async_session import AsyncSessionManager
 from .connections.async_transport import AsyncTransport
 from .connections.batching import BatchQueue
@@ -21,6 +22,7 @@ from .fixture_client import local_client
 from .namespaces import NamespaceBase
 from .public_names import public
 from .requests import codec
+from .requests.clock import now_ms
 from .requests.routing import Kind
 from .requests.sessions import TTL_S, Session
 from .requests.specs import RequestSpec
@@ -57,6 +59,7 @@ class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
     """
 
     _sessions: AsyncSessionManager
+    _direct: AsyncDirectCalls
 
     @overload
     def __init__(
@@ -238,7 +241,7 @@ class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
         for watch in [*self._watches]:
             watch.close()
         tasks = [task for queue in self._queues.values() for task in queue.close()]
-        tasks += self._sessions.stop()
+        tasks += [*self._direct.continue_all(), *self._sessions.stop()]
         try:
             if self._write_queue is not None:
                 await self._run(self._write_queue.finish())
@@ -276,7 +279,9 @@ class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
             queue = self._queues.get(spec.kind)
             if queue is None:
                 send = partial(self._sessions.send, self._transport)
-                queue = self._queues[spec.kind] = BatchQueue(loop, spec.kind, send)
+                queue = self._queues[spec.kind] = BatchQueue(
+                    loop, spec.kind, send, self._direct.send
+                )
             try:
                 reply = await queue.submit(spec, deadline_ms)
             except TooLarge:
@@ -288,6 +293,12 @@ class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
                     codec.check_result_kept(reply)
                 return spec.read(reply)
         return spec.read(await self._sessions.send(self._transport, spec, deadline_ms))
+
+    def _send_now(self, spec: RequestSpec[Any], timeout: float, deliver: Deliver) -> bool:
+        """Send a request for the leader without a task, if possible; return whether it was sent."""
+        self._own_loop()
+        deadline_ms = now_ms() + timeout * 1_000
+        return not self._is_closing and self._direct.send(spec, deadline_ms, deliver)
 
     async def _run(self, steps: Steps[T], timeout: Seconds | None = None) -> T:
         """Perform the steps of a call and return its result."""
@@ -324,9 +335,11 @@ class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
         if self._loop is not None:
             if not self._loop.is_closed():
                 raise RuntimeError("an AsyncClient belongs to one event loop: make one in each")
+            self._direct.abandon()
             self._transport.abandon()
             self._transport, self._queues = AsyncTransport(self._routing), {}
             self._sessions.resume(self._transport)
+        self._direct = AsyncDirectCalls(loop, self._transport, self._sessions)
         self._loop = loop
         return loop
 

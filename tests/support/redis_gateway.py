@@ -10,6 +10,7 @@ from typing import Any, Self
 
 from orchestrator.hosting.processes.ports import reserve_ports
 from raftcache import Client
+from raftcache.gateway.redis.backend import Backend
 from raftcache.gateway.settings import Address
 from tests.support import programs
 from tests.support.gateway import Running
@@ -98,6 +99,12 @@ class RedisGateway(Running):
     def wire(self) -> Wire:
         """Return a new connection for Redis' protocol."""
         return Wire(self.redis_port, self.tls)
+
+
+def replace_requests(monkeypatch: Any, method: str, replacement: Any) -> None:
+    """Replace a method of ``Backend`` that sends requests, and let lone commands use it, too."""
+    monkeypatch.setattr(Backend, method, replacement)
+    monkeypatch.setattr(Backend, "send_now", lambda *_: False)
 
 
 @contextlib.contextmanager

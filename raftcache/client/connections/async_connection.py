@@ -26,24 +26,18 @@ FRAMES_PER_STEP = 500
 """The maximum number of frames that are read before other tasks can run."""
 
 
-Outcomes: TypeAlias = asyncio.Queue[tuple[int, routing.Outcome | None, Fields]]
-"""Receives the outcomes of a call's requests, with their ids and replies. After a timeout, a second
-outcome of the same request may follow."""
+Report: TypeAlias = tuple[int, routing.Outcome | None, Fields]
+"""The id of a request, its outcome and its reply. After a timeout, a second one may follow."""
 
 
 @dataclass(slots=True, eq=False)
 class _InFlightRequest:
     """A request, from its submission to its outcome."""
 
-    call: routing.Call
-    request: bytes
-    answer_by_ms: float
-    outcomes: Outcomes
+    report: Callable[[Report], None]
     strays: int
-    task: asyncio.Task[Any]
-    cancellations: int
-    """How often the task of the call was cancelled before."""
-    sent: bool = False
+    sent: bool
+    answer_by_ms: float = 0
     timer: asyncio.TimerHandle | None = None
 
 
@@ -63,9 +57,11 @@ class AsyncConnection:
         self._context = context
         self._on_retired = on_retired
         self._connection = Connection(context.started(), endpoint, key=routing_.key)
-        self._nodes = routing_.nodes
+        self._routing = routing_
+        self.has_ended = self._connection.has_ended
         self._in_flight: dict[int, _InFlightRequest] = {}
-        self._waiting: deque[int] = deque()
+        self._waiting: deque[tuple[int, bytes, routing.Call, asyncio.Task[Any], int]] = deque()
+        """Unsent requests. Each has the task of its call, and how often that was cancelled."""
         self._strays = 0
         self._retired = False
         self._closed = False
@@ -87,26 +83,48 @@ class AsyncConnection:
         request_id: int,
         request: bytes,
         step: routing.Send,
-        outcomes: Outcomes,
+        report: Callable[[Report], None],
     ) -> None:
-        """Send a request as soon as possible. Its outcome is added to ``outcomes``."""
+        """Send a request as soon as possible. Its outcome is passed to ``report``."""
         assert not self._retired, "a retired connection accepts no requests"
         task = asyncio.current_task()
         assert task is not None, "a coroutine runs in a task"
-        entry = _InFlightRequest(
-            call, request, step.answer_by_ms, outcomes, self._strays, task, task.cancelling()
-        )
+        entry = _InFlightRequest(report, self._strays, sent=False, answer_by_ms=step.answer_by_ms)
         self._in_flight[request_id] = entry
-        self._waiting.append(request_id)
+        self._waiting.append((request_id, request, call, task, task.cancelling()))
         # One timer for both limits, because most requests are answered before the first limit.
         entry.timer = self._loop.call_at(step.connect_by_ms / 1_000, self._on_time, request_id)
         self._pump_soon()
+
+    def send_now(
+        self, request_id: int, request: bytes, report: Callable[[Report], None], now: float
+    ) -> bool:
+        """Send a request without a timer if that is possible now; return whether it was sent."""
+        connection = self._connection
+        try:
+            self._routing.nodes.ask(connection, self._routing.leader, now)
+            if is_sent := not self._waiting and connection.try_send(request):
+                self._in_flight[request_id] = _InFlightRequest(report, self._strays, sent=True)
+            if connection.has_work(sending=False) or not is_sent:  # its signal may be consumed
+                self._pump_soon()
+        except BaseException:  # from a signal handler: a part of the message may have been sent
+            self.close()
+            raise
+        return is_sent
+
+    def expect(self, request_id: int, step: routing.Send, report: Callable[[Report], None]) -> None:
+        """Treat a request of :meth:`send_now` like one of :meth:`submit`, unless it has ended."""
+        if (entry := self._in_flight.get(request_id)) is not None:
+            entry.report, entry.answer_by_ms = report, step.answer_by_ms
+            entry.timer = self._loop.call_at(step.answer_by_ms / 1_000, self._on_time, request_id)
 
     def forget(self, request_id: int) -> None:
         """Remove a request whose call has ended. If it is still queued, it is not sent."""
         entry = self._in_flight.pop(request_id, None)
         if entry is not None and entry.timer is not None:
             entry.timer.cancel()
+        while self._waiting and self._waiting[0][0] not in self._in_flight:
+            self._waiting.popleft()
         if self._retired and not self._in_flight:
             self.close()
 
@@ -162,7 +180,7 @@ class AsyncConnection:
         """Send queued requests and read replies until the socket is idle."""
         try:
             self._pump_is_due = False
-            if not self._context.is_inherited:
+            if not (self._closed or self._context.is_inherited):
                 self._exchange_frames()
         except BaseException:  # from a signal handler: a frame may be lost, so its call would hang
             self.close()
@@ -170,25 +188,24 @@ class AsyncConnection:
 
     def _exchange_frames(self) -> None:
         for _ in range(FRAMES_PER_STEP):
-            if self._closed:
-                return
-            self._send_waiting()
-            frame = self._connection.receive()
-            if frame is not None:
+            if self._waiting:
+                self._send_waiting()
+            if (frame := self._connection.receive()) is not None:
                 self._take(frame)
-            elif not self._connection.has_work(sending=bool(self._waiting)):
+            if self._closed or not self._connection.has_work(sending=bool(self._waiting)):
                 return
         self._pump_soon()
 
     def _send_waiting(self) -> None:
         waiting = self._waiting
         while waiting:
-            entry = self._in_flight.get(waiting[0])
+            request_id, request, call, task, cancellations = waiting[0]
+            entry = self._in_flight.get(request_id)
             # Requests whose call has ended or was cancelled are not sent.
-            if entry is not None and entry.task.cancelling() == entry.cancellations:
-                entry.call.ask_for_members(self._connection, now_ms())
+            if entry is not None and task.cancelling() == cancellations:
+                call.ask_for_members(self._connection, now_ms())
                 entry.sent = True  # it may have been sent if an exception interrupts the next line
-                entry.sent = self._connection.try_send(entry.request)
+                entry.sent = self._connection.try_send(request)
                 if not entry.sent:
                     return
             waiting.popleft()
@@ -200,7 +217,7 @@ class AsyncConnection:
             self._strays += 1
             return
         if request_id == MEMBERS_ID:
-            self._nodes.learn(reply)
+            self._routing.nodes.learn(reply)
         entry = self._in_flight.get(request_id)
         if entry is not None and entry.sent:  # otherwise its call has ended
             self._settle(request_id, entry, specs.outcome_of(reply), reply)
@@ -243,10 +260,10 @@ class AsyncConnection:
             # Keep the request, because a late reply may still arrive.
             self._retire()
             strays = self._strays - entry.strays
-            entry.outcomes.put_nowait((request_id, routing.NoAnswer(strays), {}))
+            entry.report((request_id, routing.NoAnswer(strays), {}))
 
     def _settle(
         self, request_id: int, entry: _InFlightRequest, outcome: routing.Outcome, reply: Fields
     ) -> None:
-        entry.outcomes.put_nowait((request_id, outcome, reply))
+        entry.report((request_id, outcome, reply))
         self.forget(request_id)

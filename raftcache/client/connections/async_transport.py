@@ -5,15 +5,16 @@
 
 import asyncio
 import contextlib
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 
+import msgspec
 import zmq
 
 from ...errors import OutcomeUnknown
 from ..requests import codec, routing
 from ..requests.clock import now_ms
 from ..requests.codec import Fields
-from .async_connection import AsyncConnection, Outcomes
+from .async_connection import AsyncConnection, Report
 from .descriptors import reason_of
 from .zmq_context import ZmqContext
 
@@ -23,13 +24,31 @@ RETIRED_MAX = 8
 _PAUSE_ID = 0
 
 
+class FirstRequest(msgspec.Struct):
+    """A request that was sent before its call had a task, and what was reported about it."""
+
+    id: int
+    connection: AsyncConnection
+    sent_ms: float
+    reports: list[Report]
+
+    def adopt(self, call: routing.Call, report: Callable[[Report], None]) -> int:
+        """Make it the first request of ``call``, whose outcomes ``report`` gets; return its id."""
+        step = call.send_to(self.connection.endpoint, self.sent_ms)
+        if self.reports:
+            report(self.reports[0])
+        else:
+            self.connection.expect(self.id, step, report)
+        return self.id
+
+
 class AsyncTransport:
     """The connections to all nodes, and the calls that use them."""
 
     def __init__(self, routing_: routing.Routing) -> None:
         self.routing = routing_
         self._last_id = _PAUSE_ID
-        self._connections: dict[str, AsyncConnection] = {}
+        self.connections: dict[str | None, AsyncConnection] = {}
         self._retired: list[AsyncConnection] = []
         self._context: ZmqContext | None = ZmqContext()
 
@@ -38,30 +57,45 @@ class AsyncTransport:
         """Whether :meth:`close` was called, or the connections are those of a parent process."""
         return self._context is None or self._context.is_inherited
 
-    async def perform(self, call: routing.Call, op: str, fields: Fields) -> Fields:
-        """Send one call and return its successful reply.
+    def next_id(self) -> int:
+        """Return the id of a new request."""
+        self._last_id += 1
+        return self._last_id
+
+    async def perform(
+        self, call: routing.Call, op: str, fields: Fields, first: FirstRequest | None = None
+    ) -> Fields:
+        """Send one call, or continue it after ``first``, and return its successful reply.
 
         Raises:
             RequestError: The call failed. The class says whether it may have taken effect.
         """
         loop = asyncio.get_running_loop()
-        outcomes: Outcomes = asyncio.Queue()
-        sent: dict[int, AsyncConnection] = {}
+        outcomes: asyncio.Queue[Report] = asyncio.Queue()
+        sent: dict[int, AsyncConnection] = {} if first is None else {first.id: first.connection}
         has_connected = False
         try:
             call.begin(fields)
+            current = None if first is None else first.adopt(call, outcomes.put_nowait)
             while True:
+                # Earlier requests may still be answered.
+                while current is not None and not call.is_redirected:
+                    request_id, outcome, reply = await outcomes.get()
+                    current = None if request_id == current else current
+                    if outcome is not None and call.settle(
+                        now_ms(), outcome, sent[request_id].endpoint
+                    ):
+                        return reply
                 self._check_open(call)
                 if call.has_trouble and not has_connected:
                     has_connected = True
                     self._connect_to_all(loop, {one.endpoint for one in sent.values()})
                 step = call.next_step(now_ms())
-                current = _PAUSE_ID
                 if isinstance(step, routing.Pause):
-                    due = step.until_ms / 1_000
+                    current, due = _PAUSE_ID, step.until_ms / 1_000
                     loop.call_at(due, outcomes.put_nowait, (_PAUSE_ID, None, {}))
                 else:
-                    self._last_id = current = self._last_id + 1
+                    current = self.next_id()
                     request = codec.encode_request(
                         op, fields, request_id=current, timeout_ms=step.timeout_ms
                     )
@@ -69,16 +103,9 @@ class AsyncTransport:
                         sent[current] = connection = self._connection(loop, step.endpoint)
                     except zmq.ZMQError as error:
                         call.settle(now_ms(), routing.NotSent(reason_of(error)), step.endpoint)
-                        continue
-                    connection.submit(call, current, request, step, outcomes)
-                request_id = None
-                # Earlier requests may still be answered.
-                while request_id != current and not call.is_redirected:
-                    request_id, outcome, reply = await outcomes.get()
-                    if outcome is not None:
-                        endpoint = sent[request_id].endpoint
-                        if call.settle(now_ms(), outcome, endpoint):
-                            return reply
+                        current = None
+                    else:
+                        connection.submit(call, current, request, step, outcomes.put_nowait)
         finally:
             call.end()
             for request_id, connection in sent.items():
@@ -99,7 +126,7 @@ class AsyncTransport:
         context, self._context = self._context, None
         if context is None:
             return
-        for connection in [*self._connections.values(), *self._retired]:
+        for connection in [*self.connections.values(), *self._retired]:
             connection.close()
         self._retired.clear()
         context.end()
@@ -111,13 +138,13 @@ class AsyncTransport:
             context.end()
 
     def _connection(self, loop: asyncio.AbstractEventLoop, endpoint: str) -> AsyncConnection:
-        connection = self._connections.get(endpoint)
+        connection = self.connections.get(endpoint)
         if connection is None:
             assert self._context is not None, "a closed client sends nothing"
             connection = AsyncConnection(
                 loop, self._context, endpoint, self._on_retired, self.routing
             )
-            self._connections[endpoint] = connection
+            self.connections[endpoint] = connection
         return connection
 
     def _connect_to_all(self, loop: asyncio.AbstractEventLoop, asked: Collection[str]) -> None:
@@ -130,7 +157,7 @@ class AsyncTransport:
     def _on_retired(self, connection: AsyncConnection) -> None:
         retired = dict.fromkeys([*self._retired, connection])
         self._retired = [one for one in retired if not one.closed]
-        if self._connections.get(connection.endpoint) is connection:
-            del self._connections[connection.endpoint]
+        if self.connections.get(connection.endpoint) is connection:
+            del self.connections[connection.endpoint]
         if len(self._retired) > RETIRED_MAX:
             self._retired.pop(0).close()

@@ -2,7 +2,7 @@
 
 For a node, a message costs about ten times as much as an operation in it. So all calls of one event
 loop iteration are sent as one batch, and further calls are collected while a batch is in flight.
-The busier the client, the larger its batches; a single call never waits. Reads and writes have
+The busier the client, the larger its batches; a lone call is sent at once. Reads and writes have
 separate queues. Each call keeps its own outcome and deadline.
 """
 
@@ -10,6 +10,7 @@ import asyncio
 import math
 from collections import deque
 from collections.abc import Awaitable, Callable
+from functools import partial
 from operator import itemgetter
 from typing import Any, Final
 
@@ -29,6 +30,7 @@ from ..requests import clock, codec
 from ..requests.codec import Fields
 from ..requests.routing import Kind
 from ..requests.specs import OPERATIONS_MAX, RequestSpec
+from .async_direct_calls import Deliver, is_last_callback
 
 BYTES_MAX: Final = 256 * 1024
 """The size at which a new batch starts. A larger operation is sent in a batch of its own. It is
@@ -41,6 +43,7 @@ smaller batches. Larger: a node that hangs delays more calls."""
 ONE_DEADLINE_MS: Final = 50
 """Calls whose deadlines differ by at most this much share the first deadline."""
 _OVERHEAD_BYTES: Final = 64
+_INTERRUPTED: Final = "a signal handler interrupted it"
 _REWRITING: Final = frozenset({"append", "copy"})
 """With these, a short batch can be too large: they rewrite values that it does not contain."""
 
@@ -63,7 +66,8 @@ class _Entry(msgspec.Struct, gc=False):
 class BatchQueue:
     """Collects calls of one kind and sends them in batches.
 
-    ``send`` sends a request by its deadline and returns the reply.
+    ``send`` sends a request by its deadline and returns the reply. ``send_now`` is tried first for
+    a single call, as in :meth:`AsyncDirectCalls.send`.
     """
 
     def __init__(
@@ -71,12 +75,14 @@ class BatchQueue:
         loop: asyncio.AbstractEventLoop,
         kind: Kind,
         send: Callable[[RequestSpec[Any], float], Awaitable[Fields]],
+        send_now: Callable[[RequestSpec[Any], float, Deliver], bool] = lambda *_: False,
     ) -> None:
         self._loop = loop
         self._kind = kind
-        self._send_request = send
+        self._send_request, self._send_now = send, send_now
         self._waiting: deque[_Entry] = deque()
-        self._in_flight: dict[asyncio.Task[None], list[_Entry]] = {}
+        self._in_flight: dict[asyncio.Future[Any], list[_Entry]] = {}
+        """By the task of each batch, or the future of a call that has no task."""
         self._bytes_max = BYTES_MAX
         self._flush_is_due = False
         self._collecting: asyncio.TimerHandle | None = None
@@ -87,14 +93,16 @@ class BatchQueue:
     def submit(self, spec: RequestSpec[Any], deadline_ms: float) -> asyncio.Future[Fields]:
         """Add a call to the next batch. The future receives its reply."""
         entry = _Entry(spec, deadline_ms, self._loop.create_future())
-        self._waiting.append(entry)
-        if not self._flush_is_due:
-            self._flush_soon()
         if deadline_ms < self._sweep_ms:
             self._sweep_at(deadline_ms)
+        is_lone = not (self._waiting or self._in_flight) and is_last_callback(self._loop)
+        if not (is_lone and self._send_alone(entry)):
+            self._waiting.append(entry)
+            if not self._flush_is_due:
+                self._flush_soon()
         return entry.future
 
-    def close(self) -> list[asyncio.Task[None]]:
+    def close(self) -> list[asyncio.Future[Any]]:
         """Fail all waiting calls. Return the tasks in flight, which end with the connections."""
         for timer in (self._collecting, self._sweeping):
             if timer is not None:
@@ -152,13 +160,40 @@ class BatchQueue:
             self._take(batch)
             if not batch:
                 return False
+            if len(batch) == 1 and self._send_alone(batch[0]):
+                return True
             task = self._loop.create_task(self._send(batch))
         except BaseException:
+            batch = [entry for entry in batch if entry.future not in self._in_flight]
             self._waiting.extendleft(reversed(batch))
             raise
         self._in_flight[task] = batch
         task.add_done_callback(self._on_end)
         return True
+
+    def _send_alone(self, entry: _Entry) -> bool:
+        """Send a call without a task if that is possible; return whether it was sent."""
+        future = entry.future
+        try:
+            self._in_flight[future] = [entry]
+            if self._send_now(entry.spec, entry.deadline_ms, partial(self._deliver, future)):
+                return True
+            del self._in_flight[future]
+        except BaseException:
+            self._deliver(future, OutcomeUnknown(_INTERRUPTED))
+            raise
+        return False
+
+    def _deliver(self, future: asyncio.Future[Fields], outcome: Fields | BaseException) -> None:
+        if future.done():
+            pass
+        elif isinstance(outcome, BaseException):
+            future.set_exception(_copy(outcome))
+        else:
+            future.set_result(outcome)
+        self._in_flight.pop(future, None)
+        if self._waiting and not self._flush_is_due:
+            self._flush_soon()
 
     def _may_send(self) -> bool:
         if not self._in_flight:
@@ -190,7 +225,7 @@ class BatchQueue:
         for task in [task for task in self._in_flight if task.done()]:
             for entry in self._in_flight[task]:
                 if not entry.future.done():
-                    entry.future.set_exception(OutcomeUnknown("a signal handler interrupted it"))
+                    entry.future.set_exception(OutcomeUnknown(_INTERRUPTED))
             del self._in_flight[task]
 
     async def _send(self, batch: list[_Entry]) -> None:

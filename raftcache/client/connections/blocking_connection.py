@@ -57,7 +57,7 @@ the host returns meanwhile, a new connection is faster."""
 _READY_MS = 10_000
 """Enough to look up a host name and to connect."""
 
-_EVENTS, _POLLIN = int(zmq.EVENTS), int(zmq.POLLIN)
+_EVENTS, _POLLIN, _POLLOUT = int(zmq.EVENTS), int(zmq.POLLIN), int(zmq.POLLOUT)
 _NOBLOCK, _NOBLOCK_MORE = int(zmq.NOBLOCK), int(zmq.NOBLOCK | zmq.SNDMORE)
 """Integers, because operations on pyzmq's enumerations are slow."""
 
@@ -267,8 +267,8 @@ class Connection:
 
     def has_work(self, *, sending: bool) -> bool:
         """Return whether there is a frame or, with ``sending``, whether a request can be sent."""
-        events = int(self._dealer.getsockopt(zmq.EVENTS))
-        return bool(events & (zmq.POLLIN | zmq.POLLOUT if sending else zmq.POLLIN))
+        wanted = [(self._dealer, _POLLIN | _POLLOUT)] if sending else self._only_dealer
+        return bool(zmq_poll(wanted, 0))  # faster than the option EVENTS
 
     def close(self) -> None:
         """Close both sockets. Unsent data is dropped. A child process leaves them to its parent."""

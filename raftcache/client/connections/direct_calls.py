@@ -123,7 +123,7 @@ class DirectCalls:
         if endpoint is None or spec.pinned is not None or now >= deadline_ms:
             return False
         if kind is not _READ and self._sessions.exactly_once:
-            numbered = self._number(attempt, fields)
+            numbered = None if "ops" in fields else self._number(attempt, fields)
             if numbered is None:
                 return False
             kind, fields = _ONCE, numbered.fields

@@ -122,11 +122,11 @@ class SessionManager:
         return await transport.perform(call, spec.op, spec.fields)
 
     def try_number(self, fields: Fields, numbers: AllocatedNumbers) -> Numbered | None:
-        """Number a single write without a lock. None: that needs a session, or time."""
+        """Number a write without a lock. None: that needs a session, or time."""
         session = self._alive()
-        if session is None or "ops" in fields or not _has_gil():
+        if session is None or not _has_gil():
             return None
-        return _numbered(session, fields, 1, numbers)
+        return _numbered(session, fields, numbers)
 
     async def require(self, transport: Transport, deadline_ms: float) -> Session:
         """Return the session, opened if necessary, or raise Unsupported."""
@@ -240,10 +240,9 @@ class SessionManager:
         self, transport: Transport, session: Session, fields: Fields, deadline_ms: float
     ) -> Numbered:
         """Number a write. If too many older ones are unanswered, wait for them."""
-        count = len(fields.get("ops", "1"))
         while True:
             with self._numbering:
-                numbered = _numbered(session, fields, count, AllocatedNumbers())
+                numbered = _numbered(session, fields, AllocatedNumbers())
             if numbered is not None:
                 return numbered
             if now_ms() >= deadline_ms:
@@ -275,11 +274,9 @@ async def _request_session(transport: Transport, ttl_ms: int, deadline_ms: float
     return await transport.perform(call, "session_open", {"ttl_ms": ttl_ms})
 
 
-def _numbered(
-    session: Session, fields: Fields, count: int, numbers: AllocatedNumbers
-) -> Numbered | None:
-    """Allocate ``numbers`` for up to ``count`` writes, if the window has room for them."""
-    if session.numbers.free < count:
+def _numbered(session: Session, fields: Fields, numbers: AllocatedNumbers) -> Numbered | None:
+    """Allocate ``numbers`` for the writes of a request, if the window has room for them."""
+    if session.numbers.free < len(fields.get("ops", "1")):
         return None
     fields = codec.with_sequence_numbers(fields, session, numbers)
     if numbers.stop - 1 > fields["ack"] + WINDOW:  # another thread has taken the room

@@ -18,6 +18,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 import msgspec
 
 from ...client import AsyncClient
+from ...client.connections.async_direct_calls import is_last_callback
 from ...client.requests.codec import Fields
 from ...client.requests.routing import Kind
 from ...client.requests.specs import RequestSpec
@@ -127,6 +128,15 @@ def _report_misses(request: Fields, reply: Fields) -> None:
             result.update(_MISS)
 
 
+def _batch_results(writes: list[Fields], reply: Fields) -> list[Fields]:
+    """Return the results of writes. After a failover, some may be missing. `set` needs none."""
+    results: list[Fields] = reply["results"]
+    for position, result in enumerate(results):
+        if "reply_dropped" in result and writes[position]["op"] != "set":
+            results[position] = _RESULT_LOST
+    return results
+
+
 class _Entry(msgspec.Struct, gc=False):
     operations: list[Fields]
     size: int
@@ -139,6 +149,12 @@ class _Queue(msgspec.Struct):
     is_served: bool = False
     turn: asyncio.Lock = msgspec.field(default_factory=asyncio.Lock)
     """It is held while a request is in flight, or none may be sent."""
+    lone: asyncio.Future[None] | None = None
+    """The end of the request of :meth:`Backend.send_now`, which does not hold ``turn``."""
+
+    async def await_lone(self) -> None:
+        if self.lone is not None:
+            await asyncio.wait([self.lone])
 
 
 class Backend:
@@ -180,6 +196,39 @@ class Backend:
             queue.is_served = True
             self.start(self._send_all(queue, writes=queue is self._writes))
 
+    def send_now(self, operation: Fields, lane: Lane, deliver: Callable[[Outcome], None]) -> bool:
+        """Send an operation of ``COMMON_LANES`` without a task, if no other can share its request.
+
+        Return whether it was sent. ``deliver`` is called as soon as the reply arrives.
+        """
+        writes = lane is not _READS
+        queue = self._writes if writes else self._reads
+        is_busy = queue.is_served or queue.lone or self._awaited or queue.turn.locked()
+        if is_busy or self.flushes.prefixes or not is_last_callback(self._loop):
+            return False
+
+        def on_end(reply: Fields | BaseException) -> None:
+            if end.done():
+                return
+            queue.lone = None
+            self.flushes.end_request(end)
+            if isinstance(reply, dict):
+                deliver(_batch_results([operation], reply) if writes else [reply])
+            elif isinstance(reply, PARTIAL_REFUSALS) and not writes:  # see `_report_misses`
+                self.submit([operation], lane, 0, deliver)
+            else:
+                deliver(self._failure(reply))
+
+        # A failed write has a result only in a batch. A read is faster without one.
+        if writes:
+            spec = RequestSpec("batch", {"ops": [operation]}, Kind.MUTATION, dict)
+        else:
+            spec = RequestSpec("get", operation, Kind.READ, dict)
+        if not self.client._send_now(spec, self.seconds, on_end):  # noqa: SLF001 - as below
+            return False
+        queue.lone = end = self.flushes.begin_request()
+        return True
+
     async def execute(self, operations: list[Fields]) -> list[Fields]:
         """Execute operations in order and atomically; return their results.
 
@@ -217,11 +266,20 @@ class Backend:
         spec = RequestSpec(op, fields, kind, dict)
         try:
             reply = await self.client._perform(spec, seconds)  # noqa: SLF001 - no classes needed
-        except (IndefiniteError, NoLeader, Unreachable) as error:
-            self.outages += error.applied != "yes"
+        except RequestError as error:
+            self._failure(error)
             raise
         _report_misses(fields, reply)
         return reply
+
+    def _failure(self, error: BaseException) -> RequestError:
+        """Count an outage or log a defect, and return the outcome of the commands."""
+        if not isinstance(error, RequestError):
+            _log.error("an error in the Redis gateway", exc_info=error)
+            return InternalError("an error in the gateway: see its log")
+        if isinstance(error, IndefiniteError | NoLeader | Unreachable):
+            self.outages += error.applied != "yes"
+        return error
 
     def _too_late(self) -> RequestError:
         self.outages += 1
@@ -233,6 +291,7 @@ class Backend:
         await self._writes.turn.acquire()
         with contextlib.ExitStack() as held:
             held.callback(self._writes.turn.release)
+            await self._writes.await_lone()
             held.callback(self._loop.call_later(seconds, held.close).cancel)
             yield
 
@@ -258,12 +317,16 @@ class Backend:
 
     async def close(self) -> None:
         """Cancel what is under way."""
+        for queue in (self._reads, self._writes):
+            if queue.lone is not None:
+                queue.lone.cancel()
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     async def _send_all(self, queue: _Queue, *, writes: bool) -> None:
         try:
+            await queue.await_lone()
             while queue.entries:
                 async with queue.turn:
                     entries, start = self._take(queue.entries), self._loop.time()
@@ -348,12 +411,6 @@ class Backend:
             reply = await self.request(op, {field: operations}, writes=writes, timeout=seconds)
         except RequestError as error:
             return error
-        except Exception:  # noqa: BLE001 - the connections must get an answer
-            _log.exception("an error in the Redis gateway")
-            return InternalError("an error in the gateway: see its log")
-        results: list[Fields] = reply["results"]
-        if writes and is_batch:  # After a failover, some results may be missing. `set` needs none.
-            for position, result in enumerate(results):
-                if "reply_dropped" in result and operations[position]["op"] != "set":
-                    results[position] = _RESULT_LOST
-        return results
+        except Exception as error:  # noqa: BLE001 - the connections must get an answer
+            return self._failure(error)
+        return _batch_results(operations, reply) if writes and is_batch else reply["results"]

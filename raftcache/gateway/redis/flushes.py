@@ -120,15 +120,24 @@ class Flushes:
             raise _not_sent(error)
         return await self.request(op, fields, kind, seconds)
 
+    def begin_request(self) -> "asyncio.Future[None]":
+        """Let flushes wait for a request; return the future that :meth:`end_request` ends."""
+        self._requests.add(end := asyncio.get_running_loop().create_future())
+        return end
+
+    def end_request(self, end: "asyncio.Future[None]") -> None:
+        """Record that a request has ended."""
+        self._requests.remove(end)
+        self._beginning.pop(end, None)
+        end.set_result(None)
+
     @contextlib.contextmanager
     def _under_way(self) -> Iterator["asyncio.Future[None]"]:
-        self._requests.add(end := asyncio.get_running_loop().create_future())
+        end = self.begin_request()
         try:
             yield end
         finally:
-            self._requests.remove(end)
-            self._beginning.pop(end, None)
-            end.set_result(None)
+            self.end_request(end)
 
     async def _outcome(self, prefixes: list[bytes]) -> RequestError | None:
         for outcome in [self._running[prefix].outcome for prefix in prefixes]:

@@ -181,7 +181,8 @@ class Connection(asyncio.Protocol):
             if lane is not None:
                 self._plan, self._outages = step, backend.outages
                 self._is_idle, self._pipeline.is_waiting = False, True
-                backend.submit(operations, lane, len(data), self._on_outcome)
+                if not backend.send_now(operations[0], lane, self._on_outcome):
+                    backend.submit(operations, lane, len(data), self._on_outcome)
                 return True
         self._pipeline.add(step)
         self._advance()

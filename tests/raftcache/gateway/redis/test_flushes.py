@@ -12,7 +12,7 @@ from raftcache.gateway.redis import flushes
 from raftcache.gateway.redis.backend import Backend
 from raftcache.store import machine
 from tests.support.memory_node import MemoryNode
-from tests.support.redis_gateway import RedisGateway, command
+from tests.support.redis_gateway import RedisGateway, command, replace_requests
 from tests.support.waiting import BOUND_S, async_wait_until, wait_until
 
 OK = b"+OK\r\n"
@@ -55,7 +55,7 @@ def control(monkeypatch):
         return await perform(self, op, fields, *options)
 
     found.release = lambda: setattr(found, "holds", lambda *_: False)
-    monkeypatch.setattr(Backend, "_perform", controlled)
+    replace_requests(monkeypatch, "_perform", controlled)
     return found
 
 

@@ -14,6 +14,7 @@ from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.gateway.redis.connections.server_commands import SERVER_COMMANDS
 from raftcache.operations import GROUP_OPS_MAX, TTL_MS_MAX
 from tests.support.paths import ROOT
+from tests.support.redis_gateway import replace_requests
 from tests.support.waiting import wait_until
 
 MIB = 1024 * 1024
@@ -329,7 +330,7 @@ def test_a_write_whose_saved_result_was_dropped_says_that_it_was_applied(wire, m
         reply = await request(self, op, fields, **options)
         return {"results": [{"ok": True, "reply_dropped": True} for _ in reply["results"]]}
 
-    monkeypatch.setattr(Backend, "request", drop_results)
+    replace_requests(monkeypatch, "request", drop_results)
     commands = [["SET", "a", 1], ["INCR", "a"], ["DEL", "a", "b"]]
 
     for replies in (wire.ask_all(commands), [wire.ask(*command) for command in commands]):
@@ -347,7 +348,7 @@ def fail(monkeypatch):
             raise error
         return await request(self, *arguments, **options)
 
-    monkeypatch.setattr(Backend, "request", failing)
+    replace_requests(monkeypatch, "request", failing)
     return planned.extend
 
 

@@ -13,14 +13,13 @@ from redis.retry import Retry
 from redis.sentinel import Sentinel
 
 from raftcache.errors import NoLeader
-from raftcache.gateway.redis.backend import Backend
 from raftcache.gateway.settings import Address, Settings
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.certificates import make_certificate
 from tests.support.fake_node import FakeNode, refusal
 from tests.support.gateway import Store
 from tests.support.programs import NODE_MODULES, node_js
-from tests.support.redis_gateway import BOUND_S, RedisGateway, command, wait_until
+from tests.support.redis_gateway import BOUND_S, RedisGateway, command, replace_requests, wait_until
 
 FIND = ("SENTINEL", "get-master-addr-by-name", "any")
 
@@ -160,7 +159,7 @@ def test_a_command_fails_before_redis_py_would_time_out_and_repeat_it(endpoints,
         limits.append(self.seconds)
         raise NoLeader("no leader")
 
-    monkeypatch.setattr(Backend, "request", fail)
+    replace_requests(monkeypatch, "request", fail)
     default_ms = next(one.default for one in fields(Settings) if one.name == "timeout_ms")
     with RedisGateway(endpoints, timeout_ms=default_ms) as gateway, gateway.wire() as wire:
         wait_until(lambda: wire.ask("INCR", "a") and limits)

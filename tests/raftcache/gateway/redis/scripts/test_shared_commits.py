@@ -8,7 +8,7 @@ import pytest
 from raftcache.gateway.redis.backend import Backend
 from raftcache.gateway.redis.scripts import commits
 from tests.support.effort import scaled
-from tests.support.redis_gateway import Wire, command
+from tests.support.redis_gateway import Wire, command, replace_requests
 
 COUNT = "return redis.call('incr', KEYS[1])"
 SWAP = "return redis.call('getset', KEYS[1], redis.call('get', KEYS[2]) or 7)"
@@ -25,7 +25,7 @@ def requests(wire, monkeypatch):
         sent.append(writes)
         return await request(self, op, fields, writes=writes, **options)
 
-    monkeypatch.setattr(Backend, "request", record)
+    replace_requests(monkeypatch, "request", record)
     monkeypatch.setattr(commits, "GROUP_SECONDS", 1_000)
     monkeypatch.setattr(commits, "CONTENDED_SECONDS", 0)
     return sent

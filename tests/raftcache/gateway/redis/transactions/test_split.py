@@ -12,7 +12,7 @@ from raftcache.gateway.redis.commands import large
 from raftcache.gateway.redis.connections import connection
 from raftcache.gateway.redis.transactions import multi_exec, split
 from raftcache.operations import GROUP_OPS_MAX
-from tests.support.redis_gateway import RedisGateway, Wire, command
+from tests.support.redis_gateway import RedisGateway, Wire, command, replace_requests
 from tests.support.waiting import BOUND_S, async_wait_until, wait_until
 
 pytest_plugins = ["orchestrator.testing"]
@@ -63,7 +63,7 @@ def intercept(monkeypatch):
                 await before(len(writes_seen))
             return await request(self, op, fields, writes=writes, **options)
 
-        monkeypatch.setattr(Backend, "request", intercepted)
+        replace_requests(monkeypatch, "request", intercepted)
 
     return intercept
 

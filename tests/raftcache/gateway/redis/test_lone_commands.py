@@ -1,0 +1,99 @@
+"""A command that no other can join is sent without a task, and keeps the rules of the others."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from raftcache import errors
+from raftcache.gateway.redis.backend import Backend, Lane
+from tests.support.memory_node import MemoryNode
+from tests.support.redis_gateway import RedisGateway
+
+INCR = {"op": "incr", "key": b"a"}
+DONE = {"ok": True, "results": [{"ok": True, "value": 1}]}
+
+
+@pytest.fixture
+def node():
+    with MemoryNode() as running:
+        yield running
+
+
+@pytest.fixture
+def wire(node):
+    with RedisGateway([node.endpoint]) as gateway, gateway.wire() as connection:
+        assert connection.ask("SET", "a", "text") == b"+OK\r\n"
+        yield connection
+
+
+def test_a_lone_read_is_no_batch(node, wire):
+    assert [wire.ask("GET", key) for key in "ab" * 5] == [b"$4\r\ntext\r\n", b"$-1\r\n"] * 5
+    assert "get" in [request["op"] for request in node.requests]
+
+
+def test_a_write_that_fails_has_the_error_of_redis(wire):
+    assert wire.ask("INCR", "a") == b"-ERR value is not an integer or out of range\r\n"
+    assert wire.ask("SET", "a", 1, "NX") == b"$-1\r\n"
+
+
+def test_a_write_whose_result_was_dropped_says_that_it_was_applied(node, wire):
+    dropped = {"results": [{"ok": True, "reply_dropped": True}]}
+    node.edit = lambda request, reply: reply | dropped if request["op"] == "batch" else reply
+
+    assert wire.ask("SET", "b", 1) == b"+OK\r\n"
+    assert wire.ask("INCR", "b").startswith(b"-UNCERTAIN the write was applied")
+
+
+def lone_write():
+    """Return a backend with a write in flight, the function that ends it, and what happens."""
+    ends, events = [], []
+
+    async def perform(spec, _seconds):
+        events.append(spec.op)
+        return {"results": [{"ok": True, "at_rev": 1}] * 2}
+
+    client = SimpleNamespace(_send_now=lambda *call: not ends.append(call[2]), _perform=perform)
+    backend = Backend(client, 600, 100)
+    assert backend.send_now(INCR, Lane.WRITES, events.append)
+    return backend, ends[0], events
+
+
+async def hold(backend):
+    async with backend.holding_writes(600):
+        await backend.request("group", {"do": []}, writes=True)
+
+
+@pytest.mark.parametrize(
+    "later",
+    [
+        lambda backend: backend.execute([INCR]),
+        lambda backend: backend.flushes.flush([{"op": "delete_range", "prefix": b"a"}]),
+        hold,
+    ],
+)
+def test_later_writes_wait_for_a_lone_one(later):
+    async def main():
+        backend, end, events = lone_write()
+        task = asyncio.create_task(later(backend))
+        for _ in range(10):
+            await asyncio.sleep(0)
+        assert not backend.send_now(INCR, Lane.WRITES, events.append)
+        end(DONE)
+        await task
+        return events
+
+    first, _ = asyncio.run(main())
+
+    assert first == DONE["results"]
+
+
+@pytest.mark.parametrize(("error", "outages"), [(errors.NoLeader, 1), (errors.OverQuota, 0)])
+def test_a_failure_is_delivered_once_and_counted_if_it_is_an_outage(error, outages):
+    async def main():
+        backend, end, events = lone_write()
+        end(error("refused"))
+        end(DONE)
+        return [type(event) for event in events], backend.outages
+
+    assert asyncio.run(main()) == ([error], outages)
