@@ -1,7 +1,7 @@
 """A cluster of three nodes: ``cluster_process.py SETTINGS``. PYTHONPATH selects the version.
 
 It prints the leader's client endpoint and the nodes' process ids as one line of JSON, and stops the
-cluster when its input ends.
+cluster when its input ends. For each line of input, it prints the URL of the Redis gateway.
 """
 
 import json
@@ -27,7 +27,8 @@ def main() -> None:
         view = cluster.cluster.wait("ready")
         [leader] = [node.client for node in view.nodes if node.name == view.leader]
         print(json.dumps([leader, [node.pid for node in view.nodes]]), flush=True)
-        sys.stdin.read()
+        for _ in sys.stdin:
+            print(cluster.serve_redis(), flush=True)
 
 
 if __name__ == "__main__":

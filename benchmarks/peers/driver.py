@@ -17,6 +17,7 @@ from contextlib import AsyncExitStack
 from functools import partial
 from importlib import import_module
 from itertools import count
+from types import SimpleNamespace
 from typing import Any, Final
 
 import msgspec
@@ -286,13 +287,45 @@ def ours_no_wait(target: str, work: Work) -> Sample:
     return _run_cache_workload(connect, work)
 
 
+def ours_near(target: str, work: Work) -> Sample:
+    """Use a near cache. It is empty at first, so it needs a long warm-up."""
+    return _run_cache_workload(partial(_near_connection, target), work)
+
+
+def _near_connection(target: str) -> object:
+    client = _cache_workload().RaftCacheConnection(target)
+    near = import_module("raftcache.client").NearCache(client, "bench:")
+    return SimpleNamespace(get=near.get, set=near.set, fill=client.fill)
+
+
+def ours_awaiting(target: str, work: Work) -> Sample:
+    """Run the cache workload of one process through AsyncClient, one call at a time."""
+    module, (read_share, _) = _cache_workload(), CACHE_MIXES[work.mix]
+    module.fill(partial(module.RaftCacheConnection, target), len(VALUE))
+    choose = module.chooser(len(VALUE), read_share)
+
+    async def call() -> Sample:
+        async with import_module("raftcache.client").AsyncClient(target, key="") as cache:
+            meter, is_running = Meter(work), True
+            while is_running:
+                name, ttl = choose()
+                sent = time.perf_counter()
+                await (cache.get(name) if ttl is None else cache.set(name, VALUE, ttl=ttl))
+                is_running = meter.note(sent, time.perf_counter())
+            return meter.sample()
+
+    return asyncio.run(call())
+
+
 def redis_blocking(target: str, work: Work) -> Sample:
     """Use redis-py."""
+    import_module("redis")  # now, because it can take longer than the warm-up
     return _run_cache_workload(partial(_RedisConnection, target), work)
 
 
 def etcd_blocking(target: str, work: Work) -> Sample:
     """Use blocking calls of gRPC."""
+    import_module("grpc")  # likewise
     return _run_cache_workload(partial(_EtcdConnection, target), work)
 
 
@@ -374,6 +407,8 @@ DRIVERS: Final[dict[str, Callable[[str, Work], Sample]]] = {
         redis,
         ours_blocking,
         ours_no_wait,
+        ours_near,
+        ours_awaiting,
         etcd_blocking,
         redis_blocking,
     )

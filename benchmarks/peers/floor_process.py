@@ -1,12 +1,15 @@
-"""A process of ``floors``: ``echo``, ``follow LOG``, or ``lead LOG FOLLOWER...``; LOG ``-``: none.
+"""A process of ``floors``: ``echo``, ``relay LEADER``, ``follow LOG`` or ``lead LOG FOLLOWER...``.
 
-It prints its endpoint, and ends with its parent.
+LOG ``-`` means none. It prints its endpoint, and ends with its parent.
 """
 
 import contextlib
 import os
 import sys
+import threading
 from collections import deque
+from socket import create_server
+from socket import socket as TcpSocket  # noqa: N812 - a class
 from typing import Any, Final
 
 import msgspec
@@ -78,6 +81,34 @@ def echo() -> None:
                 router.send_multipart([*envelope, _reply(body)])
 
 
+def relay(leader: str) -> None:
+    """Serve each connection of a Redis client in a thread."""
+    context, server = zmq.Context(), create_server(("127.0.0.1", 0))
+    server.settimeout(_POLL_MS / 1_000)
+    say(str(server.getsockname()[1]))
+    while os.getppid() == _PARENT:
+        with contextlib.suppress(TimeoutError):
+            client, node = server.accept()[0], context.socket(zmq.REQ)
+            node.connect(leader)
+            threading.Thread(target=_relay_gets, args=(client, node), daemon=True).start()
+
+
+def _relay_gets(client: TcpSocket, node: zmq.Socket[bytes]) -> None:
+    """Answer ``GET`` from the leader, and the commands that set up a connection with success."""
+    null = b"$-1\r\n"
+    while data := client.recv(4096):
+        words = data.split(b"\r\n")
+        if words[2] == b"GET":
+            node.send(msgspec.msgpack.encode({"op": "get", "key": b"redis/0/" + words[4]}))
+            value = msgspec.msgpack.decode(node.recv()).get("value")
+            client.sendall(null if value is None else b"$%d\r\n%b\r\n" % (len(value), value))
+        elif words[2] == b"HELLO":
+            null = b"_\r\n"
+            client.sendall(b"%1\r\n+proto\r\n:3\r\n")
+        else:
+            client.sendall(b"+OK\r\n" * words.count(b"CLIENT"))
+
+
 def follow(path: str) -> None:
     """Write the batches and acknowledge them."""
     log = Log(path)
@@ -125,6 +156,8 @@ if __name__ == "__main__":
     _, role, *arguments = sys.argv
     if role == "echo":
         echo()
+    elif role == "relay":
+        relay(*arguments)
     elif role == "follow":
         follow(*arguments)
     else:

@@ -155,6 +155,25 @@ class RaftCache(System):
             process.communicate()
 
 
+class Gateway(RaftCache):
+    """Such a cluster, which redis-py uses through the gateway. ``leader`` is its endpoint."""
+
+    def __init__(self, name: str, durability: str) -> None:
+        super().__init__(name, durability, "redis")
+
+    def missing(self) -> str:
+        """Look for redis-py."""
+        return how_to_install("redis", "'redis[hiredis]'")
+
+    def start(self) -> None:
+        """Start the cluster, then the gateway."""
+        super().start()
+        [process] = self.processes
+        assert process.stdin is not None, "the input is a pipe"
+        os.write(process.stdin.fileno(), b"\n")
+        self.leader, self.target = self.target, first_line(process).rpartition(":")[2]
+
+
 def first_line(process: "subprocess.Popen[bytes]") -> str:
     """Wait for the next line that a process prints; empty: it has ended."""
     assert process.stdout is not None, "the output is a pipe"

@@ -50,3 +50,15 @@ def test_unknown_benchmark_is_refused_with_the_available_names():
     message, *names = done.stderr.splitlines()
     assert 'no benchmark "speed"' in message
     assert names == sorted(f"  {path.stem}" for path in BENCHMARKS.glob("*.py"))
+
+
+@pytest.mark.slow
+def test_one_caller_is_compared_with_the_floor_of_the_same_round():
+    quick = ("--seconds", "0.05", "--rounds", "1", "--only", "Client,relay")
+    lines = run_benchmark("one_caller", *quick).stdout.splitlines()
+
+    ratios = [line.split(" | ")[1:3] for line in lines if line.startswith("| gets |")]
+    assert ratios == [
+        ["redis-py through the gateway", "floor: redis-py through a bare relay"],
+        ["`AsyncClient`", "`Client`"],
+    ]

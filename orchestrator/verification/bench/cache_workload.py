@@ -94,7 +94,7 @@ def run(
 ) -> Calls:
     """Fill the cache unless that was done before, and return the calls of all processes."""
     with multiprocessing.get_context("fork").Pool(workload.processes, _reset_signals) as pool:
-        pool.apply(_fill, (connect, workload.value_bytes))
+        pool.apply(fill, (connect, workload.value_bytes))
         begin = time.monotonic() + workload.warm_up
         running = pool.map_async(
             partial(_call, connect, workload, begin), range(workload.processes), chunksize=1
@@ -128,7 +128,7 @@ def _keys_that_overfill(value_bytes: int) -> int:
     return cache_bytes(value_bytes) // (value_bytes + 100) + 1
 
 
-def _fill(connect: Callable[[], Connection], value_bytes: int) -> None:
+def fill(connect: Callable[[], Connection], value_bytes: int) -> None:
     """Write the most popular keys, in the order of rising popularity."""
     connection = connect()
     if connection.get(_key(1)) is not None:
@@ -139,19 +139,27 @@ def _fill(connect: Callable[[], Connection], value_bytes: int) -> None:
         connection.fill(keys[start : start + step], b"v" * value_bytes, TTL_SECONDS[1])
 
 
+def chooser(value_bytes: int, read_share: float) -> Callable[[], tuple[bytes, int | None]]:
+    """Return a function that draws the key of a call, and its time to live if it is a write."""
+    random, keys = Random(), 4 * _keys_that_overfill(value_bytes)
+    # Zipf's law: the frequency of a key is inversely proportional to its rank.
+    return lambda: (
+        _key(int(keys ** random.random())),
+        None if random.random() < read_share else random.randint(*TTL_SECONDS),
+    )
+
+
 def _call(connect: Callable[[], Connection], workload: Workload, begin: float, _: int) -> Calls:
     """Call until the time is over, and at least once after ``begin``."""
-    connection, random = connect(), Random()
-    value, keys = b"v" * workload.value_bytes, 4 * _keys_that_overfill(workload.value_bytes)
+    connection, value = connect(), b"v" * workload.value_bytes
+    choose = chooser(workload.value_bytes, workload.read_share)
 
     def call_until(end: float) -> Calls:
         calls, cpu, now = Calls(), time.process_time(), time.monotonic()
         while now < end or not calls.latencies:
             if workload.pause:
                 time.sleep(workload.pause)
-            # Zipf's law: the frequency of a key is inversely proportional to its rank.
-            key = _key(int(keys ** random.random()))
-            ttl = None if random.random() < workload.read_share else random.randint(*TTL_SECONDS)
+            key, ttl = choose()
             sent = time.monotonic()
             if ttl is None:
                 calls.reads += 1
