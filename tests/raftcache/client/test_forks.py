@@ -237,7 +237,7 @@ def test_the_parents_watch_continues_when_the_child_closes_it(store, fork):
 def test_the_parents_event_loop_keeps_its_readers_when_the_child_closes_them(store, fork):
     """The garbage collector does so in the child, when it ends the calls of the parent."""
     with serving(store) as nodes, connected("async", *nodes) as client:
-        [connection] = client.inner._transport._connections.values()
+        [connection] = client.inner._transport.connections.values()
         epoll = Path(f"/proc/self/fdinfo/{connection._loop._selector.fileno()}")
         before = epoll.read_text()
         in_child(fork, connection.close)
