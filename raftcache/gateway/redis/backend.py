@@ -149,6 +149,8 @@ class _Queue(msgspec.Struct):
     is_served: bool = False
     turn: asyncio.Lock = msgspec.field(default_factory=asyncio.Lock)
     """It is held while a request is in flight, or none may be sent."""
+    was_shared: bool = False
+    """Whether the last request had several entries. Then others will soon follow the next one."""
     lone: asyncio.Future[None] | None = None
     """The end of the request of :meth:`Backend.send_now`, which does not hold ``turn``."""
 
@@ -203,8 +205,9 @@ class Backend:
         """
         writes = lane is not _READS
         queue = self._writes if writes else self._reads
-        is_busy = queue.is_served or queue.lone or self._awaited or queue.turn.locked()
-        if is_busy or self.flushes.prefixes or not is_last_callback(self._loop):
+        if queue.is_served or queue.was_shared or queue.lone or queue.turn.locked():
+            return False
+        if self._awaited or self.flushes.prefixes or not is_last_callback(self._loop):
             return False
 
         def on_end(reply: Fields | BaseException) -> None:
@@ -330,6 +333,7 @@ class Backend:
             while queue.entries:
                 async with queue.turn:
                     entries, start = self._take(queue.entries), self._loop.time()
+                    queue.was_shared = len(entries) > 1
                     await self._send_shared(entries, writes=writes)
                 if len(entries) + len(queue.entries) >= BUSY_CONNECTIONS:
                     seconds = min(COLLECT_SECONDS, self._loop.time() - start)
