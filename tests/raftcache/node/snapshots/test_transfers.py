@@ -27,12 +27,10 @@ from tests.support.simulated_nodes import (
 CHUNK_BYTES = 32
 WINDOW_BYTES = WINDOW_CHUNKS * CHUNK_BYTES
 SMALL_CHUNKS = msgspec.structs.replace(SNAPPY, chunk_bytes=CHUNK_BYTES)
-QUICK_FILES = msgspec.structs.replace(SMALL_CHUNKS, job_us=(1, 5))
-"""The receiver keeps up, so it drops no chunks besides those that a test loses."""
 
 
 def test_snapshot_transfer_resumes_after_a_lost_chunk() -> None:
-    cluster, leader, _, behind = left_behind(profile=QUICK_FILES, writes=80)
+    cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     size = snapshot_size(cluster, leader)
     assert size > 3 * WINDOW_BYTES
     chunks = 0
@@ -245,7 +243,7 @@ def test_no_partial_snapshot_file_remains_after_catch_up() -> None:
 
 
 def test_a_lost_chunk_is_sent_again_without_waiting_for_silence() -> None:
-    in_order = msgspec.structs.replace(QUICK_FILES, delay_us=(500, 500))  # as over TCP
+    in_order = msgspec.structs.replace(SMALL_CHUNKS, delay_us=(500, 500))  # as over TCP
     cluster, leader, _, behind = left_behind(profile=in_order, writes=80)
     assert snapshot_size(cluster, leader) > 3 * WINDOW_BYTES
     chunks = 0
