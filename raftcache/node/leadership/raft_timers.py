@@ -73,9 +73,10 @@ class RaftTimers:
         return heartbeat - state.heartbeat_ticks if is_heard else 0
 
     def _follower_ticks(self) -> int:
-        """Return the ticks until the next heartbeat is overdue; 0 without a leader."""
+        """Return the ticks until the next heartbeat is overdue, if this node is up to date."""
         state, options = self._node.raft.state, self._options
-        if state.role is not Role.FOLLOWER or state.leader_id is None:
+        is_behind = state.last_applied < (state.leader_commit or 0)  # Readiness counts these ticks.
+        if state.role is not Role.FOLLOWER or state.leader_id is None or is_behind:
             return 0
         overdue = min(options.heartbeat_ticks + 1, options.election_ticks_min - 1)
         return overdue - state.election_ticks

@@ -51,7 +51,8 @@ def test_a_node_that_is_short_of_entries_for_an_election_timeout_is_behind() -> 
     lose(cluster, is_entries)
     assert cluster.ask(leader, "set", key=b"a", value=b"1")["ok"]
     cluster.run_until(lambda: lacks_what_it_heard_of(cluster, follower))
-    cluster.run_until(lambda: not has_caught_up(cluster, follower))
+    timeout_ms = cluster.profile.election_ticks_max * cluster.profile.tick_ms
+    cluster.run_until(lambda: not has_caught_up(cluster, follower), within_ms=timeout_ms)
 
     assert cluster.ask(follower, "status")["leader"]["id"] == leader
     assert cluster.ask(follower, "status")["caught_up"] is False
