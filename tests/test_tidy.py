@@ -216,5 +216,4 @@ def test_messages_take_the_name_of_the_command_from_one_constant() -> None:
     assert found == {
         "orchestrator/cli/commands/completion.py",
         "orchestrator/cli/dispatch.py",
-        "orchestrator/cli/reference.py",
     }, "insert raftcache.program.PROGRAM: an installed package has another name"

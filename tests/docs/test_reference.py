@@ -7,16 +7,16 @@ from pathlib import Path
 import pytest
 
 from orchestrator.cli import dispatch
-from orchestrator.cli.reference import DOCS, PAGES, fill
 from orchestrator.cli.registry import ENTRIES, TAKES_COMMAND
 from raftcache import client
 from raftcache.client import recipes
 from tests.support import pages
+from tools.reference import DOCS, PAGES, fill
 
 
 @pytest.mark.parametrize("name", PAGES)
 def test_the_generated_parts_are_up_to_date(name: str) -> None:
-    """If not, run: .venv/bin/python -m orchestrator.cli.reference."""
+    """If not, run: .venv/bin/python -m tools.reference."""
     page = (DOCS / name).read_text(encoding="utf-8")
 
     assert fill(page, PAGES[name]()) == page

@@ -1,6 +1,6 @@
 """Generates the project's cluster.yaml, and parts of configuration.md, cli.md and api.md in docs/.
 
-    .venv/bin/python -m orchestrator.cli.reference
+    .venv/bin/python -m tools.reference
 
 writes them anew, after a change of an option, a setting, a description, or the Python API.
 """
@@ -12,18 +12,18 @@ import textwrap
 from pathlib import Path
 from typing import Any
 
+from orchestrator.admin.selectors import HELP
+from orchestrator.cli.dispatch import build_parser, describe, find_command
+from orchestrator.cli.registry import GROUPS
+from orchestrator.hosting.config import FILE_NAME
+from orchestrator.hosting.config.example import example
+from orchestrator.hosting.config.schema import schema
 from raftcache.program import PROGRAM
 
-from ..admin.selectors import HELP
-from ..hosting.config import FILE_NAME
-from ..hosting.config.example import example
-from ..hosting.config.schema import schema
 from .api_reference import api
-from .dispatch import build_parser, describe, find_command
-from .registry import GROUPS
 
-DOCS = Path(__file__).resolve().parents[2] / "docs"
-BEGIN = "<!-- generated: .venv/bin/python -m orchestrator.cli.reference -->"
+DOCS = Path(__file__).resolve().parents[1] / "docs"
+BEGIN = "<!-- generated: .venv/bin/python -m tools.reference -->"
 COLUMNS = 120
 END = "<!-- end of the generated part -->"
 _CODE = re.compile(
