@@ -1,6 +1,6 @@
 # A cluster for trying things out: `bin/cluster up` starts it, `bin/cluster check` checks this file.
 # All settings are optional. These are the defaults, except for `gateway` and `chaos`.
-# docs/configuration.md lists all settings with their allowed values. `bin/cluster --help` ends with
+# docs/reference/configuration.md lists all settings and their values. `bin/cluster --help` ends with
 # the place of the documentation.
 
 # Name of the cluster: letters, digits, - and _.

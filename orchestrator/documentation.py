@@ -7,5 +7,5 @@ _INSTALLED = Path(__file__).parent / "manual"
 
 
 def find_page(name: str) -> str:
-    """Return the path of a page such as ``docs/chaos.md``: in a clone, relative to it."""
+    """Return the path of a page such as ``docs/concepts/chaos.md``: in a clone, relative to it."""
     return str(_INSTALLED / name) if _INSTALLED.is_dir() else name

@@ -297,7 +297,7 @@ def _by_code() -> dict[str, type[RequestError]]:
 
 
 ERRORS_BY_CODE: dict[str, type[RequestError]] = _by_code()
-"""Maps error codes to classes. For other codes, ``applied`` decides (docs/protocol.md)."""
+"""Maps error codes to classes. For others, ``applied`` decides (docs/reference/protocol.md)."""
 NO_ANSWER: Final = (NoLeader, Overloaded, Unreachable, IndefiniteError)
 """The errors of a cluster that does not answer."""
 REFUSALS: Final = (TooLarge, OverQuota, NoSpace)

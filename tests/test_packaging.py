@@ -70,8 +70,8 @@ def test_the_wheel_holds_the_product_and_nothing_else(wheel: Path) -> None:
 
 
 def test_the_page_on_testing_runs_from_the_installed_wheel(complete: Path, tmp_path: Path) -> None:
-    """Each program of docs/testing-your-service.md, in the file that its first line names."""
-    page = (ROOT / "docs" / "testing-your-service.md").read_text(encoding="utf-8")
+    """Each program of docs/guides/testing-your-service.md, in the file named by its first line."""
+    page = (ROOT / "docs" / "guides/testing-your-service.md").read_text(encoding="utf-8")
     programs = re.findall(r"```python\n# (\S+\.py)\n(.*?)```", page, re.DOTALL)
     assert len(programs) == page.count("```python"), "each program names its file"
     for name, text in programs:
@@ -190,7 +190,7 @@ def test_the_package_has_the_documentation_and_says_where(fresh: Path, tmp_path:
     text = Path(readme).read_text(encoding="utf-8")
 
     links = re.findall(r"\]\(([^)#:]+)\)", text)
-    assert "docs/install.md" in links
+    assert "docs/start/install.md" in links
     assert [link for link in links if not Path(readme).parent.joinpath(link).exists()] == []
 
 

@@ -1,4 +1,4 @@
-"""Generates the project's cluster.yaml, and parts of configuration.md, cli.md and api.md in docs/.
+"""Generates cluster.yaml, and parts of configuration.md, cli.md and api.md in docs/reference/.
 
     .venv/bin/python -m tools.reference
 
@@ -134,7 +134,11 @@ def fill(page: str, generated: str) -> str:
     return f"{before}{BEGIN}\n\n{generated}\n{END}{after}"
 
 
-PAGES = {"configuration.md": configuration, "cli.md": commands, "api.md": api}
+PAGES = {
+    "reference/configuration.md": configuration,
+    "reference/cli.md": commands,
+    "reference/api.md": api,
+}
 
 
 def main() -> int:

@@ -1,4 +1,4 @@
-"""The HTTP gateway: a process that serves HTTP and uses the client library (docs/http.md).
+"""The HTTP gateway: a process that serves HTTP with the client library (docs/reference/http.md).
 
     python -m raftcache.gateway SETTINGS.json
 

@@ -1,4 +1,4 @@
-"""The optional HTTP port of a node: ``/livez``, ``/readyz`` and ``/metrics`` (docs/monitoring.md).
+"""A node's optional HTTP port: ``/livez``, ``/readyz``, ``/metrics`` (docs/operate/monitoring.md).
 
 ``server`` runs it in a thread of the node's process, and ``routes`` answers the requests.
 """

@@ -1,4 +1,4 @@
-"""Encoding and decoding of all messages (docs/protocol.md).
+"""Encoding and decoding of all messages (docs/reference/protocol.md).
 
 The functions are pure: they use no sockets, no clock and no state. A node handles a request like
 this::

@@ -18,7 +18,7 @@ from raftcache.store import context, sessions
 from tests.support.pages import PAGES
 from tests.support.paths import ROOT
 
-TROUBLESHOOTING = (ROOT / "docs/troubleshooting.md").read_text(encoding="utf-8")
+TROUBLESHOOTING = (ROOT / "docs/operate/troubleshooting.md").read_text(encoding="utf-8")
 SOURCES = [
     path for name in ("raftcache", "orchestrator", "bin") for path in (ROOT / name).rglob("*.py")
 ]
@@ -37,13 +37,13 @@ def codes(page: str, heading: str) -> set[int]:
 def test_the_exit_codes_of_commands_are_all_there() -> None:
     ours = {code for name, code in vars(errors).items() if name.startswith("EXIT_")}
 
-    assert codes("cli.md", "Exit codes") == {*ours, EXIT_OUTPUT_FAILED}
+    assert codes("reference/cli.md", "Exit codes") == {*ours, EXIT_OUTPUT_FAILED}
 
 
 def test_the_exit_codes_of_nodes_are_all_there() -> None:
     ours = {code for name, code in vars(main).items() if name.startswith("EXIT_")}
 
-    assert codes("troubleshooting.md", "Exit codes of nodes") == {0, *ours}
+    assert codes("operate/troubleshooting.md", "Exit codes of nodes") == {0, *ours}
 
 
 def test_every_alarm_is_explained() -> None:
@@ -110,21 +110,21 @@ def test_every_message_exists(message: str, texts: str) -> None:
     ],
 )
 def test_limits_are_those_of_the_code(what: str, number: int) -> None:
-    page = (ROOT / "docs/limits.md").read_text()
+    page = (ROOT / "docs/reference/limits.md").read_text()
     row = next(line for line in page.splitlines() if line.startswith(f"| {what}"))
 
     assert f"{number:,}" in row
 
 
 def test_every_method_of_the_client_is_on_its_page() -> None:
-    page = (ROOT / "docs/client.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/guides/client.md").read_text(encoding="utf-8")
     names = [name for name in dir(Client) if not name.startswith("_")]
 
     assert [name for name in names if not re.search(rf"`(Client\.)?{name}\b", page)] == []
 
 
 def test_every_scenario_is_on_its_page() -> None:
-    page = (ROOT / "docs/chaos.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/concepts/chaos.md").read_text(encoding="utf-8")
     names = [
         path.stem for path in (ROOT / "orchestrator/verification/chaos/scenarios").glob("*.yaml")
     ]
@@ -142,6 +142,8 @@ def test_every_file_that_a_page_names_exists(page: Path) -> None:
 
 
 def test_every_selector_is_explained() -> None:
-    section = (ROOT / "docs/cli.md").read_text().partition("## Nodes")[2].partition("\n## ")[0]
+    section = (
+        (ROOT / "docs/reference/cli.md").read_text().partition("## Nodes")[2].partition("\n## ")[0]
+    )
 
     assert [word for word in WORDS if f"`{word.replace('K', '2')}`" not in section] == []

@@ -27,7 +27,7 @@ SHOWN = "tcp://127.0.0.1:7401,tcp://127.0.0.1:7402,tcp://127.0.0.1:7403"
 
 @pytest.mark.parametrize("name", ["client.md", "migration.md", "queue.md", "web-services.md"])
 def test_the_programs_of_a_page_run(name: str, raft_cluster: RaftCluster, tmp_path: Path) -> None:
-    shown = programs(ROOT / "docs" / name)
+    shown = programs(ROOT / "docs/guides" / name)
     file = tmp_path / "page.py"
     text = "\n".join(shown).replace(SHOWN, ",".join(raft_cluster.endpoints))
     file.write_text(text, encoding="utf-8")
@@ -92,7 +92,7 @@ def test_readme_program_with_a_job_queue_runs(run, raft_cluster: RaftCluster) ->
 
 
 def test_every_call_that_replaces_another_works(raft_cluster: RaftCluster) -> None:
-    page = (ROOT / "docs/migration.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/guides/migration.md").read_text(encoding="utf-8")
     cells = [line.split(" | ")[1] for line in page.splitlines() if line.startswith("| ")]
     calls = [code for cell in cells for code in re.findall(r"`([A-Za-z_.]+\(.*?\)[^`]*)`", cell)]
     endpoints = ",".join(raft_cluster.endpoints)

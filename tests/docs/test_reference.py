@@ -50,7 +50,7 @@ def test_every_command_in_a_sentence_exists(page: Path) -> None:
 
 
 def test_api_reference_has_every_public_name_and_method() -> None:
-    page = (DOCS / "api.md").read_text(encoding="utf-8")
+    page = (DOCS / "reference/api.md").read_text(encoding="utf-8")
     methods = [name for name, _ in inspect.getmembers(client.Client, callable) if name[0] != "_"]
 
     assert re.findall(r":(?:class|meth|func|mod):`", page) == []

@@ -140,7 +140,7 @@ LAYERS = [
         OF_QUEUES,
     ),
     Layer(
-        "docs/protocol.md",
+        "docs/reference/protocol.md",
         every,
         lambda row: row.name in EXAMPLES and row.result in {"", *EXAMPLES[row.name].reply},
     ),

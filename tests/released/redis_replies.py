@@ -41,6 +41,8 @@ MULTI; EVALSHA DIGEST 0; GET b; EXEC; SCRIPT KILL; SCRIPT FLUSH; EVALSHA DIGEST 
 RESET; GET none; QUIT
 """.replace("DIGEST", "e0e1f9fabfc9d4800c877a703b823ac0578ff8db")
 PROTOCOLS = (2, 3)
+SUMMARY = re.compile(r"\$\d+\r\nSee docs/[\w/]+\.md")
+"""Help for people, which names the page where it is now."""
 
 
 def replies_to(commands, gateway, protocol):
@@ -59,6 +61,8 @@ def record_replies(gateway):
 
 def is_compatible(command, was, now):
     """Tell whether a client that expects the reply ``was`` can use ``now``."""
+    if command.startswith("COMMAND DOCS"):
+        was, now = (SUMMARY.sub("", reply) for reply in (was, now))
     if not command.startswith("~"):
         return now == was
     old, new = ({*re.findall(r"[A-Za-z_]+", reply)} for reply in (was, now))

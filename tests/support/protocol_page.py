@@ -14,7 +14,7 @@ import msgspec
 from tests.support.paths import ROOT
 
 DOCS = ROOT / "docs"
-PAGE = DOCS / "protocol.md"
+PAGE = DOCS / "reference/protocol.md"
 PAGES = (PAGE, DOCS / "internals" / "administration.md")
 """The second one continues the first."""
 BLOCK = re.compile(

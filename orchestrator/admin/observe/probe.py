@@ -1,4 +1,4 @@
-"""Sends requests to several nodes at once over ZeroMQ (docs/protocol.md).
+"""Sends requests to several nodes at once over ZeroMQ (docs/reference/protocol.md).
 
 Requests are only sent over completed connections (IMMEDIATE), and are dropped when the socket is
 closed (LINGER 0). So if :meth:`Prober.ask` reports a request as not sent, it never will be.

@@ -88,7 +88,7 @@ def _list(call: Call) -> int:
         )
         call.console.say(f"  {scenario.about}")
     call.console.say()
-    page = find_page("docs/chaos.md")
+    page = find_page("docs/concepts/chaos.md")
     call.console.say(f"{PROGRAM} chaos run NAME    or a FILE of your own: {page}")
     call.console.document(
         scenarios=[

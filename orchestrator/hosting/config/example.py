@@ -10,7 +10,7 @@ from .table import SETTINGS
 _HEAD = f"""\
 # A cluster for trying things out: `{PROGRAM} up` starts it, `{PROGRAM} check` checks this file.
 # All settings are optional. These are the defaults, except for `gateway` and `chaos`.
-# docs/configuration.md lists all settings with their allowed values. `{PROGRAM} --help` ends with
+# docs/reference/configuration.md lists all settings and their values. `{PROGRAM} --help` ends with
 # the place of the documentation.
 """
 _SELDOM_NEEDED = ("host", "raft.detect_disconnects", "raft.read_lease")

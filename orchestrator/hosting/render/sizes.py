@@ -1,4 +1,4 @@
-"""Derives the resources of a node from cluster.yaml; docs/operations.md has the formulas."""
+"""Derives the resources of a node from cluster.yaml (formulas: docs/operate/operations.md)."""
 
 import msgspec
 

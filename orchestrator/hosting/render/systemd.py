@@ -19,7 +19,7 @@ _UNIT = """\
 #   /etc/raftcache/node.env
 # The credentials are in /etc/raftcache/keys, for example from
 #   raftcache credentials create keys --nodes {names}
-# docs/deployment.md describes all steps.
+# docs/operate/deployment.md describes all steps.
 
 [Unit]
 Description=Node of Raft Cache
@@ -67,7 +67,7 @@ _GATEWAY_UNIT = """\
 # {files} has its credential {credential}, from
 #   raftcache credentials add keys gateway --role write
 # the certificate of the host {certificate} with its key {key}, and the file {tokens}.
-# docs/deployment.md describes all steps.
+# docs/operate/deployment.md describes all steps.
 
 [Unit]
 Description=Gateway of Raft Cache

@@ -1,8 +1,9 @@
 """Finds out when keys and sessions may have expired at the earliest, and when they must have.
 
-The rules are those of docs/protocol.md: nothing expires before its TTL ends, and a session's keys
-go with it. Expiry may be late by any time, because cluster time stands still without a leader. All
-times are those of clients, so each bound is counted from the time when a request was sent.
+The rules are those of docs/reference/protocol.md: nothing expires before its TTL ends, and a
+session's keys go with it. Expiry may be late by any time, because cluster time stands still without
+a leader. All times are those of clients, so each bound is counted from the time when a request was
+sent.
 """
 
 from collections import defaultdict

@@ -1,4 +1,4 @@
-"""Encodes requests and decodes replies, in MessagePack (docs/protocol.md).
+"""Encodes requests and decodes replies, in MessagePack (docs/reference/protocol.md).
 
 Decoding is lenient: unknown fields are ignored, unknown error codes are classified by ``applied``,
 and bytes that are not a reply give None instead of an exception.

@@ -61,7 +61,7 @@ class RequestSpec(msgspec.Struct, Generic[T], frozen=True, gc=False):
 
 
 class ClaimReply(msgspec.Struct, frozen=True):
-    """The reply to ``claim_job`` (docs/protocol.md)."""
+    """The reply to ``claim_job`` (docs/reference/protocol.md)."""
 
     more: bool
     job: int | None = None

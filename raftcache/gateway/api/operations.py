@@ -1,4 +1,4 @@
-"""The operations of batches and transactions in JSON, with the field names of docs/protocol.md.
+"""The operations of batches and transactions in JSON, named as in docs/reference/protocol.md.
 
 Each class declares which fields HTTP offers, and is its schema in the OpenAPI description. The
 conversions for the client library and the results follow from the table of operations.
@@ -175,7 +175,7 @@ class Result(msgspec.Struct, frozen=True, omit_defaults=True):
     ttl_ms: int | UnsetType | None = UNSET
     """`get`: the remaining time to live; null: the key does not expire."""
     error: str | UnsetType = UNSET
-    """The code of the error, as in docs/protocol.md."""
+    """The code of the error, as in docs/reference/protocol.md."""
     message: str | UnsetType = UNSET
 
 

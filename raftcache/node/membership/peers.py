@@ -455,7 +455,8 @@ def data_is_gone(lost: list[str], voters: int) -> str:
     return (
         f"data_is_gone: {', '.join(lost)} lost their state, too many of {voters} voters: nobody "
         "can tell what was committed. Put their directories back and start them. If that is "
-        "impossible, create a new cluster from what another node has (docs/troubleshooting.md)"
+        "impossible, create a new cluster from what another node has "
+        "(docs/operate/troubleshooting.md)"
     )
 
 

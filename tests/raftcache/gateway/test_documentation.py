@@ -1,4 +1,4 @@
-"""The transcripts and limits of docs/http.md match the gateway."""
+"""The transcripts and limits of docs/reference/http.md match the gateway."""
 
 import json
 import re
@@ -19,7 +19,7 @@ from tests.support.paths import ROOT
 
 from .fake_command import routes
 
-PAGE = (ROOT / "docs" / "http.md").read_text()
+PAGE = (ROOT / "docs" / "reference/http.md").read_text()
 TRANSCRIPTS = re.findall(r"^```console\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 HERE = "http://127.0.0.1:7480"
 

@@ -1,4 +1,4 @@
-"""The commands of docs/several-machines.md, typed on hosts with these names."""
+"""The commands of docs/operate/several-machines.md, typed on hosts with these names."""
 
 import re
 import shutil
@@ -17,7 +17,7 @@ from .recorded import check, wait_for_more, working
 
 pytestmark = pytest.mark.processes
 
-PAGE = ROOT / "docs" / "several-machines.md"
+PAGE = ROOT / "docs" / "operate/several-machines.md"
 BLOCK = re.compile(r"^```sh example\n# on (\S+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 SCP = """#!{python}
 import os, shutil, sys

@@ -7,7 +7,7 @@ from raftcache.gateway.api.metrics import exposition
 from tests.support.paths import ROOT
 from tests.support.simulated_nodes import ready
 
-PAGE = ROOT / "docs" / "monitoring.md"
+PAGE = ROOT / "docs" / "operate/monitoring.md"
 
 
 def test_every_counter_is_exported_with_its_own_value_and_description():

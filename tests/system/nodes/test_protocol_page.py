@@ -1,4 +1,4 @@
-"""All examples of docs/protocol.md, sent over ZeroMQ from Python and from JavaScript."""
+"""All examples of docs/reference/protocol.md, sent over ZeroMQ from Python and from JavaScript."""
 
 import itertools
 import json

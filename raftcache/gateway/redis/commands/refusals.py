@@ -44,7 +44,7 @@ def refusal(arguments: Arguments) -> ReplyError:
     if arguments[0].upper() in (b"LATENCY", b"SLOWLOG"):
         return ReplyError(
             f"ERR '{name.lower()}' is not supported: Raft Cache shows the duration of requests in"
-            " its metrics for Prometheus (docs/monitoring.md)"
+            " its metrics for Prometheus (docs/operate/monitoring.md)"
         )
     start = b""
     for argument in arguments[1:]:

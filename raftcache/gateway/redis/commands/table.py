@@ -1,4 +1,4 @@
-"""The table of the commands for data. docs/redis.md lists the same ones."""
+"""The table of the commands for data. docs/guides/redis.md lists the same ones."""
 
 from functools import partial
 from typing import Final

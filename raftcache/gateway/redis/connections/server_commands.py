@@ -216,7 +216,7 @@ def _command(_client: Client, arguments: Arguments) -> Reply:
         case b"LIST":
             return [name.lower() for name in known]
         case b"DOCS":
-            docs = {b"summary": b"See docs/redis.md of Raft Cache", b"group": b"generic"}
+            docs = {b"summary": b"See docs/guides/redis.md of Raft Cache", b"group": b"generic"}
             return {name.lower(): docs | {b"since": b"1.0.0"} for name in names if name in known}
         case b"GETKEYS":
             return _keys_of(arguments[2:])

@@ -3,7 +3,7 @@
 #   mkdir secret && cp keys/trusted.json keys/node-*.json secret    # not the keys of clients
 #   kubectl create secret generic demo-keys --from-file=secret
 #   kubectl apply -f raftcache.yaml
-# docs/deployment.md describes what can be changed.
+# docs/operate/deployment.md describes what can be changed.
 #
 # The names of the pods. They have to be known before the pods are ready, or no cluster could form.
 apiVersion: v1

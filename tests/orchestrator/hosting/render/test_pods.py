@@ -83,7 +83,7 @@ def test_pods_come_back_at_other_addresses_and_two_lost_volumes_are_replaced(pod
         assert client.get("greeting") == b"hello"
     with Client(endpoints[2], key=key, timeout=60) as client:
         wait_until(lambda: client.get("greeting", local=True), "the last pod has the write")
-    page = (ROOT / "docs/deployment.md").read_text()
+    page = (ROOT / "docs/operate/deployment.md").read_text()
     patch = yaml.safe_load(PATCH.search(page)[1])
     (container,) = patch["spec"]["template"]["spec"]["containers"]
 

@@ -1,4 +1,4 @@
-"""Scaling and updates as in docs/deployment.md, with the real controllers and real nodes."""
+"""Scaling and updates as in docs/operate/deployment.md, with real controllers and nodes."""
 
 import json
 import re
@@ -208,7 +208,7 @@ def test_the_pod_of_a_client_mounts_its_key_with_a_mode_that_clients_accept(cont
     done = subprocess.run(
         ["kubectl", "create", "--dry-run=server", "--output=json", "-f", "-"],
         env=control_plane.environment,
-        input=dict(files(ROOT / "docs/deployment.md"))["admin.yaml"],
+        input=dict(files(ROOT / "docs/operate/deployment.md"))["admin.yaml"],
         capture_output=True,
         text=True,
         check=True,

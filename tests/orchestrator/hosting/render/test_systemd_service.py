@@ -1,4 +1,4 @@
-"""The generated unit under a real systemd, installed as docs/deployment.md says."""
+"""The generated unit under a real systemd, installed as docs/operate/deployment.md says."""
 
 import shutil
 

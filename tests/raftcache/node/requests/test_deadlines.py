@@ -1,6 +1,6 @@
 """Every request gets exactly one reply, at its deadline at the latest.
 
-The requests are taken from docs/protocol.md, so new operations are covered too.
+The requests are taken from docs/reference/protocol.md, so new operations are covered too.
 """
 
 import json
