@@ -235,7 +235,7 @@ def test_internal_error_prints_one_line_and_saves_the_traceback(
     def fail(_path: Path) -> None:
         raise ZeroDivisionError("a planted bug")
 
-    monkeypatch.setattr("orchestrator.cli.commands.check.read_spec", fail)
+    monkeypatch.setattr("orchestrator.cli.commands.config.read_spec", fail)
     monkeypatch.setattr("tempfile.tempdir", str(empty_folder))
     (empty_folder / "cluster.yaml").write_text("nodes: 3\n")
 
