@@ -1,6 +1,5 @@
-"""`logs`, `events` and `top`: follow what the nodes do."""
+"""`logs` and `events`: follow what the nodes do."""
 
-import sys
 import time
 from typing import Any
 
@@ -12,7 +11,7 @@ from ...admin.links.description import describe_order
 from ...admin.links.state import parse_rules
 from ...admin.observe.probe import is_listening
 from ...admin.selectors import HELP, Candidates, resolve
-from ...errors import EXIT_OK, NoCluster, UsageError
+from ...errors import EXIT_OK, NoCluster
 from ...hosting.access import observe_once
 from ...hosting.config.spec import GATEWAY
 from ...hosting.folder.logs import SUPERVISOR, follow, last_lines, log_path
@@ -22,9 +21,6 @@ from ..command import Call, argument, command, number, to_seconds
 from ..console import Console, printable
 
 _COLOURS = ("green", "yellow", "bold", "red", "dim")
-_LISTEN_SECONDS = 2.0
-_KNOWN = ("t_ms", "node", "term", "kind")
-_INDENT = " " * 14
 
 
 @command(
@@ -185,23 +181,3 @@ class _EventPrinter:
         print(
             f"{since_s:8.3f} s  {self._console.paint(shown, 'bold') if bold else shown}", flush=True
         )
-
-
-@command()
-def run_top(call: Call) -> int:
-    """Show nodes, load, events and logs, and cause faults with a key.
-
-    The arrow keys choose a node. The keys below the screen are commands for it, such as k for
-    `bin/cluster kill`. ? shows all keys, and q ends.
-
-    Examples:
-        bin/cluster top
-        bin/cluster status --watch     # the same without keys, also for pipes
-    """
-    from ...hosting.cluster import Cluster
-    from ..top.terminal import run
-
-    if call.console.as_json or not (sys.stdin.isatty() and sys.stdout.isatty()):
-        raise UsageError("`top` needs a terminal", hint=f"{PROGRAM} status --watch")
-    run(Cluster(call.paths))
-    return EXIT_OK

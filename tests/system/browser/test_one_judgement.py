@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 import pytest
 
-from orchestrator.cli.top.terminal import Monitor
+from orchestrator.cli.commands.top.terminal import Monitor
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.verification.chaos.event_log import EventLog
 from orchestrator.verification.chaos.faults import FaultInjector

@@ -4,7 +4,7 @@ from collections import deque
 
 import pytest
 
-from orchestrator.cli.top.screen import KEYS, Screen
+from orchestrator.cli.commands.top.screen import KEYS, Screen
 from raftcache.health.links import cuts_between
 from raftcache.health.load import Figures, Load
 from tests.raftcache.health.clusters import judged, names

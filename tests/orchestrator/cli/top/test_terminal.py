@@ -11,7 +11,7 @@ import termios
 
 import pytest
 
-from orchestrator.cli.top.terminal import Monitor
+from orchestrator.cli.commands.top.terminal import Monitor
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.testing import RaftCluster
 from tests.support.paths import ROOT

@@ -10,7 +10,7 @@ import msgspec
 from raftcache.health.load import Figures, Load
 from raftcache.health.model import Health, NodeHealth
 
-from ...units import format_size
+from ....units import format_size
 
 HISTORY = 120
 """How many past rates are drawn."""

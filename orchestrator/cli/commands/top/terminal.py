@@ -16,15 +16,15 @@ from raftcache.health.load import Load, LoadMeter
 from raftcache.health.model import Health
 from raftcache.narration.elections import Elections, explain
 
-from ...admin.cluster import endpoints
-from ...admin.observe.events import HOLD_MS, EventQueue, subscribe
-from ...admin.observe.probe import Prober
-from ...errors import OrchestratorError
-from ...hosting.access import observe
-from ...hosting.cluster import Cluster
-from ...hosting.folder.logs import last_lines, log_path
-from ...hosting.membership.commands import begin
-from ...hosting.supervision.gateway import read_status
+from ....admin.cluster import endpoints
+from ....admin.observe.events import HOLD_MS, EventQueue, subscribe
+from ....admin.observe.probe import Prober
+from ....errors import OrchestratorError
+from ....hosting.access import observe
+from ....hosting.cluster import Cluster
+from ....hosting.folder.logs import last_lines, log_path
+from ....hosting.membership.commands import begin
+from ....hosting.supervision.gateway import read_status
 from .screen import HISTORY, Screen
 
 if TYPE_CHECKING:

@@ -1,1 +1,0 @@
-"""Shows a cluster in the terminal, with keys to disturb it."""
