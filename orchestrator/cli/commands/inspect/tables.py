@@ -9,9 +9,9 @@ from raftcache.inspection import Clients, Hot, Memory, Queues, Slow
 from raftcache.inspection.traffic import ClientSession
 from raftcache.program import PROGRAM
 
-from ..display import counted, shell_word
-from ..units import format_size
-from .console import Console, one_line
+from ....display import counted, shell_word
+from ....units import format_size
+from ...console import Console, one_line
 
 _BAR_WIDTH = 12
 _NAME_CHARACTERS = 70

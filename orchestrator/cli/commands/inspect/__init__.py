@@ -12,10 +12,10 @@ from raftcache.inspection.steps import ANSWER_SECONDS, EARLIER_RELEASE, ask_all
 from raftcache.operations import KEY_BYTES_MAX, SAMPLE_MS_MAX
 from raftcache.program import PROGRAM
 
-from ...errors import EXIT_OK, TryAgain, UsageError
-from ...progress import ProgressNotes
-from .. import inspection_tables as tables
-from ..command import Call, argument, command, number, to_seconds
+from ....errors import EXIT_OK, TryAgain, UsageError
+from ....progress import ProgressNotes
+from ...command import Call, argument, command, number, to_seconds
+from . import tables as tables
 
 _PRINTERS: dict[str, Callable[..., None]] = {
     "memory": tables.print_memory,
@@ -108,7 +108,7 @@ def _steps(call: Call) -> Any:
 
 def _settings() -> inspection.Collection[dict[str, Any]]:
     """Collect the settings of each node. Nodes of earlier releases report only two of them."""
-    from ...hosting.config.table import settings_as_text  # It needs the extra `cluster`.
+    from ....hosting.config.table import settings_as_text  # It needs the extra `cluster`.
 
     statuses, unknown = yield from ask_all({"op": "status"})
     nodes = {}
