@@ -14,7 +14,7 @@ from typing import Any
 
 from orchestrator.admin.selectors import HELP
 from orchestrator.cli.dispatch import build_parser, describe, find_command
-from orchestrator.cli.registry import GROUPS
+from orchestrator.cli.registry import AUDIENCES, GROUPS, WITH_ENDPOINTS
 from orchestrator.hosting.config import FILE_NAME
 from orchestrator.hosting.config.example import example
 from orchestrator.hosting.config.schema import schema
@@ -67,17 +67,24 @@ def _yaml(value: Any) -> str:
 def commands() -> str:
     """Return an index and a section for each command, by the groups of the help page."""
     index = [
-        _row(
-            group.capitalize(),
-            ", ".join(f"[`{name}`](#{name.replace(' ', '-')})" for name in names),
-        )
-        for group, names in GROUPS.items()
+        _row(audience, group, ", ".join(map(_index_link, GROUPS[group])))
+        for audience, groups in AUDIENCES.items()
+        for group in groups
     ]
-    parts = ["## Index\n", "| topic | commands |\n| --- | --- |\n" + "".join(index)]
+    parts = [
+        "## Index\n",
+        "Commands with \\* take `--endpoints`.\n",
+        "| for | topic | commands |\n| --- | --- | --- |\n" + "".join(index),
+    ]
     for group, entries in GROUPS.items():
         parts.append(f"## {group.capitalize()}\n")
         parts += [_command(name, entry.usage) for name, entry in entries.items()]
     return "\n".join(parts)
+
+
+def _index_link(name: str) -> str:
+    mark = "\\*" if name in WITH_ENDPOINTS else ""
+    return f"[`{name}`](#{name.replace(' ', '-')}){mark}"
 
 
 def _command(name: str, usage: str) -> str:

@@ -7,7 +7,8 @@ import pytest
 
 from orchestrator.cli import main
 from orchestrator.cli.console import printable
-from orchestrator.cli.registry import ALIASES, ENTRIES, LISTED
+from orchestrator.cli.registry import ENTRIES, EVERYDAY, LISTED, WITH_ENDPOINTS
+from raftcache import __version__
 from raftcache.storage import snapshot_format, wal_format
 
 Captured = pytest.CaptureFixture[str]
@@ -20,15 +21,40 @@ def empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.mark.parametrize("arguments", [["--help"], ["-h"], ["help"]])
-def test_help_goes_to_stdout_and_names_every_verb(arguments: list[str], capsys: Captured) -> None:
+def test_help_has_the_everyday_commands_on_one_screen(arguments, capsys):
     assert main(arguments) == 0
 
     printed = capsys.readouterr()
+    lines = printed.out.splitlines()
     assert printed.err == ""
-    for verb in LISTED:
-        assert f"\n  {verb} " in printed.out, verb
-    assert [alias for alias in ALIASES if alias in printed.out] == []
-    assert max(len(line) for line in printed.out.splitlines()) <= 80
+    assert [line.split()[0] for line in lines if line.startswith("  ")] == [*EVERYDAY]
+    assert "--help-all" in printed.out
+    assert len(lines) < 24, "the prompt needs a line, too"
+    assert max(map(len, lines)) <= 80
+
+
+@pytest.mark.parametrize("arguments", ["--help-all", "help --help-all", "--help --help-all"])
+def test_help_all_lists_each_command_once_and_marks_those_with_endpoints(arguments, capsys):
+    assert main(arguments.split()) == 0
+
+    lines = capsys.readouterr().out.splitlines()
+    rows = [line for line in lines if line.startswith("  ")]
+    for verb, row in zip(LISTED, rows, strict=True):
+        assert row.startswith(f"  {verb} ")
+        assert (" * " in row) == (verb in WITH_ENDPOINTS), verb
+    assert max(map(len, lines)) <= 80
+
+
+def test_the_options_without_a_command_are_completed(capsys):
+    assert main(["completion", "words", "--", "=--he"]) == 0
+
+    assert capsys.readouterr().out.split() == ["--help", "--help-all"]
+
+
+def test_version_is_that_of_the_package(capsys):
+    assert main(["--version"]) == 0
+
+    assert capsys.readouterr().out == f"raftcache {__version__}\n"
 
 
 def test_no_arguments_print_usage_and_exit_64(capsys: Captured) -> None:
