@@ -3,6 +3,7 @@
 import socket
 import threading
 
+import msgspec
 import pytest
 
 from orchestrator.errors import BadConfiguration
@@ -180,3 +181,15 @@ def test_every_setting_of_the_gateway_is_compared(paths: Paths) -> None:
     compared = gateway.wanted_settings(paths, state_of(SPEC), SPEC)
 
     assert compared.keys() >= {name for name in SETTINGS if name.startswith("gateway.")}
+
+
+def test_certificates_are_compared_by_their_absolute_paths(paths: Paths) -> None:
+    folder = paths.state.parent
+    spec = msgspec.structs.replace(
+        SPEC, gateway_certificate=str(folder / "a.pem"), gateway_key="/etc/a.key"
+    )
+
+    compared = gateway.wanted_settings(paths, state_of(spec), spec)
+
+    assert compared["gateway.tls.certificate"] == str(folder / "a.pem")
+    assert compared["gateway.tls.key"] == "/etc/a.key"
