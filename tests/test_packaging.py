@@ -69,9 +69,10 @@ def test_the_wheel_holds_the_product_and_nothing_else(wheel: Path) -> None:
     assert [name for name, rest in needs if "extra" not in rest] == ["msgspec", "pyzmq"]
 
 
-def test_the_page_on_testing_runs_from_the_installed_wheel(complete: Path, tmp_path: Path) -> None:
-    """Each program of docs/guides/testing-your-service.md, in the file named by its first line."""
-    page = (ROOT / "docs" / "guides/testing-your-service.md").read_text(encoding="utf-8")
+@pytest.mark.parametrize("path", ["start/tutorial.md", "guides/testing-your-service.md"])
+def test_the_tests_of_a_page_pass_with_the_wheel(path: str, complete: Path, tmp_path: Path) -> None:
+    """Each program of the page is in the file named by its first line."""
+    page = (ROOT / "docs" / path).read_text(encoding="utf-8")
     programs = re.findall(r"```python\n# (\S+\.py)\n(.*?)```", page, re.DOTALL)
     assert len(programs) == page.count("```python"), "each program names its file"
     for name, text in programs:
@@ -81,7 +82,7 @@ def test_the_page_on_testing_runs_from_the_installed_wheel(complete: Path, tmp_p
     done = run(complete, "-m", "pytest", "-q", "-W", "error", str(tmp_path), cwd=tmp_path)
 
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "7 passed" in done.stdout
+    assert f"{page.count('def test_')} passed" in done.stdout
 
 
 SUITE = """

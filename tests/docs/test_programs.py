@@ -1,17 +1,13 @@
 """The Python programs of the pages, from top to bottom, against a real cluster."""
 
-import ast
-import json
 import os
 import re
 import subprocess
 import sys
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
-import zmq
 
 from orchestrator.testing import RaftCluster
 from raftcache import client
@@ -45,49 +41,25 @@ def test_the_programs_of_a_page_run(name: str, raft_cluster: RaftCluster, tmp_pa
     assert done.returncode == 0, done.stderr
 
 
-def readme_program(words: str) -> str:
-    [program] = [text for text in programs(ROOT / "README.md") if words in text]
-    return program
-
-
-@pytest.fixture
-def run(raft_cluster: RaftCluster, capsys: pytest.CaptureFixture[str]) -> Callable[[str], str]:
-    """Return a function that runs a program with this cluster, and returns its output."""
-
-    def run(program: str) -> str:
-        for shown, endpoint in zip(SHOWN.split(","), raft_cluster.endpoints, strict=True):
-            program = program.replace(shown, endpoint)
-        names: dict[str, Any] = {}
-        exec(program, names)  # noqa: S102 - our own page
-        for value in names.values():
-            if isinstance(value, zmq.Socket):
-                value.context.destroy(linger=0)
-        return capsys.readouterr().out
-
-    return run
-
-
 @pytest.mark.feature("protocol")
-def test_readme_program_with_a_req_socket_writes(run, raft_cluster: RaftCluster) -> None:
-    reply = json.loads(ast.literal_eval(run(readme_program("zmq.REQ"))))
+def test_first_program_of_the_protocol_runs(raft_cluster: RaftCluster) -> None:
+    program = programs(ROOT / "docs/reference/protocol.md")[0]
+    names: dict[str, Any] = {}
 
-    record = raft_cluster.client(timeout=120).get_record("greeting")
-    assert (record.value, record.mod_rev) == (b"hello", reply["mod_rev"])
+    exec(program.replace(SHOWN.split(",")[0], raft_cluster.endpoints[0]), names)  # noqa: S102
+    names["socket"].close(linger=0)
+
+    assert raft_cluster.client(timeout=120).get("greeting") == b"hello"
 
 
 @pytest.mark.smoke
 @pytest.mark.feature("quick start")
-def test_readme_program_with_a_client_runs(run, raft_cluster: RaftCluster) -> None:
-    run(readme_program("with Client("))
+def test_readme_program_runs(raft_cluster: RaftCluster, capsys) -> None:
+    [program] = programs(ROOT / "README.md")
 
-    assert raft_cluster.client(timeout=120).count() > 0
+    exec(program.replace("local(", "local(timeout=120, "), {})  # noqa: S102 - our own page
 
-
-@pytest.mark.feature("quick start")
-def test_readme_program_with_a_job_queue_runs(run, raft_cluster: RaftCluster) -> None:
-    output = run(readme_program("cache.queue(").replace("local(", "local(timeout=120, "))
-
-    assert output.endswith(" 5000\n")
+    assert capsys.readouterr().out == "sending to ada\n"
     assert raft_cluster.client(timeout=120).get("sent") == b"1"
 
 

@@ -11,6 +11,7 @@ from orchestrator.cli.registry import ENTRIES, TAKES_COMMAND
 from raftcache import client
 from raftcache.client import recipes
 from tests.support import pages
+from tools import sentinel_chart
 from tools.reference import DOCS, PAGES, fill
 
 
@@ -56,3 +57,9 @@ def test_api_reference_has_every_public_name_and_method() -> None:
     assert re.findall(r":(?:class|meth|func|mod):`", page) == []
     assert {*re.findall(r"^### (\w+)$", page, re.MULTILINE)} == {*client.__all__, *recipes.__all__}
     assert [name for name in methods if f"#### `Client.{name}`" not in page] == []
+
+
+def test_the_chart_has_the_figures_of_the_comparison_with_sentinel() -> None:
+    """If not, run: .venv/bin/python -m tools.sentinel_chart."""
+    assert len(sentinel_chart.figures()) == len(sentinel_chart.SYSTEMS)
+    assert sentinel_chart.CHART.read_text(encoding="utf-8") == sentinel_chart.draw()
