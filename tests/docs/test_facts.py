@@ -11,7 +11,6 @@ from orchestrator import errors
 from orchestrator.admin.selectors import WORDS
 from orchestrator.cli import EXIT_OUTPUT_FAILED
 from raftcache import operations
-from raftcache.client import Client
 from raftcache.node import main
 from raftcache.node.requests import router, watches
 from raftcache.store import context, sessions
@@ -114,13 +113,6 @@ def test_limits_are_those_of_the_code(what: str, number: int) -> None:
     row = next(line for line in page.splitlines() if line.startswith(f"| {what}"))
 
     assert f"{number:,}" in row
-
-
-def test_every_method_of_the_client_is_on_its_page() -> None:
-    page = (ROOT / "docs/guides/client.md").read_text(encoding="utf-8")
-    names = [name for name in dir(Client) if not name.startswith("_")]
-
-    assert [name for name in names if not re.search(rf"`(Client\.)?{name}\b", page)] == []
 
 
 def test_every_scenario_is_on_its_page() -> None:

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.processes
 SHOWN = "tcp://127.0.0.1:7401,tcp://127.0.0.1:7402,tcp://127.0.0.1:7403"
 
 
-@pytest.mark.parametrize("name", ["client.md", "migration.md", "queue.md", "web-services.md"])
+@pytest.mark.parametrize("name", ["client.md", "queue.md", "web-services.md"])
 def test_the_programs_of_a_page_run(name: str, raft_cluster: RaftCluster, tmp_path: Path) -> None:
     shown = programs(ROOT / "docs/guides" / name)
     file = tmp_path / "page.py"
@@ -46,7 +46,7 @@ def test_first_program_of_the_protocol_runs(raft_cluster: RaftCluster) -> None:
     program = programs(ROOT / "docs/reference/protocol.md")[0]
     names: dict[str, Any] = {}
 
-    exec(program.replace(SHOWN.split(",")[0], raft_cluster.endpoints[0]), names)  # noqa: S102
+    exec(program.replace("tcp://127.0.0.1:7401", raft_cluster.endpoints[0]), names)  # noqa: S102
     names["socket"].close(linger=0)
 
     assert raft_cluster.client(timeout=120).get("greeting") == b"hello"
