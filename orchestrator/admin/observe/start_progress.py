@@ -16,7 +16,7 @@ _APPLYING: Final = "applying"
 _DONE: Final = {"receiving": "received", "loading": "loaded"}
 
 
-class _Step(NamedTuple):
+class _Phase(NamedTuple):
     """What a node does to catch up."""
 
     name: str
@@ -71,31 +71,31 @@ class StartProgress:
         if lines:
             self._notes.say("waiting: " + ", ".join(lines))
 
-    def _step_of(self, node: NodeView, view: ClusterView) -> _Step:
+    def _step_of(self, node: NodeView, view: ClusterView) -> _Phase:
         if node.applied is not None:
             return _transfer(node, view) or _applying(node.applied, view)
         found = [_RESTORED.search(line) for line in self._last_log_lines(node.name)]
         done = max((int(match[1]) for match in found if match), default=0)
         words = f"has restored {done} % of its snapshot" if done else "is starting"
-        return _Step("starting", done, words)
+        return _Phase("starting", done, words)
 
 
-def _transfer(node: NodeView, view: ClusterView) -> _Step | None:
+def _transfer(node: NodeView, view: ClusterView) -> _Phase | None:
     """Return how far a node is with the snapshot of its leader; None: it needs none."""
     own = (node.status or {}).get("snapshot_progress")
     if own and own["step"] in _DONE:
         share = f"{100 * own['bytes'] // own['size_bytes']} %"
-        return _Step(own["step"], own["bytes"], f"has {_DONE[own['step']]} {share} of a snapshot")
+        return _Phase(own["step"], own["bytes"], f"has {_DONE[own['step']]} {share} of a snapshot")
     leader = next((one.status or {} for one in view.nodes if one.name == view.leader), {})
     written = leader.get("snapshot_progress")
     states = {peer["state"] for peer in leader.get("peers", []) if peer["id"] == node.name}
     if written and "snapshot" in states:
         words = f"waits for a snapshot, of which {view.leader} has written"
-        return _Step("waiting", written["bytes"], f"{words} {format_size(written['bytes'])}")
+        return _Phase("waiting", written["bytes"], f"{words} {format_size(written['bytes'])}")
     return None
 
 
-def _applying(applied: int, view: ClusterView) -> _Step:
+def _applying(applied: int, view: ClusterView) -> _Phase:
     last = max(node.commit or 0 for node in view.nodes)
     words = f"has applied {applied:,} of {last:,} log entries" if last else "waits for a leader"
-    return _Step(_APPLYING, applied + 1, words)  # To answer at all is progress, too.
+    return _Phase(_APPLYING, applied + 1, words)  # To answer at all is progress, too.

@@ -159,7 +159,7 @@ _UNITS: dict[Callable[[str], int], tuple[str, Callable[[int], str]]] = {
     parse_duration_ms: (DURATION_PATTERN, lambda milliseconds: f"{milliseconds}ms"),
     parse_size_bytes: (SIZE_PATTERN, write_size),
 }
-"""Of each measure what is taken, as a pattern, and how an amount is written."""
+"""For each kind of quantity: the pattern of its texts, and how an amount is written."""
 
 
 def quantity(parse_text: Callable[[str], int], low: int, high: int, allowed: str) -> Rule:

@@ -37,7 +37,7 @@ CLUSTER: Final = "cluster"
 ADMIN: Final = "admin"
 """The client that is created with the folder."""
 
-Step: TypeAlias = Literal["added", "used", "removed"]
+RotationStage: TypeAlias = Literal["added", "used", "removed"]
 """What has happened to a new key, or to the old one: nodes and clients know the new one, the nodes
 use it, and the old one is not valid any more."""
 
@@ -118,7 +118,7 @@ class CredentialFolder:
         path.unlink(missing_ok=True)
         return path
 
-    def replace(self, name: str, *, proceed: bool) -> Step:
+    def replace(self, name: str, *, proceed: bool) -> RotationStage:
         """Begin to replace a credential, or ``proceed`` with the next step; return what was done.
 
         Raises:
@@ -156,7 +156,7 @@ class CredentialFolder:
             return self._node(name).public == key
         return name in self.absent_clients() or self._client(name).public == key
 
-    def _replace_cluster(self) -> Step:
+    def _replace_cluster(self) -> RotationStage:
         """Take the next step: clients know a key before nodes use it, and longer than they do."""
         pairs, known = self._cluster_pairs(), self.trusted.cluster
         if len(known) == 1:

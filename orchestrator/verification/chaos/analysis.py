@@ -22,7 +22,7 @@ from ..checker.summary import Summary
 from .faults import Fault
 from .near_load import NearVerdict
 from .queue_load import QueueVerdict
-from .scenario import CUTTING
+from .scenario import LINK_FAULTS
 
 WINDOW_MS_MIN = 100.0
 """Shorter gaps between acknowledged writes are not reported."""
@@ -125,7 +125,7 @@ def _cause(
     lasting = [
         (begin_ms, fault, f"{_DURING}{describe(fault)}")
         for fault in injected
-        if (fault.action in CUTTING or fault.done_ms)
+        if (fault.action in LINK_FAULTS or fault.done_ms)
         and fault.at_ms < begin_ms < (fault.undone_ms or fault.done_ms or float("inf"))
     ]
     for moments in (starts, undos, lasting):
@@ -162,7 +162,7 @@ def describe_end(fault: Fault) -> str:
     """Return the end of a fault in words."""
     if fault.action == "isolate":
         return f"healed: the links of {', '.join(fault.targets)}"
-    if fault.action in CUTTING:
+    if fault.action in LINK_FAULTS:
         return f"healed: {fault.words.partition(':')[0]}"
     is_one = len(fault.targets) == 1
     if fault.action == "pause":
@@ -195,9 +195,9 @@ class Judgement(msgspec.Struct, frozen=True, kw_only=True):
     keys: int
     states: States
     near_reads: int = 0
-    """Reads of near caches,"""
+    """The number of reads through near caches."""
     near_hits: int = 0
-    """and how many of them were answered from memory."""
+    """How many of them were answered from memory."""
     jobs_done: int = 0
     jobs_set_aside: int = 0
 

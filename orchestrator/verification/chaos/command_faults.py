@@ -20,10 +20,10 @@ from .expectations import compare, describe_expectation
 from .faults import Fault, FaultInjector, drive
 from .html_report import REPORT, faults_of_report, skipped_steps
 from .results import make_folder
-from .scenario import MENDING, Scenario, chance_of_targets, plan
+from .scenario import REPAIRS, Scenario, plan, random_for_targets
 from .step_commands import StepCommands
 
-_NO_FAULTS = {*MENDING, "run"}
+_NO_FAULTS = {*REPAIRS, "run"}
 
 
 class CommandFaults:
@@ -72,7 +72,7 @@ class CommandFaults:
         self._say(f"{self._scenario.name}, seed {self._seed}")
         faults = FaultInjector(
             self._site.cluster,
-            chance_of_targets(self._seed),
+            random_for_targets(self._seed),
             self._tell_of_fault,
             self._log.add_fault,
             run=self._commands.start,

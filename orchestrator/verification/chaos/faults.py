@@ -24,7 +24,15 @@ from ...hosting.lifecycle.link_control import LinkPlan
 from ...hosting.membership.commands import try_resolve_interrupted
 from .administration import administer
 from .link_faults import Links, plan, words_of
-from .scenario import ADMINISTERING, BREAKING, CUTTING, LASTING, Planned, Step, is_on_worker
+from .scenario import (
+    ADMIN_ACTIONS,
+    LINK_FAULTS,
+    PROCESS_FAULTS,
+    REVERSIBLE_FAULTS,
+    ScheduledStep,
+    Step,
+    is_on_worker,
+)
 from .worker_pool import WorkerPool
 
 LEADER_SECONDS_MAX = 1.0
@@ -99,7 +107,7 @@ class FaultInjector:
         """Return when the next undo is due; infinite if none is due before the end."""
         return min(self._due_ms.values(), default=float("inf"))
 
-    def fire(self, planned: Planned) -> Fault:
+    def fire(self, planned: ScheduledStep) -> Fault:
         """Execute a step on the nodes that its selector matches now.
 
         Raises:
@@ -109,12 +117,12 @@ class FaultInjector:
         fault = self._record(planned)
         with closing(Prober(endpoints(self._cluster.state))) as prober:
             self._resolve(fault, step, prober)
-        if not fault.skipped and step.action in ADMINISTERING:
+        if not fault.skipped and step.action in ADMIN_ACTIONS:
             self._administer(fault)
         elif not fault.skipped:
-            if step.action in LASTING or step.action == "restart":
+            if step.action in REVERSIBLE_FAULTS or step.action == "restart":
                 self._due_ms[fault.number] = float("inf")
-                if step.action not in CUTTING:
+                if step.action not in LINK_FAULTS:
                     self._last_faults.update(dict.fromkeys(fault.targets, fault.number))
             fault.at_ms = time.monotonic() * 1_000
             self._before(fault)
@@ -123,7 +131,7 @@ class FaultInjector:
             self._inject(fault)
             if step.for_ms is not None:
                 self._due_ms[fault.number] = fault.at_ms + step.for_ms
-            if step.action not in (*LASTING, "heal"):
+            if step.action not in (*REVERSIBLE_FAULTS, "heal"):
                 self._release(fault.targets, fault.at_ms)
             # A heal or another partition may have ended earlier faults.
             for number in self._links.take_ended():
@@ -132,7 +140,7 @@ class FaultInjector:
             self._after(fault)
         return fault
 
-    def skip(self, planned: Planned, reason: str) -> None:
+    def skip(self, planned: ScheduledStep, reason: str) -> None:
         """Record a step that is not executed."""
         fault = self._record(planned)
         fault.skipped = reason
@@ -176,7 +184,7 @@ class FaultInjector:
                 f"not all nodes are ready {seconds:g} s after the last fault: {error.message}"
             ) from error
 
-    def _record(self, planned: Planned) -> Fault:
+    def _record(self, planned: ScheduledStep) -> Fault:
         fault = Fault(
             number=len(self.faults) + 1,
             line=planned.step.line,
@@ -206,7 +214,7 @@ class FaultInjector:
             if step.action in {"add", "run"}:
                 return
             try:
-                if step.action in CUTTING:
+                if step.action in LINK_FAULTS:
                     self._change, fault.targets = plan(step, view, state, self._rng)
                     fault.words = words_of(step, self._change)
                     return
@@ -265,7 +273,7 @@ class FaultInjector:
 
     def _undo(self, fault: Fault) -> None:
         at_ms = time.monotonic() * 1_000  # Nodes react before the commands return.
-        if fault.action in CUTTING:
+        if fault.action in LINK_FAULTS:
             self._links.end(fault.number)
         elif self._workers and is_on_worker(fault.action, fault.selector):
             self._workers.restore(*fault.targets)
@@ -293,11 +301,11 @@ class FaultInjector:
         for name in names:
             self._last_faults.pop(name, None)
         for fault in [self.faults[number - 1] for number in self._due_ms]:
-            if fault.action not in CUTTING and all(
+            if fault.action not in LINK_FAULTS and all(
                 self._last_faults.get(name) != fault.number for name in fault.targets
             ):
                 del self._due_ms[fault.number]
-                if fault.action in BREAKING:
+                if fault.action in PROCESS_FAULTS:
                     fault.undone_ms = at_ms
 
     def _start(self, names: list[str]) -> None:
@@ -306,7 +314,7 @@ class FaultInjector:
 
 def drive(
     faults: FaultInjector,
-    planned: Sequence[Planned],
+    planned: Sequence[ScheduledStep],
     *,
     began_ms: float,
     end_ms: float,

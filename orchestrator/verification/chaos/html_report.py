@@ -13,7 +13,7 @@ from ..report.report import Expectation, Fault, Run, write_report
 from . import results as files
 from .analysis import describe
 from .faults import Fault as InjectedFault
-from .scenario import BREAKING, LASTING
+from .scenario import PROCESS_FAULTS, REVERSIBLE_FAULTS
 
 REPORT = "report.html"
 
@@ -72,14 +72,16 @@ def faults_of_report(faults: Iterable[InjectedFault], ended_ms: float) -> Iterab
     """Yield the faults that were injected, as the report shows them."""
     for fault in faults:
         if not fault.skipped:
-            last_ms = ended_ms if fault.action in LASTING else fault.done_ms or fault.at_ms
+            last_ms = (
+                ended_ms if fault.action in REVERSIBLE_FAULTS else fault.done_ms or fault.at_ms
+            )
             yield Fault(
                 fault.at_ms,
                 fault.undone_ms or last_ms,
                 describe(fault),
                 fault.action,
                 _kind(fault),
-                is_harmless=fault.action not in {*LASTING, "restart"},
+                is_harmless=fault.action not in {*REVERSIBLE_FAULTS, "restart"},
                 ends_leadership=_ends_leadership(fault),
             )
 
@@ -88,7 +90,7 @@ def _ends_leadership(fault: InjectedFault) -> bool:
     if fault.action == "partition":
         sides = [side.split(", ") for side in fault.words.split(" | ")]
         return any(fault.leader in side and 2 * len(side) <= len(fault.targets) for side in sides)
-    removes = fault.action in {*BREAKING, "restart", "isolate", "remove"}
+    removes = fault.action in {*PROCESS_FAULTS, "restart", "isolate", "remove"}
     return fault.action == "transfer" or (removes and fault.leader in fault.targets)
 
 

@@ -1,4 +1,4 @@
-"""Reads scenario files: every problem at once, each with its line and what is right.
+"""Reads scenario files, and reports all problems with their lines and the allowed values.
 
 The grammar is the tables at the bottom.
 """
@@ -41,12 +41,12 @@ from ...hosting.lifecycle.link_control import plan_link
 from ...units import format_size, parse_duration_ms, parse_size_bytes
 from .scenario import (
     ACTIONS,
-    CUTTING,
-    LASTING,
-    MENDING,
+    LINK_FAULTS,
     MIX,
     NATIVE_ONLY,
     OPERATIONS,
+    REPAIRS,
+    REVERSIBLE_FAULTS,
     Limits,
     Load,
     Scenario,
@@ -57,7 +57,7 @@ from .scenario import (
 EFFECTS = ("drop", "delay", "jitter", "duplicate", "reorder", "bandwidth")
 """The settings of a `link` that describe its fault."""
 FIRINGS_MAX = 1_000
-"""Of all steps together: more is a mistake in `every`."""
+"""The limit for all steps together. More executions suggest a mistake in `every`."""
 STEPS_MAX = 100
 
 
@@ -93,7 +93,7 @@ def parse_scenario(
 
 
 class _Reading:
-    """One file's tree, on its way to a scenario."""
+    """Converts the YAML tree of a file to a scenario, and collects its problems."""
 
     def __init__(self, tree: Mapping, nodes: int | None) -> None:
         self.problems: list[Problem] = []
@@ -219,7 +219,7 @@ class _Reading:
         return None if walk.problems else step
 
     def _check_selectors(self) -> None:
-        """Check them with all nodes that can exist, including those that steps add."""
+        """Check the selectors against all nodes that can exist, including those that steps add."""
         names = [f"n{k}" for k in range(1, self.last_node + 1)]
         for mark, step in self._selectors:
             if is_on_worker(step.action, step.selector):
@@ -283,7 +283,7 @@ def _last_node(nodes: int, steps: list[Step], duration_ms: int) -> int:
 def _selector_problem(step: Step, names: list[str]) -> str:
     """Return what is wrong with the selector of a step, if all nodes run; empty: nothing."""
     action, selector = step.action, step.selector
-    all_nodes = Candidates(names, names, [] if action in CUTTING else names, names[0], names[0])
+    all_nodes = Candidates(names, names, [] if action in LINK_FAULTS else names, names[0], names[0])
     try:
         if action == "partition":
             if not cuts_between(parse_groups([selector], all_nodes)):
@@ -300,7 +300,7 @@ def _selector_problem(step: Step, names: list[str]) -> str:
 
 
 def _step_problems(walk: SpecReader, item: Mapping, duration_ms: int) -> list[tuple[Mark, str]]:
-    """Return what no single value of a step shows."""
+    """Return the problems in the combination of a step's values."""
     found: list[tuple[Mark, str]] = []
     values, marks = walk.values, walk.marks
     actions = [word for word in ACTIONS if word in item.items]
@@ -317,8 +317,9 @@ def _step_problems(walk: SpecReader, item: Mapping, duration_ms: int) -> list[tu
         if actions[0] == "link" and is_harmless and not walk.problems:
             what = f"link: no fault given; add one of {', '.join(EFFECTS)}"
             found.append((marks["link"], what))
-    if actions and actions[0] not in LASTING and "for_ms" in values:
-        what = f"for: {actions[0]} can't be undone; `for` is allowed with {', '.join(LASTING)}"
+    if actions and actions[0] not in REVERSIBLE_FAULTS and "for_ms" in values:
+        allowed = ", ".join(REVERSIBLE_FAULTS)
+        what = f"for: {actions[0]} can't be undone; `for` is allowed with {allowed}"
         found.append((marks["for_ms"], what))
     if "repeat" in values and "every" not in item.items:
         found.append((marks["repeat"], "repeat: needs an interval, such as `every: 5s`"))
@@ -434,7 +435,7 @@ def _kinds(value: Scalar) -> tuple[str, ...]:
     return tuple(kind_named(part) for part in value.text.split(","))
 
 
-_DEFAULT_SELECTORS = {**MENDING, "add": "1", "transfer": "followers"}
+_DEFAULT_SELECTORS = {**REPAIRS, "add": "1", "transfer": "followers"}
 
 _LATE = quantity(parse_duration_ms, 0, 60_000, "use 0ms to 1m")
 

@@ -168,7 +168,7 @@ class RecordingClient:
         if_mod_rev: int | None = None,
         if_value: Text | None = None,
     ) -> int:
-        """Write a key, on conditions perhaps; return its new revision."""
+        """Write a key, optionally with conditions; return its new revision."""
         return self.write(key, value, if_mod_rev=if_mod_rev, if_value=if_value).mod_rev
 
     def write(
@@ -194,7 +194,7 @@ class RecordingClient:
     def delete(
         self, key: Text, *, if_mod_rev: int | None = None, if_value: Text | None = None
     ) -> bool:
-        """Delete a key, on conditions perhaps; return whether there was one."""
+        """Delete a key, optionally with conditions; return whether there was one."""
         return self._recording.record(
             self.name,
             "delete",

@@ -19,7 +19,7 @@ from .recording import HistoryRecorder
 from .scenario import Load
 
 PREFIX: Final = "redis/0/"
-"""Of the keys of database 0 (docs/guides/redis.md)."""
+"""The prefix of the keys of database 0 (docs/guides/redis.md)."""
 _INCR_SCRIPT: Final = """
 local sum = (redis.call('GET', KEYS[1]) or 0) + 1
 redis.call('SET', KEYS[1], sum)

@@ -22,7 +22,7 @@ from .html_report import REPORT, faults_of_report
 from .recording import HistoryRecorder
 from .results import WIDTH, Results, summary_row, summary_rows
 from .runner import RunObserver
-from .scenario import LASTING, Planned, Scenario
+from .scenario import REVERSIBLE_FAULTS, Scenario, ScheduledStep
 
 WINDOWS_SHOWN = 15
 _INDENT = 11
@@ -168,7 +168,7 @@ class Printer(RunObserver):
                     raise
 
 
-def timeline(scenario: Scenario, planned: list[Planned]) -> list[str]:
+def timeline(scenario: Scenario, planned: list[ScheduledStep]) -> list[str]:
     """Return the steps with their times, for ``--dry-run``."""
     lines = []
     for one in planned:
@@ -178,7 +178,7 @@ def timeline(scenario: Scenario, planned: list[Planned]) -> list[str]:
             end_s = (one.at_ms + step.for_ms) / 1_000
             late = one.at_ms + step.for_ms >= scenario.duration_ms
             until = "   undone at the end" if late else f"   undone at {end_s:.2f} s"
-        elif step.action in LASTING:
+        elif step.action in REVERSIBLE_FAULTS:
             until = "   undone at the end"
         lines.append(f"{one.at_ms / 1_000:7.2f} s  {step.action} {step.selector}{until}")
     lines.append(

@@ -40,8 +40,8 @@ from .recording import HistoryRecorder
 from .results import Results
 from .scenario import (
     Scenario,
-    chance_of_targets,
     plan,
+    random_for_targets,
 )
 from .step_commands import StepCommands
 from .workload import Workload, read_back
@@ -49,9 +49,9 @@ from .workload import Workload, read_back
 AFTER_HEAL_SECONDS = 1.0
 """How long the load continues after the cluster has recovered."""
 READ_BACK_SECONDS_MAX = 10.0
-"""For each key."""
+"""The limit for each key."""
 EARLY_MS = 300
-"""So much earlier than its TTL a key may expire: a leader that is paused between reading its clock
+"""How long before its TTL a key may expire: a leader that is paused between reading its clock
 and handling a request takes the request for older, by at most the default election timeout."""
 CHECK_SECONDS_MAX = 60.0
 
@@ -157,7 +157,7 @@ class _Run:
     def _run_load(
         self, site: TemporaryCluster, log: EventLog, history: BinaryIO, commands: StepCommands
     ) -> Results:
-        """Run the load while the steps fire, heal the cluster, and judge the history."""
+        """Run the load while the steps are executed, heal the cluster, and judge the history."""
         began_ns = time.monotonic_ns()
         began_ms = began_ns / 1_000_000
         header = Header(name=self.scenario.name, started_ns=began_ns, early_ms=EARLY_MS)
@@ -176,7 +176,7 @@ class _Run:
                 log.add_fault(fault)
             self.observer.fault(fault)
 
-        chance = chance_of_targets(self.seed)
+        chance = random_for_targets(self.seed)
         faults = FaultInjector(
             site.cluster, chance, after, log.add_fault, commands.start, workers=jobs.workers
         )

@@ -14,20 +14,20 @@ from ...hosting.folder.paths import describe_non_file
 
 SHIPPED = Path(__file__).resolve().parent / "scenarios"
 SUFFIXES = (".yaml", ".yml")
-BREAKING = ("kill", "stop", "pause")
-"""Actions on processes with something to undo."""
-CUTTING = ("partition", "isolate", "link")
-"""Actions on links; they too have something to undo."""
-LASTING = (*BREAKING, *CUTTING)
-"""What may therefore last ``for`` a while."""
-MENDING = {"start": "down", "resume": "paused", "heal": "all"}
-"""Actions that put things right, with the nodes that they mean where none are named."""
-ADMINISTERING = ("add", "remove", "transfer")
+PROCESS_FAULTS = ("kill", "stop", "pause")
+"""Actions that end or suspend the processes of nodes."""
+LINK_FAULTS = ("partition", "isolate", "link")
+"""Actions that cut or disturb the links between nodes."""
+REVERSIBLE_FAULTS = (*PROCESS_FAULTS, *LINK_FAULTS)
+"""Faults that are undone after the time in ``for``, or at the end of the run."""
+REPAIRS = {"start": "down", "resume": "paused", "heal": "all"}
+"""Actions that end faults, each with its default selector."""
+ADMIN_ACTIONS = ("add", "remove", "transfer")
 """Changes of the members or of the leader. They are not undone."""
-ACTIONS = (*BREAKING, "restart", *CUTTING, *MENDING, *ADMINISTERING, "run")
+ACTIONS = (*PROCESS_FAULTS, "restart", *LINK_FAULTS, *REPAIRS, *ADMIN_ACTIONS, "run")
 MIX = {"get": 4, "set": 3, "cas": 1, "incr": 2, "delete": 0}
 MIXED = ("ttl", "sliding", "bind", "expire", "delete_range", "txn", "fence")
-"""Operations, and fields of a set, as they are called on the wire; on keys of their own."""
+"""Further operations and fields of ``set``, named as in the protocol. They use other keys."""
 EDITS = ("append", "incr_float", "copy", "set_deadline", "group", "mark")
 """Operations that share another set of keys."""
 OPERATIONS = (*MIX, *MIXED, *EDITS)
@@ -36,7 +36,7 @@ NATIVE_ONLY = ("sliding", "bind", "delete_range", "fence", *EDITS)
 
 
 class Load(msgspec.Struct, frozen=True, kw_only=True):
-    """What the recording clients do while the steps fire."""
+    """What the recording clients do while the steps are executed."""
 
     protocol: str = "native"
     """``redis``: through the Redis gateway."""
@@ -46,7 +46,7 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     mix: dict[str, int] = msgspec.field(default_factory=lambda: dict(MIX))
     """How often each operation is drawn, in proportion to the others."""
     keys: int = 20
-    """So many registers (get, set, cas, delete), as many counters (get, incr), and of the rest."""
+    """The number of keys of each kind: registers, counters, and those of the other operations."""
     value_bytes_min: int = 12
     value_bytes_max: int = 24
     timeout_ms: int = 2_000
@@ -65,32 +65,32 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Step(msgspec.Struct, frozen=True, kw_only=True):
-    """Something to do to nodes, once or again and again."""
+    """An item of ``steps``: an action on nodes that is executed once or periodically."""
 
     line: int
-    """Where it stands in the file."""
+    """Its line in the scenario's file."""
     action: str
     selector: str
     """The nodes; for ``add`` a name or a number of them; for ``run`` the command."""
     at_ms: int | None = None
-    """When it fires first, counted from the beginning of the load."""
+    """The time of the first execution, counted from the start of the load."""
     every_ms: int | None = None
     jitter_ms: int = 0
-    """Each time after ``every_ms`` is drawn from so much earlier to so much later."""
+    """Each periodic execution is earlier or later by a random time up to this."""
     for_ms: int | None = None
-    """After so long it is undone; None: at the end of the run."""
+    """The time after which the fault is undone; None: at the end of the run."""
     repeat: int | None = None
-    """How often it fires at most; None: until the end."""
+    """The maximum number of executions; None: until the end."""
     direction: str = ""
-    """Of an isolation: ``in`` or ``out``; empty: both."""
+    """The direction of an isolation: ``in`` or ``out``; empty: both."""
     rule: FaultRule | None = None
-    """What a ``link`` step does to it; the rule names no peer yet."""
+    """The fault of a ``link`` step. The rule names no peer yet."""
     one_way: bool = False
-    """Of a link: only from the first to the second."""
+    """Whether a ``link`` step affects only messages from its first node to its second."""
 
     @property
     def first_ms(self) -> int:
-        """When it fires first, jitter apart."""
+        """The time of the first execution, without jitter."""
         when = self.at_ms if self.at_ms is not None else self.every_ms
         assert when is not None, "a step has `at` or `every`"
         return when
@@ -105,16 +105,16 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Scenario(msgspec.Struct, frozen=True, kw_only=True):
-    """A whole scenario, checked."""
+    """A validated scenario."""
 
     name: str
     about: str = ""
     seed: int | None = None
-    """None: drawn for each run, and told."""
+    """None: each run draws a seed and prints it."""
     duration_ms: int = 30_000
     nodes: int = 3
     shape: str = ""
-    """What else it says of its cluster, as lines of a cluster.yaml."""
+    """The other settings of its cluster, as lines of a cluster.yaml."""
     load: Load = Load()
     steps: tuple[Step, ...] = ()
     expect: Limits = Limits()
@@ -157,7 +157,7 @@ def shipped() -> list[str]:
     return sorted(path.stem for path in SHIPPED.glob("*.yaml"))
 
 
-class Planned(msgspec.Struct, frozen=True):
+class ScheduledStep(msgspec.Struct, frozen=True):
     """One execution of a step."""
 
     at_ms: int
@@ -165,18 +165,18 @@ class Planned(msgspec.Struct, frozen=True):
     step: Step
 
 
-def plan(scenario: Scenario, seed: int) -> list[Planned]:
+def plan(scenario: Scenario, seed: int) -> list[ScheduledStep]:
     """Return all executions in order; the same for the same scenario and seed."""
     rng = random.Random(f"{seed}: times")
     planned = [
-        Planned(at_ms, step)
+        ScheduledStep(at_ms, step)
         for step in scenario.steps
         for at_ms in _times(step, scenario.duration_ms, rng)
     ]
     return sorted(planned, key=lambda one: one.at_ms)
 
 
-def chance_of_targets(seed: int) -> random.Random:
+def random_for_targets(seed: int) -> random.Random:
     """Return the random generator for selectors such as ``one-follower``."""
     return random.Random(f"{seed}: targets")
 

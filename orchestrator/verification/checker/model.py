@@ -6,9 +6,9 @@ the key's revision, or after a change with unknown outcome only a lower bound. A
 revision 0, and the bound stays. After a copy of an unknown value, or an ``append`` or
 ``incr_float`` without an answer, the value is ``UNKNOWN`` until an answer shows it.
 
-Revisions also give the order of the acknowledged changes. ``Step.low`` is the last revision before
-the step's own that any answer mentions. If the key has not reached it yet, the step would make that
-answer impossible, so it is refused. This keeps the search almost linear.
+Revisions also give the order of the acknowledged changes. ``ModelStep.low`` is the last revision
+before the step's own that any answer mentions. If the key has not reached it yet, the step would
+make that answer impossible, so it is refused. This keeps the search almost linear.
 
 ``step_of`` translates an operation and its answer into a step. An answer that contradicts itself
 (it created the key, and replaced a value) becomes a step that no state allows, so that the verdict
@@ -71,7 +71,7 @@ class Condition(msgspec.Struct, frozen=True):
         )
 
 
-class Step(msgspec.Struct, frozen=True, kw_only=True):
+class ModelStep(msgspec.Struct, frozen=True, kw_only=True):
     """One operation, as a partial function from state to state.
 
     Equal steps are interchangeable: they need the same and do the same.
@@ -109,11 +109,11 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
         return state
 
 
-class Read(Step, frozen=True):
+class Read(ModelStep, frozen=True):
     """Changes nothing: a ``get``, or a ``delete`` of a missing key."""
 
 
-class Conflict(Step, frozen=True):
+class Conflict(ModelStep, frozen=True):
     """A conditional change that was refused because its condition did not hold."""
 
     condition: Condition
@@ -124,7 +124,7 @@ class Conflict(Step, frozen=True):
         return None if self.condition.holds(value, revision) else state
 
 
-class NotCounted(Step, frozen=True):
+class NotCounted(ModelStep, frozen=True):
     """An ``incr`` that was refused because of the value."""
 
     by: int
@@ -141,7 +141,7 @@ class NotCounted(Step, frozen=True):
         return state if self.out_of_range and not fits else None
 
 
-class Change(Step, frozen=True):
+class Change(ModelStep, frozen=True):
     """A step that writes the key and so gives it a revision."""
 
     mod_rev: int | None = None
@@ -168,7 +168,7 @@ class Write(Change, frozen=True, kw_only=True):
         return self.put(self.to, state[2])
 
 
-class Delete(Step, frozen=True):
+class Delete(ModelStep, frozen=True):
     """A ``delete``."""
 
     def effect(self, state: State) -> State | None:
@@ -282,7 +282,7 @@ class Transaction(Change, frozen=True, kw_only=True):
     tests: tuple[Comparison, ...] = ()
     succeeded: bool | None = None
     """Whether the comparisons held; None: this is not known, and decides what is done."""
-    parts: tuple[Step, ...]
+    parts: tuple[ModelStep, ...]
 
     def effect(self, state: State) -> State | None:
         """Check the comparisons, and do the operations in order."""
@@ -311,7 +311,7 @@ class Transaction(Change, frozen=True, kw_only=True):
         return any(isinstance(part, Change | Delete) for part in self.parts)
 
 
-class Impossible(Step, frozen=True):
+class Impossible(ModelStep, frozen=True):
     """An answer that contradicts itself."""
 
     def effect(self, state: State) -> State | None:  # noqa: ARG002 - no state allows it
@@ -345,7 +345,7 @@ def value_of(text: str | Binary) -> str | int | Binary:
     return text if spelt is None or abs(spelt) == 2**127 else spelt
 
 
-def step_of(operation: Operation, *, answered: bool = True, conditional: bool = True) -> Step:
+def step_of(operation: Operation, *, answered: bool = True, conditional: bool = True) -> ModelStep:
     """Return the step of an operation.
 
     Args:
@@ -370,7 +370,7 @@ def step_of(operation: Operation, *, answered: bool = True, conditional: bool = 
     return _change(operation, answered=answered, conditional=conditional)
 
 
-def _derived(operation: Operation) -> Step:
+def _derived(operation: Operation) -> ModelStep:
     """Return the step of an ``append``, an ``incr_float``, or a ``copy`` to its key."""
     args, result = operation.args, operation.result
     if operation.op == "append":
@@ -382,13 +382,13 @@ def _derived(operation: Operation) -> Step:
     return AddFloat(by=args.value, total=total, mod_rev=result.mod_rev)
 
 
-def _get(result: Result) -> Step:
+def _get(result: Result) -> ModelStep:
     if not result.found:
         return Read(value=None)
     return Read(value=_value(result), revision=result.mod_rev)
 
 
-def _txn(operation: Operation, *, answered: bool, conditional: bool) -> Step:
+def _txn(operation: Operation, *, answered: bool, conditional: bool) -> ModelStep:
     """Return the step of a transaction's part on one key: its comparisons, reads and changes.
 
     What the parts before the first change need becomes a need of the step itself, because the
@@ -396,10 +396,10 @@ def _txn(operation: Operation, *, answered: bool, conditional: bool) -> Step:
     """
     args, result = operation.args, operation.result
     tests = tuple(_test(one) for one in args.compare) if conditional else ()
-    needed: list[Step] = []
+    needed: list[ModelStep] = []
     if result.succeeded:
         needed = [step for one in tests if (step := _needs(one)) is not None]
-    parts: list[Step] = []
+    parts: list[ModelStep] = []
     changed = False
     for part in parts_of(operation):
         step = step_of(part, answered=answered, conditional=conditional)
@@ -448,7 +448,7 @@ def _test(compare: Compare) -> Comparison:
     return Comparison(compare.field, compare.cmp, to)
 
 
-def _needs(test: Comparison) -> Step | None:
+def _needs(test: Comparison) -> ModelStep | None:
     """Return what a comparison that held needs."""
     if test.cmp == "=" and test.field == "value":
         return Read(value=test.to)
@@ -457,7 +457,7 @@ def _needs(test: Comparison) -> Step | None:
     return None
 
 
-def _together(steps: list[Step]) -> tuple[Value | AnyValue, bool | None, int | None] | None:
+def _together(steps: list[ModelStep]) -> tuple[Value | AnyValue, bool | None, int | None] | None:
     """Return what all steps need together; None: they contradict each other."""
     values = {step.value for step in steps if not isinstance(step.value, AnyValue)}
     present = {step.present for step in steps if step.present is not None}
@@ -475,10 +475,10 @@ def _together(steps: list[Step]) -> tuple[Value | AnyValue, bool | None, int | N
     return value, there, revision
 
 
-def _change(operation: Operation, *, answered: bool, conditional: bool) -> Step:
+def _change(operation: Operation, *, answered: bool, conditional: bool) -> ModelStep:
     """Return the step of a ``set`` or ``delete``. Its needs come from condition and answer."""
     args, result = operation.args, operation.result
-    needed: list[Step] = []
+    needed: list[ModelStep] = []
     if conditional and args.if_mod_rev is not None:
         needed.append(Read(present=args.if_mod_rev > 0))
     if conditional and args.if_value is not None:
@@ -505,7 +505,7 @@ def _change(operation: Operation, *, answered: bool, conditional: bool) -> Step:
     return Delete(value=value, present=present, revision=revision)
 
 
-def _refused(operation: Operation) -> Step:
+def _refused(operation: Operation) -> ModelStep:
     """Return the step of an operation that was refused because of the key's state."""
     args, result = operation.args, operation.result
     if operation.error != "conflict":

@@ -26,8 +26,8 @@ from .model import (
     OTHER,
     Change,
     Delete,
+    ModelStep,
     Read,
-    Step,
     Transaction,
     Value,
     Write,
@@ -41,7 +41,7 @@ from .model import (
 class Move(msgspec.Struct, frozen=True, eq=False):
     """An operation that took effect between ``call_ns`` and ``return_ns``."""
 
-    step: Step
+    step: ModelStep
     call_ns: int
     return_ns: int
     reads: bool
@@ -51,7 +51,7 @@ class Move(msgspec.Struct, frozen=True, eq=False):
 class OptionalMove(msgspec.Struct, frozen=True, eq=False):
     """Equal operations that may have taken effect."""
 
-    step: Step
+    step: ModelStep
     calls_ns: tuple[int, ...]
     """In ascending order."""
     once: bool = False
@@ -129,7 +129,7 @@ class _Preparation:
         required = [
             self._move(operation, operation.return_ns or 0, None) for _, operation in self.required
         ]
-        classes: dict[Step, list[int]] = {}
+        classes: dict[ModelStep, list[int]] = {}
         for position, operation in self.optional:
             observation = seen.get(position)
             if observation is None:
@@ -145,7 +145,7 @@ class _Preparation:
             ),
         )
 
-    def _is_once(self, step: Step) -> bool:
+    def _is_once(self, step: ModelStep) -> bool:
         return (
             type(step) is Delete
             and step.present is True
@@ -245,7 +245,7 @@ class _Preparation:
 
     def _step(
         self, operation: Operation, observation: Observation | None, *, answered: bool
-    ) -> Step:
+    ) -> ModelStep:
         # If the answer doesn't count, the condition may have failed.
         conditional = answered or operation.outcome == "unknown"
         step = step_of(operation, answered=answered, conditional=conditional)
@@ -264,7 +264,7 @@ class _Preparation:
             changes["parts"] = tuple(self._masked(part) for part in step.parts)
         return msgspec.structs.replace(step, **changes) if changes else step
 
-    def _masked(self, part: Step) -> Step:
+    def _masked(self, part: ModelStep) -> ModelStep:
         """Return a transaction's part; a written value that nobody mentions is replaced."""
         if isinstance(part, Write) and self._is_other(part.to):
             return msgspec.structs.replace(part, to=OTHER)

@@ -52,9 +52,9 @@ from .model import (
     Change,
     Conflict,
     Increment,
+    ModelStep,
     NotCounted,
     State,
-    Step,
     Transaction,
     Value,
 )
@@ -336,14 +336,14 @@ class SearchState:
         return left & self._guards == self._guards
 
 
-def _counts(step: Step) -> bool:
+def _counts(step: ModelStep) -> bool:
     """Whether a step adds to a number."""
     return isinstance(step, Increment) or (
         isinstance(step, Transaction) and any(isinstance(part, Increment) for part in step.parts)
     )
 
 
-def _rises(step: Step) -> bool:
+def _rises(step: ModelStep) -> bool:
     """Whether a step, if it is possible without having been asked for, lets no sum fall."""
     return step.by > 0 if isinstance(step, Increment) else not _counts(step)
 
@@ -364,7 +364,7 @@ def _open_move(bit: int, move: Move) -> _OpenMove:
     return _OpenMove(bit, step.take, low, revision, number, needs_revision, _needs_another(step))
 
 
-def _needs_another(step: Step) -> bool:
+def _needs_another(step: ModelStep) -> bool:
     """Whether a step is possible with many numbers, but not with all, and does not say which."""
     if isinstance(step, NotCounted):
         return step.out_of_range

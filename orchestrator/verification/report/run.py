@@ -55,7 +55,7 @@ class NodeState(msgspec.Struct, frozen=True, kw_only=True):
     log: Sequence[LogEntry]
 
 
-class Step(msgspec.Struct, frozen=True, kw_only=True):
+class LessonStep(msgspec.Struct, frozen=True, kw_only=True):
     """One step of a lesson."""
 
     at_ms: float | None
@@ -101,7 +101,7 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     """One that was missed makes the verdict red, whatever ``state`` is."""
     output: str = ""
     """What a program printed."""
-    steps: Sequence[Step] = ()
+    steps: Sequence[LessonStep] = ()
 
     def since(self, at_ms: float) -> float:
         """Return a time as milliseconds since the start."""

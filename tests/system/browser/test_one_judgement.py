@@ -20,7 +20,7 @@ from orchestrator.hosting.cluster import Cluster
 from orchestrator.verification.chaos.event_log import EventLog
 from orchestrator.verification.chaos.faults import FaultInjector
 from orchestrator.verification.chaos.html_report import faults_of_report
-from orchestrator.verification.chaos.scenario import Planned, Step
+from orchestrator.verification.chaos.scenario import ScheduledStep, Step
 from orchestrator.verification.report.report import Run, render
 from tests.support.effort import scaled
 from tests.support.shell import Shell
@@ -243,7 +243,7 @@ def test_status_top_page_and_report_show_the_injected_faults(watched):
         for kind in kinds:
             step, line = faults.draw(kind, leader, rng)
             before = observers.histories(line)
-            assert not injector.fire(Planned(0, step)).skipped
+            assert not injector.fire(ScheduledStep(0, step)).skipped
             leader = await_agreement(observers, injector, faults.expected())
             eventually(lambda line=line, before=before: is_listed(line, before))
         injector.heal(BOUND_S)

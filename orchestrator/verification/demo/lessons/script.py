@@ -18,7 +18,7 @@ from raftcache.raft.types import Entry, EntryKind, Role
 from raftcache.store.commands import Set, decode_commands
 
 from ...report.lanes import shown
-from ...report.run import Fault, LogEntry, NodeState, Step
+from ...report.run import Fault, LessonStep, LogEntry, NodeState
 from ...simulation.cluster import SimulatedCluster
 from ...simulation.profile import Profile
 from ...simulation.workload.history import FINAL, OpenRequest, RunHistory, text_of
@@ -49,7 +49,7 @@ class Script:
         self.cluster.events = self.events
         self.cluster.checks.enabled = not is_broken
         self.history = RunHistory(profile)
-        self.steps: list[Step] = []
+        self.steps: list[LessonStep] = []
         self.faults: list[Fault] = []
         self._impatient: tuple[str, ...] = ()
         self._requests: list[tuple[OpenRequest, Call]] = []
@@ -204,7 +204,7 @@ class Script:
         """Record a step, with the present state of the nodes and the requests."""
         _, health = timeline(self.events, self.cluster.names)[-1]
         self.steps.append(
-            Step(
+            LessonStep(
                 at_ms=self.now_ms,
                 title=title,
                 text=text,

@@ -4,13 +4,13 @@ import textwrap
 from collections.abc import Callable, Iterable, Sequence
 
 from ...chaos.results import WIDTH
-from ...report.run import LogEntry, NodeState, Step
+from ...report.run import LessonStep, LogEntry, NodeState
 
 KEY = "Log entries are shown as term:write; [committed], and (not known to be)."
 _INDENT = "   "
 
 
-def step_lines(number: int, step: Step, paint: Callable[[str, str], str]) -> Iterable[str]:
+def step_lines(number: int, step: LessonStep, paint: Callable[[str, str], str]) -> Iterable[str]:
     """Yield the title and the explanation of a step, the logs, the requests and the rule."""
     yield paint(f"{number}. {step.title}", "red" if step.is_wrong else "bold")
     yield from textwrap.wrap(step.text, WIDTH, initial_indent=_INDENT, subsequent_indent=_INDENT)

@@ -28,7 +28,7 @@ timeouts."""
 TRANSFER_TIMEOUTS_MAX = 3
 DRAWS_MIN = 16
 SPREAD_MIN = 5
-"""So many equal timeouts out of so many values are no accident (1 in 6 to the power of 15)."""
+"""With these numbers, the chance of equal timeouts is only 1 in 6 to the power of 15."""
 CANDIDATES = (Role.PRE_CANDIDATE, Role.CANDIDATE)
 
 

@@ -47,7 +47,7 @@ class FaultInjector:
         self.repairs: dict[str, Callable[[], None]] = {}
         """How to restore the files of a dead node that refuses to start with them."""
         self.lost: set[ServerId] = set()
-        """The members whose state is lost for good."""
+        """The members whose state is lost permanently."""
         self.unreadable = ""
         """The node whose disk has unreadable sectors; "": none yet."""
         self.misplaced: set[str] = set()

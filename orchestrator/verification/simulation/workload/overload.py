@@ -37,7 +37,7 @@ DEADLINE_MS: Final = 10_000
 WINDOW_MS: Final = 500
 """Throughput is measured over this time."""
 LEARNING_WINDOWS: Final = 3
-"""So long clients may take to learn how long answers take now."""
+"""How long clients may take to adapt to the present latency."""
 OVERLOAD_WINDOWS: Final = 6
 RECOVERY_WINDOWS: Final = 10
 UNDER_OVERLOAD_MIN: Final = 0.5
@@ -120,7 +120,7 @@ class Caller:
             self.write(self._random.choice(OPERATIONS))
 
     def write(self, count: int) -> None:
-        """Write a batch of so many operations."""
+        """Write a batch with this number of operations."""
         ops = [
             {"op": "set", "key": f"key-{place}", "value": "v", "seq": seq}
             for place, seq in enumerate(range(self._written + 1, self._written + count + 1))

@@ -12,7 +12,7 @@ from orchestrator.admin.selectors import Candidates
 from orchestrator.errors import TryAgain
 from orchestrator.verification.chaos import faults as module
 from orchestrator.verification.chaos.faults import Fault, FaultInjector, drive
-from orchestrator.verification.chaos.scenario import Planned, Step
+from orchestrator.verification.chaos.scenario import ScheduledStep, Step
 
 NAMES = ["n1", "n2", "n3"]
 
@@ -74,8 +74,8 @@ def faults_of(world: Any) -> FaultInjector:
     return FaultInjector(world, random.Random(1))
 
 
-def step(action: str, selector: str, for_ms: int | None = None) -> Planned:
-    return Planned(0, Step(line=1, action=action, selector=selector, at_ms=0, for_ms=for_ms))
+def step(action: str, selector: str, for_ms: int | None = None) -> ScheduledStep:
+    return ScheduledStep(0, Step(line=1, action=action, selector=selector, at_ms=0, for_ms=for_ms))
 
 
 def test_fault_records_the_nodes_selected_at_injection(world: World) -> None:
@@ -119,7 +119,7 @@ def test_a_step_that_earlier_ones_delayed_until_the_end_is_recorded(world: World
 
     drive(
         faults,
-        [step("kill", "n1"), step("pause", "n2"), Planned(10_000, step("stop", "n3").step)],
+        [step("kill", "n1"), step("pause", "n2"), ScheduledStep(10_000, step("stop", "n3").step)],
         began_ms=time.monotonic() * 1_000,
         end_ms=60_000.0,
         go_on=lambda _: next(turns),

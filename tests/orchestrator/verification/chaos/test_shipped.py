@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from orchestrator.verification.chaos import faults
 from orchestrator.verification.chaos.parser import read_scenario
-from orchestrator.verification.chaos.scenario import EDITS, LASTING, SHIPPED, shipped
+from orchestrator.verification.chaos.scenario import EDITS, REVERSIBLE_FAULTS, SHIPPED, shipped
 from tests.support.waiting import BOUND_S, wait_until
 
 pytestmark = pytest.mark.processes
@@ -37,7 +37,7 @@ def _steps_wait_for_the_cluster(monkeypatch, run):
         wait_until(lambda: self.undo_due() or self.next_due_ms() == math.inf)
         before = run.progress.recorder.acknowledged
         wait_until(lambda: run.progress.recorder.acknowledged > before + 5, "writes succeed")
-        if all(one.undone_ms for one in self.faults if one.action in LASTING):
+        if all(one.undone_ms for one in self.faults if one.action in REVERSIBLE_FAULTS):
             self._cluster.wait("ready", seconds=BOUND_S)
         return fire(self, planned)
 
