@@ -6,7 +6,6 @@ import termios
 import threading
 import tty
 from contextlib import suppress
-from types import TracebackType
 from typing import Self
 
 KEPT_BYTES = 256 * 1024
@@ -41,12 +40,7 @@ class CopiedOutput:
         self._thread.start()
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         """Copy what is left, and close the descriptors."""
         for descriptor in {self.stdout, self.stderr}:
             os.close(descriptor)
