@@ -10,8 +10,8 @@ from typing import IO
 
 from ..admin.snapshots import refuse_target
 from ..errors import CheckFailed, UsageError
+from ..files import open_private
 from ..hosting.folder.paths import describe_non_file
-from ..private_files import open_private
 from ..progress import ProgressNotes
 from ..units import format_size
 from .console import Console, closed_streams

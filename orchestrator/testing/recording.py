@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from ..private_files import open_private
+from ..files import open_private
 from ..verification.chaos.recording import HistoryRecorder, Recordable, Text
 from ..verification.chaos.recording import RecordingClient as _RecordingClient
 from ..verification.checker.check import Judgement, judge

@@ -117,7 +117,7 @@ def _save(call: Call) -> int:
 
 def _save_to_standard_output(call: Call) -> int:
     """Save to a temporary file first, so that only a verified snapshot is written."""
-    from ...private_files import temporary_folder
+    from ...files import temporary_folder
     from ..streams import standard_output
 
     if call.options.keep:

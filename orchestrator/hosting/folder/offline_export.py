@@ -32,7 +32,7 @@ from raftcache.store.snapshots.writer import SnapshotRun
 
 from ...admin.data.client import OneShotClient
 from ...errors import CheckFailed
-from ...private_files import temporary_folder
+from ...files import temporary_folder
 from ...progress import ProgressNotes
 from ...units import format_size
 from .paths import Paths

@@ -18,8 +18,8 @@ from raftcache.program import PROGRAM
 
 from ...display import shell_word
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN, BadConfiguration
+from ...files import write_private
 from ...hosting.folder.paths import Paths
-from ...private_files import write_private
 from ..checker.summary import Writes
 from ..report.report import Expectation
 from .analysis import Judgement, Window, describe

@@ -17,9 +17,9 @@ from raftcache.narration.elections import Election
 
 from ...admin.cluster import endpoints as endpoints_of
 from ...errors import CheckFailed, OrchestratorError
+from ...files import write_private
 from ...hosting.lifecycle.cleanup import CleanupStack
 from ...hosting.temporary import TemporaryCluster
-from ...private_files import write_private
 from ..checker.check import judge as verify
 from ..checker.history import Header, History, Operation
 from ..checker.linearizability import Budget

@@ -15,7 +15,7 @@ import msgspec
 
 from raftcache.narration.names import in_order
 
-from ...private_files import write_private
+from ...files import write_private
 from ..checker.explain import show
 from ..checker.history import UNCHANGING, Operation, Text
 from .elections import describe_elections, elections_of

@@ -9,13 +9,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from orchestrator.private_files import open_private, temporary_folder, write_private
+from orchestrator.files import open_private, temporary_folder, write_private
 from tests.support.paths import ROOT
 
 SIGNALLED = """
 import signal, sys
 from pathlib import Path
-from orchestrator.private_files import open_private, temporary_folder
+from orchestrator.files import open_private, temporary_folder
 
 target, number = Path(sys.argv[1]), int(sys.argv[2])
 signal.signal(number, signal.Handlers[sys.argv[3]])
