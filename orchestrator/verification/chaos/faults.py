@@ -13,16 +13,17 @@ from contextlib import closing
 import msgspec
 
 from ...admin.cluster import endpoints
+from ...admin.membership.operation import NewNode
 from ...admin.observe.probe import Prober
 from ...admin.observe.view import ClusterView
 from ...admin.selectors import resolve
 from ...errors import CheckFailed, NoQuorum, OrchestratorError, TryAgain, UsageError
 from ...hosting.access import observe
 from ...hosting.cluster import Cluster
+from ...hosting.folder.paths import Paths
 from ...hosting.lifecycle import process_control
 from ...hosting.lifecycle.link_control import LinkPlan
-from ...hosting.membership.commands import try_resolve_interrupted
-from .administration import administer
+from ...hosting.membership.commands import begin, try_resolve_interrupted
 from .link_faults import Links, plan, words_of
 from .scenario import (
     ADMIN_ACTIONS,
@@ -43,6 +44,8 @@ _SLOW = {"stop", "restart"}
 _LOOK_SECONDS = 0.15
 _POLL_SECONDS = 0.02
 _TURN_SECONDS = 0.1
+ADD_SECONDS_MAX = 30.0
+"""How long a new node may take to catch up. Later steps wait meanwhile."""
 
 
 class Fault(msgspec.Struct, kw_only=True):
@@ -354,3 +357,24 @@ def _fits(action: str, view: ClusterView, name: str) -> bool:
     if action == "pause":
         return node.has_process and node.state != "paused"
     return node.has_process
+
+
+def administer(paths: Paths, action: str, selector: str, nodes: list[str]) -> list[str]:
+    """Execute a step on the ``nodes`` of its selector; return the added, removed or leading ones.
+
+    Raises:
+        OrchestratorError: it was refused, or was not complete in time.
+    """
+    with begin(paths, action) as operation:
+        if action == "transfer":
+            return [operation.transfer(nodes).leader]
+        if action == "remove":
+            operation.remove(nodes)
+            return nodes
+        if selector in operation.before:
+            raise UsageError(f"{selector} is a member already")
+        if selector.isdigit():
+            operation.scale(len(operation.before) + int(selector), ADD_SECONDS_MAX)
+        else:
+            operation.add(NewNode(selector), ADD_SECONDS_MAX)
+        return operation.outcomes[0].added

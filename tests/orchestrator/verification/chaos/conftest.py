@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.verification.chaos import administration, analysis, faults, runner, step_commands
+from orchestrator.verification.chaos import analysis, faults, runner, step_commands
 from tests.support.waiting import BOUND_S
 
 
@@ -10,7 +10,7 @@ from tests.support.waiting import BOUND_S
 def run(tmp_path, monkeypatch):
     """A function that runs a scenario until a condition holds for its `Progress`."""
     monkeypatch.setattr(faults, "LEADER_SECONDS_MAX", BOUND_S)
-    monkeypatch.setattr(administration, "ADD_SECONDS_MAX", BOUND_S)
+    monkeypatch.setattr(faults, "ADD_SECONDS_MAX", BOUND_S)
     monkeypatch.setattr(analysis, "STATES_SECONDS_MAX", BOUND_S)
     monkeypatch.setattr(step_commands, "END_SECONDS_MAX", BOUND_S)
     monkeypatch.setattr(runner, "AFTER_HEAL_SECONDS", 0)
