@@ -19,10 +19,11 @@ from ..checker.check import Judgement as Verified
 from ..checker.history import UNCHANGING, Operation
 from ..checker.linearizability import Verdict
 from ..checker.summary import Summary
+from ..report.report import Expectation
 from .faults import Fault
 from .near_load import NearVerdict
 from .queue_load import QueueVerdict
-from .scenario import LINK_FAULTS
+from .scenario import LINK_FAULTS, Limits
 
 WINDOW_MS_MIN = 100.0
 """Shorter gaps between acknowledged writes are not reported."""
@@ -33,6 +34,8 @@ GAPS_PER_WINDOW = 10
 _DURING = "during: "
 _CAUSE_BEFORE_MS = 1_000.0
 """A fault this long before the last acknowledgement may still be the cause of a gap."""
+_ANSWERS = frozenset({"conflict", "fenced", "aborted", "wrong_type"})
+"""Errors that are the answer to a condition, and no failure of the request."""
 
 
 class Window(msgspec.Struct, frozen=True, kw_only=True):
@@ -310,3 +313,37 @@ def _digest(client: Client, endpoint: str) -> tuple[int, str] | None:
     except RequestError:
         return None
     return int(reply["at"]), str(reply["digest"])
+
+
+def compare(
+    limits: Limits,
+    *,
+    elections: int,
+    unavailable_ms: float | None = None,
+    failed_requests: int | None = None,
+) -> list[Expectation]:
+    """Return an expectation for each limit whose figure was measured."""
+    figures = (
+        ("the longest unavailability", limits.max_unavailable_ms, unavailable_ms, " ms"),
+        ("the number of elections", limits.max_elections, elections, ""),
+        ("the number of failed requests", limits.max_failed_requests, failed_requests, ""),
+    )
+    return [
+        Expectation(name, f"{limit:,}{unit}", f"{round(value):,}{unit}", round(value) <= limit)
+        for name, limit, value, unit in figures
+        if limit is not None and value is not None
+    ]
+
+
+def count_failed(operations: Iterable[Operation]) -> int:
+    """Count the requests that were refused or got no answer. Closing a session awaits none."""
+    return sum(
+        one.outcome != "ok" and one.error not in _ANSWERS and one.op != "session_close"
+        for one in operations
+    )
+
+
+def describe_expectation(one: Expectation) -> str:
+    """Return an expectation as a sentence."""
+    word = "Met" if one.met else "MISSED"
+    return f"{word}: {one.name} was {one.measured}, and the limit is {one.limit}."

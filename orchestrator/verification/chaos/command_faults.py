@@ -13,9 +13,8 @@ import msgspec
 from ...hosting.lifecycle.cleanup import CleanupStack
 from ...hosting.temporary import TemporaryCluster
 from ..report.report import Expectation, Run, write_report
-from .analysis import describe, describe_end
+from .analysis import compare, describe, describe_end, describe_expectation
 from .event_log import EventLog
-from .expectations import compare, describe_expectation
 from .faults import Fault, FaultInjector, drive
 from .html_report import REPORT, faults_of_report, skipped_steps
 from .results import make_folder

@@ -15,8 +15,7 @@ from raftcache.narration.names import join_names
 
 from ...display import counted, from_here
 from ..report.elections import after_fault
-from .analysis import Judgement, describe, describe_end
-from .expectations import describe_expectation
+from .analysis import Judgement, describe, describe_end, describe_expectation
 from .faults import Fault
 from .html_report import REPORT, faults_of_report
 from .recording import HistoryRecorder

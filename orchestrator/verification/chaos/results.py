@@ -22,8 +22,7 @@ from ...files import write_private
 from ...hosting.folder.paths import Paths
 from ..checker.summary import Writes
 from ..report.report import Expectation
-from .analysis import Judgement, Window, describe
-from .expectations import describe_expectation
+from .analysis import Judgement, Window, describe, describe_expectation
 from .faults import Fault
 
 SCHEMA = 1

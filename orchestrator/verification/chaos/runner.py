@@ -25,13 +25,14 @@ from ..checker.history import Header, History, Operation
 from ..checker.linearizability import Budget
 from . import results as files
 from .analysis import (
+    compare,
     compare_states,
+    count_failed,
     find_windows,
     judge,
     longest_gap_ms,
 )
 from .event_log import EventLog
-from .expectations import compare, count_failed
 from .faults import Fault, FaultInjector, drive
 from .html_report import write_chaos_report
 from .near_load import NearLoad, NearVerdict
