@@ -9,7 +9,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from orchestrator.verification.bench.python_build import describe_python
+from orchestrator.verification.bench.measure import describe_python
 
 from .work import Sample, Work
 

@@ -18,9 +18,8 @@ from ...errors import EXIT_OK, UsageError
 from ...units import format_size, parse_size_bytes
 from ...verification.bench.cache_workload import cache_bytes
 from ...verification.bench.loads import CACHES, MIXES, Load
-from ...verification.bench.measure import Row, Times
+from ...verification.bench.measure import Row, Times, describe_python
 from ...verification.bench.profiling import Profile
-from ...verification.bench.python_build import describe_python
 from ...verification.bench.suite import (
     PROFILE_TIMES,
     SUITE,

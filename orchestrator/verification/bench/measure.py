@@ -1,8 +1,10 @@
 """Measures one load on a cluster and on the echo server: throughput, latency and CPU time."""
 
 import gc
+import platform
 import subprocess
 import sys
+import sysconfig
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -27,6 +29,7 @@ _REPLY_BYTES = 120
 """About the size of a reply without a value."""
 
 Tick = Callable[[int, float], None]
+_OPTIONS = ("--enable-optimizations", "--with-lto", "--enable-shared", "--with-pydebug")
 
 
 class Speed(msgspec.Struct, frozen=True):
@@ -208,3 +211,11 @@ def speed_of(clock: Clock, load: Load, cpu_seconds: float, generator_cpu: float)
 def _cpu(processes: Sequence[psutil.Process]) -> float:
     times = [process.cpu_times() for process in processes]
     return sum(each.user + each.system for each in times)
+
+
+def describe_python() -> str:
+    """Return the version and compiler of this Python, and the options that affect its speed."""
+    configured = str(sysconfig.get_config_var("CONFIG_ARGS") or "").replace("'", "").split()
+    options = dict.fromkeys(one for one in configured if one.partition("=")[0] in _OPTIONS)
+    build = ", ".join([platform.python_compiler().strip(), *options])
+    return f"{platform.python_implementation()} {platform.python_version()} ({build})"

@@ -5,7 +5,7 @@ import sysconfig
 
 import pytest
 
-from orchestrator.verification.bench.python_build import describe_python
+from orchestrator.verification.bench.measure import describe_python
 
 
 @pytest.mark.parametrize(
