@@ -9,17 +9,18 @@ import re
 from collections.abc import Sequence
 from importlib.resources import files
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from raftcache.health.model import NodeHealth
+from raftcache.health.tracker import timeline
 from raftcache.narration.names import in_order
 
 from ...files import write_private
 from ..checker.explain import show
 from ..checker.history import UNCHANGING, Operation, Text
 from .elections import describe_elections, elections_of
-from .lanes import lanes_of
 from .run import Expectation, Fault, Run
 from .summary import summarize
 
@@ -30,6 +31,7 @@ _SCRIPTS: Final = ("common.js", "chart.js", "elections.js", "steps.js", "report.
 _TERMINAL_CODES: Final = re.compile(r"\x1b\[[0-?]*[ -/]*[@-~]")
 _TEXT_MAX: Final = 24
 """The length of a value. It is shortened where many are shown."""
+_WITHOUT_ROLE: Final = frozenset({"down", "paused", "unknown", "removed"})
 
 
 def write_report(path: Path, run: Run) -> None:
@@ -186,3 +188,38 @@ def effect_times(operations: Sequence[Operation]) -> dict[int, int]:
             if effect_ns <= (operations[position].return_ns or effect_ns):
                 found[position] = last_ns = effect_ns
     return found
+
+
+class Shown(NamedTuple):
+    """How a node is drawn."""
+
+    role: str
+    """For a node that does nothing, its condition."""
+    condition: str
+    term: int
+
+
+def shown(node: NodeHealth) -> Shown:
+    """Return how a node is drawn. One that was replaced without noticing is no leader."""
+    if node.condition in _WITHOUT_ROLE or node.role is None:
+        return Shown(node.condition, node.condition, 0)
+    role = node.label if node.label == "former leader" else node.role.removeprefix("pre_")
+    return Shown(role, node.condition, node.term or 0)
+
+
+def lanes_of(run: Run) -> list[dict[str, Any]]:
+    """Return the periods in which a node is drawn in one way, by node and time."""
+    changes: dict[str, list[tuple[float, Shown]]] = {}
+    for at_ms, health in timeline(run.events, run.nodes):
+        for node in health.nodes:
+            lane, now = changes.setdefault(node.id, []), shown(node)
+            if not lane or lane[-1][1] != now:
+                lane.append((min(max(at_ms, run.began_ms), run.ended_ms), now))
+    return [
+        {"node": name, **state._asdict(), "from": run.since(at_ms), "to": run.since(end_ms)}
+        for name, lane in changes.items()
+        for (at_ms, state), end_ms in zip(
+            lane, [*(at_ms for at_ms, _ in lane[1:]), run.ended_ms], strict=True
+        )
+        if end_ms > at_ms
+    ]

@@ -17,7 +17,7 @@ from raftcache.raft.state import RaftState
 from raftcache.raft.types import Entry, EntryKind, Role
 from raftcache.store.commands import Set, decode_commands
 
-from ...report.lanes import shown
+from ...report.report import shown
 from ...report.run import Fault, LessonStep, LogEntry, NodeState
 from ...simulation.cluster import SimulatedCluster
 from ...simulation.profile import Profile
