@@ -14,7 +14,7 @@ from raftcache.narration.elections import Election
 from raftcache.narration.names import join_names
 
 from ...display import counted, from_here
-from ..report.elections import after_fault
+from ..report.narration import after_fault
 from .analysis import Judgement, describe, describe_end, describe_expectation
 from .faults import Fault
 from .html_report import REPORT, faults_of_report

@@ -20,9 +20,8 @@ from raftcache.narration.names import in_order
 from ...files import write_private
 from ..checker.explain import show
 from ..checker.history import UNCHANGING, Operation, Text
-from .elections import describe_elections, elections_of
+from .narration import describe_elections, elections_of, summarize
 from .run import Expectation, Fault, Run
-from .summary import summarize
 
 __all__ = ["Expectation", "Fault", "Run", "write_report"]
 
