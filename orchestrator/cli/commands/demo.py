@@ -114,8 +114,7 @@ def _choose(name: str | None, broken: str | None) -> "tuple[Lesson, Rule | None]
 
 
 def _lesson(call: Call, lesson: "Lesson", broken: "Rule | None") -> int:
-    from ...verification.demo.lessons.run import run_lesson
-    from ...verification.demo.lessons.text import KEY, step_lines
+    from ...verification.demo.lessons.run import KEY, run_lesson, step_lines
 
     console = call.console
     run = run_lesson(lesson, broken)
