@@ -6,8 +6,8 @@ from typing import Any
 
 from ..report.report import Fault, Run, write_report
 from .cluster import SimulatedCluster
+from .nemesis.all_faults import label_of
 from .nemesis.injector import INJECTED
-from .nemesis.labels import label_of
 from .workload.history import RunHistory
 
 

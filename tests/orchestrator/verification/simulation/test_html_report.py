@@ -4,8 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.verification.simulation.nemesis.all_faults import KINDS
-from orchestrator.verification.simulation.nemesis.labels import LABELS
+from orchestrator.verification.simulation.nemesis.all_faults import KINDS, LABELS
 from orchestrator.verification.simulation.profile import CALM
 from orchestrator.verification.simulation.run import Options, run_seed
 from tests.support.reports import embedded
