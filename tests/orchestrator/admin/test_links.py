@@ -6,12 +6,13 @@ from itertools import permutations, product
 import msgspec
 import pytest
 
-from orchestrator.admin.links.description import describe_faults, describe_order
 from orchestrator.admin.links.state import (
     LinkFault,
     LinkState,
     as_json,
     cuts_around,
+    describe_faults,
+    describe_order,
     links_from_rules,
     parse_groups,
     parse_rules,
