@@ -27,7 +27,7 @@ from ..selectors import Candidates, resolve
 from .probe import Reply
 
 if TYPE_CHECKING:
-    from ..links.state import LinkState
+    from ..links import LinkState
 
 ASK_SECONDS = 0.5
 ANSWER_SECONDS = 2.0
@@ -146,7 +146,7 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def links(self) -> "LinkState":
         """The injected faults of the links."""
-        from ..links.state import links_from_rules, parse_rules  # noqa: PLC0415 - rarely needed
+        from ..links import links_from_rules, parse_rules  # noqa: PLC0415 - rarely needed
 
         return links_from_rules({name: parse_rules(rules) for name, rules in self.faults.items()})
 

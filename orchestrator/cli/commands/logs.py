@@ -7,7 +7,7 @@ from raftcache.narration.elections import Elections, explain
 from raftcache.narration.sentences import narrate
 from raftcache.program import PROGRAM
 
-from ...admin.links.state import describe_order, parse_rules
+from ...admin.links import describe_order, parse_rules
 from ...admin.observe.probe import is_listening
 from ...admin.selectors import HELP, Candidates, resolve
 from ...errors import EXIT_OK, NoCluster

@@ -7,7 +7,7 @@ from raftcache.health.links import describe_cuts, describe_groups
 from raftcache.program import PROGRAM
 from raftcache.protocol.fault_rules import BANDWIDTH_MAX, DELAY_MS_MAX, FaultRule, kind_named
 
-from ...admin.links.state import LinkState, as_json, describe_faults
+from ...admin.links import LinkState, as_json, describe_faults
 from ...admin.selectors import HELP
 from ...errors import EXIT_OK, UsageError
 from ...hosting.lifecycle import link_control as control

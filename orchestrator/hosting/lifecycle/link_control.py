@@ -19,7 +19,7 @@ from raftcache.program import PROGRAM
 from raftcache.protocol.fault_rules import CLIENTS, FaultRule, wrong_for_clients
 
 from ...admin.cluster import endpoints
-from ...admin.links.state import (
+from ...admin.links import (
     LinkFault,
     LinkState,
     cuts_around,

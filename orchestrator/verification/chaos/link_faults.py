@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Sequence
 from raftcache.health.links import Pair
 from raftcache.narration.names import in_order
 
-from ...admin.links.state import LinkState, describe_rule
+from ...admin.links import LinkState, describe_rule
 from ...admin.observe.view import ClusterView
 from ...hosting.folder.paths import Paths
 from ...hosting.folder.state import ClusterState

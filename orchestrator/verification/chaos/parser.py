@@ -11,7 +11,7 @@ from raftcache.health.links import cuts_between
 from raftcache.protocol.fault_rules import BANDWIDTH_MAX, FaultRule, kind_named
 from raftcache.settings import MIB
 
-from ...admin.links.state import parse_groups
+from ...admin.links import parse_groups
 from ...admin.selectors import Candidates, resolve
 from ...errors import BadConfiguration, OrchestratorError, UsageError
 from ...hosting.config.cluster_file import read_scenario_cluster

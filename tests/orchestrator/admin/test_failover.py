@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from orchestrator.admin.links.state import LinkState
+from orchestrator.admin.links import LinkState
 from orchestrator.admin.observe import failover, view
 from orchestrator.admin.observe.failover import Failover, await_new_leader
 from orchestrator.cli.commands import status

@@ -6,7 +6,7 @@ from itertools import permutations, product
 import msgspec
 import pytest
 
-from orchestrator.admin.links.state import (
+from orchestrator.admin.links import (
     LinkFault,
     LinkState,
     as_json,

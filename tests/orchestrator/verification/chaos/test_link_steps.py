@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from orchestrator.admin.links.state import LinkFault, LinkState, cuts_around
+from orchestrator.admin.links import LinkFault, LinkState, cuts_around
 from orchestrator.admin.selectors import Candidates
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.lifecycle.link_control import LinkPlan

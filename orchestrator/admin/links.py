@@ -18,9 +18,9 @@ from raftcache.narration.names import in_order
 from raftcache.program import PROGRAM
 from raftcache.protocol.fault_rules import FaultRule
 
-from ...display import shell_word
-from ...errors import UsageError
-from ..selectors import Candidates, resolve, split_selectors
+from ..display import shell_word
+from ..errors import UsageError
+from .selectors import Candidates, resolve, split_selectors
 
 
 class LinkFault(msgspec.Struct, frozen=True):

@@ -1,1 +1,0 @@
-"""Faults in the links between nodes, injected on purpose."""
