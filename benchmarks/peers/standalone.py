@@ -11,7 +11,7 @@ from peers.system import ROOT, System
 
 sys.path.insert(0, str(ROOT))
 
-from orchestrator.hosting.credentials.folder import CredentialFolder
+from orchestrator.hosting.credentials import CredentialFolder
 from raftcache.client import Client, RequestError
 
 _START_SECONDS: Final = 60

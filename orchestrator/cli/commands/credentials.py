@@ -9,7 +9,7 @@ from ...errors import EXIT_OK
 from ..command import Call, argument, command
 
 if TYPE_CHECKING:
-    from ...hosting.credentials.folder import CredentialFolder
+    from ...hosting.credentials import CredentialFolder
 
 _FOLDER = argument("folder", metavar="DIR", type=Path, help="the folder with the credentials")
 _ROLES = ("read", "write", "admin")
@@ -37,7 +37,7 @@ def run_credentials_create(call: Call) -> int:
         raftcache node --keys keys …                  # on each host
         RAFTCACHE_KEY=keys/client-admin.json python service.py
     """
-    from ...hosting.credentials.folder import CredentialFolder
+    from ...hosting.credentials import CredentialFolder
 
     folder = CredentialFolder.create(call.options.folder, call.options.nodes)
     files = sorted(path.name for path in folder.path.glob("*.json"))
@@ -112,7 +112,7 @@ def run_credentials_replace(call: Call) -> int:
         bin/cluster credentials replace keys web --next   # the client has its file
         bin/cluster credentials replace keys cluster      # identifies the nodes
     """
-    from ...hosting.credentials.folder import CLUSTER
+    from ...hosting.credentials import CLUSTER
 
     folder, options = _open(call), call.options
     step = folder.replace(options.name, proceed=options.proceed)
@@ -175,6 +175,6 @@ def run_credentials_list(call: Call) -> int:
 
 
 def _open(call: Call) -> "CredentialFolder":
-    from ...hosting.credentials.folder import CredentialFolder
+    from ...hosting.credentials import CredentialFolder
 
     return CredentialFolder(call.options.folder)

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from ...errors import BadConfiguration
 from ..config.spec import GATEWAY_OFFSET, REDIS_OFFSET, Spec
 from ..config.table import NODE_SETTINGS, SETTINGS
-from ..credentials.folder import ADMIN, CLUSTER
+from ..credentials import ADMIN, CLUSTER
 
 PORT = 7400
 """Where clients connect, with ``base_port: auto``."""

@@ -9,7 +9,7 @@ import pytest
 
 from orchestrator.cli import main
 from orchestrator.errors import BadConfiguration
-from orchestrator.hosting.credentials.folder import CredentialFolder
+from orchestrator.hosting.credentials import CredentialFolder
 from raftcache.errors import KeyFileError
 from raftcache.key_files import read_client_keys, read_node_keys, read_trusted
 
@@ -105,8 +105,8 @@ def test_interrupted_replacement_trusts_only_an_existing_credential(
 ) -> None:
     folder.add_client("web", "write")
     with monkeypatch.context() as patch:
-        patch.setattr("orchestrator.hosting.credentials.folder._node_keys", interrupt)
-        patch.setattr("orchestrator.hosting.credentials.folder._client_keys", interrupt)
+        patch.setattr("orchestrator.hosting.credentials._node_keys", interrupt)
+        patch.setattr("orchestrator.hosting.credentials._client_keys", interrupt)
         with pytest.raises(KeyboardInterrupt):
             folder.replace(name, proceed=False)
 

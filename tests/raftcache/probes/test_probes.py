@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from orchestrator.hosting.credentials.folder import CredentialFolder
+from orchestrator.hosting.credentials import CredentialFolder
 from raftcache.gateway.http.listener import ListenError
 from raftcache.probes import ProbeServer
 from raftcache.probes.routes import NodeStatus

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 import zmq
 
-from orchestrator.hosting.credentials.folder import CredentialFolder
+from orchestrator.hosting.credentials import CredentialFolder
 from raftcache.errors import KeyFileError
 from raftcache.key_files import (
     encrypt,

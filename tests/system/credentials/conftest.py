@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.hosting.credentials.folder import CredentialFolder
+from orchestrator.hosting.credentials import CredentialFolder
 from raftcache.client import Client
 from tests.support.standalone_nodes import Hosts
 

@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from orchestrator.hosting.credentials.folder import CredentialFolder
+from orchestrator.hosting.credentials import CredentialFolder
 from orchestrator.hosting.standalone.gateway import read_gateway_settings
 from raftcache.gateway.main import follow_members
 from tests.support.certificates import make_certificate, trusting

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.hosting.credentials.folder import CredentialFolder
+from orchestrator.hosting.credentials import CredentialFolder
 from tests.support.nodes import Nodes, write_settings
 from tests.support.shell import run_here
 from tests.support.waiting import wait_until

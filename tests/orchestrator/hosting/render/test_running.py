@@ -4,7 +4,7 @@ import pytest
 
 from orchestrator.cli.commands.render import TARGETS
 from orchestrator.hosting.config.cluster_file import parse_spec
-from orchestrator.hosting.credentials.folder import CredentialFolder
+from orchestrator.hosting.credentials import CredentialFolder
 from raftcache.client import Client
 from tests.support.standalone_nodes import own_network
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from orchestrator.hosting.config.cluster_file import parse_spec
-from orchestrator.hosting.credentials.folder import CredentialFolder
+from orchestrator.hosting.credentials import CredentialFolder
 from orchestrator.hosting.render.kubernetes import render_kubernetes
 from raftcache.client import Client
 from tests.support.pages import files

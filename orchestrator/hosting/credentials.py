@@ -29,8 +29,8 @@ from raftcache.key_files import (
 from raftcache.program import PROGRAM
 from raftcache.protocol.join import is_node_name
 
-from ...errors import BadConfiguration, UsageError
-from ...files import format_json, replace_file
+from ..errors import BadConfiguration, UsageError
+from ..files import format_json, replace_file
 
 CLUSTER: Final = "cluster"
 """The name of the key pair that all nodes use as servers."""
