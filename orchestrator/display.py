@@ -22,3 +22,8 @@ def from_here(path: Path | str) -> str:
 def counted(count: int, noun: str) -> str:
     """Return a number with its noun: 1 node, 3 nodes."""
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
+def shorten(text: str) -> str:
+    """Shorten a text for messages."""
+    return text if len(text) <= 40 else text[:37] + "..."

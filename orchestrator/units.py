@@ -2,6 +2,8 @@
 
 import re
 
+from .display import shorten
+
 _DURATIONS_MS = {"ms": 1, "s": 1_000, "m": 60_000, "h": 3_600_000}
 _SIZES = {
     "B": 1,
@@ -78,7 +80,7 @@ def write_size(size: int) -> str:
 def _split(text: str, example: str) -> tuple[str, str]:
     found = _NUMBER_AND_UNIT.fullmatch(text.strip())
     if found is None or len(found[1]) > _DIGITS_MAX:
-        raise ValueError(f"'{_shorten(text)}' is not {example}")
+        raise ValueError(f"'{shorten(text)}' is not {example}")
     return found[1], found[2]
 
 
@@ -93,7 +95,3 @@ def _guess(unit: str, meant: dict[str, str]) -> str:
     """Return a question about the unit that was probably meant; empty if there is none."""
     found = next((known for start, known in meant.items() if unit.lower().startswith(start)), None)
     return f"did you mean {found}? " if found else ""
-
-
-def _shorten(text: str) -> str:
-    return text if len(text) <= 40 else text[:37] + "..."

@@ -10,6 +10,7 @@ from typing import Any, TypeAlias
 
 import msgspec
 
+from ...display import shorten
 from ...errors import BadConfiguration
 from ...units import parse_duration_ms, parse_size_bytes, write_size
 from .characters import unusual_character
@@ -126,11 +127,6 @@ def configuration_error(name: str, problems: Iterable[Problem]) -> BadConfigurat
 def format_problem(name: str, problem: Problem) -> str:
     """Format a problem as ``file:line:column: message``."""
     return f"{name}:{problem.mark.line}:{problem.mark.column}: {problem.message}"
-
-
-def shorten(text: str) -> str:
-    """Shorten a text for messages."""
-    return text if len(text) <= 40 else text[:37] + "..."
 
 
 def integer(low: int, high: int, why: str = "") -> Rule:

@@ -14,7 +14,7 @@ from raftcache.client import Client, RequestError
 from raftcache.narration.elections import Election
 from raftcache.narration.names import join_names
 
-from ...hosting.config.validation import shorten
+from ...display import shorten
 from ..checker.check import Judgement as Verified
 from ..checker.history import UNCHANGING, Operation
 from ..checker.linearizability import Verdict

@@ -13,6 +13,7 @@ from raftcache.settings import MIB
 
 from ...admin.links import parse_groups
 from ...admin.selectors import Candidates, resolve
+from ...display import shorten
 from ...errors import BadConfiguration, OrchestratorError, UsageError
 from ...hosting.config.cluster_file import read_scenario_cluster
 from ...hosting.config.spec import NODES_MAX, Spec
@@ -25,7 +26,6 @@ from ...hosting.config.validation import (
     integer,
     plain_name,
     quantity,
-    shorten,
 )
 from ...hosting.config.yaml_text import parse
 from ...hosting.config.yaml_tree import (

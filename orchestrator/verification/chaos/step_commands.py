@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import IO
 
-from ...hosting.config.validation import shorten
+from ...display import shorten
 from ...hosting.processes.output import KEPT_BYTES, as_text
 from ..report.report import Expectation
 
