@@ -34,11 +34,11 @@ from raftcache.storage.memory import MemoryLog
 from raftcache.storage.recovery import Recovered
 from raftcache.storage.wal import Batch
 
-from ..invariants.process_history import ProcessHistory
 from ..profile import Profile
 from .disk import SimulatedDisk
 from .io_threads import SimulatedWorker, SimulatedWriter
 from .patches import take_decoded_bytes
+from .process_history import ProcessHistory
 from .scheduler import Clock, Scheduler, Trace
 
 PEER_FRAMES_PER_TURN = 200

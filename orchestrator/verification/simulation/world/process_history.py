@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from raftcache.raft.configuration import Configuration
 from raftcache.raft.types import Index, Role, ServerId, Term
 
-from .raft_state import Snapshot
+from ..invariants.raft_state import Snapshot
 
 TICKS = 3
 """How many of the last ticks are remembered."""
