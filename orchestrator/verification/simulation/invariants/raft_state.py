@@ -9,21 +9,7 @@ from raftcache.raft.configuration import Configuration
 from raftcache.raft.state import RaftState
 from raftcache.raft.types import Entry, EntryKind, Index, Role, ServerId, Term
 
-
-class Snapshot(msgspec.Struct, frozen=True):
-    """The values of a server's state that :func:`check_step` compares."""
-
-    current_term: Term
-    voted_for: ServerId | None
-    commit_index: Index
-    last_applied: Index
-    role: Role
-    base_index: Index
-    last_index: Index
-    transfer: tuple[ServerId | None, int]
-    """The target of a leadership transfer, and its age in ticks."""
-    entries: tuple[Entry, ...]
-    """The entries after ``base_index``; empty without ``with_log``."""
+from ..world.process_history import Snapshot
 
 
 def snapshot(state: RaftState, *, with_log: bool = True) -> Snapshot:

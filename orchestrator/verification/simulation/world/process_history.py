@@ -3,13 +3,29 @@
 from collections import deque
 from dataclasses import dataclass, field
 
-from raftcache.raft.configuration import Configuration
-from raftcache.raft.types import Index, Role, ServerId, Term
+import msgspec
 
-from ..invariants.raft_state import Snapshot
+from raftcache.raft.configuration import Configuration
+from raftcache.raft.types import Entry, Index, Role, ServerId, Term
 
 TICKS = 3
 """How many of the last ticks are remembered."""
+
+
+class Snapshot(msgspec.Struct, frozen=True):
+    """The values of a server's state that the invariants compare before and after a step."""
+
+    current_term: Term
+    voted_for: ServerId | None
+    commit_index: Index
+    last_applied: Index
+    role: Role
+    base_index: Index
+    last_index: Index
+    transfer: tuple[ServerId | None, int]
+    """The target of a leadership transfer, and its age in ticks."""
+    entries: tuple[Entry, ...]
+    """The entries after ``base_index``; empty without ``with_log``."""
 
 
 @dataclass(slots=True)
