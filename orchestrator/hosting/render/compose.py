@@ -5,19 +5,8 @@ from typing import Any
 from raftcache import __version__
 
 from ..config.spec import Spec
-from .arguments import (
-    CERTIFICATE,
-    CERTIFICATE_KEY,
-    CREDENTIAL,
-    TOKENS,
-    client_port,
-    gateway_arguments,
-    https_port,
-    kubernetes_name,
-    node_arguments,
-    probes_port,
-    redis_port,
-)
+from . import gateway_command as gateway
+from .node_command import client_port, kubernetes_name, node_arguments, probes_port
 from .yaml_files import MERGE, write_documents
 
 FILE = "compose.yaml"
@@ -66,10 +55,10 @@ def render_compose(spec: Spec) -> dict[str, str]:
     if spec.redis_host:
         services["gateway"] = _gateway(spec, nodes)
         comment += _GATEWAY_LINES.format(
-            port=redis_port(spec),
+            port=gateway.redis_port(spec),
             keys=_KEYS,
-            certificate=CERTIFICATE,
-            tokens=TOKENS,
+            certificate=gateway.CERTIFICATE,
+            tokens=gateway.TOKENS,
         )
     data = {
         "name": kubernetes_name(spec.cluster),
@@ -84,11 +73,11 @@ def _keys(spec: Spec, nodes: list[str]) -> dict[str, Any]:
     """Return the service that creates the credentials at the first start."""
     commands = {"trusted.json": f"raftcache credentials create {_KEYS} --nodes {','.join(nodes)}"}
     if spec.redis_host:
-        commands[CREDENTIAL] = f"raftcache credentials add {_KEYS} gateway --role write"
-        commands[CERTIFICATE] = (
+        commands[gateway.CREDENTIAL] = f"raftcache credentials add {_KEYS} gateway --role write"
+        commands[gateway.CERTIFICATE] = (
             "openssl req -x509 -newkey rsa:2048 -nodes -days 3650 -subj /CN=gateway"
             " -addext subjectAltName=DNS:gateway,DNS:localhost,IP:127.0.0.1"
-            f" -keyout {_KEYS}/{CERTIFICATE_KEY} -out {_KEYS}/{CERTIFICATE}"
+            f" -keyout {_KEYS}/{gateway.CERTIFICATE_KEY} -out {_KEYS}/{gateway.CERTIFICATE}"
         )
     script = "; ".join(f"test -e {_KEYS}/{file} || {create}" for file, create in commands.items())
     return {
@@ -101,14 +90,14 @@ def _keys(spec: Spec, nodes: list[str]) -> dict[str, Any]:
 
 def _gateway(spec: Spec, nodes: list[str]) -> dict[str, Any]:
     """Return the gateway for clients of Redis. It creates its tokens at the first start."""
-    address = f"127.0.0.1:{redis_port(spec)}"
-    arguments = gateway_arguments(spec, nodes, files=_KEYS, http_host="127.0.0.1")
-    trusting = f"__import__('ssl').create_default_context(cafile='{_KEYS}/{CERTIFICATE}')"
-    url = f"https://127.0.0.1:{https_port(spec)}/readyz"
+    address = f"127.0.0.1:{gateway.redis_port(spec)}"
+    arguments = gateway.gateway_arguments(spec, nodes, files=_KEYS, http_host="127.0.0.1")
+    trusting = f"__import__('ssl').create_default_context(cafile='{_KEYS}/{gateway.CERTIFICATE}')"
+    url = f"https://127.0.0.1:{gateway.https_port(spec)}/readyz"
     return {
         "command": ["gateway", f"--redis-advertise={address}", *arguments],
         **_service(url, f",r.HTTPSHandler(context={trusting})"),
-        "ports": [f"{address}:{redis_port(spec)}"],
+        "ports": [f"{address}:{gateway.redis_port(spec)}"],
         "volumes": [f"keys:{_KEYS}"],
     }
 

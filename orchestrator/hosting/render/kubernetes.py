@@ -5,19 +5,8 @@ from typing import Any
 from raftcache import __version__
 
 from ..config.spec import Spec
-from .arguments import (
-    CERTIFICATE,
-    CERTIFICATE_KEY,
-    CREDENTIAL,
-    TOKENS,
-    client_port,
-    gateway_arguments,
-    https_port,
-    kubernetes_name,
-    node_arguments,
-    probes_port,
-    redis_port,
-)
+from . import gateway_command as gateway
+from .node_command import client_port, kubernetes_name, node_arguments, probes_port
 from .sizes import disk_gib, memory_mib, start_seconds
 from .yaml_files import Document, write_documents
 
@@ -225,7 +214,7 @@ def _gateways(cluster: str, pods: list[str], spec: Spec) -> list[Document]:
     def labels() -> dict[str, str]:
         return _labels(cluster) | {"app.kubernetes.io/name": "raftcache-gateway"}
 
-    ports = {"redis": redis_port(spec), "https": https_port(spec)}
+    ports = {"redis": gateway.redis_port(spec), "https": gateway.https_port(spec)}
     service = {
         "selector": labels(),
         "ports": [{"name": each, "port": number} for each, number in ports.items()],
@@ -245,12 +234,12 @@ def _gateways(cluster: str, pods: list[str], spec: Spec) -> list[Document]:
             "spec": {"topologySpreadConstraints": [spread], **pod},
         },
     }
-    files = [f"keys/{CREDENTIAL}", CERTIFICATE, CERTIFICATE_KEY]
+    files = [f"keys/{gateway.CREDENTIAL}", gateway.CERTIFICATE, gateway.CERTIFICATE_KEY]
     comment = f"""
 Gateways for clients of Redis. They start when their secret exists, with a certificate for
 {name}.NAMESPACE.svc and a file of tokens. The nodes need the new trusted.json.
   raftcache credentials add keys gateway --role write
-  kubectl create secret generic {name} --from-file={",".join([*files, TOKENS])}"""
+  kubectl create secret generic {name} --from-file={",".join([*files, gateway.TOKENS])}"""
     url = f"rediss://:TOKEN@{name}.NAMESPACE.svc:{ports['redis']}"
     return [
         (f"Clients of Redis connect to {url}.", _object("Service", "v1", name, cluster, service)),
@@ -262,7 +251,7 @@ def _gateway_container(
     cluster: str, pods: list[str], spec: Spec, ports: dict[str, int]
 ) -> dict[str, Any]:
     nodes = [f"{pod}.{cluster}-nodes.$(NAMESPACE).svc" for pod in pods]
-    arguments = gateway_arguments(spec, nodes, files=_KEYS, http_host="0.0.0.0")  # noqa: S104
+    arguments = gateway.gateway_arguments(spec, nodes, files=_KEYS, http_host="0.0.0.0")  # noqa: S104
     service = f"{cluster}-gateway.$(NAMESPACE).svc"
 
     def probe(path: str, seconds: int) -> dict[str, Any]:

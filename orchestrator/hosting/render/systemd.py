@@ -3,19 +3,8 @@
 from ...errors import EXIT_USAGE, BadConfiguration
 from ..config.spec import Spec
 from ..supervision.supervisor import NEVER_RESTARTED
-from .arguments import (
-    CERTIFICATE,
-    CERTIFICATE_KEY,
-    CREDENTIAL,
-    TOKENS,
-    client_port,
-    gateway_arguments,
-    label_of,
-    names_of,
-    node_arguments,
-    probes_port,
-    redis_port,
-)
+from . import gateway_command as gateway
+from .node_command import client_port, label_of, names_of, node_arguments, probes_port
 from .sizes import start_seconds
 
 UNIT = "raftcache.service"
@@ -167,14 +156,16 @@ def render_systemd(spec: Spec) -> dict[str, str]:
 
 
 def _gateway_unit(spec: Spec) -> str:
-    arguments = gateway_arguments(spec, spec.hosts, files=_GATEWAY_FILES, http_host="127.0.0.1")
+    arguments = gateway.gateway_arguments(
+        spec, spec.hosts, files=_GATEWAY_FILES, http_host="127.0.0.1"
+    )
     return _GATEWAY_UNIT.format(
         unit=GATEWAY_UNIT,
         files=_GATEWAY_FILES,
-        credential=CREDENTIAL,
-        certificate=CERTIFICATE,
-        key=CERTIFICATE_KEY,
-        tokens=TOKENS,
+        credential=gateway.CREDENTIAL,
+        certificate=gateway.CERTIFICATE,
+        key=gateway.CERTIFICATE_KEY,
+        tokens=gateway.TOKENS,
         arguments=" \\\n    ".join(arguments),
         final_codes=_FINAL_CODES,
         confinement=_CONFINEMENT,
@@ -187,5 +178,5 @@ def _environment(spec: Spec, host: str, name: str) -> str:
         f"RAFTCACHE_NODE_ADVERTISE={host}:{client_port(spec)}\n"
     )
     if spec.redis_host:
-        text += f"RAFTCACHE_GATEWAY_REDIS_ADVERTISE={host}:{redis_port(spec)}\n"
+        text += f"RAFTCACHE_GATEWAY_REDIS_ADVERTISE={host}:{gateway.redis_port(spec)}\n"
     return text if name == label_of(host) else f"{text}RAFTCACHE_NODE_NAME={name}\n"
