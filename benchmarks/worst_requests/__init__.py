@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from raftcache.job_keys import JOBS, encode_state, job_key
-from raftcache.node.requests.rewrites import SUM_WEIGHT
+from raftcache.node.memory.rewrites import SUM_WEIGHT
 from raftcache.operations import (
     BATCH_OPS_MAX,
     GROUP_OPS_MAX,

@@ -46,6 +46,8 @@ from .live_events import LiveEvents, LiveTopic
 from .maintenance.maintenance import Maintenance
 from .membership.changes import MEMBER_OPS, Membership
 from .membership.peers import Announcement, PeerRegistry
+from .memory.eviction import Evictor
+from .memory.quota import Quota
 from .messages.message_checks import is_plausible
 from .messages.outbox import Outbox, Outgoing
 from .messages.pending import TRANSFER_OP, ClientOrigin, Origin, PeerOrigin, Pending
@@ -53,9 +55,7 @@ from .messages.replies import ReplySender
 from .monitoring.events import EventBridge, EventSink
 from .monitoring.metrics import NodeMetrics
 from .raft_driver import RaftDriver
-from .requests.eviction import Evictor
 from .requests.log_entries import EntryBuilder
-from .requests.quota import Quota
 from .requests.router import RequestRouter
 from .scheduler import AFTER_SENDING, BEFORE_SENDING, LOG_TIMERS, Scheduler, Step
 from .settings import SettingsFile

@@ -4,7 +4,7 @@
   of one turn, they get entries of their own while the write waits. Later writes wait behind it, so
   that they keep their order and leave the memory to it. Sessions are renewed meanwhile.
 - A write is refused only if it would not fit after all evictions, and then nothing is evicted for
-  it. Writes that need no room (``room``) still work; locks have a reserve above the limit.
+  it. Some writes still work (``exemptions``); locks have a reserve above the limit.
 - A write may use the memory that it frees itself, but no other write may before it is applied: it
   could fail. If that amount depends on earlier writes, it waits for them and gets a dry run.
 - After the limit was lowered, the leader evicts a few keys at each tick, also if nobody writes.
@@ -27,8 +27,14 @@ from ...store.context import FILLED_BYTES_MAX
 from ..context import NodeContext, Propose
 from ..messages.pending import Pending
 from .eviction import Evictor
+from .exemptions import (
+    certain_deletes,
+    grows_by_deadlines_only,
+    is_overestimated,
+    may_free,
+    takes_lock,
+)
 from .rewrites import Lengths, Rewrites
-from .room import certain_deletes, grows_by_deadlines_only, is_overestimated, may_free, takes_lock
 
 EVICTING_VERSION: Final = 3
 """The first version of commands that can evict keys."""

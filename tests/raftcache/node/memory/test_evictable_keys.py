@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftcache.node.maintenance import evictable_keys
-from raftcache.node.maintenance.key_usage import KeyUsage
-from raftcache.node.requests.eviction import Evictor
+from raftcache.node.memory import evictable_keys
+from raftcache.node.memory.eviction import Evictor
+from raftcache.node.memory.ranking import KeyUsage
 from raftcache.node.scheduler import Scheduler
 from raftcache.settings import LimitSettings
 from raftcache.store import commands as c

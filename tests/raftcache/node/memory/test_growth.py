@@ -5,10 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftcache.node.maintenance.key_usage import KeyUsage
-from raftcache.node.requests.eviction import Evictor
-from raftcache.node.requests.quota import Quota
-from raftcache.node.requests.rewrites import Rewrites
+from raftcache.node.memory.eviction import Evictor
+from raftcache.node.memory.quota import Quota
+from raftcache.node.memory.ranking import KeyUsage
+from raftcache.node.memory.rewrites import Rewrites
 from raftcache.settings import LimitSettings
 from raftcache.store import commands as c
 from raftcache.store.machine import StateMachine

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftcache.node.requests.rewrites import SUM_WEIGHT, Lengths, Rewrites
+from raftcache.node.memory.rewrites import SUM_WEIGHT, Lengths, Rewrites
 from raftcache.store.commands import (
     Append,
     Batch,

@@ -7,8 +7,8 @@ import msgspec
 import pytest
 
 from benchmarks.worst_requests import worst_cases
+from raftcache.node.memory import quota
 from raftcache.node.messages.pending import Pending
-from raftcache.node.requests import quota
 from raftcache.operations import OPERATIONS
 from raftcache.protocol.limits import Limits, Refused
 from raftcache.protocol.replies import ReplyHeader, encode_reply

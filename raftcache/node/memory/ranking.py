@@ -1,4 +1,4 @@
-"""Collects which keys are used, so that the leader knows which ones to evict.
+"""Ranks keys for eviction: collects their uses, and passes them to the estimate of the policy.
 
 Nothing of this is replicated. A new leader has the keys that the former one kept, and learns their
 use again.
@@ -13,8 +13,8 @@ from ...store.records import KeySummary
 from ..context import NodeContext
 from ..scheduler import Step
 from .evictable_keys import EvictableKeys
-from .frequency import LfuEstimate
-from .recency import LruEstimate
+from .ranking_lfu import LfuEstimate
+from .ranking_lru import LruEstimate
 
 REPORTED_MAX: Final = 128
 """How many of the keys that were read since the last tick a follower reports to its leader."""

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftcache.node.requests import quota
+from raftcache.node.memory import quota
 from raftcache.settings import GIB, MIB
 from tests.support.simulated_nodes import alarms, caught_up, ready
 

@@ -6,7 +6,8 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.gateway.api.metrics import exposition
-from raftcache.node.requests import eviction, log_entries, quota
+from raftcache.node.memory import eviction, quota
+from raftcache.node.requests import log_entries
 from raftcache.raft.types import EntryKind
 from raftcache.settings import Eviction
 from raftcache.store.commands import Evict, decode_commands, may_fill
