@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from raftcache.job_keys import JOBS, encode_state, job_key
+from raftcache.formats.job_keys import JOBS, encode_state, job_key
 from raftcache.node.memory.rewrites import SUM_WEIGHT
 from raftcache.operations import (
     BATCH_OPS_MAX,

@@ -15,7 +15,7 @@ import msgspec
 from raftcache.health.links import Pair
 from raftcache.health.links import describe_rule as describe_fields
 from raftcache.narration.names import in_order
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 from raftcache.protocol.fault_rules import FaultRule
 
 from ..display import shell_word

@@ -1,4 +1,4 @@
-"""The folder with all credentials of a cluster. :mod:`raftcache.key_files` describes them.
+"""The folder with all credentials of a cluster. :mod:`raftcache.formats.key_files` describes them.
 
 Replacing a key takes several steps, because files reach the hosts one after the other. Both keys
 are valid between the first step and the last.
@@ -11,7 +11,7 @@ import zmq
 from msgspec.structs import replace
 
 from raftcache.errors import KeyFileError
-from raftcache.key_files import (
+from raftcache.formats.key_files import (
     FORMAT,
     TRUSTED_FILE,
     ClientKeys,
@@ -26,7 +26,7 @@ from raftcache.key_files import (
     read_node_keys,
     read_trusted,
 )
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 from raftcache.protocol.join import is_node_name
 
 from ..errors import BadConfiguration, UsageError

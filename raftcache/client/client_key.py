@@ -10,9 +10,9 @@ from typing import Final
 
 import zmq
 
-from ..environment import read_variable
 from ..errors import KeyFileError
-from ..key_files import ClientKeys, encrypt, read_client_keys
+from ..formats.key_files import ClientKeys, encrypt, read_client_keys
+from ..process.environment import read_variable
 
 KEY_VARIABLE: Final = "RAFTCACHE_KEY"
 

@@ -10,7 +10,7 @@ import threading
 import weakref
 from typing import Any, Final, TypeVar
 
-from ..environment import read_variable
+from ..process.environment import read_variable
 from .client_base import ClientBase
 from .discovery import ENDPOINTS_VARIABLE, NoLocalCluster, local_arguments
 

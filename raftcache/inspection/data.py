@@ -6,7 +6,14 @@ from typing import Final
 
 import msgspec
 
-from ..inspect_replies import KeySize, MemoryPage, QueueInfo, Usage, common_folder, folder_of
+from ..formats.inspect_replies import (
+    KeySize,
+    MemoryPage,
+    QueueInfo,
+    Usage,
+    common_folder,
+    folder_of,
+)
 from .steps import Collection, PageReader, ask_all
 
 LARGEST_KEYS: Final = 10

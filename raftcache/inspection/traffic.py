@@ -14,7 +14,7 @@ import msgspec
 
 from ..client.requests.steps import Pause
 from ..errors import Unsupported
-from ..inspect_replies import (
+from ..formats.inspect_replies import (
     LOCK_KEY,
     SLOW_MS,
     KeyCount,

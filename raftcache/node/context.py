@@ -10,7 +10,7 @@ from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
-from ..counters import Counters
+from ..health.metrics import Counters
 from ..protocol.limits import Limits
 from ..protocol.replies import Leader, ReplyHeader
 from ..raft.core import Raft

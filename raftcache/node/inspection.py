@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from ..inspect_replies import (
+from ..formats.inspect_replies import (
     LOCK_KEY,
     BoundKey,
     FailureReason,
@@ -25,9 +25,9 @@ from ..inspect_replies import (
     folder_of,
     recipe_name,
 )
-from ..job_keys import CLAIMS, DATA, ERRORS, JOBS, job_key, parse_key
+from ..formats.job_keys import CLAIMS, DATA, ERRORS, JOBS, job_key, parse_key
 from ..operations import PINNED_SUFFIX
-from ..progress import with_progress
+from ..process.progress import with_progress
 from ..protocol.limits import Limits
 from ..store.keyspace import Keyspace
 from ..store.records import Record, Span, prefix_end

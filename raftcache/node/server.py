@@ -12,8 +12,8 @@ from random import Random
 from typing import Any, NamedTuple
 
 from ..errors import MalformedFrames
-from ..histogram import Histogram
-from ..key_files import ClientRole
+from ..formats.key_files import ClientRole
+from ..health.metrics import Histogram
 from ..operations import ADMIN_OPS
 from ..protocol.join import is_join_frame
 from ..protocol.limits import Limits, Refused

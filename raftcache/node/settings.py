@@ -7,8 +7,8 @@ from typing import Any, Literal
 
 import msgspec
 
-from ..build import running_build
 from ..errors import RaftCacheError
+from ..process.build import running_build
 from ..raft.types import Options
 from ..settings import LIVE_SETTINGS, SETTINGS_FORMAT, LimitSettings, SharedSettings, from_sections
 from .interfaces import NodeInfo

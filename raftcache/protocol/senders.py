@@ -3,7 +3,7 @@
 import msgspec
 
 from ..errors import MalformedFrames
-from ..key_files import ClientRole
+from ..formats.key_files import ClientRole
 from ..raft.types import ServerId
 from .join import JoinAnswer, decode_join_frame, is_join_frame
 

@@ -16,7 +16,7 @@ import msgspec
 from ..errors import RaftCacheError
 from ..node.main import EXIT_REFUSED, run_node
 from ..node.settings import settings_of
-from ..parent_watch import ParentWatch
+from ..process.parent_watch import ParentWatch
 from ..transport.resolver import Resolver
 
 HUNG_SECONDS: Final = 30.0

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from ..program import PROGRAM
+from ..process.program import PROGRAM
 
 STANDALONE: Final = "state"
 """The name of the directory of a node that `raftcache node` has started, in its folder."""

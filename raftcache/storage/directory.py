@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 
 from ..errors import DirectoryLocked, DiskFailed, StateLost, StorageError, WrongDirectory
-from ..program import PROGRAM
+from ..process.program import PROGRAM
 from ..raft.types import HardState
 from ..settings import DEFAULTS, Durability
 from .files import DISK_FULL, OS_FILES, Files, join, read_file

@@ -12,7 +12,7 @@ from collections.abc import Callable
 import msgspec
 
 from ..errors import StorageError
-from ..program import PROGRAM
+from ..process.program import PROGRAM
 from ..raft.types import Index
 from .directory import check_owner, lock_directory, lost_memory_state, usable
 from .files import OS_FILES, UNLIMITED_BYTES, Files

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from ..progress import with_progress
+from ..process.progress import with_progress
 from . import edits, transactions, writes
 from .commands import (
     READS,

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
-from ..progress import report_progress
+from ..process.progress import report_progress
 from . import long_double
 from .commands import Append, Copy, IncrFloat, SetDeadline
 from .context import FILLED_BYTES_MAX, ExecutionContext, Handler

@@ -8,8 +8,18 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import Final
 
-from ..job_keys import CLAIMS, COUNTER, DATA, DUE, ERRORS, JOBS, job_key, parse_key, parse_state
-from ..progress import with_progress
+from ..formats.job_keys import (
+    CLAIMS,
+    COUNTER,
+    DATA,
+    DUE,
+    ERRORS,
+    JOBS,
+    job_key,
+    parse_key,
+    parse_state,
+)
+from ..process.progress import with_progress
 from .containers import OrderedKeys, ShardedDict
 from .records import Packed, unpack
 

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from ..errors import RaftCacheError
 from ..operations import PINNED_SUFFIX
-from ..progress import with_progress
+from ..process.progress import with_progress
 from . import edits, jobs, reads, session_commands, transactions, writes
 from .commands import (
     COMMAND_VERSION,

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
-from ..progress import with_progress
+from ..process.progress import with_progress
 from .commands import (
     Batch,
     CloseSession,

@@ -7,7 +7,7 @@ time stamp of the log entry.
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from ..progress import report_progress
+from ..process.progress import report_progress
 from .commands import (
     Delete,
     Evict,

@@ -2,7 +2,7 @@
 
 import logging
 
-from .. import address_family
+from ..network import address_family
 
 _log = logging.getLogger("raftcache.node")
 

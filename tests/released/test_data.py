@@ -8,8 +8,8 @@ import pytest
 
 from orchestrator.hosting.processes.ports import reserve_ports
 from raftcache.client import Client
-from raftcache.restore import load_keyspace
 from raftcache.storage.files import OS_FILES
+from raftcache.storage.restore import load_keyspace
 from raftcache.storage.snapshot_file import SnapshotReader
 from raftcache.store.machine import StateMachine
 from tests.support.fake_node import FakeNode

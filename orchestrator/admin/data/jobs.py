@@ -16,7 +16,7 @@ from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.specs import RequestSpec
 from raftcache.client.requests.steps import REQUESTS
 from raftcache.errors import Unsupported
-from raftcache.job_keys import (
+from raftcache.formats.job_keys import (
     CLAIMS,
     DATA,
     DUE,

@@ -13,7 +13,7 @@ from typing import Any
 from raftcache.client.requests.specs import RequestSpec
 from raftcache.client.watch import HOLD_MS, Cursor
 from raftcache.errors import Compacted, RequestError
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 
 from ...errors import CheckFailed, OrchestratorError, UsageError
 from ..cluster import ClusterInfo

@@ -13,7 +13,7 @@ import msgspec
 from raftcache.client.requests.routing import Kind
 from raftcache.client.requests.specs import RequestSpec, ask
 from raftcache.errors import RequestError
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 
 from ...errors import NoQuorum, TryAgain, UsageError
 from ..access import ClusterAccess

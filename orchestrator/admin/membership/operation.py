@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 
 from ...errors import CheckFailed, NoSuchNode, UsageError
 from ..access import ClusterAccess

@@ -14,8 +14,8 @@ import msgspec
 import zmq
 
 from raftcache.client.connections.connector import Connector
-from raftcache.key_files import ClientKeys, encrypt
-from raftcache.lost_hosts import limit_silence
+from raftcache.formats.key_files import ClientKeys, encrypt
+from raftcache.network.lost_hosts import limit_silence
 from raftcache.protocol.fault_rules import PROBE
 
 Reply = dict[str, Any]

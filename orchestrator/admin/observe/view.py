@@ -19,7 +19,7 @@ from raftcache.health.observations import (
     state_of,
 )
 from raftcache.health.verdict import assess
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 
 from ...errors import UsageError
 from ..cluster import ClusterInfo, NodeRecord

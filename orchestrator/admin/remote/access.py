@@ -8,7 +8,7 @@ from raftcache.client.client_key import ClientKey
 from raftcache.errors import KeyFileError
 from raftcache.health.observations import UNREACHABLE
 from raftcache.narration.event_times import EventTimes
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 
 from ...errors import BadConfiguration, NoQuorum
 from ..addresses import shown

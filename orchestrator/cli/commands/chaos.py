@@ -3,7 +3,7 @@
 import secrets
 from pathlib import Path
 
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 
 from ...display import counted
 from ...documentation import find_page

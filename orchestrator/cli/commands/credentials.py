@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 
 from ...errors import EXIT_OK
 from ..command import Call, argument, command

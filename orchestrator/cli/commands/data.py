@@ -12,7 +12,7 @@ from raftcache.client import Copy, Incr, Record
 from raftcache.client.requests.steps import REQUESTS
 from raftcache.client.watch import Cursor
 from raftcache.operations import TTL_MS_MAX
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 
 from ...admin.cluster import ClusterInfo
 from ...admin.data.client import TIMEOUT_SECONDS, OneShotClient

@@ -12,8 +12,8 @@ from types import FrameType
 from typing import TYPE_CHECKING
 
 from raftcache.client.client_key import KEY_VARIABLE
-from raftcache.environment import read_variable
-from raftcache.program import PROGRAM
+from raftcache.process.environment import read_variable
+from raftcache.process.program import PROGRAM
 
 from ...admin.cluster import ClusterInfo
 from ...errors import NoCluster, TryAgain, UsageError

@@ -5,7 +5,7 @@ from typing import Any
 
 from raftcache.narration.elections import Elections, explain
 from raftcache.narration.sentences import narrate
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 
 from ...admin.links import describe_order, parse_rules
 from ...admin.observe.probe import is_listening

@@ -4,7 +4,7 @@ import re
 import shlex
 
 from raftcache.health.links import describe_cuts, describe_groups
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 from raftcache.protocol.fault_rules import BANDWIDTH_MAX, DELAY_MS_MAX, FaultRule, kind_named
 
 from ...admin.links import LinkState, as_json, describe_faults

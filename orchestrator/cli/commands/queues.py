@@ -5,7 +5,7 @@ from contextlib import closing
 
 from raftcache.client.recipes.lease_queue import Queue
 from raftcache.operations import INT64_MAX
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 
 from ...admin.data.client import TIMEOUT_SECONDS
 from ...admin.data.queues import QueueAdmin

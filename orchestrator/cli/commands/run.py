@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Any
 
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 
 from ...display import counted, from_here
 from ...errors import (

@@ -2,7 +2,7 @@
 
 import textwrap
 
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 
 from .spec import GATEWAY_OFFSET, SECTIONS, Spec
 from .table import SETTINGS

@@ -8,8 +8,8 @@ from pathlib import Path
 import msgspec
 
 from raftcache.errors import RaftCacheError
-from raftcache.restore import load_keyspace
 from raftcache.storage.files import OS_FILES
+from raftcache.storage.restore import load_keyspace
 from raftcache.storage.snapshot_file import SnapshotReader
 
 from ...admin.snapshots import Contents, contents_of

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 from raftcache.settings import SECTIONS, SETTINGS_FORMAT, to_sections
 
 from ...admin.cluster import NodeRecord

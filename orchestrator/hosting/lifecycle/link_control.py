@@ -15,7 +15,7 @@ from contextlib import closing, contextmanager
 import msgspec
 
 from raftcache.health.links import cuts_between, reachable_peers
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 from raftcache.protocol.fault_rules import CLIENTS, FaultRule, wrong_for_clients
 
 from ...admin.cluster import endpoints

@@ -4,7 +4,7 @@ import shutil
 import time
 from contextlib import closing
 
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 
 from ...admin.cluster import UP
 from ...admin.membership.change import MembershipRequests

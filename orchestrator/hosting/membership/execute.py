@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Sequence
 
 from raftcache.narration.names import join_names
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 
 from ...admin.cluster import PLANNED, MembershipChange, NodeRecord
 from ...admin.membership.admin_client import Members

@@ -8,7 +8,6 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from raftcache.environment import read_variable
 from raftcache.errors import RaftCacheError
 from raftcache.gateway.http.listener import split_address
 from raftcache.gateway.settings import (
@@ -19,6 +18,7 @@ from raftcache.gateway.settings import (
     Tls,
     is_loopback,
 )
+from raftcache.process.environment import read_variable
 
 from ...admin.addresses import parse_endpoints
 from ...errors import BadConfiguration, UsageError

@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 
 from raftcache.narration.elections import Election
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 
 from ...display import shell_word
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN, BadConfiguration

@@ -18,8 +18,8 @@ from typing import Any, Final
 import zmq
 from zmq.backend import zmq_poll
 
-from ...lost_hosts import limit_silence
-from ...monitors import open_monitor
+from ...network.lost_hosts import limit_silence
+from ...network.monitors import open_monitor
 from ..client_key import KEY_VARIABLE, ClientKey
 from ..forks import generation
 from ..requests.clock import now_ms

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import zmq
 
-from ...address_family import Resolver, needs_ipv6
+from ...network.address_family import Resolver, needs_ipv6
 from ..forks import RenewedAfterFork
 from ..requests.clock import now_ms
 from .threads import original, start

@@ -9,9 +9,9 @@ import msgspec
 import zmq
 
 from ...errors import KeyFileError
-from ...key_files import ClientKeys, encrypt, read_client_keys
-from ...lost_hosts import limit_silence
-from ...monitors import open_monitor
+from ...formats.key_files import ClientKeys, encrypt, read_client_keys
+from ...network.lost_hosts import limit_silence
+from ...network.monitors import open_monitor
 from ..forks import RenewedAfterFork
 from .blocking_connection import MONITOR_EVENT
 from .connector import Connector

@@ -15,7 +15,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from ...errors import DefiniteError, IndefiniteError, SessionExpired, Unsupported
-from ...job_keys import STATE
+from ...formats.job_keys import STATE
 from ...operations import ATTEMPTS_MAX
 from ..connections.session_manager import Undo
 from ..requests.clock import left, now_ms

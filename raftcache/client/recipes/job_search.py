@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Final
 
 from ...errors import Compacted
-from ...job_keys import replace_state
+from ...formats.job_keys import replace_state
 from ..requests.records import Compare, Delete, Item, Set
 from ..requests.specs import ClaimReply
 from ..requests.steps import REQUESTS, Steps, Within

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from ...program import PROGRAM
+from ...process.program import PROGRAM
 from ..http.responses import HttpError
 
 SECONDS_MAX = 120.0

@@ -10,7 +10,7 @@ import msgspec
 from aiohttp.web_response import Response
 
 from ...operations import KEY_BYTES_MAX
-from ...program import PROGRAM
+from ...process.program import PROGRAM
 from ..access.roles import Role
 from ..http import responses
 from ..http.call import Call

@@ -7,12 +7,12 @@ from typing import Any
 
 from aiohttp.web_response import Response
 
-from ...build import running_build
 from ...client import (
     AsyncClient,
     RequestError,
 )
 from ...narration.names import natural_key
+from ...process.build import running_build
 from ..http import responses
 from ..http.call import Call
 from ..settings import NodeAddress

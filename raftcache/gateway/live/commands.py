@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 import msgspec
 from aiohttp.web_response import Response
 
-from ...program import PROGRAM
+from ...process.program import PROGRAM
 from ..access.roles import Role
 from ..api.cluster_command import ClusterCommand
 from ..api.routes import (

@@ -14,7 +14,7 @@ from aiohttp.web_response import Response
 from msgspec import Meta
 
 from ...client import AsyncClient, Item, Page
-from ...inspect_replies import folder_of
+from ...formats.inspect_replies import folder_of
 from ...operations import KEY_BYTES_MAX, SHORT_KEY_BYTES_MAX
 from ..access.roles import Role
 from ..api.routes import Content, Route

@@ -13,7 +13,7 @@ import msgspec
 from aiohttp.web_response import Response
 
 from ...client import AsyncClient, Item
-from ...inspect_replies import LOCK_KEY, LOCK_KINDS, recipe_name
+from ...formats.inspect_replies import LOCK_KEY, LOCK_KINDS, recipe_name
 from ...operations import RANGE_LIMIT_MAX
 from ..access.roles import Role
 from ..api.routes import Content, Route

@@ -9,7 +9,14 @@ from typing import Final, NamedTuple
 import zmq
 
 from ...errors import KeyFileError
-from ...key_files import TRUSTED_FILE, NodeKeys, Trusted, node_file, read_node_keys, read_trusted
+from ...formats.key_files import (
+    TRUSTED_FILE,
+    NodeKeys,
+    Trusted,
+    node_file,
+    read_node_keys,
+    read_trusted,
+)
 from ...transport.curve import AuthenticatedSocket, Authenticator
 from ...transport.peer_sockets import PeerSockets
 from ...transport.rejected_connections import RejectedConnections

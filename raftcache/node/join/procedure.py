@@ -9,13 +9,13 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from ...parent_watch import ParentWatch
+from ...process.parent_watch import ParentWatch
 from ...protocol.join import JoinAnswer
 from ...raft.configuration import server_id_of
-from ...restore import RestoredSnapshot
 from ...storage.claim import take_claim
 from ...storage.directory import bootstrap
 from ...storage.identity import Identity
+from ...storage.restore import RestoredSnapshot
 from ...storage.snapshot_export import read_export
 from ...storage.snapshot_file import SnapshotReader
 from ..monitoring.events import EventSink

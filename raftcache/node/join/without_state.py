@@ -7,7 +7,7 @@ The loop drives such a node like a server. It answers data requests with ``no_le
 from collections import Counter
 from collections.abc import Set as AbstractSet
 
-from ...counters import Counters
+from ...health.metrics import Counters
 from ...protocol.limits import Limits, Refused
 from ...protocol.replies import ReplyHeader, ping_fields
 from ...protocol.requests import decode_request, request_frame, split_envelope

@@ -1,8 +1,9 @@
 """Keeps a node in contact with its peers while one turn takes long.
 
 A leader sends heartbeats, and a follower responses, so that the one is not replaced and does not
-step down. They are sent only when the work of the turn reports progress (``raftcache.progress``):
-a node that hangs is silent. No input is read meanwhile, so nothing sees half an entry.
+step down. They are sent only when the work of the turn reports progress
+(``raftcache.process.progress``): a node that hangs is silent. No input is read meanwhile, so
+nothing sees half an entry.
 """
 
 from collections.abc import Callable

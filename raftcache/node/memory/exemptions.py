@@ -7,7 +7,7 @@ free at least as much as they add. In memory, locks are limited by their reserve
 from collections.abc import Iterator
 from typing import Any, Final
 
-from ...progress import with_progress
+from ...process.progress import with_progress
 from ...store.commands import (
     ClaimJob,
     Copy,

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from ...progress import with_progress
+from ...process.progress import with_progress
 from ...store.commands import Append, Copy, IncrFloat, Memory
 from ...store.long_double import TEXT_BYTES_MAX
 from ...store.writes import INTEGER_MIN

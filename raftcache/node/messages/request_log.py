@@ -13,9 +13,9 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from ...inspect_replies import SLOW_MS, KeyCount, Sample, SlowRequest
+from ...formats.inspect_replies import SLOW_MS, KeyCount, Sample, SlowRequest
 from ...operations import BACKGROUND_OPS, OPERATIONS
-from ...progress import with_progress
+from ...process.progress import with_progress
 from ...store.commands import (
     READS,
     Batch,

@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
-from ...histogram import Histogram
-from ...inspect_replies import SLOW_MS
+from ...formats.inspect_replies import SLOW_MS
+from ...health.metrics import Histogram
 from ...operations import BACKGROUND_OPS, OPERATIONS
 from ...raft.messages import (
     AppendEntries,

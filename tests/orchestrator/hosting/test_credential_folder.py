@@ -11,7 +11,7 @@ from orchestrator.cli import main
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.credentials import CredentialFolder
 from raftcache.errors import KeyFileError
-from raftcache.key_files import read_client_keys, read_node_keys, read_trusted
+from raftcache.formats.key_files import read_client_keys, read_node_keys, read_trusted
 
 Captured = pytest.CaptureFixture[str]
 

@@ -3,7 +3,7 @@
 import pytest
 
 from raftcache.health.load import Figures, LoadMeter, quantile_ms
-from raftcache.histogram import BOUNDS_SECONDS
+from raftcache.health.metrics import BOUNDS_SECONDS
 
 from .clusters import judged
 

@@ -7,8 +7,8 @@ import pytest
 
 from raftcache import inspection
 from raftcache.errors import Unreachable, Unsupported
-from raftcache.inspect_replies import FailureReason
-from raftcache.job_keys import COUNTER, DATA, ERRORS, JOBS, encode_state, job_key
+from raftcache.formats.inspect_replies import FailureReason
+from raftcache.formats.job_keys import COUNTER, DATA, ERRORS, JOBS, encode_state, job_key
 from raftcache.node import inspection as pages
 from raftcache.store.history import RevisionTimes
 from tests.support.simulated_nodes import SNAPPY, fill, ready

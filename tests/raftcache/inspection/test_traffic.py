@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from raftcache import inspection
-from raftcache.inspect_replies import SLOW_MS, KeyCount
+from raftcache.formats.inspect_replies import SLOW_MS, KeyCount
 from raftcache.inspection.traffic import Place
 from raftcache.node.messages import request_log
 from raftcache.node.messages.outbox import Outbox

@@ -8,7 +8,7 @@ import pytest
 import zmq
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from raftcache.counters import Counters
+from raftcache.health.metrics import Counters
 from raftcache.node import loop as loops
 from raftcache.node.file_worker import Worker
 from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET, Effects
@@ -16,7 +16,7 @@ from raftcache.node.loop import Loop, Sockets, Waker
 from raftcache.node.messages.outbox import Outgoing
 from raftcache.node.requests.router import CROWD
 from raftcache.node.scheduler import Scheduler, Step
-from raftcache.parent_watch import ParentWatch
+from raftcache.process.parent_watch import ParentWatch
 from raftcache.storage.memory import MemoryLog
 from raftcache.transport.client_socket import ClientSocket
 from raftcache.transport.event_socket import Publisher

@@ -10,8 +10,8 @@ from pathlib import Path
 import msgspec
 
 from raftcache.node.main import main
-from raftcache.parent_watch import ParentWatch
 from raftcache.probes import ProbeServer
+from raftcache.process.parent_watch import ParentWatch
 
 if __name__ == "__main__":
     parent = ParentWatch()

@@ -5,11 +5,16 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftcache import restore
 from raftcache.errors import StorageError
 from raftcache.operations import SESSION_NUMBER_MAX
-from raftcache.restore import BASE_REVISION_MAX, REVISION_GAP, RestoredSnapshot, base_revision
+from raftcache.storage import restore
 from raftcache.storage.files import OS_FILES
+from raftcache.storage.restore import (
+    BASE_REVISION_MAX,
+    REVISION_GAP,
+    RestoredSnapshot,
+    base_revision,
+)
 from raftcache.storage.snapshot_export import read_export, write_snapshot
 from raftcache.storage.snapshot_format import SnapshotMeta, SnapshotTime
 from raftcache.store import commands as c

@@ -12,7 +12,7 @@ import zmq
 
 from orchestrator.hosting.credentials import CredentialFolder
 from raftcache.errors import KeyFileError
-from raftcache.key_files import (
+from raftcache.formats.key_files import (
     encrypt,
     read_client_keys,
     read_node_keys,

@@ -6,7 +6,7 @@ import pytest
 import zmq
 
 from raftcache.node import main
-from raftcache.parent_watch import ParentWatch
+from raftcache.process.parent_watch import ParentWatch
 from raftcache.transport import socket_options
 from raftcache.transport.client_socket import ClientSocket
 from raftcache.transport.peer_sockets import PeerSockets

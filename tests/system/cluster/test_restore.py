@@ -117,7 +117,7 @@ def test_a_key_that_expired_after_the_save_is_restored_only_with_keep_ttl(shell,
     shell.document("set", "token", "secret", "--ttl", "1h")
     shell.document("snapshot", "save", "saved")
     an_hour_later = SimpleNamespace(time_ns=lambda: time.time_ns() + 3_600 * 10**9)
-    monkeypatch.setattr("raftcache.restore.time", an_hour_later)
+    monkeypatch.setattr("raftcache.storage.restore.time", an_hour_later)
 
     assert restore(shell)["expired_keys"] == 1
     assert shell("keys")[1] == ""

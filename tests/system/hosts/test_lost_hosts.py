@@ -10,8 +10,8 @@ import pytest
 from orchestrator.admin.observe.probe import Prober
 from raftcache.client import RequestError
 from raftcache.client.connections.event_subscription import EventSubscription
-from raftcache.key_files import read_client_keys
-from raftcache.lost_hosts import limit_silence
+from raftcache.formats.key_files import read_client_keys
+from raftcache.network.lost_hosts import limit_silence
 from tests.support.waiting import wait_until
 
 from . import short_silence

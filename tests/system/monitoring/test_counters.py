@@ -2,8 +2,8 @@
 
 import pytest
 
-from raftcache.counters import counter_descriptions
 from raftcache.gateway.api.metrics import exposition
+from raftcache.health.metrics import counter_descriptions
 from tests.support.paths import ROOT
 from tests.support.simulated_nodes import ready
 

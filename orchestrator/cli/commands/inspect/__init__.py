@@ -10,12 +10,12 @@ from raftcache import errors, inspection
 from raftcache.client.requests.steps import Pause, run_steps
 from raftcache.inspection.steps import ANSWER_SECONDS, EARLIER_RELEASE, ask_all
 from raftcache.operations import KEY_BYTES_MAX, SAMPLE_MS_MAX
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 
 from ....errors import EXIT_OK, TryAgain, UsageError
 from ....progress import ProgressNotes
 from ...command import Call, argument, command, number, to_seconds
-from . import tables as tables
+from . import tables
 
 _PRINTERS: dict[str, Callable[..., None]] = {
     "memory": tables.print_memory,

@@ -4,10 +4,10 @@ import time
 from collections import defaultdict
 from typing import Any
 
-from raftcache.inspect_replies import KeyCount, QueueInfo, SlowRequest, Usage
+from raftcache.formats.inspect_replies import KeyCount, QueueInfo, SlowRequest, Usage
 from raftcache.inspection import Clients, Hot, Memory, Queues, Slow
 from raftcache.inspection.traffic import ClientSession
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 
 from ....display import counted, shell_word
 from ....units import format_size

@@ -2,7 +2,7 @@
 
 import sys
 
-from raftcache.program import PROGRAM
+from raftcache.process.program import PROGRAM
 
 from ....errors import EXIT_OK, UsageError
 from ...command import Call, command

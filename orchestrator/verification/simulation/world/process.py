@@ -27,7 +27,7 @@ from raftcache.node.startup import (
     start_incarnation,
 )
 from raftcache.node.turn import LATE_ROUNDS_MAX, take_turn
-from raftcache.progress import listen_to_progress
+from raftcache.process.progress import listen_to_progress
 from raftcache.protocol.join import JoinAnswer
 from raftcache.raft.types import ServerId
 from raftcache.storage.memory import MemoryLog

@@ -11,7 +11,7 @@ import time
 from typing import Final
 
 from ....client.requests.codec import Fields
-from ....redis_state import SCRIPTS_MAX, RecentValues
+from ....formats.redis_state import SCRIPTS_MAX, RecentValues
 from ..commands.databases import unix_ms
 from ..nodes import Nodes, SharedRefresh
 

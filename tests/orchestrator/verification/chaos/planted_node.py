@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from raftcache.node.main import main
-from raftcache.parent_watch import ParentWatch
+from raftcache.process.parent_watch import ParentWatch
 from raftcache.store import machine
 from raftcache.store.commands import Get, Set, SetExpiring, SetFully
 

@@ -9,7 +9,7 @@ from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.node import main
 from raftcache.node.maintenance.state_check import GRID
 from raftcache.node.settings import Settings
-from raftcache.parent_watch import ParentWatch
+from raftcache.process.parent_watch import ParentWatch
 from raftcache.raft.types import EntryKind
 from raftcache.store.commands import (
     COMMAND_VERSION,

@@ -19,7 +19,7 @@ even without a delay, so that a full cache has room for one.
 import re
 from typing import Final
 
-from .operations import PINNED_SUFFIX
+from ..operations import PINNED_SUFFIX
 
 COUNTER: Final = b"last" + PINNED_SUFFIX
 DATA: Final = b"data/"

@@ -6,9 +6,9 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from . import __version__
+from .. import __version__
 
-PACKAGE: Final = Path(__file__).resolve().parent
+PACKAGE: Final = Path(__file__).resolve().parents[1]
 _SUFFIXES: Final = (".py", ".lua", ".js", ".css", ".html", ".svg")
 """The files that count. Bytecode and the backups of editors do not."""
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from raftcache import redis_state
-from raftcache.redis_state import RedisState
+from raftcache.formats import redis_state
+from raftcache.formats.redis_state import RedisState
 
 
 @pytest.mark.parametrize(("limit", "value"), [("SCRIPTS_MAX", 2), ("BYTES_MAX", 16)])

@@ -9,7 +9,7 @@ import zmq
 
 from raftcache.client.connections.event_subscription import EventSubscription
 from raftcache.gateway.http.listener import listen
-from raftcache.lost_hosts import SILENCE_SECONDS
+from raftcache.network.lost_hosts import SILENCE_SECONDS
 from raftcache.transport.peer_sockets import PeerSockets
 from tests.support.nowhere import NOWHERE
 

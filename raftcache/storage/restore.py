@@ -10,15 +10,15 @@ from typing import Final
 
 import msgspec
 
-from .errors import StorageError
-from .operations import SESSION_NUMBER_MAX
-from .storage.snapshot_file import SnapshotReader
-from .storage.snapshot_format import SnapshotTime
-from .store.keyspace import Keyspace
-from .store.snapshots.format import CorruptSnapshot
-from .store.snapshots.new_cluster import advance_time, end_sessions, skip_revisions
-from .store.snapshots.reader import Restorer
-from .store.snapshots.writer import SnapshotRun
+from ..errors import StorageError
+from ..operations import SESSION_NUMBER_MAX
+from ..store.keyspace import Keyspace
+from ..store.snapshots.format import CorruptSnapshot
+from ..store.snapshots.new_cluster import advance_time, end_sessions, skip_revisions
+from ..store.snapshots.reader import Restorer
+from ..store.snapshots.writer import SnapshotRun
+from .snapshot_file import SnapshotReader
+from .snapshot_format import SnapshotTime
 
 SLICE_BYTES: Final = 64 * 1024
 """A node loads a slice that it gets from its leader in one turn of its loop."""

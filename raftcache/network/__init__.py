@@ -1,0 +1,1 @@
+"""Addresses and socket options that nodes, clients and gateways share."""

@@ -1,0 +1,1 @@
+"""What a process knows of itself: its build, name, variables, parent and progress."""
