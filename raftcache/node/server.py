@@ -201,7 +201,7 @@ class Server(NodeContext):
         self.scheduler.actions |= {
             Step.DISK: self.disk.on_tick,
             Step.TICK: self._timers.on_tick,
-            Step.CLOCK: partial(maintenance.time.on_tick, propose),
+            Step.CLOCK: partial(maintenance.expiry.on_tick, propose),
             Step.MAINTENANCE: self._maintain,
             Step.KEY_USAGE: maintenance.usage.on_tick,
             Step.DEADLINES: self._check_deadlines,

@@ -1,1 +1,1 @@
-"""Periodic work: cluster clock, TTLs, versions and checks of the replicas."""
+"""Periodic work: cluster clock, expiry, sliding TTLs, versions and checks of the replicas."""

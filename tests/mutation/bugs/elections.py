@@ -141,7 +141,7 @@ ELECTION_BUGS = (
         "draws the same election timeout every time",
         "§5.2: timeouts are random, or votes split for ever",
         Edit(
-            f"{_ROLES}:reset_election_timer",
+            "raftcache.raft.election_timeout:reset_election_timer",
             "state.random.randint(\n"
             "        state.options.election_ticks_min, state.options.election_ticks_max\n"
             "    )",

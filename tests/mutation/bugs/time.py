@@ -86,7 +86,11 @@ TIME_BUGS = (
     bug(
         "lets nothing go while nobody writes",
         "a key goes soon after its deadline, whatever else happens",
-        Edit(f"{_TIME}:ClusterTime.on_tick", "if self._must_expire_keys():", "if False:"),
+        Edit(
+            "raftcache.node.maintenance.expiry:Expiry.on_tick",
+            "if self._must_expire_keys():",
+            "if False:",
+        ),
     ),
     bug(
         "counts the ticks that it slept through",

@@ -220,7 +220,7 @@ def test_a_stalled_turn_moves_time_by_one_election_timeout_at_most() -> None:
     time = ClusterTime(server)
     server.now_ms = 1_000
     time.advance(server.now_ms)
-    time.on_tick(lambda _: 0)
+    time.on_tick()
     begun_ms = time.now_ms
 
     server.now_ms = 1_100
