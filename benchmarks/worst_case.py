@@ -23,7 +23,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent))
 from worst_requests import Case, Fields, worst_cases
 
 from orchestrator.hosting.temporary import TemporaryCluster
-from raftcache.operations import GROUP_OPS_MAX
+from raftcache.limits import GROUP_OPS_MAX
 
 TIMEOUT_MS: Final = 60_000
 RETRY_SECONDS: Final = 0.05

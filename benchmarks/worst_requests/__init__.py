@@ -9,8 +9,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from raftcache.formats.job_keys import JOBS, encode_state, job_key
-from raftcache.node.memory.rewrites import SUM_WEIGHT
-from raftcache.operations import (
+from raftcache.limits import (
     BATCH_OPS_MAX,
     GROUP_OPS_MAX,
     INT64_MAX,
@@ -22,6 +21,7 @@ from raftcache.operations import (
     TOKEN_BYTES_MAX,
     TTL_MS_MAX,
 )
+from raftcache.node.memory.rewrites import SUM_WEIGHT
 from raftcache.settings import LimitSettings
 from raftcache.store.context import FILLED_BYTES_MAX
 from raftcache.store.long_double import sum_bytes_max

@@ -16,7 +16,7 @@ from raftcache.client.requests.response_times import Options
 from raftcache.client.requests.routing import Call, ErrorReply, Outcome, Routing, Send, Step
 from raftcache.client.requests.specs import RequestSpec
 from raftcache.errors import BadRequest, Forbidden, RequestError, TooLarge, Unsupported
-from raftcache.operations import TIMEOUT_MS_MAX
+from raftcache.limits import TIMEOUT_MS_MAX
 
 from .cluster import LastLeader
 

@@ -11,7 +11,7 @@ from ..client import Client, Compare, Conflict, Delete, Incr, Set
 from ..client.requests.records import TTL_S_MAX
 from ..client.requests.steps import REQUESTS
 from ..errors import OutOfRange, WrongType
-from ..operations import SHORT_KEY_BYTES_MAX
+from ..limits import SHORT_KEY_BYTES_MAX
 from . import bulk
 from .connection import Connection, log, shared_connection
 

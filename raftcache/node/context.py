@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
 from ..health.metrics import Counters
-from ..protocol.limits import Limits
 from ..protocol.replies import Leader, ReplyHeader
 from ..raft.core import Raft
 from ..raft.types import Index, Role, ServerId
+from ..settings import Limits
 from ..store.commands import Command
 from ..store.machine import StateMachine
 from ..transport.fault_injection import LinkFaults

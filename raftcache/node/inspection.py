@@ -28,7 +28,7 @@ from ..formats.inspect_replies import (
 from ..formats.job_keys import CLAIMS, DATA, ERRORS, JOBS, job_key, parse_key
 from ..operations import PINNED_SUFFIX
 from ..process.progress import with_progress
-from ..protocol.limits import Limits
+from ..settings import Limits
 from ..store.keyspace import Keyspace
 from ..store.records import Record, Span, prefix_end
 from ..store.session_replies import BINDER_BYTES

@@ -16,8 +16,8 @@ from ..formats.key_files import ClientRole
 from ..health.metrics import Histogram
 from ..operations import ADMIN_OPS
 from ..protocol.join import is_join_frame
-from ..protocol.limits import Limits, Refused
 from ..protocol.peer import ForwardedRequest, PeerFrame, decode_peer_frame
+from ..protocol.refusals import Refused
 from ..protocol.replies import ReplyHeader
 from ..protocol.requests import request_frame, split_envelope
 from ..protocol.senders import AuthenticatedClient
@@ -26,14 +26,13 @@ from ..raft.configuration import server_id_of
 from ..raft.core import Raft
 from ..raft.messages import AppendEntriesResponse, Message
 from ..raft.types import Options, Role, ServerId, TraceEvent
+from ..settings import Limits
 from ..store.commands import Get
 from ..transport.fault_injection import LinkFaults
 from .access.roles import refusal_of
 from .admin import NodeOperations
 from .budget import Budget
 from .context import NodeContext
-from .deduplication.decoder import RequestDecoder
-from .deduplication.forwarded import PROCESS_BITS, DuplicateFilter
 from .interfaces import ADMIN_SOCKET, Effects, NodeInfo, Storage
 from .leadership.busy_heartbeats import BusyHeartbeats
 from .leadership.disk_health import DiskWatch
@@ -57,6 +56,8 @@ from .monitoring.metrics import NodeMetrics
 from .raft_driver import RaftDriver
 from .requests.log_entries import EntryBuilder
 from .requests.router import RequestRouter
+from .retransmissions.decoder import RequestDecoder
+from .retransmissions.forwarded import PROCESS_BITS, DuplicateFilter
 from .scheduler import AFTER_SENDING, BEFORE_SENDING, LOG_TIMERS, Scheduler, Step
 from .settings import SettingsFile
 from .snapshots.manager import SnapshotManager

@@ -10,7 +10,8 @@ from typing import Annotated, Any, Final, cast
 import msgspec
 from msgspec import UNSET, Meta, UnsetType
 
-from ..operations import BATCH_OPS_MAX, AnyWire, BatchWire, Key, Sequence, TimeToLive
+from ..limits import BATCH_OPS_MAX
+from ..operations import AnyWire, BatchWire, Key, Sequence, TimeToLive
 from ..store.commands import Batch, Get, IdempotentBatch, IdempotentCommand, Operation, SetExpiring
 from ..store.commands import Set as SetCommand
 from ..store.records import pack_digests

@@ -1,7 +1,7 @@
 """Checks the keys, values, revisions and ids of requests, in both encodings.
 
 Fields that were decoded leniently are still ``Raw`` here (see ``schema``). Each function raises a
-:class:`~raftcache.protocol.limits.FieldError` that names the field.
+:class:`~raftcache.protocol.refusals.FieldError` that names the field.
 """
 
 from base64 import b64decode
@@ -12,8 +12,9 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec import UNSET
 
-from ..operations import BATCH_OPS_MAX, KEY_BYTES_MAX, Base64, Scalar
-from .limits import ID_BYTES_MAX, FieldError, shown
+from ..limits import BATCH_OPS_MAX, ID_BYTES_MAX, KEY_BYTES_MAX
+from ..operations import Base64, Scalar
+from .refusals import FieldError, shown
 from .schema import UNDECODABLE, decode_as
 
 _REVISION_DIGITS_MAX: Final = 19

@@ -27,7 +27,7 @@ from ..store.commands import (
     Txn,
     Unnumbered,
 )
-from .limits import FieldError
+from .refusals import FieldError
 
 _WHOLES = frozenset({Batch, IdempotentBatch, Txn, Group})
 _encode = msgspec.msgpack.Encoder().encode

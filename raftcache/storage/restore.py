@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from ..errors import StorageError
-from ..operations import SESSION_NUMBER_MAX
+from ..limits import SESSION_NUMBER_MAX
 from ..store.keyspace import Keyspace
 from ..store.snapshots.format import CorruptSnapshot
 from ..store.snapshots.new_cluster import advance_time, end_sessions, skip_revisions

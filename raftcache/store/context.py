@@ -1,7 +1,7 @@
 """The context in which commands and queries are executed.
 
 The functions that execute a command (``reads``, ``writes``, ``transactions``,
-``session_commands``) take an :class:`ExecutionContext` and the command. Each of these modules lists
+``exactly_once``) take an :class:`ExecutionContext` and the command. Each of these modules lists
 its functions by type of command in ``HANDLERS``; the state machine joins the lists.
 """
 

@@ -16,7 +16,7 @@ from typing import Any, Final
 from ..errors import RaftCacheError
 from ..operations import PINNED_SUFFIX
 from ..process.progress import with_progress
-from . import edits, jobs, reads, session_commands, transactions, writes
+from . import edits, exactly_once, jobs, reads, transactions, writes
 from .commands import (
     COMMAND_VERSION,
     READS,
@@ -34,11 +34,11 @@ from .commands import (
 )
 from .context import AccessStats, ExecutionContext, Handler, StoreLimits, empty_keyspace
 from .dry_run import Effect, dry_run
+from .exactly_once import expire_sessions
 from .history import TIMES_VERSION
 from .keyspace import Keyspace, are_plain
 from .records import KeySummary, Record
 from .results import CompactResult, ExpireResult, Failure, Result, SingleResult
-from .session_commands import expire_sessions
 from .snapshots.writer import SnapshotRun, snapshot_bytes_of
 from .transactions import DELETED_MAX
 from .watch_events import EventFeed
@@ -400,7 +400,7 @@ _HANDLERS: Final[Mapping[type, Handler]] = {
     **edits.HANDLERS,
     **jobs.HANDLERS,
     **transactions.HANDLERS,
-    **session_commands.HANDLERS,
+    **exactly_once.HANDLERS,
     RaiseVersion: _raise_version,
     Compact: _compact,
     ResizeHistory: _resize_history,

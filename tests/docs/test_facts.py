@@ -10,7 +10,7 @@ import pytest
 from orchestrator import errors
 from orchestrator.admin.selectors import WORDS
 from orchestrator.cli import EXIT_OUTPUT_FAILED
-from raftcache import operations
+from raftcache import limits
 from raftcache.node import main
 from raftcache.node.requests import router, watches
 from raftcache.store import context, sessions
@@ -95,13 +95,13 @@ def test_every_message_exists(message: str, texts: str) -> None:
 @pytest.mark.parametrize(
     ("what", "number"),
     [
-        ("key", operations.KEY_BYTES_MAX),
-        ("operations in a batch", operations.BATCH_OPS_MAX),
-        ("keys in one page", operations.RANGE_LIMIT_MAX),
+        ("key", limits.KEY_BYTES_MAX),
+        ("operations in a batch", limits.BATCH_OPS_MAX),
+        ("keys in one page", limits.RANGE_LIMIT_MAX),
         ("past changes", context.StoreLimits().history_changes),
         ("watches that wait", watches.WATCHES_MAX),
         ("watches that wait", watches.WATCHES_OF_CLIENT_MAX),
-        ("waiting time", operations.WAIT_MS_MAX // 1_000),
+        ("waiting time", limits.WAIT_MS_MAX // 1_000),
         ("sessions", sessions.SessionLimits().sessions),
         ("writes of a session", sessions.WINDOW),
         ("keys bound", sessions.SessionLimits().bound_keys),

@@ -13,9 +13,9 @@ from raftcache import client, operations
 from raftcache.client.requests.values import BYTES
 from raftcache.gateway.api import operations as gateway
 from raftcache.operations import OPERATIONS, OperationType, Wire
-from raftcache.protocol.limits import Limits
 from raftcache.protocol.operations import BUILDERS
 from raftcache.protocol.requests import decode_request
+from raftcache.settings import Limits
 from raftcache.store import commands, results
 from raftcache.store.machine import StateMachine
 from tests.support.protocol_page import examples

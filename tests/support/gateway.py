@@ -16,9 +16,10 @@ import msgspec
 from raftcache.formats.redis_state import RedisState
 from raftcache.gateway.app import Gateway
 from raftcache.gateway.settings import NodeAddress, Settings
-from raftcache.protocol.limits import Limits, Refused
+from raftcache.protocol.refusals import Refused
 from raftcache.protocol.replies import ReplyHeader, encode_refused, encode_reply
 from raftcache.protocol.requests import decode_request
+from raftcache.settings import Limits
 from raftcache.store.commands import encode_commands
 from raftcache.store.machine import StateMachine
 from raftcache.store.results import Failure

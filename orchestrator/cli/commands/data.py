@@ -11,7 +11,7 @@ from typing import Any
 from raftcache.client import Copy, Incr, Record
 from raftcache.client.requests.steps import REQUESTS
 from raftcache.client.watch import Cursor
-from raftcache.operations import TTL_MS_MAX
+from raftcache.limits import TTL_MS_MAX
 from raftcache.process.program import PROGRAM
 
 from ...admin.cluster import ClusterInfo

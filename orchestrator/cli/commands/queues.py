@@ -4,7 +4,7 @@ import os
 from contextlib import closing
 
 from raftcache.client.recipes.lease_queue import Queue
-from raftcache.operations import INT64_MAX
+from raftcache.limits import INT64_MAX
 from raftcache.process.program import PROGRAM
 
 from ...admin.data.client import TIMEOUT_SECONDS

@@ -3,9 +3,8 @@
 import msgspec
 
 from raftcache.node.snapshots.setup import SnapshotSizes
-from raftcache.protocol.limits import Limits
 from raftcache.raft.types import Options
-from raftcache.settings import DEFAULTS, Durability, Eviction, ReadLease
+from raftcache.settings import DEFAULTS, Durability, Eviction, Limits, ReadLease
 from raftcache.sizing import Sizing
 
 NO_LIMIT_BYTES = 512 * 1024 * 1024

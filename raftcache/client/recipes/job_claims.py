@@ -16,7 +16,7 @@ import msgspec
 
 from ...errors import DefiniteError, IndefiniteError, SessionExpired, Unsupported
 from ...formats.job_keys import STATE
-from ...operations import ATTEMPTS_MAX
+from ...limits import ATTEMPTS_MAX
 from ..connections.session_manager import Undo
 from ..requests.clock import left, now_ms
 from ..requests.codec import record_of

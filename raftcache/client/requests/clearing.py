@@ -8,7 +8,8 @@ from operator import itemgetter
 from typing import Final
 
 from ...errors import Conflict, DefiniteError, OutcomeUnknown, TooLarge, Unsupported
-from ...operations import PINNED_SUFFIX, SHORT_KEY_BYTES_MAX
+from ...limits import SHORT_KEY_BYTES_MAX
+from ...operations import PINNED_SUFFIX
 from .codec import Fields, error_of
 from .recipe_keys import DELAY_FOLDER, is_delay_key
 from .routing import Kind

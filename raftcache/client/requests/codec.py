@@ -23,7 +23,8 @@ from ...errors import (
     Undecodable,
     Unsupported,
 )
-from ...operations import FRAME_BYTES_MAX, OPERATIONS, WRITE_OPS
+from ...limits import FRAME_BYTES_MAX
+from ...operations import OPERATIONS, WRITE_OPS
 from .recipe_keys import is_skipped
 from .records import (
     NO_VALUE,

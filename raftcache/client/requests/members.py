@@ -7,7 +7,7 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from ...operations import CLIENT_NAME_MAX
+from ...limits import CLIENT_NAME_MAX
 from .listeners import WatchOutage
 
 REFRESH_MS: Final = 3_000

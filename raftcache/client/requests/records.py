@@ -11,7 +11,7 @@ from typing import Any, ClassVar, Final, Generic, Literal, TypeAlias
 import msgspec
 
 from ...errors import RequestError
-from ...operations import TTL_MS_MAX
+from ...limits import TTL_MS_MAX
 from .values import Codec, Seconds, Text, V, as_bytes, encoded, require_int
 
 TTL_S_MAX: Final = TTL_MS_MAX // 1_000

@@ -13,7 +13,8 @@ from typing import Any, Final, Generic, TypeAlias, TypeVar, get_args
 import msgspec
 
 from ...errors import TooLarge
-from ...operations import BATCH_OPS_MAX, RANGE_LIMIT_DEFAULT, SESSION_TTL_MS_MAX, WRITE_OPS
+from ...limits import BATCH_OPS_MAX, RANGE_LIMIT_DEFAULT, SESSION_TTL_MS_MAX
+from ...operations import WRITE_OPS
 from . import codec as wire
 from .codec import Fields
 from .records import Compare, Fence, Operation, Outcome, Page, TxnResult, with_fence

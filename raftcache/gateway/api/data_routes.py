@@ -11,7 +11,7 @@ from ...client import (
     AsyncClient,
     Item,
 )
-from ...operations import INT64_MAX
+from ...limits import INT64_MAX
 from ..http import responses
 from ..http.call import Call
 from ..http.json_text import (

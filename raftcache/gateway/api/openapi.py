@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 from aiohttp.web_response import Response
 
-from ...operations import KEY_BYTES_MAX
+from ...limits import KEY_BYTES_MAX
 from ...process.program import PROGRAM
 from ..access.roles import Role
 from ..http import responses

@@ -11,7 +11,8 @@ import msgspec
 from msgspec import UNSET, Meta, UnsetType
 
 from ...client import Compare, Operation, Outcome, Record, RequestError
-from ...operations import INT64_MAX, INT64_MIN, OPERATIONS, TTL_MS_MAX, OperationType
+from ...limits import INT64_MAX, INT64_MIN, TTL_MS_MAX
+from ...operations import OPERATIONS, OperationType
 from ..http.json_text import Binary, BinaryKey, Key, Text, bytes_of, text_of
 
 Number: TypeAlias = Annotated[int, Meta(ge=INT64_MIN, le=INT64_MAX)]

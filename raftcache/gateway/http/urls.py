@@ -9,7 +9,7 @@ from http import HTTPStatus
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
-from ...operations import KEY_BYTES_MAX, TTL_MS_MAX
+from ...limits import KEY_BYTES_MAX, TTL_MS_MAX
 from .responses import HttpError
 
 _UNITS_MS: Final = {"ms": 1, "s": 1_000, "m": 60_000, "h": 3_600_000}

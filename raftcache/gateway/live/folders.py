@@ -15,7 +15,7 @@ from msgspec import Meta
 
 from ...client import AsyncClient, Item, Page
 from ...formats.inspect_replies import folder_of
-from ...operations import KEY_BYTES_MAX, SHORT_KEY_BYTES_MAX
+from ...limits import KEY_BYTES_MAX, SHORT_KEY_BYTES_MAX
 from ..access.roles import Role
 from ..api.routes import Content, Route
 from ..http import responses

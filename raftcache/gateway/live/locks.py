@@ -14,7 +14,7 @@ from aiohttp.web_response import Response
 
 from ...client import AsyncClient, Item
 from ...formats.inspect_replies import LOCK_KEY, LOCK_KINDS, recipe_name
-from ...operations import RANGE_LIMIT_MAX
+from ...limits import RANGE_LIMIT_MAX
 from ..access.roles import Role
 from ..api.routes import Content, Route
 from ..http import responses

@@ -17,7 +17,8 @@ from aiohttp.web_response import Response
 from ...client import AsyncClient, SessionExpired
 from ...client.requests.routing import Kind
 from ...client.requests.specs import RequestSpec
-from ...operations import SESSION_NUMBER_MAX, SessionId
+from ...limits import SESSION_NUMBER_MAX
+from ...operations import SessionId
 from ..access.roles import Role
 from ..api.routes import Content, Route
 from ..http import responses

@@ -35,7 +35,8 @@ from ...errors import (
     Unreachable,
     Unsupported,
 )
-from ...operations import BATCH_OPS_MAX, SHORT_KEY_BYTES_MAX, WRITE_OPS
+from ...limits import BATCH_OPS_MAX, SHORT_KEY_BYTES_MAX
+from ...operations import WRITE_OPS
 from .flushes import Flushes
 
 OPERATIONS_MAX: Final = 500

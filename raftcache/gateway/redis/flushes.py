@@ -25,7 +25,7 @@ from typing import Any, Final, TypeAlias
 from ...client.requests.codec import Fields
 from ...client.requests.routing import Kind
 from ...errors import RequestError, TooLarge, Unreachable
-from ...operations import BATCH_OPS_MAX, RANGE_LIMIT_DEFAULT, RANGE_LIMIT_MAX
+from ...limits import BATCH_OPS_MAX, RANGE_LIMIT_DEFAULT, RANGE_LIMIT_MAX
 
 RETRY_SECONDS: Final = 0.5
 

@@ -10,9 +10,9 @@ from typing import NamedTuple
 
 from ...narration.names import in_order
 from ...protocol.join import JoinAnswer, JoinRequest, encode_join_frame, is_join_frame
-from ...protocol.limits import Limits
 from ...raft.configuration import Configuration, server_id_of
 from ...raft.types import Index, ServerId
+from ...settings import Limits
 from ..interfaces import NodeInfo
 from ..membership.peers import CALLER_MS, CALLERS_MAX, data_is_gone, lost_voters, read_join_frame
 from ..messages.outbox import Outgoing

@@ -8,12 +8,12 @@ from collections import Counter
 from collections.abc import Set as AbstractSet
 
 from ...health.metrics import Counters
-from ...protocol.limits import Limits, Refused
+from ...protocol.refusals import Refused
 from ...protocol.replies import ReplyHeader, ping_fields
 from ...protocol.requests import decode_request, request_frame, split_envelope
 from ...raft.configuration import server_id_of
 from ...raft.types import ServerId
-from ...settings import shared_values
+from ...settings import Limits, shared_values
 from ..interfaces import Effects, NodeInfo
 from ..messages.outbox import Outbox, Outgoing
 from ..messages.pending import ClientOrigin, Pending

@@ -7,8 +7,8 @@ here.
 from collections.abc import Callable
 from typing import Any
 
-from ...protocol.limits import Refused
 from ...protocol.peer import Answer
+from ...protocol.refusals import Refused
 from ...protocol.replies import ReplyHeader, encode_error, encode_refused, encode_reply
 from ...store.results import BatchResult, Failure, Result, TxnResult, WatchResult
 from ..monitoring.metrics import FORWARDED, OK, NodeMetrics, Reply

@@ -11,7 +11,7 @@
 
 import msgspec
 
-from ...operations import SESSION_TTL_MS_MAX
+from ...limits import SESSION_TTL_MS_MAX
 from ..records import DIGEST_BYTES
 from ..session_replies import SavedReply, SavedReplyRange, Session, decode_answer, decode_run
 from ..sessions import WINDOW, Sessions

@@ -4,7 +4,7 @@ from orchestrator.verification.simulation.world.planting import Edit, bug
 
 _READY = "raftcache.node.raft_driver"
 _REQUESTS = "raftcache.node.requests.router"
-_WRITES = "raftcache.node.deduplication.writes"
+_WRITES = "raftcache.node.retransmissions.writes"
 _SNAPSHOTS = "raftcache.node.snapshots.take"
 _RECEIVING = "raftcache.node.snapshots.install"
 _SENDING = "raftcache.node.snapshots.send"
@@ -96,7 +96,7 @@ NODE_BUGS = (
         "executes a repeated request twice",
         "§8: each command once",
         Edit(
-            "raftcache.node.deduplication.forwarded:DuplicateFilter.is_new",
+            "raftcache.node.retransmissions.forwarded:DuplicateFilter.is_new",
             "return is_new",
             "return True",
         ),

@@ -3,18 +3,18 @@
 from orchestrator.verification.simulation.world.planting import Edit, bug
 
 _RULE = "a cluster recovers once the load ends"
-_JOIN = "raftcache.node.deduplication.writes:ProposedTable.join"
+_JOIN = "raftcache.node.retransmissions.writes:ProposedTable.join"
 _ROUTING = "raftcache.client.requests.routing"
 
 _FORGETS = Edit(
-    "raftcache.node.deduplication.writes:AppliedBatches.result",
+    "raftcache.node.retransmissions.writes:AppliedBatches.result",
     "if type(command) is not IdempotentBatch:",
     "if True:",
 )
 _DECODES_AGAIN = (
     _FORGETS,
     Edit(
-        "raftcache.store.session_commands:execute_batch_once",
+        "raftcache.store.exactly_once:execute_batch_once",
         "sessions.find_run(session, first_seq, command.digests, command.ack)",
         "None",
     ),

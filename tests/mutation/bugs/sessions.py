@@ -3,7 +3,7 @@
 from orchestrator.verification.simulation.world.planting import Edit, bug
 
 _TABLE = "raftcache.store.sessions"
-_COMMANDS = "raftcache.store.session_commands"
+_COMMANDS = "raftcache.store.exactly_once"
 _MACHINE = "raftcache.store.machine:StateMachine"
 _NUMBERING = "raftcache.protocol.idempotency"
 

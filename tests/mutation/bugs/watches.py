@@ -76,7 +76,7 @@ WATCH_BUGS = (
         "tells that a key was deleted that went with its session",
         "an event tells why a key went",
         Edit(
-            "raftcache.store.session_commands:_remove_bound",
+            "raftcache.store.exactly_once:_remove_bound",
             "keyspace.remove(key, before, kind)",
             "keyspace.remove(key, before)",
         ),

@@ -20,7 +20,7 @@ from orchestrator.errors import (
     UsageError,
 )
 from raftcache.client import STR, Get, Set
-from raftcache.operations import TTL_MS_MAX
+from raftcache.limits import TTL_MS_MAX
 from tests.support.fake_node import FakeNode, Fields, Request, found, leader_at, refusal
 
 from .scripted import FOREVER_SECONDS, GONE, client_of, nodes_of

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from orchestrator.admin.data.files.reader import FORMATS, read_rows
 from orchestrator.admin.data.files.rows import BadLine, Row
-from raftcache.operations import KEY_BYTES_MAX, TTL_MS_MAX
+from raftcache.limits import KEY_BYTES_MAX, TTL_MS_MAX
 
 TEXTS = st.text("'=+-@ \t\r\n\",;a\u00e9\ufeff\uff1d\u2028").map(str.encode) | st.binary()
 ROWS = st.lists(st.builds(Row, TEXTS.filter(len), TEXTS, st.none() | st.integers(1, TTL_MS_MAX)))

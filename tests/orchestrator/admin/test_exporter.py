@@ -6,7 +6,7 @@ from orchestrator.admin.data.exporter import Exporter
 from orchestrator.admin.data.files.rows import Row
 from orchestrator.errors import UsageError
 from orchestrator.progress import ProgressNotes
-from raftcache.operations import TTL_MS_MAX
+from raftcache.limits import TTL_MS_MAX
 from tests.support.fake_node import refusal
 
 from .scripted import StoredKeys, client_of, nodes_of

@@ -11,7 +11,7 @@ from orchestrator.admin.data.importer import BATCH_BYTES, Importer
 from orchestrator.cli.commands import export
 from orchestrator.errors import CheckFailed, OutcomeUnknown, UsageError
 from orchestrator.progress import ProgressNotes
-from raftcache.operations import BATCH_OPS_MAX
+from raftcache.limits import BATCH_OPS_MAX
 from tests.support.fake_node import refusal
 
 from .scripted import StoredKeys, client_of, nodes_of

@@ -14,9 +14,9 @@ from raftcache.node.messages.outbox import Outbox
 from raftcache.node.messages.pending import ClientOrigin, PeerOrigin, Pending
 from raftcache.node.messages.replies import ReplySender
 from raftcache.node.monitoring.metrics import NodeMetrics
-from raftcache.protocol.limits import Limits
 from raftcache.protocol.replies import ReplyHeader
 from raftcache.protocol.requests import decode_request
+from raftcache.settings import Limits
 from raftcache.store.results import BatchResult, GetResult
 from tests.support.simulated_nodes import ready
 

@@ -6,7 +6,6 @@ import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.protocol.limits import Limits
 from raftcache.protocol.replies import (
     _FIELDS,
     Leader,
@@ -16,6 +15,7 @@ from raftcache.protocol.replies import (
     plain_results,
 )
 from raftcache.protocol.requests import decode_request
+from raftcache.settings import Limits
 from raftcache.store.results import BatchResult, DeleteResult, Failure, GetResult, SetResult
 
 HEADER = ReplyHeader("n1", 3, Leader("n2", "tcp://127.0.0.1:7402"), 7)

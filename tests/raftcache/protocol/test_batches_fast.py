@@ -7,10 +7,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.operations import TTL_MS_MAX
+from raftcache.limits import TTL_MS_MAX
 from raftcache.protocol import operations
-from raftcache.protocol.limits import Limits, Refused
+from raftcache.protocol.refusals import Refused
 from raftcache.protocol.requests import decode_request
+from raftcache.settings import Limits
 from raftcache.store.commands import (
     Batch,
     Fenced,

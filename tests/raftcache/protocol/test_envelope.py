@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftcache.protocol.limits import Refused
+from raftcache.protocol.refusals import Refused
 from raftcache.protocol.requests import request_frame, split_envelope
 
 

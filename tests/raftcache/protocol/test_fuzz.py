@@ -9,10 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.protocol.limits import Limits, Refused
+from raftcache.protocol.refusals import Refused
 from raftcache.protocol.replies import ReplyHeader, encode_refused, encode_reply
 from raftcache.protocol.requests import decode_request, request_frame, split_envelope
 from raftcache.protocol.schema import REQUEST_WIRES
+from raftcache.settings import Limits
 from raftcache.store.commands import decode_commands, encode_commands
 from raftcache.store.machine import StateMachine
 from tests.support.effort import scaled

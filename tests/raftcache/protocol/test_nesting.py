@@ -6,9 +6,10 @@ import msgspec
 import pytest
 
 from raftcache.operations import OPERATIONS
-from raftcache.protocol.limits import Limits, Refused
+from raftcache.protocol.refusals import Refused
 from raftcache.protocol.replies import ReplyHeader, encode_refused
 from raftcache.protocol.requests import decode_request
+from raftcache.settings import Limits
 
 MARK = "nested here"
 WIRES = [row.request for row in OPERATIONS.values()]

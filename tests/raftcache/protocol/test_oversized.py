@@ -8,8 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftcache.protocol.diagnostics import id_alone
-from raftcache.protocol.limits import Limits, Refused
+from raftcache.protocol.refusals import Refused
 from raftcache.protocol.requests import decode_request
+from raftcache.settings import Limits
 
 LIMITS = Limits(value_bytes=100, request_bytes=200)
 IDS: list[Any] = [

@@ -5,9 +5,10 @@ from typing import Any
 import msgspec
 import pytest
 
-from raftcache.operations import TTL_MS_MAX
-from raftcache.protocol.limits import Limits, Refused
+from raftcache.limits import TTL_MS_MAX
+from raftcache.protocol.refusals import Refused
 from raftcache.protocol.requests import Request, decode_request
+from raftcache.settings import Limits
 from raftcache.store.commands import Batch, Set
 
 LIMITS = Limits(value_bytes=2000, request_bytes=8000)

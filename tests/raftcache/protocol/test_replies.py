@@ -5,9 +5,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from raftcache.protocol.limits import Limits
 from raftcache.protocol.replies import _FIELDS, Leader, ReplyHeader, _encode, encode_reply
 from raftcache.protocol.requests import Request, decode_request
+from raftcache.settings import Limits
 from raftcache.store.results import (
     BatchResult,
     DeleteResult,

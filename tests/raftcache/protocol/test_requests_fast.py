@@ -8,10 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.operations import SESSION_NUMBER_MAX, TTL_MS_MAX
+from raftcache.limits import ID_BYTES_MAX, SESSION_NUMBER_MAX, TTL_MS_MAX
 from raftcache.protocol import requests
-from raftcache.protocol.limits import ID_BYTES_MAX, Limits, Refused
+from raftcache.protocol.refusals import Refused
 from raftcache.protocol.requests import PLAIN_HEADS, decode_request
+from raftcache.settings import Limits
 
 LIMITS = Limits(value_bytes=8, request_bytes=4000)
 

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from raftcache.operations import ADMIN_OPS
-from raftcache.protocol.limits import Limits, Refused
+from raftcache.protocol.refusals import Refused
 from raftcache.protocol.replies import (
     Leader,
     ReplyHeader,
@@ -17,6 +17,7 @@ from raftcache.protocol.replies import (
     ping_fields,
 )
 from raftcache.protocol.requests import decode_request, request_frame, split_envelope
+from raftcache.settings import Limits
 from raftcache.store.commands import COMMAND_VERSION, Get, RaiseVersion, Range, encode_commands
 from raftcache.store.machine import StateMachine
 

@@ -6,9 +6,10 @@ from typing import Any
 import msgspec
 import pytest
 
-from raftcache.protocol.limits import Limits, Refused
+from raftcache.protocol.refusals import Refused
 from raftcache.protocol.replies import Leader, ReplyHeader, encode_reply
 from raftcache.protocol.requests import Request, decode_request
+from raftcache.settings import Limits
 from raftcache.store.commands import (
     Batch,
     CloseSession,

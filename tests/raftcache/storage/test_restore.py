@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from raftcache.errors import StorageError
-from raftcache.operations import SESSION_NUMBER_MAX
+from raftcache.limits import SESSION_NUMBER_MAX
 from raftcache.storage import restore
 from raftcache.storage.files import OS_FILES
 from raftcache.storage.restore import (

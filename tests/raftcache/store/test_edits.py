@@ -3,10 +3,11 @@
 import msgspec
 import pytest
 
-from raftcache.operations import GROUP_DEPTH_MAX, GROUP_OPS_MAX
-from raftcache.protocol.limits import Limits, Refused
+from raftcache.limits import GROUP_DEPTH_MAX, GROUP_OPS_MAX
+from raftcache.protocol.refusals import Refused
 from raftcache.protocol.replies import ReplyHeader, encode_reply
 from raftcache.protocol.requests import decode_request
+from raftcache.settings import Limits
 from raftcache.store import commands, context, marks
 from raftcache.store.context import FILLED_BYTES_MAX
 from raftcache.store.machine import StateMachine

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.store import session_commands, session_replies
+from raftcache.store import exactly_once, session_replies
 from raftcache.store.commands import (
     Command,
     Delete,
@@ -223,7 +223,7 @@ def test_the_answers_of_a_repeated_run_are_decoded_once(monkeypatch: pytest.Monk
         return decode_run(answer)
 
     monkeypatch.setattr(session_replies, "decode_run", count)
-    monkeypatch.setattr(session_commands, "decode_run", count)
+    monkeypatch.setattr(exactly_once, "decode_run", count)
 
     assert log.one(run_of(1, *ops)) == first
     assert log.one(run_of(11, *ops[10:], ack=10)).results == first.results[10:]

@@ -17,7 +17,6 @@ from raftcache.protocol.fault_rules import (
     rules_of,
 )
 from raftcache.protocol.join import JoinAnswer, JoinRequest, encode_join_frame
-from raftcache.protocol.limits import FieldError
 from raftcache.protocol.peer import (
     Answer,
     ForwardedRequest,
@@ -27,6 +26,7 @@ from raftcache.protocol.peer import (
     decode_peer_frame,
     encode_peer_frame,
 )
+from raftcache.protocol.refusals import FieldError
 from raftcache.raft.messages import (
     AppendEntries,
     AppendEntriesResponse,

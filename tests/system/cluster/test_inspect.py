@@ -8,7 +8,7 @@ import pytest
 
 from orchestrator.admin.data import queues
 from raftcache import AsyncClient, Client, inspection
-from raftcache.operations import KEY_BYTES_MAX
+from raftcache.limits import KEY_BYTES_MAX
 from tests.support import hidden_problems as hidden
 from tests.support.shell import SMALL_LOG, cluster_in
 from tests.support.waiting import BOUND_S, wait_until

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 import zmq
 
-from raftcache.operations import FRAME_BYTES_MAX
+from raftcache.limits import FRAME_BYTES_MAX
 from raftcache.protocol.peer import PeerFrame, encode_peer_frame
 from tests.support.nodes import ANSWER_MS, Reply, exchange
 from tests.support.waiting import BOUND_S, wait_until

@@ -14,7 +14,7 @@ from itertools import islice
 from operator import itemgetter
 from typing import NamedTuple
 
-from raftcache.operations import FRAME_BYTES_MAX
+from raftcache.limits import FRAME_BYTES_MAX
 
 from .rows import BadLine, Row, checked_row, from_base64, to_base64, ttl_ms_of
 

@@ -4,7 +4,7 @@ import base64
 import re
 from typing import NamedTuple
 
-from raftcache.operations import KEY_BYTES_MAX, TTL_MS_MAX
+from raftcache.limits import KEY_BYTES_MAX, TTL_MS_MAX
 
 from ....units import parse_duration_ms
 

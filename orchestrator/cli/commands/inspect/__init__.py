@@ -9,7 +9,7 @@ from typing import Any
 from raftcache import errors, inspection
 from raftcache.client.requests.steps import Pause, run_steps
 from raftcache.inspection.steps import ANSWER_SECONDS, EARLIER_RELEASE, ask_all
-from raftcache.operations import KEY_BYTES_MAX, SAMPLE_MS_MAX
+from raftcache.limits import KEY_BYTES_MAX, SAMPLE_MS_MAX
 from raftcache.process.program import PROGRAM
 
 from ....errors import EXIT_OK, TryAgain, UsageError

@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from raftcache.operations import TIMEOUT_MS_DEFAULT
+from raftcache.limits import TIMEOUT_MS_DEFAULT
 from raftcache.protocol.join import decode_join_frame, is_join_frame
 from raftcache.protocol.peer import PeerFrame, decode_peer_frame
 

@@ -15,9 +15,9 @@ from functools import partial
 from typing import Any, Final
 from unittest.mock import patch
 
-from raftcache.node.deduplication import decoder
 from raftcache.node.requests import log_entries, router, watches
-from raftcache.protocol.limits import Limits
+from raftcache.node.retransmissions import decoder
+from raftcache.settings import Limits
 from raftcache.store import machine, session_replies, sessions, watch_events
 from raftcache.store.context import StoreLimits
 from raftcache.store.sessions import SessionLimits

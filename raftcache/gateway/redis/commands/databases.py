@@ -4,7 +4,8 @@ import time
 from dataclasses import dataclass, field
 from typing import Final
 
-from ....operations import KEY_BYTES_MAX, REDIS_PREFIXES
+from ....limits import KEY_BYTES_MAX
+from ....operations import REDIS_PREFIXES
 from ..replies import ReplyError
 from .cursors import Cursors
 

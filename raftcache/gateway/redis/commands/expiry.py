@@ -3,7 +3,7 @@
 from typing import Final, NamedTuple
 
 from ....client.requests.codec import Fields
-from ....operations import INT64_MAX, INT64_MIN
+from ....limits import INT64_MAX, INT64_MIN
 from ..replies import Reply, ReplyError, shown
 from .databases import Database, unix_ms
 from .plans import Arguments, Plan, Results, integer, name_of

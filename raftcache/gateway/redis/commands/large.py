@@ -6,7 +6,7 @@ from typing import Any, Final, TypeAlias
 
 from ....client.requests.codec import Fields
 from ....errors import Compacted, DefiniteError, RequestError, TooLarge
-from ....operations import BATCH_OPS_MAX, GROUP_OPS_MAX
+from ....limits import BATCH_OPS_MAX, GROUP_OPS_MAX
 from ..backend import Backend, is_cut_short
 from ..replies import OK, Reply, ReplyError
 from .databases import Database

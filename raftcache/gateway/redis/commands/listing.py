@@ -5,7 +5,7 @@ import re
 from typing import Any, Final
 
 from ....client.requests.codec import Fields
-from ....operations import RANGE_LIMIT_DEFAULT, RANGE_LIMIT_MAX
+from ....limits import RANGE_LIMIT_DEFAULT, RANGE_LIMIT_MAX
 from ..replies import Reply, ReplyError
 from .databases import PREFIXES, Database
 from .patterns import Pattern

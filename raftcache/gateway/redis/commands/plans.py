@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from ....client.requests.codec import Fields, error_of
-from ....operations import INT64_MAX, INT64_MIN
+from ....limits import INT64_MAX, INT64_MIN
 from ..replies import NULL_ARRAY, OK, Reply, ReplyError
 from .databases import Database
 from .failures import reply_of

@@ -4,7 +4,7 @@ from collections.abc import Collection
 from typing import Final
 
 from ....client.requests.codec import Fields
-from ....operations import INT64_MIN, TTL_MS_MAX
+from ....limits import INT64_MIN, TTL_MS_MAX
 from ..replies import Reply, ReplyError
 from .databases import Database
 from .expiry import UNITS, deadline, no_deadline

@@ -15,10 +15,12 @@ import msgspec
 
 from ....client.requests.codec import Fields, error_of
 from ....errors import TooLarge
-from ....operations import GROUP_OPS_MAX, RANGE_LIMIT_MAX, SHORT_KEY_BYTES_MAX, WRITE_OPS
-from ....protocol.limits import Limits, Refused
+from ....limits import GROUP_OPS_MAX, RANGE_LIMIT_MAX, SHORT_KEY_BYTES_MAX
+from ....operations import WRITE_OPS
+from ....protocol.refusals import Refused
 from ....protocol.replies import ReplyHeader, encode_refused, encode_reply
 from ....protocol.requests import decode_request
+from ....settings import Limits
 from ....store.commands import COMMAND_VERSION, RaiseVersion, encode_commands
 from ....store.machine import StateMachine
 from ..backend import Backend

@@ -8,7 +8,7 @@ from typing import Any, Final, TypeAlias
 
 from ....client.requests.codec import Fields
 from ....errors import RequestError, TooLarge
-from ....operations import GROUP_OPS_MAX
+from ....limits import GROUP_OPS_MAX
 from ...access.roles import Role
 from ..backend import OPERATIONS_MAX, Backend
 from ..commands import large

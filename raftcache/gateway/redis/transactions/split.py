@@ -11,7 +11,7 @@ from typing import Any, Final, TypeAlias
 
 from ....client.requests.codec import Fields
 from ....errors import OutcomeUnknown, RequestError, TooLarge
-from ....operations import BATCH_OPS_MAX, GROUP_OPS_MAX, TTL_MS_MAX
+from ....limits import BATCH_OPS_MAX, GROUP_OPS_MAX, TTL_MS_MAX
 from ..backend import Backend
 from ..commands import large
 from ..commands.databases import unix_ms

@@ -14,8 +14,8 @@ from orchestrator.verification.bench.loads import (
     value_of,
     whole,
 )
-from raftcache.protocol.limits import Limits
 from raftcache.protocol.requests import decode_request
+from raftcache.settings import Limits
 
 LIMITS = Limits(value_bytes=16 * 1024 * 1024, request_bytes=64 * 1024 * 1024)
 

@@ -12,9 +12,9 @@ from orchestrator.verification.checker.check import judge
 from orchestrator.verification.checker.history import Compare, Fence, Header, History, Part, Result
 from orchestrator.verification.checker.linearizability import Verdict, check
 from orchestrator.verification.generator import arguments_of
-from raftcache.protocol.limits import Limits
 from raftcache.protocol.replies import ReplyHeader, encode_reply
 from raftcache.protocol.requests import decode_request
+from raftcache.settings import Limits
 from raftcache.store.commands import encode_commands
 from raftcache.store.machine import StateMachine
 from tests.support.effort import scaled

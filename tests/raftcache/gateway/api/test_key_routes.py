@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftcache.operations import TTL_MS_MAX
+from raftcache.limits import TTL_MS_MAX
 
 KEY = "/api/v1/key/"
 

@@ -13,7 +13,7 @@ from raftcache.gateway.redis.connections.pipeline import Pipeline
 from raftcache.gateway.redis.replies import ReplyError
 from raftcache.gateway.redis.scripts import commits, scratch
 from raftcache.gateway.redis.scripts.scratch import Scratch
-from raftcache.operations import GROUP_OPS_MAX
+from raftcache.limits import GROUP_OPS_MAX
 
 SHARED = Shared(value_bytes=100)
 SECONDS = 600

@@ -12,7 +12,7 @@ from raftcache.protocol.join import (
     decode_join_frame,
     encode_join_frame,
 )
-from raftcache.protocol.limits import Limits
+from raftcache.settings import Limits
 from tests.support.effort import thinned
 
 TICK_MS = 10

@@ -18,8 +18,8 @@ from raftcache.protocol.join import (
     decode_join_frame,
     encode_join_frame,
 )
-from raftcache.protocol.limits import Limits
 from raftcache.raft.configuration import Member, bootstrap_configuration
+from raftcache.settings import Limits
 
 START_MS = 1_000_000
 

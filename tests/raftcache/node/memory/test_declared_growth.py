@@ -10,9 +10,10 @@ from benchmarks.worst_requests import worst_cases
 from raftcache.node.memory import quota
 from raftcache.node.messages.pending import Pending
 from raftcache.operations import OPERATIONS
-from raftcache.protocol.limits import Limits, Refused
+from raftcache.protocol.refusals import Refused
 from raftcache.protocol.replies import ReplyHeader, encode_reply
 from raftcache.protocol.requests import decode_request
+from raftcache.settings import Limits
 from raftcache.store.commands import COMMAND_VERSION, RaiseVersion, encode_commands
 from raftcache.store.machine import StateMachine
 from raftcache.store.records import memory_costs

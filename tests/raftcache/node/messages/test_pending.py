@@ -5,7 +5,6 @@ from typing import Any
 
 import pytest
 
-from raftcache.node.deduplication.writes import ProposedGroup, ProposedTable
 from raftcache.node.messages.pending import (
     TRANSFER_OP,
     ClientOrigin,
@@ -13,8 +12,9 @@ from raftcache.node.messages.pending import (
     Pending,
     RequestGroup,
 )
-from raftcache.protocol.limits import Limits
+from raftcache.node.retransmissions.writes import ProposedGroup, ProposedTable
 from raftcache.protocol.requests import decode_request
+from raftcache.settings import Limits
 from tests.support.effort import scaled
 
 FRAME = b'{"op": "incr", "key": "hits"}'

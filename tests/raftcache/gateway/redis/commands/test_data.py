@@ -12,7 +12,7 @@ from raftcache.gateway.redis.backend import Backend
 from raftcache.gateway.redis.commands import large
 from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.gateway.redis.connections.server_commands import SERVER_COMMANDS
-from raftcache.operations import GROUP_OPS_MAX, TTL_MS_MAX
+from raftcache.limits import GROUP_OPS_MAX, TTL_MS_MAX
 from tests.support.paths import ROOT
 from tests.support.redis_gateway import replace_requests
 from tests.support.waiting import wait_until

@@ -11,7 +11,7 @@ from raftcache.gateway.redis.backend import Backend
 from raftcache.gateway.redis.commands import large
 from raftcache.gateway.redis.connections import connection
 from raftcache.gateway.redis.transactions import multi_exec, split
-from raftcache.operations import GROUP_OPS_MAX
+from raftcache.limits import GROUP_OPS_MAX
 from tests.support.redis_gateway import RedisGateway, Wire, command, replace_requests
 from tests.support.waiting import BOUND_S, async_wait_until, wait_until
 

@@ -1,15 +1,9 @@
-"""The limits for requests, and the exceptions for requests that are refused."""
+"""The exceptions for requests that are refused."""
 
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
-from ..settings import LimitSettings
-
-ID_BYTES_MAX: Final = 1024
 NAME_SHOWN_MAX: Final = 40
 """How many characters of a client's text an error message repeats."""
-
-Limits: TypeAlias = LimitSettings
-"""The limits from ``cluster.yaml``. Those that the protocol fixes are in ``operations``."""
 
 
 class Refused(Exception):  # noqa: N818 - the protocol's word, and no error of ours

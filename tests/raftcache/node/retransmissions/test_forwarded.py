@@ -2,7 +2,7 @@
 
 from random import Random
 
-from raftcache.node.deduplication.forwarded import (
+from raftcache.node.retransmissions.forwarded import (
     COUNT_BITS,
     OVERTAKEN_MAX,
     PROCESSES_MAX,

@@ -7,8 +7,8 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.world.calls import Call
-from raftcache.node.deduplication import decoder as repeated
-from raftcache.protocol.limits import Limits
+from raftcache.node.retransmissions import decoder as repeated
+from raftcache.settings import Limits
 from raftcache.store.sessions import WINDOW
 from tests.support.simulated_nodes import counter, lose, open_session, ready
 
@@ -230,7 +230,7 @@ def test_temporary_refusal_is_not_cached() -> None:
 
 
 def test_a_batch_whose_result_the_leader_has_forgotten_is_still_applied_once(monkeypatch) -> None:
-    monkeypatch.setattr("raftcache.node.deduplication.writes.REMEMBERED_WRITES_MAX", 3)
+    monkeypatch.setattr("raftcache.node.retransmissions.writes.REMEMBERED_WRITES_MAX", 3)
     cluster, leader, _ = ready()
     older, newer = ({**BATCH, "session": open_session(cluster, leader)} for _ in range(2))
     results = [cluster.ask(leader, **request)["results"] for request in (older, newer)]

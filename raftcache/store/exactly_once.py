@@ -1,5 +1,6 @@
-"""Executes the commands for sessions, and the mutations that a session executes only once.
+"""Applies a write exactly once, and executes the commands for the sessions that ensure this.
 
+- ``sessions`` has the table of sequence numbers and saved replies.
 - Whether a mutation is a repetition is decided when it is applied. A leader that decided this
   before it proposed would not know the entries that are not applied yet.
 - A session and all its keys end in the same log entry: no key outlives its session.

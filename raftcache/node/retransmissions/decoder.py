@@ -5,8 +5,8 @@ is overloaded: with clients whose timeout is shorter than the queue, most reques
 Decoding large ones again would leave no time for new requests.
 """
 
-from ...protocol.limits import Limits
 from ...protocol.requests import Request, decode_request
+from ...settings import Limits
 from .writes import idempotency_key_of
 
 LARGE_BYTES = 1024

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.operations import SESSION_TTL_MS_MAX
+from raftcache.limits import SESSION_TTL_MS_MAX
 from raftcache.store.commands import (
     Batch,
     CloseSession,

@@ -1,0 +1,40 @@
+"""The limits that the protocol fixes, such as the largest key.
+
+Those that ``cluster.yaml`` can change, such as the largest value, are in ``settings``.
+"""
+
+from typing import Final
+
+FRAME_BYTES_MAX: Final = 64 * 1024 * 1024
+"""A longer frame closes its connection. This is twice the maximum that ``cluster.yaml`` can allow
+for a request, so clients need not send larger requests to find out that they are refused."""
+KEY_BYTES_MAX: Final = 2048 + 256
+"""A name of 2 KiB, and the prefix of a namespace, a recipe or a database of the Redis gateway."""
+SHORT_KEY_BYTES_MAX: Final = 1024
+"""The limit of nodes before version 6 of commands."""
+BATCH_OPS_MAX: Final = 1000
+GROUP_OPS_MAX: Final = 10_000
+"""The operations and conditions of a group, with those of the groups in it."""
+GROUP_DEPTH_MAX: Final = 4
+RANGE_LIMIT_DEFAULT: Final = 1000
+RANGE_LIMIT_MAX: Final = 10_000
+TIMEOUT_MS_DEFAULT: Final = 5_000
+TIMEOUT_MS_MAX: Final = 600_000
+WAIT_MS_DEFAULT: Final = 5_000
+WAIT_MS_MAX: Final = 60_000
+TTL_MS_MAX: Final = 100 * 365 * 24 * 60 * 60 * 1000
+"""The longest time to live of a key: a hundred years."""
+SESSION_TTL_MS_MAX: Final = 24 * 60 * 60 * 1000
+"""The longest time to live of a session: a day."""
+TOKEN_BYTES_MAX: Final = 1024
+ATTEMPTS_MAX: Final = 999_999
+"""The attempts of a job are stored with six digits, so that counting one needs no memory."""
+INT64_MIN: Final = -(2**63)
+INT64_MAX: Final = 2**63 - 1
+MEMBERS_MAX: Final = 32
+"""How many members one change can add or remove."""
+SESSION_NUMBER_MAX: Final = 2**53 - 1
+"""The maximum of session ids, `seq` and `ack`. All JSON parsers represent it exactly."""
+CLIENT_NAME_MAX: Final = 80
+SAMPLE_MS_MAX: Final = 60_000
+ID_BYTES_MAX: Final = 1024
