@@ -9,18 +9,18 @@ from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
 
 from ..errors import TooLarge
 from .async_watch import AsyncWatch
-from .client_base import ClientBase, Endpoints, Folder
+from .client_base import AsyncClientBase, Endpoints, Folder
 from .connections.async_direct_calls import AsyncDirectCalls, Deliver
 from .connections.async_session import AsyncSessionManager
 from .connections.async_transport import AsyncTransport
 from .connections.batching import BatchQueue
-from .connections.descriptors import importing
 from .connections.session_manager import Cleanup
-from .derived_commands import AsyncDerivedCommands
 from .discovery import local_arguments
 from .fixture_client import local_client
+from .locks.async_locks import AsyncLock
+from .locks.lease_holder import OnRisk
 from .namespaces import NamespaceBase
-from .public_names import public
+from .queues.async_queues import AsyncWorkQueue
 from .requests import codec
 from .requests.clock import now_ms
 from .requests.routing import Kind
@@ -35,17 +35,13 @@ if TYPE_CHECKING:
 
     from .client_base import AsyncBytesOptions as BytesOptions
     from .client_base import AsyncCodecOptions as CodecOptions
-    from .recipes.async_locks import AsyncLock
-    from .recipes.async_queues import AsyncWorkQueue
-    from .recipes.lease_holder import OnRisk
 
 T = TypeVar("T")
 
 _CLOSED = "this AsyncClient is closed; an `async with` block opens it again"
 
 
-@public
-class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
+class AsyncClient(AsyncClientBase[V]):
     """An asyncio client of a Raft Cache cluster, with the methods of :class:`Client` as coroutines.
 
     It gives the same guarantees as :class:`Client` and has the same arguments. Any number of calls
@@ -165,27 +161,21 @@ class AsyncClient(AsyncDerivedCommands[V], ClientBase[V]):
         *,
         timeout: Seconds | None = None,
         delay: Seconds = 0.0,
-        on_risk: "OnRisk" = None,
+        on_risk: OnRisk = None,
         identifier: Text | None = None,
-    ) -> "AsyncLock":
+    ) -> AsyncLock:
         """Return the :class:`AsyncLock` with this name, for an ``async with`` block.
 
         ``timeout`` limits the wait for the lock. The lock does not expire while this client lives.
         """
-        with importing("locks"):
-            from .recipes.async_locks import AsyncLock  # noqa: PLC0415 - built on the client
-
         return AsyncLock(
             self, name, timeout=timeout, delay=delay, on_risk=on_risk, identifier=identifier
         )
 
     def queue(
         self, name: str, *, max_attempts: int = 5, retry_delay: Seconds = 0.0
-    ) -> "AsyncWorkQueue[V]":
+    ) -> AsyncWorkQueue[V]:
         """Return the :class:`AsyncWorkQueue` with this name."""
-        with importing("queues"):
-            from .recipes.async_queues import AsyncWorkQueue  # noqa: PLC0415 - as above
-
         return AsyncWorkQueue(self, name, max_attempts=max_attempts, retry_delay=retry_delay)
 
     def watch(

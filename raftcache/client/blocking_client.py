@@ -7,19 +7,19 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, overload
 
-from .client_base import ClientBase, Endpoints, Folder
+from .client_base import BlockingClientBase, Endpoints, Folder
 from .connections.blocking_session import BlockingSessionManager, SessionKeepalive
 from .connections.blocking_transport import Interrupted
-from .connections.descriptors import importing
 from .connections.driver_pool import DriverPool
 from .connections.session_manager import Cleanup
 from .connections.transport import Work
 from .connections.zmq_context import warn_of_dropped
-from .derived_commands import DerivedCommands
 from .discovery import local_arguments
 from .fixture_client import local_client
+from .locks.lease_holder import OnRisk
+from .locks.locks import Lock
 from .namespaces import NamespaceBase
-from .public_names import public
+from .queues.queues import WorkQueue
 from .requests.sessions import TTL_S, Session
 from .requests.specs import RequestSpec
 from .requests.steps import Changed, Steps, run_steps
@@ -31,17 +31,13 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
     from .client_base import BytesOptions, CodecOptions
-    from .recipes.lease_holder import OnRisk
-    from .recipes.locks import Lock
-    from .recipes.queues import WorkQueue
 
 T = TypeVar("T")
 
 _CLOSED = "this Client is closed"
 
 
-@public
-class Client(DerivedCommands[V], ClientBase[V], Closeable):
+class Client(BlockingClientBase[V], Closeable):
     """A blocking client of a Raft Cache cluster.
 
     Args:
@@ -198,27 +194,21 @@ class Client(DerivedCommands[V], ClientBase[V], Closeable):
         *,
         timeout: Seconds | None = None,
         delay: Seconds = 0.0,
-        on_risk: "OnRisk" = None,
+        on_risk: OnRisk = None,
         identifier: Text | None = None,
-    ) -> "Lock":
+    ) -> Lock:
         """Return the :class:`Lock` with this name, for a ``with`` block.
 
         ``timeout`` limits the wait for the lock. The lock does not expire while this client lives.
         """
-        with importing("locks"):
-            from .recipes.locks import Lock  # noqa: PLC0415 - built on the client
-
         return Lock(
             self, name, timeout=timeout, delay=delay, on_risk=on_risk, identifier=identifier
         )
 
     def queue(
         self, name: str, *, max_attempts: int = 5, retry_delay: Seconds = 0.0
-    ) -> "WorkQueue[V]":
+    ) -> WorkQueue[V]:
         """Return the :class:`WorkQueue` with this name."""
-        with importing("queues"):
-            from .recipes.queues import WorkQueue  # noqa: PLC0415 - as above
-
         return WorkQueue(self, name, max_attempts=max_attempts, retry_delay=retry_delay)
 
     def watch(

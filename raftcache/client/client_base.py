@@ -8,6 +8,7 @@ from typing import Any, Generic, Literal, TypeAlias, TypedDict, TypeVar
 from .client_key import find_key
 from .connections.session_manager import NO_CHANGE, Cleanup, SessionManager, Undo
 from .connections.write_queue import WriteQueue
+from .derived_commands import AsyncDerivedCommands, DerivedCommands
 from .forks import RenewedAfterFork, process_lock
 from .requests import specs
 from .requests.clock import left, now_ms
@@ -219,6 +220,14 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
                 return self._await(step.result)
             case Changed():
                 return self._await_change(step)
+
+
+class BlockingClientBase(DerivedCommands[V], ClientBase[V]):
+    """A :class:`Client`, as far as its locks and queues need it."""
+
+
+class AsyncClientBase(AsyncDerivedCommands[V], ClientBase[V]):
+    """An :class:`AsyncClient`, as far as its locks and queues need it."""
 
 
 def check_client(client: object, name: str, other: str, *, is_async: bool) -> None:

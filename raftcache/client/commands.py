@@ -21,7 +21,6 @@ from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, ParamSpec,
 import msgspec
 
 from .pipeline import AsyncPipeline, Pipeline
-from .public_names import renamed
 from .requests import codec, comparisons, pages, specs
 from .requests.records import (
     Append,
@@ -524,7 +523,6 @@ def as_coroutine(
     The method returns the result of ``_perform`` or ``_run``, which is awaitable here. Pass it as
     ``Commands[V].name``: without ``[V]``, pyright takes the default of ``V`` for all codecs.
     """
-    method = renamed(method, "AsyncClient")
 
     @wraps(method)
     async def command(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:

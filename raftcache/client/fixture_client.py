@@ -1,7 +1,8 @@
 """The client that ``local()`` returns in tests: it follows the cluster of the current test.
 
 A program may create its client at import time, before a fixture has started the test's cluster. It
-may also keep the client for the next test, which can have a different cluster.
+may also keep the client for the next test, which can have a different cluster. Web services do
+both, and a ``conftest.py`` may import one before pytest has loaded the plugin.
 """
 
 import contextlib

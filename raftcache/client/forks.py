@@ -34,7 +34,10 @@ class _Process:
         self.lock = RLock()
 
     def __getitem__(self, _index: int) -> int:
-        """Return what the page would have if it were wiped in a child."""
+        """Return what the page would have if it were wiped in a child.
+
+        Forking servers need this where the kernel can't wipe a page, as in some sandboxes.
+        """
         return self.generation == generation()
 
 

@@ -14,7 +14,6 @@ from types import TracebackType
 from typing import Any, Final, Generic, Self, TypeVar, overload
 
 from ..errors import Conflict, DefiniteError, RequestError, TooLarge
-from .public_names import public
 from .requests.records import (
     Append,
     Copy,
@@ -268,7 +267,6 @@ def _count_done(operations: Sequence[Operation], outcomes: Sequence[Outcome]) ->
     return first
 
 
-@public
 class Pipeline(_Collected[V]):
     """Collects commands in a ``with`` block and sends them in order at its end.
 
@@ -301,7 +299,6 @@ class Pipeline(_Collected[V]):
                 outcomes.extend(self._perform(operations))
 
 
-@public
 class AsyncPipeline(_Collected[V]):
     """Collects commands in an ``async with`` block and sends them in order at its end.
 

@@ -3,7 +3,7 @@
 import os
 from contextlib import closing
 
-from raftcache.client.recipes.lease_queue import Queue
+from raftcache.client.locks.lease_queue import Queue
 from raftcache.limits import INT64_MAX
 from raftcache.process.program import PROGRAM
 

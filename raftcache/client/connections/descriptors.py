@@ -6,13 +6,9 @@ open a TCP socket.
 
 import errno
 import os
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Final
 
 import zmq
-
-from ...errors import Unreachable
 
 FOR_CONTEXT: Final = 16
 """A context takes five. The others are for threads that open files at the same time."""
@@ -51,14 +47,3 @@ def require(count: int) -> None:
 def reason_of(error: OSError | zmq.ZMQError) -> str:
     """Return why a connection could not be opened."""
     return SHORTAGE if error.errno in (errno.EMFILE, errno.ENFILE) else str(error)
-
-
-@contextmanager
-def importing(what: str) -> Iterator[None]:
-    """Raise ``Unreachable`` if an import fails because no file descriptor is free."""
-    try:
-        yield
-    except OSError as error:
-        if reason_of(error) != SHORTAGE:
-            raise
-        raise Unreachable(f"the code of {what} can't be loaded: {SHORTAGE}") from error

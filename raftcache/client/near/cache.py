@@ -26,7 +26,6 @@ from ..blocking_client import Client
 from ..client_base import check_client
 from ..derived_commands import DerivedCommands
 from ..forks import RenewedAfterFork, process_lock
-from ..public_names import public
 from ..requests.codec import Fields, decoded, value_of
 from ..requests.steps import Steps
 from ..requests.values import BYTES, Codec, Seconds, Text, V, as_bytes, seconds_of
@@ -225,7 +224,6 @@ def _async_write(
     return write
 
 
-@public
 class NearCache(NearCacheBase[V]):
     """Answers repeated reads of the keys with a prefix from the memory of this process.
 
@@ -300,7 +298,6 @@ class NearCache(NearCacheBase[V]):
     delete_many = _write(DerivedCommands[V].delete_many)
 
 
-@public
 class AsyncNearCache(NearCacheBase[V]):
     """A :class:`NearCache` of an :class:`AsyncClient`. Its reads and writes are coroutines."""
 

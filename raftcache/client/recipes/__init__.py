@@ -3,23 +3,23 @@
     from raftcache.client.recipes import Lock, Election, Semaphore, WorkQueue, cached
     from raftcache.client.recipes import AsyncLock, AsyncElection, AsyncSemaphore, async_cached
 
-``lease_queue``, ``job_store``, ``job_claims`` and ``caching`` implement each recipe once, as steps
-that both clients can run.
+Cached functions are implemented here. Locks and queues have packages of their own, because the
+clients return them.
 """
 
 from typing import TYPE_CHECKING, Any
 
+from ..locks.lease_queue import Contenders, Held, LeaseLost
+from ..locks.locks import Election, Lock, Semaphore
+from ..queues.job_store import QueueStats
+from ..queues.queue_base import FailedJob
+from ..queues.queues import Job, WorkQueue
 from .caching import cached
-from .job_store import QueueStats
-from .lease_queue import Contenders, Held, LeaseLost
-from .locks import Election, Lock, Semaphore
-from .queue_base import FailedJob
-from .queues import Job, WorkQueue
 
 if TYPE_CHECKING:
+    from ..locks.async_locks import AsyncElection, AsyncLock, AsyncSemaphore
+    from ..queues.async_queues import AsyncJob, AsyncWorkQueue
     from .async_caching import async_cached
-    from .async_locks import AsyncElection, AsyncLock, AsyncSemaphore
-    from .async_queues import AsyncJob, AsyncWorkQueue
 
 __all__ = [
     "AsyncElection",
@@ -42,11 +42,11 @@ __all__ = [
 ]
 
 _LATER = {
-    "AsyncElection": ".async_locks",
-    "AsyncJob": ".async_queues",
-    "AsyncLock": ".async_locks",
-    "AsyncSemaphore": ".async_locks",
-    "AsyncWorkQueue": ".async_queues",
+    "AsyncElection": "..locks.async_locks",
+    "AsyncJob": "..queues.async_queues",
+    "AsyncLock": "..locks.async_locks",
+    "AsyncSemaphore": "..locks.async_locks",
+    "AsyncWorkQueue": "..queues.async_queues",
     "async_cached": ".async_caching",
 }
 

@@ -1,7 +1,9 @@
 """Calls that need several requests, written as generators.
 
 A generator yields a step and receives its result. Both clients can run it, so its logic is written
-once, without threads or an event loop.
+once, without threads or an event loop. Steps run in the caller's thread, because they call its
+functions and codecs. A single request, with its retries, is a coroutine (``connections``) instead:
+a worker can take it over, so that a signal handler never interrupts it halfway.
 """
 
 import math

@@ -1,6 +1,6 @@
 """Lists locks, semaphores and elections for the live page.
 
-``client.recipes.lease_queue`` describes their keys.
+``client.locks.lease_queue`` describes their keys.
 """
 
 from collections import defaultdict

@@ -1,9 +1,7 @@
 """A process that runs out of file descriptors gets exceptions, and works again when it has some."""
 
-import errno
 import subprocess
 import sys
-from types import SimpleNamespace
 
 import pytest
 
@@ -57,23 +55,3 @@ def test_clients_share_the_threads_of_libzmq_until_the_last_one_is_closed(node):
         with connected("async", node):
             assert threads() <= before
         assert first.get("k") is None
-
-
-@pytest.mark.parametrize(
-    ("method", "modules"), [("lock", "locks async_locks"), ("queue", "queues async_queues")]
-)
-def test_first_recipe_names_the_cause_and_succeeds_later(kind, node, monkeypatch, method, modules):
-    def find_spec(*_args):
-        raise OSError(errno.EMFILE, "Too many open files")
-
-    with connected(kind, node) as client:
-        create = getattr(client.inner, method)
-        for module in modules.split():
-            monkeypatch.delitem(sys.modules, f"raftcache.client.recipes.{module}", raising=False)
-        monkeypatch.setattr(sys, "meta_path", [SimpleNamespace(find_spec=find_spec)])
-        try:
-            with pytest.raises(Unreachable, match=r"too many open files.*ulimit -n"):
-                create("name")
-        finally:
-            monkeypatch.undo()
-        assert "name" in repr(create("name"))

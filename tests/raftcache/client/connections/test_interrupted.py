@@ -31,7 +31,7 @@ pytestmark = [
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
 ]
-RECIPES = ("/recipes/", "_client.py", "/steps.py")
+RECIPES = ("/recipes/", "/locks/", "/block_end.py", "_client.py", "/steps.py")
 """The layers above single requests. The cases of plain calls cover those below."""
 
 
@@ -151,7 +151,7 @@ def test_exception_at_any_line_of_a_queues_get_leaves_no_job_claimed(kind):
     with MemoryNode() as node, connected(kind, node, session_ttl=600) as client:
         queue = without_log(client).recipe("WorkQueue", "mail", max_attempts=999_999)
         queue.put("job")
-        for interruption in interruptions("/recipes/"):
+        for interruption in interruptions("/queues/", "/locks/", "/block_end.py"):
             job = None
             with interruption:
                 job = queue.get(0)

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Generator
 from typing import Any
 
-from raftcache.client.recipes.lease_queue import LeaseLost
+from raftcache.client.locks.lease_queue import LeaseLost
 from raftcache.client.requests import codec
 from raftcache.client.requests.records import Event
 from raftcache.client.requests.sessions import Session

@@ -4,8 +4,8 @@ import threading
 
 import pytest
 
+from raftcache.client.locks.lease_queue import Limits, Queue
 from raftcache.client.recipes import LeaseLost
-from raftcache.client.recipes.lease_queue import Limits, Queue
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.steps import Pause
 from tests.support.fake_node import refusal

@@ -1,26 +1,24 @@
-"""Locks, semaphores and leader elections for the asyncio client."""
+"""Locks, semaphores and leader elections for the blocking client."""
 
-import asyncio
-from collections.abc import Awaitable, Callable
-from functools import partial
+import threading
+from collections.abc import Callable
 from types import TracebackType
 from typing import Any, TypeVar
 
-from ..async_client import AsyncClient
-from ..public_names import public
+from ..block_end import entered, noticed_end
+from ..client_base import BlockingClientBase
 from ..requests.steps import Steps
 from ..requests.values import Seconds
-from .block_end import after_aexit, entered, noticed_end
 from .lease_holder import ElectionBase, LeaseHolderBase, LockBase, SemaphoreBase
 from .lease_queue import Contenders, Held
 
 T = TypeVar("T")
 
 
-class _LeaseHolder(LeaseHolderBase[AsyncClient[Any]]):
-    """Holds places of a queue, in an ``async with`` block or by ``acquire`` and ``release``."""
+class _LeaseHolder(LeaseHolderBase[BlockingClientBase[Any]]):
+    """Holds places of a queue, in a ``with`` block or by ``acquire`` and ``release``."""
 
-    async def acquire(self, timeout: Seconds | None = None) -> Held | None:
+    def acquire(self, timeout: Seconds | None = None) -> Held | None:
         """Wait for a place and return it, or None after ``timeout`` seconds.
 
         The default is the timeout of this object, and without one it waits forever.
@@ -28,43 +26,43 @@ class _LeaseHolder(LeaseHolderBase[AsyncClient[Any]]):
         Raises:
             Unsupported: The client has no session.
             RequestError: The cluster did not answer. Nothing is held.
-            RuntimeError: The calling task already holds the only place in an ``async with`` block,
+            RuntimeError: The calling thread already holds the only place in a ``with`` block,
                 so it would wait forever.
         """
         begun: list[Held] = []
         try:
-            return await self._run(self._acquire(begun, timeout, asyncio.current_task()))
+            return self._run(self._acquire(begun, timeout, threading.get_ident()))
         except BaseException:
             self._abandon(begun)
             raise
 
-    async def release(self, held: Held | None = None) -> None:
-        """Release a place, by default the last one that the calling task has acquired.
+    def release(self, held: Held | None = None) -> None:
+        """Release a place, by default the last one that the calling thread has acquired.
 
         Releasing a place that was lost has no effect.
 
         Raises:
-            RuntimeError: The calling task has acquired none with this object.
+            RuntimeError: The calling thread has acquired none with this object.
             RequestError: The cluster did not answer. The client keeps trying in the background
                 until the place is released or the session has ended.
         """
         if held is None:
-            held = self._last_acquired(asyncio.current_task())
+            held = self._last_acquired(threading.get_ident())
         try:
-            await self._run(self._release(held))
+            self._run(self._release(held))
         except BaseException:
             self._release_later(held)
             raise
 
-    async def locked(self) -> bool:
+    def locked(self) -> bool:
         """Return whether it is held by any client. For a semaphore: whether all places are."""
-        return await self._run(self._queue.is_full())
+        return self._run(self._queue.is_full())
 
-    async def contenders(self) -> Contenders:
+    def contenders(self) -> Contenders:
         """Return who holds a place, and who waits for one."""
-        return await self._run(self._queue.contenders())
+        return self._run(self._queue.contenders())
 
-    async def __aenter__(self) -> Held:
+    def __enter__(self) -> Held:
         """Wait for a place.
 
         Raises:
@@ -73,14 +71,14 @@ class _LeaseHolder(LeaseHolderBase[AsyncClient[Any]]):
         block = entered()
         begun: list[Held] = []
         try:
-            clear = partial(after_aexit, asyncio.get_running_loop(), self._abandon_block)
-            return await self._run(self._enter(begun, asyncio.current_task(), block, clear))
+            clear = self._abandon_block
+            return self._run(self._enter(begun, threading.get_ident(), block, clear))
         except BaseException:
             self._abandon(begun)
             raise
 
     @noticed_end
-    async def __aexit__(
+    def __exit__(
         self,
         kind: type[BaseException] | None,
         error: BaseException | None,
@@ -93,22 +91,18 @@ class _LeaseHolder(LeaseHolderBase[AsyncClient[Any]]):
             RequestError: The place could not be released now, and the block neither noticed a risk
                 nor raised an exception.
         """
-        with self._leave_block(asyncio.current_task(), kind) as held:
-            await self.release(held)
+        with self._leave_block(threading.get_ident(), kind) as held:
+            self.release(held)
 
-    def _has_ended(self, owner: object) -> bool:
-        return isinstance(owner, asyncio.Task) and owner.done()  # as that of `asyncio.wait_for`
-
-    async def _run(self, steps: Steps[T]) -> T:
-        return await self._client._run(steps)  # noqa: SLF001 - for recipes
+    def _run(self, steps: Steps[T]) -> T:
+        return self._client._run(steps)  # noqa: SLF001 - for recipes
 
 
-@public
-class AsyncLock(LockBase[AsyncClient[Any]], _LeaseHolder):
+class Lock(LockBase[BlockingClientBase[Any]], _LeaseHolder):
     """A distributed lock with a name.
 
-        async with AsyncLock(cache, "nightly") as held:
-            await cache.set("report", build(), fence=held.fence)
+        with Lock(cache, "nightly") as held:
+            cache.set("report", build(), fence=held.fence)
 
     The lock belongs to the client's session. If the holder fails, the lock is released after
     ``session_ttl`` seconds. Clients get the lock in the order in which they asked for it.
@@ -116,8 +110,8 @@ class AsyncLock(LockBase[AsyncClient[Any]], _LeaseHolder):
     A process that was paused for longer than that may still believe that it holds the lock. Pass
     ``held.fence`` to writes: the cluster then rejects them once the lock is lost. For other side
     effects, check ``held.check()``, ``held.at_risk`` or ``held.remaining`` first, or pass
-    ``on_risk``. The client calls ``on_risk(held)`` when only a third of the lease is left, and
-    again when the lock is lost.
+    ``on_risk``. The client calls ``on_risk(held)`` in a separate thread when only a third of the
+    lease is left, and again when the lock is lost.
 
     If a holder did not release the lock, the next one waits ``delay`` more seconds before it
     starts.
@@ -128,32 +122,30 @@ class AsyncLock(LockBase[AsyncClient[Any]], _LeaseHolder):
     """
 
 
-@public
-class AsyncSemaphore(SemaphoreBase[AsyncClient[Any]], _LeaseHolder):
+class Semaphore(SemaphoreBase[BlockingClientBase[Any]], _LeaseHolder):
     """A distributed semaphore: at most ``places`` clients hold it at a time.
 
-    It has the same guarantees as :class:`AsyncLock`, including the fence. All clients must use the
-    same ``places`` for a name.
+    It has the same guarantees as :class:`Lock`, including the fence. All clients must use the same
+    ``places`` for a name.
     """
 
 
-@public
-class AsyncElection(ElectionBase[AsyncClient[Any]], _LeaseHolder):
+class Election(ElectionBase[BlockingClientBase[Any]], _LeaseHolder):
     """A leader election among the clients that use the same name.
 
-        async with AsyncElection(cache, "cron", candidate=hostname) as leadership:
+        with Election(cache, "cron", candidate=hostname) as leadership:
             while not leadership.at_risk:
                 ...
 
     :meth:`leader` returns the ``candidate`` of the current leader. The guarantees are those of
-    :class:`AsyncLock`.
+    :class:`Lock`.
     """
 
-    async def leader(self) -> bytes | None:
+    def leader(self) -> bytes | None:
         """Return the ``candidate`` of the current leader, or None if there is no leader."""
-        return await self._run(self._queue.first())
+        return self._run(self._queue.first())
 
-    async def run(self, function: Callable[[Held], Awaitable[T]]) -> T:
+    def run(self, function: Callable[[Held], T]) -> T:
         """Wait for leadership, call ``function``, then step down. Return the function's result."""
-        async with self as leadership:
-            return await function(leadership)
+        with self as leadership:
+            return function(leadership)

@@ -1,25 +1,25 @@
-"""Locks, semaphores and leader elections for the blocking client."""
+"""Locks, semaphores and leader elections for the asyncio client."""
 
-import threading
-from collections.abc import Callable
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
 from types import TracebackType
 from typing import Any, TypeVar
 
-from ..blocking_client import Client
-from ..public_names import public
+from ..block_end import after_aexit, entered, noticed_end
+from ..client_base import AsyncClientBase
 from ..requests.steps import Steps
 from ..requests.values import Seconds
-from .block_end import entered, noticed_end
 from .lease_holder import ElectionBase, LeaseHolderBase, LockBase, SemaphoreBase
 from .lease_queue import Contenders, Held
 
 T = TypeVar("T")
 
 
-class _LeaseHolder(LeaseHolderBase[Client[Any]]):
-    """Holds places of a queue, in a ``with`` block or by ``acquire`` and ``release``."""
+class _LeaseHolder(LeaseHolderBase[AsyncClientBase[Any]]):
+    """Holds places of a queue, in an ``async with`` block or by ``acquire`` and ``release``."""
 
-    def acquire(self, timeout: Seconds | None = None) -> Held | None:
+    async def acquire(self, timeout: Seconds | None = None) -> Held | None:
         """Wait for a place and return it, or None after ``timeout`` seconds.
 
         The default is the timeout of this object, and without one it waits forever.
@@ -27,43 +27,43 @@ class _LeaseHolder(LeaseHolderBase[Client[Any]]):
         Raises:
             Unsupported: The client has no session.
             RequestError: The cluster did not answer. Nothing is held.
-            RuntimeError: The calling thread already holds the only place in a ``with`` block,
+            RuntimeError: The calling task already holds the only place in an ``async with`` block,
                 so it would wait forever.
         """
         begun: list[Held] = []
         try:
-            return self._run(self._acquire(begun, timeout, threading.get_ident()))
+            return await self._run(self._acquire(begun, timeout, asyncio.current_task()))
         except BaseException:
             self._abandon(begun)
             raise
 
-    def release(self, held: Held | None = None) -> None:
-        """Release a place, by default the last one that the calling thread has acquired.
+    async def release(self, held: Held | None = None) -> None:
+        """Release a place, by default the last one that the calling task has acquired.
 
         Releasing a place that was lost has no effect.
 
         Raises:
-            RuntimeError: The calling thread has acquired none with this object.
+            RuntimeError: The calling task has acquired none with this object.
             RequestError: The cluster did not answer. The client keeps trying in the background
                 until the place is released or the session has ended.
         """
         if held is None:
-            held = self._last_acquired(threading.get_ident())
+            held = self._last_acquired(asyncio.current_task())
         try:
-            self._run(self._release(held))
+            await self._run(self._release(held))
         except BaseException:
             self._release_later(held)
             raise
 
-    def locked(self) -> bool:
+    async def locked(self) -> bool:
         """Return whether it is held by any client. For a semaphore: whether all places are."""
-        return self._run(self._queue.is_full())
+        return await self._run(self._queue.is_full())
 
-    def contenders(self) -> Contenders:
+    async def contenders(self) -> Contenders:
         """Return who holds a place, and who waits for one."""
-        return self._run(self._queue.contenders())
+        return await self._run(self._queue.contenders())
 
-    def __enter__(self) -> Held:
+    async def __aenter__(self) -> Held:
         """Wait for a place.
 
         Raises:
@@ -72,14 +72,14 @@ class _LeaseHolder(LeaseHolderBase[Client[Any]]):
         block = entered()
         begun: list[Held] = []
         try:
-            clear = self._abandon_block
-            return self._run(self._enter(begun, threading.get_ident(), block, clear))
+            clear = partial(after_aexit, asyncio.get_running_loop(), self._abandon_block)
+            return await self._run(self._enter(begun, asyncio.current_task(), block, clear))
         except BaseException:
             self._abandon(begun)
             raise
 
     @noticed_end
-    def __exit__(
+    async def __aexit__(
         self,
         kind: type[BaseException] | None,
         error: BaseException | None,
@@ -92,19 +92,21 @@ class _LeaseHolder(LeaseHolderBase[Client[Any]]):
             RequestError: The place could not be released now, and the block neither noticed a risk
                 nor raised an exception.
         """
-        with self._leave_block(threading.get_ident(), kind) as held:
-            self.release(held)
+        with self._leave_block(asyncio.current_task(), kind) as held:
+            await self.release(held)
 
-    def _run(self, steps: Steps[T]) -> T:
-        return self._client._run(steps)  # noqa: SLF001 - for recipes
+    def _has_ended(self, owner: object) -> bool:
+        return isinstance(owner, asyncio.Task) and owner.done()  # as that of `asyncio.wait_for`
+
+    async def _run(self, steps: Steps[T]) -> T:
+        return await self._client._run(steps)  # noqa: SLF001 - for recipes
 
 
-@public
-class Lock(LockBase[Client[Any]], _LeaseHolder):
+class AsyncLock(LockBase[AsyncClientBase[Any]], _LeaseHolder):
     """A distributed lock with a name.
 
-        with Lock(cache, "nightly") as held:
-            cache.set("report", build(), fence=held.fence)
+        async with AsyncLock(cache, "nightly") as held:
+            await cache.set("report", build(), fence=held.fence)
 
     The lock belongs to the client's session. If the holder fails, the lock is released after
     ``session_ttl`` seconds. Clients get the lock in the order in which they asked for it.
@@ -112,8 +114,8 @@ class Lock(LockBase[Client[Any]], _LeaseHolder):
     A process that was paused for longer than that may still believe that it holds the lock. Pass
     ``held.fence`` to writes: the cluster then rejects them once the lock is lost. For other side
     effects, check ``held.check()``, ``held.at_risk`` or ``held.remaining`` first, or pass
-    ``on_risk``. The client calls ``on_risk(held)`` in a separate thread when only a third of the
-    lease is left, and again when the lock is lost.
+    ``on_risk``. The client calls ``on_risk(held)`` when only a third of the lease is left, and
+    again when the lock is lost.
 
     If a holder did not release the lock, the next one waits ``delay`` more seconds before it
     starts.
@@ -124,32 +126,30 @@ class Lock(LockBase[Client[Any]], _LeaseHolder):
     """
 
 
-@public
-class Semaphore(SemaphoreBase[Client[Any]], _LeaseHolder):
+class AsyncSemaphore(SemaphoreBase[AsyncClientBase[Any]], _LeaseHolder):
     """A distributed semaphore: at most ``places`` clients hold it at a time.
 
-    It has the same guarantees as :class:`Lock`, including the fence. All clients must use the same
-    ``places`` for a name.
+    It has the same guarantees as :class:`AsyncLock`, including the fence. All clients must use the
+    same ``places`` for a name.
     """
 
 
-@public
-class Election(ElectionBase[Client[Any]], _LeaseHolder):
+class AsyncElection(ElectionBase[AsyncClientBase[Any]], _LeaseHolder):
     """A leader election among the clients that use the same name.
 
-        with Election(cache, "cron", candidate=hostname) as leadership:
+        async with AsyncElection(cache, "cron", candidate=hostname) as leadership:
             while not leadership.at_risk:
                 ...
 
     :meth:`leader` returns the ``candidate`` of the current leader. The guarantees are those of
-    :class:`Lock`.
+    :class:`AsyncLock`.
     """
 
-    def leader(self) -> bytes | None:
+    async def leader(self) -> bytes | None:
         """Return the ``candidate`` of the current leader, or None if there is no leader."""
-        return self._run(self._queue.first())
+        return await self._run(self._queue.first())
 
-    def run(self, function: Callable[[Held], T]) -> T:
+    async def run(self, function: Callable[[Held], Awaitable[T]]) -> T:
         """Wait for leadership, call ``function``, then step down. Return the function's result."""
-        with self as leadership:
-            return function(leadership)
+        async with self as leadership:
+            return await function(leadership)

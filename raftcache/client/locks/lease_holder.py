@@ -9,13 +9,13 @@ from functools import partial
 from typing import Any, Generic, TypeAlias, TypeVar
 
 from ...errors import RequestError, Timeout
+from ..block_end import Block, at_end
 from ..client_base import ClientBase, check_client
 from ..requests.sessions import SessionListener, State
 from ..requests.specs import parse_timeout
 from ..requests.steps import Steps
 from ..requests.values import Seconds, Text, seconds_of
 from ..resources import NotCopyable
-from .block_end import Block, at_end
 from .lease_queue import LAST_REPLY_S, Held, Limits, Queue
 
 C = TypeVar("C", bound=ClientBase[Any])

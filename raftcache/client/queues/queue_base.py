@@ -21,6 +21,7 @@ from ...errors import (
     RequestError,
 )
 from ..client_base import ClientBase, check_client
+from ..locks.lease_queue import Held, Queue
 from ..requests import comparisons
 from ..requests.codec import decoded
 from ..requests.listeners import logger
@@ -31,7 +32,6 @@ from ..requests.values import Codec, Seconds, V, encoded, seconds_of
 from ..resources import NotCopyable
 from .job_claims import Claim, JobClaims, Undos
 from .job_store import JobStore
-from .lease_queue import Held, Queue
 
 J = TypeVar("J")
 Take: TypeAlias = Callable[[Undos], Steps[Claim | None]]

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from raftcache.client import Fenced, OverQuota
-from raftcache.client.recipes.lease_queue import STALLED_S, Held, LeaseLost, Limits, Queue
+from raftcache.client.locks.lease_queue import STALLED_S, Held, LeaseLost, Limits, Queue
 from raftcache.client.requests import codec
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.steps import NeedSession, Steps, Within
@@ -13,7 +13,7 @@ from tests.support.effort import scaled
 from tests.support.fake_node import Request
 from tests.support.fake_store import FakeStore
 
-from .actor import Actor
+from ..recipes.actor import Actor
 
 
 def enter(store: FakeStore, queue: Queue, timeout: float | None = None) -> Actor:

@@ -5,17 +5,15 @@ from functools import partial
 from types import TracebackType
 from typing import Self, cast, overload
 
-from ..blocking_client import Client
-from ..public_names import public
+from ..block_end import at_end, entered, noticed_end
+from ..client_base import BlockingClientBase
 from ..requests.records import Operation, TxnResult
 from ..requests.values import Seconds, Text, V
-from .block_end import at_end, entered, noticed_end
 from .job_claims import Undos
 from .job_store import QueueStats
 from .queue_base import FailedJob, JobBase, Take, WorkQueueBase
 
 
-@public
 class Job(JobBase[V]):
     """A job that this worker has claimed, returned by :meth:`WorkQueue.get`.
 
@@ -76,7 +74,12 @@ class WorkQueue(WorkQueueBase[V]):
     """
 
     def __init__(
-        self, client: Client[V], name: str, *, max_attempts: int = 5, retry_delay: Seconds = 0.0
+        self,
+        client: BlockingClientBase[V],
+        name: str,
+        *,
+        max_attempts: int = 5,
+        retry_delay: Seconds = 0.0,
     ) -> None:
         super().__init__(client, name, max_attempts, retry_delay)
 

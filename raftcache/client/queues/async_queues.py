@@ -6,17 +6,15 @@ from functools import partial
 from types import TracebackType
 from typing import Self, cast, overload
 
-from ..async_client import AsyncClient
-from ..public_names import public
+from ..block_end import after_aexit, at_end, entered, noticed_end
+from ..client_base import AsyncClientBase
 from ..requests.records import Operation, TxnResult
 from ..requests.values import Seconds, Text, V
-from .block_end import after_aexit, at_end, entered, noticed_end
 from .job_claims import Undos
 from .job_store import QueueStats
 from .queue_base import FailedJob, JobBase, Take, WorkQueueBase
 
 
-@public
 class AsyncJob(JobBase[V]):
     """A :class:`Job` of an :class:`AsyncWorkQueue`, with coroutines and ``async with``."""
 
@@ -60,7 +58,7 @@ class AsyncWorkQueue(WorkQueueBase[V]):
 
     def __init__(
         self,
-        client: AsyncClient[V],
+        client: AsyncClientBase[V],
         name: str,
         *,
         max_attempts: int = 5,

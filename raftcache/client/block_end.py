@@ -1,6 +1,7 @@
 """Detects the end of a ``with`` block even if its ``__exit__`` was interrupted before it started.
 
-The same applies to ``async with`` and ``__aexit__``.
+The same applies to ``async with`` and ``__aexit__``. Programs that limit their tasks with signals,
+as Celery and ``signal.alarm`` do, need this: the lock or job would stay theirs until they end.
 
 A signal handler can raise an exception after ``__exit__`` is called and before its first line runs.
 No code inside the method can prevent that. But the ``with`` statement looks the method up at the
@@ -8,12 +9,14 @@ start and keeps a reference to it until the block has ended. So each block gets 
 its own, and the finalizer of that object runs at the end of the block.
 """
 
-import asyncio
 import threading
 import weakref
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
+
+if TYPE_CHECKING:
+    from asyncio import AbstractEventLoop
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -63,7 +66,7 @@ def at_end(block: Block, function: Callable[[], object]) -> None:
         weakref.finalize(method, function).atexit = False
 
 
-def after_aexit(loop: asyncio.AbstractEventLoop, function: Callable[..., None], *args: Any) -> None:
+def after_aexit(loop: "AbstractEventLoop", function: Callable[..., None], *args: Any) -> None:
     """Call a function once ``__aexit__`` has begun, which is just after :func:`at_end`."""
     if not loop.is_closed():
         loop.call_soon_threadsafe(function, *args)

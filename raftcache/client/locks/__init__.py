@@ -1,0 +1,1 @@
+"""Locks, semaphores and elections. ``lease_queue`` implements them once, for both clients."""
