@@ -38,7 +38,7 @@ def test_every_link_has_a_target(page: Path) -> None:
 
 
 def test_every_page_that_the_source_names_exists() -> None:
-    folders = ("raftcache", "orchestrator", "benchmarks", "bin", "tools", "docs")
+    folders = ("raftcache", "orchestrator", "benchmarks", "bin", "docs")
     files = [*ROOT.glob("*.*"), *(path for name in folders for path in (ROOT / name).rglob("*"))]
     named = {
         (str(file.relative_to(ROOT)), path, anchor)

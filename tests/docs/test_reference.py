@@ -6,18 +6,18 @@ from pathlib import Path
 
 import pytest
 
+from bin.references import sentinel_chart
+from bin.references.generate import DOCS, PAGES, fill
 from orchestrator.cli import dispatch
 from orchestrator.cli.registry import ENTRIES, TAKES_COMMAND
 from raftcache import client
 from raftcache.client import recipes
 from tests.support import pages
-from tools import sentinel_chart
-from tools.reference import DOCS, PAGES, fill
 
 
 @pytest.mark.parametrize("name", PAGES)
 def test_the_generated_parts_are_up_to_date(name: str) -> None:
-    """If not, run: .venv/bin/python -m tools.reference."""
+    """If not, run: .venv/bin/python -m bin.references.generate."""
     page = (DOCS / name).read_text(encoding="utf-8")
 
     assert fill(page, PAGES[name]()) == page
@@ -60,6 +60,6 @@ def test_api_reference_has_every_public_name_and_method() -> None:
 
 
 def test_the_chart_has_the_figures_of_the_comparison_with_sentinel() -> None:
-    """If not, run: .venv/bin/python -m tools.sentinel_chart."""
+    """If not, run: .venv/bin/python -m bin.references.sentinel_chart."""
     assert len(sentinel_chart.figures()) == len(sentinel_chart.SYSTEMS)
     assert sentinel_chart.CHART.read_text(encoding="utf-8") == sentinel_chart.draw()

@@ -11,7 +11,7 @@ from tests.support.paths import ROOT
 
 
 def test_init_template_equals_the_repository_cluster_yaml() -> None:
-    assert example() == (ROOT / FILE_NAME).read_text(), "python -m tools.reference"
+    assert example() == (ROOT / FILE_NAME).read_text(), "python -m bin.references.generate"
 
 
 def test_init_writes_a_file_once(

@@ -1,6 +1,6 @@
 """Generates cluster.yaml, and parts of configuration.md, cli.md and api.md in docs/reference/.
 
-    .venv/bin/python -m tools.reference
+    .venv/bin/python -m bin.references.generate
 
 writes them anew, after a change of an option, a setting, a description, or the Python API.
 """
@@ -22,8 +22,8 @@ from raftcache.process.program import PROGRAM
 
 from .api_reference import api
 
-DOCS = Path(__file__).resolve().parents[1] / "docs"
-BEGIN = "<!-- generated: .venv/bin/python -m tools.reference -->"
+DOCS = Path(__file__).resolve().parents[2] / "docs"
+BEGIN = "<!-- generated: .venv/bin/python -m bin.references.generate -->"
 COLUMNS = 120
 END = "<!-- end of the generated part -->"
 _CODE = re.compile(

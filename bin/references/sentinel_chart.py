@@ -1,12 +1,12 @@
 """Draws the chart of the README from the comparison with Redis Sentinel in performance.md.
 
-.venv/bin/python -m tools.sentinel_chart
+.venv/bin/python -m bin.references.sentinel_chart
 """
 
 import re
 from pathlib import Path
 
-DOCS = Path(__file__).resolve().parents[1] / "docs"
+DOCS = Path(__file__).resolve().parents[2] / "docs"
 CHART = DOCS / "pictures/sentinel.svg"
 SYSTEMS = ("Raft Cache", "Redis with Sentinel", "… and min-replicas-to-write 1")
 """The rows of the table, in its order."""

@@ -196,7 +196,8 @@ def _signature(function: Any) -> str:
 def _unquoted(annotation: ast.expr | None) -> str:
     if isinstance(annotation, ast.Constant):
         return str(annotation.value)
-    return ast.unparse(annotation) if annotation else "Any"
+    text = ast.unparse(annotation) if annotation else "Any"
+    return re.sub(r"(?:Blocking)?(\w*Client)Base", r"\1", text)  # users know only the subclasses
 
 
 def _markdown(doc: str) -> str:
