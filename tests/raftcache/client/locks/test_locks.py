@@ -3,7 +3,8 @@
 import pytest
 
 from raftcache.client import RequestError
-from raftcache.client.recipes import Held, LeaseLost, lease_queue
+from raftcache.client.locks import lease_queue
+from raftcache.client.recipes import Held, LeaseLost
 from tests.support.fake_node import Request
 from tests.support.waiting import BOUND_S
 

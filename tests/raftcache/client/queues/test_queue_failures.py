@@ -17,7 +17,8 @@ from raftcache.client import (
     Timeout,
     Unsupported,
 )
-from raftcache.client.recipes import LeaseLost, QueueStats, queue_base
+from raftcache.client.queues import queue_base
+from raftcache.client.recipes import LeaseLost, QueueStats
 from raftcache.client.requests import specs
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.steps import REQUESTS, Within

@@ -22,7 +22,8 @@ from raftcache.client import (
     Undecodable,
     Unsupported,
 )
-from raftcache.client.recipes import AsyncWorkQueue, QueueStats, WorkQueue, job_search
+from raftcache.client.queues import job_search
+from raftcache.client.recipes import AsyncWorkQueue, QueueStats, WorkQueue
 from raftcache.client.requests.steps import Changed, Within
 from raftcache.store.commands import COMMAND_VERSION
 from tests.support.clients import Blocking
