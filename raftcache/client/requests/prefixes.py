@@ -15,6 +15,10 @@ _KEYS: Final = frozenset({"key", "target", "prefix", "start", "end", "after"})
 _LISTS: Final = frozenset({"ops", "compare", "then", "else"})
 
 
+class OneKeyRange(Fields):
+    """The fields of a range that only looks for the key that is equal to its prefix."""
+
+
 def within(prefix: bytes, spec: RequestSpec[T]) -> RequestSpec[T]:
     """Return the same request for the keys that begin with ``prefix``."""
 
@@ -29,7 +33,7 @@ def within(prefix: bytes, spec: RequestSpec[T]) -> RequestSpec[T]:
 
 def with_prefix(prefix: bytes, fields: Fields) -> Fields:
     """Return the fields of a request with ``prefix`` before each key."""
-    moved = {**fields}
+    moved = type(fields)(fields)
     for name, value in fields.items():
         if name in _KEYS:
             moved[name] = prefix + value
@@ -42,6 +46,8 @@ def with_prefix(prefix: bytes, fields: Fields) -> Fields:
 
 def keys_used(fields: Fields, keys: Collection[bytes]) -> list[bytes]:
     """Return those of ``keys`` that a request may read or change. A watch does neither."""
+    if type(fields) is OneKeyRange:
+        return [fields["prefix"]] if fields["prefix"] in keys else []
     found = [fields[name] for name in ("key", "target") if fields.get(name) in keys]
     if "prefix" in fields and "wait_ms" not in fields:
         found += [key for key in [*keys] if key.startswith(fields["prefix"])]

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from ...errors import Conflict, Unsupported
 from .codec import decoded, mod_rev_of, record_of
+from .prefixes import OneKeyRange
 from .records import Item, Record, Set
 from .specs import RequestBuilder, RequestSpec
 from .steps import REQUESTS, Await, Pause, Steps, Within
@@ -23,7 +24,8 @@ PAUSE_S_MAX: Final = 0.05
 
 def describe(key: Text) -> Steps[Item[bytes] | None]:
     """Return a key without its value. Unlike a ``get``, that does not count as a use of the key."""
-    page = yield REQUESTS.page(key, limit=1, keys_only=True)
+    spec = REQUESTS.page(key, limit=1, keys_only=True)
+    page = yield replace(spec, fields=OneKeyRange(spec.fields))
     return next((item for item in page.items if item.key == as_bytes(key)), None)
 
 
