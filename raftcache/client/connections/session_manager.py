@@ -128,6 +128,13 @@ class SessionManager:
             return None
         return _numbered(session, fields, numbers)
 
+    def number_in_last(self, fields: Fields) -> Numbered | None:
+        """Number a write in the last session, which the cluster may keep although it is lost here.
+
+        Once that write is answered, no abandoned write of the session can take effect.
+        """
+        return self.current and _numbered(self.current, fields, AllocatedNumbers())
+
     async def require(self, transport: Transport, deadline_ms: float) -> Session:
         """Return the session, opened if necessary, or raise Unsupported."""
         if not self.exactly_once:

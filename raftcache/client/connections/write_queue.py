@@ -52,6 +52,8 @@ class _Write(msgspec.Struct, gc=False):
     repair: Sequence[Fields]
     size: int
     called_ms: float
+    next_repair: Sequence[Fields] = ()
+    """The repair of the next write of this key, for which the queue had no room."""
 
 
 class WriteQueue:
@@ -85,6 +87,8 @@ class WriteQueue:
                 self._last[write.key] = self._queued = self._queued + 1
                 self._bytes += size
                 self._writes += (write,)
+            elif repair and write.key in self._last:
+                self._writes[self._last[write.key] - self._ended - 1].next_repair = repair
         if not has_room:
             self._count(write, DefiniteError("it was dropped, because the queue is full"))
         if is_first:
@@ -163,9 +167,10 @@ class WriteQueue:
             firsts = accumulate([len(write.ops) for write in batch[:-1]], initial=0)
             self._end([None if results[at]["ok"] else error_of(results[at]) for at in firsts])
 
-    def _request(self, ops: list[Fields], deadline_ms: float) -> Any:
+    def _request(self, ops: list[Fields], deadline_ms: float, *, is_repair: bool = False) -> Any:
         spec = msgspec.structs.replace(NO_CHANGE, fields={"ops": ops})
-        sending = self._sessions.send(BlockingAdapter(self._transport), spec, deadline_ms)
+        numbered = self._sessions.number_in_last(spec.fields) if is_repair else None
+        sending = self._sessions.send(BlockingAdapter(self._transport), spec, deadline_ms, numbered)
         return run_blocking(sending)["results"]
 
     def _end(self, errors: Sequence[RequestError | None]) -> None:
@@ -173,6 +178,8 @@ class WriteQueue:
         for error in errors:
             self._count(write := self._writes[0], error)
             with self._lock:
+                if write.next_repair:
+                    self._repairs[write.key] = write.next_repair
                 del self._writes[0]
                 self._bytes -= write.size
                 self._ended += 1
@@ -198,10 +205,14 @@ class WriteQueue:
         """Send the repairs, until the cluster does not answer."""
         while keys := [*self._repairs][:100]:
             ops = [op for key in keys for op in self._repairs[key]]
-            try:
-                self._request(ops or NO_CHANGE.fields["ops"], now_ms() + timeout_ms)
-            except RequestError as error:
-                if isinstance(error, NO_ANSWER):
-                    return
+            # A cluster that has no room for the other operations still accepts deletions.
+            for tried in (ops, [op for op in ops if op["op"] == "delete"]):
+                deadline_ms = now_ms() + timeout_ms
+                try:
+                    self._request(tried or NO_CHANGE.fields["ops"], deadline_ms, is_repair=True)
+                    break
+                except RequestError as error:
+                    if isinstance(error, NO_ANSWER):
+                        return
             for key in keys:
                 del self._repairs[key]

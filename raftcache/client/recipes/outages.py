@@ -9,9 +9,7 @@ import weakref
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from ...errors import (
-    RequestError,
-)
+from ...errors import RequestError
 from ..client_key import ClientKey
 from ..connections.background import BackgroundTransport
 from ..connections.blocking_transport import Interrupted

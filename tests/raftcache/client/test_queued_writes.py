@@ -60,6 +60,8 @@ CALLS = {
     "local get": lambda c: c.get("k", local=True) == b"1",
     "get_many": lambda c: c.get_many(["a", "k"]) == {"k": b"1"},
     "exists": lambda c: c.exists("k"),
+    "ttl": lambda c: c.ttl("k"),
+    "first key": lambda c: c.range("", limit=1, keys_only=True).items,
     "range": lambda c: c.range(start="a", end="l").count == 1,
     "keys": lambda c: c.collect(c.keys()) == [b"k"],
     "count": lambda c: c.count() == 1,
@@ -109,11 +111,12 @@ def test_every_field_that_names_keys_counts():
             assert all(keys_used(requests[name], {b"k"}) == [b"k"] for name in names)
 
 
-@plain
+@pytest.mark.parametrize("variant", ["plain", "namespace"])
 def test_calls_on_other_keys_do_not_wait(client):
     client.set("k", "1", wait=False)
     client.set("kk", "2")
-    assert client.get("j") is None
+    client.set("m1", "1", wait=False)
+    assert (client.get("m"), client.exists("m"), client.ttl("m")) == (None, False, None)
     assert client.range(start="a", end="k").count == client.count("l") == 0
     with client.wrap(client.lock("lock")):
         assert client.write_stats() == {"written": 0, "failed": 0}
@@ -207,6 +210,23 @@ def test_a_full_queue_drops_new_writes(client, monkeypatch):
         assert client.write_stats() == {"written": 2 * rounds, "failed": rounds}
 
 
+def test_the_repair_of_a_dropped_write_follows_the_queued_writes_of_its_key(node, monkeypatch):
+    monkeypatch.setattr(write_queue, "BYTES_MAX", 2 * 502)
+    with Client(node.endpoint, timeout=BOUND_S) as client:
+
+        def put(key, value):
+            client._enqueue(
+                [{"op": "set", "key": key, "value": value}], [{"op": "delete", "key": key}]
+            )
+
+        for key, value in ((b"a", b"1"), (b"b", b"1"), (b"a", b"2"), (b"b", b"2" * 600)):
+            put(key, value)
+        assert client.get_many(["a", "b"]) == {}
+        for value in (b"1", b"2" * 600, b"3"):
+            put(b"a", value)
+        assert client.get("a") == b"3"
+
+
 def test_writes_are_dropped_in_an_outage(kind, store, monkeypatch):
     is_down = [True]
 
@@ -227,13 +247,17 @@ def test_writes_are_dropped_in_an_outage(kind, store, monkeypatch):
 
 
 @plain
-def test_an_unanswered_write_can_not_arrive_after_a_later_delete(client, node, monkeypatch):
+@pytest.mark.parametrize("outlasts_session", [False, True])
+def test_an_unanswered_write_can_not_arrive_after_a_later_delete(
+    client, node, monkeypatch, outlasts_session
+):
     client.set("a", "1", wait=False)
     client.flush()
     held, serve = [], node._script
 
     def hold(node, request):
         if any(op.get("key") == b"k" for op in request.get("ops", ())):
+            client.inner._write_queue._sessions.current.ended = outlasts_session
             return held.append(request)
         return serve(node, request)
 
@@ -313,3 +337,27 @@ def test_a_lost_result_frees_its_claim(client, monkeypatch):
     double = client.cached(lambda n: 2 * n, wait_for_write=False, key=str)
     assert double(1) == 2
     assert client.count("cached/") == 0
+
+
+@plain
+@pytest.mark.parametrize(
+    "node", [{"value_bytes_max": 1_000, "request_bytes": 20_000}], indirect=True
+)
+@pytest.mark.parametrize("size", [2_000, 30_000])
+def test_other_callers_learn_that_a_result_can_not_be_stored(client, size):
+    large = client.cached(lambda n: "v" * n, wait_for_write=False, key=str)
+    large(size)
+    assert client.count("cached/") == 0
+    watch = client.wrap(client.watch(prefix="cached/", from_rev=1))
+    assert [watch.next(BOUND_S).kind for _ in range(2)] == ["set", "set"]
+
+
+@plain
+def test_a_queued_result_keeps_its_claim_and_does_not_undo_an_invalidation(client, node):
+    double = client.cached(lambda n: 2 * n, wait_for_write=False, key=str)
+    double(1)
+    with Client(node.endpoint, timeout=BOUND_S) as other:
+        [claim] = other.keys("cached/")
+        assert other.delete(claim)
+        client.flush()
+        assert other.count("cached/") == 0
