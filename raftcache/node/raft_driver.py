@@ -65,7 +65,7 @@ class RaftDriver:
 
     def run(self, now_us: int) -> None:
         """Carry out a ``Ready`` up to the messages; :meth:`apply` does the rest."""
-        self._ready = ready = self._raft.ready(now_us, applies=not self._may_apply_later())
+        self._ready = ready = self._raft.ready(now_us)
         scheduler = self._scheduler
         scheduler.ready.discard(Step.REPLICATE)  # This `Ready` has all that was proposed.
         scheduler.wake(Step.APPLY)
@@ -148,20 +148,6 @@ class RaftDriver:
             if mark is not None:
                 self._raft.advance(mark)
         return len(behind_disk) < count
-
-    def _may_apply_later(self) -> bool:
-        """Return whether a follower has entries to store, and nobody here waits for earlier ones.
-
-        The leader waits for that write. The next tick applies these few entries, which costs less.
-        """
-        log = self._raft.state.log
-        return (
-            not self._raft.is_leader
-            and not self._scheduler.take_ticks(Step.APPLY)
-            and log.first_unsaved <= log.last_index
-            and not self._router.has_readers
-            and self._snapshots.snapshots.log.unapplied_bytes < LONG_BYTES
-        )
 
     @property
     def _leads_alone(self) -> bool:

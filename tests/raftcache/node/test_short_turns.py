@@ -6,7 +6,6 @@ import msgspec
 import pytest
 
 from orchestrator.verification.simulation.profile import CALM
-from raftcache.node.raft_driver import LONG_BYTES
 from raftcache.node.requests import router
 from tests.support.simulated_nodes import elected
 
@@ -32,9 +31,9 @@ def leased():
     whole = Counter()
     for process in cluster.running:
 
-        def counted(now_us, applies, process=process, real=process.server.raft.ready):
+        def counted(now_us, process=process, real=process.server.raft.ready):
             whole[process.name] += 1
-            return real(now_us, applies=applies)
+            return real(now_us)
 
         process.server.raft.ready = counted
     return cluster, leader, whole
@@ -100,35 +99,3 @@ def test_a_follower_acknowledges_a_durable_entry_without_a_whole_turn(leased) ->
     assert cluster.ask(leader, "set", key="a", value="new")["ok"]
 
     assert any(turns[name] > whole[name] for name in cluster.names if name != leader)
-
-
-def lagging_after_writes(cluster, leader, value="v"):
-    """Write ten times; return the servers that have not applied what they know to be committed."""
-    for _ in range(10):
-        assert cluster.ask(leader, "set", key="a", value=value)["ok"]
-    servers = [process.server for process in cluster.running]
-    return [one for one in servers if one.store.last_applied < one.raft.state.commit_index]
-
-
-def test_a_follower_applies_small_entries_with_the_next_tick(leased) -> None:
-    cluster, leader, _ = leased
-    [follower] = lagging_after_writes(cluster, leader)
-    ticks, committed = follower.scheduler.ticks, follower.raft.state.commit_index
-
-    while follower.scheduler.ticks == ticks:
-        cluster.ask(leader, "set", key="a", value="v")
-
-    assert follower.store.last_applied >= committed
-
-
-def test_a_follower_applies_large_entries_at_once(leased) -> None:
-    cluster, leader, _ = leased
-    assert not lagging_after_writes(cluster, leader, "v" * LONG_BYTES)
-
-
-def test_a_follower_with_a_watch_applies_entries_at_once(leased) -> None:
-    cluster, leader, _ = leased
-    for name in cluster.names:
-        cluster.request(name, "watch", key="other", from_rev=1, wait_ms=10_000)
-
-    assert not lagging_after_writes(cluster, leader)
