@@ -113,8 +113,8 @@ def test_keys_expire_and_watches_end_on_time_in_an_idle_cluster(after_ms) -> Non
 def test_the_pause_between_two_comparisons_of_data_includes_idle_ticks() -> None:
     cluster, leader, _ = idle_cluster()
     for _ in range(2):
+        written = commit_index(cluster, leader) + GRID
         fill(cluster, leader, GRID)
-        written = commit_index(cluster, leader)
         cluster.run_ms(CHECK_TICKS * TICK_MS + CHECK_MS)
         assert commit_index(cluster, leader) == written + 1
 

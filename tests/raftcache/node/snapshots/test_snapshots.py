@@ -201,7 +201,7 @@ def test_slow_files_delay_neither_heartbeats_nor_clients() -> None:
     before = elections(cluster)
     cluster.start(behind)
 
-    for _ in range(30):
+    for _ in range(50):
         assert cluster.ask(leader, "incr", key=b"hits", within_ms=100)["ok"]
         cluster.run_ms(100)
 
