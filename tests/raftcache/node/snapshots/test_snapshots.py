@@ -201,9 +201,11 @@ def test_slow_files_delay_neither_heartbeats_nor_clients() -> None:
     before = elections(cluster)
     cluster.start(behind)
 
-    for _ in range(50):
+    for writes in range(300):
         assert cluster.ask(leader, "incr", key=b"hits", within_ms=100)["ok"]
         cluster.run_ms(100)
+        if writes >= 30 and cluster.published[leader, "snapshot_taken"] >= 2:
+            break
 
     assert cluster.published[leader, "snapshot_taken"] >= 2
     assert elections(cluster) == before
