@@ -10,6 +10,7 @@ import pytest
 from orchestrator.cli.registry import ENTRIES
 from orchestrator.verification.checker import history
 from raftcache import client, operations
+from raftcache.client import AsyncNearCache, NearCache
 from raftcache.client.requests.values import BYTES
 from raftcache.gateway.api import operations as gateway
 from raftcache.operations import OPERATIONS, OperationType, Wire
@@ -118,6 +119,12 @@ LAYERS = [
         in_batch,
         lambda row: hasattr(client.Pipeline, row.name),
         NOT_IN_CLIENT_BATCHES,
+    ),
+    Layer(
+        "raftcache/client/near/cache.py",
+        lambda row: row.in_batch and row.writes,
+        lambda row: all(hasattr(near, row.name) for near in (NearCache, AsyncNearCache)),
+        PROTOCOL_ONLY,
     ),
     Layer(
         "raftcache/gateway/api/operations.py",

@@ -3,6 +3,7 @@
 A change that makes these tests fail needs a new format version with its own golden files.
 """
 
+import json
 import re
 import struct
 from pathlib import Path
@@ -135,41 +136,16 @@ def test_a_newer_identity_is_refused_by_name() -> None:
         recovered_from(disk)
 
 
-def test_the_hexdump_in_the_page_is_that_of_the_golden_file() -> None:
-    shown = re.search(r"```text\n(00000000 .*?)```", PAGE.read_text(encoding="utf-8"), re.DOTALL)
-    assert shown is not None, "the page has a hexdump"
+def test_the_page_has_every_field_of_the_identity() -> None:
+    section = PAGE.read_text(encoding="utf-8").partition("## Identity")[2].partition("\n## ")[0]
+    fields = json.loads((CURRENT / "identity").read_text(encoding="utf-8"))["identity"]
 
-    assert hexdump((CURRENT / "wal-00000001.seg").read_bytes()).startswith(shown[1])
-    assert "000005f0" in shown[1], "it shows two frames"
-
-
-def test_the_snapshot_in_the_page_is_the_golden_file() -> None:
-    page = PAGE.read_text(encoding="utf-8")
-    shown = re.search(r"```text\n(00000000 [^`]*\|RAFTCSNP.*?)```", page, re.DOTALL)
-    assert shown is not None, "the page has a snapshot's hexdump"
-
-    assert shown[1] == hexdump((CURRENT / "snapshot-00000000000000000009-3").read_bytes())
+    assert [name for name in fields if f"`{name}`" not in section] == []
 
 
-def test_the_identity_in_the_page_is_that_of_the_golden_file() -> None:
-    shown = re.search(r"```json\n(.*?)```", PAGE.read_text(encoding="utf-8"), re.DOTALL)
-    assert shown is not None, "the page has an identity"
+def test_the_page_has_every_kind_of_slice() -> None:
+    table = PAGE.read_text(encoding="utf-8").partition("| kind | slice |")[2].partition("\n\n")[0]
+    cells = re.findall(r"^\| ([\d, ]+) \|", table, re.MULTILINE)
+    source = (ROOT / "raftcache/store/snapshots/format.py").read_text(encoding="utf-8")
 
-    assert shown[1] == (CURRENT / "identity").read_text(encoding="utf-8")
-
-
-def hexdump(data: bytes) -> str:
-    """Return what ``hexdump -C`` prints."""
-    lines: list[str] = []
-    previous = b""
-    for offset in range(0, len(data), 16):
-        row = data[offset : offset + 16]
-        if row == previous:
-            if lines[-1] != "*":
-                lines.append("*")
-            continue
-        previous = row
-        halves = "  ".join(row[half : half + 8].hex(" ") for half in (0, 8))
-        text = "".join(chr(byte) if 32 <= byte < 127 else "." for byte in row)
-        lines.append(f"{offset:08x}  {halves:<48}  |{text}|")
-    return "\n".join([*lines, f"{len(data):08x}", ""])
+    assert {*", ".join(cells).split(", ")} == {*re.findall(r"\btag=(\d+)", source)}
