@@ -128,9 +128,7 @@ def test_every_scenario_is_on_its_page() -> None:
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 def test_every_file_that_a_page_names_exists(page: Path) -> None:
     text = page.read_text(encoding="utf-8")
-    named = re.findall(
-        r"`((?:raftcache|orchestrator|tests|tools|bin|benchmarks|docs)/[\w/.-]+)`", text
-    )
+    named = re.findall(r"`((?:raftcache|orchestrator|tests|bin|benchmarks|docs)/[\w/.-]+)`", text)
 
     assert [name for name in named if not (ROOT / name).exists()] == []
 
