@@ -12,6 +12,16 @@
   estimate.
 - Copies and appends rewrite values that they do not contain (``rewrites``). That takes time and
   memory on every node, so it is limited for each request and each entry.
+
+Terms, all in bytes:
+
+- *growth*: the most memory that a write can add. Its *net growth* is that less what it frees.
+- *free*: the limit, less the data and the effect of the entries that are not yet applied.
+- *evictable*: the keys that the policy may evict, except those that are *kept*, because a write
+  names them or reuses their memory.
+- *excess*: the data above a limit that was lowered. *Credit* lets writes go on meanwhile: each may
+  add as much as was evicted for it.
+- *reserve*: memory above the limit that only locks and the claims of jobs may use.
 """
 
 from collections import deque
@@ -44,6 +54,7 @@ it copies a key, writes at an offset, or adds numbers with an exponent."""
 ENTRY_REWRITTEN_BYTES_MAX: Final = 16 * 1024 * 1024
 """What the copies and appends of an entry may rewrite. A request with more begins an entry."""
 RESERVE_BYTES_MAX: Final = 8 * 1024 * 1024
+"""The reserve is an eighth of the cache, up to this."""
 SMALL_KEY_BYTES: Final = 512
 """A cache without room for this has an alarm, even before it refuses a write."""
 ALARM_MS: Final = 300_000
@@ -53,6 +64,7 @@ EXCESS_BYTES_MAX: Final = 16 * 1024 * 1024
 """What one step evicts of the data above the limit, so that requests are served in between."""
 
 _NEVER_WAIT: Final = frozenset({OpenSession, OpenNamedSession, KeepAlive})
+"""These overtake waiting writes, so that no session expires because the cache is full."""
 
 
 def reserve_bytes(cache_bytes: int) -> int:
@@ -60,14 +72,18 @@ def reserve_bytes(cache_bytes: int) -> int:
     return min(cache_bytes // 8, RESERVE_BYTES_MAX)
 
 
-class Plan(msgspec.Struct):
+class EntryEffect(msgspec.Struct):
     """The estimated effect of one entry."""
 
     added: int = 0
+    """The growth of its writes."""
     freed: int = 0
+    """The size of the keys in ``evictions``. What deletions free counts only once it is applied."""
     evictions: list[Evict] = []
     rewritten: int = 0
+    """The bytes that its copies, appends and sums rewrite."""
     lengths: Lengths = msgspec.field(default_factory=Lengths)
+    """The lengths of the values that it writes, for the estimates of later rewrites."""
     has_writes: bool = False
     """Whether it may change keys."""
     reused: dict[bytes, int] = {}
@@ -75,23 +91,29 @@ class Plan(msgspec.Struct):
 
 
 class Quota:
-    """Admits writes to the entries that are about to be proposed, and plans evictions."""
+    """Admits writes to the entries that are about to be proposed, and plans evictions.
+
+    For each entry, the leader calls :meth:`admit`, proposes the result, and calls
+    :meth:`on_proposed`. After the last entry of a turn it calls :meth:`end_turn`. Nobody reports
+    that an entry is applied or lost: the quota reads that from the store and the term.
+    """
 
     def __init__(self, node: NodeContext, evictor: Evictor) -> None:
         self._node = node
         self._evictor = evictor
-        self._unapplied: deque[tuple[Index, Plan]] = deque()
+        self._unapplied: deque[tuple[Index, EntryEffect]] = deque()
         """The effects of entries that are not yet applied."""
         self._term: Term = 0
+        """The term of those entries. In another one, they may never be applied."""
         self._last_write: Index = 0
         """The last entry that may change keys, except by expiry."""
-        self._inherited: Index = 0
-        """The last entry whose effect is unknown, because it is older than these plans."""
-        self._entry = Plan()
+        self._last_inherited: Index = 0
+        """The last entry whose effect is unknown, because it is of an earlier term."""
+        self._entry = EntryEffect()
         """The effect of the entry that is being built."""
         self._reused: set[bytes] = set()
         """The keys whose memory these entries reuse. No other write may count on it."""
-        self._left = 0
+        self._free = 0
         """The free memory after that entry; negative after the limit was lowered."""
         self._credit = 0
         """What evictions have freed and writes have not used, while the cache is too full."""
@@ -99,21 +121,22 @@ class Quota:
         """Where the reserve begins: at the limit, or after the data if the limit was lowered. It
         does not rise with data that replaces the keys of locks."""
         self._waiting: list[Pending] = []
+        """The writes of this turn that wait for memory, and those behind them."""
         self._is_stuck = False
         """Whether the last turn found nothing to evict for a waiting write."""
-        self._refused = (0, 0)
+        self._last_refusal = (0, 0)
         """The growth of the last write that was refused, and the end of its alarm."""
 
     def alarms(self) -> list[str]:
         """Return the alarms for ``status``."""
-        node, (growth, until_ms) = self._node, self._refused
+        node, (growth, until_ms) = self._node, self._last_refusal
         if node.store.command_version < EVICTING_VERSION:
             return []
         self._forget_applied()
         needed = max(SMALL_KEY_BYTES, growth if node.now_ms < until_ms else 0)
         left = max(0, node.limits.cache_bytes - node.store.data_bytes)
         if needed <= left + self._evictor.evictable_bytes() + self._pending_freed:
-            self._refused = (0, 0)
+            self._last_refusal = (0, 0)
             return []
         return [f"over_quota: writes are refused, because {self._why_full}"]
 
@@ -122,13 +145,13 @@ class Quota:
 
         The other writes are refused, or left for :meth:`end_turn`.
         """
-        self._entry = Plan()
+        self._entry = EntryEffect()
         # Before version 3 there are neither evictions nor a limit.
         if self._node.store.command_version < EVICTING_VERSION:
             return [], requests
         commands: list[Any] = [pending.request.command for pending in requests]
-        fills = may_fill(commands)
-        if self._fit_easily(requests, fills=fills):
+        has_rewrites = may_fill(commands)
+        if self._fit_easily(requests, has_rewrites=has_rewrites):
             self._entry.lengths.unexamined = commands
             return [], requests
         # No key of the entry is evicted: a condition on it must not fail because of that. If only
@@ -141,7 +164,7 @@ class Quota:
                 admitted.append(pending)
             elif self._waiting or position >= sharing:
                 self._waiting.append(pending)
-            elif fills:
+            elif has_rewrites:
                 if self._admit_rewrites(pending, command, kept):
                     admitted.append(pending)
             elif self._find_memory(pending, command, kept):
@@ -175,41 +198,41 @@ class Quota:
         if not may_propose or store.command_version < EVICTING_VERSION:
             return False
         self._forget_applied()
-        if self._pending_freed or store.last_applied < self._inherited:
+        if self._pending_freed or store.last_applied < self._last_inherited:
             return True  # The excess is known when those entries are applied.
-        kept = {key for _, plan in self._unapplied for key in plan.reused}
+        kept = {key for _, effect in self._unapplied for key in effect.reused}
         size = min(excess, EXCESS_BYTES_MAX, self._evictor.evictable_bytes(kept))
         if size <= 0:
             return False
         evictions, freed = self._evictor.choose(size, kept, EXCESS_KEYS_MAX)
         self._evictor.begin_turn()
         if evictions:
-            self._entry = Plan(freed=freed, evictions=evictions, has_writes=True)
+            self._entry = EntryEffect(freed=freed, evictions=evictions, has_writes=True)
             self.on_proposed(propose(evictions))
         return True
 
-    def _fit_easily(self, requests: list[Pending], *, fills: bool) -> bool:
+    def _fit_easily(self, requests: list[Pending], *, has_rewrites: bool) -> bool:
         """Return whether half of the cache stays free, so that commands need not be examined."""
         self._forget_applied()
         cache_bytes, store = self._node.limits.cache_bytes, self._node.store
-        self._left = cache_bytes - store.data_bytes
-        self._left -= sum([plan.added - plan.freed for _, plan in self._unapplied])
-        reused = {key: size for _, plan in self._unapplied for key, size in plan.reused.items()}
+        self._free = cache_bytes - store.data_bytes
+        self._free -= sum([effect.added - effect.freed for _, effect in self._unapplied])
+        reused = {key: size for _, effect in self._unapplied for key, size in effect.reused.items()}
         # If such a key has expired or was deleted meanwhile, its memory is still taken.
-        self._left -= sum([max(0, size - store.size_of(key)) for key, size in reused.items()])
+        self._free -= sum([max(0, size - store.size_of(key)) for key, size in reused.items()])
         self._reused = {*reused}
-        if self._left >= 0:
+        if self._free >= 0:
             self._credit = 0
-        most = GROWTH_MAX * sum([len(pending.frame) for pending in requests])
-        if self._waiting or (self._left - most) * 2 < cache_bytes or fills:
+        growth_max = GROWTH_MAX * sum([len(pending.frame) for pending in requests])
+        if self._waiting or (self._free - growth_max) * 2 < cache_bytes or has_rewrites:
             return False
-        self._entry.added, self._entry.has_writes = most, True
+        self._entry.added, self._entry.has_writes = growth_max, True
         return True
 
     def _admit_rewrites(self, pending: Pending, command: Any, kept: set[bytes]) -> bool:
         """Like :meth:`_find_memory`, in an entry with copies or appends."""
         entry = self._entry
-        earlier = [*[plan.lengths for _, plan in self._unapplied], entry.lengths]
+        earlier = [*[effect.lengths for _, effect in self._unapplied], entry.lengths]
         rewrites = Rewrites(command, self._node.store, earlier)
         size = rewrites.size_bytes
         if size > FILLED_BYTES_MAX:
@@ -234,10 +257,10 @@ class Quota:
             return self._wait(pending)
         store, reused = self._node.store, set[bytes]()
         growth = command.growth(store) + more_growth
-        if growth > max(0, self._left):
+        if growth > max(0, self._free):
             needed = keys_of([command]) | self._reused
             evictable = self._evictor.evictable_bytes(needed)
-            is_short = growth > max(0, self._left) + evictable
+            is_short = growth > max(0, self._free) + evictable
             is_exempt = is_short and not more_growth and self._may_exceed(command, growth)
             if is_short and not is_exempt and is_overestimated(command):
                 if (net := self._net_growth(command, growth)) is None:
@@ -247,7 +270,7 @@ class Quota:
             kept.update(self._reused, reused)
             if not is_exempt and not self._make_room(pending, growth, evictable, kept):
                 return False
-        self._left -= max(0, growth)
+        self._free -= max(0, growth)
         self._entry.added += max(0, growth)
         self._entry.has_writes = True
         if reused:
@@ -263,7 +286,7 @@ class Quota:
         store = self._node.store
         deleted = {*filterfalse(self._evictor.is_chosen, certain_deletes(command))}
         growth -= sum(map(store.size_of, deleted))
-        if growth <= max(0, self._left):
+        if growth <= max(0, self._free):
             return growth, deleted
         is_next = not self._entry.has_writes and store.last_applied >= self._last_write
         if not is_next and may_free(command, store):
@@ -275,7 +298,7 @@ class Quota:
 
     def _make_room(self, pending: Pending, growth: int, evictable: int, kept: set[bytes]) -> bool:
         """Evict what a write needs; False: it waits, or was refused."""
-        missing = growth - max(0, self._left)
+        missing = growth - max(0, self._free)
         if missing <= 0:
             return True
         if missing > evictable + self._pending_evictable:
@@ -284,8 +307,8 @@ class Quota:
         if missing > evictable:
             return self._wait(pending)
         # A cache that is too full accepts a write that evicts as much as it adds.
-        self._evict(min(evictable, growth - self._left), kept)
-        if growth > max(self._left, self._credit):
+        self._evict(min(evictable, growth - self._free), kept)
+        if growth > max(self._free, self._credit):
             return self._wait(pending)
         self._credit = max(0, self._credit - growth)
         return True
@@ -299,7 +322,7 @@ class Quota:
         self._entry.has_writes |= bool(evictions)
         self._entry.evictions += evictions
         self._entry.freed += freed
-        self._left += freed
+        self._free += freed
         self._credit += freed
 
     def _may_exceed(self, command: Any, growth: int) -> bool:
@@ -307,7 +330,7 @@ class Quota:
         if grows_by_deadlines_only(command, self._node.store):
             return True
         store, cache_bytes = self._node.store, self._node.limits.cache_bytes
-        reserve, used = reserve_bytes(cache_bytes), cache_bytes - self._left
+        reserve, used = reserve_bytes(cache_bytes), cache_bytes - self._free
         unbound = max(cache_bytes, store.unbound_bytes(timed=False))
         if not max(cache_bytes, used - reserve) <= self._reserve_start <= unbound:
             self._reserve_start = unbound
@@ -318,11 +341,11 @@ class Quota:
         """How much more may be evictable when the entries under way are applied."""
         if self._node.limits.eviction == "none":
             return 0
-        return self._entry.added + sum([plan.added for _, plan in self._unapplied])
+        return self._entry.added + sum([effect.added for _, effect in self._unapplied])
 
     @property
     def _pending_freed(self) -> int:
-        return sum([plan.freed for _, plan in self._unapplied])
+        return sum([effect.freed for _, effect in self._unapplied])
 
     def _forget_applied(self) -> None:
         """Forget entries that were applied, or that belong to another term."""
@@ -331,7 +354,7 @@ class Quota:
             self._evictor.forget(self._unapplied.popleft()[1].evictions)
         if term != self._term:
             self._term, self._last_write = term, self._node.raft.state.log.last_index
-            self._inherited = self._last_write
+            self._last_inherited = self._last_write
 
     @property
     def _why_full(self) -> str:
@@ -356,5 +379,5 @@ class Quota:
             )
         else:
             message = self._why_full
-            self._refused = (growth, node.now_ms + ALARM_MS)
+            self._last_refusal = (growth, node.now_ms + ALARM_MS)
         node.replies.refuse(pending, "over_quota", message)

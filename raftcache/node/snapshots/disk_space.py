@@ -17,6 +17,8 @@ from .setup import SnapshotSetup
 
 RETRY_TICKS = 1_000
 """How long to wait after snapshots could not be checked or removed."""
+HEADROOM_SHARE = 8
+"""The log may always grow by the size of a snapshot, divided by this."""
 
 
 class UnfinishedFile(NamedTuple):
@@ -37,6 +39,28 @@ class Space(NamedTuple):
     """Beside the newest snapshot and the whole next one, once older ones are removed."""
     is_short: bool
     """The file system is too small or too full for snapshots of this much data."""
+
+
+class _Usage(NamedTuple):
+    """What the files of a node take, and what its next snapshot will take, in bytes."""
+
+    total: int
+    """The log and all snapshots, including the unfinished one and removed ones that are open."""
+    newest_snapshot: int
+    next_snapshot: int
+    """The final size of the unfinished snapshot, or else of one that would begin now."""
+    written: int
+    """The part of the next snapshot that is on disk."""
+    reclaimable: int
+    """The part of ``total`` that the next snapshot can count on: ``written``, and the older
+    snapshots that nobody reads."""
+    needed: int
+    """What the log must leave for snapshots, besides the newest one."""
+
+    @property
+    def headroom(self) -> int:
+        """The least space for the log that is written while the next snapshot is taken."""
+        return self.next_snapshot // HEADROOM_SHARE
 
 
 class DiskSpace:
@@ -75,41 +99,72 @@ class DiskSpace:
     def measure(
         self, state_bytes: int, begun: UnfinishedFile | None, in_use: Mapping[Index, int]
     ) -> Space:
-        """Return the space that is left.
+        """Return the space that is left: the lesser of what the settings and the device allow.
 
         Args:
             state_bytes: the size of a snapshot that contains the whole log.
             begun: the snapshot that is being taken or received.
             in_use: the sizes of open snapshots, which take space even after they are removed.
         """
-        storage, sizing = self._node.storage, self.sizing
+        storage, usage = self._node.storage, self._usage(state_bytes, begun, in_use)
+        free = self._quota_left(usage)
+        # A leader may send a larger snapshot than this node would take.
+        reserved = usage.needed if begun else max(usage.needed, self.sizing.snapshot_bytes)
+        room = free + usage.reclaimable - reserved
+
+        device_free = self._device_left()
+        next_fits = self.can_shrink or storage.free_bytes + usage.written >= usage.next_snapshot
+        # Writes wait for the file system only if a removal or a snapshot can end their wait.
+        if self.can_shrink or (next_fits and self.has_closed_segment):
+            free = min(free, device_free)
+            room = min(room, device_free + usage.reclaimable - usage.needed)
+
+        # With only one segment of log, the file system must hold two snapshots and the headroom.
+        capacity = device_free + usage.total - min(storage.size_bytes, self.sizing.segment_bytes)
+        is_short = not next_fits or capacity < 2 * usage.next_snapshot + usage.headroom
+
+        # An entry can leave as much unused at the end of a segment as it takes in the next one.
+        queued_log = 2 * storage.queued_bytes
+        queued_snapshot = begun.submitted_bytes - begun.written_bytes if begun else 0
+        return Space(free - queued_log - queued_snapshot, room - queued_log, is_short)
+
+    def _usage(
+        self, state_bytes: int, begun: UnfinishedFile | None, in_use: Mapping[Index, int]
+    ) -> _Usage:
         files, newest = {**self._stored, **in_use}, max(self._stored, default=0)
+        newest_bytes = files.get(newest, 0)
         older = sum(size for index, size in files.items() if index < newest and index not in in_use)
-        next_bytes, submitted, written = begun or (state_bytes, 0, 0)
-        used = sum(files.values()) + written + storage.size_bytes
         if begun is None:
-            # A leader may send a larger snapshot than this node would take.
-            needed, reserved = state_bytes, max(state_bytes, sizing.snapshot_bytes)
+            next_bytes, written, needed = state_bytes, 0, state_bytes
         else:
+            next_bytes, written = begun.size_bytes, begun.written_bytes
             # The snapshot after this one gets the space of the newest, which may be too little.
-            needed = reserved = next_bytes + max(0, state_bytes - files.get(newest, 0))
+            needed = next_bytes + max(0, state_bytes - newest_bytes)
+        return _Usage(
+            total=sum(files.values()) + written + self._node.storage.size_bytes,
+            newest_snapshot=newest_bytes,
+            next_snapshot=next_bytes,
+            written=written,
+            reclaimable=older + written,
+            needed=needed,
+        )
+
+    def _quota_left(self, usage: _Usage) -> int:
+        """Return how many more bytes the settings allow."""
+        sizing = self.sizing
         # The present segment and the next one have their full size. One more entry may be accepted.
         margin = 2 * sizing.segment_bytes + 2 * sizing.request_bytes
         # The data exceeds the settings of this node if they were lowered, or the leader's differ.
-        least = files.get(newest, 0) + max(next_bytes, sizing.snapshot_bytes) + next_bytes // 8
-        free = max(sizing.disk_bytes, least + sizing.segment_bytes + margin) - used - margin
-        room = free + older + written - reserved
-        # The file system must also have room for the segment that follows the next one.
+        # It can shrink only by a snapshot, so the quota never falls below what that needs.
+        snapshots = usage.newest_snapshot + max(usage.next_snapshot, sizing.snapshot_bytes)
+        minimum = snapshots + usage.headroom + sizing.segment_bytes + margin
+        return max(sizing.disk_bytes, minimum) - margin - usage.total
+
+    def _device_left(self) -> int:
+        """Return the free bytes of the file system, less one more segment and one more entry."""
+        sizing = self.sizing
         entry_bytes = min(sizing.request_bytes, sizing.segment_bytes)
-        available = storage.free_bytes - sizing.segment_bytes - 2 * entry_bytes
-        fits = self.can_shrink or storage.free_bytes + written >= next_bytes
-        if self.can_shrink or (fits and self.has_closed_segment):  # Otherwise waiting is useless.
-            free, room = min(free, available), min(room, available + older + written - needed)
-        for_snapshots = available + used - min(storage.size_bytes, sizing.segment_bytes)
-        is_short = not fits or for_snapshots < 2 * next_bytes + next_bytes // 8
-        # An entry can leave as much unused at the end of a segment as it takes in the next one.
-        queued = 2 * storage.queued_bytes
-        return Space(free - queued - (submitted - written), room - queued, is_short)
+        return self._node.storage.free_bytes - sizing.segment_bytes - 2 * entry_bytes
 
     def on_tick(self, ticks: int) -> None:
         """Count the ticks since the last call."""

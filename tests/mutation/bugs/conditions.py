@@ -155,7 +155,7 @@ CONDITION_BUGS = (
         "what is on its way takes room too",
         Edit(
             f"{_QUOTA}._fit_easily",
-            "self._left -= sum([plan.added - plan.freed for _, plan in self._unapplied])",
+            "self._free -= sum([effect.added - effect.freed for _, effect in self._unapplied])",
             "pass",
         ),
         world="full_cache",
