@@ -23,7 +23,7 @@ from raftcache.limits import (
 )
 from raftcache.node.memory.rewrites import SUM_WEIGHT
 from raftcache.settings import LimitSettings
-from raftcache.store.context import FILLED_BYTES_MAX
+from raftcache.store.context import REWRITTEN_BYTES_MAX
 from raftcache.store.long_double import sum_bytes_max
 from raftcache.store.transactions import DELETED_MAX
 
@@ -39,8 +39,8 @@ _CONTAINED: Final = _LIMITS.request_bytes // _LIMITS.value_bytes - 1
 """So many of the largest values fit in a request."""
 _GROUP_KEY_BYTES: Final = _LIMITS.request_bytes // GROUP_OPS_MAX - 64
 """The length of keys with which the largest group nearly fills a request."""
-_REWRITTEN: Final = FILLED_BYTES_MAX // _LIMITS.value_bytes
-_SUMS: Final = FILLED_BYTES_MAX // (SUM_WEIGHT * sum_bytes_max(b"1e4932"))
+_REWRITTEN: Final = REWRITTEN_BYTES_MAX // _LIMITS.value_bytes
+_SUMS: Final = REWRITTEN_BYTES_MAX // (SUM_WEIGHT * sum_bytes_max(b"1e4932"))
 _NAME: Final = "n" * 64 * 1024
 
 

@@ -22,7 +22,7 @@ _ON_KEYS: Final = {
 """Single operations on keys, and whether they write."""
 
 
-class Figures(msgspec.Struct, frozen=True, kw_only=True):
+class LoadStats(msgspec.Struct, frozen=True, kw_only=True):
     """The load of a node, or of all. None: unknown."""
 
     operations: float | None = None
@@ -37,10 +37,10 @@ class Figures(msgspec.Struct, frozen=True, kw_only=True):
     lag: int | None = None
 
 
-class Load(Figures, frozen=True, kw_only=True):
+class Load(LoadStats, frozen=True, kw_only=True):
     """The load of a cluster: the sums of the operations, and the maxima of the last four fields."""
 
-    nodes: dict[str, Figures] = {}
+    nodes: dict[str, LoadStats] = {}
     """Those that answer."""
     cache_bytes: int | None = None
     """What counts towards ``cache_bytes_max``."""
@@ -76,7 +76,7 @@ class LoadMeter:
         self._last = {name: (one, self._rates(name, one)) for name, one in statuses.items()}
         known = [rates for _, rates in self._last.values() if rates is not None]
         nodes = {
-            name: Figures(
+            name: LoadStats(
                 **_rate_fields([] if rates is None else [rates]),
                 memory_bytes=status.get("metrics", {}).get("process", {}).get("memory_bytes"),
                 keys=status.get("sizes", {}).get("keys"),

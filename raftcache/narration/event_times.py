@@ -12,7 +12,7 @@ KNOWN_MAX: Final = 5_000
 _ENTRIES: Final = "AppendEntries"
 
 Message = tuple[Any, ...]
-Step: TypeAlias = tuple[Hashable, ...]
+ElectionEventId: TypeAlias = tuple[Hashable, ...]
 """What an event stands for, if other nodes react to it."""
 
 
@@ -146,7 +146,7 @@ class EventTimes:
         self._clocks.observe(message[0], sent, message[1], received, now_us())
 
 
-def step_of(event: Mapping[str, Any]) -> Step | None:
+def step_of(event: Mapping[str, Any]) -> ElectionEventId | None:
     """Return the step of an election that an event reports."""
     node, term = event.get("node"), event.get("term")
     match event.get("kind"):
@@ -162,7 +162,7 @@ def step_of(event: Mapping[str, Any]) -> Step | None:
             return None
 
 
-def causes_of(event: Mapping[str, Any]) -> list[Step]:
+def causes_of(event: Mapping[str, Any]) -> list[ElectionEventId]:
     """Return the steps on other nodes to which an event is a reaction."""
     node, term = event.get("node"), event.get("term")
     match event.get("kind"):

@@ -22,7 +22,7 @@ ITEM_OVERHEAD_BYTES: Final = 64
 """The size of an item in a result, besides its key and value."""
 LARGE_VALUES_VERSION: Final = 5
 """The first version of commands whose results have room for a value of any size."""
-FILLED_BYTES_MAX: Final = 64 * 1024 * 1024
+REWRITTEN_BYTES_MAX: Final = 64 * 1024 * 1024
 """How many bytes one command may add that it does not contain; part of command version 5."""
 
 
@@ -222,17 +222,17 @@ class ExecutionContext:
     """Whether the result is for this server's client alone; if not, all servers must agree."""
     delete_budget: int = 0
     """How many keys the current command may still delete by ranges."""
-    filled_bytes: int = 0
+    rewritten_bytes: int = 0
     """How many bytes the current command has added by copies and offsets."""
     long_integers: dict[bytes, int | None] = field(default_factory=dict)
     """The long values that ``incr`` has parsed in this entry, and the results."""
     now_ms: int = 0
     """The cluster time from which the remaining time to live of keys is counted."""
 
-    def may_fill(self, size: int) -> bool:
+    def charge_rewrite(self, size: int) -> bool:
         """Count bytes that are added by a copy or an offset; False: they are too many."""
-        fits = self.filled_bytes + size <= FILLED_BYTES_MAX
-        self.filled_bytes += size if fits else 0
+        fits = self.rewritten_bytes + size <= REWRITTEN_BYTES_MAX
+        self.rewritten_bytes += size if fits else 0
         return fits
 
     def fits_reply(self, value: bytes | None) -> bool:

@@ -6,7 +6,7 @@ from typing import Final
 from ..process.progress import report_progress
 from . import long_double
 from .commands import Append, Copy, IncrFloat, SetDeadline
-from .context import FILLED_BYTES_MAX, ExecutionContext, Handler
+from .context import REWRITTEN_BYTES_MAX, ExecutionContext, Handler
 from .records import UNIX_TIME, Record
 from .results import (
     AppendResult,
@@ -22,9 +22,9 @@ _TTL_MS_MAX: Final = 2**62
 """A longer time to live is shortened to this, so that its deadline fits in a record."""
 _NO_DEADLINE: Final = 2**64
 """Later than any time that a command can ask for."""
-_FILLED_TOO_MUCH: Final = Failure(
+_REWRITE_TOO_LARGE: Final = Failure(
     "too_large",
-    f"one request adds at most {FILLED_BYTES_MAX} bytes by copies and offsets: this operation "
+    f"one request adds at most {REWRITTEN_BYTES_MAX} bytes by copies and offsets: this operation "
     "changed nothing; send it in another request",
 )
 
@@ -43,8 +43,8 @@ def append(context: ExecutionContext, command: Append) -> SingleResult:
             f"the value would have {end} bytes, and a value has at most {command.size_max} here: "
             "nothing was changed",
         )
-    if not context.may_fill(max(0, start - len(old))):
-        return _FILLED_TOO_MUCH
+    if not context.charge_rewrite(max(0, start - len(old))):
+        return _REWRITE_TOO_LARGE
     value = old[:start].ljust(start, b"\0") + part + old[end:]
     replace_value(context, command.key, value, before)
     report_progress()
@@ -72,8 +72,8 @@ def copy(context: ExecutionContext, command: Copy) -> SingleResult:
     if source is None or (before is not None and not command.replace):
         return CopyResult(copied=False, found=source is not None)
     if key != target:
-        if not command.move and not context.may_fill(len(source.value)):
-            return _FILLED_TOO_MUCH
+        if not command.move and not context.charge_rewrite(len(source.value)):
+            return _REWRITE_TOO_LARGE
         view.put(target, source.value, before, source.deadline_ms, ttl_ms=source.ttl_ms)
         if command.move:
             view.remove(key, source)

@@ -271,7 +271,7 @@ class StateMachine:
             reply_bytes = context.limits.reply_bytes
             for command in with_progress(commands):
                 context.reply_budget, context.largest_bytes = reply_bytes, 0
-                context.delete_budget, context.filled_bytes = DELETED_MAX, 0
+                context.delete_budget, context.rewritten_bytes = DELETED_MAX, 0
                 results.append(handlers[type(command)](context, command))
             context.long_integers.clear()
         self._advance(index)

@@ -17,8 +17,8 @@ from .commands import (
     IncrStrictly,
     Set,
     SetExpiring,
-    SetFully,
     SetKeepingTtl,
+    SetWithOptions,
     Touch,
 )
 from .context import ExecutionContext, Handler
@@ -35,7 +35,7 @@ _NOT_EVICTED: Final = ExpireResult(found=False)
 
 def set_value(
     context: ExecutionContext,
-    command: Set | SetExpiring | SetFully | SetKeepingTtl,
+    command: Set | SetExpiring | SetWithOptions | SetKeepingTtl,
     deadline_ms: int = 0,
     ttl_ms: int = 0,
     session: int = 0,
@@ -69,7 +69,7 @@ def set_expiring(context: ExecutionContext, command: SetExpiring) -> SingleResul
     return set_value(context, command, context.view.time_ms + command.ttl_ms)
 
 
-def set_fully(context: ExecutionContext, command: SetFully) -> SingleResult:
+def set_with_options(context: ExecutionContext, command: SetWithOptions) -> SingleResult:
     """Store a value with a sliding time to live, or bound to a session."""
     session = command.session
     if session is not None:
@@ -238,7 +238,7 @@ def parse_integer(value: bytes) -> int | None:
 HANDLERS: Final[Mapping[type, Handler]] = {
     Set: set_value,
     SetExpiring: set_expiring,
-    SetFully: set_fully,
+    SetWithOptions: set_with_options,
     SetKeepingTtl: set_keeping_ttl,
     Delete: delete,
     Incr: increment,

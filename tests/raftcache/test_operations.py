@@ -51,7 +51,7 @@ def is_in_log_format(row):
     command = command_of(row)
     if command is None:
         return False
-    if row.in_batch and type(command) not in get_args(commands.Step):
+    if row.in_batch and type(command) not in get_args(commands.BranchOperation):
         return False
     return not row.writes or type(command) in get_args(commands.Command)
 

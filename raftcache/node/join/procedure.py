@@ -30,7 +30,7 @@ PROGRESS_SECONDS: Final = 2.0
 _log = logging.getLogger("raftcache.node")
 
 
-class Surroundings(NamedTuple):
+class JoinDependencies(NamedTuple):
     """What a node that joins needs from its process."""
 
     run: Callable[[NodeWithoutState], bool]
@@ -40,7 +40,7 @@ class Surroundings(NamedTuple):
 
 
 def join_cluster(
-    settings: Settings, home: DataDirectory, why: str, process: Surroundings
+    settings: Settings, home: DataDirectory, why: str, process: JoinDependencies
 ) -> tuple[Settings, OpenedState] | None:
     """Wait until a node without state is a member; return its settings and its new state.
 
@@ -61,7 +61,7 @@ class _MembersGone(Exception):  # noqa: N818 - named for the fact
 
 
 def _join_one(
-    settings: Settings, home: DataDirectory, why: str, process: Surroundings
+    settings: Settings, home: DataDirectory, why: str, process: JoinDependencies
 ) -> tuple[Settings, OpenedState] | None:
     target = JoinTarget(why, *_whom_to_ask(settings))
     if not settings.cluster_id:
@@ -114,7 +114,7 @@ def _whom_to_ask(settings: Settings) -> tuple[list[str], str, str]:
 
 
 def _discover(
-    settings: Settings, target: JoinTarget, claim: str, process: Surroundings
+    settings: Settings, target: JoinTarget, claim: str, process: JoinDependencies
 ) -> JoinAnswer | None:
     """Find the cluster of this node, or create it. None: the node was asked to stop."""
     assert settings.discovery is not None, "other nodes know their cluster"

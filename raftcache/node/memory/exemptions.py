@@ -18,12 +18,12 @@ from ...store.commands import (
     Group,
     IdempotentCommand,
     Set,
-    SetFully,
+    SetWithOptions,
     Txn,
     contains,
     keys_of,
 )
-from ...store.context import FILLED_BYTES_MAX
+from ...store.context import REWRITTEN_BYTES_MAX
 from ...store.machine import StateMachine
 from .rewrites import Rewrites
 
@@ -41,7 +41,10 @@ def needs_disk_space(command: Any, store: StateMachine) -> bool:
     """
     if not command.stores_values() or takes_lock(command, store):
         return False
-    if not is_overestimated(command) or Rewrites(command, store, []).size_bytes > FILLED_BYTES_MAX:
+    if (
+        not is_overestimated(command)
+        or Rewrites(command, store, []).size_bytes > REWRITTEN_BYTES_MAX
+    ):
         return True
     growth, changes = store.dry_run(command)
     return growth >= 0 and bool(changes)
@@ -93,6 +96,6 @@ def _storing_parts(command: Any) -> Iterator[Any]:
 def _is_lock(op: Any) -> bool:
     if type(op) is ClaimJob:
         return True
-    if type(op) is SetFully:
+    if type(op) is SetWithOptions:
         return op.session is not None and len(op.value) <= LOCK_VALUE_BYTES_MAX
     return type(op) is Fenced and type(op.op) is Set and op.op.value == op.key

@@ -32,8 +32,8 @@ import msgspec
 
 from ...operations import PINNED_SUFFIX
 from ...raft.types import Index, Term
-from ...store.commands import Evict, KeepAlive, OpenNamedSession, OpenSession, keys_of, may_fill
-from ...store.context import FILLED_BYTES_MAX
+from ...store.commands import Evict, KeepAlive, OpenNamedSession, OpenSession, keys_of, may_rewrite
+from ...store.context import REWRITTEN_BYTES_MAX
 from ..context import NodeContext, Propose
 from ..messages.pending import Pending
 from .eviction import Evictor
@@ -150,7 +150,7 @@ class Quota:
         if self._node.store.command_version < EVICTING_VERSION:
             return [], requests
         commands: list[Any] = [pending.request.command for pending in requests]
-        has_rewrites = may_fill(commands)
+        has_rewrites = may_rewrite(commands)
         if self._fit_easily(requests, has_rewrites=has_rewrites):
             self._entry.lengths.unexamined = commands
             return [], requests
@@ -235,10 +235,10 @@ class Quota:
         earlier = [*[effect.lengths for _, effect in self._unapplied], entry.lengths]
         rewrites = Rewrites(command, self._node.store, earlier)
         size = rewrites.size_bytes
-        if size > FILLED_BYTES_MAX:
+        if size > REWRITTEN_BYTES_MAX:
             message = (
                 f"the copies, appends and sums of this request count as {size} rewritten bytes, "
-                f"and the limit is {FILLED_BYTES_MAX}: nothing was changed; send fewer at once"
+                f"and the limit is {REWRITTEN_BYTES_MAX}: nothing was changed; send fewer at once"
             )
             self._node.replies.refuse(pending, "too_large", message)
         elif size and entry.rewritten and entry.rewritten + size > ENTRY_REWRITTEN_BYTES_MAX:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftcache.health.load import Figures, LoadMeter, quantile_ms
+from raftcache.health.load import LoadMeter, LoadStats, quantile_ms
 from raftcache.health.metrics import BOUNDS_SECONDS
 
 from .clusters import judged
@@ -61,7 +61,7 @@ def test_the_load_of_a_restarted_node_is_unknown(after):
 def test_the_load_is_unknown_while_no_node_answers():
     load = measured({"n1": status(1)}, {})
 
-    assert {getattr(load, name) for name in Figures.__struct_fields__} == {None}
+    assert {getattr(load, name) for name in LoadStats.__struct_fields__} == {None}
 
 
 def test_a_status_that_has_not_changed_keeps_its_rates():

@@ -114,8 +114,8 @@ def test_every_revision_before_the_restore_is_compacted(restored):
 def test_sessions_end_with_their_keys_and_fences(restored, version, keep_ttl):
     old = cluster(version=version)
     session = run(old, c.OpenSession(60_000))[0].session
-    [lock] = run(old, c.SetFully(b"lock", b"", None, False, session))
-    run(old, c.SetFully(b"both", b"", 5, False, session))
+    [lock] = run(old, c.SetWithOptions(b"lock", b"", None, False, session))
+    run(old, c.SetWithOptions(b"both", b"", 5, False, session))
 
     new, seed = restored(old, 10, keep_ttl=keep_ttl)
 
@@ -141,7 +141,7 @@ def test_new_sessions_skip_the_ids_that_the_old_cluster_gave_after_the_snapshot(
 )
 @pytest.mark.parametrize("sliding", [False, True])
 def test_the_time_since_the_snapshot_is_deducted(restored, later_ms, left, sliding):
-    new, seed = restored(cluster(c.SetFully(b"key", b"", 1_000, sliding, None)), later_ms)
+    new, seed = restored(cluster(c.SetWithOptions(b"key", b"", 1_000, sliding, None)), later_ms)
 
     assert (ttl_ms(new, b"key"), ttl_ms(new, b"plain")) == (left, None)
     assert seed.expired_keys == (left == "gone")
@@ -149,7 +149,7 @@ def test_the_time_since_the_snapshot_is_deducted(restored, later_ms, left, slidi
 
 
 def test_a_restored_sliding_key_gets_its_whole_time_at_a_read(restored):
-    new, _ = restored(cluster(c.SetFully(b"key", b"", 1_000, True, None)), 400)
+    new, _ = restored(cluster(c.SetWithOptions(b"key", b"", 1_000, True, None)), 400)
 
     run(new, c.Touch(b"key", new.find(b"key").mod_rev))
 

@@ -36,8 +36,8 @@ from raftcache.store.commands import (
     Range,
     Set,
     SetExpiring,
-    SetFully,
     SetKeepingTtl,
+    SetWithOptions,
     Touch,
     Txn,
 )
@@ -116,7 +116,7 @@ class Model:
 
     def operate(self, op: Operation | Txn | Touch | Evict) -> SingleResult:
         match op:
-            case SetFully(session=session) if session is not None:
+            case SetWithOptions(session=session) if session is not None:
                 return Failure("session_expired", "")
             case Get(key):
                 return self.get(key)
@@ -128,7 +128,7 @@ class Model:
                 return self.incr(key, by, ttl_ms)
             case Expire(key, ttl_ms):
                 return self.expire(key, ttl_ms)
-            case Set() | SetExpiring() | SetFully() | SetKeepingTtl() | Delete():
+            case Set() | SetExpiring() | SetWithOptions() | SetKeepingTtl() | Delete():
                 return self.conflict(op) or self.change(op)
             case Fenced() | Txn() | DeleteRange() | Touch() | Evict():
                 return self.extend(op)
@@ -236,7 +236,9 @@ class Model:
             self.shared = shared
         return DeleteRangeResult(len(found))
 
-    def conflict(self, op: Set | SetExpiring | SetFully | SetKeepingTtl | Delete) -> Failure | None:
+    def conflict(
+        self, op: Set | SetExpiring | SetWithOptions | SetKeepingTtl | Delete
+    ) -> Failure | None:
         value, mod_rev = self.state[op.key][:2] if op.key in self.state else (None, 0)
         rev_holds = op.if_mod_rev in {None, mod_rev}
         if rev_holds and op.if_value in {None, value}:
@@ -244,7 +246,7 @@ class Model:
         return Failure("conflict", "", mod_rev=mod_rev, value=value)
 
     def change(
-        self, op: Set | SetExpiring | SetFully | SetKeepingTtl | Delete
+        self, op: Set | SetExpiring | SetWithOptions | SetKeepingTtl | Delete
     ) -> SetResult | DeleteResult:
         before = self.state.get(op.key)
         prev = before[0] if before and op.prev else None
@@ -252,7 +254,9 @@ class Model:
             rev = self.put(op.key, op.value)
             if not isinstance(op, SetKeepingTtl):
                 ttl_ms = None if isinstance(op, Set) else op.ttl_ms
-                self.set_deadline(op.key, ttl_ms, slides=isinstance(op, SetFully) and op.sliding)
+                self.set_deadline(
+                    op.key, ttl_ms, slides=isinstance(op, SetWithOptions) and op.sliding
+                )
             return SetResult(rev, before is None, prev, op.prev)
         if before:
             self.remove(op.key)

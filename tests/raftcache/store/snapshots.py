@@ -14,7 +14,7 @@ from raftcache.store.commands import (
     Range,
     Set,
     SetExpiring,
-    SetFully,
+    SetWithOptions,
     Txn,
     encode_commands,
     version_of,
@@ -194,9 +194,9 @@ def tied() -> StateMachine:
     """Return a machine with what version 3 has added: sliding, kinds, shared revisions."""
     return machine_of(
         [
-            [Set(b"past", b""), RaiseVersion(3), SetFully(b"a", b"1", 90_000, True, None)],
+            [Set(b"past", b""), RaiseVersion(3), SetWithOptions(b"a", b"1", 90_000, True, None)],
             [Txn((), (Set(b"b", b"2"), Delete(b"a"), Incr(b"c")), ())],
-            [SetFully(b"d", b"3" * 300, 70_000, True, None), SetExpiring(b"e", b"", 80_000)],
-            [Evict(b"b", 3), SetFully(b"f", b"", None, True, None)],
+            [SetWithOptions(b"d", b"3" * 300, 70_000, True, None), SetExpiring(b"e", b"", 80_000)],
+            [Evict(b"b", 3), SetWithOptions(b"f", b"", None, True, None)],
         ]
     )

@@ -18,7 +18,7 @@ from raftcache.store.commands import (
     RejectedOperation,
     Set,
     SetExpiring,
-    SetFully,
+    SetWithOptions,
     Touch,
     Txn,
 )
@@ -51,7 +51,7 @@ MUTATIONS = PLAIN_MUTATIONS | TIMED
 SESSIONS = st.none() | st.none() | st.none() | st.just(1)
 """No session exists here; test_bound_keys.py covers bound keys."""
 FULL_SETS = st.builds(
-    SetFully,
+    SetWithOptions,
     KEYS,
     VALUES,
     st.none() | TTLS,
@@ -61,7 +61,7 @@ FULL_SETS = st.builds(
     st.none() | VALUES,
     st.booleans(),
 )
-SLIDING_SETS = st.builds(SetFully, KEYS, VALUES, TTLS, st.just(True), st.none())
+SLIDING_SETS = st.builds(SetWithOptions, KEYS, VALUES, TTLS, st.just(True), st.none())
 DELETED_RANGES = st.builds(DeleteRange, BOUNDS, st.none() | BOUNDS)
 SINGLES = MUTATIONS | SLIDING_SETS | FULL_SETS | DELETED_RANGES
 SIGNS = st.sampled_from(["=", "!=", "<", ">"])

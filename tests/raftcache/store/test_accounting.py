@@ -16,7 +16,7 @@ from raftcache.store.commands import (
     RaiseVersion,
     Set,
     SetExpiring,
-    SetFully,
+    SetWithOptions,
 )
 from raftcache.store.machine import StateMachine
 
@@ -25,7 +25,7 @@ from .snapshots import assert_same, at, restored, slices_of
 PROGRAM = """
 import gc, os, sys
 from raftcache.store.commands import (
-    OpenSession, RaiseVersion, Set, SetExpiring, SetFully, encode_commands
+    OpenSession, RaiseVersion, Set, SetExpiring, SetWithOptions, encode_commands
 )
 from raftcache.store.context import StoreLimits
 from raftcache.store.machine import StateMachine
@@ -46,7 +46,7 @@ for first in range(0, count, 500):
     keys = [b"key:%010d" % (number * 982451653 % count) for number in range(first, first + 500)]
     if sessions:
         commands = [
-            SetFully(key, os.urandom(size), None, False, 1 + (first + number) % sessions)
+            SetWithOptions(key, os.urandom(size), None, False, 1 + (first + number) % sessions)
             for number, key in enumerate(keys)
         ]
     elif timed:
@@ -111,9 +111,14 @@ def test_data_bytes_follows_the_formula_of_each_version() -> None:
 def test_session_binding_adds_to_the_accounted_size() -> None:
     machine = StateMachine()
     at(machine, 0, RaiseVersion(3), OpenSession(1_000), OpenSession(1_000))
-    at(machine, 0, *(SetFully(key, b"", None, False, 1) for key in (b"a", b"b", b"c", b"d")))
+    at(machine, 0, *(SetWithOptions(key, b"", None, False, 1) for key in (b"a", b"b", b"c", b"d")))
     assert machine.data_bytes == 4 * (216 + 1 + 84) + 150
-    at(machine, 0, SetFully(b"a", b"", None, False, 2), SetFully(b"b", b"", None, False, 1))
+    at(
+        machine,
+        0,
+        SetWithOptions(b"a", b"", None, False, 2),
+        SetWithOptions(b"b", b"", None, False, 1),
+    )
     assert machine.data_bytes == 4 * (216 + 1 + 84) + 2 * 150
     assert_same(restored(slices_of(machine)), machine)
 

@@ -13,7 +13,7 @@ from raftcache.store.commands import (
     OpenSession,
     RaiseVersion,
     Set,
-    SetFully,
+    SetWithOptions,
     encode_commands,
 )
 from raftcache.store.machine import EXPIRED_MAX, StateMachine
@@ -48,8 +48,8 @@ class Log:
         return [(change.kind, change.key) for change in self.machine._keyspace.history()]
 
 
-def bound(key: bytes, session: int, ttl_ms: int | None = None) -> SetFully:
-    return SetFully(key, b"v", ttl_ms, False, session)
+def bound(key: bytes, session: int, ttl_ms: int | None = None) -> SetWithOptions:
+    return SetWithOptions(key, b"v", ttl_ms, False, session)
 
 
 @pytest.fixture
@@ -101,7 +101,7 @@ def test_a_key_that_is_set_plainly_is_bound_no_longer(log: Log) -> None:
 
 
 def test_an_increment_leaves_a_key_bound(log: Log) -> None:
-    log.apply(SetFully(b"n", b"1", None, False, 1), Incr(b"n"))
+    log.apply(SetWithOptions(b"n", b"1", None, False, 1), Incr(b"n"))
     assert log.session_of(b"n") == 1
 
     log.apply(CloseSession(1))

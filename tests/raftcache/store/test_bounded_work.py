@@ -22,7 +22,7 @@ from raftcache.store.commands import (
     Range,
     Set,
     SetDeadline,
-    SetFully,
+    SetWithOptions,
     Stat,
     Touch,
     Txn,
@@ -49,7 +49,7 @@ def apply(machine, *entry):
 def machine():
     machine = StateMachine()
     apply(machine, commands.RaiseVersion(commands.COMMAND_VERSION), OpenSession(60_000))
-    apply(machine, SetFully(b"k", LARGE, 1_000, sliding=True, session=1))
+    apply(machine, SetWithOptions(b"k", LARGE, 1_000, sliding=True, session=1))
     return machine
 
 

@@ -36,8 +36,8 @@ from raftcache.store.commands import (
     Set,
     SetDeadline,
     SetExpiring,
-    SetFully,
     SetKeepingTtl,
+    SetWithOptions,
     Stat,
     Touch,
     Txn,
@@ -85,8 +85,8 @@ GOLDEN_2: list[tuple[int, list[Command], str]] = [
 GOLDEN_3: list[tuple[Command, str]] = [
     (Fenced(b"l", 7, Incr(b"k", 2)), "9411c4016c07" + "9303c4016b02"),
     (Fenced(b"l", 7, Batch((Get(b"k"),))), "9411c4016c07" + "920791" + "9204c4016b"),
-    (SetFully(b"k", b"v", 5, True, None), "9912c4016bc4017605c3c0c0c0c2"),
-    (SetFully(b"k", b"v", None, False, 9, 0, b"w", True), "9912c4016bc40176c0c20900c40177c3"),
+    (SetWithOptions(b"k", b"v", 5, True, None), "9912c4016bc4017605c3c0c0c0c2"),
+    (SetWithOptions(b"k", b"v", None, False, 9, 0, b"w", True), "9912c4016bc40176c0c20900c40177c3"),
     (Touch(b"k", 3), "9313c4016b03"),
     (DeleteRange(b"a", None), "9314c40161c0"),
     (

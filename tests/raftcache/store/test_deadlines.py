@@ -7,7 +7,15 @@ from random import Random
 import pytest
 
 from raftcache.store import deadlines, machine
-from raftcache.store.commands import Delete, Evict, Expire, RaiseVersion, Set, SetExpiring, SetFully
+from raftcache.store.commands import (
+    Delete,
+    Evict,
+    Expire,
+    RaiseVersion,
+    Set,
+    SetExpiring,
+    SetWithOptions,
+)
 from raftcache.store.context import StoreLimits
 from raftcache.store.deadlines import AHEAD_MS, RUN_ENTRIES, RUN_ENTRIES_MIN
 from raftcache.store.machine import StateMachine
@@ -27,7 +35,7 @@ def random_commands(random):
         choices = [
             SetExpiring(key, value, ttl_ms),
             SetExpiring(key, value, ttl_ms) if random.randrange(4) else Set(key, value),
-            SetFully(key, value, ttl_ms, True, None),
+            SetWithOptions(key, value, ttl_ms, True, None),
             Expire(key, ttl_ms),
             Delete(key),
         ]

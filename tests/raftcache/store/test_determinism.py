@@ -16,7 +16,7 @@ PROGRAM = """
 import random
 from raftcache.store.commands import (
     Batch, CloseSession, Compare, Delete, DeleteRange, Evict, Expire, Fenced, Incr, IncrExpiring,
-    IdempotentCommand, KeepAlive, OpenSession, Range, Set, SetExpiring, SetFully, Touch, Txn,
+    IdempotentCommand, KeepAlive, OpenSession, Range, Set, SetExpiring, SetWithOptions, Touch, Txn,
     encode_commands
 )
 from raftcache.store.machine import StateMachine
@@ -30,7 +30,8 @@ for index in range(1, 400):
     key = b"k%d" % draw.randrange(50)
     ops = [Set(key, b"%d" % index, prev=True), Delete(b"k%d" % draw.randrange(50)), Incr(key)]
     ops += [SetExpiring(key, b"1", draw.randrange(1, 90)), IncrExpiring(key, 1, 9), Expire(key, 5)]
-    ops += [SetFully(key, b"2", draw.randrange(1, 90), True, None), DeleteRange(key, key + b"4")]
+    ops += [SetWithOptions(key, b"2", draw.randrange(1, 90), True, None)]
+    ops += [DeleteRange(key, key + b"4")]
     steps = tuple(draw.choices(ops, k=3))
     commands = [
         Txn((Compare(key, "exists", "=", True),), steps, steps[:1]),
@@ -40,7 +41,7 @@ for index in range(1, 400):
     commands += [draw.choice(ops), Batch((draw.choice(ops), Range(b"", None, 20)))]
     session, seq = draw.randrange(1, 2 + index), draw.randrange(1, 9)
     commands += [OpenSession(200), KeepAlive(session), CloseSession(draw.randrange(1, 2 + index))]
-    tied = SetFully(key, b"", None, False, session)
+    tied = SetWithOptions(key, b"", None, False, session)
     commands += [IdempotentCommand(session, seq, seq - draw.randrange(1, 5), 1, tied)]
     results = machine.apply(index, encode_commands(commands, 7 * index))
     seen = zlib.crc32(msgspec.msgpack.encode(results), seen)

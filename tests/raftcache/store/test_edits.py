@@ -9,7 +9,7 @@ from raftcache.protocol.replies import ReplyHeader, encode_reply
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
 from raftcache.store import commands, context, marks
-from raftcache.store.context import FILLED_BYTES_MAX
+from raftcache.store.context import REWRITTEN_BYTES_MAX
 from raftcache.store.machine import StateMachine
 from raftcache.store.snapshots.new_cluster import skip_revisions
 from raftcache.store.snapshots.reader import Restorer
@@ -96,7 +96,7 @@ def test_append_reaches_the_limit_of_a_value_and_does_not_exceed_it(store):
 
 
 def test_gaps_and_copies_of_one_request_are_limited(store):
-    count = FILLED_BYTES_MAX // VALUE_MAX
+    count = REWRITTEN_BYTES_MAX // VALUE_MAX
     gap = op("append", "k", value="x", offset=VALUE_MAX - 1)
     copies = [op("copy", "k", target=f"copy{number}") for number in range(count)]
 
@@ -108,7 +108,7 @@ def test_gaps_and_copies_of_one_request_are_limited(store):
 
 @pytest.mark.parametrize(("offset", "fits"), [(8, [True, False]), (9, [False, True])])
 def test_only_gaps_that_are_filled_count_against_the_limit(store, monkeypatch, offset, fits):
-    monkeypatch.setattr(context, "FILLED_BYTES_MAX", 5)
+    monkeypatch.setattr(context, "REWRITTEN_BYTES_MAX", 5)
     store("set", "k", value="abc")
     do = [op("append", "k", value="x", offset=at) for at in (0, offset)]
 
@@ -585,7 +585,7 @@ def test_the_estimated_growth_is_the_actual_one(store, request_):
     store.apply(command)
 
     assert store.machine.data_bytes == expected
-    assert commands.may_fill([commands.Fenced(b"k", 1, commands.Group((), (command,)))])
+    assert commands.may_rewrite([commands.Fenced(b"k", 1, commands.Group((), (command,)))])
 
 
 @pytest.mark.parametrize("key", ["timed", "plain", "new"])

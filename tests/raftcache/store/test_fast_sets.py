@@ -15,7 +15,7 @@ from raftcache.store.commands import (
     RaiseVersion,
     Set,
     SetExpiring,
-    SetFully,
+    SetWithOptions,
 )
 from raftcache.store.keyspace import SEVERAL, are_plain
 from raftcache.store.machine import StateMachine
@@ -38,9 +38,9 @@ ENTRY = st.one_of(
     SETS,
     st.builds(lambda sets: [Batch(tuple(sets))], SETS),
     st.builds(lambda key: [SetExpiring(key, b"soon", 9)], KEY),
-    st.builds(lambda key: [SetFully(key, b"sliding", 20, True, None)], KEY),
+    st.builds(lambda key: [SetWithOptions(key, b"sliding", 20, True, None)], KEY),
     st.builds(lambda key: [Expire(key, 30)], KEY),
-    st.builds(lambda key: [SetFully(key, b"tied", None, False, 1)], KEY),
+    st.builds(lambda key: [SetWithOptions(key, b"tied", None, False, 1)], KEY),
 )
 
 
@@ -92,7 +92,7 @@ def test_snapshot_in_progress_is_unaffected_by_bulk_sets() -> None:
         Set(b"k", b"v", None, b"w"),
         Set(b"k", b"v", None, None, True),
         SetExpiring(b"k", b"v", 5, 0),
-        SetFully(b"k", b"v", 5, True, None),
+        SetWithOptions(b"k", b"v", 5, True, None),
         Expire(b"k", 5),
     ],
 )

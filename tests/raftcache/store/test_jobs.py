@@ -138,7 +138,7 @@ def test_claim_reads_few_records_behind_many_delayed_and_claimed_jobs(monkeypatc
     [
         c.Set(job_key(MAIL, JOBS, 1), b"many"),
         c.Expire(job_key(MAIL, JOBS, 1), 10**6),
-        c.SetFully(job_key(MAIL, JOBS, 1), b"000000", None, False, 1),
+        c.SetWithOptions(job_key(MAIL, JOBS, 1), b"000000", None, False, 1),
         c.Delete(job_key(MAIL, DATA, 1)),
     ],
 )
@@ -216,7 +216,7 @@ def draw(random, store):
             c.Set(job_key(queue, ERRORS, job), b"failed"),
             c.Delete(job_key(queue, folder, job)),
             c.DeleteRange(job_key(queue, folder, job // 2), job_key(queue, folder, job)),
-            c.SetFully(job_key(queue, CLAIMS, job), b"token", None, False, session),
+            c.SetWithOptions(job_key(queue, CLAIMS, job), b"token", None, False, session),
             random.choice([c.CloseSession(session), c.OpenSession(500), c.OpenSession(10**6)]),
         ]
     )

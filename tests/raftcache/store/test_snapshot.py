@@ -16,7 +16,7 @@ from raftcache.store.commands import (
     Range,
     Set,
     SetExpiring,
-    SetFully,
+    SetWithOptions,
 )
 from raftcache.store.context import StoreLimits
 from raftcache.store.keyspace import Keyspace
@@ -52,7 +52,7 @@ NEWER = (
     SIMPLE
     | COMMANDS_3
     | st.builds(
-        SetFully,
+        SetWithOptions,
         KEYS,
         st.integers(0, 700).map(bytes),
         st.integers(1, 100),

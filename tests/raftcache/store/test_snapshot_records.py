@@ -9,7 +9,7 @@ from raftcache.store.commands import (
     RaiseVersion,
     Set,
     SetExpiring,
-    SetFully,
+    SetWithOptions,
 )
 from raftcache.store.machine import StateMachine
 from raftcache.store.records import COPIED_BYTES_MAX
@@ -42,7 +42,7 @@ def mixed(version=COMMAND_VERSION) -> StateMachine:
     for name in NAMES:
         apply(machine, SetExpiring(name, b"1", 90_000), Set(name + b"~pinned", b"22"))
         apply(machine, SetExpiring(name + b"x~pinned", b"", 80_000), Set(name + b"~pinned!", b""))
-        apply(machine, SetFully(name + b"s", b"333", 70_000, True, None))
+        apply(machine, SetWithOptions(name + b"s", b"333", 70_000, True, None))
     apply(machine, Set(b"copied", bytes(COPIED_BYTES_MAX)))
     apply(machine, SetExpiring(b"large", bytes(COPIED_BYTES_MAX + 1), 60_000))
     return machine
@@ -140,7 +140,9 @@ def test_a_key_of_a_missing_session_is_refused(trusts_digests):
 
 
 def test_every_damaged_byte_of_records_with_trusted_digests_is_noticed():
-    machine = machine_of([[RaiseVersion(COMMAND_VERSION)], [SetFully(b"a", b"1", 9, True, None)]])
+    machine = machine_of(
+        [[RaiseVersion(COMMAND_VERSION)], [SetWithOptions(b"a", b"1", 9, True, None)]]
+    )
     slices = slices_of(machine)
     assert type(decode_slice(slices[2], 2)) is RecordsWithDigests
 

@@ -4,6 +4,7 @@ import pytest
 
 from raftcache.store.commands import (
     Batch,
+    BranchOperation,
     Command,
     Compare,
     Delete,
@@ -17,8 +18,7 @@ from raftcache.store.commands import (
     Range,
     Set,
     SetExpiring,
-    SetFully,
-    Step,
+    SetWithOptions,
     Touch,
     Txn,
 )
@@ -143,7 +143,7 @@ def test_all_comparisons_of_a_transaction_must_hold(there: tuple[bytes, ...]) ->
 
 def test_all_changes_of_a_transaction_share_a_revision_and_see_each_other() -> None:
     machine = machine_of([[Set(b"a", b"1"), Set(b"gone", b"")]])
-    steps: tuple[Step, ...] = (
+    steps: tuple[BranchOperation, ...] = (
         Set(b"b", b"2"),
         Incr(b"b"),
         Delete(b"gone"),
@@ -179,11 +179,13 @@ def test_all_changes_of_a_transaction_share_a_revision_and_see_each_other() -> N
         (Set(b"a", b"", if_mod_rev=0), "conflict"),
         (Incr(b"a"), "wrong_type"),
         (Incr(b"n", -(2**63)), "out_of_range"),
-        (SetFully(b"a", b"", None, False, 7), "session_expired"),
+        (SetWithOptions(b"a", b"", None, False, 7), "session_expired"),
         (Range(b"", None, 9, at_rev=1), "bad_request"),
     ],
 )
-def test_an_operation_that_fails_undoes_its_transaction(failing: Step, error: str) -> None:
+def test_an_operation_that_fails_undoes_its_transaction(
+    failing: BranchOperation, error: str
+) -> None:
     entries: list[list[Command]] = [[Set(b"a", b"x"), SetExpiring(b"t", b"", 90), Incr(b"n", -1)]]
     machine, twin = machine_of(entries), machine_of(entries)
     doing = (Set(b"a", b"y"), Delete(b"t"), Set(b"new", b""), Expire(b"n", 5), failing)
@@ -223,7 +225,7 @@ def test_set_and_delete_in_one_transaction_take_one_revision() -> None:
 
 def test_all_changes_of_a_transaction_take_one_revision() -> None:
     machine = machine_of([[Set(key, b"") for key in (b"a", b"b", b"c", b"d")]])
-    steps: tuple[Step, ...] = (
+    steps: tuple[BranchOperation, ...] = (
         Delete(b"b"),
         Set(b"a", b"1"),
         DeleteRange(b"c", b"d"),
@@ -337,7 +339,7 @@ def test_delete_range_at_exactly_the_key_limit_succeeds(count: int) -> None:
 
 def test_sliding_key_expires_one_ttl_after_its_last_touch() -> None:
     machine = StateMachine()
-    at(machine, 1_000, SetFully(b"a", b"1", 500, True, None))
+    at(machine, 1_000, SetWithOptions(b"a", b"1", 500, True, None))
 
     at(machine, 1_400, Touch(b"a", 1))
     at(machine, 1_899)
@@ -349,7 +351,12 @@ def test_sliding_key_expires_one_ttl_after_its_last_touch() -> None:
 
 def test_touch_ignores_rewritten_and_non_sliding_keys() -> None:
     machine = StateMachine()
-    at(machine, 0, SetFully(b"a", b"1", 500, True, None), SetFully(b"a", b"2", 500, True, None))
+    at(
+        machine,
+        0,
+        SetWithOptions(b"a", b"1", 500, True, None),
+        SetWithOptions(b"a", b"2", 500, True, None),
+    )
     at(machine, 0, SetExpiring(b"fixed", b"", 500), Set(b"stays", b""))
 
     at(machine, 100, Touch(b"a", 1), Touch(b"fixed", 3), Touch(b"stays", 4), Touch(b"no", 1))
@@ -365,13 +372,15 @@ def test_touch_ignores_rewritten_and_non_sliding_keys() -> None:
         pytest.param(Expire(b"a", None), None, id="expire takes it away"),
         pytest.param(Set(b"a", b"2"), None, id="a plain set clears it"),
         pytest.param(SetExpiring(b"a", b"2", 500), 450, id="a plain time does not slide"),
-        pytest.param(SetFully(b"a", b"2", 70, True, None), 70, id="a set that slides begins anew"),
-        pytest.param(SetFully(b"a", b"2", 500, False, None), 450, id="or does not slide"),
+        pytest.param(
+            SetWithOptions(b"a", b"2", 70, True, None), 70, id="a set that slides begins anew"
+        ),
+        pytest.param(SetWithOptions(b"a", b"2", 500, False, None), 450, id="or does not slide"),
     ],
 )
 def test_each_command_keeps_or_clears_sliding_expiry(command: Command, left_ms: int | None) -> None:
     machine = StateMachine()
-    at(machine, 0, SetFully(b"a", b"1", 60, True, None))
+    at(machine, 0, SetWithOptions(b"a", b"1", 60, True, None))
     at(machine, 0, command)
     found = machine.read(Get(b"a"))
     assert isinstance(found, GetResult)

@@ -7,7 +7,7 @@ from textwrap import wrap
 
 import msgspec
 
-from raftcache.health.load import Figures, Load
+from raftcache.health.load import Load, LoadStats
 from raftcache.health.model import Health, NodeHealth
 
 from ....units import format_size
@@ -142,7 +142,7 @@ class Screen(msgspec.Struct, kw_only=True):
         return [Part(f"  {head}", "dim"), *parts]
 
     def _row(self, node: NodeHealth) -> tuple[str, ...]:
-        load = self.load.nodes.get(node.id, Figures())
+        load = self.load.nodes.get(node.id, LoadStats())
         return (
             node.id,
             node.word,

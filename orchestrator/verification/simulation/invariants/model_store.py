@@ -101,7 +101,7 @@ class ModelStore:
             ),
             c.RaiseVersion: self._raise_version,
             c.ClaimJob: self._claim_job,
-            **dict.fromkeys((c.Set, c.SetExpiring, c.SetFully, c.SetKeepingTtl), self._set),
+            **dict.fromkeys((c.Set, c.SetExpiring, c.SetWithOptions, c.SetKeepingTtl), self._set),
             **dict.fromkeys((c.Incr, c.IncrExpiring, c.IncrStrictly), self._incr),
             c.IncrFloat: self._incr_float,
             c.Append: self._append,
@@ -516,7 +516,7 @@ def _check_not_evicted(command: Any, going: set[bytes]) -> None:
         case (
             c.Set(key=key)
             | c.SetExpiring(key=key)
-            | c.SetFully(key=key)
+            | c.SetWithOptions(key=key)
             | c.SetKeepingTtl(key=key)
             | c.Append(key=key)
             | c.Copy(target=key)

@@ -11,7 +11,7 @@ from ..commands.plans import Plan, constant
 from ..replies import QUEUED, Reply, ReplyError, encode
 from ..transactions.multi_exec import Session
 from .parser import Limits, OtherProtocolError, Parser, ProtocolError, short_command
-from .pipeline import Pipeline, Step, report_defect
+from .pipeline import Pipeline, QueuedCommand, report_defect
 from .server_commands import NOT_AUTHENTICATED, SERVER_COMMANDS, begin
 from .state import Client, ServerState
 
@@ -274,7 +274,7 @@ class Connection(asyncio.Protocol):
         client, parser, pipeline = self.client, self._parser, self._pipeline
         refusal = None if self._server.role_of is None else self._check_token()
         while not client.has_quit:
-            step: Step
+            step: QueuedCommand
             command = None
             try:
                 arguments = parser.next_command()
@@ -298,7 +298,7 @@ class Connection(asyncio.Protocol):
                 break
         return bool(pipeline.steps)
 
-    def _begin_with_data(self, arguments: list[bytes]) -> Step:
+    def _begin_with_data(self, arguments: list[bytes]) -> QueuedCommand:
         self.has_used_data = True
         try:
             return self.client.session.begin(arguments)
@@ -317,7 +317,7 @@ class Connection(asyncio.Protocol):
         self._parser.limits = LIMITS_WITHOUT_TOKEN if has_none else self._limits
         return ReplyError(NOT_AUTHENTICATED) if has_none else None
 
-    def _refuse(self, error: Exception) -> Step:
+    def _refuse(self, error: Exception) -> QueuedCommand:
         """Return the step that answers a command which cannot begin."""
         self.client.session.abort()
         if isinstance(error, ProtocolError):

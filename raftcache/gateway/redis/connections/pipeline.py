@@ -32,7 +32,7 @@ from ..scripts.commands import ScriptCommand, Scripts, can_follow
 from ..scripts.commits import GROUP_MAX
 
 Work: TypeAlias = Coroutine[Any, Any, Reply]
-Step: TypeAlias = Plan | ScriptCommand | Work
+QueuedCommand: TypeAlias = Plan | ScriptCommand | Work
 
 _SKIPPED: Final = Unreachable("it was not sent, because an earlier command got no answer")
 _DEFECT: Final = "ERR an error in the gateway: see its log; a write may have taken effect"
@@ -60,7 +60,7 @@ class Pipeline:
         reply: Callable[[Reply], None],
         resume: Callable[[], None],
     ) -> None:
-        self.steps: deque[tuple[Step, Lane | None, int]] = deque()
+        self.steps: deque[tuple[QueuedCommand, Lane | None, int]] = deque()
         """Each with its size in bytes. Only a plan with operations has a lane."""
         self.held_bytes = 0
         self.is_waiting = False
@@ -78,7 +78,7 @@ class Pipeline:
         """How many plans are sent one by one, because they were refused together."""
         self._outages = 0
 
-    def add(self, step: Step) -> bool:
+    def add(self, step: QueuedCommand) -> bool:
         """Add a command; return whether the next one may begin before this one is answered."""
         if isinstance(step, ScriptCommand):
             lane, size = None, len(_encode(step.arguments))

@@ -9,7 +9,7 @@ from ..commands.plans import SYNTAX_ERROR, Arguments, Plan, constant, integer, w
 from ..commands.table import COMMANDS
 from ..replies import OK, Members, Reply, ReplyError, Status, Verbatim, shown
 from .information import REDIS_VERSION, config, info, needs_for_config, needs_for_info
-from .pipeline import Step
+from .pipeline import QueuedCommand
 from .sentinel import SENTINEL_ARITIES, sentinel
 from .state import Client, Wait
 
@@ -40,7 +40,7 @@ class ServerCommand(NamedTuple):
         return "no_auth" not in self.flags
 
 
-def begin(command: ServerCommand, client: Client, arguments: Arguments) -> Step:
+def begin(command: ServerCommand, client: Client, arguments: Arguments) -> QueuedCommand:
     """Return the step that executes a command, or queue it for ``EXEC``."""
     _check_arguments(command, arguments)
     run, session, wait = command.run, client.session, command.needs(client, arguments)

@@ -16,7 +16,7 @@ from ..commands.plans import Arguments, Plan, constant, integer, name_of, number
 from ..commands.refusals import refusal
 from ..commands.table import COMMANDS, command_of
 from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status, shown
-from .commits import TOO_LATE, Step, Transactions
+from .commits import TOO_LATE, ScratchCommand, Transactions
 from .scratch import KEYS_MAX, FullError, Scratch, first_uses, keys_of
 from .sources import Sources, digest_of
 from .workers import Workers
@@ -118,7 +118,7 @@ class Scripts:
             ReplyError: The transaction has failed as a whole.
         """
         await self._sources.drop_flushed()
-        steps: list[Step] = []
+        steps: list[ScratchCommand] = []
         keys: set[bytes] = set()
         for command in commands:
             try:
@@ -135,7 +135,7 @@ class Scripts:
         replies = await self._transactions.execute(steps, frozenset(keys), conditions)
         return NULL_ARRAY if replies is None else replies
 
-    async def _evaluation(self, command: ScriptCommand) -> tuple[Step, list[bytes]]:
+    async def _evaluation(self, command: ScriptCommand) -> tuple[ScratchCommand, list[bytes]]:
         """Return the step that runs a script, and the keys that it declares."""
         name, (_, script, count, *rest) = name_of(command.arguments), command.arguments
         if name.startswith("evalsha") and len(script) != 40:
@@ -241,7 +241,7 @@ def _declared_keys(command: ScriptCommand) -> list[bytes]:
     return keys
 
 
-def _step_of(plan: Plan) -> tuple[Step, list[bytes]]:
+def _step_of(plan: Plan) -> tuple[ScratchCommand, list[bytes]]:
     return partial(Scratch.run, plan=plan), [*keys_of(plan.operations)]
 
 

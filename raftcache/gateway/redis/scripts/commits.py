@@ -61,7 +61,7 @@ TOO_LATE: Final = (
     " it or earlier scripts take too long: try again later"
 )
 
-Step: TypeAlias = Callable[[Scratch], Awaitable[Reply]]
+ScratchCommand: TypeAlias = Callable[[Scratch], Awaitable[Reply]]
 """A script or a command. It may be run several times."""
 
 _CONTENDED: Final = (
@@ -84,7 +84,7 @@ class _Attempt(enum.Enum):
 
 @dataclass(slots=True, eq=False)
 class _Transaction:
-    steps: list[Step | StoppedError]
+    steps: list[ScratchCommand | StoppedError]
     keys: frozenset[bytes]
     conditions: list[Fields] = field(default_factory=list)
     followers: "list[_Transaction]" = field(default_factory=list)
@@ -150,7 +150,7 @@ class Transactions:
         """The last conflict, by the hash of the keys of the first transaction in its group."""
 
     async def execute(
-        self, steps: list[Step], keys: frozenset[bytes], conditions: list[Fields]
+        self, steps: list[ScratchCommand], keys: frozenset[bytes], conditions: list[Fields]
     ) -> list[Reply] | None:
         """Run steps that are expected to use ``keys``; return their replies.
 
@@ -164,7 +164,7 @@ class Transactions:
             raise ReplyError(outcome.text)
         return outcome
 
-    async def execute_some(self, commands: list[tuple[Step, list[bytes]]]) -> list[Reply]:
+    async def execute_some(self, commands: list[tuple[ScratchCommand, list[bytes]]]) -> list[Reply]:
         """Run the first of these steps, and those that fit in its commit; return their replies."""
         transactions = [_Transaction([step], frozenset(keys)) for step, keys in commands]
         transactions[0].followers = transactions[1:]

@@ -6,7 +6,7 @@ import pytest
 
 from orchestrator.cli.commands.top.screen import KEYS, Screen
 from raftcache.health.links import cuts_between
-from raftcache.health.load import Figures, Load
+from raftcache.health.load import Load, LoadStats
 from tests.raftcache.health.clusters import judged, names
 
 BUSY = {"operations": 1234567.0, "reads": 1234000.0, "writes": 567.0, "p99_ms": 1234.5}
@@ -15,7 +15,7 @@ CACHE = {"cache_bytes": 2**27, "cache_bytes_max": 2**29, "hit_percent": 99.9, "e
 
 def shown(health, width=79, height=24, **changes):
     """Return the lines. The last column of a terminal stays empty."""
-    figures = Figures(**BUSY, cpu_percent=100.0, memory_bytes=2**30)
+    figures = LoadStats(**BUSY, cpu_percent=100.0, memory_bytes=2**30)
     screen = Screen(
         cluster="demo",
         health=health,

@@ -15,7 +15,7 @@ import msgspec
 from raftcache.node.main import main
 from raftcache.process.parent_watch import ParentWatch
 from raftcache.store import machine
-from raftcache.store.commands import Get, Set, SetExpiring, SetFully
+from raftcache.store.commands import Get, Set, SetExpiring, SetWithOptions
 
 
 def replace_handler(kind: type, make: Any) -> None:
@@ -36,7 +36,7 @@ def plant_lost_write() -> None:
 
         return execute
 
-    for kind in (Set, SetExpiring, SetFully):
+    for kind in (Set, SetExpiring, SetWithOptions):
         replace_handler(kind, set_elsewhere)
 
 

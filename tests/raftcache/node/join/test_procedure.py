@@ -68,7 +68,9 @@ def test_only_the_node_that_creates_the_cluster_restores_a_snapshot(
     )
     home = DataDirectory(Mock(), "/a", "", "a", None, durability, 4_096, "boot")
 
-    joined = procedure.join_cluster(settings, home, "", procedure.Surroundings(run, Mock(), Mock()))
+    joined = procedure.join_cluster(
+        settings, home, "", procedure.JoinDependencies(run, Mock(), Mock())
+    )
 
     assert (joined and joined[1], left) == (expected, [])
     assert joined is None or joined[0].cluster_id == expected[1]

@@ -17,7 +17,7 @@ from raftcache.store.machine import StateMachine
 HOUR_MS = 3_600_000
 PROTECTED = {
     "pinned": lambda name: c.Set(name + b"~pinned", b""),
-    "bound": lambda name: c.SetFully(name, b"", HOUR_MS, False, 1),
+    "bound": lambda name: c.SetWithOptions(name, b"", HOUR_MS, False, 1),
 }
 
 

@@ -51,7 +51,7 @@ class Commands:
             c.Get(key),
         ]
         if self.lifetimes:
-            bound = c.SetFully(key, value, draw([None, HOUR_MS]), False, draw([1, 2, 3]))
+            bound = c.SetWithOptions(key, value, draw([None, HOUR_MS]), False, draw([1, 2, 3]))
             timed = [c.SetExpiring(key, value, HOUR_MS), c.IncrExpiring(key, 1, HOUR_MS)]
             ops += [bound, bound, *timed, c.Expire(key, draw([None, HOUR_MS]))]
         return draw(ops)
@@ -262,7 +262,7 @@ def test_claims_continue_until_the_data_is_below_a_lowered_limit():
 
     for job in jobs:
         ack = c.Txn((), (c.Delete(job), c.Delete(b"claim")), ())
-        for command in (c.SetFully(b"claim", b"", None, False, 1), ack):
+        for command in (c.SetWithOptions(b"claim", b"", None, False, 1), ack):
             leader.offer(command)
             leader.apply_next()
 
@@ -278,7 +278,7 @@ def test_data_that_replaces_locks_takes_no_more_than_their_reserve(limit):
 
     for number in range(20):
         result = c.Txn((), (c.Delete(b"claim"), c.Set(b"%d" % number, b"")), ())
-        for command in (c.SetFully(b"claim", b"", None, False, 1), result):
+        for command in (c.SetWithOptions(b"claim", b"", None, False, 1), result):
             leader.offer(command)
             leader.apply_next()
 

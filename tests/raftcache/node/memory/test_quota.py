@@ -10,7 +10,7 @@ from raftcache.node.memory import eviction, quota
 from raftcache.node.requests import log_entries
 from raftcache.raft.types import EntryKind
 from raftcache.settings import Eviction
-from raftcache.store.commands import Evict, decode_commands, may_fill
+from raftcache.store.commands import Evict, decode_commands, may_rewrite
 from tests.support.simulated_nodes import ready
 
 from .full_cache import keys, limit, put, weight
@@ -157,7 +157,7 @@ def test_copies_of_a_moved_key_do_not_take_the_reserve_for_locks() -> None:
 def test_the_bytes_that_appends_and_copies_rewrite_are_limited_per_request_and_entry(
     edit: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(quota, "FILLED_BYTES_MAX", 10_000)
+    monkeypatch.setattr(quota, "REWRITTEN_BYTES_MAX", 10_000)
     monkeypatch.setattr(quota, "ENTRY_REWRITTEN_BYTES_MAX", 2_000)
     cluster, leader, _ = ready()
     write = sets(b"k", 1, 1_000)
@@ -170,7 +170,7 @@ def test_the_bytes_that_appends_and_copies_rewrite_are_limited_per_request_and_e
     assert all(reply["ok"] for reply in together(cluster, leader, *[edit] * 5))
 
     entries = [log.entry(index).data for index in range(before + 1, log.last_index + 1)]
-    counts = [sum(may_fill([one]) for one in decode_commands(data)) for data in entries]
+    counts = [sum(may_rewrite([one]) for one in decode_commands(data)) for data in entries]
     assert [*filter(None, counts)] == [2, 2, 1]
 
 
