@@ -5,7 +5,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from ..narration.order import order_of, time_of
+from ..narration.stream import order_of, time_of
 from .history import History
 from .load import LoadMeter
 from .model import Health

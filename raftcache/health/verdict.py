@@ -6,8 +6,7 @@ from typing import Final
 from ..narration.names import in_order, natural_key
 from .links import client_faults_of, cuts_of, groups_of, is_cut, links_of, reachable_peers
 from .model import Condition, Group, Health, NodeHealth, Verdict
-from .observations import SILENT, Leader, Observation, alarms_of
-from .quorums import Voters, majority
+from .observations import SILENT, Leader, Observation, Voters, alarms_of, majority
 
 UNHEARD_MS: Final = 5_000
 """A follower that has not answered its leader for so long can't replace a node that fails."""

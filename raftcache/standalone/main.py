@@ -17,7 +17,7 @@ from ..errors import RaftCacheError
 from ..node.main import EXIT_REFUSED, run_node
 from ..node.settings import settings_of
 from ..process.parent_watch import ParentWatch
-from ..transport.resolver import Resolver
+from ..transport.peer_connection import Resolver
 
 HUNG_SECONDS: Final = 30.0
 """Longer than the longest step without a check: reading the log at the start."""

@@ -4,7 +4,7 @@ Events can be lost while a node starts, so a cause may be missing. It must not c
 """
 
 from raftcache.narration.event_times import causes_of, step_of
-from raftcache.narration.order import time_of
+from raftcache.narration.stream import time_of
 
 DOWN = {"ended", "stopped", "paused"}
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from raftcache.client.connections.event_subscription import EventSubscription
 from raftcache.narration.event_times import EventTimes
-from raftcache.narration.order import order_of
+from raftcache.narration.stream import order_of
 
 from ..cluster import ClusterInfo
 

@@ -14,7 +14,7 @@ import msgspec
 
 from raftcache.health.tracker import DECISIVE
 from raftcache.narration.elections import Election, Elections
-from raftcache.narration.order import order_of, time_of
+from raftcache.narration.stream import order_of, time_of
 
 from ...admin.observe.events import HOLD_MS, EventQueue, subscribe
 from .faults import Fault

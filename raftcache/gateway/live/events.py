@@ -16,8 +16,7 @@ import msgspec
 from ...client.connections.event_subscription import EventSubscription
 from ...health.tracker import HealthTracker
 from ...narration.event_times import EventTimes, now_us
-from ...narration.order import order_of, time_of
-from ...narration.stream import Narrator
+from ...narration.stream import Narrator, order_of, time_of
 from ..settings import NodeAddress, Settings
 from .logs import LogFollower
 from .processes import UNKNOWN, ProcessChange, ProcessState, ProcessWatch

@@ -14,8 +14,7 @@ from ...health.history import History, Line
 from ...health.model import Health
 from ...health.tracker import HealthTracker, timeline
 from ...narration.names import in_order
-from ...narration.order import order_of
-from ...narration.stream import Narrator
+from ...narration.stream import Narrator, order_of
 from ..access.roles import Role
 from ..api.routes import Content, Route
 from ..http import responses

@@ -12,7 +12,7 @@ from typing import Final
 
 from ...client import AsyncClient
 from ..access.roles import Role
-from ..access.tls_listener import TlsListener
+from ..access.tls import TlsListener
 from ..access.token_file import TokenFile
 from ..settings import NodeAddress, Settings, SettingsError
 from .backend import Backend

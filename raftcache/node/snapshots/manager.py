@@ -11,10 +11,9 @@ from ..context import NodeContext
 from ..messages.message_checks import is_plausible_snapshot
 from ..messages.outbox import Outgoing
 from ..scheduler import LOG_TIMERS, Step
-from .catch_up import SLOWING_REST_MS, CatchUpLimit
 from .disk_space import DiskSpace
 from .download import SnapshotDownloads
-from .flow_control import FlowControl
+from .flow_control import SLOWING_REST_MS, CatchUpLimit, FlowControl
 from .install import SnapshotInstaller
 from .send import SnapshotSender
 from .setup import SnapshotProgress, SnapshotSetup

@@ -6,8 +6,8 @@ from threading import Event
 import pytest
 import zmq
 
+from raftcache.transport.peer_connection import Resolver
 from raftcache.transport.peer_sockets import PeerSockets
-from raftcache.transport.resolver import Resolver
 from tests.support.waiting import wait_until
 
 

@@ -11,9 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from raftcache.gateway.access import tls_listener
-from raftcache.gateway.access.certificate import Certificate
-from raftcache.gateway.access.tls_listener import TlsListener
+from raftcache.gateway.access import tls
+from raftcache.gateway.access.tls import Certificate, TlsListener
 from raftcache.gateway.settings import Settings, SettingsError, Tls
 from tests.support.certificates import make_certificate, trusting
 from tests.support.waiting import BOUND_S
@@ -42,8 +41,8 @@ class Greeter(asyncio.Protocol):
 
 
 def test_only_unfinished_handshakes_count_and_the_oldest_is_ended(pairs, monkeypatch):
-    monkeypatch.setattr(tls_listener, "HANDSHAKES_MAX", 3)
-    monkeypatch.setattr(tls_listener, "HANDSHAKE_SECONDS", 10 * BOUND_S)
+    monkeypatch.setattr(tls, "HANDSHAKES_MAX", 3)
+    monkeypatch.setattr(tls, "HANDSHAKE_SECONDS", 10 * BOUND_S)
     listening = socket.create_server(("127.0.0.1", 0))
     address = listening.getsockname()
 

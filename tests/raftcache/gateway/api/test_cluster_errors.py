@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from raftcache.gateway.api.probe_routes import ProbeRoutes
+from raftcache.gateway.api.status_routes import ProbeRoutes
 from tests.support.fake_node import FakeNode, found, leader_at, refusal
 from tests.support.gateway import Running, patiently
 from tests.support.node_scripts import always, die, never

@@ -7,7 +7,7 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import Profile
-from raftcache.node.snapshots import catch_up
+from raftcache.node.snapshots import flow_control
 from raftcache.raft.messages import AppendEntries
 from tests.support.simulated_nodes import alarms, commit_index, elected, keep_copies
 
@@ -150,9 +150,9 @@ def test_writes_continue_after_the_snapshots_of_all_nodes_have_hung() -> None:
 
 
 def test_follower_catches_up_with_one_snapshot_while_clients_write(monkeypatch) -> None:
-    monkeypatch.setattr(catch_up, "WRITE_BYTES_PER_MS", 5)
-    monkeypatch.setattr(catch_up, "FOLLOWER_BYTES_PER_MS_MIN", 20)
-    monkeypatch.setattr(catch_up, "TRIAL_MS", 3_000)
+    monkeypatch.setattr(flow_control, "WRITE_BYTES_PER_MS", 5)
+    monkeypatch.setattr(flow_control, "FOLLOWER_BYTES_PER_MS_MIN", 20)
+    monkeypatch.setattr(flow_control, "TRIAL_MS", 3_000)
     writer, cluster, leader, (_, away) = started()
     cluster.kill(away)
     writer.write(60)
@@ -167,9 +167,9 @@ def test_follower_catches_up_with_one_snapshot_while_clients_write(monkeypatch) 
 
 @pytest.mark.slow
 def test_follower_that_cannot_catch_up_slows_writes_only_once(monkeypatch) -> None:
-    monkeypatch.setattr(catch_up, "WRITE_BYTES_PER_MS", 5)
-    monkeypatch.setattr(catch_up, "FOLLOWER_BYTES_PER_MS_MIN", 20)
-    monkeypatch.setattr(catch_up, "TRIAL_MS", 3_000)
+    monkeypatch.setattr(flow_control, "WRITE_BYTES_PER_MS", 5)
+    monkeypatch.setattr(flow_control, "FOLLOWER_BYTES_PER_MS_MIN", 20)
+    monkeypatch.setattr(flow_control, "TRIAL_MS", 3_000)
     writer, cluster, _, (_, away) = started()
     cluster.kill(away)
     writer.write(60)

@@ -1,4 +1,4 @@
-"""Accepts TLS connections.
+"""Accepts TLS connections, with a certificate that can be replaced while the gateway runs.
 
 asyncio's own server has no limit for unfinished handshakes, so that connections that stay silent
 could use up all file descriptors.
@@ -7,17 +7,79 @@ could use up all file descriptors.
 import asyncio
 import contextlib
 import logging
+import os
 import socket
 import ssl
 from collections.abc import Callable
 from typing import Final
+
+from ..settings import SettingsError, Tls
+
+_log = logging.getLogger("raftcache.gateway")
 
 HANDSHAKES_MAX: Final = 64
 """The maximum number of unfinished handshakes. A further one ends the oldest."""
 HANDSHAKE_SECONDS: Final = 10.0
 RETRY_SECONDS: Final = 0.1
 
-_log = logging.getLogger("raftcache.gateway")
+
+class Certificate:
+    """A certificate with its key. ``context`` is for all connections.
+
+    Raises:
+        SettingsError: A file cannot be read, or the key belongs to another certificate.
+    """
+
+    def __init__(self, files: Tls) -> None:
+        self._files = files
+        self._version = self._read_version()
+        self.context = self._current = self._load()
+        self.context.sni_callback = self._choose
+
+    def _choose(
+        self, connection: ssl.SSLSocket | ssl.SSLObject, _name: str | None, _: ssl.SSLContext
+    ) -> None:
+        """Use the present certificate for a new connection, also if the client sends no name."""
+        version = self._read_version()
+        if version != self._version:
+            self._version = version
+            try:
+                self._current = self._load()
+                _log.info("the certificate was read again")
+            except SettingsError as error:
+                _log.warning("the former certificate stays in use: %s", error)
+        connection.context = self._current
+
+    def _load(self) -> ssl.SSLContext:
+        context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+        certificate, key = self._files.certificate, self._files.key
+        for path in (certificate, key):
+            if not os.access(path, os.R_OK):
+                raise SettingsError(f"{path}: cannot be read")
+        try:
+            context.load_cert_chain(certificate, key, password=_refuse_password)
+        except (OSError, ValueError) as error:
+            raise SettingsError(
+                f"{certificate} and {key} are not a certificate and its key in PEM format, without"
+                f" a password: {error}"
+            ) from None
+        return context
+
+    def _read_version(self) -> tuple[tuple[int, int], ...]:
+        """Return what differs when one of the files has changed."""
+        found = []
+        for path in (self._files.certificate, self._files.key):
+            try:
+                stat = os.stat(path)  # noqa: PTH116 - at every connection
+                found.append((stat.st_ino, stat.st_mtime_ns))
+            except OSError:
+                found.append((0, 0))
+        return tuple(found)
+
+
+def _refuse_password() -> str:
+    """Without this, OpenSSL would ask for a password on the terminal."""
+    raise ValueError("the key is encrypted")
 
 
 class TlsListener:
