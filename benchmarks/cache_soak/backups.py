@@ -50,4 +50,4 @@ def _restore(file: Path) -> StateMachine:
     with closing(read_export(str(file))) as reader:
         for piece in reader.slices():
             restorer.feed(piece)
-    return restorer.finish()
+    return StateMachine.resume(*restorer.finish())

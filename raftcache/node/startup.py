@@ -151,7 +151,7 @@ def _restored(
             on_restored(restored_bytes / stored.size_bytes)
     finally:
         reader.close()
-    return check_position(restorer.finish(), stored)
+    return check_position(StateMachine.resume(*restorer.finish()), stored)
 
 
 def open_data_directory(home: DataDirectory) -> OpenedState:

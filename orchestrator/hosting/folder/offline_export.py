@@ -192,7 +192,7 @@ def _replay(found: Recovered, notes: ProgressNotes) -> StateMachine:
                 notes.share("reading the snapshot", read_bytes / reader.size_bytes)
         finally:
             reader.close()
-        machine = restorer.finish()
+        machine = StateMachine.resume(*restorer.finish())
     for number, entry in enumerate(found.entries):
         notes.share("applying the log", number / len(found.entries))
         if entry.index <= machine.last_applied:

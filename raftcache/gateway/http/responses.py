@@ -16,6 +16,8 @@ from ...client import DefiniteError, IndefiniteError, RequestError
 T = TypeVar("T")
 
 RETRY_AFTER_SECONDS = 1
+WRONG_VERSION = "a request line must end with HTTP/1.1"
+UNKNOWN_TRANSFER_CODING = "the only transfer coding here is chunked"
 _COMMON = {"Server": "raftcache", "X-Content-Type-Options": "nosniff"}
 _FRESH = {"Cache-Control": "no-store"}
 

@@ -61,7 +61,7 @@ def restored(tmp_path, monkeypatch):
         restorer = Restorer()
         for piece in seed.slices():
             restorer.feed(piece)
-        return restorer.finish(), seed
+        return StateMachine.resume(*restorer.finish()), seed
 
     return save_and_restore
 

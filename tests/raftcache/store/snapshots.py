@@ -92,7 +92,7 @@ def restored(slices: Iterable[bytes], limits: StoreLimits | None = None) -> Stat
     restorer = Restorer(limits)
     for data in slices:
         restorer.feed(data)
-    return restorer.finish()
+    return StateMachine.resume(*restorer.finish())
 
 
 def with_end(*slices: Slice) -> list[bytes]:

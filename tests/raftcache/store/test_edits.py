@@ -48,7 +48,7 @@ class Store:
         while (piece := run.next_slice(slice_bytes)) is not None:
             assert len(piece) <= slice_bytes
             restorer.feed(piece)
-        self.machine = restorer.finish()
+        self.machine = StateMachine.resume(*restorer.finish())
 
 
 def equal(key, field, to):

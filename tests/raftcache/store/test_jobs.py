@@ -55,7 +55,7 @@ class Store:
         run, restorer = self.machine.begin_snapshot(), Restorer()
         while (piece := run.next_slice(1_024)) is not None:
             restorer.feed(piece)
-        self.machine = restorer.finish()
+        self.machine = StateMachine.resume(*restorer.finish())
 
 
 def putting(queue, job, attempts, due_ms):

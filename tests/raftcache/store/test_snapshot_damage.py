@@ -358,7 +358,7 @@ def test_restorer_returns_no_machine_before_the_end_or_after_an_error() -> None:
         restorer.feed(data)
     with pytest.raises(CorruptSnapshot, match="without its last slice"):
         restorer.finish()
-    with pytest.raises(AssertionError, match="returns no machine"):
+    with pytest.raises(AssertionError, match="returns no state"):
         restorer.finish()
     with pytest.raises(AssertionError, match="no more slices"):
         restorer.feed(slices[-1])

@@ -52,7 +52,7 @@ def load(slices, trusts_digests) -> StateMachine:
     restorer = reader.Restorer(trusts_digests=trusts_digests)
     for data in slices:
         restorer.feed(data)
-    return restorer.finish()
+    return StateMachine.resume(*restorer.finish())
 
 
 def decoded(machine):

@@ -12,6 +12,7 @@ import pytest
 from orchestrator.hosting.config.spec import PORT_BAND
 from raftcache.node.snapshots.download import PART_BYTES
 from raftcache.storage.snapshot_export import read_export
+from raftcache.store.machine import StateMachine
 from raftcache.store.snapshots.reader import Restorer
 from tests.support.nodes import Nodes, let_join, new_node, write_settings
 from tests.support.paths import ROOT
@@ -171,7 +172,7 @@ def test_a_snapshot_is_copied_to_this_host(run, nodes: Nodes, tmp_path: Path) ->
     for piece in reader.slices():
         restorer.feed(piece)
     reader.close()
-    assert restorer.finish().key_count == 20
+    assert StateMachine.resume(*restorer.finish()).key_count == 20
     assert run("snapshot", "save", "saved")[0] == 64, "it exists"
     follower = nodes.followers()[0]
     again = document(run, "snapshot", "save", "saved", "--force", "--from", follower)
