@@ -39,7 +39,7 @@ def check(file: Path, counters: Mapping[str, int]) -> str | None:
         record = store.find(key.encode())
         if (found := 0 if record is None else int(record.value)) < acknowledged:
             return f"a backup lacks acknowledged writes: {key} is {found}, not {acknowledged}"
-    for name in chain.from_iterable(store.key_lists(timed=True)):
+    for name in chain.from_iterable(store.keyspace.key_lists(timed=True)):
         if (record := store.find(name)) is None or version_of(record.value) is None:
             return f"a backup has a damaged value of {name.decode()}"
     return None

@@ -18,13 +18,7 @@ from ..process.program import PROGRAM
 from ..raft.types import HardState
 from ..settings import DEFAULTS, Durability
 from .files import DISK_FULL, OS_FILES, Files, join, read_file
-from .identity import (
-    IDENTITY_NAME,
-    Identity,
-    check_identity,
-    read_identity,
-    write_identity,
-)
+from .identity import IDENTITY_NAME, Identity, check_identity, read_identity, write_identity
 from .recovery import Recovered, recover
 from .snapshot_export import Seed, seed_directory
 from .snapshot_file import StoredSnapshot, snapshot_name, snapshot_position

@@ -11,12 +11,7 @@ import msgspec
 from ..errors import MalformedFrames
 from ..raft.types import Index, Term
 from .files import Files
-from .snapshot_file import (
-    SnapshotOutput,
-    SnapshotReader,
-    StoredSnapshot,
-    snapshot_name,
-)
+from .snapshot_file import SnapshotOutput, SnapshotReader, StoredSnapshot, snapshot_name
 from .snapshot_format import bad_snapshot
 
 INCOMING_PREFIX: Final = "incoming-"

@@ -9,7 +9,7 @@
 """
 
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from itertools import takewhile
 from typing import Any, Final
 
@@ -37,7 +37,7 @@ from .dry_run import Effect, dry_run
 from .exactly_once import expire_sessions
 from .history import TIMES_VERSION
 from .keyspace import Keyspace, are_plain
-from .records import KeySummary, Record
+from .records import Record
 from .results import CompactResult, ExpireResult, Failure, Result, SingleResult
 from .snapshots.writer import SnapshotRun, snapshot_bytes_of
 from .transactions import DELETED_MAX
@@ -68,8 +68,6 @@ class StateMachine:
         handlers = {**_HANDLERS, CheckDigest: self._check_digest}
         self._context = ExecutionContext(self._keyspace, self._keyspace, limits, handlers)
         self._snapshot_run: SnapshotRun | None = None
-        self.count_evictable = self._keyspace.count_evictable
-        self.keys_after = self._keyspace.keys_after
         self.last_applied = 0
         self.latest_time_ms = 0
         self._digests: deque[int] = deque([0], maxlen=limits.digests)
@@ -139,19 +137,9 @@ class StateMachine:
         return len(self._keyspace.sessions)
 
     @property
-    def last_session_id(self) -> int:
-        """The id of the newest session; 0: there never was one."""
-        return self._keyspace.sessions.last_id
-
-    @property
     def command_version(self) -> int:
         """The version of commands and snapshots that all members can read."""
         return self._keyspace.command_version
-
-    @property
-    def history_size(self) -> tuple[int, int] | None:
-        """The changes and bytes of the last :class:`ResizeHistory`; None: there was none."""
-        return self._keyspace.history_size
 
     @property
     def stats(self) -> AccessStats:
@@ -172,27 +160,10 @@ class StateMachine:
         """The changes of this state, new and past, for watches."""
         return EventFeed(self._keyspace)
 
-    def summarize_unbound(self, keys: Iterable[bytes], *, timed: bool) -> list[KeySummary]:
-        """See :meth:`Keyspace.summarize_unbound`."""
-        return self._keyspace.summarize_unbound(keys, timed=timed)
-
     def is_pinned(self, key: bytes) -> bool:
         """Return whether a key exists, has the suffix of pinned keys, and does not expire."""
         record = self._keyspace.get(key) if key.endswith(PINNED_SUFFIX) else None
         return record is not None and not record.deadline_ms
-
-    @property
-    def pinned_bytes(self) -> int:
-        """See :attr:`Keyspace.pinned_bytes`."""
-        return self._keyspace.pinned_bytes
-
-    def keys_set_after(self, rev: int) -> list[bytes]:
-        """See :meth:`ChangedKeys.set_after`."""
-        return self._keyspace.changed_keys.set_after(rev)
-
-    def count_keys(self, *, timed: bool) -> int:
-        """See :meth:`Keyspace.count_keys`."""
-        return self._keyspace.count_keys(timed=timed)
 
     def expiring_by_database(self) -> list[list[int]]:
         """Return the Redis databases with keys that expire: number, keys and mean time to live."""
@@ -202,10 +173,6 @@ class StateMachine:
             for number, (count, sum_ms) in enumerate(self._keyspace.redis_deadlines.values())
             if count
         ]
-
-    def key_lists(self, *, timed: bool) -> list[list[bytes]]:
-        """See :meth:`Keyspace.key_lists`."""
-        return self._keyspace.key_lists(timed=timed)
 
     def follow_changes(self, listener: Callable[[Sequence[bytes]], None] | None) -> None:
         """Set :attr:`Keyspace.on_keys_changed`."""

@@ -121,7 +121,7 @@ def configure(cluster: SimulatedCluster, name: str, **settings: Any) -> None:
 
 
 def sizes(cluster: SimulatedCluster) -> set[tuple[int, int] | None]:
-    return {process.server.store.history_size for process in cluster.running}
+    return {process.server.store.keyspace.history_size for process in cluster.running}
 
 
 def pause_disk(cluster: SimulatedCluster, name: str) -> None:

@@ -7,25 +7,13 @@ import msgspec
 from aiohttp.web_response import Response
 from msgspec import UNSET, Meta, UnsetType
 
-from ...client import (
-    AsyncClient,
-    Item,
-)
+from ...client import AsyncClient, Item
 from ...limits import INT64_MAX
 from ..http import responses
 from ..http.call import Call
-from ..http.json_text import (
-    Text,
-    text_of,
-)
-from ..http.responses import (
-    HttpError,
-    result_of,
-)
-from ..http.urls import (
-    checked_prefix,
-    seconds_of,
-)
+from ..http.json_text import Text, text_of
+from ..http.responses import HttpError, result_of
+from ..http.urls import checked_prefix, seconds_of
 from .key_routes import TTL, key_of
 from .operations import (
     AnyComparison,

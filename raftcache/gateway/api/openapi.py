@@ -14,10 +14,7 @@ from ...process.program import PROGRAM
 from ..access.roles import Role
 from ..http import responses
 from ..http.call import Call
-from ..http.responses import (
-    ErrorDocument,
-    words_of,
-)
+from ..http.responses import ErrorDocument, words_of
 from .routes import JSON, Content, Route
 
 Json = dict[str, Any]

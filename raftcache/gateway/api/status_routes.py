@@ -10,10 +10,7 @@ from typing import Any
 
 from aiohttp.web_response import Response
 
-from ...client import (
-    AsyncClient,
-    RequestError,
-)
+from ...client import AsyncClient, RequestError
 from ...narration.names import natural_key
 from ...process.build import running_build
 from ..http import responses

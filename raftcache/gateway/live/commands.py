@@ -14,10 +14,7 @@ from aiohttp.web_response import Response
 from ...process.program import PROGRAM
 from ..access.roles import Role
 from ..api.cluster_command import ClusterCommand
-from ..api.routes import (
-    Content,
-    Route,
-)
+from ..api.routes import Content, Route
 from ..http import responses
 from ..http.call import Call
 from ..http.responses import HttpError

@@ -13,20 +13,10 @@ from msgspec import Meta
 
 from ..access.roles import Role
 from ..api.cluster_command import ClusterCommand
-from ..api.routes import (
-    Content,
-    Route,
-)
-from ..api.watch_route import (
-    Change,
-    Watches,
-)
+from ..api.routes import Content, Route
+from ..api.watch_route import Change, Watches
 from ..http.call import Call
-from ..http.event_streams import (
-    Events,
-    EventStreams,
-    StreamEvent,
-)
+from ..http.event_streams import Events, EventStreams, StreamEvent
 from ..http.responses import HttpError
 from ..http.urls import checked_prefix
 from ..settings import NodeAddress, Settings

@@ -34,21 +34,22 @@ class EvictableKeys:
     def summarize(self, keys: Iterable[bytes]) -> list[KeySummary]:
         """Return those of these keys that are evictable."""
         store, timed = self._node.store, self._is_volatile
-        if store.pinned_bytes and not timed:
+        if store.keyspace.pinned_bytes and not timed:
             keys = filterfalse(store.is_pinned, keys)
-        return store.summarize_unbound(keys, timed=timed)
+        return store.keyspace.summarize_unbound(keys, timed=timed)
 
     def lists(self) -> tuple[list[list[bytes]], int]:
         """Return lists with all evictable keys and maybe others, and the length of them all."""
         if self._index is not None and self._cursor is None:
             return self._index.parts(), len(self._index)
-        store, timed = self._node.store, self._is_volatile
-        return store.key_lists(timed=timed), store.count_keys(timed=timed)
+        keyspace, timed = self._node.store.keyspace, self._is_volatile
+        return keyspace.key_lists(timed=timed), keyspace.count_keys(timed=timed)
 
     def update(self, *, is_needed: bool = True) -> bool:
         """Begin, continue or drop the index; return whether :meth:`lists` may be used."""
         store, timed = self._node.store, self._is_volatile
-        count, evictable = store.count_keys(timed=timed), store.count_evictable(timed=timed)
+        count = store.keyspace.count_keys(timed=timed)
+        evictable = store.keyspace.count_evictable(timed=timed)
         if self._source != (store, timed) or evictable >= 2 * SHARE_MIN * count:
             self._source[0].follow_changes(None)
             self._index, self._cursor, self._source = None, None, (store, timed)
@@ -57,7 +58,7 @@ class EvictableKeys:
             self._index, self._cursor = OrderedKeys(), b""
             store.follow_changes(self._on_changed)
         if self._index is not None and self._cursor is not None:
-            keys = store.keys_after(self._cursor, SCANNED_KEYS)
+            keys = store.keyspace.keys_after(self._cursor, SCANNED_KEYS)
             self._on_changed(keys)
             self._cursor = keys[-1] if keys and len(self._index) < evictable else None
         return self._cursor is None or evictable >= SHARE_MIN / 2 * count

@@ -72,7 +72,8 @@ class KeyUsage:
             if self._lfu is None or self._lfu.size_bytes != size_bytes:
                 self._lfu = LfuEstimate(size_bytes)
             self._lfu.capacity = store.key_count * limits.cache_bytes // max(1, store.data_bytes)
-            self._lfu.on_uses(store.keys_set_after(self._seen_rev), are_reads=False)
+            written = store.keyspace.changed_keys.set_after(self._seen_rev)
+            self._lfu.on_uses(written, are_reads=False)
             self._lfu.on_uses(reads, are_reads=True)
         else:
             self._lfu = None

@@ -12,11 +12,7 @@ from typing import Any, Final, TypeAlias
 from ...formats.inspect_replies import SLOW_MS
 from ...health.metrics import Histogram
 from ...operations import BACKGROUND_OPS, OPERATIONS
-from ...raft.messages import (
-    AppendEntries,
-    AppendEntriesResponse,
-    Message,
-)
+from ...raft.messages import AppendEntries, AppendEntriesResponse, Message
 from ...raft.types import ServerId
 from ...store.results import GetResult, RangeResult, SingleResult, StatResult
 

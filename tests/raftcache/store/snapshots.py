@@ -110,7 +110,7 @@ def assert_same(machine: StateMachine, other: StateMachine) -> None:
     assert machine.data_bytes == other.data_bytes
     assert machine.unbound_bytes(timed=True) == other.unbound_bytes(timed=True)
     assert machine.unbound_bytes(timed=False) == other.unbound_bytes(timed=False)
-    assert machine.pinned_bytes == other.pinned_bytes
+    assert machine.keyspace.pinned_bytes == other.keyspace.pinned_bytes
     assert list(ours.scan(Span(b"", None), {})) == list(theirs.scan(Span(b"", None), {}))
     assert ours.oldest_rev == theirs.oldest_rev
     assert _past(ours) == _past(theirs)

@@ -68,8 +68,8 @@ def test_keys_expire_in_the_order_of_deadline_and_name(seed, monkeypatch):
         changes = store._keyspace.changes_after(rev)
         assert [c.key for c in changes if c.kind == EXPIRE] == [key for _, key in due[:25]]
         timed = sorted(key for key, deadline in model.items() if deadline)
-        assert sorted(chain(*store.key_lists(timed=True))) == timed
-        assert store.count_keys(timed=True) == len(timed)
+        assert sorted(chain(*store.keyspace.key_lists(timed=True))) == timed
+        assert store.keyspace.count_keys(timed=True) == len(timed)
         assert store.next_deadline_ms <= min(filter(None, model.values()), default=NEVER)
         if seed % 2:
             store.prepare_expiry(time_ms)
@@ -113,7 +113,7 @@ def test_few_remaining_keys_do_not_keep_their_runs():
 
     index = store._keyspace.deadlines
     assert (index._runs, index._heads, index._unprepared) == ({}, [], [])
-    assert sorted(chain(*store.key_lists(timed=True))) == kept
+    assert sorted(chain(*store.keyspace.key_lists(timed=True))) == kept
 
 
 @pytest.mark.parametrize("together", [True, False])
@@ -126,7 +126,7 @@ def test_the_index_shares_the_key_object_after_overwrites(together):
         for entry in [sets] if together else [[one] for one in sets]:
             at(store, 0, *entry)
 
-        timed, ordered = (chain(*store.key_lists(timed=timed)) for timed in (True, False))
+        timed, ordered = (chain(*store.keyspace.key_lists(timed=timed)) for timed in (True, False))
         assert {*map(id, timed)} == {*map(id, ordered)}
 
 

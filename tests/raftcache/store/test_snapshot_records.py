@@ -75,7 +75,7 @@ def test_loaded_records_equal_written_ones(version, slice_bytes, trusts_digests)
 
     assert max(map(len, slices)) <= slice_bytes
     assert sum(map(len, slices)) <= original.snapshot_bytes
-    for key in original.keys_after(None, 100):
+    for key in original.keyspace.keys_after(None, 100):
         ours, theirs = (machine.keyspace._table.packed[key] for machine in (copy, original))
         assert type(ours) is type(theirs)
         assert copy.keyspace.redis_deadlines == original.keyspace.redis_deadlines

@@ -92,7 +92,9 @@ def test_index_follows_every_change_while_it_is_built_and_afterwards(policy, mon
         apply(store, *draw(changes))
 
         if evictable.update():
-            expected = [key for _, _, key in evictable.summarize(store.keys_after(None, 1_000))]
+            expected = [
+                key for _, _, key in evictable.summarize(store.keyspace.keys_after(None, 1_000))
+            ]
             assert [*chain(*evictable.lists()[0])] == expected
         else:
             assert step < 50
