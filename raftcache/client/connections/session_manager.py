@@ -133,7 +133,8 @@ class SessionManager:
 
         Once that write is answered, no abandoned write of the session can take effect.
         """
-        return self.current and _numbered(self.current, fields, AllocatedNumbers())
+        session = self.current
+        return None if session is None else _numbered(session, fields, AllocatedNumbers())
 
     async def require(self, transport: Transport, deadline_ms: float) -> Session:
         """Return the session, opened if necessary, or raise Unsupported."""
