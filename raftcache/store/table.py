@@ -38,6 +38,7 @@ from .records import (
 )
 from .sessions import Sessions
 
+_REDIS_START: Final = REDIS_PREFIXES[0].removesuffix(b"0/")
 _REDIS_SPANS: Final = [(prefix, prefix_end(prefix) or b"") for prefix in REDIS_PREFIXES]
 
 
@@ -138,7 +139,7 @@ class RecordTable:
             entry_ms, run = deadline_ms, self.deadlines.add(deadline_ms, key)
         shard[key] = pack(record, self._add(key, record, digest), entry_ms, run)
 
-    def put_all(  # noqa: C901, PLR0915 - written out for speed
+    def put_all(  # noqa: C901, PLR0912, PLR0915 - written out for speed
         self, sets: Sequence[Set | SetExpiring], first_rev: int, time_ms: int
     ) -> Replaced:
         """Store the values of ``sets`` at consecutive revisions. Deadlines count from a time."""
@@ -147,6 +148,8 @@ class RecordTable:
         new_keys: list[bytes] = []
         entries: list[tuple[int, bytes]] = []
         digest_sum = payload = timed_payload = 0
+        # Looking for the database of each key would take a sixth of the time.
+        has_databases = _REDIS_START in b"".join([command.key for command in sets])
         for rev, command in enumerate(sets, first_rev):
             key, value = command.key, command.value
             size = len(key)
@@ -170,7 +173,8 @@ class RecordTable:
                     self._count_pinned(key, size, before)
                 if entry_ms:
                     timed_payload -= size
-                    self._count_deadline(key, former_ms, -1)
+                    if has_databases:
+                        self._count_deadline(key, former_ms, -1)
                     if deadline_ms < entry_ms:
                         if run == open_run:
                             index.add_all(entries)
@@ -180,7 +184,8 @@ class RecordTable:
                     key = self.ordered.stored(key)
             if deadline_ms:
                 timed_payload += added
-                self._count_deadline(key, deadline_ms, 1)
+                if has_databases:
+                    self._count_deadline(key, deadline_ms, 1)
                 if not entry_ms:
                     entries.append((deadline_ms, key))
                     entry_ms, run = deadline_ms, open_run

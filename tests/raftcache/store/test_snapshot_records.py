@@ -84,6 +84,16 @@ def test_loaded_records_equal_written_ones(version, slice_bytes, trusts_digests)
         apply(original, Delete(key))
 
 
+@pytest.mark.parametrize("name", NAMES)
+def test_sets_in_one_entry_count_the_deadlines_of_databases_like_loaded_records(name):
+    machine = mixed()
+    apply(machine, *(SetExpiring(key, b"", 50_000) for key in (b"a", b"b", name, b"z")))
+
+    copy = load(slices_of(machine), trusts_digests=True)
+
+    assert machine.keyspace.redis_deadlines == copy.keyspace.redis_deadlines
+
+
 @pytest.mark.parametrize("version", range(3, COMMAND_VERSION + 1))
 def test_digests_are_written_only_when_all_nodes_can_read_them(version):
     kinds = {type(made) for made in decoded(mixed(version))}
