@@ -72,8 +72,9 @@ chaos:
 
 # Gateway for HTTP and for Redis' protocol. It serves those that have an address.
 gateway:
-  # Address of the HTTP gateway. `auto` is base_port + 80, or a free port with `base_port: auto`. An
-  # address that other hosts can reach needs `gateway.tls`.
+  # Address of the HTTP gateway. `auto` is base_port + 80, or a free port with `base_port: auto`.
+  # Any other address stays when base_port changes. One that other hosts can reach needs
+  # `gateway.tls`.
   http: 127.0.0.1:7480
   # Address for clients of Redis. `auto` is base_port + 79. An address that other hosts can reach
   # needs `gateway.tls`.

@@ -37,7 +37,8 @@ SECTIONS = {
 _GATEWAY_HTTP = Setting(
     "gateway.http",
     "Address of the HTTP gateway. `auto` is base_port + 80, or a free port with `base_port: auto`. "
-    "An address that other hosts can reach needs `gateway.tls`.",
+    "Any other address stays when base_port changes. One that other hosts can reach needs "
+    "`gateway.tls`.",
 )
 _GATEWAY_REDIS = Setting(
     "gateway.redis",
