@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
 from ..errors import TooLarge
 from .async_watch import AsyncWatch
 from .client_base import AsyncClientBase, Endpoints, Folder
+from .commands import Commands, as_coroutine
 from .connections.async_direct_calls import AsyncDirectCalls, Deliver
 from .connections.async_session import AsyncSessionManager
 from .connections.async_transport import AsyncTransport
@@ -154,6 +155,8 @@ class AsyncClient(AsyncClientBase[V]):
         Its methods take and return keys without the prefix. By default, it has the same codec.
         """
         return AsyncNamespace(self, prefix, codec)
+
+    count = as_coroutine(Commands[V].count)
 
     def lock(
         self,

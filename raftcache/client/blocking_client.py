@@ -188,6 +188,10 @@ class Client(BlockingClientBase[V], Closeable):
         """
         return Namespace(self, prefix, codec)
 
+    def count(self, prefix: Text = b"", *, timeout: Seconds | None = None) -> int:
+        """Return the number of keys with ``prefix``."""
+        return super().count(prefix, timeout=timeout)
+
     def lock(
         self,
         name: str,

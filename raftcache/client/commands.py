@@ -575,7 +575,6 @@ class AsyncCommands(Generic[V]):
     batch = as_coroutine(Commands[V].batch)
     txn = as_coroutine(Commands[V].txn)
     range = as_coroutine(Commands[V].range)
-    count = as_coroutine(Commands[V].count)
     ping = as_coroutine(Commands[V].ping)
     status = as_coroutine(Commands[V].status)
     hash = as_coroutine(Commands[V].hash)

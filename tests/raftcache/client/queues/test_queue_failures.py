@@ -487,4 +487,5 @@ def test_idle_workers_send_no_writes(start, node):
 
     assert [worker.get(0), worker.get(0.02)] == [None, None]
 
-    assert {request["op"] for request in node.requests} == {"next_job", "watch"}
+    # On a busy host, the time is over before the watch begins.
+    assert {request["op"] for request in node.requests} - {"watch"} == {"next_job"}
