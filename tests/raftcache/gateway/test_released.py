@@ -163,7 +163,7 @@ def test_the_cluster_view_has_the_fields_of_the_release():
         view = json.loads(running.ask("GET", "/api/v1/cluster").body)
 
     assert set(view) - {"gateway_build"} == {"cluster", "leader", "term", "nodes"}
-    assert set(view["nodes"][0]) == {
+    assert set(view["nodes"][0]) - {"build"} == {
         "id",
         "client",
         "answers",
