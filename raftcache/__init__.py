@@ -7,10 +7,11 @@ All other names of the client are in :mod:`raftcache.client`.
 
 from typing import TYPE_CHECKING
 
+from .version import __version__ as __version__
+
 if TYPE_CHECKING:
     from .client import AsyncClient, Client
 
-__version__ = "0.2.0"
 __all__ = ["AsyncClient", "Client"]
 
 

@@ -6,7 +6,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from .. import __version__
+from ..version import __version__
 
 PACKAGE: Final = Path(__file__).resolve().parents[1]
 _SUFFIXES: Final = (".py", ".lua", ".js", ".css", ".html", ".svg")

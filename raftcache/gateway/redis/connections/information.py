@@ -5,7 +5,7 @@ import time
 from fnmatch import fnmatchcase
 from typing import Final
 
-from .... import __version__
+from ....version import __version__
 from ..commands.plans import Arguments
 from ..replies import Reply, Verbatim
 from .state import Client, ServerState, Wait
