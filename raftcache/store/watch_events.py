@@ -6,7 +6,7 @@
 - A result never ends within a revision.
 - Events depend on the log alone, so a watch can continue at any server. The length of the history
   is a function of the log too (``keyspace``). A server may know enough about earlier changes to
-  serve a watch from there (``changed_keys``).
+  serve a watch from there (``history.ChangedKeys``).
 """
 
 from collections.abc import Iterable, Sequence
