@@ -23,7 +23,8 @@ purpose = ""
 def client_name() -> str:
     """Return the name by which operators know this process: ``host:pid``."""
     name = f"{os.uname().nodename}:{os.getpid()}{purpose}"
-    return name.encode("unicode_escape").decode()[-CLIENT_NAME_MAX:]
+    # A codec would be imported on first use, which needs a free file descriptor.
+    return ascii(name)[1:-1][-CLIENT_NAME_MAX:]
 
 
 class NodeConnection(Protocol):
