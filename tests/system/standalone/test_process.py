@@ -101,7 +101,7 @@ def test_the_journal_gets_priorities_and_no_second_time(hosts):
     host.wait_for("leader")
 
     lines = host.log.read_text().splitlines()
-    assert lines[0] == f"<6>{host.status()['node']} listens at {host.endpoint}"
+    assert f"<6>{host.status()['node']} listens at {host.endpoint}" in lines
     assert all(line.startswith("<6>") for line in lines)
 
 

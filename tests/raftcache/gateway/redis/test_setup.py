@@ -102,7 +102,8 @@ def test_up_follows_the_setting_of_a_running_cluster(capsys):
         def run(section, *words, code=0):
             file.write_text(f"{text}gateway: {{{section}}}\n")
             assert main(["--file", str(file), *words]) == code
-            return "".join(capsys.readouterr())
+            printed = capsys.readouterr()
+            return printed.out if "--json" in words else "".join(printed)
 
         site.up()
         port = site.cluster.state.base_port + 79
