@@ -23,7 +23,7 @@ class Recording(Scheduler):
         return self._ran
 
 
-def test_nothing_runs_until_all_timers_are_checked() -> None:
+def test_no_step_runs_until_all_timers_are_checked() -> None:
     scheduler = Recording()
 
     assert scheduler.due_ms == 1_010 + CHECK_MS

@@ -148,12 +148,12 @@ def test_a_transaction_with_watch_is_not_split(batch, count):
 @pytest.mark.parametrize(
     "same", [[["SET", "a", bytes(MIB)]] * 5, [["DEL", *["a"] * (GROUP_OPS_MAX + 1)]]]
 )
-def test_nothing_is_written_if_one_key_has_too_much_for_a_request(batch, same):
+def test_exec_is_refused_if_one_key_has_too_much_for_a_request(batch, same):
     assert transact(batch, [*pages(2), *same]).startswith(b"-ERR ")
     assert batch.ask("DBSIZE") == b":0\r\n"
 
 
-def test_nothing_is_written_before_exec_or_beyond_the_limit(batch, wire, monkeypatch):
+def test_keys_are_written_only_by_an_exec_within_the_limit(batch, wire, monkeypatch):
     batch.ask_all([["MULTI"], *pages(10)])
     assert wire.ask("DBSIZE") == b":0\r\n"
     monkeypatch.setattr(multi_exec, "SPLIT_BYTES_MAX", 10 * MIB)
