@@ -5,8 +5,8 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
+from ..metrics import BOUNDS_SECONDS
 from ..operations import BACKGROUND_OPS, OPERATIONS
-from .metrics import BOUNDS_SECONDS
 from .model import Health
 
 Status: TypeAlias = Mapping[str, Any]
@@ -60,7 +60,7 @@ class _Rates(NamedTuple):
     writes: float | None
     cpu_percent: float
     durations: Sequence[int]
-    """Requests by duration, in the buckets of :mod:`raftcache.health.metrics`."""
+    """Requests by duration, in the buckets of :mod:`raftcache.metrics`."""
     counts: Mapping[str, float]
     """Hits, misses, evictions and expiries per second, as far as the node counts them."""
 

@@ -10,7 +10,7 @@ from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
-from ..health.metrics import Counters
+from ..metrics import Counters
 from ..protocol.replies import Leader, ReplyHeader
 from ..raft.core import Raft
 from ..raft.types import Index, Role, ServerId

@@ -23,7 +23,7 @@ from .context import NodeContext
 from .leadership.readiness import ReadinessTracker
 from .membership.changes import membership_fields
 from .monitoring.events import EventSink, name_of
-from .scheduler import Step
+from .scheduler import Task
 
 STATE_MS = 100
 """How often the state is published. Messages are published at every tick."""
@@ -126,7 +126,7 @@ class LiveEvents:
         if not self._is_wanted():
             outbox.sample = None
             return
-        self._node.scheduler.wake_at_tick(Step.LIVE_EVENTS)
+        self._node.scheduler.wake_at_tick(Task.LIVE_EVENTS)
         if outbox.sample is None:
             outbox.sample = MessageSample(self._now_us)
         elif messages := outbox.sample.take():

@@ -19,7 +19,7 @@ from ..raft.types import Entry, EntryKind
 from ..storage.wal import Batch
 from .context import NodeContext
 from .requests.router import RequestRouter
-from .scheduler import LOG_TIMERS, Step
+from .scheduler import LOG_TIMERS, Task
 from .snapshots.manager import SnapshotManager
 
 LONG_BYTES = 16 * 1024
@@ -67,12 +67,12 @@ class RaftDriver:
         """Carry out a ``Ready`` up to the messages; :meth:`apply` does the rest."""
         self._ready = ready = self._raft.ready(now_us)
         scheduler = self._scheduler
-        scheduler.ready.discard(Step.REPLICATE)  # This `Ready` has all that was proposed.
-        scheduler.wake(Step.APPLY)
+        scheduler.ready.discard(Task.REPLICATE)  # This `Ready` has all that was proposed.
+        scheduler.wake(Task.APPLY)
         if ready.mark is not None or ready.committed:
             scheduler.wake_at_tick(*LOG_TIMERS)
         if delay_us := vote_delay_us(self._raft.state):
-            scheduler.wake_at(Step.REPLICATE, self._node.now_ms + 1 + delay_us // 1_000)
+            scheduler.wake_at(Task.REPLICATE, self._node.now_ms + 1 + delay_us // 1_000)
         # (1) Persist. The write starts after the messages of this turn were sent (``Disk.begin``):
         # a leader sends in parallel with its own write (§10.2.1). A batch survives as a whole or
         # not at all.
@@ -90,7 +90,7 @@ class RaftDriver:
         if ready.mark is not None and not self.awaits_disk:
             self.on_persisted()
             if ready.hard_state is not None or self._leads_alone:
-                scheduler.wake(Step.REPLICATE)
+                scheduler.wake(Task.REPLICATE)
 
     @property
     def must_send_first(self) -> bool:
@@ -135,7 +135,7 @@ class RaftDriver:
                 self._raft.postpone(entry.index)
                 break
         if self._raft.has_unapplied:
-            self._scheduler.wake(Step.REPLICATE)
+            self._scheduler.wake(Task.REPLICATE)
 
     def on_persisted(self) -> bool:
         """Send what waited for the disk, in its order; return whether anything did."""

@@ -1,7 +1,7 @@
 """Decides which work a turn does, and when the next turn is needed.
 
-A part of the node registers its :class:`Step` when it has work or a deadline. A turn runs the
-registered steps in their order, and the loop sleeps until the next one is due or input arrives.
+A part of the node registers its :class:`Task` when it has work or a deadline. A turn runs the
+registered tasks in their order, and the loop sleeps until the next one is due or input arrives.
 """
 
 from collections.abc import Callable, Iterable
@@ -13,7 +13,7 @@ CHECK_MS = 300
 """All timers run at least this often, to notice what nothing reports, such as a full disk."""
 
 
-class Step(IntEnum):
+class Task(IntEnum):
     """The work that follows the input of a turn, in its order."""
 
     # Timers. They run at ticks only, so they may count them.
@@ -45,15 +45,15 @@ class Step(IntEnum):
     PEERS = auto()
 
 
-TIMERS = frozenset(step for step in Step if step < Step.ELECTION)
-LOG_TIMERS = (Step.DISK, Step.KEY_USAGE, Step.SNAPSHOT_TIMERS)
+TIMERS = frozenset(task for task in Task if task < Task.ELECTION)
+LOG_TIMERS = (Task.DISK, Task.KEY_USAGE, Task.SNAPSHOT_TIMERS)
 """The timers that have work after entries were written or applied."""
-BEFORE_SENDING = tuple(step for step in Step if step < Step.APPLY)
-AFTER_SENDING = tuple(step for step in Step if step >= Step.APPLY)
+BEFORE_SENDING = tuple(task for task in Task if task < Task.APPLY)
+AFTER_SENDING = tuple(task for task in Task if task >= Task.APPLY)
 
 
 class Scheduler:
-    """The steps that are registered, and the count of ticks."""
+    """The tasks that are registered, and the count of ticks."""
 
     def __init__(self, tick_ms: int) -> None:
         self._tick_ms = tick_ms
@@ -62,49 +62,49 @@ class Scheduler:
         self.next_tick_ms = 0
         self.is_late = False
         """Whether this turn comes at least a tick after it was due."""
-        self.actions: dict[Step, Callable[[], object]] = dict.fromkeys(Step, lambda: None)
-        """What each step does."""
-        self.actions[Step.CHECK] = self._check
-        self.ready: set[Step] = set()
-        self._retried: set[Step] = set()
-        self._at_tick: set[Step] = set()
-        self._deadlines: dict[Step, int] = {}
+        self.actions: dict[Task, Callable[[], object]] = dict.fromkeys(Task, lambda: None)
+        """What each task does."""
+        self.actions[Task.CHECK] = self._check
+        self.ready: set[Task] = set()
+        self._retried: set[Task] = set()
+        self._at_tick: set[Task] = set()
+        self._deadlines: dict[Task, int] = {}
         self._deadline_ms = NEVER
-        self._counted = dict.fromkeys(Step, 0)
+        self._counted = dict.fromkeys(Task, 0)
         self.wake = self.ready.add
-        """Run a step in this turn, or at once in another if its place in this one has passed."""
+        """Run a task in this turn, or at once in another if its place in this one has passed."""
         self.retry = self._retried.add
-        """Run a step in the next turn, whatever causes that; with the next tick at the latest."""
+        """Run a task in the next turn, whatever causes that; with the next tick at the latest."""
 
     def start(self, now_ms: int) -> None:
-        """Begin to count ticks. Every step runs once, and registers what it needs."""
+        """Begin to count ticks. Every task runs once, and registers what it needs."""
         self.next_tick_ms = now_ms + self._tick_ms
-        self._at_tick.update(Step)
-        self._retried.update(set(Step) - TIMERS)
+        self._at_tick.update(Task)
+        self._retried.update(set(Task) - TIMERS)
 
-    def wake_at_tick(self, *steps: Step) -> None:
-        """Run these steps with the next tick."""
-        self._at_tick.update(steps)
+    def wake_at_tick(self, *tasks: Task) -> None:
+        """Run these tasks with the next tick."""
+        self._at_tick.update(tasks)
 
-    def wake_at(self, step: Step, due_ms: int) -> None:
-        """Run a step at this time instead of its former deadline; a timer with the tick then."""
-        if step < Step.ELECTION:
+    def wake_at(self, task: Task, due_ms: int) -> None:
+        """Run a task at this time instead of its former deadline; a timer with the tick then."""
+        if task < Task.ELECTION:
             due_ms = max(self.next_tick_ms, due_ms + (self.next_tick_ms - due_ms) % self._tick_ms)
-        self._deadlines[step] = due_ms
+        self._deadlines[task] = due_ms
         self._deadline_ms = min(self._deadlines.values())
 
     @property
     def takes_next_tick(self) -> bool:
-        """Whether a step waits for the next tick."""
+        """Whether a task waits for the next tick."""
         return bool(self._at_tick)
 
-    def is_waiting(self, step: Step) -> bool:
-        """Return whether a step will run in the next turn."""
-        return step in self.ready or step in self._retried
+    def is_waiting(self, task: Task) -> bool:
+        """Return whether a task will run in the next turn."""
+        return task in self.ready or task in self._retried
 
-    def take_ticks(self, step: Step) -> int:
-        """Return how many ticks have passed since the last call for this step."""
-        before, self._counted[step] = self._counted[step], self.ticks
+    def take_ticks(self, task: Task) -> int:
+        """Return how many ticks have passed since the last call for this task."""
+        before, self._counted[task] = self._counted[task], self.ticks
         return self.ticks - before
 
     @property
@@ -117,33 +117,33 @@ class Scheduler:
         return self._deadline_ms
 
     def begin_turn(self, now_ms: int) -> bool:
-        """Make the steps ready that are due; return whether ticks have passed."""
+        """Make the tasks ready that are due; return whether ticks have passed."""
         self.is_late = False
         has_ticked = now_ms >= self.next_tick_ms
         if has_ticked:
             self._count_ticks(now_ms)
         if now_ms >= self._deadline_ms:
-            due = [step for step, due_ms in self._deadlines.items() if due_ms <= now_ms]
-            for step in due:
-                del self._deadlines[step]
+            due = [task for task, due_ms in self._deadlines.items() if due_ms <= now_ms]
+            for task in due:
+                del self._deadlines[task]
             self._deadline_ms = min(self._deadlines.values(), default=NEVER)
             self.ready.update(due)
         if self._retried:
             self.ready.update(self._retried)
             self._retried.clear()
         if has_ticked and not self.ready.isdisjoint(TIMERS):
-            self.wake(Step.TICK)
+            self.wake(Task.TICK)
         return has_ticked
 
-    def run(self, steps: Iterable[Step]) -> None:
-        """Run those of the steps that are ready, or become so before their place."""
+    def run(self, tasks: Iterable[Task]) -> None:
+        """Run those of the tasks that are ready, or become so before their place."""
         ready = self.ready
-        for step in filter(ready.__contains__, steps):
-            ready.remove(step)
-            self.actions[step]()
+        for task in filter(ready.__contains__, tasks):
+            ready.remove(task)
+            self.actions[task]()
 
     def _count_ticks(self, now_ms: int) -> None:
-        """Count the ticks up to the one at which a step was due: later ones were a pause."""
+        """Count the ticks up to the one at which a task was due: later ones were a pause."""
         tick_ms, first_ms = self._tick_ms, self.next_tick_ms
         due_ms = first_ms if self._at_tick or self._retried else self._deadline_ms
         planned = max(0, due_ms - first_ms + tick_ms - 1) // tick_ms + 1
@@ -155,5 +155,5 @@ class Scheduler:
         self._at_tick.clear()
 
     def _check(self) -> None:
-        self.ready.update(TIMERS - {Step.CHECK})
-        self.wake_at(Step.CHECK, self.next_tick_ms - self._tick_ms + CHECK_MS)
+        self.ready.update(TIMERS - {Task.CHECK})
+        self.wake_at(Task.CHECK, self.next_tick_ms - self._tick_ms + CHECK_MS)

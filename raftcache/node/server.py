@@ -1,6 +1,6 @@
 """One node: Raft, the store and the waiting requests, without I/O and clock.
 
-The ``on_`` methods take input, and register the steps that it needs (``scheduler``).
+The ``on_`` methods take input, and register the tasks that it needs (``scheduler``).
 :meth:`Server.propose_and_replicate` and then :meth:`Server.apply_and_reply` run them, and return
 the output. The same code runs in a process (``loop``) and in simulations with virtual time.
 """
@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from ..errors import MalformedFrames
 from ..formats.key_files import ClientRole
-from ..health.metrics import Histogram
+from ..metrics import Histogram
 from ..operations import ADMIN_OPS
 from ..protocol.join import is_join_frame
 from ..protocol.peer import ForwardedRequest, PeerFrame, decode_peer_frame
@@ -45,21 +45,21 @@ from .live_events import LiveEvents, LiveTopic
 from .maintenance.maintenance import Maintenance
 from .membership.changes import MEMBER_OPS, Membership
 from .membership.peers import Announcement, PeerRegistry
-from .memory.eviction import Evictor
+from .memory.evictor import Evictor
 from .memory.quota import Quota
 from .messages.message_checks import is_plausible
 from .messages.outbox import Outbox, Outgoing
 from .messages.pending import TRANSFER_OP, ClientOrigin, Origin, PeerOrigin, Pending
 from .messages.replies import ReplySender
 from .monitoring.events import EventBridge, EventSink
-from .monitoring.metrics import NodeMetrics
+from .monitoring.histograms import NodeMetrics
 from .raft_driver import RaftDriver
 from .requests.log_entries import EntryBuilder
 from .requests.router import RequestRouter
 from .retransmissions.decoder import RequestDecoder
 from .retransmissions.forwarded import PROCESS_BITS, DuplicateFilter
-from .scheduler import AFTER_SENDING, BEFORE_SENDING, LOG_TIMERS, Scheduler, Step
-from .settings import SettingsFile
+from .scheduler import AFTER_SENDING, BEFORE_SENDING, LOG_TIMERS, Scheduler, Task
+from .settings_file import SettingsFile
 from .snapshots.manager import SnapshotManager
 from .startup import RecoveredState
 from .status import status_fields
@@ -167,7 +167,7 @@ class Server(NodeContext):
         self._leases = LeasePolicy(self, leases)
         raft.honour_earlier_promise()
         self._create_parts(recovered, setup)
-        self._assign_steps()
+        self._assign_tasks()
 
     def _create_parts(self, recovered: RecoveredState, setup: ServerSetup) -> None:
         """Create each part after those that it needs."""
@@ -197,30 +197,30 @@ class Server(NodeContext):
         self.on_progress = BusyHeartbeats(self, self._now_us).take_due
         self.live = setup.live and LiveEvents(self, setup.live, self.status, self.readiness)
 
-    def _assign_steps(self) -> None:
+    def _assign_tasks(self) -> None:
         maintenance, propose = self.maintenance, self._propose_own
         self.scheduler.actions |= {
-            Step.DISK: self.disk.on_tick,
-            Step.TICK: self._timers.on_tick,
-            Step.CLOCK: partial(maintenance.expiry.on_tick, propose),
-            Step.MAINTENANCE: self._maintain,
-            Step.KEY_USAGE: maintenance.usage.on_tick,
-            Step.DEADLINES: self._check_deadlines,
-            Step.SNAPSHOT_TIMERS: self.snapshots.on_tick,
-            Step.MEMBERS: self.membership.on_tick,
-            Step.ELECTION: self._campaign,
-            Step.FORWARDED: self._take_forwarded,
-            Step.TTL_REFRESH: partial(maintenance.ttl_refresher.on_turn, propose),
-            Step.REPLICATE: self._replicate,
-            Step.APPLY: self._driver.apply,
-            Step.MEMBERSHIP: self.membership.on_turn,
-            Step.LEADERSHIP: self._leadership.update,
-            Step.TRANSFER: self.transfers.update,
-            Step.SNAPSHOTS: self._continue_snapshots,
-            Step.PEERS: self._contact_peers,
+            Task.DISK: self.disk.on_tick,
+            Task.TICK: self._timers.on_tick,
+            Task.CLOCK: partial(maintenance.expiry.on_tick, propose),
+            Task.MAINTENANCE: self._maintain,
+            Task.KEY_USAGE: maintenance.usage.on_tick,
+            Task.DEADLINES: self._check_deadlines,
+            Task.SNAPSHOT_TIMERS: self.snapshots.on_tick,
+            Task.MEMBERS: self.membership.on_tick,
+            Task.ELECTION: self._campaign,
+            Task.FORWARDED: self._take_forwarded,
+            Task.TTL_REFRESH: partial(maintenance.ttl_refresher.on_turn, propose),
+            Task.REPLICATE: self._replicate,
+            Task.APPLY: self._driver.apply,
+            Task.MEMBERSHIP: self.membership.on_turn,
+            Task.LEADERSHIP: self._leadership.update,
+            Task.TRANSFER: self.transfers.update,
+            Task.SNAPSHOTS: self._continue_snapshots,
+            Task.PEERS: self._contact_peers,
         }
         if self.live is not None:
-            self.scheduler.actions[Step.LIVE_EVENTS] = self.live.on_tick
+            self.scheduler.actions[Task.LIVE_EVENTS] = self.live.on_tick
 
     def status(self) -> dict[str, Any]:
         """Return the fields of the reply to ``status``."""
@@ -271,9 +271,9 @@ class Server(NodeContext):
 
         Frames of unknown senders are counted and dropped.
         """
-        self.scheduler.wake(Step.REPLICATE)
+        self.scheduler.wake(Task.REPLICATE)
         if is_join_frame(data):
-            self.scheduler.wake(Step.PEERS)
+            self.scheduler.wake(Task.PEERS)
             self.membership.on_frame(data)
             return
         try:
@@ -317,7 +317,7 @@ class Server(NodeContext):
         )
         # The acknowledgement of a follower is complete: it needs no rule of Raft.
         if not (self._driver.on_persisted() and was_following):
-            self.scheduler.wake(Step.REPLICATE)
+            self.scheduler.wake(Task.REPLICATE)
         self.scheduler.wake_at_tick(*LOG_TIMERS)
 
     def on_not_sent(self, outgoing: Outgoing) -> None:
@@ -330,13 +330,13 @@ class Server(NodeContext):
         If it was the leader, this node starts an election after a random delay. Waiting for the
         next tick would not separate the nodes, because their ticks may coincide.
         """
-        self.scheduler.wake(Step.REPLICATE)
+        self.scheduler.wake(Task.REPLICATE)
         if self.raft.peer_disconnected(peer) and self._campaign_ms < self.now_ms:
             self._campaign_ms = self.now_ms + self._random.randint(0, self.tick_ms)
-            self.scheduler.wake_at(Step.ELECTION, self._campaign_ms)
+            self.scheduler.wake_at(Task.ELECTION, self._campaign_ms)
 
     def propose_and_replicate(self) -> Effects | None:
-        """Run the steps that hand Raft's output to the disk and to the outbox.
+        """Run the tasks that hand Raft's output to the disk and to the outbox.
 
         Return the frames that must be sent before entries are applied. If this is None,
         :meth:`apply_and_reply` returns them.
@@ -348,7 +348,7 @@ class Server(NodeContext):
         return Effects([], self.outbox.take(), [], None, wanted, crowded)
 
     def apply_and_reply(self) -> Effects:
-        """Run the other steps, such as applying committed entries, and return the output."""
+        """Run the other tasks, such as applying committed entries, and return the output."""
         self._output = output = Effects([], [], [])
         if self.scheduler.ready:
             self.scheduler.run(AFTER_SENDING)
@@ -359,7 +359,7 @@ class Server(NodeContext):
     def _on_trace(self, event: TraceEvent) -> None:
         if event.kind != "committed":
             self.events.on_trace(event)
-            self.scheduler.wake(Step.LEADERSHIP)
+            self.scheduler.wake(Task.LEADERSHIP)
 
     def _maintain(self) -> None:
         """Follow changed settings, and propose what the cluster needs without a request."""
@@ -367,7 +367,7 @@ class Server(NodeContext):
             self.limits = self._settings_file.renew(self.limits, self.now_ms)
         self.maintenance.on_tick(self._propose_own)
         if self.maintenance.time.is_active() and self._quota.evict_excess(self._propose_own):
-            self.scheduler.wake_at_tick(Step.MAINTENANCE)
+            self.scheduler.wake_at_tick(Task.MAINTENANCE)
 
     def _check_deadlines(self) -> None:
         """Retry the requests that wait, and reply to those whose deadline has passed."""
@@ -376,14 +376,14 @@ class Server(NodeContext):
         self.router.expire(self.now_ms)
         self.operations.on_tick()
         if self.router.is_idle and self.operations.is_idle:
-            self.scheduler.wake_at(Step.DEADLINES, self.router.watches.next_deadline_ms)
+            self.scheduler.wake_at(Task.DEADLINES, self.router.watches.next_deadline_ms)
         else:
-            self.scheduler.wake_at_tick(Step.DEADLINES)
+            self.scheduler.wake_at_tick(Task.DEADLINES)
 
     def _campaign(self) -> None:
         """Start an early election. Raft checks whether the leader is still gone."""
         self.raft.campaign_early()
-        self.scheduler.wake(Step.REPLICATE)
+        self.scheduler.wake(Task.REPLICATE)
 
     def _replicate(self) -> None:
         """Propose the collected writes, and run the rules of Raft."""
@@ -421,7 +421,7 @@ class Server(NodeContext):
     def begin_stop(self) -> None:
         """Transfer the leadership, if another voter can take it (thesis §3.10)."""
         self.publish("stopping")
-        self.scheduler.wake(Step.REPLICATE)
+        self.scheduler.wake(Task.REPLICATE)
         target = transfer.best_target(self.raft.state) if self.raft.accepts_proposals else None
         if target is not None:
             self.raft.transfer_leadership(target)
@@ -458,7 +458,7 @@ class Server(NodeContext):
     def _route(self, pending: Pending) -> None:
         request = pending.request
         if request.is_own:
-            self.scheduler.wake_at_tick(Step.DEADLINES)
+            self.scheduler.wake_at_tick(Task.DEADLINES)
             self.refresh_header()
             if request.op in LEADER_OPS:
                 self.router.route(pending)
@@ -497,7 +497,7 @@ class Server(NodeContext):
         Their work must not delay the heartbeats that arrive after them.
         """
         self._forwarded.extend((frame.source, request) for request in frame.forwarded)
-        self.scheduler.wake(Step.FORWARDED)
+        self.scheduler.wake(Task.FORWARDED)
 
     def _take_forwarded(self) -> None:
         """Take forwarded requests, up to the limit of a turn."""
@@ -507,7 +507,7 @@ class Server(NodeContext):
             left_bytes -= len(request.frame)
             self._on_forwarded(source, request)
         if self._forwarded:
-            self.scheduler.wake(Step.FORWARDED)
+            self.scheduler.wake(Task.FORWARDED)
 
     def _on_forwarded(self, source: ServerId, forwarded: ForwardedRequest) -> None:
         # This request was sent to an earlier process of this node. Do not reply: the outcome is

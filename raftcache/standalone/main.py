@@ -15,7 +15,7 @@ import msgspec
 
 from ..errors import RaftCacheError
 from ..node.main import EXIT_REFUSED, run_node
-from ..node.settings import settings_of
+from ..node.settings_file import settings_of
 from ..process.parent_watch import ParentWatch
 from ..transport.peer_connection import Resolver
 

@@ -13,7 +13,7 @@ from zlib import crc32
 from ..operations import PINNED_SUFFIX, REDIS_PREFIXES
 from .commands import Set, SetExpiring
 from .containers import BUCKET_MASK, SHARED, OrderedKeys, ShardedDict
-from .deadlines import DeadlineIndex
+from .expiry import DeadlineIndex
 from .job_index import JobIndex
 from .records import (
     COPIED_BYTES_MAX,

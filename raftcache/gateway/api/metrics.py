@@ -16,7 +16,7 @@ from prometheus_client.core import (
 )
 from prometheus_client.registry import Collector
 
-from ...health.metrics import BOUNDS_SECONDS, counter_descriptions
+from ...metrics import BOUNDS_SECONDS, counter_descriptions
 from ...operations import WRITE_OPS
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"

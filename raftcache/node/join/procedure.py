@@ -19,7 +19,7 @@ from ...storage.restore import RestoredSnapshot
 from ...storage.snapshot_export import read_export
 from ...storage.snapshot_file import SnapshotReader
 from ..monitoring.events import EventSink
-from ..settings import Settings, node_info, tick_ms_of
+from ..settings_file import Settings, node_info, tick_ms_of
 from ..startup import DataDirectory, OpenedState, open_data_directory, start_incarnation
 from .discovery import Discovery, DiscoveryTarget
 from .joiner import Joiner, JoinTarget, draw_claim

@@ -7,7 +7,7 @@ The loop drives such a node like a server. It answers data requests with ``no_le
 from collections import Counter
 from collections.abc import Set as AbstractSet
 
-from ...health.metrics import Counters
+from ...metrics import Counters
 from ...protocol.refusals import Refused
 from ...protocol.replies import ReplyHeader, ping_fields
 from ...protocol.requests import decode_request, request_frame, split_envelope
@@ -19,8 +19,8 @@ from ..messages.outbox import Outbox, Outgoing
 from ..messages.pending import ClientOrigin, Pending
 from ..messages.replies import ReplySender
 from ..monitoring.events import EventBridge, EventSink
-from ..monitoring.metrics import NodeMetrics
-from ..scheduler import TIMERS, Scheduler, Step
+from ..monitoring.histograms import NodeMetrics
+from ..scheduler import TIMERS, Scheduler, Task
 
 
 class NodeWithoutState:
@@ -42,7 +42,7 @@ class NodeWithoutState:
         self.info = info
         self.tick_ms = tick_ms
         self.scheduler = Scheduler(tick_ms)
-        self.scheduler.actions[Step.TICK] = self.on_tick
+        self.scheduler.actions[Task.TICK] = self.on_tick
         self.now_ms = self.started_ms = 0
         self.client_count = 0
         self.counters = Counters()
@@ -111,7 +111,7 @@ class NodeWithoutState:
 
     def propose_and_replicate(self) -> Effects | None:
         """Run the timers: this node has no log."""
-        self.scheduler.run(Step)
+        self.scheduler.run(Task)
         return None
 
     def finish_stop(self) -> Effects:

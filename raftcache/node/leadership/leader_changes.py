@@ -4,7 +4,7 @@ from ...raft.types import Role, ServerId
 from ..context import NodeContext
 from ..membership.changes import Membership
 from ..requests.router import RequestRouter
-from ..scheduler import TIMERS, Step
+from ..scheduler import TIMERS, Task
 from .readiness import ReadinessTracker
 
 
@@ -35,7 +35,7 @@ class LeadershipObserver:
         node, state = self._node, self._node.raft.state
         role, term, leader = state.role, state.current_term, state.leader_id
         if not self._was_ready:
-            node.scheduler.retry(Step.LEADERSHIP)
+            node.scheduler.retry(Task.LEADERSHIP)
         if (role, term, leader) == (self._role, self._term, self._leader):
             if not self._was_ready and self._readiness.has_caught_up:
                 self._was_ready = True
@@ -45,7 +45,7 @@ class LeadershipObserver:
         leads_on = led and role is Role.LEADER and term == self._term
         self._note_election(role, leads_on=leads_on)
         self._role, self._term, self._leader = role, term, leader
-        node.scheduler.wake(Step.SNAPSHOTS)
+        node.scheduler.wake(Task.SNAPSHOTS)
         node.scheduler.wake_at_tick(*TIMERS)
         node.refresh_header()
         if led and not leads_on:

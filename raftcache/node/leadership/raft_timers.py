@@ -8,10 +8,10 @@ from ...raft.configuration import has_quorum
 from ...raft.types import Index, Role
 from ..context import NodeContext
 from ..maintenance.cluster_clock import ClusterTime
-from ..scheduler import TIMERS, Step
+from ..scheduler import TIMERS, Task
 from .readiness import ReadinessTracker
 
-_LATER_TIMERS = [step for step in TIMERS if step > Step.TICK]
+_LATER_TIMERS = [step for step in TIMERS if step > Task.TICK]
 
 
 class RaftTimers:
@@ -28,7 +28,7 @@ class RaftTimers:
 
     def on_ticks_passed(self) -> None:
         """Count the ticks that passed before the input of this turn, except for one that is due."""
-        count = self._scheduler.take_ticks(Step.TICK) - (Step.TICK in self._scheduler.ready)
+        count = self._scheduler.take_ticks(Task.TICK) - (Task.TICK in self._scheduler.ready)
         if count and not self._scheduler.is_late:
             self._time.on_slept(count)
         for _ in range(count):
@@ -40,7 +40,7 @@ class RaftTimers:
         raft.tick()
         self._readiness.on_tick()
         node.events.on_tick(node.now_ms, state.current_term, state.commit_index)
-        self._scheduler.ready.update((Step.CLOCK, Step.REPLICATE))
+        self._scheduler.ready.update((Task.CLOCK, Task.REPLICATE))
         index, configuration = state.configurations[-1]
         if (
             state.leader_id is None
@@ -56,7 +56,7 @@ class RaftTimers:
         """Register the next tick that Raft needs. Call it after its rules have run."""
         node, scheduler = self._node, self._scheduler
         ticks = self._leader_ticks() if node.raft.is_leader else self._follower_ticks()
-        scheduler.wake_at(Step.TICK, scheduler.next_tick_ms + (ticks - 1) * node.tick_ms)
+        scheduler.wake_at(Task.TICK, scheduler.next_tick_ms + (ticks - 1) * node.tick_ms)
 
     def _leader_ticks(self) -> int:
         """Return the ticks up to the next heartbeat, if a majority answers and nothing waits."""

@@ -13,7 +13,7 @@ from ..context import NodeContext
 from ..messages.pending import Pending
 from ..messages.replies import UNKNOWN
 from ..monitoring.events import name_of
-from ..scheduler import Step
+from ..scheduler import Task
 
 LAG_ENTRIES_MAX = 1_000
 """A target that lacks more entries could not catch up within an election timeout."""
@@ -38,7 +38,7 @@ class Transfers:
         if self._waiting is None:
             return
         node = self._node
-        node.scheduler.retry(Step.TRANSFER)
+        node.scheduler.retry(Task.TRANSFER)
         pending, target, term = self._waiting
         state = node.raft.state
         if state.current_term > term and state.leader_id is not None:
@@ -94,7 +94,7 @@ class Transfers:
             return
         node.raft.transfer_leadership(target)
         self._waiting = (pending, target, state.current_term)
-        node.scheduler.wake(Step.TRANSFER)
+        node.scheduler.wake(Task.TRANSFER)
 
     def _objection(self, target: ServerId) -> str:
         """Return why this member can't take over now; empty if it can."""

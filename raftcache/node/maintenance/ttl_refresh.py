@@ -17,7 +17,7 @@ from ...raft.types import Index, Term
 from ...store.commands import Touch
 from ...store.records import NEVER, Record
 from ..context import NodeContext, Propose
-from ..scheduler import Step
+from ..scheduler import Task
 from .cluster_clock import ClusterTime
 
 WAITING_MAX: Final = 10_000
@@ -52,7 +52,7 @@ class TtlRefresher:
             return
         if len(self._waiting) < WAITING_MAX:
             self._waiting[key] = record.mod_rev
-            self._node.scheduler.wake(Step.TTL_REFRESH)
+            self._node.scheduler.wake(Task.TTL_REFRESH)
             self._urgent_ms = min(self._urgent_ms, record.deadline_ms - record.ttl_ms // 2)
             if len(self._reported_ms) >= REPORTED_MAX:
                 self._reported_ms.clear()
@@ -78,7 +78,7 @@ class TtlRefresher:
         else:
             self._take()
         if self._waiting:
-            self._node.scheduler.retry(Step.TTL_REFRESH)
+            self._node.scheduler.retry(Task.TTL_REFRESH)
 
     def _may_propose(self) -> bool:
         node = self._node

@@ -36,7 +36,7 @@ from ...raft.types import Index, Role, ServerId
 from ..context import NodeContext
 from ..messages.outbox import Outgoing
 from ..requests.watches import Watches
-from ..scheduler import Step
+from ..scheduler import Task
 from .moved_peers import MovedPeers
 
 FIRST_INCARNATION = 1
@@ -207,7 +207,7 @@ class PeerRegistry:
             # are lost.
             stay_ms = max(CALLER_MS, self._silence_ticks * node.tick_ms)
             self._unknown_peers[source] = (endpoint, node.now_ms + stay_ms)
-            node.scheduler.wake(Step.PEERS)
+            node.scheduler.wake(Task.PEERS)
 
     def is_initial_member(self, request: JoinRequest) -> bool:
         """Return whether a process is to start as a member of the first configuration.
@@ -245,7 +245,7 @@ class PeerRegistry:
             index,
         )
         self._outgoing.append(Outgoing(caller, encode_join_frame(answer)))
-        node.scheduler.wake(Step.PEERS)
+        node.scheduler.wake(Task.PEERS)
 
     def take(self) -> list[Outgoing]:
         """Return the frames to send in this turn."""
@@ -255,7 +255,7 @@ class PeerRegistry:
     def on_tick(self) -> None:
         """Forget silent nodes, and find out whether this node is still a member."""
         node = self._node
-        node.scheduler.wake(Step.PEERS)
+        node.scheduler.wake(Task.PEERS)
         now_ms = node.now_ms
         for caller, (_, until_ms) in list(self._unknown_peers.items()):
             if until_ms <= now_ms:
@@ -331,7 +331,7 @@ class PeerRegistry:
     def _on_other_endpoint(self, source: ServerId, endpoint: str) -> None:
         if self._moved.get(source) != endpoint and is_endpoint(endpoint):
             self._moved[source] = endpoint
-            self._node.scheduler.wake(Step.PEERS)
+            self._node.scheduler.wake(Task.PEERS)
 
     def _remember(self, caller: ServerId, endpoint: str) -> bool:
         """Keep the endpoint of a node for the reply; return False if there are too many."""

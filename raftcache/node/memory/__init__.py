@@ -2,6 +2,6 @@
 
 - ``quota`` admits a write, lets it wait or refuses it. It asks ``rewrites`` what copies and appends
   will add, and ``exemptions`` which writes a full cache still accepts.
-- ``eviction`` frees memory for the quota. It draws a sample from ``evictable_keys``, and
-  ``ranking`` orders the sample by the policy, with ``ranking_lru`` or ``ranking_lfu``.
+- ``evictor`` frees memory for the quota. It draws a sample from ``evictable_keys``, and
+  ``eviction_policy`` orders the sample, with ``lru`` or ``lfu``.
 """

@@ -36,7 +36,7 @@ from ...store.commands import Evict, KeepAlive, OpenNamedSession, OpenSession, k
 from ...store.context import REWRITTEN_BYTES_MAX
 from ..context import NodeContext, Propose
 from ..messages.pending import Pending
-from .eviction import Evictor
+from .evictor import Evictor
 from .exemptions import (
     certain_deletes,
     grows_by_deadlines_only,

@@ -11,7 +11,7 @@ from ...protocol.peer import Answer
 from ...protocol.refusals import Refused
 from ...protocol.replies import ReplyHeader, encode_error, encode_refused, encode_reply
 from ...store.results import BatchResult, Failure, Result, TxnResult, WatchResult
-from ..monitoring.metrics import FORWARDED, OK, NodeMetrics, Reply
+from ..monitoring.histograms import FORWARDED, OK, NodeMetrics, Reply
 from .outbox import Outbox
 from .pending import ClientOrigin, Origin, Pending
 from .request_log import Answered, RequestLog

@@ -10,7 +10,7 @@ from ...sizing import Sizing
 from ..context import NodeContext
 from ..messages.message_checks import is_plausible_snapshot
 from ..messages.outbox import Outgoing
-from ..scheduler import LOG_TIMERS, Step
+from ..scheduler import LOG_TIMERS, Task
 from .disk_space import DiskSpace
 from .download import SnapshotDownloads
 from .flow_control import SLOWING_REST_MS, CatchUpLimit, FlowControl
@@ -61,7 +61,7 @@ class SnapshotManager:
     def on_peer_frame(self, frame: PeerFrame) -> None:
         """Process chunks of the leader's snapshot, and acknowledgements of our own."""
         node = self._node
-        node.scheduler.wake(Step.SNAPSHOTS)
+        node.scheduler.wake(Task.SNAPSHOTS)
         for chunk in frame.chunks:
             head = chunk.head
             to_us = head.source == frame.source and head.target == node.server_id
@@ -78,11 +78,11 @@ class SnapshotManager:
         if self.sizing.cache_bytes != self._node.limits.cache_bytes:
             self._resize()
         scheduler = self._node.scheduler
-        ticks = scheduler.take_ticks(Step.SNAPSHOT_TIMERS)
+        ticks = scheduler.take_ticks(Task.SNAPSHOT_TIMERS)
         for part in (self._disk, self.snapshots, self._sender, self._installer):
             part.on_tick(ticks)
         self.downloads.on_tick(self._node.now_ms)
-        scheduler.wake(Step.SNAPSHOTS)
+        scheduler.wake(Task.SNAPSHOTS)
 
     def turn(self) -> list[Outgoing]:
         """Do one step of everything that is under way; return the chunks to be sent."""
@@ -96,7 +96,7 @@ class SnapshotManager:
             self._close_if_slow(oldest)
         scheduler, state = self._node.scheduler, self._node.raft.state
         is_short = state.is_disk_short or not state.accepts_commands
-        if is_short or self._disk.is_freeing or scheduler.is_waiting(Step.SNAPSHOTS):
+        if is_short or self._disk.is_freeing or scheduler.is_waiting(Task.SNAPSHOTS):
             scheduler.wake_at_tick(*LOG_TIMERS)
         return self._sender.take()
 

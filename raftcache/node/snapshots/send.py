@@ -14,7 +14,7 @@ from ...storage.snapshot_file import SnapshotReader, StoredSnapshot
 from ..context import NodeContext
 from ..messages.outbox import Outgoing
 from ..monitoring.events import name_of
-from ..scheduler import Step
+from ..scheduler import Task
 from .setup import SnapshotSetup
 from .take import LogRetention, Snapshots, position_of
 
@@ -101,7 +101,7 @@ class SnapshotSender:
             elif not self._rest_ticks and self._examined is None:
                 self._begin(peer)
         if self._is_active:
-            self._node.scheduler.retry(Step.SNAPSHOTS)
+            self._node.scheduler.retry(Task.SNAPSHOTS)
 
     def _forget_caught_up(self) -> None:
         """Keep no log for followers that have caught up, need another snapshot, or are gone."""

@@ -7,7 +7,7 @@ _WRITES = "raftcache.store.writes"
 _MACHINE = "raftcache.store.machine:StateMachine"
 _DRAFT = "raftcache.store.context:StagedChanges"
 _KEYSPACE = "raftcache.store.keyspace:Keyspace"
-_ROOM = "raftcache.node.memory.eviction:Evictor"
+_ROOM = "raftcache.node.memory.evictor:Evictor"
 _QUOTA = "raftcache.node.memory.quota:Quota"
 _TOUCHES = "raftcache.node.maintenance.ttl_refresh:TtlRefresher"
 
@@ -147,7 +147,7 @@ CONDITION_BUGS = (
     bug(
         "lets keys go though nothing may",
         "without eviction, a write without room is refused",
-        Edit("raftcache.node.memory.eviction:evictable_bytes", 'eviction == "none"', "False"),
+        Edit("raftcache.node.memory.evictor:evictable_bytes", 'eviction == "none"', "False"),
         world="full_cache",
     ),
     bug(

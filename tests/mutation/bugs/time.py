@@ -59,7 +59,7 @@ TIME_BUGS = (
         "keeps a deadline that a later write has replaced",
         "a key has one deadline",
         Edit(
-            "raftcache.store.deadlines:DeadlineIndex._find_due",
+            "raftcache.store.expiry:DeadlineIndex._find_due",
             "if header_of(self._records[key])[_DEADLINE] == self.next_ms:",
             "if True:",
         ),
@@ -87,7 +87,7 @@ TIME_BUGS = (
         "lets nothing go while nobody writes",
         "a key goes soon after its deadline, whatever else happens",
         Edit(
-            "raftcache.node.maintenance.expiry:Expiry.on_tick",
+            "raftcache.node.maintenance.expiry_trigger:Expiry.on_tick",
             "if self._must_expire_keys():",
             "if False:",
         ),

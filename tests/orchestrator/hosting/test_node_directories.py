@@ -7,7 +7,7 @@ import pytest
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.node_settings import extend_settings, write_settings
 from orchestrator.hosting.folder.state import new_record, new_state
-from raftcache.node.settings import CHECK_MS, SettingsError, SettingsFile, read_settings
+from raftcache.node.settings_file import CHECK_MS, SettingsError, SettingsFile, read_settings
 from raftcache.settings import MIB, to_sections
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from raftcache.health.load import LoadMeter, LoadStats, quantile_ms
-from raftcache.health.metrics import BOUNDS_SECONDS
+from raftcache.metrics import BOUNDS_SECONDS
 
 from .clusters import judged
 

@@ -13,7 +13,7 @@ from raftcache.node.messages import request_log
 from raftcache.node.messages.outbox import Outbox
 from raftcache.node.messages.pending import ClientOrigin, PeerOrigin, Pending
 from raftcache.node.messages.replies import ReplySender
-from raftcache.node.monitoring.metrics import NodeMetrics
+from raftcache.node.monitoring.histograms import NodeMetrics
 from raftcache.protocol.replies import ReplyHeader
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits

@@ -8,14 +8,14 @@ import pytest
 import zmq
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from raftcache.health.metrics import Counters
+from raftcache.metrics import Counters
 from raftcache.node import loop as loops
 from raftcache.node.file_worker import Worker
 from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET, Effects
 from raftcache.node.loop import Loop, Sockets, Waker
 from raftcache.node.messages.outbox import Outgoing
 from raftcache.node.requests.router import CROWD
-from raftcache.node.scheduler import Scheduler, Step
+from raftcache.node.scheduler import Scheduler, Task
 from raftcache.process.parent_watch import ParentWatch
 from raftcache.storage.memory import MemoryLog
 from raftcache.transport.client_socket import ClientSocket
@@ -77,10 +77,10 @@ class _Driven:
         self.scheduler.start(now_ms)
 
     def on_ticks_passed(self) -> None:
-        self.scheduler.wake_at_tick(Step.TICK)
+        self.scheduler.wake_at_tick(Task.TICK)
 
     def propose_and_replicate(self) -> None:
-        self.scheduler.run(Step)
+        self.scheduler.run(Task)
 
     def apply_and_reply(self) -> Effects:
         if self.is_over():

@@ -4,7 +4,7 @@ from typing import Any
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.node.live_events import LiveEvents, LiveTopic
-from raftcache.node.scheduler import Step
+from raftcache.node.scheduler import Task
 from tests.support.simulated_nodes import elected, fill
 
 
@@ -24,8 +24,8 @@ class Audience:
                 now_us=lambda server=server: server.now_ms * 1_000,
             )
             live = LiveEvents(server, topic, server.status, server.readiness)
-            server.scheduler.actions[Step.LIVE_EVENTS] = live.on_tick
-            server.scheduler.wake_at_tick(Step.LIVE_EVENTS)
+            server.scheduler.actions[Task.LIVE_EVENTS] = live.on_tick
+            server.scheduler.wake_at_tick(Task.LIVE_EVENTS)
 
     def of(self, kind: str) -> list[dict[str, Any]]:
         return [event for event in self.events if event["kind"] == kind]

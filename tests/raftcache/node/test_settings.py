@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftcache.node.settings import options_of, tick_ms_of
+from raftcache.node.settings_file import options_of, tick_ms_of
 from raftcache.settings import SharedSettings
 
 

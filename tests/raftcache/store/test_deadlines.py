@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from raftcache.store import deadlines, machine
+from raftcache.store import expiry, machine
 from raftcache.store.commands import (
     Delete,
     Evict,
@@ -17,7 +17,7 @@ from raftcache.store.commands import (
     SetWithOptions,
 )
 from raftcache.store.context import StoreLimits
-from raftcache.store.deadlines import AHEAD_MS, RUN_ENTRIES, RUN_ENTRIES_MIN
+from raftcache.store.expiry import AHEAD_MS, RUN_ENTRIES, RUN_ENTRIES_MIN
 from raftcache.store.machine import StateMachine
 from raftcache.store.records import COPIED_BYTES_MAX, EXPIRE, NEVER, record_digest
 from tests.support.effort import thinned
@@ -46,8 +46,8 @@ def random_commands(random):
 @pytest.mark.parametrize("seed", thinned(range(6)))
 def test_keys_expire_in_the_order_of_deadline_and_name(seed, monkeypatch):
     for name, value in [("RUN_ENTRIES", 12), ("RUN_ENTRIES_MIN", 2), ("AHEAD_MS", 20)]:
-        monkeypatch.setattr(deadlines, name, value)
-    monkeypatch.setattr(deadlines, "_RUN_IDS", 150)
+        monkeypatch.setattr(expiry, name, value)
+    monkeypatch.setattr(expiry, "_RUN_IDS", 150)
     monkeypatch.setattr(machine, "EXPIRED_MAX", 25)
     random, store, time_ms, model = Random(seed), StateMachine(), 0, {}
     at(store, 0, RaiseVersion(5))

@@ -3,7 +3,7 @@
 import pytest
 
 from raftcache.gateway.api.metrics import exposition
-from raftcache.health.metrics import counter_descriptions
+from raftcache.metrics import counter_descriptions
 from tests.support.paths import ROOT
 from tests.support.simulated_nodes import ready
 

@@ -17,7 +17,7 @@ from raftcache.node.interfaces import Effects, NodeInfo
 from raftcache.node.join.joiner import Joiner, JoinTarget
 from raftcache.node.leadership.read_lease import LeaseSetup
 from raftcache.node.messages.outbox import Outgoing
-from raftcache.node.scheduler import Step
+from raftcache.node.scheduler import Task
 from raftcache.node.server import Server
 from raftcache.node.startup import (
     DataDirectory,
@@ -440,10 +440,10 @@ class Process:
     def gone(self) -> list[ServerId]:
         """Return the peers that are known to have ended, and count the ticks of this turn."""
         scheduler = self._target.scheduler
-        self.ticks += scheduler.take_ticks(Step.PROCESS)
+        self.ticks += scheduler.take_ticks(Task.PROCESS)
         self.heard |= dict.fromkeys(self._senders, self.ticks)
         self._senders.clear()
-        if Step.TICK in scheduler.ready:
+        if Task.TICK in scheduler.ready:
             self._world.record.event(b"tick " + self._mark)
             self.point("tick")
         gone, self._gone = self._gone, []

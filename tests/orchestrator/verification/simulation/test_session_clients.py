@@ -6,7 +6,7 @@ import pytest
 
 from orchestrator.verification.simulation.run import Options, run_seed
 from orchestrator.verification.simulation.world.planting import Edit, Planted, bug
-from raftcache.store.deadlines import DeadlineIndex
+from raftcache.store.expiry import DeadlineIndex
 from raftcache.store.results import Failure, Result
 from raftcache.store.sessions import Sessions
 

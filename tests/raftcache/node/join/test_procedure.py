@@ -6,7 +6,7 @@ import pytest
 
 from raftcache.node.join import procedure
 from raftcache.node.join.discovery import Discovery
-from raftcache.node.settings import DiscoverySettings, Settings
+from raftcache.node.settings_file import DiscoverySettings, Settings
 from raftcache.node.startup import DataDirectory
 from raftcache.protocol.join import JoinAnswer
 from tests.raftcache.storage.snapshots import CONFIGURATION

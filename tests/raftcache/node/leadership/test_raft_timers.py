@@ -8,7 +8,7 @@ import pytest
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import CALM
 from raftcache.node.maintenance.state_check import CHECK_TICKS, GRID
-from raftcache.node.scheduler import CHECK_MS, LOG_TIMERS, TIMERS, Step
+from raftcache.node.scheduler import CHECK_MS, LOG_TIMERS, TIMERS, Task
 from raftcache.raft.types import Role
 from tests.support.simulated_nodes import commit_index, elected, elections, fill, keep_copies
 
@@ -23,11 +23,11 @@ def idle_cluster(seed=1, **fields) -> tuple[SimulatedCluster, str, list[str]]:
     return cluster, leader, followers
 
 
-def count_steps(cluster: SimulatedCluster, name: str) -> Counter[Step]:
-    """Return a counter of the steps that a node runs from now on."""
+def count_tasks(cluster: SimulatedCluster, name: str) -> Counter[Task]:
+    """Return a counter of the tasks that a node runs from now on."""
     counts, actions = Counter(), cluster.process(name).server.scheduler.actions
-    for step, action in actions.items():
-        actions[step] = lambda step=step, action=action: (counts.update([step]), action())
+    for task, action in actions.items():
+        actions[task] = lambda task=task, action=action: (counts.update([task]), action())
     return counts
 
 
@@ -39,13 +39,13 @@ def test_idle_nodes_wake_for_little_more_than_heartbeats() -> None:
     cluster.run_ms(500)
     turns = Counter()
     cluster.watched["turn"] = [lambda process, _: turns.update([process.name])]
-    steps = [count_steps(cluster, name) for name in cluster.names]
+    tasks = [count_tasks(cluster, name) for name in cluster.names]
 
     cluster.run_ms(3_000)
 
     heartbeats = 3_000 // HEARTBEAT_MS
-    for step in TIMERS - {Step.TICK, Step.CLOCK}:
-        assert [counts[step] for counts in steps] == [3_000 // CHECK_MS] * 3
+    for task in TIMERS - {Task.TICK, Task.CLOCK}:
+        assert [counts[task] for counts in tasks] == [3_000 // CHECK_MS] * 3
     assert all(turns[name] <= 1.5 * heartbeats for name in followers)
 
 
@@ -123,15 +123,15 @@ def test_reads_run_no_timer_and_writes_only_those_of_the_log() -> None:
     cluster, leader, _ = idle_cluster()
     for op, fields, expected in (
         ("get", {"read": "local"}, set()),
-        ("set", {"value": "v"}, {Step.TICK, Step.CLOCK, Step.DEADLINES, *LOG_TIMERS}),
+        ("set", {"value": "v"}, {Task.TICK, Task.CLOCK, Task.DEADLINES, *LOG_TIMERS}),
     ):
-        steps = count_steps(cluster, leader)
+        tasks = count_tasks(cluster, leader)
 
         for _ in range(20):
             cluster.request(leader, op, key="a", **fields)
             cluster.run_ms(TICK_MS)
 
-        assert {step for step in TIMERS if steps[step] > 10} == expected
+        assert {task for task in TIMERS if tasks[task] > 10} == expected
 
 
 @pytest.mark.parametrize("asks_leader", [True, False])

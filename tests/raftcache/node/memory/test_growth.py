@@ -5,9 +5,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftcache.node.memory.eviction import Evictor
+from raftcache.node.memory.eviction_policy import KeyUsage
+from raftcache.node.memory.evictor import Evictor
 from raftcache.node.memory.quota import Quota
-from raftcache.node.memory.ranking import KeyUsage
 from raftcache.node.memory.rewrites import Rewrites
 from raftcache.settings import LimitSettings
 from raftcache.store import commands as c

@@ -6,7 +6,7 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.gateway.api.metrics import exposition
-from raftcache.node.memory import eviction, quota
+from raftcache.node.memory import evictor, quota
 from raftcache.node.requests import log_entries
 from raftcache.raft.types import EntryKind
 from raftcache.settings import Eviction
@@ -20,8 +20,8 @@ TTL = {"ttl_ms": 10**9}
 
 @pytest.fixture(autouse=True)
 def _short_turns(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(eviction, "EXAMINED_MAX", 50)
-    monkeypatch.setattr(eviction, "SAMPLE_SIZE", 50)
+    monkeypatch.setattr(evictor, "EXAMINED_MAX", 50)
+    monkeypatch.setattr(evictor, "SAMPLE_SIZE", 50)
 
 
 def sets(prefix: bytes, count: int, size: int = 1, **fields: Any) -> list[dict[str, Any]]:

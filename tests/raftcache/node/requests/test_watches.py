@@ -8,7 +8,7 @@ import pytest
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.world.calls import Call
 from raftcache.node.interfaces import CLIENT_SOCKET
-from raftcache.node.scheduler import Step
+from raftcache.node.scheduler import Task
 from raftcache.store.commands import COMMAND_VERSION
 from tests.support.effort import thinned
 from tests.support.simulated_nodes import SNAPPY, elected, fill, left_behind, ready, versions
@@ -342,7 +342,7 @@ def test_watch_that_does_not_wait_is_answered_without_a_tick() -> None:
     """Near caches send one before they return the result of a read."""
     cluster, leader, _ = ready()
     cluster.ask(leader, "set", key=b"other", value=b"1")
-    cluster.process(leader).server.scheduler.actions[Step.DEADLINES] = lambda: None
+    cluster.process(leader).server.scheduler.actions[Task.DEADLINES] = lambda: None
 
     reply = cluster.ask(leader, "watch", prefix=b"a", from_rev=1, wait_ms=0)
 

@@ -1,4 +1,4 @@
-"""Counts what a node does. ``status`` returns it, and the gateway's ``/metrics`` shows it.
+"""Counts and times requests, replication and syncs, for ``status`` and ``/metrics``.
 
 Everything counts from the start of the process. Nothing here affects what the node does.
 """
@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 from ...formats.inspect_replies import SLOW_MS
-from ...health.metrics import Histogram
+from ...metrics import Histogram
 from ...operations import BACKGROUND_OPS, OPERATIONS
 from ...raft.messages import AppendEntries, AppendEntriesResponse, Message
 from ...raft.types import ServerId

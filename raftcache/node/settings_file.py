@@ -1,4 +1,7 @@
-"""The settings of a node process: a JSON file that the orchestrator writes."""
+"""The settings of a node process: a JSON file that the orchestrator writes.
+
+Those that users choose are declared in ``raftcache.settings``.
+"""
 
 import logging
 import os

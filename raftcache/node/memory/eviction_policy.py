@@ -11,10 +11,10 @@ from ...protocol.peer import KeysRead
 from ...sizing import usage_table_bytes
 from ...store.records import KeySummary
 from ..context import NodeContext
-from ..scheduler import Step
+from ..scheduler import Task
 from .evictable_keys import EvictableKeys
-from .ranking_lfu import LfuEstimate
-from .ranking_lru import LruEstimate
+from .lfu import LfuEstimate
+from .lru import LruEstimate
 
 REPORTED_MAX: Final = 128
 """How many of the keys that were read since the last tick a follower reports to its leader."""
@@ -42,7 +42,7 @@ class KeyUsage:
         """Record that a key was read, on this node or on another one."""
         if self._counts_reads and len(self._reads) < COLLECTED_MAX:
             if not self._reads:
-                self._node.scheduler.wake_at_tick(Step.KEY_USAGE)
+                self._node.scheduler.wake_at_tick(Task.KEY_USAGE)
             self._reads.append(key)
             if len(self._reads) == COLLECTED_MAX and self._node.raft.is_leader:
                 self.update()

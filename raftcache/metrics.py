@@ -1,6 +1,7 @@
 """Counters and histograms, for monitoring.
 
 ``status`` returns each counter below ``metrics``, and ``/metrics`` as ``raftcache_NAME_total``.
+Gauges are fields of ``node.status``, and ``node.monitoring.histograms`` measures durations.
 """
 
 from bisect import bisect_left

@@ -8,7 +8,7 @@ from ...raft.configuration import has_quorum
 from ...raft.types import Index, Term
 from ...store.records import NEVER
 from ..context import NodeContext, Propose
-from ..scheduler import Step
+from ..scheduler import Task
 from .cluster_clock import ClusterTime
 
 STAMP_MS = 1_000
@@ -32,11 +32,11 @@ class Expiry:
         store.prepare_expiry(store.latest_time_ms)
         # The time is that of the last tick, and the sleep has to end before the deadline.
         left_ms = store.next_deadline_ms - store.latest_time_ms - 2 * node.tick_ms
-        node.scheduler.wake_at(Step.CLOCK, node.now_ms + left_ms)
+        node.scheduler.wake_at(Task.CLOCK, node.now_ms + left_ms)
         self._time.on_tick()
         if not self._is_active():
             return
-        self._rest_ticks = max(0, self._rest_ticks - node.scheduler.take_ticks(Step.CLOCK))
+        self._rest_ticks = max(0, self._rest_ticks - node.scheduler.take_ticks(Task.CLOCK))
         if self._must_expire_keys():
             self._expiry_index = propose([])
             self._rest_ticks = node.raft.state.options.heartbeat_ticks
