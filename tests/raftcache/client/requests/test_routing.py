@@ -103,6 +103,13 @@ def test_timeout_error_lists_the_outcome_at_each_node():
         world.run(Kind.READ)
 
 
+def test_timeout_of_a_write_in_doubt_names_the_last_error_of_a_node():
+    world = World(leader=A).at(A, no("timeout", A, applied="unknown"))
+
+    with pytest.raises(Timeout, match=r"it may have been done \(.*timeout\)"):
+        world.run(Kind.ONCE)
+
+
 def test_write_is_not_retried_just_before_the_deadline():
     """Its outcome could become unknown, although it has had no effect so far."""
     world = World(leader=A).at(A, no("no_leader", A))
