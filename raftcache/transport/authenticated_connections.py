@@ -36,8 +36,8 @@ HELLO_S: Final = 1.5
 """How long a client may take to send its HELLO. After a little longer, libzmq would close its
 connection."""
 SILENT_S: Final = 0.5
-"""How long a connection without a message stays open after a credential was revoked, because it may
-belong to that credential."""
+"""After a credential was revoked, a connection without a message may belong to it. It has this long
+to send one with a trusted key."""
 OPEN_S: Final = 0.1
 """Smaller: clients need more attempts. Larger: existing clients get less CPU time."""
 CLOSED_S: Final = 0.4
@@ -70,6 +70,7 @@ class AuthenticatedConnections(ConnectionLimit):
         self._silent: set[int] = set()
         """What :meth:`disconnect` may have to close."""
         self._silent_until = 0.0
+        self._is_trusted: Callable[[str], bool] = lambda _: True
 
     @property
     def count(self) -> int:
@@ -103,8 +104,9 @@ class AuthenticatedConnections(ConnectionLimit):
             if self._unauthenticated.get(descriptor) == until:
                 self._reject(descriptor)
         if self._silent and now >= self._silent_until:
-            for descriptor in self._silent - self._keys.keys():
-                shut_down(descriptor)
+            for descriptor in self._silent:
+                if descriptor not in self._keys or not self._is_trusted(self._keys[descriptor]):
+                    shut_down(descriptor)
             self._silent.clear()
         super().enforce()
         if self._rate is not None:
@@ -118,6 +120,7 @@ class AuthenticatedConnections(ConnectionLimit):
                 shut_down(descriptor)
         self._silent = self.open - self._keys.keys()
         self._silent_until = time.monotonic() + SILENT_S
+        self._is_trusted = is_trusted
 
     def _reject(self, descriptor: int) -> None:
         del self._unauthenticated[descriptor]

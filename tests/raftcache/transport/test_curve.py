@@ -215,6 +215,24 @@ def test_revoked_keys_lose_their_connections(node):
     assert node.until(lambda: node.clients.receive(1))
 
 
+def test_revoked_key_loses_a_connection_whose_first_message_comes_after_the_revocation(node):
+    """Otherwise a client whose key was replaced would be refused over it forever."""
+    late, events = node.connect(node.clients.router, node.client())
+    admin, others = node.connect(node.clients.router, node.client("admin"))
+    assert node.outcome(events) == node.outcome(others) == "accepted"
+
+    node.folder.revoke("web")
+    node.trust()
+    node.clients.authentication.disconnect()
+    for dealer in (late, admin):
+        dealer.send_multipart([b"", b"request"])
+        wait_until(lambda: node.clients.receive(1))
+
+    node.until(lambda: len(node.clients.connections.open) == 1)
+    admin.send_multipart([b"", b"request"])
+    assert node.until(lambda: node.clients.receive(1))
+
+
 def test_connections_that_never_authenticate_are_counted(node):
     address, port = node.clients.router.getsockopt_string(zmq.LAST_ENDPOINT)[6:].split(":")
 
@@ -270,8 +288,9 @@ def test_most_unauthenticated_connections_never_reach_libzmq(node, monkeypatch):
         assert node.until(lambda: node.clients.receive(1))
 
 
-def test_a_peer_is_reached_while_the_key_of_the_cluster_is_replaced(node, monkeypatch):
-    """It may still use the old key, or use the new one already."""
+@pytest.mark.parametrize("is_old_key_removed", [False, True])
+def test_a_peer_is_reached_while_the_key_of_the_cluster_is_replaced(node, is_old_key_removed):
+    """The socket was created with the old key, and the peer uses the new one."""
     node.folder.replace("cluster", proceed=False)
     node.trust()
     node.folder.replace("cluster", proceed=True)
@@ -281,6 +300,9 @@ def test_a_peer_is_reached_while_the_key_of_the_cluster_is_replaced(node, monkey
         context, "tcp://127.0.0.1:*", frame_bytes_max=9_999, connections_max=9, authenticator=other
     )
     node.peers.connect("n2#1", listening.router.getsockopt_string(zmq.LAST_ENDPOINT))
+    if is_old_key_removed:
+        node.folder.replace("cluster", proceed=True)
+        node.trust()
 
     def arrived():
         other.answer()

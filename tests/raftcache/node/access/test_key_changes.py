@@ -239,13 +239,13 @@ def test_each_peer_is_tried_with_both_keys_of_the_cluster_in_turn(node):
         node.authenticator.encrypt(dealer, peer)
         return dict(call.args for call in dealer.setsockopt.call_args_list)[zmq.CURVE_SERVERKEY]
 
-    assert not node.authenticator.try_other_key("n9")
+    assert [node.authenticator.try_other_key("n9")] == node.folder.trusted.cluster
     node.folder.replace("cluster", proceed=False)
     node.tick()
     old, new = (key.encode() for key in node.folder.trusted.cluster)
 
     assert expected_key("n2") == old
-    assert node.authenticator.try_other_key("n2")
+    assert node.authenticator.try_other_key("n2") == new.decode()
     assert (expected_key("n2"), expected_key("n3")) == (new, old)
-    assert node.authenticator.try_other_key("n2")
+    assert node.authenticator.try_other_key("n2") == old.decode()
     assert expected_key("n2") == old
