@@ -63,12 +63,13 @@ Argument: TypeAlias = Callable[[Any], object]
 class Command(NamedTuple):
     """A command."""
 
-    run: Callable[[Call], int]
-    """Runs the command and returns the exit code. Its docstring is the help page."""
+    run: Callable[[Call], int | None]
+    """Runs the command and returns the exit code, or nothing for 0. Its docstring is the help page.
+    """
     arguments: tuple[Argument, ...]
 
 
-def command(*arguments: Argument) -> Callable[[Callable[[Call], int]], Command]:
+def command(*arguments: Argument) -> Callable[[Callable[[Call], int | None]], Command]:
     """Make a function a command with these arguments."""
     return lambda run: Command(run, arguments)
 
@@ -81,6 +82,11 @@ def argument(*names: str, **settings: Any) -> Argument:
     if "type" in settings:
         settings["type"] = _with_message(settings["type"])
     return lambda parser: parser.add_argument(*names, **settings)
+
+
+def switch(*names: str, **settings: Any) -> Argument:
+    """Declare an option that takes no value."""
+    return argument(*names, action="store_true", **settings)
 
 
 def exclusive(*arguments: Argument) -> Argument:

@@ -35,11 +35,6 @@ class Console:
         if not self.as_json:
             sys.stdout.write(text + "\n")
 
-    def show(self, text: str) -> None:
-        """Print data of a user as a line of the result, except with ``--json``."""
-        if not self.as_json:
-            sys.stdout.write(text + "\n")
-
     def say_now(self, text: str) -> None:
         """Print a line and flush it. It is lost if the disk is full."""
         try:

@@ -14,7 +14,7 @@ from raftcache.client.discovery import ENDPOINTS_VARIABLE as ENDPOINTS
 from raftcache.process.environment import read_variable
 
 from ...display import counted
-from ...errors import EXIT_OK, UsageError
+from ...errors import UsageError
 from ...units import format_size, parse_size_bytes
 from ...verification.bench.cache_workload import cache_bytes
 from ...verification.bench.loads import CACHES, MIXES, Load
@@ -85,7 +85,7 @@ def _value(text: str) -> int:
         help="profile the leader under one load, and write a flame graph to FILE (needs py-spy)",
     ),
 )
-def run_bench(call: Call) -> int:
+def run_bench(call: Call) -> None:
     """Measure throughput, latency and the nodes' CPU time, and compare them with a baseline.
 
     The baseline is a server that only replies, under the same load. Without options, several loads
@@ -143,7 +143,6 @@ def run_bench(call: Call) -> int:
         ],
         **(profiled if shares else {}),
     )
-    return EXIT_OK
 
 
 @contextmanager

@@ -13,7 +13,7 @@ from ...verification.chaos.report import Printer, timeline
 from ...verification.chaos.results import Results, runs_beside
 from ...verification.chaos.runner import run_scenario
 from ...verification.chaos.scenario import SHIPPED, Scenario, find, plan, shipped
-from ..command import Call, argument, command, number
+from ..command import Call, argument, command, number, switch
 
 _REPEATS_MAX = 1_000
 
@@ -39,7 +39,7 @@ _REPEATS_MAX = 1_000
         default=1,
         help="number of runs, with seed, seed+1, ... (default: 1)",
     ),
-    argument("--dry-run", action="store_true", help="print the timeline, and start nothing"),
+    switch("--dry-run", help="print the timeline, and start nothing"),
 )
 def run_chaos(call: Call) -> int:
     """Run a scenario of faults against a temporary cluster, while clients record every reply.

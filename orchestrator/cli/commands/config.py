@@ -16,7 +16,7 @@ from ...hosting.config.cluster_file import read_spec
 from ...hosting.config.example import example
 from ...hosting.config.schema import schema
 from ...hosting.folder.paths import describe_non_file
-from ..command import Call, argument, command
+from ..command import Call, argument, command, switch
 
 HEAD_BYTES = 4_096
 _LOG, _SNAPSHOT = b"RAFTCWAL", b"RAFTCSNP"
@@ -128,7 +128,7 @@ def _check_history(call: Call, path: Path) -> int:
 
 
 @command()
-def run_schema(call: Call) -> int:
+def run_schema(call: Call) -> None:
     """Print the JSON Schema of cluster.yaml.
 
     Editors use it to complete settings, show their meaning and underline mistakes. Rules about
@@ -142,11 +142,10 @@ def run_schema(call: Call) -> int:
     made = schema()
     call.console.say(json.dumps(made, indent=2))
     call.console.document(json_schema=made)
-    return EXIT_OK
 
 
-@command(argument("--force", action="store_true", help="replace an existing file"))
-def run_init(call: Call) -> int:
+@command(switch("--force", help="replace an existing file"))
+def run_init(call: Call) -> None:
     """Write a cluster.yaml with comments to the current folder.
 
     Examples:
@@ -155,7 +154,6 @@ def run_init(call: Call) -> int:
     path = write_cluster_file(Path.cwd(), force=call.options.force)
     call.console.say(f"wrote {path}")
     call.console.document(file=str(path))
-    return EXIT_OK
 
 
 def write_cluster_file(folder: Path, *, force: bool = False) -> Path:

@@ -1,15 +1,12 @@
 """`credentials create`, `add`, `replace`, `revoke` and `list`: what authenticates connections."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from raftcache.process.program import PROGRAM
 
-from ...errors import EXIT_OK
-from ..command import Call, argument, command
-
-if TYPE_CHECKING:
-    from ...hosting.credentials import CredentialFolder
+from ...errors import UsageError
+from ...hosting.credentials import CLUSTER, CredentialFolder
+from ..command import Call, argument, command, switch
 
 _FOLDER = argument("folder", metavar="DIR", type=Path, help="the folder with the credentials")
 _ROLES = ("read", "write", "admin")
@@ -26,7 +23,7 @@ def _names(text: str) -> list[str]:
     argument("folder", metavar="DIR", type=Path, help="the folder for the credentials"),
     argument("--nodes", type=_names, required=True, metavar="N1,N2", help="the names of the nodes"),
 )
-def run_credentials_create(call: Call) -> int:
+def run_credentials_create(call: Call) -> None:
     """Create the credentials of a cluster that listens on a network.
 
     The folder gets a file for each node, a file for a client with the role admin, and
@@ -37,23 +34,20 @@ def run_credentials_create(call: Call) -> int:
         raftcache node --keys keys …                  # on each host
         RAFTCACHE_KEY=keys/client-admin.json python service.py
     """
-    from ...hosting.credentials import CredentialFolder
-
     folder = CredentialFolder.create(call.options.folder, call.options.nodes)
     files = sorted(path.name for path in folder.path.glob("*.json"))
     call.console.say(f"created {', '.join(files)} in {folder.path}")
     call.console.say("each node needs trusted.json and its own file, each client only its own file")
     call.console.document(folder=str(folder.path), files=files)
-    return EXIT_OK
 
 
 @command(
     _FOLDER,
     argument("name", metavar="NAME", help="the name of the client or the node"),
     argument("--role", choices=_ROLES, help="what the client may do (default: write)"),
-    argument("--node", action="store_true", help="create it for a node, not for a client"),
+    switch("--node", help="create it for a node, not for a client"),
 )
-def run_credentials_add(call: Call) -> int:
+def run_credentials_add(call: Call) -> None:
     """Create a credential for a client or for another node.
 
     The role read allows reading all data and the status, write also changing data, and admin also
@@ -64,9 +58,7 @@ def run_credentials_add(call: Call) -> int:
         bin/cluster credentials add keys dashboard --role read
         bin/cluster credentials add keys n4 --node
     """
-    from ...errors import UsageError
-
-    folder, options = _open(call), call.options
+    folder, options = CredentialFolder(call.options.folder), call.options
     if options.node and options.role:
         raise UsageError("--role is for clients, not for nodes")
     if options.node:
@@ -76,7 +68,6 @@ def run_credentials_add(call: Call) -> int:
     call.console.say(f"created {path}")
     call.console.say("copy trusted.json to all nodes: they accept it within a second")
     call.console.document(file=str(path))
-    return EXIT_OK
 
 
 _DONE = {
@@ -99,9 +90,9 @@ _REFUSED = "copy trusted.json to all nodes: they refuse the credential within a 
 @command(
     _FOLDER,
     argument("name", metavar="NAME", help="a client or a node; cluster: that of all nodes"),
-    argument("--next", dest="proceed", action="store_true", help="take the next step"),
+    switch("--next", dest="proceed", help="take the next step"),
 )
-def run_credentials_replace(call: Call) -> int:
+def run_credentials_replace(call: Call) -> None:
     """Replace a credential while the cluster and its clients run.
 
     The old one and the new one are valid until the last step, so that no connection fails while
@@ -112,9 +103,7 @@ def run_credentials_replace(call: Call) -> int:
         bin/cluster credentials replace keys web --next   # the client has its file
         bin/cluster credentials replace keys cluster      # identifies the nodes
     """
-    from ...hosting.credentials import CLUSTER
-
-    folder, options = _open(call), call.options
+    folder, options = CredentialFolder(call.options.folder), call.options
     step = folder.replace(options.name, proceed=options.proceed)
     kind = "node" if options.name in folder.trusted.nodes else "client"
     kind = CLUSTER if options.name == CLUSTER else kind
@@ -132,11 +121,10 @@ def run_credentials_replace(call: Call) -> int:
             f"then run  {PROGRAM} credentials replace {folder.path} {options.name} --next"
         )
     call.console.document(name=options.name, step=step, advice=advice)
-    return EXIT_OK
 
 
 @command(_FOLDER, argument("name", metavar="NAME", help="a client or a node"))
-def run_credentials_revoke(call: Call) -> int:
+def run_credentials_revoke(call: Call) -> None:
     """Make a credential invalid, and delete its file.
 
     A node closes the connections that use it within a second after it has the new `trusted.json`.
@@ -144,22 +132,21 @@ def run_credentials_revoke(call: Call) -> int:
     Examples:
         bin/cluster credentials revoke keys web
     """
-    folder = _open(call)
+    folder = CredentialFolder(call.options.folder)
     path = folder.revoke(call.options.name)
     call.console.say(f"revoked the credential of {call.options.name}, and deleted {path}")
     call.console.say(_REFUSED)
     call.console.document(name=call.options.name, file=str(path))
-    return EXIT_OK
 
 
 @command(_FOLDER)
-def run_credentials_list(call: Call) -> int:
+def run_credentials_list(call: Call) -> None:
     """Show whose credentials are valid, and their roles.
 
     Examples:
         bin/cluster credentials list keys
     """
-    trusted = _open(call).trusted
+    trusted = CredentialFolder(call.options.folder).trusted
     rows = [("cluster", "", trusted.cluster)]
     rows += [(name, "node", keys) for name, keys in trusted.nodes.items()]
     rows += [(name, client.role, client.keys) for name, client in trusted.clients.items()]
@@ -171,10 +158,3 @@ def run_credentials_list(call: Call) -> int:
     call.console.document(
         keys=[{"name": name, "role": role, "public": keys} for name, role, keys in rows]
     )
-    return EXIT_OK
-
-
-def _open(call: Call) -> "CredentialFolder":
-    from ...hosting.credentials import CredentialFolder
-
-    return CredentialFolder(call.options.folder)

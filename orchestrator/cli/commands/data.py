@@ -19,7 +19,7 @@ from ...admin.data.client import TIMEOUT_SECONDS, OneShotClient
 from ...display import counted
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, OrchestratorError, UsageError
 from ...units import parse_duration_ms
-from ..command import Call, argument, command, exclusive, to_seconds
+from ..command import Call, argument, command, exclusive, switch, to_seconds
 from ..console import Console, as_json_value, closed_streams, one_line, printable
 
 STDIN_BYTES_MAX = 256 * 1024 * 1024
@@ -91,12 +91,8 @@ def _non_empty(key: str) -> bytes:
 
 @command(
     _KEY,
-    argument("--raw", action="store_true", help="the exact bytes, without a newline"),
-    argument(
-        "--local",
-        action="store_true",
-        help="read at any node without asking the leader; may be stale",
-    ),
+    switch("--raw", help="the exact bytes, without a newline"),
+    switch("--local", help="read at any node without asking the leader; may be stale"),
     _TIMEOUT,
 )
 def run_get(call: Call) -> int:
@@ -124,7 +120,7 @@ def run_get(call: Call) -> int:
         shown = as_json_value(value)
         call.console.document(found=True, value=shown, **revisions, ttl_ms=_remaining_ms(record))
     elif sys.stdout.isatty() and not call.options.raw:
-        call.console.show(printable(value))
+        call.console.say(printable(value))
     else:
         sys.stdout.buffer.write(value if call.options.raw else value + b"\n")
     return EXIT_OK
@@ -150,11 +146,11 @@ def run_get(call: Call) -> int:
             metavar="30s",
             help="time to live (default: the key does not expire)",
         ),
-        argument("--keep-ttl", action="store_true", help="keep the time to live that the key has"),
+        switch("--keep-ttl", help="keep the time to live that the key has"),
     ),
     _TIMEOUT,
 )
-def run_set(call: Call) -> int:
+def run_set(call: Call) -> None:
     """Write a key.
 
     Exit code 0: the write is committed. 1: the condition does not hold. 2: no answer came, so the
@@ -176,7 +172,6 @@ def run_set(call: Call) -> int:
         )
     call.console.say(f"{'created' if written.created else 'changed'} at revision {written.mod_rev}")
     call.console.document(created=written.created, mod_rev=written.mod_rev)
-    return EXIT_OK
 
 
 def _value(call: Call) -> bytes:
@@ -302,7 +297,7 @@ def run_expire(call: Call) -> int:
     argument("--ttl", type=_ttl_ms, metavar="30s", help="time to live, if this creates the key"),
     _TIMEOUT,
 )
-def run_incr(call: Call) -> int:
+def run_incr(call: Call) -> None:
     """Add to the integer in a key, and print the result.
 
     A missing key counts as 0.
@@ -317,11 +312,10 @@ def run_incr(call: Call) -> int:
         reply = client.send(REQUESTS.write(operation, dict))  # `incr` does not return the revision
     call.console.say(str(reply["value"]))
     call.console.document(value=reply["value"], mod_rev=reply["mod_rev"])
-    return EXIT_OK
 
 
 @command(_KEY, _VALUE, _TIMEOUT)
-def run_append(call: Call) -> int:
+def run_append(call: Call) -> None:
     """Write bytes at the end of a value, and print its new length.
 
     A missing key counts as empty. An existing one keeps its time to live.
@@ -335,14 +329,13 @@ def run_append(call: Call) -> int:
         size = client.append(key, value)
     call.console.say(str(size))
     call.console.document(size=size)
-    return EXIT_OK
 
 
 @command(
     _KEY,
     argument("target", metavar="TARGET"),
-    argument("--move", action="store_true", help="delete KEY in the same step"),
-    argument("--if-absent", action="store_true", help="only if TARGET does not exist"),
+    switch("--move", help="delete KEY in the same step"),
+    switch("--if-absent", help="only if TARGET does not exist"),
     _TIMEOUT,
 )
 def run_copy(call: Call) -> int:
@@ -371,12 +364,12 @@ def run_copy(call: Call) -> int:
     argument("prefix", metavar="PREFIX", nargs="?", default="", help="default: all keys"),
     argument("--limit", type=_integer(1, "from 1"), metavar="N", help="at most N keys"),
     exclusive(
-        argument("--values", action="store_true", help="print the values, too"),
-        argument("--count", action="store_true", help="print only the number of keys"),
+        switch("--values", help="print the values, too"),
+        switch("--count", help="print only the number of keys"),
     ),
     _TIMEOUT,
 )
-def run_keys(call: Call) -> int:
+def run_keys(call: Call) -> None:
     """List the keys with a prefix in order, as of one revision.
 
     If more than 10,000 changes are made meanwhile, the other keys are as of a later revision, and a
@@ -398,7 +391,7 @@ def run_keys(call: Call) -> int:
             count = count if options.limit is None else min(count, options.limit)
             console.say(str(count))
             console.document(count=count)
-            return EXIT_OK
+            return
         keys_only = not options.values
         pages = client.pages(prefix, limit=options.limit, keys_only=keys_only, notify=console.note)
         for item in itertools.chain.from_iterable(pages):
@@ -406,11 +399,10 @@ def run_keys(call: Call) -> int:
                 fields = {name: getattr(item, name) for name in ("key", "value", *_REVISIONS)}
                 found.append(_for_json(fields) if options.values else as_json_value(item.key))
             elif options.values:
-                console.show(f"{one_line(item.key)}  {one_line(item.value)}")
+                console.say(f"{one_line(item.key)}  {one_line(item.value)}")
             else:
-                console.show(one_line(item.key))
+                console.say(one_line(item.key))
     console.document(keys=found, count=len(found))
-    return EXIT_OK
 
 
 def _for_json(item: dict[str, Any]) -> dict[str, Any]:
@@ -429,10 +421,10 @@ def _for_json(item: dict[str, Any]) -> dict[str, Any]:
         metavar="N",
         help="first revision, which may be in the past (default: the next one)",
     ),
-    argument("--prev", action="store_true", help="print the previous values, too"),
+    switch("--prev", help="print the previous values, too"),
     argument("-n", "--count", type=_integer(1, "from 1"), metavar="N", help="end after N changes"),
 )
-def run_watch(call: Call) -> int:
+def run_watch(call: Call) -> None:
     """Print every change of a key, of all keys with a prefix, or of all keys.
 
     A line has the revision, what happened (set, delete, expire or evict), the key and the value. If
@@ -469,7 +461,6 @@ def run_watch(call: Call) -> int:
         console.note(f"watching {about} from revision {began}; Ctrl-C ends")
         for event in itertools.islice(watching.events(), options.count):
             printer.print_change(event)
-    return EXIT_OK
 
 
 class ChangePrinter:

@@ -13,7 +13,7 @@ from ...verification.chaos.html_report import REPORT
 from ...verification.chaos.results import WIDTH, make_folder, runs_beside
 from ...verification.demo import demo
 from ...verification.report.report import write_report
-from ..command import Call, argument, command, exclusive
+from ..command import Call, argument, command, exclusive, switch
 from ..console import Console
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 @command(
     argument("lesson", nargs="?", metavar="LESSON", help="lesson to run in the simulator"),
     exclusive(
-        argument("--list", action="store_true", help="list the lessons, and the rules for --break"),
+        switch("--list", help="list the lessons, and the rules for --break"),
         argument(
             "--break",
             dest="broken",
@@ -31,9 +31,7 @@ if TYPE_CHECKING:
             help="run the lesson of this rule with the rule switched off",
         ),
     ),
-    argument(
-        "--explain", action="store_true", help="print the rule of the Raft paper at each line"
-    ),
+    switch("--explain", help="print the rule of the Raft paper at each line"),
 )
 def run_demo(call: Call) -> int:
     """Show a failover, or a lesson about Raft.

@@ -12,12 +12,12 @@ from ...hosting.folder.paths import FILE_VARIABLE, Paths, working_folder
 from ...hosting.lifecycle.stop import StopResult, stop_cluster, stop_run
 from ...hosting.lifecycle.volatile_data import stop_loses_data
 from ...hosting.processes.runs import run_in
-from ..command import Call, argument, command
+from ..command import Call, argument, command, switch
 from ..console import Console
 
 
 @command(
-    argument("--wipe", action="store_true", help="delete the data and logs, too"),
+    switch("--wipe", help="delete the data and logs, too"),
     argument("--run", metavar="RUN", help="stop the cluster that `ps --all` lists as RUN"),
 )
 def run_down(call: Call) -> int:

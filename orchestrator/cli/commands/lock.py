@@ -9,9 +9,10 @@ import signal
 import time
 from contextlib import suppress
 from types import FrameType
-from typing import TYPE_CHECKING
 
+from raftcache.client import Client, Forbidden, RequestError, TooLarge
 from raftcache.client.client_key import KEY_VARIABLE
+from raftcache.client.recipes import Held, Lock
 from raftcache.process.environment import read_variable
 from raftcache.process.program import PROGRAM
 
@@ -25,10 +26,6 @@ from ...units import parse_duration_ms
 from ..command import Call, argument, command, to_seconds
 from ..console import Console
 from .run import ENDPOINTS, FENCE_CREATE_REV, FENCE_KEY, require_program, start_command
-
-if TYPE_CHECKING:
-    from raftcache.client import Client
-    from raftcache.client.recipes import Held
 
 TTL_MS = 15_000
 TTL_MS_MIN = 1_000
@@ -96,10 +93,6 @@ def run_lock(call: Call) -> int:
     if not options.name:
         raise UsageError("a lock's name has at least one character")
     require_program(options.command[0])
-
-    from raftcache.client import Client, Forbidden, RequestError, TooLarge
-    from raftcache.client.recipes import Lock
-
     _let_signals_interrupt()
     state = call.cluster.load()
     endpoints = [node.client for node in state.nodes]
@@ -137,7 +130,7 @@ def run_lock(call: Call) -> int:
     return code
 
 
-def _check_cluster(client: "Client[bytes]", state: ClusterInfo) -> None:
+def _check_cluster(client: Client[bytes], state: ClusterInfo) -> None:
     """Check that this cluster answers: another one may use its ports while it is down."""
     answered = client.status().get("cluster_id")
     if answered != state.cluster_id:
@@ -147,7 +140,7 @@ def _check_cluster(client: "Client[bytes]", state: ClusterInfo) -> None:
         )
 
 
-def _environment(call: Call, held: "Held", endpoints: list[str]) -> dict[str, str]:
+def _environment(call: Call, held: Held, endpoints: list[str]) -> dict[str, str]:
     """Return the environment variables for the command."""
     environment = {
         ENDPOINTS: ",".join(endpoints),
@@ -165,9 +158,7 @@ def _credential_path(call: Call) -> str:
     return "" if call.remote is None or call.remote.key is None else str(call.remote.key.path)
 
 
-def _perform(
-    console: Console, held: "Held", command: list[str], environment: dict[str, str]
-) -> int:
+def _perform(console: Console, held: Held, command: list[str], environment: dict[str, str]) -> int:
     """Run the command.
 
     Warn when the lease is at risk, and end the command when the lock is lost.

@@ -10,13 +10,13 @@ from raftcache.process.program import PROGRAM
 from ...admin.links import describe_order, parse_rules
 from ...admin.observe.probe import is_listening
 from ...admin.selectors import HELP, Candidates, resolve
-from ...errors import EXIT_OK, NoCluster
+from ...errors import NoCluster
 from ...hosting.access import observe_once
 from ...hosting.config.spec import GATEWAY
 from ...hosting.folder.logs import SUPERVISOR, follow, last_lines, log_path
 from ...hosting.folder.paths import Paths
 from ...hosting.folder.state import ClusterState, load_existing
-from ..command import Call, argument, command, number, to_seconds
+from ..command import Call, argument, command, number, switch, to_seconds
 from ..console import Console, printable
 
 _COLOURS = ("green", "yellow", "bold", "red", "dim")
@@ -29,7 +29,7 @@ _COLOURS = ("green", "yellow", "bold", "red", "dim")
         metavar="NODES",
         help=f"{HELP}; gateway; supervisord (default: all nodes)",
     ),
-    argument("-f", "--follow", action="store_true", help="print new lines until Ctrl-C"),
+    switch("-f", "--follow", help="print new lines until Ctrl-C"),
     argument(
         "-n",
         type=number(0, 10**9),
@@ -38,7 +38,7 @@ _COLOURS = ("green", "yellow", "bold", "red", "dim")
         help="number of lines of each (default: 20)",
     ),
 )
-def run_logs(call: Call) -> int:
+def run_logs(call: Call) -> None:
     """Print the last lines of the nodes' logs.
 
     Examples:
@@ -57,14 +57,13 @@ def run_logs(call: Call) -> int:
                 for name, lines in found.items()
             ]
         )
-        return EXIT_OK
+        return
     for name, lines in found.items():
         for line in lines:
             _print_line(call, names, name, line)
     if call.options.follow:
         for name, line in follow(paths, names):
             _print_line(call, names, name, line)
-    return EXIT_OK
 
 
 def _chosen(call: Call, paths: Paths, state: ClusterState) -> list[str]:
@@ -100,7 +99,7 @@ _INDENT = " " * 14
 
 
 @command(
-    argument("-f", "--follow", action="store_true", help="print events until Ctrl-C"),
+    switch("-f", "--follow", help="print events until Ctrl-C"),
     argument(
         "--for",
         dest="duration",
@@ -109,9 +108,9 @@ _INDENT = " " * 14
         metavar="2s",
         help="how long to listen (default: 2s)",
     ),
-    argument("--all", action="store_true", help="print every event with its fields, commits too"),
+    switch("--all", help="print every event with its fields, commits too"),
 )
-def run_events(call: Call) -> int:
+def run_events(call: Call) -> None:
     """Print what the nodes do as it happens: elections, votes and their reasons, and faults.
 
     Past events are not kept: run it in one terminal, and a fault in another. If no node can be
@@ -136,7 +135,6 @@ def run_events(call: Call) -> int:
             call.console.record(**event)
         else:
             printer.print_event(event)
-    return EXIT_OK
 
 
 class _EventPrinter:

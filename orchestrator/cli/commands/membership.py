@@ -15,11 +15,11 @@ from ...admin.membership.change import Outcome
 from ...admin.membership.operation import MembershipResult, NewNode, Operation
 from ...admin.selectors import HELP
 from ...display import from_here
-from ...errors import EXIT_OK, UsageError
+from ...errors import UsageError
 from ...hosting.config.spec import NODES_MAX
 from ...hosting.folder.state import load
 from ...hosting.membership.commands import begin
-from ..command import Call, argument, command, number, to_seconds
+from ..command import Call, argument, command, number, switch, to_seconds
 from ..console import Console
 from ..tables import view_as_json
 from .process import NODES
@@ -54,7 +54,7 @@ _TIMEOUT = argument(
     ),
     _TIMEOUT,
 )
-def run_add(call: Call) -> int:
+def run_add(call: Call) -> None:
     """Add a node with the next free name and ports.
 
     It copies the data first, without a vote; once it has caught up it becomes a voter, and `add`
@@ -88,14 +88,13 @@ def run_add(call: Call) -> int:
         others = [shown(node.client) for node in operation.view.nodes if node.name != name]
         start = _node_command(name, new.client, others, secure=call.remote.key is not None)
         call.console.note(f"start {name} on its host; it votes once it has caught up:\n  {start}")
-    return EXIT_OK
 
 
 @command(
     NODES,
-    argument("--by-name", action="store_true", help="take NODES as names only (for scripts)"),
+    switch("--by-name", help="take NODES as names only (for scripts)"),
 )
-def run_remove(call: Call) -> int:
+def run_remove(call: Call) -> None:
     """Remove nodes permanently, in one change of the membership, and end their processes.
 
     A leader among them transfers its leadership first. Their data directories are kept in
@@ -114,14 +113,13 @@ def run_remove(call: Call) -> int:
             call.console.note(
                 f"stop the process of {name} on its host, and delete its data directory"
             )
-    return EXIT_OK
 
 
 @command(
     NODES,
     _TIMEOUT,
 )
-def run_replace(call: Call) -> int:
+def run_replace(call: Call) -> None:
     """Re-create nodes whose data is damaged or lost.
 
     A node's directory is set aside; the node starts with an empty one, copies the data from the
@@ -136,14 +134,13 @@ def run_replace(call: Call) -> int:
     beginning = begin(call.paths, "replace", call.console.note, given_up=options.nodes)
     with _reported(call, beginning) as operation:
         operation.replace(options.nodes, options.timeout)
-    return EXIT_OK
 
 
 @command(
     argument("size", type=number(1, NODES_MAX), metavar="N", help="number of nodes"),
     _TIMEOUT,
 )
-def run_scale(call: Call) -> int:
+def run_scale(call: Call) -> None:
     """Add or remove nodes until there are N, in one change of the membership.
 
     Nodes that are down are removed first, then those with the highest numbers. The size is
@@ -159,7 +156,6 @@ def run_scale(call: Call) -> int:
         call, begin(call.paths, f"scale {options.size}", call.console.note)
     ) as operation:
         operation.scale(options.size, options.timeout)
-    return EXIT_OK
 
 
 def _node_command(name: str, endpoint: str, others: list[str], *, secure: bool) -> str:
@@ -257,7 +253,7 @@ def _summary(outcomes: list[Outcome]) -> str:
 @command(
     argument("nodes", nargs="*", metavar="NODES", help=f"the next leader is one of these: {HELP}")
 )
-def run_transfer(call: Call) -> int:
+def run_transfer(call: Call) -> None:
     """Transfer the leadership to another node, by default to the one with the most complete log.
 
     This takes a few milliseconds, and no write fails. Prints who led, who leads, and how long it
@@ -281,4 +277,3 @@ def run_transfer(call: Call) -> int:
         )
     document: dict[str, Any] = msgspec.to_builtins(moved)
     console.document(**document, changed=moved.changed)
-    return EXIT_OK

@@ -9,11 +9,11 @@ from raftcache.protocol.fault_rules import BANDWIDTH_MAX, DELAY_MS_MAX, FaultRul
 
 from ...admin.links import LinkState, as_json, describe_faults
 from ...admin.selectors import HELP
-from ...errors import EXIT_OK, UsageError
+from ...errors import UsageError
 from ...hosting.lifecycle import link_control as control
 from ...hosting.lifecycle.link_control import HealResult, LinkChange, LinkPlan
 from ...units import parse_size_bytes
-from ..command import Call, argument, command, exclusive, to_seconds
+from ..command import Call, argument, command, exclusive, switch, to_seconds
 from ..console import Console
 from .process import DURATION, NO_WAIT, NODES, document_failover, undone_after, who_leads
 
@@ -52,7 +52,7 @@ def _kinds(text: str) -> tuple[str, ...]:
     DURATION,
     NO_WAIT,
 )
-def run_partition(call: Call) -> int:
+def run_partition(call: Call) -> None:
     """Cut all links between groups of nodes; links that were cut before are restored.
 
     A node in no group keeps its links: with 'n1|n3', n2 reaches both. Prints who leads afterwards.
@@ -65,19 +65,19 @@ def run_partition(call: Call) -> int:
     """
     seen = control.read_links(call.paths, "partition")
     change = control.plan_partition(seen.view, seen.state, call.options.groups)
-    return _inject(call, "partition", change)
+    _inject(call, "partition", change)
 
 
 @command(
     NODES,
     exclusive(
-        argument("--in", dest="only_in", action="store_true", help="cut only what they receive"),
-        argument("--out", dest="only_out", action="store_true", help="cut only what they send"),
+        switch("--in", dest="only_in", help="cut only what they receive"),
+        switch("--out", dest="only_out", help="cut only what they send"),
     ),
     DURATION,
     NO_WAIT,
 )
-def run_isolate(call: Call) -> int:
+def run_isolate(call: Call) -> None:
     """Cut the links between each of these nodes and all others.
 
     Their processes go on, and clients still reach them.
@@ -96,7 +96,7 @@ def run_isolate(call: Call) -> int:
         inward=not options.only_out,
         outward=not options.only_in,
     )
-    return _inject(call, "isolate", change)
+    _inject(call, "isolate", change)
 
 
 @command(
@@ -130,11 +130,11 @@ def run_isolate(call: Call) -> int:
     argument(
         "--type", dest="types", type=_kinds, metavar="KIND,...", help="only messages of these types"
     ),
-    argument("--one-way", action="store_true", help="only from the first node to the second"),
+    switch("--one-way", help="only from the first node to the second"),
     DURATION,
     NO_WAIT,
 )
-def run_link(call: Call) -> int:
+def run_link(call: Call) -> None:
     """Lose, delay, duplicate, reorder or slow down the messages between nodes.
 
     This applies to both directions, unless --one-way is given. For the same link, a later command
@@ -153,7 +153,8 @@ def run_link(call: Call) -> int:
     given = {name: it for name in _RULE_FIELDS if (it := getattr(options, name)) is not None}
     rule = FaultRule(peer="", direction="out", **given)
     if not options.ends and rule.does_nothing:
-        return run_faults.run(call)
+        run_faults.run(call)
+        return
     if len(options.ends) != 2:
         raise UsageError(
             f"a link has two ends; {len(options.ends)} named here",
@@ -169,10 +170,10 @@ def run_link(call: Call) -> int:
     change = control.plan_link(
         seen.view.candidates(seen.state), options.ends, rule, one_way=options.one_way
     )
-    return _inject(call, "link", change)
+    _inject(call, "link", change)
 
 
-def _inject(call: Call, verb: str, change: LinkPlan) -> int:
+def _inject(call: Call, verb: str, change: LinkPlan) -> None:
     """Inject a fault and report its effect; with ``--for``, remove it afterwards."""
     console, duration = call.console, call.options.duration
 
@@ -191,7 +192,6 @@ def _inject(call: Call, verb: str, change: LinkPlan) -> int:
         unreached=changed.unreached,
         **({} if duration is None else {"for_s": duration}),
     )
-    return EXIT_OK
 
 
 def _report(console: Console, changed: LinkChange) -> None:
@@ -225,9 +225,9 @@ def _report(console: Console, changed: LinkChange) -> None:
 
 @command(
     argument("nodes", nargs="*", metavar="NODES", help=f"only the links of these nodes: {HELP}"),
-    argument("--no-wait", action="store_true", help="do not wait until all nodes have caught up"),
+    switch("--no-wait", help="do not wait until all nodes have caught up"),
 )
-def run_heal(call: Call) -> int:
+def run_heal(call: Call) -> None:
     """Remove the faults of all links, or of the links of some nodes.
 
     This waits until all nodes have caught up.
@@ -246,7 +246,6 @@ def run_heal(call: Call) -> int:
         ready=healed.ready,
         seconds=round(healed.seconds, 3),
     )
-    return EXIT_OK
 
 
 def _report_healed(console: Console, healed: HealResult) -> None:
@@ -275,7 +274,7 @@ def _report_healed(console: Console, healed: HealResult) -> None:
 
 
 @command()
-def run_faults(call: Call) -> int:
+def run_faults(call: Call) -> None:
     """List the faults of links, and how many messages they have affected.
 
     Examples:
@@ -294,7 +293,6 @@ def run_faults(call: Call) -> int:
         console.say(f"  messages affected since the nodes started: {told or 'none'}")
         console.say(f"  {PROGRAM} heal   removes all faults of links")
     console.document(**as_json(seen.links), frames=seen.frames, unreached=seen.unreached)
-    return EXIT_OK
 
 
 def _in_force(links: LinkState, nodes: list[str]) -> list[str]:

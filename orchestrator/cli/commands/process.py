@@ -13,13 +13,12 @@ from raftcache.process.program import PROGRAM
 from ...admin.observe.failover import Failover
 from ...admin.observe.view import ClusterView
 from ...admin.selectors import HELP
-from ...errors import EXIT_OK
 from ...hosting.folder.state import load_existing
 from ...hosting.lifecycle import process_control
 from ...hosting.lifecycle.cleanup import CleanupStack
 from ...hosting.lifecycle.differences import compare
 from ...hosting.supervision.gateway import read_status
-from ..command import Call, argument, command, to_seconds
+from ..command import Call, argument, command, switch, to_seconds
 from ..console import Console
 from ..differences import describe_comparison
 from ..tables import view_as_json
@@ -28,11 +27,11 @@ NODES = argument("nodes", nargs="+", metavar="NODES", help=HELP)
 DURATION = argument(
     "--for", dest="duration", type=to_seconds, metavar="5s", help="undo it after this time"
 )
-NO_WAIT = argument("--no-wait", action="store_true", help="do not wait for the next leader")
+NO_WAIT = switch("--no-wait", help="do not wait for the next leader")
 
 
 @command(NODES, DURATION, NO_WAIT)
-def run_kill(call: Call) -> int:
+def run_kill(call: Call) -> None:
     """Kill nodes with SIGKILL.
 
     They stay down until `start`. If the leader is among them, wait up to 2 s (longer after
@@ -45,11 +44,11 @@ def run_kill(call: Call) -> int:
         bin/cluster kill minority          # as many as the cluster can lose
         bin/cluster kill n1,n3 --no-wait
     """
-    return _inject(call, "kill", "killed", process_control.kill)
+    _inject(call, "kill", "killed", process_control.kill)
 
 
 @command(NODES, DURATION, NO_WAIT)
-def run_stop(call: Call) -> int:
+def run_stop(call: Call) -> None:
     """Stop nodes with SIGTERM.
 
     A leader transfers its leadership first. They stay down until `start`.
@@ -58,11 +57,11 @@ def run_stop(call: Call) -> int:
         bin/cluster stop leader
         bin/cluster stop one-follower --for 10s
     """
-    return _inject(call, "stop", "stopped", process_control.stop)
+    _inject(call, "stop", "stopped", process_control.stop)
 
 
 @command(NODES, DURATION, NO_WAIT)
-def run_pause(call: Call) -> int:
+def run_pause(call: Call) -> None:
     """Suspend nodes with SIGSTOP.
 
     They keep their connections but do not answer, as on a host that swaps. The others notice it
@@ -73,10 +72,10 @@ def run_pause(call: Call) -> int:
         bin/cluster pause leader
         bin/cluster pause leader --for 3s
     """
-    return _inject(call, "pause", "paused", process_control.pause)
+    _inject(call, "pause", "paused", process_control.pause)
 
 
-def _inject(call: Call, fault: str, done: str, inject: Callable[..., Failover]) -> int:
+def _inject(call: Call, fault: str, done: str, inject: Callable[..., Failover]) -> None:
     """Inject a fault and report its effect; with ``--for``, undo it afterwards."""
     options, console = call.options, call.console
     nodes: list[str] = options.nodes
@@ -98,7 +97,6 @@ def _inject(call: Call, fault: str, done: str, inject: Callable[..., Failover]) 
         for line in who_leads(console, failover, "resume" if fault == "pause" else "start", fault):
             console.say(f"  {line}")
     document_failover(console, failover, **undone)
-    return EXIT_OK
 
 
 @contextmanager
@@ -156,7 +154,7 @@ def document_failover(console: Console, failover: Failover, **more: Any) -> None
 
 
 @command(argument("nodes", nargs="*", default=["paused"], metavar="NODES", help=HELP))
-def run_resume(call: Call) -> int:
+def run_resume(call: Call) -> None:
     """Continue paused nodes with SIGCONT; without NODES, all that are paused.
 
     Examples:
@@ -164,7 +162,6 @@ def run_resume(call: Call) -> int:
         bin/cluster resume old-leader
     """
     call.console.document(nodes=_resume(call, call.options.nodes)["resumed"])
-    return EXIT_OK
 
 
 def _resume(call: Call, nodes: list[str]) -> dict[str, Any]:
@@ -174,7 +171,7 @@ def _resume(call: Call, nodes: list[str]) -> dict[str, Any]:
 
 
 @command(argument("nodes", nargs="*", default=["down"], metavar="NODES", help=HELP))
-def run_start(call: Call) -> int:
+def run_start(call: Call) -> None:
     """Start nodes, and wait until they have caught up; without NODES, all that are down.
 
     A start with much data takes a while, and reports its progress every 2 s.
@@ -185,7 +182,6 @@ def run_start(call: Call) -> int:
     """
     done = _start(call, call.options.nodes)
     call.console.document(nodes=done.pop("started"), **done)
-    return EXIT_OK
 
 
 def _start(call: Call, nodes: list[str]) -> dict[str, Any]:
@@ -196,13 +192,12 @@ def _start(call: Call, nodes: list[str]) -> dict[str, Any]:
 
 @command(
     argument("nodes", nargs="*", default=["all"], metavar="NODES", help=HELP),
-    argument(
+    switch(
         "--rolling",
-        action="store_true",
         help="apply cluster.yaml: one node after the other, the leader last, then the gateway",
     ),
 )
-def run_restart(call: Call) -> int:
+def run_restart(call: Call) -> None:
     """Stop nodes and start them again; without NODES, all.
 
     With --rolling, nothing is stopped if cluster.yaml is invalid or has a setting that can't
@@ -224,7 +219,6 @@ def run_restart(call: Call) -> int:
     ):
         console.note(line)
     console.document(nodes=names, **fields)
-    return EXIT_OK
 
 
 def _report_started(

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import msgspec
 
-from ...errors import EXIT_OK, BadConfiguration
+from ...errors import BadConfiguration
 from ...hosting.config.cluster_file import read_spec
 from ...hosting.config.spec import Spec
 from ...hosting.config.syntax import parse_hosts
@@ -16,7 +16,7 @@ from ...hosting.render.kubernetes import render_kubernetes
 from ...hosting.render.systemd import render_systemd
 from ...hosting.render.timing import with_round_trip
 from ...units import parse_duration_ms
-from ..command import Call, argument, command
+from ..command import Call, argument, command, switch
 
 TARGETS: dict[str, Callable[[Spec], dict[str, str]]] = {
     "systemd": render_systemd,
@@ -50,9 +50,9 @@ def _round_trip_ms(text: str) -> int:
         "cluster.yaml, which are for up to 10 ms)",
     ),
     argument("--output", metavar="DIR", help="write files there instead of printing them"),
-    argument("--force", action="store_true", help="replace files that have been changed"),
+    switch("--force", help="replace files that have been changed"),
 )
-def run_render(call: Call) -> int:
+def run_render(call: Call) -> None:
     """Generate files that run a node on each of several hosts.
 
     The sections `raft`, `storage`, `cache` and `limits` of cluster.yaml apply. Each generated file
@@ -79,7 +79,6 @@ def run_render(call: Call) -> int:
         for path in write_files(Path(options.output), files, force=options.force):
             console.say(f"wrote {path}")
     console.document(files=files)
-    return EXIT_OK
 
 
 def _title(name: str) -> str:

@@ -9,6 +9,8 @@ from collections.abc import Mapping
 from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Any
 
+import msgspec
+
 from raftcache.process.program import PROGRAM
 
 from ...display import counted, from_here
@@ -149,8 +151,6 @@ def _perform_with_faults(
     call: Call, command: list[str], environment: Mapping[str, str | None], faults: "CommandFaults"
 ) -> tuple[int, dict[str, Any]]:
     """Run the command; return its exit code, and the fields about the faults for ``--json``."""
-    import msgspec
-
     from ...hosting.processes.output import CopiedOutput
 
     stdout = sys.stderr if call.console.as_json else sys.stdout
@@ -191,7 +191,7 @@ def start_command(
 
 
 @command()
-def run_env(call: Call) -> int:
+def run_env(call: Call) -> None:
     """Print the shell command that sets RAFTCACHE_ENDPOINTS for the running cluster.
 
     Examples:
@@ -204,4 +204,3 @@ def run_env(call: Call) -> int:
     endpoints = [node.client for node in state.nodes]
     call.console.say(f"export {ENDPOINTS}={shlex.quote(','.join(endpoints))}")
     call.console.document(environment={ENDPOINTS: ",".join(endpoints)}, endpoints=endpoints)
-    return EXIT_OK

@@ -23,7 +23,7 @@ from ...verification.simulation.profiles import PROFILES
 from ...verification.simulation.run import Options, Outcome, run_seed
 from ...verification.simulation.shrink import Shrunk, shrink
 from ...verification.simulation.workload.requests import PLAIN_KEYS, SESSION_KEYS
-from ..command import Call, argument, command, number
+from ..command import Call, argument, command, number, switch
 from ..console import Console
 
 SEED_MAX = 2**53
@@ -73,11 +73,9 @@ ENOUGH_SEEDS = 500
         default=0,
         help="vary the course of events for the same seed",
     ),
-    argument(
-        "--trace", action="store_true", help="print the settings, messages and events of one seed"
-    ),
-    argument("--keep-going", action="store_true", help="continue after a seed that fails"),
-    argument("--no-shrink", action="store_true", help="do not reduce a failing seed"),
+    switch("--trace", help="print the settings, messages and events of one seed"),
+    switch("--keep-going", help="continue after a seed that fails"),
+    switch("--no-shrink", help="do not reduce a failing seed"),
 )
 def run_simulate(call: Call) -> int:
     """Run whole clusters in virtual time.

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 from raftcache.process.program import PROGRAM
 
 from ...display import counted
-from ...errors import EXIT_OK, UsageError
+from ...errors import UsageError
 from ...hosting.config.spec import NODES_MAX
 from ...progress import ProgressNotes
 from ...units import format_size
-from ..command import Call, argument, command, number
+from ..command import Call, argument, command, number, switch
 
 if TYPE_CHECKING:
     from ...admin.snapshots import Saved
@@ -34,10 +34,8 @@ _OPTIONS = {
         metavar="N",
         help="save: into the folder FILE, and keep the last N snapshots of this cluster there",
     ),
-    argument("--force", action="store_true", help="save: replace an existing file"),
-    argument(
-        "--offline", action="store_true", help="save: read the data of a stopped cluster from disk"
-    ),
+    switch("--force", help="save: replace an existing file"),
+    switch("--offline", help="save: read the data of a stopped cluster from disk"),
     argument(
         "--timeout",
         type=number(1, 3_600),
@@ -48,14 +46,10 @@ _OPTIONS = {
         "--from", dest="node", metavar="NODE", help="save: the data of this node, not of the leader"
     ),
     argument("--nodes", type=number(1, NODES_MAX), metavar="N", help="restore: number of nodes"),
-    argument("--wipe", action="store_true", help="restore: delete the cluster that is here first"),
-    argument(
-        "--keep-ttl",
-        action="store_true",
-        help="restore: do not deduct the time since the save from times to live",
-    ),
+    switch("--wipe", help="restore: delete the cluster that is here first"),
+    switch("--keep-ttl", help="restore: do not deduct the time since the save from times to live"),
 )
-def run_snapshot(call: Call) -> int:
+def run_snapshot(call: Call) -> None:
     """Save all data to a file while the cluster runs, or create a cluster from such a file.
 
     A saved file has every write that was acknowledged before the command. `restore` makes a new
@@ -76,16 +70,17 @@ def run_snapshot(call: Call) -> int:
         for name, option in own.items():
             if what != options.what and getattr(options, name):
                 raise UsageError(f"--{option} is not for `snapshot {options.what}`")
-    return {"save": _save, "inspect": _inspect, "restore": _restore}[options.what](call)
+    {"save": _save, "inspect": _inspect, "restore": _restore}[options.what](call)
 
 
-def _save(call: Call) -> int:
+def _save(call: Call) -> None:
     from ...hosting.folder.backups import BackupFolder
     from ..streams import is_standard_output
 
     options, target = call.options, Path(call.options.path)
     if is_standard_output(options.path):
-        return _save_to_standard_output(call)
+        _save_to_standard_output(call)
+        return
     folder = None
     if options.keep or target.is_dir() or options.path.endswith("/"):
         folder = BackupFolder(target, call.cluster.load().cluster)
@@ -112,10 +107,9 @@ def _save(call: Call) -> int:
         seconds=round(saved.seconds, 3),
         deleted=[str(path.absolute()) for path in deleted],
     )
-    return EXIT_OK
 
 
-def _save_to_standard_output(call: Call) -> int:
+def _save_to_standard_output(call: Call) -> None:
     """Save to a temporary file first, so that only a verified snapshot is written."""
     from ...files import temporary_folder
     from ..streams import standard_output
@@ -132,7 +126,6 @@ def _save_to_standard_output(call: Call) -> int:
             shutil.copyfileobj(file, output)
     output.flush()
     call.console.note(_summary(saved, "standard output"))
-    return EXIT_OK
 
 
 def _summary(saved: "Saved", target: object) -> str:
@@ -174,7 +167,7 @@ def _save_file(call: Call, target: Path) -> "Saved":
     return saved
 
 
-def _inspect(call: Call) -> int:
+def _inspect(call: Call) -> None:
     from ...hosting.folder.backups import inspect_snapshot
 
     source, console = Path(call.options.path), call.console
@@ -201,10 +194,9 @@ def _inspect(call: Call) -> int:
         sessions=found.sessions,
         bytes=held.size_bytes,
     )
-    return EXIT_OK
 
 
-def _restore(call: Call) -> int:
+def _restore(call: Call) -> None:
     from ...hosting.lifecycle.snapshots import restore_snapshot
 
     options = call.options
@@ -251,4 +243,3 @@ def _restore(call: Call) -> int:
         warnings=restored.warnings,
         seconds=round(restored.seconds, 3),
     )
-    return EXIT_OK

@@ -12,7 +12,7 @@ from raftcache.inspection.steps import ANSWER_SECONDS, EARLIER_RELEASE, ask_all
 from raftcache.limits import KEY_BYTES_MAX, SAMPLE_MS_MAX
 from raftcache.process.program import PROGRAM
 
-from ....errors import EXIT_OK, TryAgain, UsageError
+from ....errors import TryAgain, UsageError
 from ....progress import ProgressNotes
 from ...command import Call, argument, command, number, to_seconds
 from . import tables
@@ -52,7 +52,7 @@ def _sample_seconds(text: str) -> float:
         help="the most prefixes, hot keys, slow requests or sessions to print (default: 20)",
     ),
 )
-def run_inspect(call: Call) -> int:
+def run_inspect(call: Call) -> None:
     """Show what uses the memory, hot keys, slow requests, clients, queues or settings.
 
     It reads a little at a time, fetches no values and changes nothing, so it is safe on a large and
@@ -81,7 +81,6 @@ def run_inspect(call: Call) -> int:
         call.console.document(topic=topic, **inspection.as_json(report))
     else:
         _PRINTERS[topic](call.console, report, call.options.limit)
-    return EXIT_OK
 
 
 def _steps(call: Call) -> Any:

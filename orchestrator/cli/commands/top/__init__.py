@@ -4,12 +4,12 @@ import sys
 
 from raftcache.process.program import PROGRAM
 
-from ....errors import EXIT_OK, UsageError
+from ....errors import UsageError
 from ...command import Call, command
 
 
 @command()
-def run_top(call: Call) -> int:
+def run_top(call: Call) -> None:
     """Show nodes, load, events and logs, and cause faults with a key.
 
     The arrow keys choose a node. The keys below the screen are commands for it, such as k for
@@ -25,4 +25,3 @@ def run_top(call: Call) -> int:
     if call.console.as_json or not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise UsageError("`top` needs a terminal", hint=f"{PROGRAM} status --watch")
     run(Cluster(call.paths))
-    return EXIT_OK
