@@ -11,7 +11,7 @@ from aiohttp.web_response import Response
 from ..client import AsyncClient, RequestError
 from ..gateway.access.roles import Role
 from ..gateway.api.metrics import CONTENT_TYPE, exposition
-from ..gateway.api.routes import Content, Route
+from ..gateway.api.routes import Route
 from ..gateway.http import responses
 from ..gateway.http.call import Call
 from ..gateway.http.responses import HttpError
@@ -20,8 +20,6 @@ ANSWER_SECONDS: Final = 1.0
 """How long the node may take to tell its status."""
 FRESH_SECONDS: Final = 0.2
 """How long a status is reused, so that many requests cost the node as much as a few."""
-
-_TEXT: Final = ("text/plain",)
 
 
 class NodeStatus:
@@ -68,35 +66,6 @@ class Probes:
         self._shown: tuple[Mapping[str, Any], bytes] | None = None
         """The last metrics, with the status that they show."""
 
-    def routes(self) -> list[Route]:
-        """Return the routes."""
-        return [
-            Route(
-                "GET",
-                "/livez",
-                self.live,
-                "Tell whether the node works; it needs no leader for that",
-                role=Role.NONE,
-                responses={HTTPStatus.OK: Content("It does.", _TEXT, example="ok\n")},
-            ),
-            Route(
-                "GET",
-                "/readyz",
-                self.ready,
-                "Tell whether the node takes part in the cluster",
-                role=Role.NONE,
-                responses={HTTPStatus.OK: Content("It does.", _TEXT, example="ready\n")},
-            ),
-            Route(
-                "GET",
-                "/metrics",
-                self.metrics,
-                "Show the metrics of this node for Prometheus",
-                role=Role.NONE,
-                responses={HTTPStatus.OK: Content("Metrics in the text format.", _TEXT)},
-            ),
-        ]
-
     async def live(self, _: Call) -> Response:
         """Return 200 while the loop of the node makes progress."""
         if not self._is_alive():
@@ -117,6 +86,17 @@ class Probes:
         return responses.text(
             self._shown[1], {"Cache-Control": "no-store", "Content-Type": CONTENT_TYPE}
         )
+
+
+ROUTES: Final = tuple(
+    Route("GET", path, handler, summary, role=Role.NONE)
+    for path, handler, summary in (
+        ("/livez", Probes.live, "Tell whether the node works; it needs no leader for that"),
+        ("/readyz", Probes.ready, "Tell whether the node takes part in the cluster"),
+        ("/metrics", Probes.metrics, "Show the metrics of this node for Prometheus"),
+    )
+)
+"""Their context is an instance of :class:`Probes`."""
 
 
 def reason_not_ready(status: Mapping[str, Any]) -> str:

@@ -19,7 +19,7 @@ from ..gateway.http.bodies import BodyReader
 from ..gateway.http.listener import listen, split_address
 from ..gateway.http.server import ConnectionLimits, HttpServer
 from ..gateway.request_handler import Handler
-from .routes import NodeStatus, Probes
+from .routes import ROUTES, NodeStatus, Probes
 
 LIMITS: Final = ConnectionLimits(connections=50, header_seconds=2.0, idle_seconds=2.0)
 ACCEPT_SECONDS: Final = 0.01
@@ -79,9 +79,10 @@ class ProbeServer:
         node = NodeStatus(self._admin_endpoint)
         handler = Handler(
             None,
-            Router(Probes(node, self._is_alive).routes(), _ADVICE),
+            Router(ROUTES, _ADVICE),
             lambda _role, _authorizations: None,
             BodyReader(0, 0),
+            Probes(node, self._is_alive),
         )
 
         async def answer_once(request: BaseRequest) -> StreamResponse:

@@ -7,13 +7,14 @@ import msgspec
 from aiohttp.web_response import Response
 from msgspec import UNSET, Meta, UnsetType
 
-from ...client import AsyncClient, Item
+from ...client import Item
 from ...limits import INT64_MAX
 from ..http import responses
 from ..http.call import Call
 from ..http.json_text import Text, text_of
 from ..http.responses import HttpError, result_of
 from ..http.urls import checked_prefix, seconds_of
+from .context import Context
 from .key_routes import TTL, key_of
 from .operations import (
     AnyComparison,
@@ -118,73 +119,61 @@ class TransactionResults(msgspec.Struct, frozen=True):
     results: list[Result]
 
 
-class DataRoutes:
-    """Handles requests for many keys; each takes at most ``seconds``."""
+async def keys(context: Context, call: Call) -> Response:
+    """Return a page of keys."""
+    query: KeysQuery = call.query
+    requested = context.client.range(
+        checked_prefix(query.prefix),
+        after=checked_prefix(query.after) or None,
+        limit=query.limit,
+        keys_only=not query.values,
+        reverse=query.reverse,
+        at_rev=query.at_rev,
+    )
+    try:
+        page = await result_of(requested, is_read=True)
+    except HttpError as error:
+        if error.status is HTTPStatus.BAD_REQUEST and query.at_rev is not None:
+            message = f"there is no revision {query.at_rev} yet"
+            raise HttpError(HTTPStatus.NOT_FOUND, message) from None
+        raise
+    keys = [_item(item, with_value=query.values) for item in page.items]
+    return responses.document(KeyPage(keys, page.more, page.at_rev))
 
-    def __init__(self, client: AsyncClient, seconds: float) -> None:
-        self._client = client
-        self._seconds = seconds
 
-    def use(self, client: AsyncClient) -> None:
-        """Use this client for new requests."""
-        self._client = client
+async def incr(context: Context, call: Call) -> Response:
+    """Add to the integer in a key."""
+    query: IncrQuery = call.query
+    ttl = None if query.ttl is None else seconds_of(query.ttl)
+    value = await result_of(context.client.incr(key_of(call), query.by, ttl=ttl))
+    return responses.document(Sum(value))
 
-    async def keys(self, call: Call) -> Response:
-        """Return a page of keys."""
-        query: KeysQuery = call.query
-        requested = self._client.range(
-            checked_prefix(query.prefix),
-            after=checked_prefix(query.after) or None,
-            limit=query.limit,
-            keys_only=not query.values,
-            reverse=query.reverse,
-            at_rev=query.at_rev,
-            timeout=self._seconds,
+
+async def batch(context: Context, call: Call) -> Response:
+    """Execute independent operations."""
+    example = '{"ops": [{"op": "set", "key": "a", "value": "1"}]}'
+    ops = (await call.document(Batch, REQUEST_BYTES_MAX, example)).ops
+    outcomes = await result_of(
+        context.client.batch([one.for_client() for one in ops]),
+        is_read=not any(one.row.writes for one in ops),
+    )
+    return responses.document(BatchResults(results_of(ops, outcomes)))
+
+
+async def txn(context: Context, call: Call) -> Response:
+    """Execute a transaction."""
+    example = '{"then": [{"op": "set", "key": "a", "value": "1"}]}'
+    txn = await call.document(Transaction, REQUEST_BYTES_MAX, example)
+    result = await result_of(
+        context.client.txn(
+            [comparison_for_client(one) for one in txn.compare],
+            [one.for_client() for one in txn.then],
+            [one.for_client() for one in txn.or_else],
         )
-        try:
-            page = await result_of(requested, is_read=True)
-        except HttpError as error:
-            if error.status is HTTPStatus.BAD_REQUEST and query.at_rev is not None:
-                message = f"there is no revision {query.at_rev} yet"
-                raise HttpError(HTTPStatus.NOT_FOUND, message) from None
-            raise
-        keys = [_item(item, with_value=query.values) for item in page.items]
-        return responses.document(KeyPage(keys, page.more, page.at_rev))
-
-    async def incr(self, call: Call) -> Response:
-        """Add to the integer in a key."""
-        query: IncrQuery = call.query
-        ttl = None if query.ttl is None else seconds_of(query.ttl)
-        value = await result_of(
-            self._client.incr(key_of(call), query.by, ttl=ttl, timeout=self._seconds)
-        )
-        return responses.document(Sum(value))
-
-    async def batch(self, call: Call) -> Response:
-        """Execute independent operations."""
-        example = '{"ops": [{"op": "set", "key": "a", "value": "1"}]}'
-        ops = (await call.document(Batch, REQUEST_BYTES_MAX, example)).ops
-        outcomes = await result_of(
-            self._client.batch([one.for_client() for one in ops], timeout=self._seconds),
-            is_read=not any(one.row.writes for one in ops),
-        )
-        return responses.document(BatchResults(results_of(ops, outcomes)))
-
-    async def txn(self, call: Call) -> Response:
-        """Execute a transaction."""
-        example = '{"then": [{"op": "set", "key": "a", "value": "1"}]}'
-        txn = await call.document(Transaction, REQUEST_BYTES_MAX, example)
-        result = await result_of(
-            self._client.txn(
-                [comparison_for_client(one) for one in txn.compare],
-                [one.for_client() for one in txn.then],
-                [one.for_client() for one in txn.or_else],
-                timeout=self._seconds,
-            )
-        )
-        executed = txn.then if result.succeeded else txn.or_else
-        results = results_of(executed, result.results)
-        return responses.document(TransactionResults(result.succeeded, results))
+    )
+    executed = txn.then if result.succeeded else txn.or_else
+    results = results_of(executed, result.results)
+    return responses.document(TransactionResults(result.succeeded, results))
 
 
 def _item(item: Item[bytes], *, with_value: bool) -> KeyItem:

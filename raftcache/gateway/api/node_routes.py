@@ -15,7 +15,7 @@ from aiohttp.web_response import Response
 from ..http import responses
 from ..http.call import Call
 from ..http.responses import HttpError
-from .cluster_command import ClusterCommand
+from .context import Context
 
 BODY_BYTES_MAX = 4 * 1024
 _NAME = re.compile(r"[A-Za-z][A-Za-z0-9_-]{0,31}", re.ASCII)
@@ -32,40 +32,34 @@ class Wanted(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     hosts: its address for clients."""
 
 
-class Nodes:
-    """Adds and removes nodes."""
+async def add(context: Context, call: Call) -> Response:
+    """Add a node; respond when it can vote."""
+    example = '{"node_id": "n4", "addr": "127.0.0.1:7504"}'
+    wanted = await call.document(Wanted, BODY_BYTES_MAX, example)
+    arguments = ["add", "--name", _checked_name(wanted.node_id)]
+    if context.settings.is_remote:
+        if _REMOTE_ADDRESS.fullmatch(wanted.addr) is None:
+            raise HttpError(
+                HTTPStatus.BAD_REQUEST,
+                "addr must be where the node takes clients, such as n4.example:7400",
+            )
+        arguments += ["--address", wanted.addr]
+    elif wanted.addr:
+        found = _ADDRESS.fullmatch(wanted.addr)
+        if found is None:
+            raise HttpError(
+                HTTPStatus.BAD_REQUEST,
+                "addr must be an address of this host, such as 127.0.0.1:7504",
+            )
+        arguments += ["--peer-port", found[1]]
+    return responses.document(_about(await context.command.run(arguments)))
 
-    def __init__(self, command: ClusterCommand, *, is_remote: bool = False) -> None:
-        self._command = command
-        self._is_remote = is_remote
 
-    async def add(self, call: Call) -> Response:
-        """Add a node; respond when it can vote."""
-        example = '{"node_id": "n4", "addr": "127.0.0.1:7504"}'
-        wanted = await call.document(Wanted, BODY_BYTES_MAX, example)
-        arguments = ["add", "--name", _checked_name(wanted.node_id)]
-        if self._is_remote:
-            if _REMOTE_ADDRESS.fullmatch(wanted.addr) is None:
-                raise HttpError(
-                    HTTPStatus.BAD_REQUEST,
-                    "addr must be where the node takes clients, such as n4.example:7400",
-                )
-            arguments += ["--address", wanted.addr]
-        elif wanted.addr:
-            found = _ADDRESS.fullmatch(wanted.addr)
-            if found is None:
-                raise HttpError(
-                    HTTPStatus.BAD_REQUEST,
-                    "addr must be an address of this host, such as 127.0.0.1:7504",
-                )
-            arguments += ["--peer-port", found[1]]
-        return responses.document(_about(await self._command.run(arguments)))
-
-    async def remove(self, call: Call) -> Response:
-        """Remove a node; respond when it is no longer a member."""
-        name = call.parameter("id").decode("utf-8", "replace")
-        arguments = ["remove", "--by-name", _checked_name(name)]
-        return responses.document(_about(await self._command.run(arguments)))
+async def remove(context: Context, call: Call) -> Response:
+    """Remove a node; respond when it is no longer a member."""
+    name = call.parameter("id").decode("utf-8", "replace")
+    arguments = ["remove", "--by-name", _checked_name(name)]
+    return responses.document(_about(await context.command.run(arguments)))
 
 
 def _checked_name(name: str) -> str:

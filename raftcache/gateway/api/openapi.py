@@ -143,58 +143,57 @@ _OF_BODIES: Final = {
 _OF_WRITES: Final = {S.REQUEST_ENTITY_TOO_LARGE, S.GATEWAY_TIMEOUT, S.INSUFFICIENT_STORAGE}
 
 
-class ApiDescription:
-    """Describes the given routes, and itself.
+def with_description(routes: Sequence[Route], *, needs_tokens: bool) -> list[Route]:
+    """Return the given routes, and one that describes them and itself.
 
     With ``needs_tokens``, all routes but those without a role need a token.
     """
+    document = functools.cache(lambda: _document([*routes, own], needs_tokens=needs_tokens))
 
-    def __init__(self, routes: Sequence[Route], *, needs_tokens: bool = False) -> None:
-        self._needs_tokens = needs_tokens
-        own = Route(
-            "GET",
-            "/openapi.json",
-            self._get,
-            "Describe this interface",
-            role=Role.READ,
-            responses={HTTPStatus.OK: Content("An OpenAPI 3.1 document.")},
-        )
-        self.routes = [*routes, own]
+    async def get(_context: object, _: Call) -> Response:
+        return responses.document(document())
 
-    async def _get(self, _: Call) -> Response:
-        return responses.document(self.document)
+    own: Route = Route(
+        "GET",
+        "/openapi.json",
+        get,
+        "Describe this interface",
+        role=Role.READ,
+        responses={HTTPStatus.OK: Content("An OpenAPI 3.1 document.")},
+    )
+    return [*routes, own]
 
-    @functools.cached_property
-    def document(self) -> Json:
-        """The OpenAPI document."""
-        schemas = _schemas(self.routes)
-        paths: dict[str, Json] = {}
-        for route in self.routes:
-            operation = _operation(route, schemas)
-            if route.role is Role.ADMIN or (self._needs_tokens and route.role is not Role.NONE):
-                operation["security"] = [{"token": []}]
-                operation["responses"]["401"] = {"$ref": "#/components/responses/401"}
-            paths.setdefault(route.path, {})[route.method.lower()] = operation
-        return {
-            "openapi": "3.1.0",
-            "info": {
-                "title": "Raft Cache",
-                "version": "1",
-                "description": "A replicated key-value cache. All reads are linearizable.",
+
+def _document(routes: Sequence[Route], *, needs_tokens: bool) -> Json:
+    """Return the OpenAPI document."""
+    schemas = _schemas(routes)
+    paths: dict[str, Json] = {}
+    for route in routes:
+        operation = _operation(route, schemas)
+        if route.role is Role.ADMIN or (needs_tokens and route.role is not Role.NONE):
+            operation["security"] = [{"token": []}]
+            operation["responses"]["401"] = {"$ref": "#/components/responses/401"}
+        paths.setdefault(route.path, {})[route.method.lower()] = operation
+    return {
+        "openapi": "3.1.0",
+        "info": {
+            "title": "Raft Cache",
+            "version": "1",
+            "description": "A replicated key-value cache. All reads are linearizable.",
+        },
+        "paths": paths,
+        "components": {
+            "schemas": schemas,
+            "responses": {str(status.value): _error(status) for status in ERRORS},
+            "securitySchemes": {
+                "token": {
+                    "type": "http",
+                    "scheme": "bearer",
+                    "description": f"A token, as `{PROGRAM} up` explains.",
+                }
             },
-            "paths": paths,
-            "components": {
-                "schemas": schemas,
-                "responses": {str(status.value): _error(status) for status in ERRORS},
-                "securitySchemes": {
-                    "token": {
-                        "type": "http",
-                        "scheme": "bearer",
-                        "description": f"A token, as `{PROGRAM} up` explains.",
-                    }
-                },
-            },
-        }
+        },
+    }
 
 
 def _operation(route: Route, schemas: Json) -> Json:
@@ -208,7 +207,7 @@ def _operation(route: Route, schemas: Json) -> Json:
             *({"name": name, "in": "header", **HEADERS[name]} for name in route.headers),
         ],
         "responses": {
-            **{str(status.value): _success(one) for status, one in _successes(route)},
+            **{str(status.value): _success(one) for status, one in route.responses.items()},
             **{
                 str(status.value): {"$ref": f"#/components/responses/{status.value}"}
                 for status in sorted(_errors_of(route))
@@ -233,10 +232,6 @@ def _errors_of(route: Route) -> set[HTTPStatus]:
     if "{" in route.path:
         found.add(S.NOT_FOUND)
     return found
-
-
-def _successes(route: Route) -> Iterable[tuple[HTTPStatus, Content]]:
-    return route.responses.items() or [(HTTPStatus.OK, Content("The response.", media=()))]
 
 
 def _path_parameter(name: str) -> Json:

@@ -11,7 +11,9 @@ from ..access.roles import Role
 from ..http.call import Call
 from ..http.responses import HttpError
 
+OK: Final = HTTPStatus.OK
 JSON: Final = "application/json"
+EVENTS: Final = ("text/event-stream",)
 _KEYS: Final = "keys are at /api/v1/key/{key}"
 _KEY: Final = "/api/v1/key/"
 _SLASH: Final = "write a slash in a key as %2F"
@@ -38,7 +40,8 @@ class Route(msgspec.Struct, frozen=True):
     method: str
     path: str
     """The path; a segment such as ``{key}`` stands for any bytes, which are percent-decoded."""
-    handler: Callable[[Call], Awaitable[StreamResponse]]
+    handler: Callable[[Any, Call], Awaitable[StreamResponse]]
+    """It gets the context of the server (``context``), and the request."""
     summary: str
     role: Role
     """The lowest role that may use it; see ``access.guard``. Every route must state one."""

@@ -8,8 +8,8 @@ import asyncio
 import logging
 import time
 from collections import deque
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
-from typing import Any, NamedTuple, TypeAlias
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -17,6 +17,7 @@ from ...client.connections.event_subscription import EventSubscription
 from ...health.tracker import HealthTracker
 from ...narration.event_times import EventTimes, now_us
 from ...narration.stream import Narrator, order_of, time_of
+from ..api.context import Context
 from ..settings import NodeAddress, Settings
 from .logs import LogFollower
 from .processes import UNKNOWN, ProcessChange, ProcessState, ProcessWatch
@@ -55,10 +56,6 @@ _log = logging.getLogger("raftcache.gateway")
 _encode = msgspec.json.Encoder(enc_hook=str).encode
 
 
-Ask: TypeAlias = Callable[[NodeAddress], Awaitable[Mapping[str, Any] | None]]
-"""Returns the status of a node; None if it does not answer."""
-
-
 class Frame(NamedTuple):
     """Events as a JSON array, and a number that rises with each frame, also after a restart."""
 
@@ -94,23 +91,18 @@ class _History:
 
 
 class LiveEvents:
-    """The events of all nodes of a cluster. ``ask`` is for what events do not tell."""
+    """The events of all nodes of a cluster. It asks them for what events do not tell."""
 
-    def __init__(self, settings: Settings, ask: Ask) -> None:
-        self._ask = ask
-        self._times = EventTimes() if settings.is_remote else None
-        self._nodes: Sequence[NodeAddress] = settings.nodes
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._times = EventTimes() if context.settings.is_remote else None
         self.processes = ProcessWatch()
-        self._collector = _Collector(settings, self._times, self.processes)
+        self._collector = _Collector(context.settings, self._times, self.processes)
         self._history = _History()
         self._news = asyncio.Condition()
         self._followers = 0
         self._is_closed = False
         self._task: asyncio.Task[None] | None = None
-
-    def use(self, nodes: Sequence[NodeAddress]) -> None:
-        """Follow these nodes from now on."""
-        self._nodes = nodes
 
     async def frames(self, after: int = 0) -> AsyncGenerator[Frame, None]:
         """Yield all frames after this number, beginning with those of the last minutes.
@@ -142,7 +134,7 @@ class LiveEvents:
     async def _collect(self) -> None:
         """Make frames until nobody has followed them for a while."""
         collector = self._collector
-        collector.connect(self._nodes)
+        collector.connect(self._context.nodes)
         asking = asyncio.create_task(self._ask_nodes())
         try:
             last_needed = time.monotonic()
@@ -150,7 +142,7 @@ class LiveEvents:
                 if self._followers:
                     last_needed = time.monotonic()
                 await asyncio.sleep(FRAME_SECONDS)
-                collector.connect(self._nodes)
+                collector.connect(self._context.nodes)
                 try:
                     events = collector.take(time.monotonic() * 1_000)
                 except Exception:  # noqa: BLE001 - the page shows what comes after it
@@ -168,7 +160,7 @@ class LiveEvents:
     async def _ask_nodes(self) -> None:
         """Ask again and again: clocks diverge, and not every node publishes its state."""
         while True:
-            await asyncio.gather(*map(self._ask_node, self._nodes))
+            await asyncio.gather(*map(self._ask_node, self._context.nodes))
             await asyncio.sleep(ASK_SECONDS)
 
     async def _ask_node(self, node: NodeAddress) -> None:
@@ -177,7 +169,7 @@ class LiveEvents:
             return
         for _ in range(1 if times is None or times.knows(node.id) else FIRST_REQUESTS):
             asked_us = now_us()
-            status = await self._ask(node)
+            status = await self._context.status_of(node)
             if status is None:
                 return
             collector.on_status(node.id, status, time.monotonic() * 1_000)

@@ -4,8 +4,6 @@ Every request does a bounded amount of work, and tells where the next one contin
 ranges, because a ``get`` would extend a sliding key and count as a use for eviction.
 """
 
-from collections.abc import Callable
-from http import HTTPStatus
 from itertools import groupby
 from typing import Annotated, Final
 
@@ -13,11 +11,10 @@ import msgspec
 from aiohttp.web_response import Response
 from msgspec import Meta
 
-from ...client import AsyncClient, Item, Page
+from ...client import Item, Page
 from ...formats.inspect_replies import folder_of
 from ...limits import KEY_BYTES_MAX, SHORT_KEY_BYTES_MAX
-from ..access.roles import Role
-from ..api.routes import Content, Route
+from ..api.context import Context
 from ..http import responses
 from ..http.call import Call
 from ..http.json_text import Text, text_of
@@ -94,126 +91,106 @@ class FolderDeleted(msgspec.Struct, frozen=True):
     more: bool
 
 
-class Folders:
-    """Handles the requests of the data browser with the present ``client``."""
+async def entries(context: Context, call: Call) -> Response:
+    """Return the next entries of a folder, or the next keys that a search finds."""
+    query: ListQuery = call.query
+    prefix, after = checked_prefix(query.prefix), checked_prefix(query.after)
+    if query.search:
+        entries, last = await _search(context, prefix, after, query.search)
+    else:
+        entries, last = await _list(context, prefix, after)
+    count = await _count(context, prefix)
+    return responses.document(FolderList(entries, count, text_of(last) if last else None))
 
-    def __init__(self, client: Callable[[], AsyncClient]) -> None:
-        self._client = client
 
-    def routes(self) -> list[Route]:
-        """Return the routes."""
-        return [
-            Route(
-                method,
-                f"/api/v1/browser/{name}",
-                handler,
-                f"Data browser of the live page: {summary}",
-                role=Role.READ if method == "GET" else Role.WRITE,
-                query=query,
-                responses={HTTPStatus.OK: Content("The result.", type=result)},
-            )
-            for method, name, handler, summary, query, result in (
-                ("GET", "folder", self.entries, "list a folder", ListQuery, FolderList),
-                ("DELETE", "folder", self.delete, "delete its keys", FolderQuery, FolderDeleted),
-                ("GET", "folder-size", self.size, "measure a folder", PartQuery, FolderSize),
-                ("GET", "key-size", self.key_size, "measure a key", FolderQuery, KeySize),
-            )
-        ]
+async def size(context: Context, call: Call) -> Response:
+    """Return the size of the next part of a folder."""
+    prefix, after = checked_prefix(call.query.prefix), checked_prefix(call.query.after)
+    size = 0
+    for _ in range(PAGES):
+        page = await read_page(context, prefix, after, PAGE_KEYS, values=True)
+        size += sum(len(item.value) for item in page.items)
+        after = page.items[-1].key if page.more else b""
+        if not after or size >= VALUE_BYTES:
+            break
+    return responses.document(FolderSize(size, text_of(after) if after else None))
 
-    async def entries(self, call: Call) -> Response:
-        """Return the next entries of a folder, or the next keys that a search finds."""
-        query: ListQuery = call.query
-        prefix, after = checked_prefix(query.prefix), checked_prefix(query.after)
-        if query.search:
-            entries, last = await self._search(prefix, after, query.search)
-        else:
-            entries, last = await self._list(prefix, after)
-        count = await self._count(prefix)
-        return responses.document(FolderList(entries, count, text_of(last) if last else None))
 
-    async def size(self, call: Call) -> Response:
-        """Return the size of the next part of a folder."""
-        prefix, after = checked_prefix(call.query.prefix), checked_prefix(call.query.after)
-        size = 0
-        for _ in range(PAGES):
-            page = await read_page(self._client(), prefix, after, PAGE_KEYS, values=True)
-            size += sum(len(item.value) for item in page.items)
-            after = page.items[-1].key if page.more else b""
-            if not after or size >= VALUE_BYTES:
+async def key_size(context: Context, call: Call) -> Response:
+    """Return the size of the value of the key that equals the prefix."""
+    key = checked_key(call.query.prefix)
+    page = await read_page(context, key, b"", 1, values=True)
+    sizes = (len(item.value) for item in page.items if item.key == key)
+    return responses.document(KeySize(next(sizes, None)))
+
+
+async def delete(context: Context, call: Call) -> Response:
+    """Delete the first keys of a folder. The empty prefix is refused."""
+    prefix, client = checked_key(call.query.prefix), context.client
+    page = await read_page(context, prefix, b"", PAGE_KEYS + 1)
+    if page.more:
+        deletion = client.delete_range(start=prefix, end=page.items[-1].key)
+    else:
+        deletion = client.delete_range(prefix)
+    return responses.document(FolderDeleted(await result_of(deletion), page.more))
+
+
+async def _list(context: Context, prefix: bytes, after: bytes) -> tuple[list[FolderEntry], bytes]:
+    """Return entries, and the name of the last one if others follow."""
+    entries: list[FolderEntry] = []
+    budget = VALUE_BYTES
+    while True:
+        values, is_folder = budget > 0, folder_of(prefix, after)
+        # A folder is skipped up to the last key that it can have, first in older releases.
+        for length in (SHORT_KEY_BYTES_MAX, KEY_BYTES_MAX):
+            last = after.ljust(length, b"\xff") if is_folder else after
+            page = await read_page(context, prefix, last, ROWS + 1, values=values)
+            if not (is_folder and page.items and page.items[0].key.startswith(after)):
                 break
-        return responses.document(FolderSize(size, text_of(after) if after else None))
+        budget -= sum(len(item.value) for item in page.items)
+        for name, group in groupby(page.items, lambda one: _name_in(prefix, one.key)):
+            if len(entries) == ROWS:
+                return entries, after
+            items, after = [*group], name
+            size = sum(len(item.value) for item in items) if values else None
+            if not folder_of(prefix, name):
+                entries.append(_key_entry(items[0], size))
+            elif page.more and items[-1] is page.items[-1]:
+                entries.append(FolderEntry(text_of(name), await _count(context, name)))
+            else:
+                entries.append(FolderEntry(text_of(name), len(items), size))
+        if not page.more:
+            return entries, b""
 
-    async def key_size(self, call: Call) -> Response:
-        """Return the size of the value of the key that equals the prefix."""
-        key = checked_key(call.query.prefix)
-        page = await read_page(self._client(), key, b"", 1, values=True)
-        sizes = (len(item.value) for item in page.items if item.key == key)
-        return responses.document(KeySize(next(sizes, None)))
 
-    async def delete(self, call: Call) -> Response:
-        """Delete the first keys of a folder. The empty prefix is refused."""
-        prefix, client = checked_key(call.query.prefix), self._client()
-        page = await read_page(client, prefix, b"", PAGE_KEYS + 1)
-        if page.more:
-            deletion = client.delete_range(start=prefix, end=page.items[-1].key)
-        else:
-            deletion = client.delete_range(prefix)
-        return responses.document(FolderDeleted(await result_of(deletion), page.more))
-
-    async def _list(self, prefix: bytes, after: bytes) -> tuple[list[FolderEntry], bytes]:
-        """Return entries, and the name of the last one if others follow."""
-        entries: list[FolderEntry] = []
-        budget = VALUE_BYTES
-        while True:
-            values, is_folder = budget > 0, folder_of(prefix, after)
-            # A folder is skipped up to the last key that it can have, first in older releases.
-            for length in (SHORT_KEY_BYTES_MAX, KEY_BYTES_MAX):
-                last = after.ljust(length, b"\xff") if is_folder else after
-                page = await read_page(self._client(), prefix, last, ROWS + 1, values=values)
-                if not (is_folder and page.items and page.items[0].key.startswith(after)):
-                    break
-            budget -= sum(len(item.value) for item in page.items)
-            for name, group in groupby(page.items, lambda one: _name_in(prefix, one.key)):
+async def _search(
+    context: Context, prefix: bytes, after: bytes, search: bytes
+) -> tuple[list[FolderEntry], bytes]:
+    """Return keys, and the last one that was examined if others follow."""
+    parts = search.lower().split(b"*")
+    entries: list[FolderEntry] = []
+    for _ in range(PAGES):
+        page = await read_page(context, prefix, after, PAGE_KEYS)
+        for item in page.items:
+            if _contains(item.key.lower(), parts):
                 if len(entries) == ROWS:
                     return entries, after
-                items, after = [*group], name
-                size = sum(len(item.value) for item in items) if values else None
-                if not folder_of(prefix, name):
-                    entries.append(_key_entry(items[0], size))
-                elif page.more and items[-1] is page.items[-1]:
-                    entries.append(FolderEntry(text_of(name), await self._count(name)))
-                else:
-                    entries.append(FolderEntry(text_of(name), len(items), size))
-            if not page.more:
-                return entries, b""
+                entries.append(_key_entry(item, None))
+            after = item.key
+        if not page.more:
+            return entries, b""
+    return entries, after
 
-    async def _search(
-        self, prefix: bytes, after: bytes, search: bytes
-    ) -> tuple[list[FolderEntry], bytes]:
-        """Return keys, and the last one that was examined if others follow."""
-        parts = search.lower().split(b"*")
-        entries: list[FolderEntry] = []
-        for _ in range(PAGES):
-            page = await read_page(self._client(), prefix, after, PAGE_KEYS)
-            for item in page.items:
-                if _contains(item.key.lower(), parts):
-                    if len(entries) == ROWS:
-                        return entries, after
-                    entries.append(_key_entry(item, None))
-                after = item.key
-            if not page.more:
-                return entries, b""
-        return entries, after
 
-    async def _count(self, prefix: bytes) -> int:
-        return await result_of(self._client().count(prefix), is_read=True)
+async def _count(context: Context, prefix: bytes) -> int:
+    return await result_of(context.client.count(prefix), is_read=True)
 
 
 async def read_page(
-    client: AsyncClient, prefix: bytes, after: bytes, limit: int, *, values: bool = False
+    context: Context, prefix: bytes, after: bytes, limit: int, *, values: bool = False
 ) -> Page[bytes]:
     """Return the keys with a prefix that follow ``after``; empty: the first ones."""
-    requested = client.range(prefix, after=after or None, limit=limit, keys_only=not values)
+    requested = context.client.range(prefix, after=after or None, limit=limit, keys_only=not values)
     return await result_of(requested, is_read=True)
 
 

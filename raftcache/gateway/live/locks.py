@@ -4,24 +4,21 @@
 """
 
 from collections import defaultdict
-from collections.abc import Callable
-from http import HTTPStatus
 from operator import attrgetter
 from typing import Final
 
 import msgspec
 from aiohttp.web_response import Response
 
-from ...client import AsyncClient, Item
+from ...client import Item
 from ...formats.inspect_replies import LOCK_KEY, LOCK_KINDS, recipe_name
 from ...limits import RANGE_LIMIT_MAX
-from ..access.roles import Role
-from ..api.routes import Content, Route
+from ..api.context import Context
 from ..http import responses
 from ..http.call import Call
 from ..http.json_text import Text, text_of
 from ..http.urls import checked_prefix
-from .folders import PAGE_KEYS, PAGES, FolderQuery, PartQuery, read_page
+from .folders import PAGE_KEYS, PAGES, read_page
 
 _LABEL_BYTES: Final = 200
 
@@ -56,61 +53,38 @@ class LockNamespaces(msgspec.Struct, frozen=True):
     next: Text | None
 
 
-class Locks:
-    """Handles the requests of the view of locks with the present ``client``."""
+async def locks(context: Context, call: Call) -> Response:
+    """Return the queues of the namespace with this prefix."""
+    namespace: bytes = call.query.prefix
+    queues: defaultdict[tuple[bytes, bytes], list[Item[bytes]]] = defaultdict(list)
+    more = False
+    for kind in LOCK_KINDS:
+        prefix = checked_prefix(namespace + kind + b"/")
+        page = await read_page(context, prefix, b"", RANGE_LIMIT_MAX, values=True)
+        for item in page.items:
+            if found := LOCK_KEY.match(item.key, len(namespace)):
+                queues[kind, found[2]].append(item)
+        if page.more:
+            more = True
+            if cut := LOCK_KEY.match(page.items[-1].key, len(namespace)):
+                del queues[kind, cut[2]]  # Its holder may be among the keys that follow.
+    shown = [_queue(*names, items) for names, items in queues.items()]
+    return responses.document(LockQueues(shown, more))
 
-    def __init__(self, client: Callable[[], AsyncClient]) -> None:
-        self._client = client
 
-    def routes(self) -> list[Route]:
-        """Return the routes."""
-        return [
-            Route(
-                "GET",
-                f"/api/v1/browser/{handler.__name__}",
-                handler,
-                f"Data browser of the live page: {summary}",
-                role=Role.READ,
-                query=query,
-                responses={HTTPStatus.OK: Content("The result.", type=result)},
-            )
-            for handler, summary, query, result in (
-                (self.locks, "list the locks of a namespace", FolderQuery, LockQueues),
-                (self.namespaces, "find the namespaces with locks", PartQuery, LockNamespaces),
-            )
-        ]
-
-    async def locks(self, call: Call) -> Response:
-        """Return the queues of the namespace with this prefix."""
-        namespace: bytes = call.query.prefix
-        queues: defaultdict[tuple[bytes, bytes], list[Item[bytes]]] = defaultdict(list)
-        more = False
-        for kind in LOCK_KINDS:
-            prefix = checked_prefix(namespace + kind + b"/")
-            page = await read_page(self._client(), prefix, b"", RANGE_LIMIT_MAX, values=True)
-            for item in page.items:
-                if found := LOCK_KEY.match(item.key, len(namespace)):
-                    queues[kind, found[2]].append(item)
-            if page.more:
-                more = True
-                if cut := LOCK_KEY.match(page.items[-1].key, len(namespace)):
-                    del queues[kind, cut[2]]  # Its holder may be among the keys that follow.
-        shown = [_queue(*names, items) for names, items in queues.items()]
-        return responses.document(LockQueues(shown, more))
-
-    async def namespaces(self, call: Call) -> Response:
-        """Search the next keys for namespaces that have queues."""
-        prefix, after = checked_prefix(call.query.prefix), checked_prefix(call.query.after)
-        found: set[bytes] = set()
-        for _ in range(PAGES):
-            page = await read_page(self._client(), prefix, after, PAGE_KEYS)
-            matches = (LOCK_KEY.search(item.key) for item in page.items if item.session)
-            found.update(match.string[: match.start()] for match in matches if match)
-            after = page.items[-1].key if page.more else b""
-            if not after:
-                break
-        names = [text_of(namespace) for namespace in sorted(found)]
-        return responses.document(LockNamespaces(names, text_of(after) if after else None))
+async def namespaces(context: Context, call: Call) -> Response:
+    """Search the next keys for namespaces that have queues."""
+    prefix, after = checked_prefix(call.query.prefix), checked_prefix(call.query.after)
+    found: set[bytes] = set()
+    for _ in range(PAGES):
+        page = await read_page(context, prefix, after, PAGE_KEYS)
+        matches = (LOCK_KEY.search(item.key) for item in page.items if item.session)
+        found.update(match.string[: match.start()] for match in matches if match)
+        after = page.items[-1].key if page.more else b""
+        if not after:
+            break
+    names = [text_of(namespace) for namespace in sorted(found)]
+    return responses.document(LockNamespaces(names, text_of(after) if after else None))
 
 
 def _queue(kind: bytes, folder: bytes, items: list[Item[bytes]]) -> LockQueue:

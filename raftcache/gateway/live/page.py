@@ -34,36 +34,36 @@ class _File(NamedTuple):
     headers: dict[str, str]
 
 
-class LivePage:
-    """The files of the page, read once."""
-
-    def __init__(self) -> None:
-        paths = [path for path in FOLDER.iterdir() if path.suffix in _TYPES]
-        self._files = {path.name: _file(path.read_bytes(), path.suffix) for path in paths}
-
-    async def index(self, call: Call) -> Response:
-        """Return the page."""
-        return self._answer(call, INDEX)
-
-    async def file(self, call: Call) -> Response:
-        """Return a script, a style sheet or a picture of the page."""
-        return self._answer(call, call.parameter("file").decode("utf-8", "replace"))
-
-    def _answer(self, call: Call, name: str) -> Response:
-        found = self._files.get(name)
-        if found is None:
-            raise HttpError(HTTPStatus.NOT_FOUND, "the page has no such file")
-        if found.headers["ETag"] in elements(call.header("If-None-Match")):
-            return responses.nothing(HTTPStatus.NOT_MODIFIED, found.headers)
-        return responses.text(found.content, found.headers)
+async def index(_context: object, call: Call) -> Response:
+    """Return the page."""
+    return _answer(call, INDEX)
 
 
-def _file(content: bytes, suffix: str) -> _File:
+async def file(_context: object, call: Call) -> Response:
+    """Return a script, a style sheet or a picture of the page."""
+    return _answer(call, call.parameter("file").decode("utf-8", "replace"))
+
+
+def _answer(call: Call, name: str) -> Response:
+    found = _FILES.get(name)
+    if found is None:
+        raise HttpError(HTTPStatus.NOT_FOUND, "the page has no such file")
+    if found.headers["ETag"] in elements(call.header("If-None-Match")):
+        return responses.nothing(HTTPStatus.NOT_MODIFIED, found.headers)
+    return responses.text(found.content, found.headers)
+
+
+def _read(path: Path) -> _File:
+    content = path.read_bytes()
     headers = {
-        "Content-Type": _TYPES[suffix],
+        "Content-Type": _TYPES[path.suffix],
         "ETag": f'"{sha256(content).hexdigest()[:16]}"',
         "Cache-Control": "no-cache",
         "Content-Security-Policy": POLICY,
         "Referrer-Policy": "no-referrer",
     }
     return _File(content, headers)
+
+
+_FILES: Final = {path.name: _read(path) for path in FOLDER.iterdir() if path.suffix in _TYPES}
+"""The files of the page, read once."""

@@ -7,20 +7,18 @@ session. The page keeps the account (``static/ledger.js``), so it outlasts gatew
 
 import contextlib
 import time
-from collections.abc import Callable, Mapping
-from http import HTTPStatus
+from collections.abc import Mapping
 from typing import Annotated, Any, Final
 
 import msgspec
 from aiohttp.web_response import Response
 
-from ...client import AsyncClient, SessionExpired
+from ...client import SessionExpired
 from ...client.requests.routing import Kind
 from ...client.requests.specs import RequestSpec
 from ...limits import SESSION_NUMBER_MAX
 from ...operations import SessionId
-from ..access.roles import Role
-from ..api.routes import Content, Route
+from ..api.context import Context
 from ..http import responses
 from ..http.call import Call
 from ..http.responses import result_of
@@ -75,90 +73,66 @@ class ProofRead(msgspec.Struct, frozen=True):
     """The cluster that does not have the session."""
 
 
-class Proof:
-    """Handles the requests of pages with the present ``client``."""
+async def open_session(context: Context, _: Call) -> Response:
+    """Open a session. If the reply is lost, the session expires unused."""
+    opened = _send(context, "session_open", Kind.READ, {"ttl_ms": SESSION_TTL_MS})
+    session = (await result_of(opened, is_read=True))["session"]
+    return responses.document(
+        ProofOpened(session, SESSION_TTL_MS, _prefix(session), KEYS, await _cluster_id(context))
+    )
 
-    def __init__(self, client: Callable[[], AsyncClient]) -> None:
-        self._client = client
 
-    def routes(self) -> list[Route]:
-        """Return the routes."""
-        session = Content("The session.", type=ProofSession, example=ProofSession(7))
-        write = Content("The write.", type=ProofWrite, example=ProofWrite(7, 1))
-        return [
-            Route(
-                "POST",
-                f"/api/v1/proof/{handler.__name__}",
-                handler,
-                f"Test writes of the live page: {summary}",
-                role=Role.WRITE,
-                body=body,
-                responses={HTTPStatus.OK: Content("The result.", type=result)},
-            )
-            for handler, summary, body, result in (
-                (self.open, "open a session", None, ProofOpened),
-                (self.write, "write a number", write, ProofWritten),
-                (self.read, "read them back, and renew the session", session, ProofRead),
-                (self.close, "end the session, which deletes its keys", session, ProofSession),
-            )
-        ]
+async def write(context: Context, call: Call) -> Response:
+    """Write a number once, repeating the request during a failover as clients do."""
+    wanted = await call.document(ProofWrite, _BODY_BYTES_MAX, '{"session": 7, "number": 1}')
+    session, number = wanted.session, wanted.number
+    key = _key(session, number % KEYS)
+    # With this `ack`, an earlier write whose outcome is unknown cannot overtake this one.
+    once = {"session": session, "seq": number, "ack": number - 1}
+    fields = {"key": key.encode(), "value": b"%d" % number, "bind": True, **once}
+    sent_ms = time.monotonic() * 1_000
+    reply = await result_of(_send(context, "set", Kind.ONCE, fields))
+    leader = reply["leader"]["id"] if reply.get("leader") else reply["node"]
+    times = sent_ms, time.monotonic() * 1_000
+    return responses.document(ProofWritten(key, reply["mod_rev"], leader, reply["term"], *times))
 
-    async def open(self, _: Call) -> Response:
-        """Open a session. If the reply is lost, the session expires unused."""
-        opened = self._send("session_open", Kind.READ, {"ttl_ms": SESSION_TTL_MS})
-        session = (await result_of(opened, is_read=True))["session"]
-        return responses.document(
-            ProofOpened(session, SESSION_TTL_MS, _prefix(session), KEYS, await self._cluster_id())
-        )
 
-    async def write(self, call: Call) -> Response:
-        """Write a number once, repeating the request during a failover as clients do."""
-        wanted = await call.document(ProofWrite, _BODY_BYTES_MAX, '{"session": 7, "number": 1}')
-        session, number = wanted.session, wanted.number
-        key = _key(session, number % KEYS)
-        # With this `ack`, an earlier write whose outcome is unknown cannot overtake this one.
-        once = {"session": session, "seq": number, "ack": number - 1}
-        fields = {"key": key.encode(), "value": b"%d" % number, "bind": True, **once}
-        sent_ms = time.monotonic() * 1_000
-        reply = await result_of(self._send("set", Kind.ONCE, fields))
-        leader = reply["leader"]["id"] if reply.get("leader") else reply["node"]
-        times = sent_ms, time.monotonic() * 1_000
-        return responses.document(
-            ProofWritten(key, reply["mod_rev"], leader, reply["term"], *times)
-        )
+async def read(context: Context, call: Call) -> Response:
+    """Read all keys from the leader. The renewal afterwards proves that none had expired."""
+    session = await _session_of(call)
+    page = await result_of(context.client.range(_prefix(session)), is_read=True)
+    if not await result_of(_tell(context, "session_keepalive", session), is_read=True):
+        ended = ProofRead([0] * KEYS, page.at_rev, False, await _cluster_id(context))
+        return responses.document(ended)
+    values = {item.key: item.value for item in page.items}
+    numbers = [_number(values.get(_key(session, n).encode(), b"")) for n in range(KEYS)]
+    return responses.document(ProofRead(numbers, page.at_rev, is_open=True))
 
-    async def read(self, call: Call) -> Response:
-        """Read all keys from the leader. The renewal afterwards proves that none had expired."""
-        session = await _session_of(call)
-        page = await result_of(self._client().range(_prefix(session)), is_read=True)
-        if not await result_of(self._tell("session_keepalive", session), is_read=True):
-            ended = ProofRead([0] * KEYS, page.at_rev, False, await self._cluster_id())
-            return responses.document(ended)
-        values = {item.key: item.value for item in page.items}
-        numbers = [_number(values.get(_key(session, n).encode(), b"")) for n in range(KEYS)]
-        return responses.document(ProofRead(numbers, page.at_rev, is_open=True))
 
-    async def close(self, call: Call) -> Response:
-        """End a session, unless it has ended."""
-        session = await _session_of(call)
-        await result_of(self._tell("session_close", session), is_read=True)
-        return responses.document(ProofSession(session))
+async def close(context: Context, call: Call) -> Response:
+    """End a session, unless it has ended."""
+    session = await _session_of(call)
+    await result_of(_tell(context, "session_close", session), is_read=True)
+    return responses.document(ProofSession(session))
 
-    async def _tell(self, op: str, session: int) -> bool:
-        """Send a request about a session, which is safe to repeat; return whether it existed."""
-        with contextlib.suppress(SessionExpired):
-            await self._send(op, Kind.READ, {"session": session})
-            return True
-        return False
 
-    async def _send(self, op: str, kind: Kind, fields: dict[str, Any]) -> Mapping[str, Any]:
-        # The methods of a client use only its own session, which would end with the gateway.
-        spec: RequestSpec[Mapping[str, Any]] = RequestSpec(op, fields, kind, dict)
-        return await self._client()._perform(spec, None)  # noqa: SLF001
+async def _tell(context: Context, op: str, session: int) -> bool:
+    """Send a request about a session, which is safe to repeat; return whether it existed."""
+    with contextlib.suppress(SessionExpired):
+        await _send(context, op, Kind.READ, {"session": session})
+        return True
+    return False
 
-    async def _cluster_id(self) -> str:
-        status = await result_of(self._client().status(), is_read=True)
-        return str(status.get("cluster_id") or "")
+
+async def _send(context: Context, op: str, kind: Kind, fields: dict[str, Any]) -> Mapping[str, Any]:
+    # The methods of a client use only its own session, which would end with the gateway.
+    spec: RequestSpec[Mapping[str, Any]] = RequestSpec(op, fields, kind, dict)
+    return await context.client._perform(spec, None)  # noqa: SLF001
+
+
+async def _cluster_id(context: Context) -> str:
+    status = await result_of(context.client.status(), is_read=True)
+    return str(status.get("cluster_id") or "")
 
 
 async def _session_of(call: Call) -> int:

@@ -15,48 +15,29 @@ from ...health.model import Health
 from ...health.tracker import HealthTracker, timeline
 from ...narration.names import in_order
 from ...narration.stream import Narrator, order_of
-from ..access.roles import Role
-from ..api.routes import Content, Route
 from ..http import responses
 from ..http.call import Call
 from ..http.responses import HttpError
+from .context import LiveContext
 
 BODY_BYTES_MAX: Final = 32 * 1024 * 1024
 NODES_MAX: Final = 100
 """More than a cluster has at once, because nodes are added and removed."""
-_EXAMPLE: Final = [{"t_ms": 1, "node": "n1", "kind": "role", "role": "leader", "term": 1}]
+EXAMPLE: Final = [{"t_ms": 1, "node": "n1", "kind": "role", "role": "leader", "term": 1}]
 
 Event = dict[str, Any]
 
 
-class Recordings:
-    """The route that judges a recording. It takes one at a time, to limit the memory."""
-
-    def __init__(self) -> None:
-        self._turn = asyncio.Lock()
-
-    def route(self) -> Route:
-        """Return the route."""
-        added = "The events `health`, `load`, `history` and `election` that follow from them."
-        return Route(
-            "POST",
-            "/api/v1/events/judge",
-            self._judge,
-            "Judge recorded events",
-            role=Role.READ,
-            body=Content("An array of events.", example=_EXAMPLE),
-            responses={HTTPStatus.OK: Content(added)},
-        )
-
-    async def _judge(self, call: Call) -> Response:
-        async with self._turn:
-            example = msgspec.json.encode(_EXAMPLE).decode()
-            events = await call.document(list[Event], BODY_BYTES_MAX, example)
-            try:
-                return responses.document(await asyncio.to_thread(judge, events))
-            except (LookupError, TypeError, ValueError, AttributeError, ArithmeticError) as error:
-                message = f"these are not the events of a cluster: {type(error).__name__} {error}"
-                raise HttpError(HTTPStatus.BAD_REQUEST, message) from None
+async def post(context: LiveContext, call: Call) -> Response:
+    """Judge the recording in the body."""
+    async with context.recording_turn:
+        example = msgspec.json.encode(EXAMPLE).decode()
+        events = await call.document(list[Event], BODY_BYTES_MAX, example)
+        try:
+            return responses.document(await asyncio.to_thread(judge, events))
+        except (LookupError, TypeError, ValueError, AttributeError, ArithmeticError) as error:
+            message = f"these are not the events of a cluster: {type(error).__name__} {error}"
+            raise HttpError(HTTPStatus.BAD_REQUEST, message) from None
 
 
 def judge(events: Sequence[Event]) -> list[Event]:

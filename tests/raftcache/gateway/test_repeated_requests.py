@@ -10,7 +10,6 @@ from raftcache.client import Conflict
 from raftcache.gateway.api import cluster_command
 from raftcache.gateway.api import key_routes as keys_module
 from raftcache.gateway.api.cluster_command import ClusterCommand
-from raftcache.gateway.api.key_routes import KeyRoutes
 from raftcache.gateway.http.preconditions import parse_conditions
 from raftcache.gateway.http.responses import HttpError
 from raftcache.gateway.main import _renewed
@@ -179,7 +178,7 @@ def test_an_error_in_the_gateway_is_answered_after_a_100_too(gateway, monkeypatc
     async def broken(*_):
         raise ZeroDivisionError
 
-    monkeypatch.setattr(KeyRoutes, "_change", broken)
+    monkeypatch.setattr(keys_module, "_change", broken)
     with gateway.connect() as wire:
         wire.send(wire.head("PUT", f"{KEY}a", b"v", Expect="100-continue"))
         assert wire.read().status == 100
@@ -246,7 +245,7 @@ def test_all_attempts_of_a_conditional_write_share_its_time(
     monkeypatch.setattr(keys_module.time, "monotonic", lambda: now)
     call = Mock(parameter=lambda _: b"k", body=AsyncMock(return_value=b"v"))
     call.conditions.return_value = parse_conditions(["*"], [])
-    requested = KeyRoutes(Client(), 5.0, 100).put(call)
+    requested = keys_module.put(Mock(client=Client(), settings=Mock(timeout_ms=5_000)), call)
     with pytest.raises(HttpError) as caught:
         requested.send(None)
 

@@ -3,11 +3,11 @@
 import asyncio
 import json
 import threading
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from raftcache.gateway.api.status_routes import ProbeRoutes
+from raftcache.gateway.api import status_routes
 from tests.support.fake_node import FakeNode, found, leader_at, refusal
 from tests.support.gateway import Running, patiently
 from tests.support.node_scripts import always, die, never
@@ -130,11 +130,13 @@ def test_readiness_reveals_no_address_and_no_message_of_a_node():
 
 def test_concurrent_probes_share_one_read():
     client = AsyncMock()
-    probes = ProbeRoutes(client, 1, lambda: None)
+    context = Mock(client=client, ready_read=None)
 
     async def probe_twice():
         for _ in range(2):
-            answers = await asyncio.gather(*(probes.ready(None) for _ in range(100)))
+            answers = await asyncio.gather(
+                *(status_routes.ready(context, None) for _ in range(100))
+            )
             assert {answer.status for answer in answers} == {200}
 
     asyncio.run(probe_twice())

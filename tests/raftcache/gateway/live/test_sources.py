@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from types import SimpleNamespace
 
 import pytest
 
@@ -109,9 +110,10 @@ def test_events_are_collected_exactly_while_somebody_follows_them(monkeypatch):
     settings = Settings(format=1, cluster="c", host="", port=0, nodes=[])
 
     async def follow():
-        live, last = events.LiveEvents(settings, None), 0
+        context = SimpleNamespace(settings=settings)
+        live, last = events.LiveEvents(context), 0
         for name in ("n1", "n2"):
-            live.use([NodeAddress(name, "")])
+            context.nodes = [NodeAddress(name, "")]
             frames = live.frames(last)
             while name.encode() not in (frame := await anext(frames)).data:
                 assert frame.number > last

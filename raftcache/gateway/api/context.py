@@ -1,0 +1,37 @@
+"""What the handlers of all routes share: the settings, the present nodes and their client."""
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+from ...client import AsyncClient, RequestError
+from ..access.guard import Guard
+from ..http.event_streams import EventStreams
+from ..settings import NodeAddress, Settings
+from .cluster_command import ClusterCommand
+
+
+class Context:
+    """The first argument of every handler."""
+
+    def __init__(self, settings: Settings, guard: Guard, client: AsyncClient) -> None:
+        self.settings = settings
+        self.guard = guard
+        self.client = client
+        """It is replaced when the nodes change. Each request takes at most ``timeout_ms``."""
+        self.nodes: Sequence[NodeAddress] = settings.nodes
+        self.cluster = settings.cluster
+        """The name of the cluster; empty until a node has told it, if the settings do not."""
+        self.streams = EventStreams(settings.streams)
+        self.command = ClusterCommand(settings.node_routes.command)
+        self.redis_metrics: Callable[[], Mapping[str, int]] = dict
+        """Returns what the Redis gateway has counted; nothing if there is none."""
+        self.ready_read: asyncio.Task[RequestError | None] | None = None
+        """The last read of ``/readyz``."""
+
+    async def status_of(self, node: NodeAddress) -> Mapping[str, Any] | None:
+        """Return what a node reports; None if it does not answer."""
+        try:
+            return await self.client.status(node.client, timeout=self.settings.ready_seconds)
+        except RequestError:
+            return None

@@ -1,0 +1,21 @@
+"""What the handlers of the live page share."""
+
+import asyncio
+
+from ...client import AsyncClient
+from ..access.guard import Guard
+from ..api.context import Context
+from ..settings import Settings
+from .events import LiveEvents
+
+
+class LiveContext(Context):
+    """The context of all handlers, with what only those of the live page need."""
+
+    def __init__(self, settings: Settings, guard: Guard, client: AsyncClient) -> None:
+        super().__init__(settings, guard, client)
+        self.events = LiveEvents(self)
+        self.scan_turn = asyncio.Lock()
+        """Many pages together load the cluster with one scan at a time."""
+        self.recording_turn = asyncio.Lock()
+        """One recording is judged at a time, to limit the memory."""

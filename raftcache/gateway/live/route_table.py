@@ -1,0 +1,150 @@
+"""The table of the routes of the live page. ``api.routes`` explains its columns."""
+
+from functools import partial
+from typing import Final
+
+from ... import inspection
+from ...process.program import PROGRAM
+from ..access.roles import Role
+from ..api.routes import EVENTS, OK, Content, Route
+from . import cache, commands, folders, locks, page, proof, recordings, stream
+from .folders import FolderDeleted, FolderList, FolderQuery, FolderSize, ListQuery, PartQuery
+from .locks import LockNamespaces, LockQueues
+from .proof import ProofOpened, ProofRead, ProofSession, ProofWrite, ProofWritten
+
+FILE_TYPES: Final = ("text/javascript", "text/css", "text/html", "image/svg+xml")
+_ADDED: Final = "The events `health`, `load`, `history` and `election` that follow from them."
+_SESSION: Final = Content("The session.", type=ProofSession, example=ProofSession(7))
+_WRITE: Final = Content("The write.", type=ProofWrite, example=ProofWrite(7, 1))
+
+_CACHE_TOPICS: Final = (
+    (inspection.hot, "sample the most used keys"),
+    (inspection.slow, "list slow requests"),
+    (inspection.queues, "count the jobs of all queues"),
+)
+_DATA_BROWSER: Final = (
+    ("GET", "folder", folders.entries, "list a folder", ListQuery, FolderList),
+    ("DELETE", "folder", folders.delete, "delete its keys", FolderQuery, FolderDeleted),
+    ("GET", "folder-size", folders.size, "measure a folder", PartQuery, FolderSize),
+    ("GET", "key-size", folders.key_size, "measure a key", FolderQuery, folders.KeySize),
+    ("GET", "locks", locks.locks, "list the locks of a namespace", FolderQuery, LockQueues),
+    (
+        "GET",
+        "namespaces",
+        locks.namespaces,
+        "find the namespaces with locks",
+        PartQuery,
+        LockNamespaces,
+    ),
+)
+_TEST_WRITES: Final = (
+    ("open", proof.open_session, "open a session", None, ProofOpened),
+    ("write", proof.write, "write a number", _WRITE, ProofWritten),
+    ("read", proof.read, "read them back, and renew the session", _SESSION, ProofRead),
+    ("close", proof.close, "end the session, which deletes its keys", _SESSION, ProofSession),
+)
+
+LIVE_ROUTES: Final = (
+    Route(
+        "GET",
+        "/",
+        page.index,
+        "Show the live page",
+        role=Role.NONE,
+        responses={OK: Content("The page.", ("text/html",))},
+    ),
+    Route(
+        "GET",
+        "/static/{file}",
+        page.file,
+        "Return a file of the live page",
+        role=Role.NONE,
+        responses={OK: Content("The file.", FILE_TYPES)},
+    ),
+    Route(
+        "GET",
+        "/api/v1/events",
+        stream.events,
+        "Stream the events of all nodes",
+        role=Role.READ,
+        query=stream.StreamQuery,
+        headers=("Last-Event-ID",),
+        responses={OK: Content("Arrays of events.", EVENTS)},
+    ),
+    Route(
+        "POST",
+        "/api/v1/events/judge",
+        recordings.post,
+        "Judge recorded events",
+        role=Role.READ,
+        body=Content("An array of events.", example=recordings.EXAMPLE),
+        responses={OK: Content(_ADDED)},
+    ),
+    Route(
+        "GET",
+        "/api/v1/command",
+        commands.names,
+        "List the commands",
+        role=Role.ADMIN,
+        responses={OK: Content("Their names.", type=commands.Names)},
+    ),
+    Route(
+        "POST",
+        "/api/v1/command/{verb}",
+        commands.run,
+        "Run a command that changes the cluster",
+        role=Role.ADMIN,
+        body=Content("The nodes.", type=commands.Selection, example={"nodes": ["n1"]}),
+        responses={
+            OK: Content(
+                "The command as it is typed in a terminal.",
+                type=commands.Done,
+                example={"command": f"{PROGRAM} kill n1"},
+            )
+        },
+    ),
+    Route(
+        "GET",
+        "/api/v1/browser/memory",
+        cache.memory,
+        "Cache tab of the live page: measure the memory by prefix",
+        role=Role.READ,
+        query=FolderQuery,
+        responses={OK: Content("Events `progress`, and then `result` or `error`.", EVENTS)},
+    ),
+    *(
+        Route(
+            "GET",
+            f"/api/v1/browser/{topic.__name__}",
+            partial(cache.report, topic),
+            f"Cache tab of the live page: {summary}",
+            role=Role.READ,
+            responses={OK: Content(f"As `inspect {topic.__name__} --json`.")},
+        )
+        for topic, summary in _CACHE_TOPICS
+    ),
+    *(
+        Route(
+            method,
+            f"/api/v1/browser/{name}",
+            handler,
+            f"Data browser of the live page: {summary}",
+            role=Role.READ if method == "GET" else Role.WRITE,
+            query=query,
+            responses={OK: Content("The result.", type=result)},
+        )
+        for method, name, handler, summary, query, result in _DATA_BROWSER
+    ),
+    *(
+        Route(
+            "POST",
+            f"/api/v1/proof/{name}",
+            handler,
+            f"Test writes of the live page: {summary}",
+            role=Role.WRITE,
+            body=body,
+            responses={OK: Content("The result.", type=result)},
+        )
+        for name, handler, summary, body, result in _TEST_WRITES
+    ),
+)
