@@ -33,7 +33,7 @@ def main() -> None:
     given = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="raftcache-against-") as folder:
         name = check_out(given.commit, Path(folder))
-        if not any(Path(folder).glob("raftcache/client/**/async_queues.py")):
+        if not any(Path(folder).glob("raftcache/client/**/*queues.py")):
             raise SystemExit(f"benchmarks/run: commit {name} has no work queues")
         with (
             RaftCache("working tree", "fsync", "ours_queue") as now,

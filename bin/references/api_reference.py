@@ -79,7 +79,7 @@ def _describe(name: str, value: Any) -> list[str]:
     created = members.pop("__init__", None)
     bases = [_link(base.__name__) for base in value.__bases__ if base in _public().values()]
     parts = [
-        _code(created.declaration.replace("__init__", name)) if created else "",
+        _code(_constructor(value, created.declaration)) if created else "",
         _markdown(inspect.cleandoc(vars(value)["__doc__"])),
         f"A subclass of {', '.join(bases)}." if bases else "",
     ]
@@ -90,6 +90,14 @@ def _describe(name: str, value: Any) -> list[str]:
             parts.append(_markdown(f"Described under :class:`{twin.__name__}`: {listed}."))
         members = {one: member for one, member in members.items() if one not in shared}
     return parts + _member_parts(name, members)
+
+
+def _constructor(kind: Any, declaration: str) -> str:
+    """Name the class, and the client that the type variable of its base class stands for."""
+    client_name = "AsyncClient" if kind.__name__.startswith("Async") else "Client"
+    value = "V" if getattr(kind, "__parameters__", ()) else "Any"
+    named = declaration.replace("__init__", kind.__name__)
+    return named.replace("client: C,", f"client: {client_name}[{value}],")
 
 
 def _member_parts(owner: str, members: dict[str, Member]) -> list[str]:

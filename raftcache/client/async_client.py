@@ -18,10 +18,9 @@ from .connections.batching import BatchQueue
 from .connections.session_manager import Cleanup
 from .discovery import local_arguments
 from .fixture_client import local_client
-from .locks.async_locks import AsyncLock
-from .locks.lease_holder import OnRisk
+from .locks.locks import AsyncLock, OnRisk
 from .namespaces import NamespaceBase
-from .queues.async_queues import AsyncWorkQueue
+from .queues.queues import AsyncWorkQueue
 from .requests import codec
 from .requests.clock import now_ms
 from .requests.routing import Kind

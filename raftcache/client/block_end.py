@@ -13,10 +13,7 @@ import threading
 import weakref
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
-
-if TYPE_CHECKING:
-    from asyncio import AbstractEventLoop
+from typing import Any, TypeAlias, TypeVar, cast
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -66,10 +63,17 @@ def at_end(block: Block, function: Callable[[], object]) -> None:
         weakref.finalize(method, function).atexit = False
 
 
-def after_aexit(loop: "AbstractEventLoop", function: Callable[..., None], *args: Any) -> None:
-    """Call a function once ``__aexit__`` has begun, which is just after :func:`at_end`."""
-    if not loop.is_closed():
-        loop.call_soon_threadsafe(function, *args)
+def after_aexit(function: Callable[..., None]) -> Callable[..., None]:
+    """Delay the calls of a function until ``__aexit__`` has begun, just after :func:`at_end`."""
+    import asyncio  # noqa: PLC0415 - slow to import, and blocking clients do not need it
+
+    loop = asyncio.get_running_loop()
+
+    def schedule(*args: Any) -> None:
+        if not loop.is_closed():
+            loop.call_soon_threadsafe(function, *args)
+
+    return schedule
 
 
 def _none() -> None:

@@ -16,8 +16,7 @@ from .connections.transport import Work
 from .connections.zmq_context import warn_of_dropped
 from .discovery import local_arguments
 from .fixture_client import local_client
-from .locks.lease_holder import OnRisk
-from .locks.locks import Lock
+from .locks.locks import Lock, OnRisk
 from .namespaces import NamespaceBase
 from .queues.queues import WorkQueue
 from .requests.sessions import TTL_S, Session

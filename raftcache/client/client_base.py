@@ -6,9 +6,9 @@ from pathlib import Path
 from typing import Any, Generic, Literal, TypeAlias, TypedDict, TypeVar
 
 from .client_key import find_key
+from .commands import AsyncCommands, Commands
 from .connections.session_manager import NO_CHANGE, Cleanup, SessionManager, Undo
 from .connections.write_queue import WriteQueue
-from .derived_commands import AsyncDerivedCommands, DerivedCommands
 from .forks import RenewedAfterFork, process_lock
 from .requests import specs
 from .requests.clock import left, now_ms
@@ -201,6 +201,9 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
     def _start_cleanup(self, cleanup: Cleanup) -> None:
         raise NotImplementedError
 
+    def _seconds(self, timeout: Seconds | None) -> float:
+        return self._timeout if timeout is None else specs.parse_timeout(timeout)
+
     def _deadline_ms(self, timeout: Seconds | None) -> float:
         seconds = self._timeout if timeout is None else specs.parse_timeout(timeout)
         return now_ms() + seconds * 1_000
@@ -222,11 +225,11 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
                 return self._await_change(step)
 
 
-class BlockingClientBase(DerivedCommands[V], ClientBase[V]):
+class BlockingClientBase(Commands[V], ClientBase[V]):
     """A :class:`Client`, as far as its locks and queues need it."""
 
 
-class AsyncClientBase(AsyncDerivedCommands[V], ClientBase[V]):
+class AsyncClientBase(AsyncCommands[V], ClientBase[V]):
     """An :class:`AsyncClient`, as far as its locks and queues need it."""
 
 

@@ -1,18 +1,250 @@
-"""Locks, semaphores and leader elections for the blocking client."""
+"""The locks, semaphores and leader elections of both clients.
+
+Threads or tasks can share one lock object. Each of them releases the place that it acquired itself.
+"""
+
+# ruff: noqa: ASYNC109 - the nodes get the timeout, too
+# ruff: noqa: SLF001 - recipes are a part of the client
 
 import threading
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
 from types import TracebackType
-from typing import Any, TypeVar
+from typing import Any, Generic, TypeAlias, TypeVar
 
-from ..block_end import entered, noticed_end
-from ..client_base import BlockingClientBase
+from ...errors import RequestError, Timeout
+from ..block_end import Block, after_aexit, at_end, entered, noticed_end
+from ..client_base import AsyncClientBase, BlockingClientBase, ClientBase, check_client
+from ..requests.sessions import SessionListener, State
+from ..requests.specs import parse_timeout
 from ..requests.steps import Steps
-from ..requests.values import Seconds
-from .lease_holder import ElectionBase, LeaseHolderBase, LockBase, SemaphoreBase
-from .lease_queue import Contenders, Held
+from ..requests.values import Seconds, Text, seconds_of
+from ..resources import NotCopyable
+from .lease_queue import LAST_REPLY_S, Contenders, Held, Limits, Queue
 
+C = TypeVar("C", bound=ClientBase[Any])
 T = TypeVar("T")
+OnRisk: TypeAlias = Callable[[Held], None] | None
+
+
+class LeaseHolderBase(NotCopyable, Generic[C]):
+    """Holds places of a queue through one client."""
+
+    def __init__(
+        self, client: C, queue_in: Callable[..., Queue], timeout: Seconds | None, on_risk: OnRisk
+    ) -> None:
+        name = type(self).__name__
+        is_async = hasattr(self, "__aenter__")
+        other = name.removeprefix("Async") if is_async else f"Async{name}"
+        check_client(client, name, other, is_async=is_async)
+        self._client: C = client._root  # the queue has whole keys
+        self._queue = queue = queue_in(namespace=client._prefix)
+        self._timeout = None if timeout is None else parse_timeout(timeout)
+        self._on_risk = on_risk
+        self._entered: list[Held] = client._entered.setdefault(queue.prefix, [])
+        """The places of open ``with`` blocks, in order, for this client and name."""
+        self._acquired: list[Held] = []
+        """The places that this object has acquired and not released, in order."""
+
+    def __repr__(self) -> str:
+        """Return the name of the lock, semaphore or election."""
+        return f"<{type(self).__name__} {self._queue.name!r}>"
+
+    def _advice(self) -> str:
+        name = type(self).__name__
+        return f"create a client there, and with it a {name} of the same name, {self._queue.name!r}"
+
+    def _acquire(
+        self, begun: list[Held], timeout: Seconds | None, owner: object
+    ) -> Steps[Held | None]:
+        """Wait for a place; leave the queue after the timeout. ``begun`` as in :class:`Queue`."""
+        timeout = self._timeout if timeout is None else seconds_of(timeout)
+        if timeout is None:
+            self._check_not_held(owner)
+        limits = Limits(timeout, self._client._timeout)
+        held = yield from self._queue.enter(begun, limits)
+        if held is not None:
+            held.owner = owner
+            self._acquired.append(held)
+            self._listen(held)
+            return held
+        try:
+            yield from self._queue.leave(begun[-1], seconds=LAST_REPLY_S)
+        except RequestError:
+            self._abandon(begun)
+        return None
+
+    def _enter(
+        self, begun: list[Held], owner: object, block: Block, clear: Callable[[Held], None]
+    ) -> Steps[Held]:
+        """Wait for the place of a ``with`` block; ``clear`` releases it if ``__exit__`` fails."""
+        self._check_not_held(owner)
+        held = yield from self._acquire(begun, None, owner)
+        if held is None:
+            raise Timeout(
+                f"{self._queue.name!r} was not acquired within {self._timeout:g} s, because others"
+                " hold it. This client holds nothing and no longer waits: try again later, or with"
+                " a longer timeout",
+                applied="no",
+            )
+        held.recipe = self
+        self._entered.append(held)
+        at_end(block, partial(clear, held))
+        return held
+
+    def _check_not_held(self, owner: object) -> None:
+        """Raise an error if ``owner`` would wait for itself."""
+        if self._queue.places == 1 and any(
+            held.owner == owner and held.state() is not State.LOST for held in [*self._entered]
+        ):
+            raise RuntimeError(
+                f"{self._queue.name!r} is already held by this thread or task, in a `with` block"
+                " around this one. It would wait for itself forever, because locks are not"
+                " reentrant"
+            )
+
+    def _last_acquired(self, owner: object) -> Held:
+        """Return the place that ``release`` without an argument releases.
+
+        Raises:
+            RuntimeError: ``owner`` has none. It must not release the place of another one.
+        """
+        acquired = [*reversed(self._acquired)]
+        for held in acquired:
+            if held.owner == owner:
+                return held
+        # A task may have ended, as that of `asyncio.wait_for`. A thread's number is used again.
+        for held in acquired:
+            if hasattr(held.owner, "done") and held.owner.done():
+                return held
+        raise RuntimeError(
+            f"this thread or task holds no place of {self._queue.name!r} that it acquired with this"
+            f" {type(self).__name__} object. To release the place of another one, pass what"
+            " `acquire` returned"
+        )
+
+    def _release(self, held: Held) -> Steps[None]:
+        self._forget(held)
+        self._stop_listening(held)
+        if not held.is_over:
+            yield from self._queue.leave(held)
+
+    @contextmanager
+    def _leave_block(self, owner: object, kind: type[BaseException] | None) -> Iterator[Held]:
+        """Return the place that ``owner`` has to release, and handle a failure or an earlier loss.
+
+        Raises:
+            LeaseLost: The place was lost during the block, and the block did not notice.
+            RequestError: The place could not be released now, and the block neither noticed a risk
+                nor raised an exception.
+        """
+        # Another task may leave the block than entered it, as in test fixtures.
+        mine = [held for held in self._entered if held.recipe is self]
+        held = next((one for one in reversed(mine) if one.owner == owner), mine[-1])
+        self._entered.remove(held)
+        is_noticed = kind is not None or held.is_noticed
+        loss = held.loss() if held.state() is State.LOST and not held.given_back else None
+        try:
+            yield held
+        except RequestError:
+            if not is_noticed:
+                raise
+        if loss is not None and not is_noticed:
+            raise loss
+
+    def _abandon(self, begun: list[Held]) -> None:
+        """Release places in the background, until it succeeds or their session has ended."""
+        for held in begun:
+            if held in self._entered:
+                self._entered.remove(held)
+            self._release_later(held)
+
+    def _release_later(self, held: Held) -> None:
+        """Release a place in the background. A ``with`` block that has it still ends in order."""
+        held.given_back = True
+        self._forget(held)
+        if not held.is_over:
+            spec = self._queue.leaving(held)
+            self._client._delete_later(held.session, spec)
+
+    def _forget(self, held: Held) -> None:
+        with suppress(ValueError):  # it was released before, or through another object
+            self._acquired.remove(held)
+
+    def _abandon_block(self, held: Held) -> None:
+        """Release the place of a block that has ended, if ``__exit__`` did not."""
+        if not held.given_back:
+            self._abandon([held])  # has no effect if the place was lost
+            self._stop_listening(held)
+
+    def _listen(self, held: Held) -> None:
+        on_risk = self._on_risk
+        if on_risk is None:
+            return
+
+        def listener(state: State) -> None:
+            if state is not State.CONNECTED and not (held.given_back or held.session.is_inherited):
+                held.is_noticed = True
+                on_risk(held)
+
+        held.listener = SessionListener(listener, held.bound)
+        self._client.add_listener(held.listener)
+
+    def _stop_listening(self, held: Held) -> None:
+        listener, held.listener = held.listener, None
+        if listener is not None:
+            self._client.remove_listener(listener)
+
+
+class LockBase(LeaseHolderBase[C]):
+    """A queue with one place."""
+
+    def __init__(
+        self,
+        client: C,
+        name: str,
+        *,
+        timeout: Seconds | None = None,
+        delay: Seconds = 0.0,
+        on_risk: OnRisk = None,
+        identifier: Text | None = None,
+    ) -> None:
+        queue = partial(Queue, "lock", name, label=identifier, delay=delay)
+        super().__init__(client, queue, timeout, on_risk)
+
+
+class SemaphoreBase(LeaseHolderBase[C]):
+    """A queue with several places."""
+
+    def __init__(
+        self,
+        client: C,
+        name: str,
+        places: int,
+        *,
+        timeout: Seconds | None = None,
+        on_risk: OnRisk = None,
+        identifier: Text | None = None,
+    ) -> None:
+        queue = partial(Queue, "semaphore", name, places=places, label=identifier)
+        super().__init__(client, queue, timeout, on_risk)
+
+
+class ElectionBase(LeaseHolderBase[C]):
+    """A queue with one place, whose holder has a label."""
+
+    def __init__(
+        self,
+        client: C,
+        name: str,
+        candidate: Text = b"",
+        *,
+        timeout: Seconds | None = None,
+        on_risk: OnRisk = None,
+    ) -> None:
+        queue = partial(Queue, "election", name, label=candidate)
+        super().__init__(client, queue, timeout, on_risk)
 
 
 class _LeaseHolder(LeaseHolderBase[BlockingClientBase[Any]]):
@@ -31,7 +263,7 @@ class _LeaseHolder(LeaseHolderBase[BlockingClientBase[Any]]):
         """
         begun: list[Held] = []
         try:
-            return self._run(self._acquire(begun, timeout, threading.get_ident()))
+            return self._client._run(self._acquire(begun, timeout, threading.get_ident()))
         except BaseException:
             self._abandon(begun)
             raise
@@ -49,18 +281,18 @@ class _LeaseHolder(LeaseHolderBase[BlockingClientBase[Any]]):
         if held is None:
             held = self._last_acquired(threading.get_ident())
         try:
-            self._run(self._release(held))
+            self._client._run(self._release(held))
         except BaseException:
             self._release_later(held)
             raise
 
     def locked(self) -> bool:
         """Return whether it is held by any client. For a semaphore: whether all places are."""
-        return self._run(self._queue.is_full())
+        return self._client._run(self._queue.is_full())
 
     def contenders(self) -> Contenders:
         """Return who holds a place, and who waits for one."""
-        return self._run(self._queue.contenders())
+        return self._client._run(self._queue.contenders())
 
     def __enter__(self) -> Held:
         """Wait for a place.
@@ -72,7 +304,7 @@ class _LeaseHolder(LeaseHolderBase[BlockingClientBase[Any]]):
         begun: list[Held] = []
         try:
             clear = self._abandon_block
-            return self._run(self._enter(begun, threading.get_ident(), block, clear))
+            return self._client._run(self._enter(begun, threading.get_ident(), block, clear))
         except BaseException:
             self._abandon(begun)
             raise
@@ -93,9 +325,6 @@ class _LeaseHolder(LeaseHolderBase[BlockingClientBase[Any]]):
         """
         with self._leave_block(threading.get_ident(), kind) as held:
             self.release(held)
-
-    def _run(self, steps: Steps[T]) -> T:
-        return self._client._run(steps)  # noqa: SLF001 - for recipes
 
 
 class Lock(LockBase[BlockingClientBase[Any]], _LeaseHolder):
@@ -143,9 +372,148 @@ class Election(ElectionBase[BlockingClientBase[Any]], _LeaseHolder):
 
     def leader(self) -> bytes | None:
         """Return the ``candidate`` of the current leader, or None if there is no leader."""
-        return self._run(self._queue.first())
+        return self._client._run(self._queue.first())
 
     def run(self, function: Callable[[Held], T]) -> T:
         """Wait for leadership, call ``function``, then step down. Return the function's result."""
         with self as leadership:
             return function(leadership)
+
+
+class _AsyncLeaseHolder(LeaseHolderBase[AsyncClientBase[Any]]):
+    """Holds places of a queue, in an ``async with`` block or by ``acquire`` and ``release``."""
+
+    async def acquire(self, timeout: Seconds | None = None) -> Held | None:
+        """Wait for a place and return it, or None after ``timeout`` seconds.
+
+        The default is the timeout of this object, and without one it waits forever.
+
+        Raises:
+            Unsupported: The client has no session.
+            RequestError: The cluster did not answer. Nothing is held.
+            RuntimeError: The calling task already holds the only place in an ``async with`` block,
+                so it would wait forever.
+        """
+        begun: list[Held] = []
+        try:
+            return await self._client._run(self._acquire(begun, timeout, _current_task()))
+        except BaseException:
+            self._abandon(begun)
+            raise
+
+    async def release(self, held: Held | None = None) -> None:
+        """Release a place, by default the last one that the calling task has acquired.
+
+        Releasing a place that was lost has no effect.
+
+        Raises:
+            RuntimeError: The calling task has acquired none with this object.
+            RequestError: The cluster did not answer. The client keeps trying in the background
+                until the place is released or the session has ended.
+        """
+        if held is None:
+            held = self._last_acquired(_current_task())
+        try:
+            await self._client._run(self._release(held))
+        except BaseException:
+            self._release_later(held)
+            raise
+
+    async def locked(self) -> bool:
+        """Return whether it is held by any client. For a semaphore: whether all places are."""
+        return await self._client._run(self._queue.is_full())
+
+    async def contenders(self) -> Contenders:
+        """Return who holds a place, and who waits for one."""
+        return await self._client._run(self._queue.contenders())
+
+    async def __aenter__(self) -> Held:
+        """Wait for a place.
+
+        Raises:
+            Timeout: Others held it for the timeout of this object. Nothing is held.
+        """
+        block = entered()
+        begun: list[Held] = []
+        try:
+            clear = after_aexit(self._abandon_block)
+            return await self._client._run(self._enter(begun, _current_task(), block, clear))
+        except BaseException:
+            self._abandon(begun)
+            raise
+
+    @noticed_end
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        """Release the place, if necessary in the background.
+
+        Raises:
+            LeaseLost: The place was lost during the block, and the block did not notice.
+            RequestError: The place could not be released now, and the block neither noticed a risk
+                nor raised an exception.
+        """
+        with self._leave_block(_current_task(), kind) as held:
+            await self.release(held)
+
+
+class AsyncLock(LockBase[AsyncClientBase[Any]], _AsyncLeaseHolder):
+    """A distributed lock with a name.
+
+        async with AsyncLock(cache, "nightly") as held:
+            await cache.set("report", build(), fence=held.fence)
+
+    The lock belongs to the client's session. If the holder fails, the lock is released after
+    ``session_ttl`` seconds. Clients get the lock in the order in which they asked for it.
+
+    A process that was paused for longer than that may still believe that it holds the lock. Pass
+    ``held.fence`` to writes: the cluster then rejects them once the lock is lost. For other side
+    effects, check ``held.check()``, ``held.at_risk`` or ``held.remaining`` first, or pass
+    ``on_risk``. The client calls ``on_risk(held)`` when only a third of the lease is left, and
+    again when the lock is lost.
+
+    If a holder did not release the lock, the next one waits ``delay`` more seconds before it
+    starts.
+
+    With a ``timeout``, a block whose lock is not free within so many seconds raises ``Timeout``,
+    and :meth:`acquire` returns None. :meth:`contenders` shows the ``identifier`` of the holder and
+    of those who wait: by default their host and process.
+    """
+
+
+class AsyncSemaphore(SemaphoreBase[AsyncClientBase[Any]], _AsyncLeaseHolder):
+    """A distributed semaphore: at most ``places`` clients hold it at a time.
+
+    It has the same guarantees as :class:`AsyncLock`, including the fence. All clients must use the
+    same ``places`` for a name.
+    """
+
+
+class AsyncElection(ElectionBase[AsyncClientBase[Any]], _AsyncLeaseHolder):
+    """A leader election among the clients that use the same name.
+
+        async with AsyncElection(cache, "cron", candidate=hostname) as leadership:
+            while not leadership.at_risk:
+                ...
+
+    :meth:`leader` returns the ``candidate`` of the current leader. The guarantees are those of
+    :class:`AsyncLock`.
+    """
+
+    async def leader(self) -> bytes | None:
+        """Return the ``candidate`` of the current leader, or None if there is no leader."""
+        return await self._client._run(self._queue.first())
+
+    async def run(self, function: Callable[[Held], Awaitable[T]]) -> T:
+        """Wait for leadership, call ``function``, then step down. Return the function's result."""
+        async with self as leadership:
+            return await function(leadership)
+
+
+def _current_task() -> object:
+    import asyncio  # noqa: PLC0415 - slow to import, and blocking clients do not need it
+
+    return asyncio.current_task()

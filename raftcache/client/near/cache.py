@@ -12,7 +12,6 @@ from types import TracebackType
 from typing import (
     TYPE_CHECKING,
     Any,
-    ClassVar,
     Concatenate,
     Final,
     Generic,
@@ -23,8 +22,8 @@ from typing import (
 )
 
 from ..blocking_client import Client
-from ..client_base import check_client
-from ..derived_commands import DerivedCommands
+from ..client_base import ClientBase, check_client
+from ..commands import Commands
 from ..forks import RenewedAfterFork, process_lock
 from ..requests.codec import Fields, decoded, value_of
 from ..requests.steps import Steps
@@ -35,8 +34,9 @@ from .background import Background
 from .memory import Entry, Memory, NearCacheStats
 
 if TYPE_CHECKING:
-    from ..async_client import AsyncClient
+    from ..async_client import AsyncClient  # noqa: F401 - the base class names it in quotes
 
+C = TypeVar("C", bound=ClientBase[Any])
 P = ParamSpec("P")
 T = TypeVar("T")
 D = TypeVar("D")
@@ -46,16 +46,21 @@ MAX_ENTRIES: Final = 10_000
 MAX_BYTES: Final = 32 * 1024 * 1024
 
 
-class NearCacheBase(Closeable, RenewedAfterFork, Generic[V]):
+class NearCacheBase(Closeable, RenewedAfterFork, Generic[C, V]):
     """What the near caches of both clients have in common."""
 
-    _is_async: ClassVar[bool]
-
     def __init__(
-        self, client: Any, prefix: Text, max_age: Seconds, max_entries: int, max_bytes: int
+        self,
+        client: C,
+        prefix: Text,
+        *,
+        max_age: Seconds = MAX_AGE_S,
+        max_entries: int = MAX_ENTRIES,
+        max_bytes: int = MAX_BYTES,
     ) -> None:
-        other = "NearCache" if self._is_async else "AsyncNearCache"
-        check_client(client, type(self).__name__, other, is_async=self._is_async)
+        is_async = hasattr(self, "__aenter__")
+        other = "NearCache" if is_async else "AsyncNearCache"
+        check_client(client, type(self).__name__, other, is_async=is_async)
         max_age = seconds_of(max_age)
         _check_limits(max_age, max_entries=max_entries, max_bytes=max_bytes)
         super().__init__()
@@ -108,8 +113,12 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[V]):
     def _covers(self, client: object, prefix: bytes) -> bool:
         return self._root is client and prefix.startswith(self._memory.prefix)
 
-    def _whole(self, key: Text | None) -> bytes | None:
-        return None if key is None else self._namespace + as_bytes(key)
+    def _key_of(self, method: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes | None:
+        """Find the whole key in the arguments of a write. None: it has several."""
+        key = args[0] if args else kwargs.get("key")
+        if key is None or method.__code__.co_varnames[1] != "key":
+            return None
+        return self._namespace + as_bytes(key)
 
     def _look_up(self, key: bytes) -> Entry | None:
         """Return the entry of a key if it may be read."""
@@ -159,9 +168,6 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[V]):
         if self._is_closed or client._is_closing:  # another thread may have missed this one
             background.remove(memory)
 
-    def _value(self, key: bytes, reply: Fields, default: object) -> Any:
-        return value_of(key, reply, self._codec, default)
-
     @contextmanager
     def _writing(self, key: bytes | None) -> Iterator[None]:
         """Let the next read of a key, or of any key, see a write, whatever its outcome is."""
@@ -187,22 +193,14 @@ def _check_limits(max_age: Seconds, **sizes: int) -> None:
             raise ValueError(f"{name} is {size}: it must be at least 1")
 
 
-def _key_finder(method: Callable[..., Any]) -> Callable[[tuple[Any, ...], dict[str, Any]], Any]:
-    """Return a function that finds the key in the arguments of a write. None: it has several."""
-    if method.__code__.co_varnames[1] != "key":
-        return lambda _args, _kwargs: None
-    return lambda args, kwargs: args[0] if args else kwargs.get("key")
-
-
 def _write(
-    method: Callable[Concatenate[DerivedCommands[V], P], T],
+    method: Callable[Concatenate[Commands[V], P], T],
 ) -> Callable[Concatenate["NearCache[V]", P], T]:
     """Return a write of the client as a method of :class:`NearCache`."""
-    key_of = _key_finder(method)
 
     @wraps(method)
     def write(self: "NearCache[V]", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        with self._writing(self._whole(key_of(args, kwargs))):
+        with self._writing(self._key_of(method, args, kwargs)):
             result: T = getattr(self.client, method.__name__)(*args, **kwargs)
             return result
 
@@ -210,21 +208,20 @@ def _write(
 
 
 def _async_write(
-    method: Callable[Concatenate[DerivedCommands[V], P], T],
+    method: Callable[Concatenate[Commands[V], P], T],
 ) -> Callable[Concatenate["AsyncNearCache[V]", P], Coroutine[Any, Any, T]]:
     """Return a write of the client as a method of :class:`AsyncNearCache`."""
-    key_of = _key_finder(method)
 
     @wraps(method)
     async def write(self: "AsyncNearCache[V]", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        with self._writing(self._whole(key_of(args, kwargs))):
+        with self._writing(self._key_of(method, args, kwargs)):
             result: T = await getattr(self.client, method.__name__)(*args, **kwargs)
             return result
 
     return write
 
 
-class NearCache(NearCacheBase[V]):
+class NearCache(NearCacheBase[Client[V], V]):
     """Answers repeated reads of the keys with a prefix from the memory of this process.
 
     A value is never more than ``max_age`` out of date, reads never go back in time, and writes
@@ -238,19 +235,6 @@ class NearCache(NearCacheBase[V]):
         max_entries: How many keys are kept, including those that are known to be missing.
         max_bytes: How much memory they may take.
     """
-
-    _is_async = False
-
-    def __init__(
-        self,
-        client: Client[V],
-        prefix: Text,
-        *,
-        max_age: Seconds = MAX_AGE_S,
-        max_entries: int = MAX_ENTRIES,
-        max_bytes: int = MAX_BYTES,
-    ) -> None:
-        super().__init__(client, prefix, max_age, max_entries, max_bytes)
 
     @overload
     def get(self, key: Text, *, timeout: Seconds | None = None) -> V | None: ...
@@ -270,7 +254,7 @@ class NearCache(NearCacheBase[V]):
             key = self._namespace + key
         entry = self._memory.hit(key) or self._look_up(key)
         if entry is None:
-            return self._value(key, self._root._run(self._ask(key, timeout)), default)
+            return value_of(key, self._root._run(self._ask(key, timeout)), self._codec, default)
         value = entry.value
         if value is None:
             return default
@@ -280,39 +264,26 @@ class NearCache(NearCacheBase[V]):
         """Read all keys of the prefix, as many as fit. ``timeout`` applies to each request."""
         self._root._run(self._load(timeout))
 
-    set = _write(DerivedCommands[V].set)
-    write = _write(DerivedCommands[V].write)
-    cas = _write(DerivedCommands[V].cas)
-    delete = _write(DerivedCommands[V].delete)
-    delete_range = _write(DerivedCommands[V].delete_range)
-    incr = _write(DerivedCommands[V].incr)
-    incr_float = _write(DerivedCommands[V].incr_float)
-    append = _write(DerivedCommands[V].append)
-    copy = _write(DerivedCommands[V].copy)
-    expire = _write(DerivedCommands[V].expire)
-    batch = _write(DerivedCommands[V].batch)
-    txn = _write(DerivedCommands[V].txn)
-    add = _write(DerivedCommands[V].add)
-    update = _write(DerivedCommands[V].update)
-    set_many = _write(DerivedCommands[V].set_many)
-    delete_many = _write(DerivedCommands[V].delete_many)
+    set = _write(Commands[V].set)
+    write = _write(Commands[V].write)
+    cas = _write(Commands[V].cas)
+    delete = _write(Commands[V].delete)
+    delete_range = _write(Commands[V].delete_range)
+    incr = _write(Commands[V].incr)
+    incr_float = _write(Commands[V].incr_float)
+    append = _write(Commands[V].append)
+    copy = _write(Commands[V].copy)
+    expire = _write(Commands[V].expire)
+    batch = _write(Commands[V].batch)
+    txn = _write(Commands[V].txn)
+    add = _write(Commands[V].add)
+    update = _write(Commands[V].update)
+    set_many = _write(Commands[V].set_many)
+    delete_many = _write(Commands[V].delete_many)
 
 
-class AsyncNearCache(NearCacheBase[V]):
+class AsyncNearCache(NearCacheBase["AsyncClient[V]", V]):
     """A :class:`NearCache` of an :class:`AsyncClient`. Its reads and writes are coroutines."""
-
-    _is_async = True
-
-    def __init__(
-        self,
-        client: "AsyncClient[V]",
-        prefix: Text,
-        *,
-        max_age: Seconds = MAX_AGE_S,
-        max_entries: int = MAX_ENTRIES,
-        max_bytes: int = MAX_BYTES,
-    ) -> None:
-        super().__init__(client, prefix, max_age, max_entries, max_bytes)
 
     @overload
     async def get(self, key: Text, *, timeout: Seconds | None = None) -> V | None: ...
@@ -328,7 +299,9 @@ class AsyncNearCache(NearCacheBase[V]):
             key = self._namespace + key
         entry = self._memory.hit(key) or self._look_up(key)
         if entry is None:
-            return self._value(key, await self._root._run(self._ask(key, timeout)), default)
+            return value_of(
+                key, await self._root._run(self._ask(key, timeout)), self._codec, default
+            )
         value = entry.value
         if value is None:
             return default
@@ -338,22 +311,22 @@ class AsyncNearCache(NearCacheBase[V]):
         """Read all keys of the prefix, as many as fit. ``timeout`` applies to each request."""
         await self._root._run(self._load(timeout))
 
-    set = _async_write(DerivedCommands[V].set)
-    write = _async_write(DerivedCommands[V].write)
-    cas = _async_write(DerivedCommands[V].cas)
-    delete = _async_write(DerivedCommands[V].delete)
-    delete_range = _async_write(DerivedCommands[V].delete_range)
-    incr = _async_write(DerivedCommands[V].incr)
-    incr_float = _async_write(DerivedCommands[V].incr_float)
-    append = _async_write(DerivedCommands[V].append)
-    copy = _async_write(DerivedCommands[V].copy)
-    expire = _async_write(DerivedCommands[V].expire)
-    batch = _async_write(DerivedCommands[V].batch)
-    txn = _async_write(DerivedCommands[V].txn)
-    add = _async_write(DerivedCommands[V].add)
-    update = _async_write(DerivedCommands[V].update)
-    set_many = _async_write(DerivedCommands[V].set_many)
-    delete_many = _async_write(DerivedCommands[V].delete_many)
+    set = _async_write(Commands[V].set)
+    write = _async_write(Commands[V].write)
+    cas = _async_write(Commands[V].cas)
+    delete = _async_write(Commands[V].delete)
+    delete_range = _async_write(Commands[V].delete_range)
+    incr = _async_write(Commands[V].incr)
+    incr_float = _async_write(Commands[V].incr_float)
+    append = _async_write(Commands[V].append)
+    copy = _async_write(Commands[V].copy)
+    expire = _async_write(Commands[V].expire)
+    batch = _async_write(Commands[V].batch)
+    txn = _async_write(Commands[V].txn)
+    add = _async_write(Commands[V].add)
+    update = _async_write(Commands[V].update)
+    set_many = _async_write(Commands[V].set_many)
+    delete_many = _async_write(Commands[V].delete_many)
 
     async def __aenter__(self) -> Self:
         """Return the near cache itself."""

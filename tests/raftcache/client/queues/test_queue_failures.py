@@ -17,7 +17,7 @@ from raftcache.client import (
     Timeout,
     Unsupported,
 )
-from raftcache.client.queues import queue_base
+from raftcache.client.queues import queues
 from raftcache.client.recipes import LeaseLost, QueueStats
 from raftcache.client.requests import specs
 from raftcache.client.requests.sessions import Session
@@ -392,7 +392,7 @@ def test_failed_reads_only_the_values_that_it_returns(start, node):
 @plain
 @both_versions
 def test_loop_continues_through_an_outage_and_logs_it_once(start, node, caplog, monkeypatch):
-    monkeypatch.setattr(queue_base, "OUTAGE_PAUSE_S", 0)
+    monkeypatch.setattr(queues, "OUTAGE_PAUSE_S", 0)
     worker = start()
     worker.queue.put("job")
     codes = ["session_expired", "no_space", "over_quota", "internal", "internal"]
