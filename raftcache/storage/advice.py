@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from ..errors import WrongDirectory
 from ..process.program import PROGRAM
 
 STANDALONE: Final = "state"
@@ -30,4 +31,12 @@ def how_to_begin_again(directory: str) -> str:
     return (
         f"begin again from a saved snapshot, with `{PROGRAM} snapshot restore FILE`, or empty, "
         f"with `{PROGRAM} up --wipe`"
+    )
+
+
+def other_format(path: str, found: int, known: int) -> WrongDirectory:
+    """Return the error for a file that another version of the program has written."""
+    return WrongDirectory(
+        f"{path} has format {found}, and this program reads format {known}: "
+        f"run the version of Raft Cache that wrote it"
     )

@@ -8,7 +8,7 @@ import re
 from typing import Final
 
 from .directory import lock_directory, usable
-from .files import Files, join, read_file, replace_file
+from .files import Files, closed_on_error, join, read_file, replace_file
 
 CLAIM_NAME: Final = "claim"
 _BYTES_MAX: Final = 64
@@ -27,7 +27,7 @@ def take_claim(files: Files, directory: str, new_claim: str, *, is_kept: bool) -
     with usable(directory):
         files.make_directory(directory)
         lock = lock_directory(files, directory)
-        try:
+        with closed_on_error(files, lock):
             if not is_kept:
                 return new_claim, lock
             if CLAIM_NAME in files.names(directory):
@@ -35,7 +35,4 @@ def take_claim(files: Files, directory: str, new_claim: str, *, is_kept: bool) -
                 if re.fullmatch(rb"[0-9a-f]{32}", found):
                     return found.decode(), lock
             replace_file(files, directory, CLAIM_NAME, new_claim.encode())
-        except BaseException:
-            files.close(lock)
-            raise
     return new_claim, lock

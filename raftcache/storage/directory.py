@@ -17,11 +17,11 @@ from ..errors import DirectoryLocked, DiskFailed, StateLost, StorageError, Wrong
 from ..process.program import PROGRAM
 from ..raft.types import HardState
 from ..settings import DEFAULTS, Durability
-from .files import DISK_FULL, OS_FILES, Files, join, read_file
+from .files import DISK_FULL, OS_FILES, Files, closed_on_error, join, read_file
 from .identity import IDENTITY_NAME, Identity, check_identity, read_identity, write_identity
-from .recovery import Recovered, recover
-from .snapshot_export import Seed, seed_directory
-from .snapshot_file import StoredSnapshot, snapshot_name, snapshot_position
+from .recovery import Recovered, Recovery
+from .snapshot_export import Seed, write_snapshot
+from .snapshot_file import snapshot_name, snapshot_position
 from .wal import Batch, Wal, encode_batches
 from .wal_format import (
     SECTOR_BYTES,
@@ -127,7 +127,7 @@ def bootstrap(
         else:
             begin = Batch(HardState(), [])
             if seed is not None:
-                begin = _first_batch_after(seed_directory(seed, directory, identity, files))
+                begin = _write_seed(files, directory, identity, seed)
             _make_first_segment(files, directory, identity, begin, _rounded(segment_bytes))
         write_identity(files, directory, identity)
 
@@ -182,14 +182,13 @@ def open_directory(  # noqa: PLR0913 - each describes the node
         # Check first: not even a lock file is written to the directory of another node.
         check_owner(files, directory, cluster_id, node_id, incarnation)
         lock = lock_directory(files, directory)
-        try:
+        with closed_on_error(files, lock):
             identity = check_owner(files, directory, cluster_id, node_id, incarnation)
             refuse_lost_state(directory, identity, boot_id)
             if identity.state == "none":
                 identity = _begin(files, directory, identity, _rounded(segment_bytes))
-            at, recovered, restart = recover(
-                files, directory, identity, may_lack_snapshot=may_lack_snapshot
-            )
+            recovery = Recovery(files, directory, identity, may_lack_snapshot=may_lack_snapshot)
+            at, recovered, restart = recovery.run()
             opened = msgspec.structs.replace(
                 identity,
                 durability=durability,
@@ -198,9 +197,6 @@ def open_directory(  # noqa: PLR0913 - each describes the node
             )
             if opened != identity:
                 write_identity(files, directory, opened)
-        except BaseException:
-            files.close(lock)
-            raise
 
     try:
         wal = Wal(
@@ -309,10 +305,18 @@ def _has_more_frames(files: Files, path: str) -> bool:
     return bool(data[2 * SECTOR_BYTES :].rstrip(b"\0"))
 
 
-def _first_batch_after(stored: StoredSnapshot) -> Batch:
-    """Return a log's first batch that makes it nothing without this snapshot."""
-    position = (stored.meta.last_included_index, stored.meta.last_included_term)
-    return Batch(HardState(stored.meta.last_included_term), [], position)
+def _write_seed(files: Files, directory: str, identity: Identity, seed: Seed) -> Batch:
+    """Write a snapshot into a new node's directory: its cluster begins with this data.
+
+    It keeps its log position, but gets the configuration of the new cluster.
+
+    Returns:
+        A log's first batch that makes it nothing without this snapshot.
+    """
+    meta = msgspec.structs.replace(seed.meta, configuration=identity.configuration)
+    write_snapshot(files, directory, identity.cluster_id, meta, seed.slices())
+    position = (meta.last_included_index, meta.last_included_term)
+    return Batch(HardState(meta.last_included_term), [], position)
 
 
 def _make_first_segment(

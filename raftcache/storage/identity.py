@@ -10,10 +10,11 @@ from zlib import crc32
 
 import msgspec
 
-from ..errors import StorageError, WrongDirectory
+from ..errors import StorageError
 from ..raft.configuration import Configuration
 from ..raft.types import Index
 from ..settings import Durability
+from .advice import other_format
 from .files import Files, join, read_file, replace_file
 from .wal_format import NODE_ID_BYTES_MAX, damaged
 
@@ -142,7 +143,4 @@ def _refuse_other_format(data: bytes, path: str) -> None:
     except (msgspec.DecodeError, UnicodeDecodeError):
         return
     if version != FORMAT:
-        raise WrongDirectory(
-            f"{path} has format {version}, and this program reads format {FORMAT}: "
-            f"run the version of Raft Cache that wrote it"
-        )
+        raise other_format(path, version, FORMAT)

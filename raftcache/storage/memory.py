@@ -15,7 +15,7 @@ from ..errors import StorageError
 from ..process.program import PROGRAM
 from ..raft.types import Index
 from .directory import check_owner, lock_directory, lost_memory_state, usable
-from .files import OS_FILES, UNLIMITED_BYTES, Files
+from .files import OS_FILES, UNLIMITED_BYTES, Files, closed_on_error
 from .identity import Identity, read_identity, write_identity
 from .wal import Batch
 
@@ -36,14 +36,11 @@ def take_identity(
     with usable(directory):
         check_owner(files, directory, cluster_id, node_id, None)
         lock = lock_directory(files, directory)
-        try:
+        with closed_on_error(files, lock):
             identity = check_owner(files, directory, cluster_id, node_id, None)
             _refuse_used(directory, identity)
             used = msgspec.structs.replace(identity, state="lost", durability="memory")
             write_identity(files, directory, used)
-        except BaseException:
-            files.close(lock)
-            raise
     return identity, lock
 
 

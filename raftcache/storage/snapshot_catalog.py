@@ -15,7 +15,7 @@ from .snapshot_file import (
     NEXT_SNAPSHOT_NAME,
     SnapshotReader,
     StoredSnapshot,
-    snapshot_failed,
+    explained,
     snapshot_name,
     snapshot_position,
 )
@@ -54,10 +54,8 @@ class SnapshotCatalog:
         Raises:
             SnapshotFailed: the directory can't be read.
         """
-        try:
+        with explained("read", self._directory):
             names = self._files.names(self._directory)
-        except OSError as error:
-            raise snapshot_failed("read", self._directory, error) from error
         found = (snapshot_position(name) for name in names)
         return sorted((position for position in found if position), reverse=True)
 
@@ -101,27 +99,13 @@ class SnapshotCatalog:
         search = SnapshotSearch()
         for position in self.positions():
             try:
-                reader = self.open(position)
-                try:
+                with contextlib.closing(self.open(position)) as reader:
                     search.newest = reader.verify()
-                finally:
-                    reader.close()
             except CorruptRecord as error:
                 search.damaged.append(error)
             else:
                 break
         return search
-
-    def newest(self) -> StoredSnapshot | None:
-        """Return the newest intact snapshot, and rename damaged newer ones.
-
-        Raises:
-            WrongDirectory, SnapshotFailed: see :meth:`find`.
-        """
-        search = self.find()
-        for error in search.damaged:
-            self.rename_damaged(error.path)
-        return search.newest
 
     def rename_damaged(self, path: str) -> str:
         """Rename a damaged snapshot, so that it is kept but not used.
@@ -132,7 +116,7 @@ class SnapshotCatalog:
         Raises:
             SnapshotFailed: the file system refused.
         """
-        try:
+        with explained("set aside", path):
             names = set(self._files.names(self._directory))
             kept = base = DAMAGED_PREFIX + path.rpartition("/")[2]
             number = 1
@@ -141,8 +125,6 @@ class SnapshotCatalog:
                 kept = f"{base}.{number}"
             self._files.rename(path, join(self._directory, kept))
             self._files.sync_directory(self._directory)
-        except OSError as error:
-            raise snapshot_failed("set aside", path, error) from error
         return join(self._directory, kept)
 
     def retain(self, kept: int) -> Index:
@@ -161,24 +143,19 @@ class SnapshotCatalog:
             self._remove(snapshot_name(*position))
         return positions[kept - 1][0] if len(positions) >= kept else 0
 
-    def remove_unfinished(self) -> list[str]:
-        """Remove unfinished snapshots of a former process; return their names.
+    def remove_unfinished(self) -> None:
+        """Remove unfinished snapshots of a former process.
 
         Raises:
             SnapshotFailed: the file system refused.
         """
-        try:
+        with explained("read", self._directory):
             names = self._files.names(self._directory)
-        except OSError as error:
-            raise snapshot_failed("read", self._directory, error) from error
-        unfinished = [n for n in names if n == NEXT_SNAPSHOT_NAME or n.startswith(INCOMING_PREFIX)]
-        for name in unfinished:
-            self._remove(name)
-        return unfinished
+        for name in names:
+            if name == NEXT_SNAPSHOT_NAME or name.startswith(INCOMING_PREFIX):
+                self._remove(name)
 
     def _remove(self, name: str) -> None:
         path = join(self._directory, name)
-        try:
+        with explained("remove", path):
             self._files.remove(path)
-        except OSError as error:
-            raise snapshot_failed("remove", path, error) from error

@@ -8,18 +8,9 @@ import contextlib
 from collections.abc import Iterable, Iterator
 from typing import Final, Protocol
 
-import msgspec
-
 from ..errors import StorageError
 from .files import OS_FILES, Files
-from .identity import Identity
-from .snapshot_file import (
-    SYNC_BYTES,
-    SnapshotReader,
-    SnapshotWriter,
-    StoredSnapshot,
-    snapshot_failed,
-)
+from .snapshot_file import SYNC_BYTES, SnapshotReader, SnapshotWriter, StoredSnapshot, explained
 from .snapshot_format import SnapshotMeta
 
 _UNFINISHED_SUFFIX: Final = ".tmp"
@@ -54,23 +45,20 @@ def export(reader: SnapshotBytes, path: str, files: Files = OS_FILES) -> StoredS
     directory, _, name = path.rpartition("/")
     directory = directory or ("/" if path.startswith("/") else ".")
     unfinished = path + _UNFINISHED_SUFFIX
-    try:
+    with explained("write", path):
         if name in files.names(directory):
             raise StorageError(f"{path} exists already: choose another name, or remove it")
         try:
             _copy(reader, files, unfinished)
             # Reading the copy back detects damage of the original and of the copy.
-            copy = read_export(unfinished, files)
-            stored = copy.verify()
-            copy.close()
+            with contextlib.closing(SnapshotReader(files, unfinished, cluster_id=None)) as copy:
+                stored = copy.verify()
             files.rename(unfinished, path)
             files.sync_directory(directory)
         except BaseException:
             with contextlib.suppress(OSError):
                 files.remove(unfinished)
             raise
-    except OSError as error:
-        raise snapshot_failed("write", path, error) from error
     return StoredSnapshot(stored.meta, path, stored.size_bytes, stored.check)
 
 
@@ -89,19 +77,6 @@ def read_export(path: str, files: Files = OS_FILES) -> SnapshotReader:
         reader.close()
         raise
     return reader
-
-
-def seed_directory(seed: Seed, directory: str, identity: Identity, files: Files) -> StoredSnapshot:
-    """Write a snapshot into a new node's directory: its cluster begins with this data.
-
-    It keeps its log position, but gets the configuration of the new cluster.
-
-    Raises:
-        CorruptRecord: the snapshot is damaged.
-        SnapshotFailed: the file system refused.
-    """
-    meta = msgspec.structs.replace(seed.meta, configuration=identity.configuration)
-    return write_snapshot(files, directory, identity.cluster_id, meta, seed.slices())
 
 
 def write_snapshot(

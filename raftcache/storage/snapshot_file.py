@@ -21,11 +21,11 @@ from .snapshot_format import (
     HEADER_BYTES_MAX,
     SLICE_BYTES_MAX,
     TRAILER_BYTES,
-    ChunkDecoder,
-    ChunkEncoder,
+    ChunkChain,
     SnapshotMeta,
     bad_snapshot,
     check_in,
+    decode_chunk_header,
     decode_snapshot_header,
     encode_snapshot_header,
 )
@@ -109,9 +109,16 @@ class SnapshotOutput:
         self._unsynced_bytes = 0
 
     def _publish(self, meta: SnapshotMeta) -> str:
-        """Give the synced file its name; return its path."""
+        """Give the complete, synced file its name, durably; return the new path.
+
+        After an ``OSError`` it has its name, or not; in either case it is harmless.
+        """
         self._close()
-        return publish_file(self._files, self._directory, self._path, meta)
+        name = snapshot_name(meta.last_included_index, meta.last_included_term)
+        published = join(self._directory, name)
+        self._files.rename(self._path, published)
+        self._files.sync_directory(self._directory)
+        return published
 
     def _close(self) -> None:
         if self._handle is not None:
@@ -121,10 +128,11 @@ class SnapshotOutput:
     @contextlib.contextmanager
     def _deleted_on_failure(self) -> Iterator[None]:
         try:
-            yield
-        except OSError as error:
+            with explained("write", self._path):
+                yield
+        except SnapshotFailed:
             self.abort()
-            raise snapshot_failed("write", self._path, error) from error
+            raise
 
 
 class SnapshotWriter(SnapshotOutput):
@@ -134,7 +142,7 @@ class SnapshotWriter(SnapshotOutput):
         super().__init__(files, directory, NEXT_SNAPSHOT_NAME)
         self._meta = meta
         header = encode_snapshot_header(cluster_id, meta)
-        self._chunks = ChunkEncoder(int.from_bytes(header[-4:], "little"))
+        self._chunks = ChunkChain(int.from_bytes(header[-4:], "little"))
         self._pieces = [header]
         """What is written next, as one block."""
         self._pieces_bytes = len(header)
@@ -228,31 +236,32 @@ class SnapshotReader:
             CorruptRecord: a byte is not as it was written.
             SnapshotFailed: the file system refused.
         """
-        chunks = ChunkDecoder(self._header_check)
+        chunks = ChunkChain(self._header_check)
         cursor = _Cursor(self, self._header_bytes)
         parts: list[bytes] = []
         parts_bytes = 0
         while True:
             start = cursor.offset
-            header = chunks.header(cursor.take(CHUNK_HEADER_BYTES))
-            if header is None:
+            header = cursor.take(CHUNK_HEADER_BYTES)
+            if (fields := decode_chunk_header(header)) is None:
                 raise bad_snapshot(self.path, start, "no chunk begins here")
-            if header.length == 0:
+            length, more = fields
+            if length == 0:
                 break
-            payload = cursor.take(header.length)
-            if not chunks.accepts(header, payload):
+            payload = cursor.take(length)
+            if chunks.add(payload, more=more) != header:
                 raise bad_snapshot(self.path, start, "the checksum of a chunk is wrong")
             parts.append(payload)
             parts_bytes += len(payload)
             if parts_bytes > SLICE_BYTES_MAX:
                 raise bad_snapshot(self.path, start, "a slice has no end")
-            if not header.more:
+            if not more:
                 yield payload if len(parts) == 1 else b"".join(parts)
                 parts.clear()
                 parts_bytes = 0
         # The header with length 0 is the beginning of the trailer, which is read as a whole.
         trailer = self.raw_read(start, TRAILER_BYTES)
-        if parts or not chunks.is_end(trailer) or start + TRAILER_BYTES != self.size_bytes:
+        if parts or trailer != chunks.finish()[0] or start + TRAILER_BYTES != self.size_bytes:
             raise bad_snapshot(self.path, start, "it does not end as it was written")
 
     def verify(self) -> StoredSnapshot:
@@ -304,31 +313,22 @@ class _Cursor:
         return taken
 
 
-def publish_file(files: Files, directory: str, path: str, meta: SnapshotMeta) -> str:
-    """Give a complete, synced snapshot its name, durably; return the new path.
-
-    Raises:
-        OSError: it has its name, or not; in either case it is harmless.
-    """
-    name = snapshot_name(meta.last_included_index, meta.last_included_term)
-    published = join(directory, name)
-    files.rename(path, published)
-    files.sync_directory(directory)
-    return published
-
-
-def snapshot_failed(verb: str, path: str, error: OSError) -> SnapshotFailed:
-    """Return the error for a snapshot that the file system refused."""
-    reason = error.strerror or str(error)
-    return SnapshotFailed(f"could not {verb} {path}: {reason}")
+@contextlib.contextmanager
+def explained(verb: str, path: str) -> Iterator[None]:
+    """Raise ``SnapshotFailed`` if the file system refuses to do this with a snapshot."""
+    try:
+        yield
+    except OSError as error:
+        raise SnapshotFailed(f"could not {verb} {path}: {error.strerror or error}") from error
 
 
 @contextlib.contextmanager
 def _reading(path: str, offset: int) -> Iterator[None]:
     """Report a sector that can't be read as damage."""
-    try:
-        yield
-    except OSError as error:
-        if error.errno == errno.EIO:
-            raise bad_snapshot(path, offset, "the disk can't read it") from error
-        raise snapshot_failed("read", path, error) from error
+    with explained("read", path):
+        try:
+            yield
+        except OSError as error:
+            if error.errno == errno.EIO:
+                raise bad_snapshot(path, offset, "the disk can't read it") from error
+            raise

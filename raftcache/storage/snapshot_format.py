@@ -11,9 +11,10 @@ from zlib import crc32
 
 import msgspec
 
-from ..errors import CorruptRecord, WrongDirectory
+from ..errors import CorruptRecord
 from ..raft.configuration import Configuration
 from ..raft.types import Index, Term
+from .advice import other_format
 
 FORMAT: Final = 2
 """The version of this file. A golden file of each version stays readable."""
@@ -114,10 +115,7 @@ def decode_snapshot_header(data: bytes, path: str) -> SnapshotHeader:
     if _CHECK.unpack_from(data, end) != (check,):
         raise bad_snapshot(path, 0, "the checksum of its header is wrong")
     if version not in FORMATS or checksum.rstrip(b"\0") != _CHECKSUM_NAME:
-        raise WrongDirectory(
-            f"{path} has format {version}, and this program reads format {FORMAT}: "
-            f"run the version of Raft Cache that wrote it"
-        )
+        raise other_format(path, version, FORMAT)
     try:
         meta = _decode_meta(data[FIXED_BYTES:end])
     except msgspec.DecodeError as error:
@@ -128,8 +126,8 @@ def decode_snapshot_header(data: bytes, path: str) -> SnapshotHeader:
     return SnapshotHeader(cluster_id.hex(), meta, end + _CHECK.size, check)
 
 
-class ChunkEncoder:
-    """Encodes slices as chunks.
+class ChunkChain:
+    """The checksums of the chunks of a file that is written or read from front to back.
 
     Args:
         check: the header's checksum.
@@ -142,65 +140,37 @@ class ChunkEncoder:
     def encode(self, payload: bytes) -> Iterator[bytes]:
         """Return the pieces of file that hold a slice, which must not be empty."""
         assert 0 < len(payload) <= SLICE_BYTES_MAX, "a slice holds something and is bounded"
-        last = (len(payload) - 1) // CHUNK_BYTES * CHUNK_BYTES
         for start in range(0, len(payload), CHUNK_BYTES):
             part = payload[start : start + CHUNK_BYTES]
-            length = len(part) if start == last else len(part) | _MORE
-            self._chain = crc32(part, crc32(_LENGTH.pack(length), self._chain))
-            self._count += 1
-            yield _CHUNK.pack(length, self._chain)
+            yield self.add(part, more=start + CHUNK_BYTES < len(payload))
             yield part
+
+    def add(self, part: bytes, *, more: bool) -> bytes:
+        """Continue with the payload of a chunk; return the header that it must have at this place.
+
+        ``more``: the slice continues in the next chunk.
+        """
+        length = len(part) | _MORE if more else len(part)
+        self._chain = crc32(part, crc32(_LENGTH.pack(length), self._chain))
+        self._count += 1
+        return _CHUNK.pack(length, self._chain)
 
     def finish(self) -> tuple[bytes, int]:
         """Return the trailer, and the checksum of the whole file."""
-        check = _trailer_check(self._count, self._chain)
+        check = crc32(_COUNT.pack(self._count), crc32(_LENGTH.pack(0), self._chain))
         return _TRAILER.pack(0, check, self._count, _END_MARK), check
 
 
-class ChunkHeader(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """What precedes a chunk's payload."""
+def decode_chunk_header(data: bytes) -> tuple[int, bool] | None:
+    """Return the bytes of a chunk's payload, and ``more``; None if no chunk begins like this.
 
-    length: int
-    """Bytes of payload; 0 where the trailer begins."""
-    more: bool
-    """The slice continues in the next chunk."""
-    check: int
-    """The state of the chain after this chunk."""
-
-
-class ChunkDecoder:
-    """Checks chunks in the order of the file.
-
-    Args:
-        check: the header's checksum.
+    The length is 0 where the trailer begins.
     """
-
-    def __init__(self, check: int) -> None:
-        self._chain = check
-        self._count = 0
-
-    def header(self, data: bytes) -> ChunkHeader | None:
-        """Decode a chunk's header; None if no chunk begins like this."""
-        if len(data) < CHUNK_HEADER_BYTES:
-            return None
-        length, check = _CHUNK.unpack_from(data)
-        header = ChunkHeader(length & ~_MORE, bool(length & _MORE), check)
-        return header if header.length <= CHUNK_BYTES else None
-
-    def accepts(self, header: ChunkHeader, payload: bytes) -> bool:
-        """Return whether a payload is valid at this place; if so, the next chunk is expected."""
-        length = header.length | _MORE if header.more else header.length
-        check = crc32(payload, crc32(_LENGTH.pack(length), self._chain))
-        if len(payload) != header.length or check != header.check:
-            return False
-        self._chain = check
-        self._count += 1
-        return True
-
-    def is_end(self, trailer: bytes) -> bool:
-        """Tell whether these bytes are the trailer of what was read so far."""
-        check = _trailer_check(self._count, self._chain)
-        return trailer == _TRAILER.pack(0, check, self._count, _END_MARK)
+    if len(data) < CHUNK_HEADER_BYTES:
+        return None
+    field, _ = _CHUNK.unpack(data)
+    length = field & ~_MORE
+    return (length, bool(field & _MORE)) if length <= CHUNK_BYTES else None
 
 
 def check_in(trailer: bytes) -> int | None:
@@ -214,7 +184,3 @@ def check_in(trailer: bytes) -> int | None:
 def bad_snapshot(path: str, offset: int, why: str) -> CorruptRecord:
     """Return the error for a damaged snapshot: where, and why."""
     return CorruptRecord(f"{path} is damaged at byte {offset}: {why}", path=path, offset=offset)
-
-
-def _trailer_check(count: int, chain: int) -> int:
-    return crc32(_COUNT.pack(count), crc32(_LENGTH.pack(0), chain))

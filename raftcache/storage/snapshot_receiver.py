@@ -4,6 +4,7 @@ Bytes are accepted in order only, so one number tells the sender where to contin
 snapshot is used only after :meth:`SnapshotReceiver.verify` has read the whole file from this disk.
 """
 
+from contextlib import closing
 from typing import Final
 
 import msgspec
@@ -99,11 +100,8 @@ class SnapshotReceiver(SnapshotOutput):
         assert self.complete, "only a complete snapshot is verified"
         with self._deleted_on_failure():
             self._sync()
-        reader = SnapshotReader(self._files, self._path, self._cluster_id)
-        try:
+        with closing(SnapshotReader(self._files, self._path, self._cluster_id)) as reader:
             stored = reader.verify()
-        finally:
-            reader.close()
         meta = stored.meta
         if (meta.last_included_index, meta.last_included_term) != self.position:
             raise bad_snapshot(self._path, 0, "it is not of the position that was announced")

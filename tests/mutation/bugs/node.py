@@ -175,8 +175,8 @@ NODE_BUGS = (
             "pass",
         ),
         Edit(
-            "raftcache.storage.snapshot_file:publish_file",
-            "files.sync_directory(directory)",
+            "raftcache.storage.snapshot_file:SnapshotOutput._publish",
+            "self._files.sync_directory(self._directory)",
             "pass",
         ),
     ),

@@ -85,12 +85,12 @@ STORAGE_BUGS = (
     bug(
         "leaves what a torn write left behind",
         "nothing of an unfinished write may ever pass for a frame",
-        Edit(f"{_RECOVERY}:_Recovery._clear", "end = len(scan.data)", "end = scan.position"),
+        Edit(f"{_RECOVERY}:Recovery._clear", "end = len(scan.data)", "end = scan.position"),
     ),
     bug(
         "trusts the kernel's cache after a failed sync",
         "a page that could not be written may be called clean",
-        Edit(f"{_RECOVERY}:_Recovery._rewrite", "if scan.frame_offset:", "if False:"),
+        Edit(f"{_RECOVERY}:Recovery._rewrite", "if scan.frame_offset:", "if False:"),
     ),
     bug(
         "goes on writing after a failed sync",
@@ -130,7 +130,7 @@ STORAGE_BUGS = (
             "if False:",
         ),
         Edit(
-            f"{_RECOVERY}:_Recovery._check_header",
+            f"{_RECOVERY}:Recovery._check_header",
             "if theirs != (identity.cluster_id, identity.node_id, identity.incarnation):",
             "if False:",
         ),

@@ -143,3 +143,9 @@ def many_segments() -> SimulatedDisk:
 def sized(index: int, term: int = 1) -> Entry:
     """Return an entry of which three fill a segment; the first segment takes two."""
     return entry(index, term, data=bytes([index, term]) * 450)
+
+
+def release_all(wal: Wal, index: int) -> None:
+    """Free every segment that ends at or before ``index``."""
+    while wal.release(index):
+        pass

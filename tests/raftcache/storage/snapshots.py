@@ -55,6 +55,11 @@ def shelf_of(files: Files, directory: str = DIRECTORY) -> SnapshotCatalog:
     return SnapshotCatalog(files, directory, CLUSTER_ID)
 
 
+def newest_of(files: Files) -> StoredSnapshot | None:
+    """Return the newest intact snapshot."""
+    return shelf_of(files).find().newest
+
+
 def empty_disk() -> SimulatedDisk:
     disk = SimulatedDisk()
     disk.make_directory(DIRECTORY)

@@ -20,6 +20,7 @@ from .builders import (
     entry,
     make,
     recovered_from,
+    release_all,
     reopen,
     segment_path,
 )
@@ -70,7 +71,7 @@ def test_failed_disk_call_stops_writes_and_loses_no_acknowledged_entry(
     with pytest.raises(DiskFailed):
         wal.prepare()
     with pytest.raises(DiskFailed):
-        wal.release(1)
+        release_all(wal, 1)
     wal.close(clean=True)
 
     assert disk.calls - changes == {"remove": 1} or disk.calls == changes, "at most tidying up"
@@ -360,7 +361,7 @@ def test_a_segment_that_can_not_be_freed_on_a_full_disk_is_freed_later(call: str
         assert not wal.release(50)
         assert wal.size_bytes == size
 
-    assert not wal.release(50)
+    release_all(wal, 50)
     assert wal.size_bytes < size
     append(wal, batch(entry(101)))
 

@@ -39,19 +39,16 @@ class Model:
         """Let new entries take the place of those from the first one on."""
         self.entries = [one for one in self.entries if one.index < entries[0].index] + entries
 
-    def free(self, index: int, most: int) -> bool:
-        """Free up to ``most`` of the oldest segments that hold nothing behind ``index``.
+    def free(self, index: int) -> bool:
+        """Free the oldest segment if it holds nothing behind ``index``.
 
         Never the last one. Returns whether there are more.
         """
-        for segment in sorted(self.newest_of)[:-1]:
-            if self.newest_of[segment] > index:
-                return False
-            if most == 0:
-                return True
-            del self.newest_of[segment]
-            most -= 1
-        return False
+        older = sorted(self.newest_of)[:-1]
+        if not older or self.newest_of[older[0]] > index:
+            return False
+        del self.newest_of[older[0]]
+        return len(older) > 1 and self.newest_of[older[1]] <= index
 
 
 class RandomRun:
@@ -131,9 +128,8 @@ class RandomRun:
         if later or self.random.random() < 0.5:
             index, has_more = model.snapshot[0], True
             while has_more:
-                most = self.random.choice((1, 2, 9))
-                has_more = self.wal.release(index, segments_max=most)
-                assert has_more == model.free(index, most)
+                has_more = self.wal.release(index)
+                assert has_more == model.free(index)
                 assert self.segments() == sorted(model.newest_of)
 
     def restart(self) -> None:

@@ -33,6 +33,7 @@ from .builders import (
     identity,
     make,
     recovered_from,
+    release_all,
     reopen,
     segment_path,
     sized,
@@ -62,7 +63,7 @@ def test_release_deletes_only_whole_segments_up_to_the_index() -> None:
         covered = min(max(1, index), 15)
         take(disk, covered)
 
-        wal.release(index)
+        release_all(wal, index)
 
         first = 1 if index < 2 else 2 + (index - 2) // 3
         assert segments(disk) == list(range(min(first, 6), 7))
@@ -80,7 +81,7 @@ def test_active_segment_is_never_deleted() -> None:
         append(wal, batch(sized(i), term=i, vote="n2#1"))
     take(disk, 15)
 
-    wal.release(10**9)
+    release_all(wal, 10**9)
     wal.close(clean=True)
 
     assert len(segments(disk)) == 1
@@ -101,10 +102,10 @@ def test_segment_with_term_and_vote_is_kept_while_the_next_is_empty() -> None:
     wal, recovered = reopen(DIRECTORY, disk, segment_bytes=SEGMENT_BYTES)
     assert recovered.hard_state == HardState(5, "n2#1")
 
-    wal.release(2)
+    release_all(wal, 2)
     assert segments(disk) == [1, 2]
     append(wal, batch(entry(3)))
-    wal.release(2)
+    release_all(wal, 2)
     assert segments(disk) == [2]
     wal.close(clean=True)
 
@@ -121,7 +122,7 @@ def test_log_restart_makes_all_earlier_segments_releasable() -> None:
     take(disk, 5, term=3)
     append(wal, batch(entry(6, 3), term=3, base=(5, 3)))
 
-    wal.release(5)
+    release_all(wal, 5)
     wal.close(clean=True)
 
     assert len(segments(disk)) == 1
@@ -246,7 +247,7 @@ def test_bootstrap_refuses_a_used_directory_without_an_identity(gone: str) -> No
     for i in range(1, 12):
         append(wal, batch(sized(i), term=1))
     take(disk, 11)
-    wal.release(11)
+    release_all(wal, 11)
     wal.close(clean=True)
     disk.remove(f"{DIRECTORY}/identity")
     if gone != "identity alone":
@@ -265,9 +266,9 @@ def test_idle_writer_deletes_all_released_segments(tmp_path: Path) -> None:
     durable = threading.Semaphore(0)
     release = wal.release
 
-    def watched(index: int, *, segments_max: int = 1) -> bool:
+    def watched(index: int) -> bool:
         assert threading.current_thread().name == "wal-writer"
-        more = release(index, segments_max=segments_max)
+        more = release(index)
         if not more:
             freed.set()
         return more

@@ -10,7 +10,17 @@ from raftcache.storage.wal_format import segment_name
 from raftcache.storage.wal_index import SegmentSummary
 from raftcache.storage.wal_reader import LogReplay
 
-from .builders import DIRECTORY, append, batch, entry, make, recovered_from, reopen, sized
+from .builders import (
+    DIRECTORY,
+    append,
+    batch,
+    entry,
+    make,
+    recovered_from,
+    release_all,
+    reopen,
+    sized,
+)
 from .snapshots import path_of, take
 
 SEGMENT_BYTES = 4096
@@ -35,7 +45,7 @@ def test_entries_replaced_by_a_new_leader_are_never_recovered(first: int) -> Non
         disk, wal, log = replaced_from(first)
         take(disk, covered, term=2)
 
-        wal.release(covered)
+        release_all(wal, covered)
         wal.close(clean=True)
 
         recovered = recovered_from(disk)
@@ -62,7 +72,7 @@ def test_log_without_snapshots_recovers_from_a_valid_base_entry(first: int) -> N
     for covered in range(first, 13):
         disk, wal, log = replaced_from(first)
         take(disk, covered, term=2)
-        wal.release(covered)
+        release_all(wal, covered)
         wal.close(clean=True)
         disk.remove(path_of(covered, term=2))
 
@@ -84,7 +94,7 @@ def test_a_log_that_ends_before_where_it_begins_is_refused_without_a_snapshot() 
         append(wal, batch(sized(i), term=1))
     append(wal, batch(sized(4, 2), term=2))
     take(disk, 5, term=2)
-    wal.release(5)
+    release_all(wal, 5)
     wal.close(clean=True)
     assert [name for name in disk.names(DIRECTORY) if name.endswith(".seg")] == [segment_name(3)]
     disk.remove(path_of(5, term=2))

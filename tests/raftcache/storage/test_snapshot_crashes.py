@@ -20,6 +20,7 @@ from .builders import (
     entry,
     make,
     recovered_from,
+    release_all,
     reopen,
 )
 from .power_cuts import SEEDS, cut_at_every_step
@@ -55,7 +56,7 @@ class _Living:
             wal.prepare()
             if index % 3 == 0:
                 take(disk, index, slices=contents(index))
-                wal.release(shelf_of(disk).retain(2))
+                release_all(wal, shelf_of(disk).retain(2))
         wal.close(clean=True)
 
 
@@ -146,7 +147,7 @@ def test_segments_are_freed_so_that_no_crash_leaves_a_gap() -> None:
     take(disk, 29)
     before = disk.calls.copy()
 
-    wal.release(29)
+    release_all(wal, 29)
 
     made = disk.calls - before
     assert made["remove"] == made["sync_directory"] > 3
@@ -190,7 +191,7 @@ class _Installing:
         self.published = True
         if not self.matching:
             append(wal, batch(base=(self.index, self.term)))
-        wal.release(self.index)
+        release_all(wal, self.index)
         for index in range(self.next_index(), self.next_index() + self.more):
             append(wal, batch(self.entry(index)))
             self.promised = index

@@ -23,6 +23,7 @@ from .builders import (
     make,
     member,
     recovered_from,
+    release_all,
     reopen,
 )
 from .snapshots import CONFIGURATION, empty_disk, meta, path_of, shelf_of, slices_of, take
@@ -136,7 +137,7 @@ def node_with_two_snapshots() -> SimulatedDisk:
         append(wal, batch(one, term=1))
         if one.index in (10, 20, 30):
             take(disk, one.index)
-            wal.release(shelf.retain(2))
+            release_all(wal, shelf.retain(2))
     wal.close(clean=True)
     assert shelf.positions() == [(30, 1), (20, 1)]
     assert "wal-00000001.seg" not in disk.names(DIRECTORY)
@@ -184,7 +185,7 @@ def test_damaged_first_snapshot_falls_back_to_the_whole_log() -> None:
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096)
     append(wal, batch(*ENTRIES[:20], term=1))
     take(disk, 10)
-    wal.release(shelf_of(disk).retain(2))
+    release_all(wal, shelf_of(disk).retain(2))
     wal.close(clean=True)
 
     recovered = recovered_from(flipped(disk, path_of(10)))

@@ -223,7 +223,7 @@ class SimulatedWriter(_IoThread):
         """Free one segment, unless a batch waits."""
         if self._busy or self._waiting or self._release_index is None:
             return
-        more = self.wal.release(self._release_index, segments_max=1)
+        more = self.wal.release(self._release_index)
         self.size_bytes = self.wal.size_bytes
         if not more:
             self._release_index = None
