@@ -13,7 +13,7 @@ from raftcache.client.connections.blocking_transport import BlockingTransport
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.codec import Fields
 from raftcache.client.requests.response_times import Options
-from raftcache.client.requests.routing import Call, ErrorReply, Outcome, Routing, Send, Step
+from raftcache.client.requests.routing import Action, Call, ErrorReply, Outcome, Routing, Send
 from raftcache.client.requests.specs import RequestSpec
 from raftcache.errors import BadRequest, Forbidden, RequestError, TooLarge, Unsupported
 from raftcache.limits import TIMEOUT_MS_MAX
@@ -90,7 +90,7 @@ class Sender:
             on_failure=on_failure,
         )
         try:
-            reply = self._transport.perform(call, spec.op, spec.fields)
+            reply = self._transport.send(call, spec.op, spec.fields)
         except RequestError as error:
             if error.node is None and not call.in_doubt and call.refusal is not None:
                 raise call.refusal from None
@@ -118,7 +118,7 @@ class _Call(Call):
     def ask_for_members(self, connection: object, now_ms: float) -> None:
         """Do nothing, because the caller knows the members."""
 
-    def next_step(self, now_ms: float) -> Step:
+    def next_step(self, now_ms: float) -> Action:
         if self.routing.leader not in self.routing.endpoints:
             self.routing.leader = None
         step = super().next_step(now_ms)

@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, overload
 
 from .client_base import BlockingClientBase, Endpoints, Folder
-from .connections.blocking_session import BlockingSessionManager, SessionKeepalive
+from .connections.background import BackgroundTransport
+from .connections.blocking_session import BlockingSessionManager
 from .connections.blocking_transport import Interrupted
 from .connections.driver_pool import DriverPool
 from .connections.session_manager import Cleanup
@@ -98,12 +99,11 @@ class Client(BlockingClientBase[V], Closeable):
         )
 
     def _connect(self) -> None:
-        self._keepalive = SessionKeepalive(
-            self._routing.endpoints, self._listeners, self._routing.key
+        endpoints, key = self._routing.endpoints, self._routing.key
+        self._sessions = sessions = BlockingSessionManager(
+            endpoints, key, self._listeners, self._ttl_ms, exactly_once=self._exactly_once
         )
-        self._sessions = BlockingSessionManager(
-            self._keepalive, self._ttl_ms, exactly_once=self._exactly_once
-        )
+        self._keepalive = sessions.keepalive
         self._drivers = DriverPool(self._routing, self._sessions)
         self._dropped = weakref.finalize(self, _drop, self._drivers, self._keepalive)
         self._dropped.atexit = False
@@ -343,7 +343,7 @@ class Namespace(NamespaceBase[V], Client[V]):
         self._close_watches()
 
 
-def _drop(drivers: DriverPool, keepalive: SessionKeepalive) -> None:
+def _drop(drivers: DriverPool, keepalive: BackgroundTransport) -> None:
     """Stop the threads of a client that was garbage-collected without being closed."""
     if not keepalive.is_inherited:
         keepalive.close(wait=False)

@@ -64,18 +64,14 @@ class AsyncConnection:
         """Unsent requests. Each has the task of its call, and how often that was cancelled."""
         self._strays = 0
         self._retired = False
-        self._closed = False
+        self.closed = False
+        """Whether the connection is closed and all its calls have their outcome."""
         self._failure = "refused"
         self._pump_is_due = False
         self._dealer_fd, self._monitor_fd = self._connection.descriptors
         loop.add_reader(self._dealer_fd, self._pump)
         loop.add_reader(self._monitor_fd, self._check_end)
         self._connect()
-
-    @property
-    def closed(self) -> bool:
-        """Whether the connection is closed and all its calls have their outcome."""
-        return self._closed
 
     def submit(
         self,
@@ -131,7 +127,7 @@ class AsyncConnection:
     def close(self) -> None:
         """Close the connection at once, and report this to all waiting calls."""
         # A child shares the epoll instance of the loop: removing a reader would affect the parent.
-        if self._closed or self._context.is_inherited:
+        if self.closed or self._context.is_inherited:
             return
         try:
             self._close()
@@ -140,7 +136,7 @@ class AsyncConnection:
             raise
 
     def _close(self) -> None:
-        self._closed = True
+        self.closed = True
         self._loop.remove_reader(self._dealer_fd)
         self._loop.remove_reader(self._monitor_fd)
         self._connection.close()
@@ -151,7 +147,7 @@ class AsyncConnection:
 
     def _connect(self) -> None:
         """Connect, or call this again while the host is looked up."""
-        if self._closed or self._context.is_inherited:
+        if self.closed or self._context.is_inherited:
             return
         pause_ms = self._connection.resolve()
         if pause_ms is not None:
@@ -180,7 +176,7 @@ class AsyncConnection:
         """Send queued requests and read replies until the socket is idle."""
         try:
             self._pump_is_due = False
-            if not (self._closed or self._context.is_inherited):
+            if not (self.closed or self._context.is_inherited):
                 self._exchange_frames()
         except BaseException:  # from a signal handler: a frame may be lost, so its call would hang
             self.close()
@@ -192,7 +188,7 @@ class AsyncConnection:
                 self._send_waiting()
             if (frame := self._connection.receive()) is not None:
                 self._take(frame)
-            if self._closed or not self._connection.has_work(sending=bool(self._waiting)):
+            if self.closed or not self._connection.has_work(sending=bool(self._waiting)):
                 return
         self._pump_soon()
 
@@ -224,7 +220,7 @@ class AsyncConnection:
 
     def _check_end(self) -> None:
         try:
-            if self._closed or self._context.is_inherited or not self._connection.has_ended():
+            if self.closed or self._context.is_inherited or not self._connection.has_ended():
                 return
             # Read all frames that arrived before the end of the connection.
             while (frame := self._connection.receive()) is not None:

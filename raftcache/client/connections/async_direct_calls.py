@@ -12,7 +12,7 @@ from ..requests import codec
 from ..requests.clock import now_ms
 from ..requests.codec import Fields
 from ..requests.response_times import work_ms
-from ..requests.routing import Call, Kind, OkReply
+from ..requests.routing import Kind, OkReply
 from ..requests.sessions import AllocatedNumbers
 from ..requests.specs import RequestSpec
 from .async_connection import Report
@@ -50,18 +50,6 @@ class _Attempt(FirstRequest):
         """Let the cluster reject the write if it arrives late."""
         if self.numbered is not None:
             self.numbered.numbers.settle()
-
-
-class _Continuation:
-    """A transport whose first call continues after ``first``."""
-
-    def __init__(self, transport: AsyncTransport, first: FirstRequest | None) -> None:
-        self._transport, self._first = transport, first
-        self.routing, self.sleep = transport.routing, transport.sleep
-
-    async def perform(self, call: Call, op: str, fields: Fields) -> Fields:
-        first, self._first = self._first, None
-        return await self._transport.perform(call, op, fields, first)
 
 
 class AsyncDirectCalls:
@@ -150,11 +138,10 @@ class AsyncDirectCalls:
     async def _continue(self, request_id: int) -> None:
         if (attempt := self._attempts.pop(request_id, None)) is None:
             return  # it has ended meanwhile, or has another task
-        transport = _Continuation(self._transport, attempt)
         outcome: Fields | BaseException
         try:
             outcome = await self._sessions.send(
-                transport, attempt.spec, attempt.deadline_ms, attempt.numbered
+                self._transport, attempt.spec, attempt.deadline_ms, attempt.numbered, attempt
             )
         except BaseException as error:  # noqa: BLE001 - the caller must receive any error
             outcome = error

@@ -7,7 +7,7 @@ import asyncio
 from typing import Final
 
 from ..requests.clock import now_ms
-from ..requests.listeners import Notifications, notify
+from ..requests.listeners import Notifications, logger
 from ..requests.sessions import Listener, Session
 from .async_transport import AsyncTransport
 from .session_manager import Cleanup, SessionManager, renew
@@ -74,7 +74,7 @@ class AsyncSessionManager(SessionManager):
         task.add_done_callback(on_end)
 
     async def _clean_up_until_done(self, cleanup: Cleanup) -> None:
-        while not await self.clean_up(self._transport, cleanup, now_ms() + _CLEANUP_MS):
+        while await self.clean_up(self._transport, [cleanup], now_ms() + _CLEANUP_MS):
             await self._transport.sleep(_CLEANUP_AGAIN_S)
 
     async def _open_or_wait(self, transport: Transport, deadline_ms: float) -> None:
@@ -111,4 +111,7 @@ class AsyncSessionManager(SessionManager):
 
     def _notify(self) -> None:
         for listener, state in self._notifications.due(self.current):
-            notify(listener, state)
+            try:
+                listener(state)
+            except Exception:  # noqa: BLE001 - nobody else could log it
+                logger().exception("a listener failed on %s", state)

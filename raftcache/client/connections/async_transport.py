@@ -5,7 +5,8 @@
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Collection
+import itertools
+from collections.abc import Callable
 
 import msgspec
 import zmq
@@ -47,20 +48,16 @@ class AsyncTransport:
 
     def __init__(self, routing_: routing.Routing) -> None:
         self.routing = routing_
-        self._last_id = _PAUSE_ID
+        self.next_id = itertools.count(_PAUSE_ID + 1).__next__
         self.connections: dict[str | None, AsyncConnection] = {}
         self._retired: list[AsyncConnection] = []
-        self._context: ZmqContext | None = ZmqContext()
+        self._context = ZmqContext()
+        self._is_closed = False
 
     @property
     def closed(self) -> bool:
         """Whether :meth:`close` was called, or the connections are those of a parent process."""
-        return self._context is None or self._context.is_inherited
-
-    def next_id(self) -> int:
-        """Return the id of a new request."""
-        self._last_id += 1
-        return self._last_id
+        return self._is_closed or self._context.is_inherited
 
     async def perform(
         self, call: routing.Call, op: str, fields: Fields, first: FirstRequest | None = None
@@ -73,7 +70,6 @@ class AsyncTransport:
         loop = asyncio.get_running_loop()
         outcomes: asyncio.Queue[Report] = asyncio.Queue()
         sent: dict[int, AsyncConnection] = {} if first is None else {first.id: first.connection}
-        has_connected = False
         try:
             call.begin(fields)
             current = None if first is None else first.adopt(call, outcomes.put_nowait)
@@ -87,9 +83,9 @@ class AsyncTransport:
                     ):
                         return reply
                 self._check_open(call)
-                if call.has_trouble and not has_connected:
-                    has_connected = True
-                    self._connect_to_all(loop, {one.endpoint for one in sent.values()})
+                for endpoint in call.to_connect_ahead(one.endpoint for one in sent.values()):
+                    with contextlib.suppress(zmq.ZMQError):  # reported when the node is asked
+                        self._connection(loop, endpoint)
                 step = call.next_step(now_ms())
                 if isinstance(step, routing.Pause):
                     current, due = _PAUSE_ID, step.until_ms / 1_000
@@ -123,36 +119,26 @@ class AsyncTransport:
 
     def close(self) -> None:
         """Close all connections. Calls that are waiting fail."""
-        context, self._context = self._context, None
-        if context is None:
-            return
+        self._is_closed = True
         for connection in [*self.connections.values(), *self._retired]:
             connection.close()
         self._retired.clear()
-        context.end()
+        self._context.end()
 
     def abandon(self) -> None:
         """Close all connections after their event loop, which has ended all calls."""
-        context, self._context = self._context, None
-        if context is not None:
-            context.end()
+        self._is_closed = True
+        self._context.end()
 
     def _connection(self, loop: asyncio.AbstractEventLoop, endpoint: str) -> AsyncConnection:
         connection = self.connections.get(endpoint)
         if connection is None:
-            assert self._context is not None, "a closed client sends nothing"
+            assert not self._is_closed, "a closed client sends nothing"
             connection = AsyncConnection(
                 loop, self._context, endpoint, self._on_retired, self.routing
             )
             self.connections[endpoint] = connection
         return connection
-
-    def _connect_to_all(self, loop: asyncio.AbstractEventLoop, asked: Collection[str]) -> None:
-        """Connect to all other nodes, because any of them may lead next."""
-        for endpoint in self.routing.endpoints:
-            if endpoint not in asked:
-                with contextlib.suppress(zmq.ZMQError):  # reported when the node is asked
-                    self._connection(loop, endpoint)
 
     def _on_retired(self, connection: AsyncConnection) -> None:
         retired = dict.fromkeys([*self._retired, connection])

@@ -2,11 +2,10 @@
 
 import contextlib
 from _socket import socketpair  # gevent replaces that of `socket`
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from ..client_key import ClientKey
-from ..forks import generation
 from ..requests.routing import Routing
 from .blocking_transport import BlockingTransport
 from .worker import Worker
@@ -20,11 +19,16 @@ class BackgroundTransport(BlockingTransport):
     could be reused by another file.
     """
 
-    def __init__(self, name: str, endpoints: Sequence[str], key: ClientKey | None = None) -> None:
+    def __init__(
+        self,
+        name: str,
+        endpoints: Sequence[str],
+        key: ClientKey | None = None,
+        on_idle: Callable[[], float | None] | None = None,
+    ) -> None:
         # The bound method keeps the connections alive until the thread has ended.
-        self.worker = Worker(name, self._on_idle)
+        self.worker = Worker(name, on_idle or self._on_idle)
         self.is_closed = False
-        self._generation = generation()
         self._pair: tuple[Any, ...] = ()
         """The reading and the writing socket, from the first connection on."""
         super().__init__(Routing(endpoints, key=key), self._is_active)
@@ -32,7 +36,7 @@ class BackgroundTransport(BlockingTransport):
     @property
     def is_inherited(self) -> bool:
         """Whether it was created before a fork: its thread and connections are the parent's."""
-        return self._generation != generation()
+        return self._context.is_inherited
 
     def close(self, *, wait: bool = True) -> None:
         """End the current call, the thread and the connections; again this has no effect."""

@@ -27,22 +27,16 @@ from . import descriptors, http_ports
 from .connector import Connector
 from .threads import new_poll
 
-_ENDED = (
-    zmq.Event.CLOSED
-    | zmq.Event.DISCONNECTED
-    | zmq.Event.HANDSHAKE_FAILED_NO_DETAIL
+_HANDSHAKE_FAILED: Final = (
+    zmq.Event.HANDSHAKE_FAILED_NO_DETAIL
     | zmq.Event.HANDSHAKE_FAILED_PROTOCOL
     | zmq.Event.HANDSHAKE_FAILED_AUTH
 )
+_ENDED: Final = zmq.Event.CLOSED | zmq.Event.DISCONNECTED | _HANDSHAKE_FAILED
 """Events after which a socket without reconnection is of no use."""
 
 MONITOR_EVENT: Final = struct.Struct("=HI")
 """The kind and the value of an event. pyzmq's own parser imports asyncio, which is slow."""
-_HANDSHAKE_FAILED: Final = {
-    int(zmq.Event.HANDSHAKE_FAILED_NO_DETAIL),
-    int(zmq.Event.HANDSHAKE_FAILED_PROTOCOL),
-    int(zmq.Event.HANDSHAKE_FAILED_AUTH),
-}
 _NO_GREETING: Final = {int(zmq.Event.HANDSHAKE_FAILED_NO_DETAIL), int(zmq.Event.DISCONNECTED)}
 """How the connection to an HTTP server ends if that stays silent, and if it responds."""
 _NO_KEY: Final = (
@@ -165,7 +159,11 @@ class Connection:
         if zmq_poll(self._only_dealer, 0):  # faster than the option EVENTS
             return self.receive()
         if self._signals is None:
-            self._signals = self._new_signals()
+            assert new_poll is not None, "otherwise no caller waits itself"
+            signals = new_poll()
+            for descriptor in self.descriptors:
+                signals.register(descriptor, select.POLLIN)
+            self._signals = signals
         while (left_ms := until_ms - now_ms()) > 0 and self._signals.poll(left_ms):
             if self._generation != generation():  # a signal handler has forked
                 break
@@ -173,13 +171,6 @@ class Connection:
             if frame is not None or self.has_ended():
                 return frame
         return None
-
-    def _new_signals(self) -> Any:
-        assert new_poll is not None, "otherwise no caller waits itself"
-        signals = new_poll()
-        for descriptor in self.descriptors:
-            signals.register(descriptor, select.POLLIN)
-        return signals
 
     def listen_with(self, poller: zmq.Poller, event: int = zmq.POLLIN) -> None:
         """Register everything that :meth:`wait` waits for with a poller for several connections.
@@ -243,7 +234,7 @@ class Connection:
         return http_ports.explanation(self._connector.address) or self._reason(kind, value)
 
     def _reason(self, kind: int, value: int) -> str:
-        if kind not in _HANDSHAKE_FAILED:
+        if not kind & _HANDSHAKE_FAILED:
             return "refused" if now_ms() < self._connect_by_ms else "no connection in time"
         if self._key is None:
             return _NO_KEY
@@ -270,9 +261,14 @@ class Connection:
         wanted = [(self._dealer, _POLLIN | _POLLOUT)] if sending else self._only_dealer
         return bool(zmq_poll(wanted, 0))  # faster than the option EVENTS
 
+    @property
+    def is_closed(self) -> bool:
+        """Whether the sockets were closed."""
+        return bool(self._dealer.closed)
+
     def close(self) -> None:
         """Close both sockets. Unsent data is dropped. A child process leaves them to its parent."""
-        if self._generation != generation() or self._dealer.closed:
+        if self._generation != generation() or self.is_closed:
             return
         with contextlib.suppress(zmq.ZMQError):  # another thread is closing the client
             self._dealer.disable_monitor()

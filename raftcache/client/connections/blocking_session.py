@@ -17,7 +17,7 @@ from .background import BackgroundTransport
 from .blocking_transport import Interrupted
 from .session_manager import SessionManager, renew
 from .threads import allocate_lock, sleep, start
-from .transport import BlockingAdapter, Transport, run_blocking
+from .transport import Transport, run_blocking
 
 _CHECK_S: Final = 0.1
 """How often a thread that waits for another one checks whether its call was cancelled."""
@@ -25,17 +25,35 @@ _LISTENER_RETRY_S: Final = 0.25
 
 
 class BlockingSessionManager(SessionManager):
-    """A session that the threads of a client share.
+    """A session that the threads of a client share. ``listeners`` get each change of its state.
 
     It is used only in threads in which no signal handler runs (:mod:`.worker`), because an
     exception there could leave a lock locked.
     """
 
-    def __init__(self, keepalive: "SessionKeepalive", ttl_ms: int, *, exactly_once: bool) -> None:
+    def __init__(
+        self,
+        endpoints: Sequence[str],
+        key: ClientKey | None,
+        listeners: list[Listener],
+        ttl_ms: int,
+        *,
+        exactly_once: bool,
+    ) -> None:
         super().__init__(ttl_ms, exactly_once=exactly_once)
-        self._keepalive = keepalive
+        self.keepalive = BackgroundTransport("raftcache-session", endpoints, key, self._keep_alive)
+        """Renews the current session. Close it before the session."""
         self._opening = allocate_lock()
         self._numbering = allocate_lock()
+        self._listeners = listeners
+        outage = self.keepalive.routing.nodes.watch_outage
+        # In the thread of the watch, because that of the session may be renewing.
+        outage.on_change = self._start_listeners
+        self._notifications = Notifications(listeners, outage)
+        self._notifying = allocate_lock()
+        self._pending: dict[int, list[State]] = {}
+        """The states for each listener that is running, by its id. It has a thread of its own
+        until it has received them, so that a slow listener delays no other."""
 
     async def _open_or_wait(self, transport: Transport, deadline_ms: float) -> None:
         if not self._opening.acquire(True, _CHECK_S):
@@ -48,55 +66,30 @@ class BlockingSessionManager(SessionManager):
 
     def _use(self, session: Session) -> None:
         self.current = session
-        self._keepalive.keep(session)
+        self._notify()
 
     def _notify(self) -> None:
-        self._keepalive.check()
-
-
-class SessionKeepalive(BackgroundTransport):
-    """Renews the current session and calls ``listeners`` at each change of its state."""
-
-    def __init__(
-        self, endpoints: Sequence[str], listeners: list[Listener], key: ClientKey | None = None
-    ) -> None:
-        super().__init__("raftcache-session", endpoints, key)
-        self._listeners = listeners
-        self._session: Session | None = None
-        outage = self.routing.nodes.watch_outage
-        outage.on_change = self._notify  # in the thread of the watch: this one may be renewing
-        self._notifications = Notifications(listeners, outage)
-        self._notifying = allocate_lock()
-        self._pending: dict[int, list[State]] = {}
-        """The states for each listener that is running, by its id. It has a thread of its own
-        until it has received them, so that a slow listener delays no other."""
-
-    def keep(self, session: Session) -> None:
-        """Keep this session alive instead of the previous one."""
-        self._session = session
-        self.check()
-
-    def check(self) -> None:
         """Check the session at once, because another thread has learned that it has changed."""
-        self.worker.submit(lambda: None)
+        self.keepalive.worker.wake()
 
-    def _on_idle(self) -> float | None:
+    def _keep_alive(self) -> float | None:
         """Notify the listeners and renew the session; return the seconds until the next step."""
-        session = self._session
+        session = self.current
         if session is None:
             return None
-        self._notify()
+        self._start_listeners()
         if session.ended:
             return None
         try:
-            return run_blocking(renew(BlockingAdapter(self), session))
+            return run_blocking(renew(self.keepalive, session))
         except Interrupted:
             return None  # it is being closed
 
-    def _notify(self) -> None:
+    def _start_listeners(self) -> None:
         starting = []
         with self._notifying:
-            for listener, state in [] if self.is_closed else self._notifications.due(self._session):
+            due = [] if self.keepalive.is_closed else self._notifications.due(self.current)
+            for listener, state in due:
                 if id(listener) not in self._pending:
                     starting.append(listener)
                 self._pending.setdefault(id(listener), []).append(state)
@@ -107,7 +100,7 @@ class SessionKeepalive(BackgroundTransport):
         """Call a listener until it has received all states. Closing the client does not wait."""
         while True:
             with self._notifying:
-                if self.is_closed or not self._pending[id(listener)]:
+                if self.keepalive.is_closed or not self._pending[id(listener)]:
                     del self._pending[id(listener)]
                     return
                 state = self._pending[id(listener)].pop(0)
@@ -121,7 +114,7 @@ class SessionKeepalive(BackgroundTransport):
         keys again would then fail at first.
         """
         is_first = True
-        while is_first or (not self.is_closed and listener in self._listeners):
+        while is_first or (not self.keepalive.is_closed and listener in self._listeners):
             try:
                 listener(state)
             except RequestError as error:

@@ -20,7 +20,7 @@ from ...errors import OutcomeUnknown
 from ..requests import codec, routing, specs
 from ..requests.clock import now_ms
 from ..requests.codec import Fields
-from ..requests.members import MEMBERS_ID, KnownNodes
+from ..requests.members import MEMBERS_ID
 from .blocking_connection import Connection
 from .descriptors import reason_of
 from .threads import sleep
@@ -68,11 +68,22 @@ class BlockingTransport:
         self._unanswered: dict[int, Connection] = {}
         """The connections of unanswered requests of the current call, by request id. They are
         closed at its end, so that nothing is sent or answered late."""
-        self._connecting: Connection | None = None
-        """The connection of the current step, until the request is sent or it is closed."""
+        self._strays = 0
+        """How many unrelated frames have arrived during the current step."""
         self._context = ZmqContext()
 
-    def perform(
+    async def perform(
+        self, call: routing.Call, op: str, fields: Fields, first: FirstRequest | None = None
+    ) -> Fields:
+        """Do the same as :meth:`send`, for the coroutines that both clients share."""
+        return self.send(call, op, fields, first)
+
+    async def sleep(self, seconds: float) -> None:
+        """Wait for this many seconds; then raise Interrupted if the call was cancelled."""
+        sleep(seconds)
+        self.check_cancelled()
+
+    def send(
         self, call: routing.Call, op: str, fields: Fields, first: FirstRequest | None = None
     ) -> Fields:
         """Send one call, or continue it after ``first``, and return its successful reply.
@@ -81,20 +92,20 @@ class BlockingTransport:
             RequestError: The call failed. The class says whether it may have taken effect.
             Interrupted: The call was cancelled.
         """
-        has_connected = False
         try:
             call.begin(fields)
             reply = None if first is None else self._resume(call, first)
             while reply is None:
                 self.check_cancelled()
-                if call.has_trouble and not has_connected:
-                    has_connected = True
-                    self._connect_to_all()
-                step = call.next_step(now_ms())
+                asked = (connection.endpoint for connection in self._unanswered.values())
+                for endpoint in call.to_connect_ahead(asked):
+                    with contextlib.suppress(OSError, zmq.ZMQError):  # reported when it is asked
+                        self.put_back(self._connection(endpoint))
+                step, self._strays = call.next_step(now_ms()), 0
                 if isinstance(step, routing.Pause):
-                    reply = self._pause(call, step.until_ms)
+                    reply = self._listen(call, step.until_ms)
                 else:
-                    reply = self._send(call, step, op, fields)
+                    reply = self._ask(call, step, op, fields)
         except Interrupted:
             if call.kind is not routing.Kind.READ and (call.in_doubt or self._unanswered):
                 raise OutcomeUnknown(CLOSED_IN_FLIGHT) from None
@@ -127,24 +138,16 @@ class BlockingTransport:
         return None
 
     def _resume(self, call: routing.Call, first: FirstRequest) -> Fields | None:
-        """Process the first request like one of :meth:`_send`."""
+        """Process the first request like one of :meth:`_ask`."""
         connection = first.connection
         assert connection is not None, "it was sent"
         step = call.send_to(connection.endpoint, first.sent_ms)
-        self._unanswered[first.id] = connection
+        self._unanswered[first.id], self._strays = connection, first.strays
         if first.reply is None:
-            return self._listen(call, connection, first.id, step.answer_by_ms, first.strays)
+            return self._listen(call, step.answer_by_ms, connection)
         return first.reply if self._settle(call, first.id, specs.outcome_of(first.reply)) else None
 
-    def _pause(self, call: routing.Call, until_ms: float) -> Fields | None:
-        if not self._unanswered:
-            while (left_ms := _left_ms(until_ms)) > 0:
-                sleep(min(left_ms, CHECK_MS) / 1_000)
-                self.check_cancelled()
-            return None
-        return self._listen(call, None, 0, until_ms)
-
-    def _send(
+    def _ask(
         self, call: routing.Call, step: routing.Send, op: str, fields: Fields
     ) -> Fields | None:
         """Send one request. Return the reply if it completes the call."""
@@ -152,43 +155,30 @@ class BlockingTransport:
         request = codec.encode_request(
             op, fields, request_id=request_id, timeout_ms=step.timeout_ms
         )
-        endpoint = step.endpoint
+        endpoint, answer_by_ms = step.endpoint, step.answer_by_ms
         try:
             connection = self._connection(endpoint)
         except (OSError, zmq.ZMQError) as error:
             call.settle(now_ms(), routing.NotSent(reason_of(error)), endpoint)
             return None
         try:
-            return self._send_over(connection, call, step, request_id, request)
+            if self.routing.cluster_id is not None and endpoint in self._unchecked:
+                wait_ms = _left_ms(answer_by_ms)
+                if not self._check_cluster_id(call, connection, step):
+                    return None
+                answer_by_ms = now_ms() + wait_ms
+            if not self._try_send(call, connection, request):
+                reply = self._await_connection(call, connection, step.connect_by_ms)
+                if reply is not None:
+                    return reply
+                if call.is_redirected or not self._try_send(call, connection, request):
+                    self._settle_not_sent(call, connection)
+                    return None
+            self._unanswered[request_id] = connection
         finally:
-            unused, self._connecting = self._connecting, None
-            if unused is not None:
-                self.put_back(unused)
-
-    def _send_over(
-        self,
-        connection: Connection,
-        call: routing.Call,
-        step: routing.Send,
-        request_id: int,
-        request: bytes,
-    ) -> Fields | None:
-        self._connecting = connection
-        answer_by_ms = step.answer_by_ms
-        if self.routing.cluster_id is not None and step.endpoint in self._unchecked:
-            wait_ms = _left_ms(answer_by_ms)
-            if not self._check_cluster_id(call, connection, step):
-                return None
-            answer_by_ms = now_ms() + wait_ms
-        if not self._try_send(call, connection, request):
-            reply = self._await_connection(call, connection, step.connect_by_ms)
-            if reply is not None:
-                return reply
-            if call.is_redirected or not self._try_send(call, connection, request):
-                self._settle_not_sent(call, connection)
-                return None
-        self._unanswered[request_id], self._connecting = connection, None
-        return self._listen(call, connection, request_id, answer_by_ms)
+            if connection not in self._unanswered.values() and not connection.is_closed:
+                self.put_back(connection)
+        return self._listen(call, answer_by_ms, connection)
 
     def _check_cluster_id(
         self, call: routing.Call, connection: Connection, step: routing.Send
@@ -202,14 +192,13 @@ class BlockingTransport:
         by_ms, outcome = now_ms() + wait_ms, None
         while outcome is None and (left_ms := _left_ms(by_ms)) > 0:
             connection.wait(left_ms)
-            outcome, reply, _ = _take_reply(connection, 0, self.routing.nodes)
+            outcome, reply = self._take_reply(connection, 0)
         if isinstance(outcome, routing.OkReply):
             if reply.get("cluster_id") == self.routing.cluster_id:
                 self._unchecked.remove(endpoint)
                 return True
             self.foreign.add(endpoint)
         connection.close()
-        self._connecting = None
         call.settle(now_ms(), routing.NotSent("it did not report the id of the cluster"), endpoint)
         return False
 
@@ -224,7 +213,7 @@ class BlockingTransport:
         while (left_ms := _left_ms(by_ms)) > 0:
             pause_ms = connection.resolve() or CHECK_MS
             if connection.has_ended() or self._wait(min(left_ms, pause_ms), connection):
-                reply, _ = self._take_replies(call)
+                reply = self._take_replies(call)
                 if reply is not None or call.is_redirected:
                     return reply
                 if connection.has_ended() or connection.has_work(sending=True):
@@ -239,54 +228,53 @@ class BlockingTransport:
         if has_ended or connection.is_overdue():
             reason = connection.failure() if has_ended else reason
             connection.close()
-            self._connecting = None
         call.settle(now_ms(), routing.NotSent(reason), endpoint)
 
-    def _connect_to_all(self) -> None:
-        """Connect to all other nodes, because any of them may lead next.
-
-        An encrypted connection to a distant host takes five round trips.
-        """
-        asked = {connection.endpoint for connection in self._unanswered.values()}
-        for endpoint in self.routing.endpoints:
-            if endpoint not in asked:
-                with contextlib.suppress(OSError, zmq.ZMQError):  # reported when the node is asked
-                    self.put_back(self._connection(endpoint))
-
     def _listen(
-        self,
-        call: routing.Call,
-        current: Connection | None,
-        current_id: int,
-        by_ms: float,
-        strays: int = 0,
+        self, call: routing.Call, by_ms: float, current: Connection | None = None
     ) -> Fields | None:
-        """Wait for a reply to any request of this call. None: it is time for the next step."""
+        """Wait for a reply to any request of this call. None: it is time for the next step.
+
+        ``current`` has the request of this step. A pause has none.
+        """
         while True:
             left_ms = _left_ms(by_ms)
             if self._wait(min(left_ms, CHECK_MS)):
-                reply, others = self._take_replies(call)
-                strays += others
+                reply = self._take_replies(call)
                 if reply is not None or call.is_redirected:
                     return reply
-                if current is not None and current_id not in self._unanswered:
+                if current is not None and current not in self._unanswered.values():
                     return None
             if left_ms <= 0:
                 break
             self.check_cancelled()
         if current is not None:
-            call.settle(now_ms(), routing.NoAnswer(strays), current.endpoint)
+            call.settle(now_ms(), routing.NoAnswer(self._strays), current.endpoint)
         return None
 
-    def _take_replies(self, call: routing.Call) -> tuple[Fields | None, int]:
-        """Return the reply that completes the call, if any, and the number of unrelated frames."""
-        strays = 0
+    def _take_replies(self, call: routing.Call) -> Fields | None:
+        """Return the reply that completes the call, if any."""
         for request_id, connection in [*self._unanswered.items()]:
-            outcome, reply, others = _take_reply(connection, request_id, self.routing.nodes)
-            strays += others
+            outcome, reply = self._take_reply(connection, request_id)
             if outcome is not None and self._settle(call, request_id, outcome):
-                return reply, strays
-        return None, strays
+                return reply
+        return None
+
+    def _take_reply(
+        self, connection: Connection, request_id: int
+    ) -> tuple[routing.Outcome | None, Fields]:
+        """Return the outcome of a request, if known, and its reply."""
+        # Check this first: frames that arrived before the end of the connection must still be read.
+        ended = connection.has_ended()
+        while (frame := connection.receive()) is not None:
+            reply = codec.decode_reply(frame) or {}
+            if reply.get("id") == request_id:
+                return specs.outcome_of(reply), reply
+            if reply.get("id") == MEMBERS_ID:
+                self.routing.nodes.learn(reply)
+            else:
+                self._strays += 1
+        return (routing.ConnectionLost() if ended else None), {}
 
     def _settle(self, call: routing.Call, request_id: int, outcome: routing.Outcome) -> bool:
         """Process a reply or the end of a connection; return whether the call is complete."""
@@ -317,6 +305,9 @@ class BlockingTransport:
         Returns:
             Whether one of them may have happened.
         """
+        if connecting is None and not self._unanswered:
+            sleep(left_ms / 1_000)
+            return False
         if connecting is None and len(self._unanswered) == 1:
             [connection] = self._unanswered.values()
             return connection.wait(left_ms)
@@ -331,24 +322,6 @@ class BlockingTransport:
         """Raise Interrupted if nobody waits for the current call any more."""
         if not self._is_wanted():
             raise Interrupted
-
-
-def _take_reply(
-    connection: Connection, request_id: int, nodes: KnownNodes
-) -> tuple[routing.Outcome | None, Fields, int]:
-    """Return the outcome of a request, if known, its reply, and the number of unrelated frames."""
-    strays = 0
-    # Check this first: frames that arrived before the end of the connection must still be read.
-    ended = connection.has_ended()
-    while (frame := connection.receive()) is not None:
-        reply = codec.decode_reply(frame)
-        if reply is not None and reply.get("id") == request_id:
-            return specs.outcome_of(reply), reply, strays
-        if reply is not None and reply.get("id") == MEMBERS_ID:
-            nodes.learn(reply)
-        else:
-            strays += 1
-    return (routing.ConnectionLost() if ended else None), {}, strays
 
 
 def _left_ms(until_ms: float) -> float:

@@ -16,7 +16,7 @@ the client, or close it. Rules of this file:
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from ...errors import OutcomeUnknown, Timeout, Unreachable
 from ..requests import codec
@@ -24,15 +24,17 @@ from ..requests.clock import now_ms
 from ..requests.codec import Fields
 from ..requests.members import MEMBERS_ID
 from ..requests.response_times import work_ms
-from ..requests.routing import Kind
+from ..requests.routing import Kind, Routing
 from ..requests.sessions import AllocatedNumbers
 from ..requests.specs import RequestSpec
 from .blocking_connection import Connection
 from .blocking_transport import CLOSED_IN_FLIGHT, BlockingTransport, FirstRequest, Interrupted
 from .session_manager import Numbered, SessionManager
-from .threads import allocate_lock
-from .transport import BlockingAdapter, Transport, Work
+from .threads import allocate_lock, get_ident
+from .transport import Work, run_blocking
 from .worker import Worker
+
+T = TypeVar("T")
 
 WAIT_MS: Final = 50
 """How long a caller waits for a reply before the worker does. It is shorter than the time after
@@ -61,20 +63,24 @@ class _Attempt(FirstRequest):
             self.connection.close()
 
 
-class DirectCalls:
-    """Runs the calls of the thread that owns a driver. The worker may be busy meanwhile."""
+class Driver:
+    """A worker and its connections, for the calls of one thread at a time.
+
+    The worker may be busy during a direct call. ``callees`` are the threads that run a call of the
+    client at present.
+    """
 
     def __init__(
         self,
-        transport: BlockingTransport,
-        worker: Worker,
+        routing: Routing,
         sessions: SessionManager,
-        run: Callable[[Work[Fields], Transport], Fields],
+        callees: set[int],
+        on_idle: Callable[[], float | None] = lambda: None,
     ) -> None:
-        self._run = run
-        self._transport = transport
-        self._routing = transport.routing
-        self._worker = worker
+        self.worker = worker = Worker("raftcache-calls", on_idle)
+        self.transport = BlockingTransport(routing, lambda: worker.is_wanted)
+        self._routing = routing
+        self._callees = callees
         self._sessions = sessions
         self._spare_numbers: AllocatedNumbers | None = None
         """Used again for the next write, so that its destructor does not run."""
@@ -90,18 +96,31 @@ class DirectCalls:
         attempt = _Attempt()
         try:
             self._is_active = True  # before the check, because `close` does both in reverse order
-            is_done = self._worker.is_free and self._try(attempt, spec, deadline_ms)
+            is_done = self.worker.is_free and self._try(attempt, spec, deadline_ms)
             self._is_active = False
             if self._is_closed:
                 self.close()
             if is_done or attempt.connection is None:
                 return attempt.reply
             by_ms = max(deadline_ms, now_ms() + WAIT_MS)
-            return self._worker.do(partial(self._continue, attempt, spec, deadline_ms), by_ms)
+            return self.worker.do(partial(self._continue, attempt, spec, deadline_ms), by_ms)
         except BaseException as error:
             self._is_active = False
             self._abandon(attempt, spec, error)
             raise
+
+    def run(self, work: Work[T]) -> T:
+        """Run a coroutine function with the transport. This is a job of the worker."""
+        ident = get_ident()
+        self._callees.add(ident)
+        try:
+            return run_blocking(work(self.transport))
+        finally:
+            self._callees.discard(ident)
+
+    def stop(self, *, wait: bool = True) -> None:
+        """End the current call and the thread, and close the connections."""
+        self.worker.stop(self.close, wait=wait)
 
     def close(self) -> None:
         """Close the connections. If the caller is using one, it does so when it has finished.
@@ -110,7 +129,7 @@ class DirectCalls:
         """
         self._is_closed = True
         if not self._is_active and self._closing.acquire(False):
-            self._transport.close()
+            self.transport.close()
 
     def _try(self, attempt: _Attempt, spec: RequestSpec[Any], deadline_ms: float) -> bool:
         """Send the request if that is possible at once; return whether the call is complete.
@@ -128,18 +147,18 @@ class DirectCalls:
                 return False
             kind, fields = _ONCE, numbered.fields
         work = work_ms(fields)
-        attempt.id = self._transport.next_id()
+        attempt.id = self.transport.next_id()
         timeout_ms = routing.timeout_ms(kind, endpoint, deadline_ms - now, work)
         request = codec.encode_request(
             spec.op, fields, request_id=attempt.id, timeout_ms=timeout_ms
         )
-        attempt.connection = connection = self._transport.take(endpoint)
+        attempt.connection = connection = self.transport.take(endpoint)
         is_sent = connection is not None and self._send(connection, kind, request, now)
         if is_sent and not self._await_success(attempt, min(deadline_ms, now + WAIT_MS)):
             return False
         if connection is not None:
             attempt.connection = None
-            self._transport.put_back(connection)
+            self.transport.put_back(connection)
         if attempt.numbers is not None:
             attempt.numbers.settle()
             self._spare_numbers, attempt.numbers = attempt.numbers, None
@@ -167,12 +186,12 @@ class DirectCalls:
         """Return whether the node replies with a success that changes nothing in the routing."""
         assert attempt.connection is not None, "the request was sent"
         while (frame := attempt.connection.await_frame(by_ms)) is not None:
-            reply = codec.decode_reply(frame)
-            if reply is not None and reply.get("id") == attempt.id:
+            reply = codec.decode_reply(frame) or {}
+            if reply.get("id") == attempt.id:
                 attempt.reply = reply
                 is_success = reply["ok"] and "reply_dropped" not in reply
                 return is_success and codec.leader_of(reply) == self._routing.leader
-            if reply is not None and reply.get("id") == MEMBERS_ID:
+            if reply.get("id") == MEMBERS_ID:
                 self._routing.nodes.learn(reply)
             else:
                 attempt.strays += 1
@@ -182,9 +201,8 @@ class DirectCalls:
         if not attempt.claim("worker"):
             raise Interrupted
         numbered, attempt.numbered, attempt.numbers = attempt.numbered, None, None
-        return self._run(
-            lambda transport: self._sessions.send(transport, spec, deadline_ms, numbered),
-            BlockingAdapter(self._transport, attempt),
+        return self.run(
+            lambda transport: self._sessions.send(transport, spec, deadline_ms, numbered, attempt)
         )
 
     def _abandon(self, attempt: _Attempt, spec: RequestSpec[Any], error: BaseException) -> None:

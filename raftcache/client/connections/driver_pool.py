@@ -15,12 +15,11 @@ from ..requests.clock import now_ms
 from ..requests.codec import Fields
 from ..requests.routing import Routing
 from ..requests.specs import RequestSpec
-from .blocking_transport import BlockingTransport, Interrupted
-from .direct_calls import DirectCalls
+from .blocking_transport import Interrupted
+from .direct_calls import Driver
 from .session_manager import Cleanup, SessionManager
 from .threads import get_ident, new_poll, uses_gevent
-from .transport import BlockingAdapter, Transport, Work, run_blocking
-from .worker import Worker
+from .transport import Work, run_blocking
 
 T = TypeVar("T")
 
@@ -36,26 +35,6 @@ meanwhile."""
 _CLEANUP_AGAIN_S: Final = 0.25
 
 
-class Driver:
-    """A worker and its connections, for the calls of one thread at a time."""
-
-    def __init__(
-        self,
-        routing: Routing,
-        sessions: SessionManager,
-        run: Callable[[Work[Fields], Transport], Fields],
-        on_idle: Callable[[], float | None] = lambda: None,
-    ) -> None:
-        self.worker = worker = Worker("raftcache-calls", on_idle)
-        connections = BlockingTransport(routing, lambda: worker.is_wanted)
-        self.transport = BlockingAdapter(connections)
-        self.direct = DirectCalls(connections, worker, sessions, run)
-
-    def stop(self, *, wait: bool = True) -> None:
-        """End the current call and the thread, and close the connections."""
-        self.worker.stop(self.direct.close, wait=wait)
-
-
 class DriverPool:
     """Runs calls, each in a driver that is idle."""
 
@@ -63,14 +42,14 @@ class DriverPool:
         self._routing = routing
         self._sessions = sessions
         self._cleanups: deque[Cleanup] = deque()
-        self._main = Driver(routing, sessions, self._perform)
+        self._callees: set[int] = set()
+        """The threads that run a call at present."""
+        self._main = Driver(routing, sessions, self._callees)
         """For the main thread, and for calls beyond the maximum."""
         self._cleaner = self._new_driver(self._clean_up)
         """Deletes keys in the background, so that no call waits for that."""
         self._others: list[Driver] = []
         self._idle: deque[Driver] = deque()
-        self._callees: set[int] = set()
-        """The threads that run a call at present."""
         self._is_closing = False
 
     def do(self, work: Work[T], deadline_ms: float) -> T:
@@ -84,7 +63,7 @@ class DriverPool:
         """
         driver, _ = self._driver()
         try:
-            return driver.worker.do(partial(self._perform, work, driver.transport), deadline_ms)
+            return driver.worker.do(partial(driver.run, work), deadline_ms)
         finally:
             if driver is not self._main:
                 self._idle.append(driver)
@@ -93,7 +72,7 @@ class DriverPool:
         """Send one call and return its successful reply. It raises the same as :meth:`do`."""
         driver, is_direct = self._driver()
         try:
-            reply = driver.direct.send(spec, deadline_ms) if is_direct else None
+            reply = driver.send(spec, deadline_ms) if is_direct else None
         finally:
             if driver is not self._main:
                 self._idle.append(driver)
@@ -104,7 +83,7 @@ class DriverPool:
     def start_cleanup(self, cleanup: Cleanup) -> None:
         """Delete keys in the background, until it succeeds or their session has ended."""
         self._cleanups.append(cleanup)
-        self._cleaner.worker.submit(lambda: None)  # the keys are deleted when the worker is idle
+        self._cleaner.worker.wake()  # the keys are deleted when the worker is idle
 
     def close(self) -> None:
         """End all calls, then the session, and close all connections."""
@@ -112,7 +91,7 @@ class DriverPool:
         for driver in [*self._others, self._cleaner]:
             driver.stop()
         if self._sessions.current is not None:
-            self._main.worker.submit(lambda: None)  # so that its thread ends the session
+            self._main.worker.wake()  # so that its thread ends the session
         self._main.worker.stop(self._close_main)
 
     def drop(self) -> None:
@@ -131,14 +110,14 @@ class DriverPool:
                 with suppress(Interrupted):  # then the session expires
                     run_blocking(self._sessions.close(self._main.transport))
         finally:
-            self._main.direct.close()
+            self._main.close()
 
     def _clean_up(self) -> float | None:
         """Delete pending keys; return the seconds until the next attempt."""
         transport, cleanups = self._cleaner.transport, self._cleanups
         while cleanups:
             batch = [cleanups.popleft() for _ in range(min(len(cleanups), _CLEANUPS_MAX))]
-            attempt = self._sessions.clean_up_all(transport, batch, now_ms() + _CLEANUP_MS)
+            attempt = self._sessions.clean_up(transport, batch, now_ms() + _CLEANUP_MS)
             try:
                 left = run_blocking(attempt)
             except Interrupted:
@@ -176,12 +155,4 @@ class DriverPool:
     def _new_driver(self, on_idle: Callable[[], float | None] = lambda: None) -> Driver:
         known = self._routing
         routing = Routing(known.endpoints, leader=known.leader, key=known.key)
-        return Driver(routing, self._sessions, self._perform, on_idle)
-
-    def _perform(self, work: Work[T], transport: Transport) -> T:
-        ident = get_ident()
-        self._callees.add(ident)
-        try:
-            return run_blocking(work(transport))
-        finally:
-            self._callees.discard(ident)
+        return Driver(routing, self._sessions, self._callees, on_idle)

@@ -87,11 +87,12 @@ class SessionManager:
         spec: RequestSpec[Any],
         deadline_ms: float,
         numbered: Numbered | None = None,
+        first: object = None,
     ) -> Fields:
         """Send one call and return its successful reply.
 
-        Writes are numbered in the session and repeated until their outcome is known. ``numbered``:
-        the result of :meth:`try_number`, if the write was sent with it.
+        Writes are numbered in the session and repeated until their outcome is known. If the
+        caller has sent a ``first`` request, ``numbered`` is its result of :meth:`try_number`.
         """
         while spec.kind is Kind.MUTATION and self.exactly_once:
             if numbered is None:
@@ -102,7 +103,7 @@ class SessionManager:
             session, fields, numbers = numbered.session, numbered.fields, numbered.numbers
             call, numbered = Call(transport.routing, Kind.ONCE, deadline_ms), None
             try:
-                reply = await transport.perform(call, spec.op, fields)
+                reply = await transport.perform(call, spec.op, fields, first)
                 codec.check_result_kept(reply)
                 codec.check_session_alive(fields, reply)
             except (SessionExpired, StaleSeq):
@@ -113,13 +114,14 @@ class SessionManager:
                 # the id of this session to another client.
                 if call.in_doubt:
                     raise
+                first = None
             else:
                 return reply
             finally:
                 with self._numbering:
                     numbers.settle()
         call = Call(transport.routing, spec.kind, deadline_ms, spec.pinned, spec.any_node)
-        return await transport.perform(call, spec.op, spec.fields)
+        return await transport.perform(call, spec.op, spec.fields, first)
 
     def try_number(self, fields: Fields, numbers: AllocatedNumbers) -> Numbered | None:
         """Number a write without a lock. None: that needs a session, or time."""
@@ -149,14 +151,13 @@ class SessionManager:
             )
         return session
 
-    async def clean_up(self, transport: Transport, cleanup: Cleanup, deadline_ms: float) -> bool:
-        """Try once to delete keys; return whether they are gone for good, or their session is."""
-        return not await self.clean_up_all(transport, [cleanup], deadline_ms)
-
-    async def clean_up_all(
+    async def clean_up(
         self, transport: Transport, cleanups: list[Cleanup], deadline_ms: float
     ) -> list[Cleanup]:
-        """Try once to delete keys, with one batch; return the cleanups that must be repeated."""
+        """Try once to delete keys, with one batch; return the cleanups that must be repeated.
+
+        The keys of the others are gone for good, or their session is.
+        """
         again = await self._delete_all(transport, cleanups, deadline_ms)
 
         async def perform(step: Within | RequestSpec[Any]) -> Any:
@@ -199,7 +200,7 @@ class SessionManager:
         if self.undos and (alive := self._alive()):
             cleanups = [Cleanup(alive, NO_CHANGE, 0, undo) for undo in [*self.undos]]
             with suppress(ValueError):  # the session has ended, and no other is opened
-                await self.clean_up_all(transport, cleanups, now_ms() + _UNDO_MS)
+                await self.clean_up(transport, cleanups, now_ms() + _UNDO_MS)
         session, self.current = self.current, None
         if session is not None and not session.ended:
             session.ended = True

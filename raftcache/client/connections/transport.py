@@ -10,8 +10,6 @@ from typing import Any, Protocol, TypeAlias, TypeVar
 
 from ..requests.codec import Fields
 from ..requests.routing import Call, Routing
-from .blocking_transport import BlockingTransport, FirstRequest
-from .threads import sleep
 
 T = TypeVar("T")
 
@@ -21,8 +19,8 @@ class Transport(Protocol):
 
     routing: Routing
 
-    async def perform(self, call: Call, op: str, fields: Fields) -> Fields:
-        """Send one call and return its successful reply."""
+    async def perform(self, call: Call, op: str, fields: Fields, first: Any = None) -> Fields:
+        """Send one call, or continue it after its ``first`` request, and return its reply."""
 
     async def sleep(self, seconds: float) -> None:
         """Wait for this many seconds."""
@@ -31,27 +29,8 @@ class Transport(Protocol):
 Work: TypeAlias = Callable[[Transport], Coroutine[Any, Any, T]]
 
 
-class BlockingAdapter:
-    """A blocking transport as a :class:`Transport`. Its first call continues after ``first``."""
-
-    def __init__(self, transport: BlockingTransport, first: FirstRequest | None = None) -> None:
-        self._first = first
-        self.routing = transport.routing
-        self._transport = transport
-
-    async def perform(self, call: Call, op: str, fields: Fields) -> Fields:
-        """Send one call and return its successful reply."""
-        first, self._first = self._first, None
-        return self._transport.perform(call, op, fields, first)
-
-    async def sleep(self, seconds: float) -> None:
-        """Wait for this many seconds; then raise Interrupted if the call was cancelled."""
-        sleep(seconds)
-        self._transport.check_cancelled()
-
-
 def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
-    """Return the result of a coroutine that uses a :class:`BlockingAdapter`."""
+    """Return the result of a coroutine that uses the blocking transport."""
     try:
         coroutine.send(None)
     except StopIteration as end:

@@ -147,9 +147,9 @@ class Worker:
             self._caller_ident = None
             self._running.release()
 
-    def submit(self, work: Callable[[], object]) -> None:
-        """Run a function in the worker without waiting for it."""
-        self._submit(_Job(work))
+    def wake(self) -> None:
+        """Let the worker call ``on_idle`` soon, and start its thread if necessary."""
+        self._submit(_Job(lambda: None))
 
     def stop(self, last: Callable[[], object], *, wait: bool = True) -> None:
         """End the current job, refuse all others, run ``last`` and stop; again this has no effect.

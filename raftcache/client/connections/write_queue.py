@@ -28,11 +28,11 @@ from ..requests.listeners import logger
 from ..requests.prefixes import keys_used
 from ..requests.routing import Routing
 from ..requests.steps import Pause, Steps, run_steps
-from .blocking_session import BlockingSessionManager, SessionKeepalive
+from .blocking_session import BlockingSessionManager
 from .blocking_transport import BlockingTransport
 from .session_manager import NO_CHANGE
 from .threads import start
-from .transport import BlockingAdapter, run_blocking
+from .transport import run_blocking
 
 COLLECT_MS: Final = 10
 SEND_MS: Final = 2_000
@@ -62,8 +62,9 @@ class WriteQueue:
     def __init__(self, known: Routing, ttl_ms: int, *, exactly_once: bool) -> None:
         routing = Routing(known.endpoints, leader=known.leader, key=known.key)
         self._transport = BlockingTransport(routing, lambda: True)
-        self._keepalive = SessionKeepalive([*known.endpoints], [], known.key)
-        self._sessions = BlockingSessionManager(self._keepalive, ttl_ms, exactly_once=exactly_once)
+        self._sessions = BlockingSessionManager(
+            [*known.endpoints], known.key, [], ttl_ms, exactly_once=exactly_once
+        )
         self._lock = RLock()  # Nothing is called under it, so no signal handler runs there.
         self._writes: deque[_Write] = deque()
         self._last: dict[bytes, int] = {}
@@ -127,12 +128,12 @@ class WriteQueue:
             run_steps(self.finish(), lambda pause: time.sleep(pause.seconds))
 
     def _run(self) -> None:
-        with closing(self._transport), closing(self._keepalive):
+        with closing(self._transport), closing(self._sessions.keepalive):
             while self._writes or not self._is_closing:
                 with suppress(Empty):
                     self._wakeups.get(True, self._step())
             self._repair(ANSWER_MS)
-            run_blocking(self._sessions.close(BlockingAdapter(self._transport)))
+            run_blocking(self._sessions.close(self._transport))
         atexit.unregister(self._at_exit)
         self._has_stopped = True
 
@@ -170,7 +171,7 @@ class WriteQueue:
     def _request(self, ops: list[Fields], deadline_ms: float, *, is_repair: bool = False) -> Any:
         spec = msgspec.structs.replace(NO_CHANGE, fields={"ops": ops})
         numbered = self._sessions.number_in_last(spec.fields) if is_repair else None
-        sending = self._sessions.send(BlockingAdapter(self._transport), spec, deadline_ms, numbered)
+        sending = self._sessions.send(self._transport, spec, deadline_ms, numbered)
         return run_blocking(sending)["results"]
 
     def _end(self, errors: Sequence[RequestError | None]) -> None:

@@ -42,7 +42,7 @@ class _Thread(BackgroundTransport):
         self._memories = memories
 
     def wake(self) -> None:
-        self.worker.submit(lambda: None)
+        self.worker.wake()
 
 
 class _Watches(_Thread):
@@ -50,9 +50,7 @@ class _Watches(_Thread):
 
     def _on_idle(self) -> float | None:
         with suppress(RequestError, Interrupted):
-            self.perform(
-                Call(self.routing, Kind.READ, now_ms() + POLL_MS, any_node=True), "ping", {}
-            )
+            self.send(Call(self.routing, Kind.READ, now_ms() + POLL_MS, any_node=True), "ping", {})
             if (connection := self.take(self.last_endpoint)) is not None:
                 with closing(connection), suppress(RequestError):
                     self._follow(connection)
@@ -109,7 +107,7 @@ class _Renewals(_Thread):
 
     def _send_step(self, step: Within) -> Any:
         call = Call(self.routing, step.spec.kind, now_ms() + step.seconds * 1_000)
-        return step.spec.read(self.perform(call, step.spec.op, step.spec.fields))
+        return step.spec.read(self.send(call, step.spec.op, step.spec.fields))
 
 
 class Background:

@@ -58,7 +58,7 @@ class Outage(BackgroundTransport, RenewedAfterFork):
         """Record that the cluster did not answer, and start to probe it."""
         self.is_known = not self.is_closed
         if not self.is_closed:
-            self.worker.submit(lambda: None)
+            self.worker.wake()
 
     def close(self, *, wait: bool = True) -> None:
         """Stop the thread."""
@@ -72,7 +72,7 @@ class Outage(BackgroundTransport, RenewedAfterFork):
             return None
         call = routing.Call(self.routing, routing.Kind.READ, now_ms() + ANSWER_MS)
         try:
-            self.perform(call, "get", {"key": b"\0"})
+            self.send(call, "get", {"key": b"\0"})
         except (RequestError, Interrupted):
             return RETRY_S
         self.is_known = False

@@ -1,4 +1,4 @@
-"""Decides which states the listeners of a client receive, and calls them."""
+"""Decides which states the listeners of a client receive."""
 
 import math
 from collections.abc import Callable
@@ -95,14 +95,6 @@ class Notifications:
                 listener.due(of_session) if isinstance(listener, SessionListener) else combined
             )
         ]
-
-
-def notify(listener: Listener, state: State) -> None:
-    """Call a listener and log any exception, because no caller could catch it."""
-    try:
-        listener(state)
-    except Exception:  # noqa: BLE001 - nobody else could log it
-        logger().exception("a listener failed on %s", state)
 
 
 def logger() -> "logging.Logger":

@@ -73,7 +73,7 @@ def test_the_parents_lock_is_not_the_childs(store, fork):
                 lock.release(held)
                 client.set("k", "v")
                 client._session.ended = True
-                client._keepalive.check()
+                client._keepalive.worker.wake()
                 client.close()
                 assert not seen
 

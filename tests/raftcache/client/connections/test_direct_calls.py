@@ -65,7 +65,7 @@ def warm(*nodes, **options):
 
 
 def open_sockets(client):
-    sockets = client._drivers._main.direct._transport._context.started().opened
+    sockets = client._drivers._main.transport._context.started().opened
     return sum(not one.closed for one in sockets)
 
 
@@ -212,7 +212,7 @@ def test_write_without_a_number_avoids_a_connection_that_ended_while_it_was_idle
         with serving(store) as [leader]:
             client = warm(leader, *others, exactly_once=False)
         with client:
-            [connection] = client._drivers._main.direct._transport._connections.values()
+            [connection] = client._drivers._main.transport._connections.values()
             wait_until(connection.has_ended)
             assert client.incr("n") == 1
 
@@ -394,5 +394,5 @@ def test_short_lived_threads_use_the_same_connection(store):
             with ThreadPoolExecutor(1) as pool:
                 pool.submit(client.incr, "n").result()
         [driver] = client._drivers._others
-        assert len(driver.direct._transport._connections) == 1
+        assert len(driver.transport._connections) == 1
         assert client.get("n") == b"50"

@@ -381,7 +381,7 @@ def test_the_thread_that_keeps_a_session_ends_with_the_client(store):
             client.set("k", "v")
             assert threading.active_count() == running + 2
             client.inner._session.renewed_ms -= 250_000  # so that it waits for a renewal
-            client.inner._keepalive.check()
+            client.inner._keepalive.worker.wake()
             client.until(lambda: "session_keepalive" in store.ops())
         assert threading.active_count() == running
     assert threading.active_count() == before

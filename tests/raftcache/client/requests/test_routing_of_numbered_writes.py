@@ -8,6 +8,7 @@ import pytest
 
 from raftcache.client.requests.response_times import Options, ResponseTimes
 from raftcache.client.requests.routing import (
+    Action,
     Call,
     ConnectionLost,
     ErrorReply,
@@ -15,7 +16,6 @@ from raftcache.client.requests.routing import (
     NoAnswer,
     OkReply,
     Send,
-    Step,
 )
 from raftcache.errors import (
     Conflict,
@@ -294,7 +294,7 @@ def test_large_requests_do_not_raise_the_timeout_of_small_ones():
     assert wait_of(call_of(world)) == pytest.approx(Options().silence_ms_min, abs=0.01)
 
 
-def endpoint_of(step: Step) -> str:
+def endpoint_of(step: Action) -> str:
     assert isinstance(step, Send)
     return step.endpoint
 
