@@ -31,7 +31,7 @@ import psutil
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from orchestrator.admin.observe.events import listen
+from orchestrator.admin.observe.events import subscribe
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.temporary import TemporaryCluster
 from raftcache.client import AsyncClient, Client, Set
@@ -93,7 +93,8 @@ class EventCounter:
         return taken
 
     def _run(self) -> None:
-        for event in listen(self._cluster.state):
+        endpoints = [node.events for node in self._cluster.state.nodes]
+        for event in filter(None, subscribe(endpoints, poll_ms=200)):
             if event.get("kind") == "election_started":
                 self._elections += 1
             elif event.get("kind") == "slow_turn":

@@ -98,9 +98,9 @@ def take_snapshots(cluster: Cluster, names: list[str]) -> None:
     sockets = {name: f"ipc://{cluster.paths.admin_socket(name)}" for name in names}
     fields = {"op": "snapshot", "timeout_ms": int(WAIT_SECONDS_MAX * 1_000)}
     with closing(Prober(sockets)) as prober:
-        for name, answer in prober.ask(names, fields, WAIT_SECONDS_MAX).items():
-            if not answer.reply or not answer.reply.get("ok"):
-                raise RuntimeError(f"{name} took no snapshot: {answer.reply}")
+        for name, reply in prober.ask(names, fields, WAIT_SECONDS_MAX).items():
+            if not reply or not reply.get("ok"):
+                raise RuntimeError(f"{name} took no snapshot: {reply}")
 
 
 @contextmanager

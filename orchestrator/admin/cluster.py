@@ -1,4 +1,4 @@
-"""What the commands know about any cluster: its identity, its nodes and its last leader."""
+"""What the commands know about any cluster: its identity, nodes, members and last leader."""
 
 import msgspec
 
@@ -26,6 +26,51 @@ class LastLeader(msgspec.Struct, frozen=True):
 
     node: str
     term: int
+
+
+class Member(msgspec.Struct, frozen=True, kw_only=True):
+    """A member of the leader's configuration; a name may occur with two incarnations."""
+
+    id: str
+    incarnation: int
+    peer: str
+    client: str
+    role: str
+    """``voter`` or ``learner``."""
+    joins: bool = False
+    """Whether it will become a voter once it has caught up."""
+    leaves: bool = False
+    """Whether it will be removed at the end of a planned change."""
+    joined: bool = True
+    """Whether a process has joined as this member."""
+    caught_up: bool | None = None
+    match: int | None = None
+    """The match index of its log; None if it is unknown."""
+
+    @property
+    def stays_voter(self) -> bool:
+        """Whether it is a voter and will stay one."""
+        return self.role == "voter" and not self.leaves
+
+
+class Members(msgspec.Struct, frozen=True, kw_only=True):
+    """The latest configuration of the leader."""
+
+    members: list[Member]
+    joint: bool = False
+    changing: bool = False
+    """Whether a change is in its joint phase, or not committed yet."""
+    changed: bool = True
+    """False if the requested change had been made before."""
+
+    def of(self, name: str) -> list[Member]:
+        """Return all members with this name."""
+        return [member for member in self.members if member.id == name]
+
+    @property
+    def quiet(self) -> bool:
+        """Whether no change is under way."""
+        return not self.changing and not any(one.joins or one.leaves for one in self.members)
 
 
 class MembershipChange(msgspec.Struct, kw_only=True):

@@ -14,14 +14,12 @@ from contextlib import suppress
 from types import FrameType
 from typing import TYPE_CHECKING
 
+from ..errors import EXIT_BROKEN_PIPE, EXIT_INTERRUPTED, EXIT_OUTPUT_FAILED
 from .blocking_output import OutputFailed, make_output_blocking
 
 if TYPE_CHECKING:
     from sys import UnraisableHookArgs
 
-EXIT_INTERRUPTED = 130
-EXIT_BROKEN_PIPE = 141
-EXIT_OUTPUT_FAILED = 74
 _INTERRUPT_AGAIN_SECONDS = 0.01
 
 

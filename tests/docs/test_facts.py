@@ -9,7 +9,6 @@ import pytest
 
 from orchestrator import errors
 from orchestrator.admin.selectors import WORDS
-from orchestrator.cli import EXIT_OUTPUT_FAILED
 from raftcache import limits
 from raftcache.node import main
 from raftcache.node.requests import router, watches
@@ -36,7 +35,7 @@ def codes(page: str, heading: str) -> set[int]:
 def test_the_exit_codes_of_commands_are_all_there() -> None:
     ours = {code for name, code in vars(errors).items() if name.startswith("EXIT_")}
 
-    assert codes("reference/cli.md", "Exit codes") == {*ours, EXIT_OUTPUT_FAILED}
+    assert codes("reference/cli.md", "Exit codes") == ours
 
 
 def test_the_exit_codes_of_nodes_are_all_there() -> None:

@@ -1,6 +1,6 @@
 """Views of a cluster and replies of nodes that tests make up."""
 
-from orchestrator.admin.observe.probe import Prober, ProbeResult
+from orchestrator.admin.observe.probe import Prober
 from orchestrator.admin.observe.view import ClusterView, NodeView
 
 
@@ -43,7 +43,7 @@ class Replies:
     def ask(self, names, fields, _seconds):
         self.requests.append(fields)
         reply = next(self._replies)
-        return dict.fromkeys(names, ProbeResult(sent=True, reply=reply and {"ok": True} | reply))
+        return dict.fromkeys(names, reply and {"ok": True} | reply)
 
     def close(self):
         pass

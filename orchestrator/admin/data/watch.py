@@ -7,6 +7,7 @@ repeating a change. This module tells the user about failures.
 import math
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -21,35 +22,27 @@ from ..sender import INVALID_REQUEST, RETRY_SECONDS, reason_of
 from .client import TIMEOUT_SECONDS, OneShotClient
 
 
+@dataclass
 class WatchStream:
     """Follows the changes of one key, or of all with a prefix.
 
     Args:
-        shot: sends the requests; the caller closes it.
+        client: sends the requests; the caller closes it.
         load: returns the present state of the cluster, because its nodes may change.
         cursor: the watched keys, and the first revision.
         note: gets messages for the user.
         explain: returns why no node answers.
     """
 
-    def __init__(
-        self,
-        shot: OneShotClient,
-        load: Callable[[], ClusterInfo],
-        cursor: Cursor[bytes],
-        *,
-        note: Callable[[str], None],
-        explain: Callable[[], str],
-    ) -> None:
-        self._shot = shot
-        self._load = load
-        self._cursor = cursor
-        self._note = note
-        self._explain = explain
-        self._node = ""
-        self._cluster_id: str | None = None
-        self._report_silence_at: float | None = None
-        """None: the last poll has succeeded. Infinite: the silence has been reported."""
+    client: OneShotClient
+    load: Callable[[], ClusterInfo]
+    cursor: Cursor[bytes]
+    note: Callable[[str], None]
+    explain: Callable[[], str]
+    _node: str = ""
+    _cluster_id: str | None = None
+    _report_silence_at: float | None = None
+    """None: the last poll has succeeded. Infinite: the silence has been reported."""
 
     def begin(self) -> int:
         """Determine and return the first revision.
@@ -57,13 +50,13 @@ class WatchStream:
         Raises:
             OrchestratorError: as for :meth:`OneShotClient.send`.
         """
-        if self._cursor.next_rev is None:
-            poll = self._cursor.request(0)
-            poll.read(self._shot.send(poll))
+        if self.cursor.next_rev is None:
+            poll = self.cursor.request(0)
+            poll.read(self.client.send(poll))
             self._on_reply()
-        self._require_same_cluster(self._shot.cluster_id)
-        assert self._cursor.next_rev is not None, "each reply has the next revision"
-        return self._cursor.next_rev
+        self._require_same_cluster(self.client.cluster_id)
+        assert self.cursor.next_rev is not None, "each reply has the next revision"
+        return self.cursor.next_rev
 
     def events(self) -> Iterator[dict[str, Any]]:
         """Yield every change from the first revision on, without an end.
@@ -74,9 +67,9 @@ class WatchStream:
         """
         self.begin()
         while True:
-            poll = self._cursor.request(HOLD_MS)
+            poll = self.cursor.request(HOLD_MS)
             try:
-                reply = self._shot.sender.send(poll, math.inf, partial(self._on_failure, poll))
+                reply = self.client.sender.send(poll, math.inf, partial(self._on_failure, poll))
             except Compacted as error:
                 raise _compacted(error.extra["oldest"], poll.fields["from_rev"]) from error
             except INVALID_REQUEST as error:
@@ -100,23 +93,23 @@ class WatchStream:
             )
 
     def _on_reply(self) -> None:
-        node = self._shot.sender.node
+        node = self.client.sender.node
         if self._node not in {"", node}:
-            self._note(f"{self._node} does not answer any more: continues at {node}")
+            self.note(f"{self._node} does not answer any more: continues at {node}")
         if self._report_silence_at == math.inf:
-            self._note(f"{node} answers again: the watch continues")
+            self.note(f"{node} answers again: the watch continues")
         self._node, self._report_silence_at = node, None
 
     def _on_failure(self, poll: RequestSpec[Any], error: RequestError | None) -> None:
         if error is not None and "next_rev" in error.extra:  # from a node that stops
-            self._cursor.next_rev = error.extra["next_rev"]
-            poll.fields["from_rev"] = self._cursor.next_rev  # the sender repeats this poll
-        self._shot.set_state(self._load())
-        self._require_same_cluster(self._shot.cluster_id)
+            self.cursor.next_rev = error.extra["next_rev"]
+            poll.fields["from_rev"] = self.cursor.next_rev  # the sender repeats this poll
+        self.client.set_state(self.load())
+        self._require_same_cluster(self.client.cluster_id)
         if self._report_silence_at is None:
             self._report_silence_at = time.monotonic() + TIMEOUT_SECONDS
         elif time.monotonic() > self._report_silence_at:
-            self._note(f"{self._explain()}\nthe watch continues as soon as a node answers")
+            self.note(f"{self.explain()}\nthe watch continues as soon as a node answers")
             self._report_silence_at = math.inf
 
 

@@ -6,20 +6,19 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from functools import cached_property
 from typing import NamedTuple
 
-import msgspec
-
 from raftcache.process.program import PROGRAM
 
-from ...errors import CheckFailed, NoSuchNode, UsageError
+from ...errors import CheckFailed, NoSuchNode, TryAgain, UsageError
 from ..access import ClusterAccess
 from ..cluster import ClusterInfo, MembershipChange, NodeRecord
 from ..observe.view import ClusterView
 from ..selectors import split_selectors
 from .change import ChangeExecutor, Outcome
-from .transfer import Transfer, transfer
+from .transfer import Transfer, choose_target, leader_and_term, transfer_leadership
 
 Notify = Callable[[str], None]
 
@@ -33,15 +32,6 @@ class NewNode(NamedTuple):
     peer_port: int | None = None
 
 
-class MembershipResult(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of an operation; without outcomes, there was nothing to do."""
-
-    outcomes: list[Outcome]
-    before: list[str]
-    """The nodes before the operation."""
-    view: ClusterView
-
-
 class Operation(ABC):
     """The changes that one command makes; ``before`` names the nodes at its start."""
 
@@ -53,6 +43,7 @@ class Operation(ABC):
         self.before = before
         self.notify = notify
         self.outcomes: list[Outcome] = []
+        """What has been changed; empty if there was nothing to do."""
 
     @cached_property
     def view(self) -> ClusterView:
@@ -100,10 +91,19 @@ class Operation(ABC):
         """Transfer the leadership to one of these nodes, or to any.
 
         Raises:
+            NoQuorum: there is no leader.
             UsageError: none of the nodes can lead.
             TryAgain: the leader has not changed; no data is lost.
         """
-        return transfer(self.cluster, self.state, self.view, texts)
+        view = self.view
+        leader, _ = leader_and_term(view)
+        if view.node(leader).status is None:
+            raise TryAgain(f"{leader} leads, but can't be reached from this host; nothing was done")
+        if view.size == 1:
+            raise UsageError("there is no other node that could lead", hint=f"{PROGRAM} add")
+        target = choose_target(view, view.select(self.state, texts) if texts else [])
+        with closing(self.cluster.prober(self.state)) as prober:
+            return transfer_leadership(self.cluster, self.state, prober, view, target)
 
     def carry_out(
         self,
@@ -121,10 +121,6 @@ class Operation(ABC):
             )
         self.outcomes.append(self.executor().begin(change, records, seconds=seconds))
         self.view = self.observe()
-
-    def result(self) -> MembershipResult:
-        """Return what has been changed."""
-        return MembershipResult(outcomes=self.outcomes, before=self.before, view=self.view)
 
     @abstractmethod
     def observe(self) -> ClusterView:

@@ -38,26 +38,6 @@ class Transfer(msgspec.Struct, frozen=True, kw_only=True):
         return self.leader != self.old_leader
 
 
-def transfer(
-    cluster: ClusterAccess, state: ClusterInfo, view: ClusterView, texts: Sequence[str]
-) -> Transfer:
-    """Transfer the leadership to one of the selected nodes; without selectors, to any.
-
-    Raises:
-        NoQuorum: there is no leader.
-        UsageError: none of the nodes can lead.
-        TryAgain: the leader has not changed; no data is lost.
-    """
-    leader, _ = _leader_and_term(view)
-    if view.node(leader).status is None:
-        raise TryAgain(f"{leader} leads, but can't be reached from this host; nothing was done")
-    if view.size == 1:
-        raise UsageError("there is no other node that could lead", hint=f"{PROGRAM} add")
-    target = choose_target(view, view.select(state, texts) if texts else [])
-    with closing(cluster.prober(state)) as prober:
-        return transfer_leadership(cluster, state, prober, view, target)
-
-
 def transfer_from(cluster: ClusterAccess, state: ClusterInfo, leaving: Sequence[str]) -> None:
     """Try to transfer the leadership to a node that stays.
 
@@ -67,9 +47,7 @@ def transfer_from(cluster: ClusterAccess, state: ClusterInfo, leaving: Sequence[
         return
     with closing(cluster.prober(state)) as prober:
         view = cluster.observe(state, prober)
-        if view.leader not in {
-            one.name for one in view.nodes if one.name in leaving and one.status
-        }:
+        if view.leader not in leaving or view.leader not in view.statuses:
             return
         for node in view.nodes:
             if node.state == "ready" and node.voter and node.name not in leaving:
@@ -114,7 +92,7 @@ def transfer_leadership(
         UsageError: the leader refused the target.
         TryAgain: the leader has not changed; no data is lost.
     """
-    leader, term = _leader_and_term(view)
+    leader, term = leader_and_term(view)
     if target == leader:
         return Transfer(old_leader=leader, old_term=term, leader=leader, term=term, after_ms=0.0)
     began_ms = time.monotonic() * 1000
@@ -124,7 +102,7 @@ def transfer_leadership(
     if target is not None:
         fields["to"] = target
     with closing(cluster.admin_prober(leader)) as leading:
-        reply = leading.ask([leader], fields, seconds + 0.25)[leader].reply
+        reply = leading.ask([leader], fields, seconds + 0.25)[leader]
     if reply is not None and reply.get("error") in {"bad_request", "forbidden"}:
         raise UsageError(f"{leader} refused: {reply.get('message')}")
     if reply is not None and not reply.get("ok") and reply.get("applied") == "no":
@@ -132,10 +110,9 @@ def transfer_leadership(
             f"{leader} is still the leader: {_reason(reply)}",
             hint=f"{PROGRAM} wait --for caught-up",
         )
-    others = [node.name for node in view.nodes if node.has_process and node.state != "paused"]
     wait_seconds = (1.0 if reply is not None else 0.25) * state.slowness
     ask_seconds = ANSWER_SECONDS if cluster.is_remote else _LOCAL_ANSWER_SECONDS
-    found = await_leader(prober, others, term, wait_seconds, ask_seconds)
+    found = await_leader(prober, view.running, term, wait_seconds, ask_seconds)
     if found is None:
         raise TryAgain(
             f"{leader} still leads term {term}: {_reason(reply)}",
@@ -155,7 +132,8 @@ def transfer_leadership(
     )
 
 
-def _leader_and_term(view: ClusterView) -> tuple[str, int]:
+def leader_and_term(view: ClusterView) -> tuple[str, int]:
+    """Return the leader from which to transfer, and its term; raise NoQuorum if there is none."""
     if view.leader is None or view.term is None:
         raise NoQuorum("there is no leader to transfer from", hint=f"{PROGRAM} status")
     return view.leader, view.term

@@ -20,8 +20,7 @@ EXPLAIN_SECONDS = 10.0
 """How often to check whether the reason has changed."""
 CONTINUES = "events are printed as soon as a node can be reached"
 _EVENTS_MAX = 1_000
-_POLL_MS = 200
-_POLL_HELD_MS = 10
+_POLL_MS = 10
 
 
 class EventQueue:
@@ -57,15 +56,6 @@ class EventQueue:
         yield from (shown for *_, shown in sorted(due, key=lambda one: one[:2]))
 
 
-def listen(state: ClusterInfo, *, seconds: float | None = None) -> Iterator[dict[str, Any]]:
-    """Yield every event of every node as it arrives, for ``seconds`` or without an end.
-
-    Events from before the connection are not available.
-    """
-    endpoints = [node.events for node in state.nodes]
-    return (event for event in subscribe(endpoints, _POLL_MS, seconds) if event is not None)
-
-
 def listen_in_order(
     state: ClusterInfo,
     *,
@@ -75,14 +65,16 @@ def listen_in_order(
     note: Callable[[str], None] = lambda _: None,
     explain: Callable[[], str] = str,
 ) -> Iterator[dict[str, Any]]:
-    """Yield the same events as :func:`listen`, with a short delay, sorted by time.
+    """Yield every event of every node, for ``seconds`` or without an end, sorted by time.
+
+    They have a short delay. Events from before the connection are not available.
 
     ``times`` converts the times of nodes on other hosts. The other arguments are those of
     :func:`subscribe`.
     """
     queue = EventQueue(times)
     endpoints = [node.events for node in state.nodes]
-    for event in subscribe(endpoints, _POLL_HELD_MS, seconds, key, note, explain):
+    for event in subscribe(endpoints, _POLL_MS, seconds, key, note, explain):
         if event is not None:
             queue.add(event)
         yield from queue.take(time.monotonic() * 1_000 - HOLD_MS)

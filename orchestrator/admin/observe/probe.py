@@ -1,7 +1,7 @@
 """Sends requests to several nodes at once over ZeroMQ (docs/reference/protocol.md).
 
 Requests are only sent over completed connections (IMMEDIATE), and are dropped when the socket is
-closed (LINGER 0). So if :meth:`Prober.ask` reports a request as not sent, it never will be.
+closed (LINGER 0). So a request that :meth:`Prober.ask` has not sent never will be.
 """
 
 import itertools
@@ -25,13 +25,6 @@ _CONNECT_MS = 2_000
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder().decode
-
-
-class ProbeResult(msgspec.Struct):
-    """The result of one request."""
-
-    sent: bool = False
-    reply: Reply | None = None
 
 
 class Prober:
@@ -60,53 +53,52 @@ class Prober:
         seconds: float,
         *,
         others_seconds: float | None = None,
-    ) -> dict[str, ProbeResult]:
+    ) -> dict[str, Reply | None]:
         """Send the same request to several nodes; wait for all replies, at most for ``seconds``.
 
-        With ``others_seconds``, wait only so long for the others once a node has answered.
+        The reply of a node that has not answered is None. With ``others_seconds``, wait only so
+        long for the others once a node has answered.
 
         Replies are matched by ``id``. Some operations use that field themselves, so an existing
         value is kept.
         """
         number = fields.get("id", next(self._ids))
         body = _encode({**fields, "id": number})
-        asked = {name: ProbeResult() for name in names}
+        replies: dict[str, Reply | None] = dict.fromkeys(names)
         poller = zmq.Poller()
-        by_socket = {made: name for name in asked for made in self._sockets_of(name)}
+        by_socket = {made: name for name in replies for made in self._sockets_of(name)}
         for made in by_socket:
             poller.register(made, zmq.POLLOUT | zmq.POLLIN)
         deadline = time.monotonic() + seconds
-        waiting = len(asked)
-        while waiting:
+        while None in replies.values():
             left_ms = int((deadline - time.monotonic()) * 1000)
             if left_ms <= 0:
                 break
             pauses = [int(one.advance() or left_ms) for one in self._connectors.values()]
             for ready_socket, events in poller.poll(min(left_ms, *pauses)):
                 name = by_socket[ready_socket]
-                one = asked[name]
                 if ready_socket.closed:
                     continue
-                if events & zmq.POLLIN and _receive(ready_socket, one, number):
-                    waiting -= 1
+                if events & zmq.POLLIN and (reply := _receive(ready_socket, number)):
+                    replies[name] = reply
                     poller.unregister(ready_socket)
                     if others_seconds is not None:
                         deadline = min(deadline, time.monotonic() + others_seconds)
-                elif events & zmq.POLLOUT and not one.sent:
-                    one.sent = _send(ready_socket, body)
-                    if one.sent:
-                        poller.modify(ready_socket, zmq.POLLIN)
-                        self._close_others(name, ready_socket, poller)
-        return asked
+                elif events & zmq.POLLOUT and _send(ready_socket, body):
+                    poller.modify(ready_socket, zmq.POLLIN)
+                    self._close_others(name, ready_socket, poller)
+        return replies
+
+    def query(
+        self, names: Iterable[str], op: str, seconds: float, others_seconds: float | None = None
+    ) -> dict[str, Reply]:
+        """Ask for an operation without arguments; return only the successful replies."""
+        replies = self.ask(names, {"op": op}, seconds, others_seconds=others_seconds)
+        return {name: reply for name, reply in replies.items() if reply and reply.get("ok")}
 
     def statuses(self, names: Iterable[str], seconds: float) -> dict[str, Reply]:
         """Return the status of every node that answers in time."""
-        asked = self.ask(names, {"op": "status"}, seconds)
-        return {
-            name: one.reply
-            for name, one in asked.items()
-            if one.reply is not None and one.reply.get("ok") is True
-        }
+        return self.query(names, "status", seconds)
 
     def _sockets_of(self, name: str) -> "list[zmq.Socket[bytes]]":
         if any(map(self._has_moved, self._sockets.get(name, ()))):
@@ -163,14 +155,11 @@ def _send(to: "zmq.Socket[bytes]", body: bytes) -> bool:
     return True
 
 
-def _receive(from_socket: "zmq.Socket[bytes]", one: ProbeResult, number: object) -> bool:
-    """Receive a message; return whether it is the reply to this request, not to an earlier one."""
+def _receive(from_socket: "zmq.Socket[bytes]", number: object) -> Reply | None:
+    """Receive a message; return it if it is the reply to this request, not to an earlier one."""
     frames = from_socket.recv_multipart(zmq.NOBLOCK)
     try:
         reply = _decode(frames[-1])
     except msgspec.DecodeError:
-        return False
-    if not isinstance(reply, dict) or reply.get("id") != number:
-        return False
-    one.reply = reply
-    return True
+        return None
+    return reply if isinstance(reply, dict) and reply.get("id") == number else None

@@ -98,6 +98,11 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
         return self.leader is not None and all(node.state == "ready" for node in self.nodes)
 
     @property
+    def running(self) -> list[str]:
+        """The nodes whose process exists and is not paused."""
+        return [node.name for node in self.nodes if node.has_process and node.state != "paused"]
+
+    @property
     def size(self) -> int:
         """The number of voters."""
         return sum(node.voter for node in self.nodes)

@@ -14,7 +14,6 @@ from ...errors import BadConfiguration, NoQuorum
 from ..addresses import shown
 from ..cluster import ClusterInfo, endpoints
 from ..data.client import OneShotClient
-from ..membership.admin_client import Members
 from ..observe.events import listen_in_order
 from ..observe.probe import Prober
 from ..observe.view import (
@@ -58,17 +57,10 @@ class RemoteAccess:
         Raises:
             NoCluster: no node has ever answered.
         """
-        return self._look_up().state
+        return self.look_up().state
 
-    def members(self) -> Members:
-        """Return the newest configuration that a node knows.
-
-        Raises:
-            NoCluster: no node has ever answered.
-        """
-        return self._look_up().members
-
-    def _look_up(self) -> Found:
+    def look_up(self) -> Found:
+        """Return the same, with the newest configuration that a node knows."""
         known = [] if self._found is None else [node.client for node in self._found.state.nodes]
         places = list(dict.fromkeys([*self.seeds, *known]))
         with closing(self._prober({place: place for place in places})) as prober:
@@ -83,18 +75,12 @@ class RemoteAccess:
         """Return the same as :meth:`load`: a cluster of which no node answers may still run."""
         return self.load()
 
-    def load_with_quorum(self) -> ClusterInfo:
-        """Return the members of a cluster that can take requests.
+    def require_quorum(self, state: ClusterInfo) -> None:
+        """Check that the cluster can take requests.
 
         Raises:
-            NoCluster: no node has ever answered.
             NoQuorum: no node knows a leader, and too few of them can be reached.
         """
-        state = self.load()
-        self._require_quorum(state)
-        return state
-
-    def _require_quorum(self, state: ClusterInfo) -> None:
         if state.leader is not None:
             return
         with closing(self.prober(state)) as prober:
@@ -149,7 +135,7 @@ class RemoteAccess:
             seconds=seconds,
             key=self.key,
             load=self.load,
-            require_quorum=self._require_quorum,
+            require_quorum=self.require_quorum,
         )
 
     def explain_silence(self) -> str:

@@ -15,8 +15,7 @@ from raftcache.narration.names import in_order
 
 from ...errors import NoCluster, UsageError
 from ..addresses import parse_address, shown
-from ..cluster import ClusterInfo, NodeRecord
-from ..membership.admin_client import Members
+from ..cluster import ClusterInfo, Members, NodeRecord
 from ..observe.probe import Prober, Reply
 from ..observe.view import ANSWER_SECONDS
 
@@ -42,11 +41,11 @@ def discover(endpoints: Sequence[str], prober: Prober) -> Found | None:
     Raises:
         UsageError: the nodes belong to different clusters.
     """
-    statuses = _replies(prober, endpoints, "status")
+    statuses = prober.query(endpoints, "status", ANSWER_SECONDS, OTHERS_SECONDS)
     if not statuses:
         return None
     _require_one_cluster(statuses)
-    members = _replies(prober, statuses, "members")
+    members = prober.query(statuses, "members", ANSWER_SECONDS, OTHERS_SECONDS)
     newest: Reply = max(
         members.values(),
         key=lambda reply: int(reply["configuration_index"]),
@@ -80,15 +79,6 @@ def reasons(endpoints: Iterable[str], key: ClientKey | None) -> list[str]:
             lambda endpoint: f"{shown(endpoint)}: {_why_unreachable(endpoint, key)}", endpoints
         )
         return list(found)
-
-
-def _replies(prober: Prober, endpoints: Iterable[str], op: str) -> dict[str, Reply]:
-    asked = prober.ask(endpoints, {"op": op}, ANSWER_SECONDS, others_seconds=OTHERS_SECONDS)
-    return {
-        endpoint: one.reply
-        for endpoint, one in asked.items()
-        if one.reply is not None and one.reply.get("ok") is True
-    }
 
 
 def _require_one_cluster(statuses: Mapping[str, Reply]) -> None:

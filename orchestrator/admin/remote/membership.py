@@ -3,8 +3,9 @@
 from ..access import current_view
 from ..addresses import parse_address, shown
 from ..cluster import MembershipChange, NodeRecord
-from ..membership.change import ChangeExecutor, MembershipRequests
+from ..membership.change import ChangeExecutor
 from ..membership.operation import NewNode, Notify, Operation
+from ..membership.requests import MembershipRequests
 from ..observe.view import ClusterView
 from .access import RemoteAccess
 
@@ -17,7 +18,8 @@ class RemoteOperation(Operation):
     """
 
     def __init__(self, cluster: RemoteAccess, notify: Notify) -> None:
-        state, self._members = cluster.load_with_quorum(), cluster.members()
+        state, self._members = cluster.look_up()
+        cluster.require_quorum(state)
         names = dict.fromkeys(member.id for member in self._members.members)
         super().__init__(cluster, state, [*names], notify)
 

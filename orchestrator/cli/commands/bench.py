@@ -118,7 +118,7 @@ def run_bench(call: Call) -> None:
                 progress.profile = Profile(where.leader_pid, times.cluster - 1, options.profile)
             console.say("\n" * bool(rows) + _title(where, same[0]) + f"\n\n{_HEAD}")
             for row in run_suite(where, same, times, begins=progress.begin, tick=progress.tick):
-                progress.clear()
+                progress.show("")
                 console.say(_format_row(row))
                 rows.append(row)
             if progress.profile is not None:
@@ -200,28 +200,24 @@ class _Progress:
         self._count = count
         self._number = 0
         self._batch = 1
-        self._name = ""
+        self._title = ""
         self.profile: Profile | None = None
 
     def begin(self, load: Load) -> None:
         self._number += 1
-        self._name, self._batch = load.name, load.batch
-        self._write("")
+        self._title, self._batch = f"{self._number}/{self._count}  {load.name}", load.batch
+        self.show(self._title)
 
     def tick(self, answered: int, seconds: float) -> None:
         if self.profile is not None:
             self.profile.begin()  # only when the load has started
         if answered:
-            self._write(f": {answered * self._batch / seconds:,.0f} ops/s")
+            self.show(f"{self._title}: {answered * self._batch / seconds:,.0f} ops/s")
 
-    def clear(self) -> None:
+    def show(self, line: str) -> None:
+        """Replace the line of progress."""
         if self._shows:
-            sys.stderr.write("\r\033[K")
-            sys.stderr.flush()
-
-    def _write(self, rest: str) -> None:
-        if self._shows:
-            sys.stderr.write(f"\r\033[K{self._number}/{self._count}  {self._name}{rest}")
+            sys.stderr.write(f"\r\033[K{line}")
             sys.stderr.flush()
 
 

@@ -12,7 +12,7 @@ from raftcache.process.program import PROGRAM
 
 from ...admin.addresses import is_ip_address, parse_address, parse_endpoint, shown
 from ...admin.membership.change import Outcome
-from ...admin.membership.operation import MembershipResult, NewNode, Operation
+from ...admin.membership.operation import NewNode, Operation
 from ...admin.selectors import HELP
 from ...display import from_here
 from ...errors import UsageError
@@ -152,9 +152,8 @@ def run_scale(call: Call) -> None:
         bin/cluster scale 1
     """
     options = call.options
-    with _reported(
-        call, begin(call.paths, f"scale {options.size}", call.console.note)
-    ) as operation:
+    beginning = begin(call.paths, f"scale {options.size}", call.console.note)
+    with _reported(call, beginning) as operation:
         operation.scale(options.size, options.timeout)
 
 
@@ -198,24 +197,24 @@ def _reported(call: Call, beginning: AbstractContextManager[_Operation]) -> Iter
             words = state.change.words
             console.note(f"\ninterrupted: the next command completes or undoes `{words}`")
         raise
-    _report(console, operation.result(), time.monotonic() - began)
+    _report(console, operation, time.monotonic() - began)
 
 
-def _report(console: Console, resized: MembershipResult, seconds: float) -> None:
-    view = resized.view
-    if not resized.outcomes:
+def _report(console: Console, operation: Operation, seconds: float) -> None:
+    view = operation.view
+    if not operation.outcomes:
         console.say(f"nothing to do: the nodes are {', '.join(node.name for node in view.nodes)}")
-    for outcome in resized.outcomes:
+    for outcome in operation.outcomes:
         _print_outcome(console, outcome)
-    if resized.outcomes:
+    if operation.outcomes:
         voters = "1 node votes" if view.size == 1 else f"{view.size} nodes vote"
         console.say(
-            f"\n{_summary(resized.outcomes)}: {voters} now, {view.quorum} must agree; "
+            f"\n{_summary(operation.outcomes)}: {voters} now, {view.quorum} must agree; "
             f"{view.leader} leads term {view.term}  ({seconds:.1f} s)"
         )
     console.document(
-        changes=[msgspec.to_builtins(outcome) for outcome in resized.outcomes],
-        before=resized.before,
+        changes=[msgspec.to_builtins(outcome) for outcome in operation.outcomes],
+        before=operation.before,
         seconds=round(seconds, 3),
         **view_as_json(view),
     )
@@ -234,7 +233,7 @@ def _print_outcome(console: Console, outcome: Outcome) -> None:
             if member is not None
             else "(dim)gone"
         )
-        place = member.client.removeprefix("tcp://") if member is not None else "-"
+        place = shown(member.client) if member is not None else "-"
         rows.append([name, was, now, place])
     console.table(["node", "was", "is", "clients"], rows, "llll")
     for name, path in sorted(outcome.kept.items(), key=lambda kept: natural_key(kept[0])):

@@ -215,7 +215,22 @@ def _many(call: Call, options: Options) -> int:
     if tally.failed and not interrupted:
         shrunk = _report_failure(call, min(tally.failed, key=lambda one: one.seed), options)
     _say_verdict(console, tally, interrupted=interrupted)
-    _document(console, tally, options, shrunk, interrupted=interrupted)
+    console.document(
+        ok=tally.ok,
+        interrupted=interrupted,
+        profile=options.profile,
+        changes=options.changes,
+        seeds=tally.seeds,
+        seconds=round(tally.seconds, 3),
+        events=tally.events,
+        operations=tally.operations,
+        faults=_by_alias("faults", tally.faults),
+        points=_by_alias("points", tally.points),
+        counts=dict(sorted(tally.counts.items())),
+        failed=[as_json(outcome, options) for outcome in tally.failed],
+        lost=[{"seed": lost.seed, "what": lost.what} for lost in tally.lost],
+        shrunk=shrunk and as_json(shrunk.outcome, shrunk.options),
+    )
     if not tally.ok:
         return EXIT_CHECK_FAILED
     return EXIT_INTERRUPTED if interrupted else EXIT_OK
@@ -341,32 +356,6 @@ def _say_verdict(console: Console, tally: Tally, *, interrupted: bool) -> None:
     failed = sorted([one.seed for one in tally.failed] + [lost.seed for lost in tally.lost])
     verdict = f"FAILED: {len(failed)}, seeds {', '.join(map(str, failed[:10]))}"
     console.say(console.paint("all guarantees were kept" if tally.ok else verdict, "bold"))
-
-
-def _document(
-    console: Console,
-    tally: Tally,
-    options: Options,
-    shrunk: Shrunk | None,
-    *,
-    interrupted: bool,
-) -> None:
-    console.document(
-        ok=tally.ok,
-        interrupted=interrupted,
-        profile=options.profile,
-        changes=options.changes,
-        seeds=tally.seeds,
-        seconds=round(tally.seconds, 3),
-        events=tally.events,
-        operations=tally.operations,
-        faults=_by_alias("faults", tally.faults),
-        points=_by_alias("points", tally.points),
-        counts=dict(sorted(tally.counts.items())),
-        failed=[as_json(outcome, options) for outcome in tally.failed],
-        lost=[{"seed": lost.seed, "what": lost.what} for lost in tally.lost],
-        shrunk=shrunk and as_json(shrunk.outcome, shrunk.options),
-    )
 
 
 def as_json(outcome: Outcome, options: Options) -> dict[str, Any]:

@@ -137,16 +137,16 @@ def _summary(saved: "Saved", target: object) -> str:
 
 
 def _save_file(call: Call, target: Path) -> "Saved":
-    from ...admin.remote import snapshots as remote
-    from ...hosting.lifecycle import snapshots as local
+    from ...admin.snapshots import download_snapshot
+    from ...hosting.lifecycle.snapshots import save_snapshot
 
     options = call.options
     if call.remote is None:
-        save = partial(local.save_snapshot, call.paths, offline=options.offline)
+        save = partial(save_snapshot, call.paths, offline=options.offline)
     elif options.offline:
         raise UsageError("--offline reads the disk of this host; it is not for --endpoints")
     else:
-        save = partial(remote.save_snapshot, call.remote)
+        save = partial(download_snapshot, call.remote)
     saved = save(
         target,
         node=options.node,

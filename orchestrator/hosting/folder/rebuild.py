@@ -75,12 +75,8 @@ def _from_nodes(run: Run) -> Fields | None:
             endpoints[arguments[-1].removesuffix(".json")] = f"tcp://127.0.0.1:{ports[0]}"
     with closing(Prober(endpoints)) as prober:
         statuses = prober.statuses(endpoints, ASK_SECONDS)
-        asked = prober.ask(statuses, {"op": "members"}, ASK_SECONDS)
-    members = max(
-        (one.reply for one in asked.values() if one.reply and one.reply.get("ok")),
-        key=lambda reply: reply["configuration_index"],
-        default=None,
-    )
+        replies = prober.query(statuses, "members", ASK_SECONDS).values()
+    members = max(replies, key=lambda reply: reply["configuration_index"], default=None)
     if members is None:
         return None
     status = next(iter(statuses.values()))

@@ -106,9 +106,7 @@ class Network:
         self.view = view
         state.saw_leader(view.leader, view.term)
         self.nodes = [node.name for node in self.view.nodes]
-        self.alive = [
-            node.name for node in self.view.nodes if node.has_process and node.state != "paused"
-        ]
+        self.alive = view.running
         self._admin = admin
         self.rules: dict[str, list[FaultRule]] = {}
         self.frames: Counter[str] = Counter()
@@ -146,7 +144,7 @@ class Network:
                 self.rules[name] = rules
 
     def _request(self, name: str, fields: Reply) -> Reply | None:
-        reply = self._admin.ask([name], fields, REQUEST_SECONDS)[name].reply
+        reply = self._admin.ask([name], fields, REQUEST_SECONDS)[name]
         if reply is not None and not reply.get("ok"):
             message = str(reply.get("message", "no reason given"))
             if reply.get("error") == "forbidden":

@@ -41,9 +41,8 @@ class LocalOperation(Operation):
         deadline = time.monotonic() + ELECTION_SECONDS * self.state.slowness
         while True:
             view = observe_once(self.paths, self.state)
-            alive = sum(node.has_process and node.state != "paused" for node in view.nodes)
             works = view.leader is not None and view.answering >= view.quorum
-            if works or alive < view.quorum or time.monotonic() > deadline:
+            if works or len(view.running) < view.quorum or time.monotonic() > deadline:
                 break
         self.state.saw_leader(view.leader, view.term)
         return view

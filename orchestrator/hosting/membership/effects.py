@@ -7,7 +7,7 @@ from contextlib import closing
 from raftcache.process.program import PROGRAM
 
 from ...admin.cluster import UP
-from ...admin.membership.change import MembershipRequests
+from ...admin.membership.requests import MembershipRequests
 from ...admin.observe.view import ClusterView
 from ...errors import TryAgain
 from ..access import LocalAccess, observe_once

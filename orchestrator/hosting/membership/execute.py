@@ -14,8 +14,7 @@ from collections.abc import Callable, Sequence
 from raftcache.narration.names import join_names
 from raftcache.process.program import PROGRAM
 
-from ...admin.cluster import PLANNED, MembershipChange, NodeRecord
-from ...admin.membership.admin_client import Members
+from ...admin.cluster import PLANNED, Members, MembershipChange, NodeRecord
 from ...admin.membership.change import ChangeExecutor, Outcome
 from ...admin.observe.start_progress import StartProgress
 from ...errors import CheckFailed, TryAgain, UsageError

@@ -145,7 +145,7 @@ def test_status_reports_a_removed_node_that_still_runs(capsys: pytest.CaptureFix
     whole = view_of(*THREE_READY.nodes[:2], seen)
     assert whole.size == 2
     console = Console("status", as_json=False)
-    status._report(console, whole, None, None, joint=False, more=[], fields={})
+    status._report(console, whole, whole.assess(), None, [])
     assert "bin/cluster remove n3   ends that" in capsys.readouterr().out
 
 

@@ -18,13 +18,14 @@ def test_a_late_answer_to_an_earlier_question_is_not_taken_for_the_next():
 
     with FakeNode(answers_the_first_late) as node, closing(Prober({"n1": node.endpoint})) as prober:
         asked = prober.ask(["n1"], {"op": "ping"}, FOREVER_SECONDS)["n1"]
-        assert asked.reply is not None, "it is connected"
+        assert asked is not None, "it is connected"
 
         first = prober.ask(["n1"], {"op": "first"}, 0.2)["n1"]
         second = prober.ask(["n1"], {"op": "second"}, FOREVER_SECONDS)["n1"]
 
-        assert (first.sent, first.reply) == (True, None)
-        assert second.reply["echo"] == "second"
+        assert first is None
+        assert [request["op"] for request in node.requests] == ["first", "second"]
+        assert second["echo"] == "second"
 
 
 def test_all_are_asked_once_and_each_answer_has_its_node():
@@ -48,7 +49,7 @@ def test_an_id_of_0_is_kept():
     with node, closing(Prober({"n1": node.endpoint})) as prober:
         for number in (0, "n4"):
             asked = prober.ask(["n1"], {"op": "member_add", "id": number}, FOREVER_SECONDS)
-            assert asked["n1"].reply["echo"] == number
+            assert asked["n1"]["echo"] == number
 
 
 def test_zero_timeout_or_no_nodes_returns_no_statuses():

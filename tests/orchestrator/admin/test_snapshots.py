@@ -10,8 +10,7 @@ import pytest
 
 from orchestrator import progress
 from orchestrator.admin import snapshots
-from orchestrator.admin.observe.probe import ProbeResult
-from orchestrator.admin.remote.snapshots import _check_uncertain
+from orchestrator.admin.snapshots import _check_uncertain
 from orchestrator.errors import CheckFailed, NoQuorum, TryAgain, UsageError
 from orchestrator.progress import ProgressNotes
 from raftcache.storage.snapshot_file import SnapshotFailed
@@ -39,9 +38,12 @@ class TakesSnapshots:
     def take(self, *answers, seconds=None):
         """Return the revision of the snapshot that is accepted, if at least 7 is wanted."""
         self.answers = list(answers)
-        admin = SimpleNamespace(admin_prober=lambda _name: self)
+        admin = SimpleNamespace(
+            prober=lambda _: Replies({"store_rev": 7}), admin_prober=lambda _: self
+        )
         notes = ProgressNotes(self.messages.append)
-        return snapshots.take_snapshot(admin, "n1", 7, seconds, itemgetter("snapshot_rev"), notes)
+        options = {"linearizable": True, "seconds": seconds, "notes": notes}
+        return snapshots.snapshot_of(admin, None, "n1", itemgetter("snapshot_rev"), **options)
 
     def ask(self, names, fields, _seconds):
         self.last = self.answers.pop(0)
@@ -49,7 +51,7 @@ class TakesSnapshots:
         if isinstance(self.last, Writing):
             self.now += fields["timeout_ms"] / 1_000
             reply = {"ok": False, "error": "timeout", "message": "too slow"}
-        return dict.fromkeys(names, ProbeResult(sent=True, reply=reply))
+        return dict.fromkeys(names, reply)
 
     def statuses(self, _names, _seconds):
         written = self.last.written_bytes

@@ -10,8 +10,7 @@ import msgspec
 import pytest
 
 from orchestrator import progress
-from orchestrator.admin.cluster import MembershipChange, NodeRecord
-from orchestrator.admin.membership.admin_client import Member, Members
+from orchestrator.admin.cluster import Member, Members, MembershipChange, NodeRecord
 from orchestrator.admin.observe import start_progress
 from orchestrator.admin.observe.view import ClusterView
 from orchestrator.errors import CheckFailed, NoQuorum, TryAgain, UsageError

@@ -33,7 +33,7 @@ def cluster(shell: Shell) -> Iterator[Cluster]:
 
 def ask(cluster: Cluster, node: str, **fields: Any) -> Reply:
     with closing(Prober(endpoints(cluster.state))) as prober:
-        reply = prober.ask([node], {"timeout_ms": 30_000, **fields}, BOUND_S)[node].reply
+        reply = prober.ask([node], {"timeout_ms": 30_000, **fields}, BOUND_S)[node]
     assert reply is not None, f"{node} did not answer"
     return reply
 

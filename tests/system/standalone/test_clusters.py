@@ -33,7 +33,9 @@ def test_wait_ends_when_two_nodes_form_a_cluster_and_a_third_joins_later(hosts, 
 
     access = RemoteAccess([third.endpoint], "the test")
     third.wait_for("follower", "leader")
-    wait_until(lambda: [one.role for one in access.members().members] == ["voter"] * 3, "3 vote")
+    wait_until(
+        lambda: [one.role for one in access.look_up().members.members] == ["voter"] * 3, "3 vote"
+    )
     with hosts.client([third]) as client:
         assert client.get("greeting") == b"hello"
 
@@ -81,7 +83,7 @@ def test_a_node_can_move_but_never_runs_at_two_addresses(hosts):
     moved.wait_for("follower", "leader")
     access = RemoteAccess([moved.endpoint], "the test")
     peer = f"tcp://{moved.address}:7500"
-    wait_until(lambda: access.members().of(name)[0].peer == peer, "the log has the address")
+    wait_until(lambda: access.look_up().members.of(name)[0].peer == peer, "the log has the address")
 
     original.start(*original.arguments)
 

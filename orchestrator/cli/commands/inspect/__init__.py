@@ -139,7 +139,6 @@ def _performer(call: Call) -> Iterator[Callable[[inspection.Ask | Pause], object
                 return None
             names = step.nodes or [node.name for node in view.nodes]
             answering = [name for name in names if view.node(name).status]
-            asked = prober.ask(answering, step.request, ANSWER_SECONDS)
-            return {name: asked[name].reply if name in asked else None for name in names}
+            return dict.fromkeys(names) | prober.ask(answering, step.request, ANSWER_SECONDS)
 
         yield perform

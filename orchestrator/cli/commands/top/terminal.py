@@ -9,7 +9,6 @@ import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import closing
-from typing import TYPE_CHECKING
 
 from raftcache.health.history import History
 from raftcache.health.load import Load, LoadMeter
@@ -26,9 +25,6 @@ from ....hosting.folder.logs import last_lines, log_path
 from ....hosting.membership.commands import begin
 from ....hosting.supervision.gateway import read_status
 from .screen import HISTORY, Screen
-
-if TYPE_CHECKING:
-    Window = curses.window
 
 _REFRESH_SECONDS = 0.5
 _KEY_MS = 50
@@ -167,10 +163,10 @@ class Monitor:
 def run(cluster: Cluster) -> None:
     """Show the cluster until `q` is pressed."""
     with closing(Monitor(cluster)) as monitor:
-        curses.wrapper(lambda window: _loop(window, monitor))
+        curses.wrapper(_loop, monitor)
 
 
-def _loop(window: "Window", monitor: Monitor) -> None:
+def _loop(window: curses.window, monitor: Monitor) -> None:
     curses.curs_set(0)
     styles = _styles()
     window.timeout(_KEY_MS)
@@ -202,7 +198,7 @@ def _styles() -> dict[str, int]:
     return found
 
 
-def _draw(window: "Window", screen: Screen, styles: dict[str, int]) -> None:
+def _draw(window: curses.window, screen: Screen, styles: dict[str, int]) -> None:
     height, width = window.getmaxyx()
     window.erase()
     for row, part in enumerate(screen.lines(width - 1, height)):

@@ -7,9 +7,10 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 
-from orchestrator.admin.membership import admin_client
-from orchestrator.admin.membership.admin_client import Members, change_members, read_members
+from orchestrator.admin.cluster import Members
+from orchestrator.admin.membership import requests
 from orchestrator.admin.membership.operation import NewNode
+from orchestrator.admin.membership.requests import MembershipRequests
 from orchestrator.admin.remote.membership import RemoteOperation
 from orchestrator.admin.sender import Sender
 from orchestrator.errors import CheckFailed, NoQuorum, NoSuchNode, TryAgain, UsageError
@@ -26,7 +27,7 @@ ADD = {"op": "member_add", "id": "n4", "peer": GONE, "client": GONE}
 @pytest.fixture
 def cluster(monkeypatch):
     """Return a function that starts n1, n2, … with these scripts; None is a node that is down."""
-    monkeypatch.setattr(admin_client, "ASK_SECONDS", FOREVER_SECONDS)
+    monkeypatch.setattr(requests, "ASK_SECONDS", FOREVER_SECONDS)
     with ExitStack() as stack:
 
         def start(*scripts):
@@ -48,7 +49,7 @@ def member(name, leader):
 def test_members_are_read_from_the_leader(cluster):
     access, state, _ = cluster(None, member("n2", None), member("n3", "n4"), member("n4", "n4"))
 
-    assert [one.id for one in read_members(access, state).members] == ["n4"]
+    assert [one.id for one in MembershipRequests(access, state).members().members] == ["n4"]
     assert state.leader.node == "n4"
 
 
@@ -59,32 +60,32 @@ def test_a_change_is_repeated_with_the_name_of_the_member_as_its_id(cluster, fir
     answers = iter([first, {"members": []}])
     access, state, [node] = cluster(lambda *_: next(answers))
 
-    assert change_members(access, state, ADD).members == []
+    assert MembershipRequests(access, state).commit(ADD).members == []
     assert [request["id"] for request in node.requests] == ["n4", "n4"]
 
 
 def test_a_change_is_repeated_at_another_node_if_the_first_one_ends(cluster):
     access, state, _ = cluster(lambda node, _request: node.die(), member("n2", "n2"))
 
-    assert change_members(access, state, ADD).of("n2")
+    assert MembershipRequests(access, state).commit(ADD).of("n2")
 
 
 def test_an_invalid_change_is_not_repeated(cluster):
     access, state, [node] = cluster(lambda *_: refusal("bad_request"))
 
     with pytest.raises(UsageError, match="the cluster refused: as scripted"):
-        change_members(access, state, ADD)
+        MembershipRequests(access, state).commit(ADD)
     assert len(node.requests) == 1
 
 
 def test_requests_fail_at_the_deadline_if_no_node_runs(cluster, monkeypatch):
     access, state, _ = cluster(None)
-    monkeypatch.setattr(admin_client, "ASK_SECONDS", 0.1)
+    monkeypatch.setattr(requests, "ASK_SECONDS", 0.1)
 
     with pytest.raises(NoQuorum, match="there is no leader"):
-        read_members(access, state)
+        MembershipRequests(access, state).members()
     with pytest.raises(TryAgain, match=r"not committed after 0\.1 s"):
-        change_members(access, state, ADD)
+        MembershipRequests(access, state).commit(ADD)
 
 
 @pytest.mark.parametrize(
@@ -101,7 +102,8 @@ def test_requests_fail_at_the_deadline_if_no_node_runs(cluster, monkeypatch):
 )
 def test_only_valid_changes_are_requested_from_other_hosts(action, argument, error, change):
     members = [*member("n1", None)()["members"], *member("n2", None)()["members"]]
-    access = Mock(is_remote=True, members=lambda: msgspec.convert({"members": members}, Members))
+    found = Mock(), msgspec.convert({"members": members}, Members)
+    access = Mock(is_remote=True, look_up=lambda: found)
     operation = RemoteOperation(access, pytest.fail)
     operation.executor, operation.observe = Mock(), lambda: THREE_READY
 

@@ -1,0 +1,83 @@
+"""Reads and changes the membership of a running cluster.
+
+Every node forwards these requests to the leader. All of them are idempotent
+(docs/internals/administration.md).
+"""
+
+import time
+from contextlib import closing, suppress
+from typing import Any
+
+import msgspec
+
+from raftcache.client.requests.routing import Kind
+from raftcache.client.requests.specs import RequestSpec, ask
+from raftcache.errors import RequestError
+from raftcache.process.program import PROGRAM
+
+from ...errors import NoQuorum, TryAgain, UsageError
+from ..access import ClusterAccess
+from ..cluster import ClusterInfo, Members
+from ..sender import INVALID_REQUEST, RETRY_SECONDS, leader_name, reason_of
+from .transfer import transfer_from
+
+ASK_SECONDS = 10.0
+
+
+class MembershipRequests:
+    """The requests of a membership change. All are idempotent."""
+
+    def __init__(self, cluster: ClusterAccess, state: ClusterInfo) -> None:
+        self._cluster = cluster
+        self._state = state
+
+    def members(self) -> Members:
+        """Return the members from the leader.
+
+        Raises:
+            NoQuorum: there is no leader.
+        """
+        deadline = time.monotonic() + ASK_SECONDS
+        with closing(self._cluster.admin_sender(self._state)) as sender:
+            while (left := deadline - time.monotonic()) > 0:
+                with suppress(RequestError):
+                    reply = sender.send(ask("members"), left)
+                    self._state.saw_leader(leader_name(reply), reply["term"])
+                    if leader_name(reply) == reply["node"]:
+                        return msgspec.convert(reply, Members)
+                time.sleep(RETRY_SECONDS)
+        raise NoQuorum(
+            "there is no leader, so the members of the cluster can't be read",
+            hint=f"{PROGRAM} start   brings back what is down",
+        )
+
+    def commit(self, fields: dict[str, Any]) -> Members:
+        """Request a change; return once it is committed.
+
+        It is repeated while another is under way.
+
+        Raises:
+            UsageError: the cluster refused it; nothing was changed.
+            TryAgain: it was not committed in time, but may be later. Repeating it is safe.
+        """
+        deadline = time.monotonic() + ASK_SECONDS
+        spec = RequestSpec(fields["op"], fields, Kind.MUTATION, dict)
+        why = "no node took the request"
+        with closing(self._cluster.admin_sender(self._state)) as sender:
+            while (left := deadline - time.monotonic()) > 0:
+                try:
+                    reply = sender.send(spec, left)
+                except INVALID_REQUEST as error:
+                    raise UsageError(f"the cluster refused: {reason_of(error)}") from error
+                except RequestError as error:
+                    if sender.node:
+                        why = reason_of(error) if error.node else f"{sender.node} did not answer"
+                    time.sleep(RETRY_SECONDS)
+                else:
+                    self._state.saw_leader(leader_name(reply), reply["term"])
+                    return msgspec.convert(reply, Members)
+        raise TryAgain(f"not committed after {ASK_SECONDS:g} s: {why}")
+
+    def transfer_leadership_from(self, leaving: list[str]) -> None:
+        """Try to transfer the leadership to a node that stays."""
+        transfer_from(self._cluster, self._state, leaving)
