@@ -95,7 +95,7 @@ def describe_cuts(cuts: AbstractSet[Pair], nodes: Sequence[str]) -> list[str]:
 def partition_of(cuts: AbstractSet[Pair], nodes: Sequence[str]) -> list[list[str]]:
     """Return the groups between which exactly these links are cut; none if there are no such."""
     touched = [name for name in nodes if any(name in pair for pair in cuts)]
-    groups = _connected_groups(cuts, touched)
+    groups = groups_of(cuts, touched, touched)
     return groups if cuts_between(groups) == cuts else []
 
 
@@ -137,19 +137,6 @@ def _by_link(left: set[Pair], nodes: Sequence[str]) -> list[str]:
         elif (b, a) in left:
             lines.append(f"cut: {a} {'do' if a == CLIENTS else 'does'} not hear {b}")
     return lines
-
-
-def _connected_groups(cuts: AbstractSet[Pair], touched: Sequence[str]) -> list[list[str]]:
-    """Group nodes that can exchange messages; the result is only valid for a partition."""
-    groups: list[list[str]] = []
-    for name in touched:
-        for group in groups:
-            if all((name, other) not in cuts for other in group):
-                group.append(name)
-                break
-        else:
-            groups.append([name])
-    return groups
 
 
 def describe_rule(rule: Mapping[str, Any]) -> str:

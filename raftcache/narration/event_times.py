@@ -16,6 +16,33 @@ ElectionEventId: TypeAlias = tuple[Hashable, ...]
 """What an event stands for, if other nodes react to it."""
 
 
+class _Causality:
+    """Tells the clocks that each effect came after its cause, whichever is reported first."""
+
+    def __init__(self, clocks: HostClocks) -> None:
+        self._clocks = clocks
+        self._causes: dict[Message, tuple[str, float]] = {}
+        """The node and the time of each event that has effects on other nodes."""
+        self._effects: dict[Message, dict[str, float]] = {}
+        """The same for effects, while the event that caused them has not arrived."""
+
+    def on_cause(self, key: Message, node: str, at: float) -> None:
+        """Record the first time: a repeated message may be received before it is repeated."""
+        if key not in self._causes:
+            self._causes[key] = (node, at)
+            _trim(self._causes)
+            for effect in self._effects.pop(key, {}).items():
+                self._clocks.observe(node, at, *effect, now_us())
+
+    def on_effect(self, key: Message, node: str, at: float, *, wait: bool = True) -> None:
+        """Use an effect. With ``wait``, it is kept if its cause has not arrived."""
+        if key in self._causes:
+            self._clocks.observe(*self._causes[key], node, at, now_us())
+        elif wait:
+            self._effects.setdefault(key, {}).setdefault(node, at)
+            _trim(self._effects)
+
+
 class EventTimes:
     """Estimates the clocks from the events themselves and from requests, and converts times."""
 
@@ -25,15 +52,10 @@ class EventTimes:
         self._causes: dict[Message, tuple[float, float]] = {}
         """When messages were sent and votes were requested, by the clock of the node and as it is
         shown. Of repeated ones, the first."""
-        self._sent: dict[Message, float] = {}
-        """When each message was sent first, by the clock of its source."""
-        self._received: dict[Message, float] = {}
-        """Votes and requests for them that have arrived, while the event of their source has not.
-        """
-        self._events: dict[Message, tuple[str, float]] = {}
-        """The node and the time of each event that has effects on other nodes."""
-        self._effects: dict[Message, list[tuple[str, float]]] = {}
-        """The same for effects, while the event that caused them has not arrived."""
+        self._messages = _Causality(self._clocks)
+        """When each message was sent, and when it was received."""
+        self._steps = _Causality(self._clocks)
+        """The events of elections: nodes react to others only when they have heard of them."""
 
     def on_reply(self, node: str, asked_us: float, status: Mapping[str, Any]) -> None:
         """Use the reply of a node to a request that was sent at ``asked_us``."""
@@ -48,13 +70,16 @@ class EventTimes:
         now, node = now_us(), str(event.get("node"))
         self._clocks.observe(node, _time_of(event), GATEWAY, now, now)
         if event.get("kind") != "messages":
-            self._on_step(event)
+            for cause in causes_of(event):
+                self._steps.on_effect(cause, node, _time_of(event))
+            if (step := step_of(event)) is not None:
+                self._steps.on_cause(step, node, _time_of(event))
             return
         for at, peer, kind, *details in event["sent"]:
             if kind in VOTES or (kind == _ENTRIES and details[2]):
-                self._on_sent((node, peer, kind, *details), at)
+                self._messages.on_cause((node, peer, kind, *details), node, at)
         for at, peer, kind, *details in event["received"]:
-            self._on_received((peer, node, kind, *details), at)
+            self._messages.on_effect((peer, node, kind, *details), node, at, wait=kind in VOTES)
 
     def knows(self, node: str) -> bool:
         """Return whether the clock of a node has been compared by a request."""
@@ -107,43 +132,6 @@ class EventTimes:
     def _effect(self, key: Message, shown: float) -> float:
         """Return when to show an effect: not before its cause."""
         return max(shown, self._causes.get(key, (0.0, shown))[1])
-
-    def _on_step(self, event: Mapping[str, Any]) -> None:
-        """Use an event of an election: nodes react to others only when they have heard of them."""
-        own = str(event.get("node")), _time_of(event)
-        for cause in causes_of(event):
-            if cause in self._events:
-                self._clocks.observe(*self._events[cause], *own, now_us())
-            else:
-                self._effects.setdefault(cause, []).append(own)
-        step = step_of(event)
-        if step is not None and step not in self._events:
-            self._events[step] = own
-            for effect in self._effects.pop(step, ()):
-                self._clocks.observe(*own, *effect, now_us())
-        _trim(self._events)
-        _trim(self._effects)
-
-    def _on_sent(self, message: Message, at: float) -> None:
-        """Record when a message was sent. A repeated one may be received before it is repeated."""
-        if message in self._sent:
-            return
-        self._sent[message] = at
-        _trim(self._sent)
-        received = self._received.pop(message, None)
-        if received is not None:
-            self._observe(message, at, received)
-
-    def _on_received(self, message: Message, at: float) -> None:
-        sent = self._sent.get(message)
-        if sent is not None:
-            self._observe(message, sent, at)
-        elif message[2] in VOTES:
-            self._received.setdefault(message, at)
-            _trim(self._received)
-
-    def _observe(self, message: Message, sent: float, received: float) -> None:
-        self._clocks.observe(message[0], sent, message[1], received, now_us())
 
 
 def step_of(event: Mapping[str, Any]) -> ElectionEventId | None:

@@ -1,6 +1,5 @@
 """Describes single events in sentences, each with the rule of the Raft paper behind it."""
 
-from collections.abc import Callable
 from typing import Any, TypeAlias
 
 import msgspec
@@ -48,23 +47,44 @@ class Rules:
 
 def narrate(event: Event) -> Line | None:
     """Return the line of an event; None if it is not worth one, or of an unknown kind."""
-    describe = _DESCRIPTIONS.get(str(event.get("kind")))
     at_ms, node = event.get("t_ms"), event.get("node", "")
-    if describe is None or not isinstance(at_ms, int | float) or not isinstance(node, str):
+    if not isinstance(at_ms, int | float) or not isinstance(node, str):
         return None
-    line = describe(event, node)
+    line = _describe(event, node)
     return None if line is None else msgspec.structs.replace(line, at_ms=float(at_ms))
 
 
-def _fault(event: Event, _node: str) -> Line | None:
-    fault = event["fault"]
-    text = f"{fault['action']} {', '.join(fault['targets'])}, the leader of term {fault['term']}"
-    return Line(0, text, Rules.QUORUM, headline=True)
-
-
-def _undone(event: Event, _node: str) -> Line | None:
-    text = f"{', '.join(event['fault']['targets'])} is started again"
-    return Line(0, text, Rules.RESTART, headline=True)
+def _describe(event: Event, node: str) -> Line | None:
+    term, leader = event.get("term"), event.get("leader")
+    reason = f" ({event['reason']})" if event.get("reason") else ""
+    match event.get("kind"):
+        case "fault":
+            fault = event["fault"]
+            targets = ", ".join(fault["targets"])
+            text = f"{fault['action']} {targets}, the leader of term {fault['term']}"
+            return Line(0, text, Rules.QUORUM, headline=True)
+        case "undone":
+            text = f"{', '.join(event['fault']['targets'])} is started again"
+            return Line(0, text, Rules.RESTART, headline=True)
+        case "role":
+            return _role(event, node)
+        # In the next stage it is a candidate, which has a line of its own.
+        case "election_started" if event.get("stage") == "pre_vote":
+            return Line(0, f"{node} asks for pre-votes{reason}", Rules.PRE_VOTE)
+        case "vote_granted" | "vote_refused":
+            return _vote(event, node)
+        case "leader" if leader not in (None, node):
+            return Line(0, f"{node} follows {leader} in term {term}", Rules.FOLLOWS)
+        # If it was the leader, it steps down, which has a line of its own.
+        case "leader_lost" if (lost := leader or "its leader") != node:
+            return Line(0, f"{node} has no contact to {lost}{reason}", Rules.SILENCE)
+        case "peer_disconnected":
+            peer = event.get("peer") or "a peer"
+            return Line(0, f"{node} finds the port of {peer} closed", Rules.SILENCE)
+        case "ready":
+            return Line(0, f"{node} is ready", Rules.CATCH_UP)
+        case _:
+            return None
 
 
 def _role(event: Event, node: str) -> Line | None:
@@ -83,59 +103,12 @@ def _role(event: Event, node: str) -> Line | None:
     return None
 
 
-def _election(event: Event, node: str) -> Line | None:
-    if event.get("stage") != "pre_vote":
-        return None  # it is a candidate now, which has a line of its own
-    reason = f" ({event['reason']})" if event.get("reason") else ""
-    return Line(0, f"{node} asks for pre-votes{reason}", Rules.PRE_VOTE)
-
-
-def _granted(event: Event, node: str) -> Line | None:
+def _vote(event: Event, node: str) -> Line:
     candidate = event.get("candidate")
+    if event["kind"] == "vote_refused":
+        what = "pre-vote" if event.get("pre_vote") else "vote"
+        reason = f": {event['reason']}" if event.get("reason") else ""
+        return Line(0, f"{node} refuses {candidate} a {what}{reason}", Rules.REFUSED)
     if event.get("pre_vote"):
         return Line(0, f"{node} grants {candidate} a pre-vote", Rules.PRE_YES)
     return Line(0, f"{node} votes for {candidate} in term {event.get('term')}", Rules.VOTE)
-
-
-def _refused(event: Event, node: str) -> Line | None:
-    what = "pre-vote" if event.get("pre_vote") else "vote"
-    reason = f": {event['reason']}" if event.get("reason") else ""
-    return Line(0, f"{node} refuses {event.get('candidate')} a {what}{reason}", Rules.REFUSED)
-
-
-def _leader(event: Event, node: str) -> Line | None:
-    leader = event.get("leader")
-    if leader in (None, node):
-        return None
-    return Line(0, f"{node} follows {leader} in term {event.get('term')}", Rules.FOLLOWS)
-
-
-def _leader_lost(event: Event, node: str) -> Line | None:
-    reason = f" ({event['reason']})" if event.get("reason") else ""
-    leader = event.get("leader") or "its leader"
-    if leader == node:
-        return None  # it steps down, which has a line of its own
-    return Line(0, f"{node} has no contact to {leader}{reason}", Rules.SILENCE)
-
-
-def _disconnected(event: Event, node: str) -> Line | None:
-    peer = event.get("peer") or "a peer"
-    return Line(0, f"{node} finds the port of {peer} closed", Rules.SILENCE)
-
-
-def _ready(_event: Event, node: str) -> Line | None:
-    return Line(0, f"{node} is ready", Rules.CATCH_UP)
-
-
-_DESCRIPTIONS: dict[str, Callable[[Event, str], Line | None]] = {
-    "fault": _fault,
-    "undone": _undone,
-    "role": _role,
-    "election_started": _election,
-    "vote_granted": _granted,
-    "vote_refused": _refused,
-    "leader": _leader,
-    "leader_lost": _leader_lost,
-    "peer_disconnected": _disconnected,
-    "ready": _ready,
-}
