@@ -151,9 +151,11 @@ def require_keys(endpoints: Iterable[str], folder: str) -> None:
 def is_local(endpoint: str) -> bool:
     """Return whether only processes of this host can connect to an endpoint."""
     scheme, _, address = endpoint.partition("://")
-    if scheme != "tcp":
-        return True
-    host = address.rpartition(":")[0].strip("[]")
+    return scheme != "tcp" or is_loopback(address.rpartition(":")[0].strip("[]"))
+
+
+def is_loopback(host: str) -> bool:
+    """Return whether only this host can reach an address."""
     try:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:

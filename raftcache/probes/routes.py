@@ -83,9 +83,7 @@ class Probes:
         status = await self._node.read()
         if self._shown is None or self._shown[0] is not status:
             self._shown = status, exposition({str(status["node"]): status})
-        return responses.text(
-            self._shown[1], {"Cache-Control": "no-store", "Content-Type": CONTENT_TYPE}
-        )
+        return responses.content(self._shown[1], CONTENT_TYPE)
 
 
 ROUTES: Final = tuple(

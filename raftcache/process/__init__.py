@@ -1,1 +1,1 @@
-"""What a process knows of itself: its build, name, variables, parent and progress."""
+"""What a process knows of itself: its build, name, variables, parent, progress and log."""

@@ -11,6 +11,7 @@ import os
 import socket
 import ssl
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from typing import Final
 
 from ..settings import SettingsError, Tls
@@ -82,20 +83,15 @@ def _refuse_password() -> str:
     raise ValueError("the key is encrypted")
 
 
+@dataclass
 class TlsListener:
     """Passes connections to a server when their handshakes are complete."""
 
-    def __init__(
-        self,
-        listener: socket.socket,
-        server: Callable[[], asyncio.BaseProtocol],
-        context: ssl.SSLContext,
-    ) -> None:
-        self._listener = listener
-        self._server = server
-        self._context = context
-        self._handshakes: dict[asyncio.Task[None], None] = {}
-        """In the order in which they have begun."""
+    _listener: socket.socket
+    _server: Callable[[], asyncio.BaseProtocol]
+    _context: ssl.SSLContext
+    _handshakes: dict[asyncio.Task[None], None] = field(default_factory=dict)
+    """In the order in which they have begun."""
 
     def start(self, backlog: int) -> None:
         """Begin to accept connections."""

@@ -5,6 +5,7 @@ replaced while clients still use it.
 """
 
 import hmac
+import logging
 import os
 import secrets
 from pathlib import Path
@@ -17,6 +18,8 @@ TOKEN_BYTES: Final = 16
 TOKEN_LENGTH_MIN: Final = 16
 FILE_BYTES_MAX: Final = 64 * 1024
 _ROLES: Final = {role.name.lower(): role for role in Role if role is not Role.NONE}
+
+_log = logging.getLogger("raftcache.gateway")
 
 
 def create_tokens(path: Path) -> bool:
@@ -45,6 +48,8 @@ class TokenFile:
         self._path = path
         self._version: tuple[int, int, int] | None = None
         self._tokens: list[tuple[bytes, Role]] = []
+        self._problem = ""
+        """The last problem with the file of the tokens, which is logged once."""
 
     def role_of(self, sent: bytes) -> Role:
         """Return the role of a token; ``NONE`` if it is unknown.
@@ -52,7 +57,13 @@ class TokenFile:
         Raises:
             SettingsError: The file is missing, malformed, or readable by other users.
         """
-        self.refresh()
+        try:
+            self.refresh()
+        except SettingsError as error:
+            if str(error) != self._problem:
+                self._problem = str(error)
+                _log.error("no client is admitted: %s", error)
+            raise
         found = Role.NONE
         for token, role in self._tokens:  # All of them: the time must not depend on the token.
             if hmac.compare_digest(sent, token):

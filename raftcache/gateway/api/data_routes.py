@@ -4,12 +4,10 @@ from http import HTTPStatus
 from typing import Annotated, Final
 
 import msgspec
-from aiohttp.web_response import Response
 from msgspec import UNSET, Meta, UnsetType
 
 from ...client import Item
 from ...limits import INT64_MAX
-from ..http import responses
 from ..http.call import Call
 from ..http.json_text import Text, text_of
 from ..http.responses import HttpError, result_of
@@ -119,7 +117,7 @@ class TransactionResults(msgspec.Struct, frozen=True):
     results: list[Result]
 
 
-async def keys(context: Context, call: Call) -> Response:
+async def keys(context: Context, call: Call) -> KeyPage:
     """Return a page of keys."""
     query: KeysQuery = call.query
     requested = context.client.range(
@@ -138,18 +136,18 @@ async def keys(context: Context, call: Call) -> Response:
             raise HttpError(HTTPStatus.NOT_FOUND, message) from None
         raise
     keys = [_item(item, with_value=query.values) for item in page.items]
-    return responses.document(KeyPage(keys, page.more, page.at_rev))
+    return KeyPage(keys, page.more, page.at_rev)
 
 
-async def incr(context: Context, call: Call) -> Response:
+async def incr(context: Context, call: Call) -> Sum:
     """Add to the integer in a key."""
     query: IncrQuery = call.query
     ttl = None if query.ttl is None else seconds_of(query.ttl)
     value = await result_of(context.client.incr(key_of(call), query.by, ttl=ttl))
-    return responses.document(Sum(value))
+    return Sum(value)
 
 
-async def batch(context: Context, call: Call) -> Response:
+async def batch(context: Context, call: Call) -> BatchResults:
     """Execute independent operations."""
     example = '{"ops": [{"op": "set", "key": "a", "value": "1"}]}'
     ops = (await call.document(Batch, REQUEST_BYTES_MAX, example)).ops
@@ -157,10 +155,10 @@ async def batch(context: Context, call: Call) -> Response:
         context.client.batch([one.for_client() for one in ops]),
         is_read=not any(one.row.writes for one in ops),
     )
-    return responses.document(BatchResults(results_of(ops, outcomes)))
+    return BatchResults(results_of(ops, outcomes))
 
 
-async def txn(context: Context, call: Call) -> Response:
+async def txn(context: Context, call: Call) -> TransactionResults:
     """Execute a transaction."""
     example = '{"then": [{"op": "set", "key": "a", "value": "1"}]}'
     txn = await call.document(Transaction, REQUEST_BYTES_MAX, example)
@@ -173,7 +171,7 @@ async def txn(context: Context, call: Call) -> Response:
     )
     executed = txn.then if result.succeeded else txn.or_else
     results = results_of(executed, result.results)
-    return responses.document(TransactionResults(result.succeeded, results))
+    return TransactionResults(result.succeeded, results)
 
 
 def _item(item: Item[bytes], *, with_value: bool) -> KeyItem:

@@ -5,6 +5,7 @@ with ``raftcache_up`` 0 and without other metrics, so that they become stale.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import accumulate
 from typing import Any, Final
 
 from prometheus_client import CollectorRegistry, Info, ProcessCollector, generate_latest
@@ -134,11 +135,15 @@ _HISTOGRAMS: Final = (
 )
 
 
-class NodesCollector(Collector):
-    """Converts the status of each node, None for those that did not answer."""
+class _Collector(Collector):
+    """Converts the status of each node, None for those that did not answer.
 
-    def __init__(self, nodes: Mapping[str, Status | None]) -> None:
+    ``redis`` is what the Redis gateway of this process has counted.
+    """
+
+    def __init__(self, nodes: Mapping[str, Status | None], redis: Mapping[str, int]) -> None:
         self._nodes = nodes
+        self._redis = redis
         self._up = {name: status for name, status in nodes.items() if status is not None}
 
     def collect(self) -> Iterator[Metric]:
@@ -187,6 +192,9 @@ class NodesCollector(Collector):
         yield policy
         yield from self._requests()
         yield from self._peers()
+        for field, count in self._redis.items():
+            family, name, text = _REDIS[field]
+            yield family(name, text, value=count)
 
     def _gauge(self, name: str, text: str, read: Any) -> GaugeMetricFamily:
         gauge = GaugeMetricFamily(name, text, labels=["node"])
@@ -243,19 +251,6 @@ class NodesCollector(Collector):
         return lag, contact
 
 
-class RedisCollector(Collector):
-    """Shows what the Redis gateway of this process has counted."""
-
-    def __init__(self, counts: Mapping[str, int]) -> None:
-        self._counts = counts
-
-    def collect(self) -> Iterator[Metric]:
-        """Yield the metrics."""
-        for field, value in self._counts.items():
-            family, name, text = _REDIS[field]
-            yield family(name, text, value=value)
-
-
 def exposition(
     nodes: Mapping[str, Status | None],
     *,
@@ -264,8 +259,7 @@ def exposition(
 ) -> bytes:
     """Return the metrics of these nodes and of this process in the text format of Prometheus."""
     registry = CollectorRegistry(auto_describe=False)
-    registry.register(NodesCollector(nodes))
-    registry.register(RedisCollector(redis or {}))
+    registry.register(_Collector(nodes, redis or {}))
     ProcessCollector(registry=registry)
     if is_gateway:
         Info(
@@ -286,9 +280,4 @@ def _value(status: Status, path: Sequence[str]) -> Any:
 
 def _buckets(counts: Sequence[int]) -> list[tuple[str, float]]:
     """Return the cumulative counts by upper bound."""
-    total = 0
-    buckets: list[tuple[str, float]] = []
-    for bound, count in zip([*map(str, BOUNDS_SECONDS), "+Inf"], counts, strict=True):
-        total += count
-        buckets.append((bound, total))
-    return buckets
+    return list(zip([*map(str, BOUNDS_SECONDS), "+Inf"], accumulate(counts), strict=True))

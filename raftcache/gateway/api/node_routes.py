@@ -10,9 +10,7 @@ from http import HTTPStatus
 from typing import Any
 
 import msgspec
-from aiohttp.web_response import Response
 
-from ..http import responses
 from ..http.call import Call
 from ..http.responses import HttpError
 from .context import Context
@@ -32,7 +30,7 @@ class Wanted(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     hosts: its address for clients."""
 
 
-async def add(context: Context, call: Call) -> Response:
+async def add(context: Context, call: Call) -> dict[str, Any]:
     """Add a node; respond when it can vote."""
     example = '{"node_id": "n4", "addr": "127.0.0.1:7504"}'
     wanted = await call.document(Wanted, BODY_BYTES_MAX, example)
@@ -52,14 +50,14 @@ async def add(context: Context, call: Call) -> Response:
                 "addr must be an address of this host, such as 127.0.0.1:7504",
             )
         arguments += ["--peer-port", found[1]]
-    return responses.document(_about(await context.command.run(arguments)))
+    return _about(await context.command.run(arguments))
 
 
-async def remove(context: Context, call: Call) -> Response:
+async def remove(context: Context, call: Call) -> dict[str, Any]:
     """Remove a node; respond when it is no longer a member."""
     name = call.parameter("id").decode("utf-8", "replace")
     arguments = ["remove", "--by-name", _checked_name(name)]
-    return responses.document(_about(await context.command.run(arguments)))
+    return _about(await context.command.run(arguments))
 
 
 def _checked_name(name: str) -> str:

@@ -7,12 +7,10 @@ from http import HTTPStatus
 from typing import Any, Final
 
 import msgspec
-from aiohttp.web_response import Response
 
 from ...limits import KEY_BYTES_MAX
 from ...process.program import PROGRAM
 from ..access.roles import Role
-from ..http import responses
 from ..http.call import Call
 from ..http.responses import ErrorDocument, words_of
 from .routes import JSON, Content, Route
@@ -150,8 +148,8 @@ def with_description(routes: Sequence[Route], *, needs_tokens: bool) -> list[Rou
     """
     document = functools.cache(lambda: _document([*routes, own], needs_tokens=needs_tokens))
 
-    async def get(_context: object, _: Call) -> Response:
-        return responses.document(document())
+    async def get(_context: object, _: Call) -> Json:
+        return document()
 
     own: Route = Route(
         "GET",

@@ -5,7 +5,6 @@ from http import HTTPStatus
 from typing import Any, Final
 
 import msgspec
-from aiohttp.web_response import StreamResponse
 
 from ..access.roles import Role
 from ..http.call import Call
@@ -40,8 +39,9 @@ class Route(msgspec.Struct, frozen=True):
     method: str
     path: str
     """The path; a segment such as ``{key}`` stands for any bytes, which are percent-decoded."""
-    handler: Callable[[Any, Call], Awaitable[StreamResponse]]
-    """It gets the context of the server (``context``), and the request."""
+    handler: Callable[[Any, Call], Awaitable[object]]
+    """It gets the context of the server (``context``), and the request. What it returns is
+    sent as JSON, unless it is a response."""
     summary: str
     role: Role
     """The lowest role that may use it; see ``access.guard``. Every route must state one."""

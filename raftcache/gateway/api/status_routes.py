@@ -23,21 +23,19 @@ _READY_KEY = b"\0ready"
 """Reading this key needs a leader and a majority. It does not have to exist."""
 
 
-async def cluster(context: Context, _: Call) -> Response:
+async def cluster(context: Context, _: Call) -> dict[str, Any]:
     """Return the status of every node, as the node itself reports it."""
     ordered = sorted(context.nodes, key=lambda node: natural_key(node.id))
     nodes = await asyncio.gather(*(_node(context, node) for node in ordered))
     leaders = [node for node in nodes if node.get("role") == "leader"]
     leader = max(leaders, key=lambda node: node["term"], default=None)
-    return responses.document(
-        {
-            "cluster": context.cluster,
-            "leader": leader and leader["id"],
-            "term": leader and leader["term"],
-            "gateway_build": running_build(),
-            "nodes": nodes,
-        }
-    )
+    return {
+        "cluster": context.cluster,
+        "leader": leader and leader["id"],
+        "term": leader and leader["term"],
+        "gateway_build": running_build(),
+        "nodes": nodes,
+    }
 
 
 async def metrics(context: Context, _: Call) -> Response:
@@ -48,7 +46,7 @@ async def metrics(context: Context, _: Call) -> Response:
     names = [node.id for node in context.nodes]
     nodes = dict(zip(names, statuses, strict=True))
     body = module.exposition(nodes, is_gateway=True, redis=context.redis_metrics())
-    return responses.text(body, {"Cache-Control": "no-store", "Content-Type": module.CONTENT_TYPE})
+    return responses.content(body, module.CONTENT_TYPE)
 
 
 async def _node(context: Context, node: NodeAddress) -> Mapping[str, Any]:

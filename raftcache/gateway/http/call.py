@@ -16,28 +16,18 @@ from .urls import decoded
 T = TypeVar("T")
 
 
-class Call:
+class Call(msgspec.Struct):
     """One request for a route.
 
     ``query`` is an instance of the route's type ``query``, or None if the route has none.
     ``admit`` checks again whether the client may use the route.
     """
 
-    __slots__ = ("_bodies", "_path", "admit", "query", "request")
-
-    def __init__(
-        self,
-        request: BaseRequest,
-        path: Mapping[str, str],
-        query: Any,
-        bodies: BodyReader,
-        admit: Callable[[], None],
-    ) -> None:
-        self.admit = admit
-        self.request = request
-        self.query = query
-        self._path = path
-        self._bodies = bodies
+    request: BaseRequest
+    _path: Mapping[str, str]
+    query: Any
+    _bodies: BodyReader
+    admit: Callable[[], None]
 
     def parameter(self, name: str) -> bytes:
         """Return a parameter of the path, percent-decoded.

@@ -78,9 +78,6 @@ class Conditions(msgspec.Struct, frozen=True):
         return self.if_match is None and self.if_none_match is None
 
 
-NO_CONDITIONS = Conditions()
-
-
 def etag(mod_rev: int, *, line: bool = False) -> str:
     """Return the entity tag of a revision, or with ``line`` of its text with a newline."""
     return f'"{mod_rev}-text"' if line else f'"{mod_rev}"'
@@ -92,8 +89,6 @@ def parse_conditions(if_match: Sequence[str], if_none_match: Sequence[str]) -> C
     Raises:
         HttpError: A header is malformed. Ignoring it could overwrite another client's update.
     """
-    if not if_match and not if_none_match:
-        return NO_CONDITIONS
     return Conditions(
         # If-Match compares strongly: a weak tag never matches (RFC 9110, 13.1.1).
         _parse("If-Match", if_match, weak=False) if if_match else None,

@@ -133,15 +133,11 @@ def error_answer(error: HttpError) -> Response:
 
 def text(body: bytes, headers: Mapping[str, str] = _FRESH) -> Response:
     """Return a text response."""
-    return _content(body, "text/plain; charset=utf-8", headers)
+    return content(body, "text/plain; charset=utf-8", headers)
 
 
-def octets(body: bytes, headers: Mapping[str, str]) -> Response:
-    """Return a binary response."""
-    return _content(body, "application/octet-stream", headers)
-
-
-def _content(body: bytes, kind: str, headers: Mapping[str, str]) -> Response:
+def content(body: bytes, kind: str, headers: Mapping[str, str] = _FRESH) -> Response:
+    """Return a response with this content type."""
     # aiohttp leaves out the length 0 in a response to HEAD.
     own = {"Content-Type": kind, "Content-Length": str(len(body))}
     return Response(body=body, headers={**_COMMON, **own, **headers})

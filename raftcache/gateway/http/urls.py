@@ -105,26 +105,15 @@ def parse_query(kind: type[msgspec.Struct] | None, query: str | None) -> Any:
         if query is None:
             return None
         raise _malformed(f"there are no parameters here; {QUESTION_MARK}")
-    if query is None:
-        return _without_parameters(kind)
     values: dict[str, bytes | str] = {}
     known = _parameters(kind)
-    for part in query.split("&"):
+    for part in () if query is None else query.split("&"):
         name, _, value = part.partition("=")
         if name not in known or name in values:
             what = "is repeated" if name in values else "does not exist here"
             names = ", ".join(f"?{other}=" for other in known)
             raise _malformed(f"this parameter {what}; the parameters are {names}; {QUESTION_MARK}")
         values[name] = _value(name, value, is_bytes=known[name])
-    return _convert(kind, values)
-
-
-@functools.cache
-def _without_parameters(kind: type[msgspec.Struct]) -> Any:
-    return _convert(kind, {})
-
-
-def _convert(kind: type[msgspec.Struct], values: Mapping[str, bytes | str]) -> Any:
     try:
         return msgspec.convert(values, kind, strict=False, builtin_types=(bytes,))
     except msgspec.ValidationError as error:

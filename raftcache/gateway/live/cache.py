@@ -4,10 +4,10 @@ import asyncio
 from collections.abc import Callable
 from typing import Final, TypeVar
 
-from aiohttp.web_response import Response, StreamResponse
+from aiohttp.web_response import StreamResponse
 
-from ... import inspection
-from ..http import responses
+from ...inspection import topics
+from ...inspection.steps import Collection, as_json, run_async
 from ..http.call import Call
 from ..http.event_streams import Events, StreamEvent
 from ..http.responses import HttpError, result_of
@@ -22,41 +22,38 @@ PROGRESS_SECONDS: Final = 0.3
 
 async def memory(context: LiveContext, call: Call) -> StreamResponse:
     """Measure the keys with a prefix. The scan ends when the client leaves."""
-    return await context.streams.send(
-        call, _scan_events(context, checked_prefix(call.query.prefix))
-    )
+    prefix = checked_prefix(call.query.prefix)
+    return await context.streams.send(call, _scan_events(context, prefix))
 
 
 async def _scan_events(context: LiveContext, prefix: bytes) -> Events:
-    so_far: inspection.Memory | None = None
+    so_far: topics.Memory | None = None
 
-    def on_progress(report: inspection.Memory) -> None:
+    def on_progress(report: topics.Memory) -> None:
         nonlocal so_far
         so_far = report
 
-    async def measure() -> inspection.Memory:
+    async def measure() -> topics.Memory:
         async with context.scan_turn:
-            return await _collect(context, inspection.memory(prefix, on_progress))
+            return await _collect(context, topics.memory(prefix, on_progress))
 
     scan = asyncio.create_task(measure())
     try:
         while not scan.done():
-            yield StreamEvent(inspection.as_json(so_far or {}), "progress")
+            yield StreamEvent(as_json(so_far or {}), "progress")
             await asyncio.wait([scan], timeout=PROGRESS_SECONDS)
-        yield StreamEvent(inspection.as_json(scan.result()), "result")
+        yield StreamEvent(as_json(scan.result()), "result")
     except HttpError as error:
         yield StreamEvent({"message": error.message}, "error")
     finally:
         scan.cancel()
 
 
-async def report(
-    topic: Callable[[], inspection.Collection[object]], context: LiveContext, _: Call
-) -> Response:
+async def report(topic: Callable[[], Collection[object]], context: LiveContext, _: Call) -> object:
     """Return the report of a topic."""
-    return responses.document(inspection.as_json(await _collect(context, topic())))
+    return as_json(await _collect(context, topic()))
 
 
-async def _collect(context: LiveContext, steps: inspection.Collection[T]) -> T:
+async def _collect(context: LiveContext, steps: Collection[T]) -> T:
     nodes = {node.id: node.client for node in context.nodes}
-    return await result_of(inspection.run_async(steps, context.client, nodes), is_read=True)
+    return await result_of(run_async(steps, context.client, nodes), is_read=True)

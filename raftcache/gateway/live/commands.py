@@ -9,10 +9,8 @@ from http import HTTPStatus
 from typing import Final
 
 import msgspec
-from aiohttp.web_response import Response
 
 from ...process.program import PROGRAM
-from ..http import responses
 from ..http.call import Call
 from ..http.responses import HttpError
 from .context import LiveContext
@@ -65,12 +63,12 @@ class Done(msgspec.Struct, frozen=True):
     command: str
 
 
-async def names(context: LiveContext, _: Call) -> Response:
+async def names(context: LiveContext, _: Call) -> Names:
     """Return the names of the commands, to a client that may use them."""
-    return responses.document(Names(_names(context)))
+    return Names(_names(context))
 
 
-async def run(context: LiveContext, call: Call) -> Response:
+async def run(context: LiveContext, call: Call) -> Done:
     """Run a command to its end; return it as it is typed in a terminal."""
     name = call.parameter("verb").decode("utf-8", "replace")
     if name not in _names(context):
@@ -80,7 +78,7 @@ async def run(context: LiveContext, call: Call) -> Response:
     arguments = _arguments(context, name, wanted.nodes)
     with context.events.processes.killing(wanted.nodes if name == "kill" else ()):
         await context.command.run(arguments)
-    return responses.document(Done(shlex.join([PROGRAM, *arguments])))
+    return Done(shlex.join([PROGRAM, *arguments]))
 
 
 def _names(context: LiveContext) -> list[str]:

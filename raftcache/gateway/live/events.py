@@ -8,7 +8,8 @@ import asyncio
 import logging
 import time
 from collections import deque
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Sequence
+from itertools import takewhile
 from typing import Any, NamedTuple
 
 import msgspec
@@ -18,7 +19,7 @@ from ...health.tracker import HealthTracker
 from ...narration.event_times import EventTimes, now_us
 from ...narration.stream import Narrator, order_of, time_of
 from ..api.context import Context
-from ..settings import NodeAddress, Settings
+from ..settings import NodeAddress
 from .logs import LogFollower
 from .processes import UNKNOWN, ProcessChange, ProcessState, ProcessWatch
 
@@ -82,22 +83,16 @@ class _History:
 
     def after(self, number: int) -> list[Frame]:
         """Return the frames after this one, oldest first."""
-        found: list[Frame] = []
-        for frame in reversed(self._frames):
-            if frame.number <= number:
-                break
-            found.append(frame)
-        return found[::-1]
+        newest = takewhile(lambda frame: frame.number > number, reversed(self._frames))
+        return [*newest][::-1]
 
 
 class LiveEvents:
     """The events of all nodes of a cluster. It asks them for what events do not tell."""
 
     def __init__(self, context: Context) -> None:
-        self._context = context
-        self._times = EventTimes() if context.settings.is_remote else None
         self.processes = ProcessWatch()
-        self._collector = _Collector(context.settings, self._times, self.processes)
+        self._collector = _Collector(context, self.processes)
         self._history = _History()
         self._news = asyncio.Condition()
         self._followers = 0
@@ -134,15 +129,15 @@ class LiveEvents:
     async def _collect(self) -> None:
         """Make frames until nobody has followed them for a while."""
         collector = self._collector
-        collector.connect(self._context.nodes)
-        asking = asyncio.create_task(self._ask_nodes())
+        collector.connect()
+        asking = asyncio.create_task(collector.ask_nodes())
         try:
             last_needed = time.monotonic()
             while self._followers or time.monotonic() < last_needed + LINGER_SECONDS:
                 if self._followers:
                     last_needed = time.monotonic()
                 await asyncio.sleep(FRAME_SECONDS)
-                collector.connect(self._context.nodes)
+                collector.connect()
                 try:
                     events = collector.take(time.monotonic() * 1_000)
                 except Exception:  # noqa: BLE001 - the page shows what comes after it
@@ -157,40 +152,20 @@ class LiveEvents:
             collector.disconnect()
             self._task = None
 
-    async def _ask_nodes(self) -> None:
-        """Ask again and again: clocks diverge, and not every node publishes its state."""
-        while True:
-            await asyncio.gather(*map(self._ask_node, self._context.nodes))
-            await asyncio.sleep(ASK_SECONDS)
-
-    async def _ask_node(self, node: NodeAddress) -> None:
-        times, collector = self._times, self._collector
-        if times is None and not collector.is_quiet(node.id, time.monotonic() * 1_000):
-            return
-        for _ in range(1 if times is None or times.knows(node.id) else FIRST_REQUESTS):
-            asked_us = now_us()
-            status = await self._context.status_of(node)
-            if status is None:
-                return
-            collector.on_status(node.id, status, time.monotonic() * 1_000)
-            if times is not None:
-                times.on_reply(node.id, asked_us, status)
-
 
 class _Collector:
     """Receives the events, and completes them. What it knows stays while it is disconnected."""
 
-    def __init__(
-        self, settings: Settings, times: EventTimes | None, processes: ProcessWatch
-    ) -> None:
-        self._cluster = settings.cluster
-        self._times = times
+    def __init__(self, context: Context, processes: ProcessWatch) -> None:
+        self._context = context
+        self._cluster = context.settings.cluster
+        self._times = EventTimes() if context.settings.is_remote else None
         """None: the nodes run on this host, so their times are comparable."""
         self._nodes: Sequence[NodeAddress] = ()
-        self._subscription = EventSubscription(TOPICS, settings.key)
+        self._subscription = EventSubscription(TOPICS, context.settings.key)
         self._logs: list[LogFollower] = []
         self._narrator = Narrator()
-        self._tracker = HealthTracker(is_local=times is None)
+        self._tracker = HealthTracker(is_local=self._times is None)
         self._state_ms: dict[str, float] = {}
         """When the last state of each node has arrived."""
         self._held: list[dict[str, Any]] = []
@@ -202,8 +177,9 @@ class _Collector:
         self._shown: dict[str, ProcessState] = {}
         self._members_ms = 0.0
 
-    def connect(self, nodes: Sequence[NodeAddress]) -> None:
-        """Receive from these nodes."""
+    def connect(self) -> None:
+        """Receive from the present nodes."""
+        nodes = self._context.nodes
         self._subscription.connect([node.events for node in nodes if node.events])
         if nodes != self._nodes:
             self._nodes = nodes
@@ -219,15 +195,31 @@ class _Collector:
         # Nodes are not silent, and have no load, just because nobody has listened.
         self._held, self._tracker = [], HealthTracker(is_local=self._times is None)
 
-    def is_quiet(self, node: str, now_ms: float) -> bool:
+    async def ask_nodes(self) -> None:
+        """Ask again and again: clocks diverge, and not every node publishes its state."""
+        while True:
+            await asyncio.gather(*map(self._ask_node, self._context.nodes))
+            await asyncio.sleep(ASK_SECONDS)
+
+    async def _ask_node(self, node: NodeAddress) -> None:
+        times = self._times
+        if times is None and not self._is_quiet(node.id):
+            return
+        for _ in range(1 if times is None or times.knows(node.id) else FIRST_REQUESTS):
+            asked_us = now_us()
+            status = await self._context.status_of(node)
+            if status is None:
+                return
+            # Use the reply of a node, unless its events tell the same.
+            if self._is_quiet(node.id) and status.get("node") == node.id:
+                self._tracker.on_reply(node.id, status, time.monotonic() * 1_000)
+            if times is not None:
+                times.on_reply(node.id, asked_us, status)
+
+    def _is_quiet(self, node: str) -> bool:
         """Return whether a node may run, but publishes no state: it may be asking to join."""
         may_run = self._times is not None or self._shown.get(node, UNKNOWN).state == "running"
-        return may_run and now_ms > self._state_ms.get(node, 0.0) + LATE_MS
-
-    def on_status(self, node: str, status: Mapping[str, Any], now_ms: float) -> None:
-        """Use the reply of a node, unless its events tell the same."""
-        if self.is_quiet(node, now_ms) and status.get("node") == node:
-            self._tracker.on_reply(node, status, now_ms)
+        return may_run and time.monotonic() * 1_000 > self._state_ms.get(node, 0.0) + LATE_MS
 
     def take(self, now_ms: float) -> list[dict[str, Any]]:
         """Return the events that are due, in order."""

@@ -8,14 +8,12 @@ from itertools import groupby
 from typing import Annotated, Final
 
 import msgspec
-from aiohttp.web_response import Response
 from msgspec import Meta
 
 from ...client import Item, Page
 from ...formats.inspect_replies import folder_of
 from ...limits import KEY_BYTES_MAX, SHORT_KEY_BYTES_MAX
 from ..api.context import Context
-from ..http import responses
 from ..http.call import Call
 from ..http.json_text import Text, text_of
 from ..http.responses import result_of
@@ -91,7 +89,7 @@ class FolderDeleted(msgspec.Struct, frozen=True):
     more: bool
 
 
-async def entries(context: Context, call: Call) -> Response:
+async def entries(context: Context, call: Call) -> FolderList:
     """Return the next entries of a folder, or the next keys that a search finds."""
     query: ListQuery = call.query
     prefix, after = checked_prefix(query.prefix), checked_prefix(query.after)
@@ -100,10 +98,10 @@ async def entries(context: Context, call: Call) -> Response:
     else:
         entries, last = await _list(context, prefix, after)
     count = await _count(context, prefix)
-    return responses.document(FolderList(entries, count, text_of(last) if last else None))
+    return FolderList(entries, count, text_of(last) if last else None)
 
 
-async def size(context: Context, call: Call) -> Response:
+async def size(context: Context, call: Call) -> FolderSize:
     """Return the size of the next part of a folder."""
     prefix, after = checked_prefix(call.query.prefix), checked_prefix(call.query.after)
     size = 0
@@ -113,18 +111,18 @@ async def size(context: Context, call: Call) -> Response:
         after = page.items[-1].key if page.more else b""
         if not after or size >= VALUE_BYTES:
             break
-    return responses.document(FolderSize(size, text_of(after) if after else None))
+    return FolderSize(size, text_of(after) if after else None)
 
 
-async def key_size(context: Context, call: Call) -> Response:
+async def key_size(context: Context, call: Call) -> KeySize:
     """Return the size of the value of the key that equals the prefix."""
     key = checked_key(call.query.prefix)
     page = await read_page(context, key, b"", 1, values=True)
     sizes = (len(item.value) for item in page.items if item.key == key)
-    return responses.document(KeySize(next(sizes, None)))
+    return KeySize(next(sizes, None))
 
 
-async def delete(context: Context, call: Call) -> Response:
+async def delete(context: Context, call: Call) -> FolderDeleted:
     """Delete the first keys of a folder. The empty prefix is refused."""
     prefix, client = checked_key(call.query.prefix), context.client
     page = await read_page(context, prefix, b"", PAGE_KEYS + 1)
@@ -132,7 +130,7 @@ async def delete(context: Context, call: Call) -> Response:
         deletion = client.delete_range(start=prefix, end=page.items[-1].key)
     else:
         deletion = client.delete_range(prefix)
-    return responses.document(FolderDeleted(await result_of(deletion), page.more))
+    return FolderDeleted(await result_of(deletion), page.more)
 
 
 async def _list(context: Context, prefix: bytes, after: bytes) -> tuple[list[FolderEntry], bytes]:

@@ -8,13 +8,11 @@ from operator import attrgetter
 from typing import Final
 
 import msgspec
-from aiohttp.web_response import Response
 
 from ...client import Item
 from ...formats.inspect_replies import LOCK_KEY, LOCK_KINDS, recipe_name
 from ...limits import RANGE_LIMIT_MAX
 from ..api.context import Context
-from ..http import responses
 from ..http.call import Call
 from ..http.json_text import Text, text_of
 from ..http.urls import checked_prefix
@@ -53,7 +51,7 @@ class LockNamespaces(msgspec.Struct, frozen=True):
     next: Text | None
 
 
-async def locks(context: Context, call: Call) -> Response:
+async def locks(context: Context, call: Call) -> LockQueues:
     """Return the queues of the namespace with this prefix."""
     namespace: bytes = call.query.prefix
     queues: defaultdict[tuple[bytes, bytes], list[Item[bytes]]] = defaultdict(list)
@@ -69,10 +67,10 @@ async def locks(context: Context, call: Call) -> Response:
             if cut := LOCK_KEY.match(page.items[-1].key, len(namespace)):
                 del queues[kind, cut[2]]  # Its holder may be among the keys that follow.
     shown = [_queue(*names, items) for names, items in queues.items()]
-    return responses.document(LockQueues(shown, more))
+    return LockQueues(shown, more)
 
 
-async def namespaces(context: Context, call: Call) -> Response:
+async def namespaces(context: Context, call: Call) -> LockNamespaces:
     """Search the next keys for namespaces that have queues."""
     prefix, after = checked_prefix(call.query.prefix), checked_prefix(call.query.after)
     found: set[bytes] = set()
@@ -84,7 +82,7 @@ async def namespaces(context: Context, call: Call) -> Response:
         if not after:
             break
     names = [text_of(namespace) for namespace in sorted(found)]
-    return responses.document(LockNamespaces(names, text_of(after) if after else None))
+    return LockNamespaces(names, text_of(after) if after else None)
 
 
 def _queue(kind: bytes, folder: bytes, items: list[Item[bytes]]) -> LockQueue:

@@ -11,7 +11,6 @@ from collections.abc import Mapping
 from typing import Annotated, Any, Final
 
 import msgspec
-from aiohttp.web_response import Response
 
 from ...client import SessionExpired
 from ...client.requests.routing import Kind
@@ -19,7 +18,6 @@ from ...client.requests.specs import RequestSpec
 from ...limits import SESSION_NUMBER_MAX
 from ...operations import SessionId
 from ..api.context import Context
-from ..http import responses
 from ..http.call import Call
 from ..http.responses import result_of
 
@@ -73,16 +71,14 @@ class ProofRead(msgspec.Struct, frozen=True):
     """The cluster that does not have the session."""
 
 
-async def open_session(context: Context, _: Call) -> Response:
+async def open_session(context: Context, _: Call) -> ProofOpened:
     """Open a session. If the reply is lost, the session expires unused."""
     opened = _send(context, "session_open", Kind.READ, {"ttl_ms": SESSION_TTL_MS})
     session = (await result_of(opened, is_read=True))["session"]
-    return responses.document(
-        ProofOpened(session, SESSION_TTL_MS, _prefix(session), KEYS, await _cluster_id(context))
-    )
+    return ProofOpened(session, SESSION_TTL_MS, _prefix(session), KEYS, await _cluster_id(context))
 
 
-async def write(context: Context, call: Call) -> Response:
+async def write(context: Context, call: Call) -> ProofWritten:
     """Write a number once, repeating the request during a failover as clients do."""
     wanted = await call.document(ProofWrite, _BODY_BYTES_MAX, '{"session": 7, "number": 1}')
     session, number = wanted.session, wanted.number
@@ -94,26 +90,25 @@ async def write(context: Context, call: Call) -> Response:
     reply = await result_of(_send(context, "set", Kind.ONCE, fields))
     leader = reply["leader"]["id"] if reply.get("leader") else reply["node"]
     times = sent_ms, time.monotonic() * 1_000
-    return responses.document(ProofWritten(key, reply["mod_rev"], leader, reply["term"], *times))
+    return ProofWritten(key, reply["mod_rev"], leader, reply["term"], *times)
 
 
-async def read(context: Context, call: Call) -> Response:
+async def read(context: Context, call: Call) -> ProofRead:
     """Read all keys from the leader. The renewal afterwards proves that none had expired."""
     session = await _session_of(call)
     page = await result_of(context.client.range(_prefix(session)), is_read=True)
     if not await result_of(_tell(context, "session_keepalive", session), is_read=True):
-        ended = ProofRead([0] * KEYS, page.at_rev, False, await _cluster_id(context))
-        return responses.document(ended)
+        return ProofRead([0] * KEYS, page.at_rev, False, await _cluster_id(context))
     values = {item.key: item.value for item in page.items}
     numbers = [_number(values.get(_key(session, n).encode(), b"")) for n in range(KEYS)]
-    return responses.document(ProofRead(numbers, page.at_rev, is_open=True))
+    return ProofRead(numbers, page.at_rev, is_open=True)
 
 
-async def close(context: Context, call: Call) -> Response:
+async def close(context: Context, call: Call) -> ProofSession:
     """End a session, unless it has ended."""
     session = await _session_of(call)
     await result_of(_tell(context, "session_close", session), is_read=True)
-    return responses.document(ProofSession(session))
+    return ProofSession(session)
 
 
 async def _tell(context: Context, op: str, session: int) -> bool:

@@ -3,11 +3,11 @@
 from functools import partial
 from typing import Final
 
-from ... import inspection
+from ...inspection import topics
 from ...process.program import PROGRAM
 from ..access.roles import Role
 from ..api.routes import EVENTS, OK, Content, Route
-from . import cache, commands, folders, locks, page, proof, recordings, stream
+from . import cache, commands, events_route, folders, locks, page, proof, recordings
 from .folders import FolderDeleted, FolderList, FolderQuery, FolderSize, ListQuery, PartQuery
 from .locks import LockNamespaces, LockQueues
 from .proof import ProofOpened, ProofRead, ProofSession, ProofWrite, ProofWritten
@@ -18,9 +18,9 @@ _SESSION: Final = Content("The session.", type=ProofSession, example=ProofSessio
 _WRITE: Final = Content("The write.", type=ProofWrite, example=ProofWrite(7, 1))
 
 _CACHE_TOPICS: Final = (
-    (inspection.hot, "sample the most used keys"),
-    (inspection.slow, "list slow requests"),
-    (inspection.queues, "count the jobs of all queues"),
+    (topics.hot, "sample the most used keys"),
+    (topics.slow, "list slow requests"),
+    (topics.queues, "count the jobs of all queues"),
 )
 _DATA_BROWSER: Final = (
     ("GET", "folder", folders.entries, "list a folder", ListQuery, FolderList),
@@ -64,10 +64,10 @@ LIVE_ROUTES: Final = (
     Route(
         "GET",
         "/api/v1/events",
-        stream.events,
+        events_route.events,
         "Stream the events of all nodes",
         role=Role.READ,
-        query=stream.StreamQuery,
+        query=events_route.StreamQuery,
         headers=("Last-Event-ID",),
         responses={OK: Content("Arrays of events.", EVENTS)},
     ),

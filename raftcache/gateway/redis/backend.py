@@ -98,7 +98,10 @@ def lane_of(operations: list[Fields]) -> Lane:
 
 def has_writes(operations: list[Fields]) -> bool:
     """Return whether operations can change keys."""
-    return any(name in WRITE_OPS and name != "group" for name in _names(operations))
+    return any(
+        has_writes(one["do"]) if one["op"] == "group" else one["op"] in WRITE_OPS
+        for one in operations
+    )
 
 
 def is_cut_short(results: list[Fields]) -> bool:

@@ -17,7 +17,7 @@ import asyncio
 import contextlib
 import math
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain, groupby
 from typing import Any, Final, TypeAlias
@@ -95,7 +95,7 @@ class Flushes:
 
     def affects(self, request: Fields) -> bool:
         """Return whether a request is for a database that is being flushed."""
-        prefixes, keys = self.prefixes, _named(request, _KEYS + _RANGES)
+        prefixes, keys = self.prefixes, keys_of([request], _KEYS + _RANGES)
         return bool(prefixes) and any(key.startswith(prefixes) for key in keys)
 
     async def request(self, op: str, fields: Fields, kind: Kind, seconds: float) -> Fields:
@@ -147,7 +147,7 @@ class Flushes:
 
     def _keys_by_database(self, request: Fields, names: tuple[str, ...]) -> dict[bytes, set[bytes]]:
         """Return the keys in these fields of a request, by the prefixes of running flushes."""
-        keys = {*_named(request, names)}
+        keys = {*keys_of([request], names)}
         found = {one: {key for key in keys if key.startswith(one)} for one in self._running}
         return {prefix: its_keys for prefix, its_keys in found.items() if its_keys}
 
@@ -247,11 +247,13 @@ def _is_stale(item: Fields, rev: int) -> bool:
     return bool(item["mod_rev"] <= rev and not item.get("session"))
 
 
-def _named(request: Fields, names: tuple[str, ...]) -> Iterator[bytes]:
-    """Yield these fields of a request, and of the operations and conditions in it."""
-    yield from (request[name] for name in names if name in request)
-    for part in (*request.get("ops", ()), *request.get("compare", ()), *request.get("do", ())):
-        yield from _named(part, names)
+def keys_of(operations: Iterable[Fields], names: tuple[str, ...] = _KEYS) -> Iterator[bytes]:
+    """Yield these fields of requests or operations, and of operations and conditions in them."""
+    for one in operations:
+        yield from (one[name] for name in names if name in one)
+        yield from keys_of(
+            (*one.get("ops", ()), *one.get("compare", ()), *one.get("do", ())), names
+        )
 
 
 async def _wait_for(ends: "list[asyncio.Future[None]]") -> float:

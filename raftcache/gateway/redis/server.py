@@ -46,8 +46,6 @@ class RedisServer:
         tokens: TokenFile | None,
     ) -> None:
         self._listener = listener
-        self._problem = ""
-        """The last problem with the file of the tokens, which is logged once."""
         backend = Backend(client, TIMEOUT_SHARE * settings.timeout_ms / 1_000, settings.value_bytes)
         seconds = max(settings.ready_timeout_ms, settings.timeout_ms * 0.4) / 1_000
         nodes = Nodes(backend, settings)
@@ -57,7 +55,7 @@ class RedisServer:
             backend,
             Data(backend, nodes, may_split=settings.large_transactions == "split"),
             Majority(backend, seconds, settings.cluster, self._send_clients_away),
-            None if tokens is None else partial(self._role_of, tokens),
+            None if tokens is None else partial(_role_of, tokens),
             nodes,
             Statistics(nodes),
         )
@@ -99,7 +97,7 @@ class RedisServer:
         for prefix in flushes.prefixes:
             _log.warning("stopping while old keys are left in %s: flush again", prefix.decode())
         await self._state.backend.close()
-        await self._state.data.close()
+        await self._state.data.scripts.close()
         await self._state.nodes.close()
         await self._state.backend.client.close()
 
@@ -182,11 +180,9 @@ class RedisServer:
             if connection.has_used_data:
                 connection.finish()
 
-    def _role_of(self, tokens: TokenFile, token: bytes) -> Role:
-        try:
-            return tokens.role_of(token)
-        except SettingsError as error:
-            if str(error) != self._problem:
-                self._problem = str(error)
-                _log.error("no client is admitted: %s", error)
-            raise ReplyError("ERR the gateway cannot read its tokens: see its log") from None
+
+def _role_of(tokens: TokenFile, token: bytes) -> Role:
+    try:
+        return tokens.role_of(token)
+    except SettingsError:
+        raise ReplyError("ERR the gateway cannot read its tokens: see its log") from None

@@ -2,7 +2,8 @@
 
 import pytest
 
-from orchestrator.hosting.folder.logs import _Tail, last_lines
+from orchestrator.hosting.folder.logs import last_lines
+from raftcache.process.log_tail import LogTail
 
 
 @pytest.mark.parametrize("count", [0, 1, 2, 3, 4])
@@ -26,7 +27,7 @@ def test_lines_longer_than_what_is_read_at_once_are_whole(tmp_path):
 def test_a_log_is_followed_over_every_kind_of_rotation(tmp_path):
     path = tmp_path / "n1.log"
     path.write_text("old\n")
-    tail = _Tail("n1", path)
+    tail = LogTail(path)
     assert tail.new_lines() == []
 
     with path.open("a") as file:

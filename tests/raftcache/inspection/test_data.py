@@ -5,10 +5,11 @@ import itertools
 import msgspec
 import pytest
 
-from raftcache import inspection
 from raftcache.errors import Unreachable, Unsupported
 from raftcache.formats.inspect_replies import FailureReason
 from raftcache.formats.job_keys import COUNTER, DATA, ERRORS, JOBS, encode_state, job_key
+from raftcache.inspection import topics
+from raftcache.inspection.steps import as_json
 from raftcache.node import inspection as pages
 from raftcache.store.history import RevisionTimes
 from tests.support.simulated_nodes import SNAPPY, fill, ready
@@ -39,7 +40,7 @@ def test_memory_adds_up_to_what_the_quota_counts(eviction):
     store(cluster, leader, {b"b:1": b"x", b"b:2~pinned": b"x"}, ttl_ms=60_000)
     store(cluster, leader, {b"c/1": b"x", b"c/2~pinned": b""}, bind=True, session=session)
 
-    report = collect(cluster, inspection.memory())
+    report = collect(cluster, topics.memory())
 
     sizes = cluster.ask(leader, "status")["sizes"]
     assert (report.total.keys, report.keys_expected) == (7, 7)
@@ -51,7 +52,7 @@ def test_memory_adds_up_to_what_the_quota_counts(eviction):
     assert report.total.expiring_bytes == by_prefix[b"b:"].size_bytes
     assert report.total.bound_bytes == by_prefix[b"c/"].size_bytes
     assert (report.largest[0].key, report.direct.keys) == (b"a/1", 1)
-    assert {"b64": "//8="} in [one["key"] for one in inspection.as_json(report)["largest"]]
+    assert {"b64": "//8="} in [one["key"] for one in as_json(report)["largest"]]
 
 
 @pytest.mark.parametrize("page_keys", [1, 2, 3, 8, 9, 1_000])
@@ -62,7 +63,7 @@ def test_the_report_does_not_depend_on_where_pages_end(monkeypatch, page_keys):
     store(cluster, leader, dict.fromkeys([b"o", *keys, b"p0"], b"secret"))
     progress, asked = [], []
 
-    steps = inspection.memory(b"p/", lambda so_far: progress.append(so_far.total.keys), limit=2)
+    steps = topics.memory(b"p/", lambda so_far: progress.append(so_far.total.keys), limit=2)
     report = collect(cluster, steps, asked=asked)
 
     assert [(one.prefix, one.keys) for one in report.folders] == [(b"p/a/", 3), (b"p/ab:c:", 2)]
@@ -77,7 +78,7 @@ def test_a_follower_is_read_and_its_keys_do_not_count_as_used():
     store(cluster, leader, {b"a": b"1"})
     cluster.run_until(cluster.is_settled)
 
-    assert collect(cluster, inspection.memory()).node in followers
+    assert collect(cluster, topics.memory()).node in followers
     assert [cluster.ask(node, "status")["counts"]["hits"] for node in cluster.names] == [0, 0, 0]
 
 
@@ -86,15 +87,15 @@ def test_nodes_that_are_behind_or_of_an_earlier_release_are_passed_over():
     cluster.isolate(behind)
     store(cluster, leader, {b"a": b"1"})
 
-    report = collect(cluster, inspection.memory(), earlier=[old])
+    report = collect(cluster, topics.memory(), earlier=[old])
 
     assert (report.node, report.total.keys) == (leader, 1)
     with pytest.raises(Unsupported, match="n1 runs an earlier release"):
-        collect(cluster, inspection.memory(), earlier=cluster.names)
+        collect(cluster, topics.memory(), earlier=cluster.names)
     for node in cluster.names:
         cluster.kill(node)
     with pytest.raises(Unreachable, match="n1 does not answer"):
-        collect(cluster, inspection.queues())
+        collect(cluster, topics.queues())
 
 
 def test_a_scan_continues_although_every_other_reply_is_lost(monkeypatch):
@@ -108,7 +109,7 @@ def test_a_scan_continues_although_every_other_reply_is_lost(monkeypatch):
         cluster, "ask", lambda node, **fields: None if next(losses) else ask(node, **fields)
     )
 
-    assert collect(cluster, inspection.memory()).total.keys == 3
+    assert collect(cluster, topics.memory()).total.keys == 3
 
 
 @pytest.mark.parametrize("page_keys", [1, 1_000])
@@ -122,13 +123,13 @@ def test_queues_of_all_namespaces_have_their_states_and_reasons(monkeypatch, pag
     claim = {"prefix": MAIL, "token": b"t", "max_attempts": 5, "session": session, "seq": 1}
     assert cluster.ask(leader, "claim_job", **claim)["job"] == 4
 
-    empty, mail = collect(cluster, inspection.queues()).queues
+    empty, mail = collect(cluster, topics.queues()).queues
 
     assert (empty.namespace, empty.name, empty.waiting) == (b"app:", b"a/b", 0)
     assert (mail.waiting, mail.delayed, mail.claimed, mail.failed) == (3, 2, 1, 3)
     assert mail.reasons == [FailureReason("KeyError", 2, 2), FailureReason(None, 1)]
     cluster.ask(leader, "delete_range", prefix=MAIL)
-    assert collect(cluster, inspection.queues()).queues == [empty]
+    assert collect(cluster, topics.queues()).queues == [empty]
 
 
 def test_the_ages_of_jobs_and_sessions_survive_snapshots_and_restarts():
@@ -145,8 +146,8 @@ def test_the_ages_of_jobs_and_sessions_survive_snapshots_and_restarts():
     cluster.elect()
     cluster.run_until(cluster.is_settled)
 
-    (mail,) = collect(cluster, inspection.queues()).queues
-    (session,) = collect(cluster, inspection.clients()).sessions
+    (mail,) = collect(cluster, topics.queues()).queues
+    (session,) = collect(cluster, topics.clients()).sessions
 
     assert all(one.server.raft.state.log.base_index > 10 for one in cluster.running)
     assert 5_000 <= mail.oldest_ms < 8_000

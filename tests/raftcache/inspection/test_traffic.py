@@ -6,9 +6,9 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from raftcache import inspection
 from raftcache.formats.inspect_replies import SLOW_MS, KeyCount
-from raftcache.inspection.traffic import Place
+from raftcache.inspection import topics
+from raftcache.inspection.topics import Place
 from raftcache.node.messages import request_log
 from raftcache.node.messages.outbox import Outbox
 from raftcache.node.messages.pending import ClientOrigin, PeerOrigin, Pending
@@ -50,7 +50,7 @@ def test_each_use_of_a_key_counts_once(at_leader, request_, read, written):
         assert cluster.ask(leader if at_leader else follower, **request_)["ok"]
 
     use()
-    report = collect(cluster, inspection.hot(), during_pause=use)
+    report = collect(cluster, topics.hot(), during_pause=use)
 
     assert {one.key: one.count for one in report.most_read} == read
     assert {one.key: one.count for one in report.most_written} == written
@@ -67,7 +67,7 @@ def test_a_hot_key_stands_out_among_more_keys_than_a_sample_keeps(monkeypatch):
         for turn in range(10):
             store(cluster, leader, {b"%d/%d" % (turn, n): b"" for n in range(9)} | {b"hot": b""})
 
-    report = collect(cluster, inspection.hot(limit=1), during_pause=use, earlier=[old])
+    report = collect(cluster, topics.hot(limit=1), during_pause=use, earlier=[old])
 
     assert (report.most_written, report.writes) == ([KeyCount(b"hot", 10)], 100)
     assert report.unknown == {old: "runs an earlier release", down: "does not answer"}
@@ -171,13 +171,13 @@ def test_sessions_have_their_locks_and_bound_keys():
     store(cluster, leader, bound | {b"app:lock/x/f-1": b""}, bind=True, session=new)
     store(cluster, leader, {b"app:lock/x/a-1": b""}, bind=True, session=old)
 
-    waiter, holder = collect(cluster, inspection.clients()).sessions
+    waiter, holder = collect(cluster, topics.clients()).sessions
 
     assert (waiter.client, waiter.age_ms) == (None, None)
     assert waiter.locks == [Place("lock", b"x", b"app:", 2)]
     assert (holder.client, holder.locks[0].position, holder.bound_count) == ("web:7", 1, 21)
     assert holder.bound_keys == [*bound][:10]
-    report = collect(cluster, inspection.clients(), earlier=cluster.names)
+    report = collect(cluster, topics.clients(), earlier=cluster.names)
     assert (report.sessions, len(report.nodes)) == (None, 3)
 
 

@@ -7,7 +7,9 @@ from contextlib import suppress
 import pytest
 
 from orchestrator.admin.data import queues
-from raftcache import AsyncClient, Client, inspection
+from raftcache import AsyncClient, Client
+from raftcache.inspection import topics
+from raftcache.inspection.steps import run_async
 from raftcache.limits import KEY_BYTES_MAX
 from tests.support import hidden_problems as hidden
 from tests.support.shell import SMALL_LOG, cluster_in
@@ -96,12 +98,10 @@ def test_the_same_steps_run_with_asyncio(endpoints, client):
 
     async def collect(steps):
         async with AsyncClient(endpoints) as asking:
-            return await inspection.run_async(
-                steps, asking, dict(zip("abc", endpoints, strict=True))
-            )
+            return await run_async(steps, asking, dict(zip("abc", endpoints, strict=True)))
 
-    assert asyncio.run(collect(inspection.memory(b"asyncio/"))).total.keys == 1
-    assert asyncio.run(collect(inspection.hot(0.01))).seconds == 0.01
+    assert asyncio.run(collect(topics.memory(b"asyncio/"))).total.keys == 1
+    assert asyncio.run(collect(topics.hot(0.01))).seconds == 0.01
 
 
 def test_clients_and_settings_are_shown_for_each_node(running, client):

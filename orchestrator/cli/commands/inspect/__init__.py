@@ -6,9 +6,17 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from typing import Any
 
-from raftcache import errors, inspection
+from raftcache import errors
 from raftcache.client.requests.steps import Pause, run_steps
-from raftcache.inspection.steps import ANSWER_SECONDS, EARLIER_RELEASE, ask_all
+from raftcache.inspection import topics
+from raftcache.inspection.steps import (
+    ANSWER_SECONDS,
+    EARLIER_RELEASE,
+    Ask,
+    Collection,
+    as_json,
+    ask_all,
+)
 from raftcache.limits import KEY_BYTES_MAX, SAMPLE_MS_MAX
 from raftcache.process.program import PROGRAM
 
@@ -78,7 +86,7 @@ def run_inspect(call: Call) -> None:
         except errors.Unreachable as error:
             raise TryAgain(error.message, hint=f"{PROGRAM} status") from error
     if call.console.as_json:
-        call.console.document(topic=topic, **inspection.as_json(report))
+        call.console.document(topic=topic, **as_json(report))
     else:
         _PRINTERS[topic](call.console, report, call.options.limit)
 
@@ -92,20 +100,20 @@ def _steps(call: Call) -> Any:
     if len(prefix := os.fsencode(options.prefix or "")) > KEY_BYTES_MAX:
         raise UsageError(f"a prefix has at most {KEY_BYTES_MAX} bytes")
 
-    def on_progress(so_far: inspection.Memory) -> None:
+    def on_progress(so_far: topics.Memory) -> None:
         notes.say(f"measured {so_far.total.keys:,} of about {so_far.keys_expected:,} keys")
 
     return {
-        "memory": inspection.memory(prefix, on_progress, options.limit),
-        "hot": inspection.hot(options.seconds or _SAMPLE_SECONDS, options.limit),
-        "slow": inspection.slow(),
-        "clients": inspection.clients(),
-        "queues": inspection.queues(),
+        "memory": topics.memory(prefix, on_progress, options.limit),
+        "hot": topics.hot(options.seconds or _SAMPLE_SECONDS, options.limit),
+        "slow": topics.slow(),
+        "clients": topics.clients(),
+        "queues": topics.queues(),
         "settings": _settings(),
     }[options.topic]
 
 
-def _settings() -> inspection.Collection[dict[str, Any]]:
+def _settings() -> Collection[dict[str, Any]]:
     """Collect the settings of each node. Nodes of earlier releases report only two of them."""
     from ....hosting.config.table import settings_as_text  # It needs the extra `cluster`.
 
@@ -124,14 +132,14 @@ def _settings() -> inspection.Collection[dict[str, Any]]:
 
 
 @contextmanager
-def _performer(call: Call) -> Iterator[Callable[[inspection.Ask | Pause], object]]:
+def _performer(call: Call) -> Iterator[Callable[[Ask | Pause], object]]:
     """Return the function that performs a step. It asks only nodes that answer now."""
     cluster = call.cluster
     state = cluster.load_running()
     with closing(cluster.prober(state)) as prober:
         view = cluster.observe(state, prober, ANSWER_SECONDS)
 
-        def perform(step: inspection.Ask | Pause) -> object:
+        def perform(step: Ask | Pause) -> object:
             if isinstance(step, Pause):
                 if call.options.topic == "hot" and not call.console.as_json:
                     call.console.note(f"counting for {step.seconds:g} s")

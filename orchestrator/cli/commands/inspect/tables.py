@@ -5,8 +5,7 @@ from collections import defaultdict
 from typing import Any
 
 from raftcache.formats.inspect_replies import KeyCount, QueueInfo, SlowRequest, Usage
-from raftcache.inspection import Clients, Hot, Memory, Queues, Slow
-from raftcache.inspection.traffic import ClientSession
+from raftcache.inspection.topics import Clients, ClientSession, Hot, Memory, Queues, Slow
 from raftcache.process.program import PROGRAM
 
 from ....display import counted, shell_word

@@ -13,6 +13,7 @@ import msgspec
 
 from ....client.requests.codec import Fields, error_of
 from ....limits import INT64_MAX, INT64_MIN
+from ..backend import has_writes
 from ..replies import NULL_ARRAY, OK, Reply, ReplyError
 from .databases import Database
 from .failures import reply_of
@@ -25,7 +26,6 @@ SYNTAX_ERROR: Final = "ERR syntax error"
 NOT_AN_INTEGER: Final = "ERR value is not an integer or out of range"
 
 _INTEGER: Final = re.compile(rb"0|-?[1-9][0-9]{0,18}")
-_READS: Final = frozenset({"get", "stat", "range"})
 
 
 class Plan(msgspec.Struct, frozen=True):
@@ -42,7 +42,7 @@ class Plan(msgspec.Struct, frozen=True):
     @property
     def writes(self) -> bool:
         """Whether it may change anything."""
-        return any(map(_writes, self.operations))
+        return has_writes(self.operations)
 
     def answer(self, results: Results) -> Reply:
         """Return the reply to the results of the operations."""
@@ -56,19 +56,13 @@ class Plan(msgspec.Struct, frozen=True):
             return ReplyError(self.expected[result["error"]])
         error = error_of(result)
         pairs = zip(self.operations, results, strict=True)
-        if any(one["ok"] and _writes(op) and one.get("succeeded", True) for op, one in pairs):
+        if any(one["ok"] and has_writes([op]) and one.get("succeeded", True) for op, one in pairs):
             error.applied = "yes"
         return reply_of(error, writes=self.writes)
 
 
 Planner: TypeAlias = Callable[[Database, Arguments], Plan]
 """Makes the plan of a command, or raises :class:`ReplyError`."""
-
-
-def _writes(operation: Fields) -> bool:
-    if operation["op"] == "group":
-        return any(map(_writes, operation["do"]))
-    return operation["op"] not in _READS
 
 
 def size_of(operations: Sequence[Fields]) -> int:

@@ -15,27 +15,17 @@ from ..commands.large import SMALL_OPERATIONS
 from ..commands.plans import Arguments, Plan, constant, integer, name_of, numbered
 from ..commands.refusals import refusal
 from ..commands.table import COMMANDS, command_of
+from ..flushes import keys_of
 from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status, shown
 from .commits import TOO_LATE, ScratchCommand, Transactions
-from .scratch import KEYS_MAX, FullError, Scratch, first_uses, keys_of
-from .sources import Sources, digest_of
+from .sandbox import digest_of
+from .scratch import KEYS_MAX, FullError, Scratch, first_uses
+from .sources import Sources
 from .workers import Workers
 
 _NO_SCRIPT: Final = "NOSCRIPT No matching script. Please use EVAL."
-_COPIED: Final = frozenset(
-    {
-        "append",
-        "copy",
-        "delete",
-        "get",
-        "group",
-        "incr",
-        "incr_float",
-        "set",
-        "set_deadline",
-        "stat",
-    }
-)
+_OF_RANGES: Final = ("range", "delete_range")
+"""Operations that a scratch copy can't execute, because it has only some keys."""
 _FLAGS: Final = {
     b"no-writes",
     b"allow-oom",
@@ -221,7 +211,8 @@ def can_follow(plan: Plan) -> bool:
         operations += one.get("do", ())
         if any(check["field"] != "exists" for check in one.get("compare", ())):
             return False
-    return len(operations) <= SMALL_OPERATIONS and all(one["op"] in _COPIED for one in operations)
+    has_range = any(one["op"] in _OF_RANGES for one in operations)
+    return len(operations) <= SMALL_OPERATIONS and not has_range
 
 
 async def _run_plan(plan: Plan, scratch: Scratch) -> Reply:

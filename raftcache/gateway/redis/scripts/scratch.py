@@ -7,7 +7,7 @@ The first operation on a key decides what must be fetched, and be unchanged at t
 for one that overwrites the key, its existence for a deletion, and otherwise value and deadline.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from itertools import chain, islice
 from typing import Final
 
@@ -26,6 +26,7 @@ from ....store.machine import StateMachine
 from ..backend import Backend
 from ..commands.databases import Shared, unix_ms
 from ..commands.plans import Plan, Results, condition
+from ..flushes import keys_of
 from ..replies import Reply, ReplyError
 from .workers import StoppedError
 
@@ -243,10 +244,3 @@ def first_uses(operations: list[Fields]) -> dict[bytes, str]:
         for key in keys_of([operation]):
             uses.setdefault(key, "get" if operation.get("keep_ttl") else operation["op"])
     return uses
-
-
-def keys_of(operations: list[Fields]) -> Iterator[bytes]:
-    """Yield the keys that operations or conditions name."""
-    for operation in operations:
-        yield from (operation[field] for field in ("key", "target") if field in operation)
-        yield from keys_of([*operation.get("compare", ()), *operation.get("do", ())])

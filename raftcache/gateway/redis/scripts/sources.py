@@ -6,7 +6,6 @@ gateway runs a flushed script, although most calls ask no node.
 """
 
 import asyncio
-import hashlib
 import time
 from typing import Final
 
@@ -14,15 +13,11 @@ from ....client.requests.codec import Fields
 from ....formats.redis_state import SCRIPTS_MAX, RecentValues
 from ..commands.databases import unix_ms
 from ..nodes import Nodes, SharedRefresh
+from .sandbox import digest_of
 
 LEASE_SECONDS: Final = 0.1
 RENEWAL_SECONDS: Final = 5.0
 """So often the nodes get a script that is in use, because they may have restarted or dropped it."""
-
-
-def digest_of(source: bytes) -> str:
-    """Return the name of a script."""
-    return hashlib.sha1(source, usedforsecurity=False).hexdigest()
 
 
 class Sources:

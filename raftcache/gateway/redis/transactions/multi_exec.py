@@ -81,10 +81,6 @@ class Data:
         finally:
             self._running_bytes -= size
 
-    async def close(self) -> None:
-        """Release what the sessions have started."""
-        await self.scripts.close()
-
 
 class Session:
     """Turns the commands of one connection into work for the cluster."""

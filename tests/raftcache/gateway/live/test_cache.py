@@ -4,9 +4,9 @@ import itertools
 
 import pytest
 
-from raftcache import inspection
 from raftcache.client.requests.steps import Pause
 from raftcache.gateway.live import cache
+from raftcache.inspection import topics
 from tests.support.fake_node import FakeNode, refusal
 from tests.support.gateway import Running
 
@@ -26,7 +26,7 @@ def test_scans_report_progress_take_turns_and_end_with_their_clients(monkeypatch
         while True:
             yield Pause(0.01)
 
-    monkeypatch.setattr(inspection, "memory", endless)
+    monkeypatch.setattr(topics, "memory", endless)
     monkeypatch.setattr(cache, "PROGRESS_SECONDS", 0.01)
     with (
         FakeNode(lambda *_: {}) as node,

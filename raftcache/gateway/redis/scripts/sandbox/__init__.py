@@ -15,6 +15,7 @@ A reply that MessagePack has no type for is a map with one key, as in Lua: ``ok`
 ``set``, ``double``, ``big_number`` or ``verbatim_string``.
 """
 
+import hashlib
 from typing import Any, Final
 
 import msgspec
@@ -33,3 +34,8 @@ def framed(*message: Any) -> bytes:
     """Return a message with its length."""
     data = msgspec.msgpack.encode(message)
     return len(data).to_bytes(LENGTH_BYTES) + data
+
+
+def digest_of(source: bytes) -> str:
+    """Return the name of a script."""
+    return hashlib.sha1(source, usedforsecurity=False).hexdigest()

@@ -1,6 +1,5 @@
 """Runs the scripts that arrive on the standard input, one after the other, until it is closed."""
 
-import hashlib
 import os
 import random
 import resource
@@ -20,6 +19,7 @@ from . import (
     LENGTH_BYTES,
     MEMORY_BYTES,
     cmsgpack,
+    digest_of,
     framed,
 )
 from .values import BYTES_MAX, ReplyBuilder, ScriptError, to_lua
@@ -62,7 +62,7 @@ class Interpreter:
         self._run, self._double_of, self._collect = modules["environment"](self._host, *tables)
         self._functions: dict[str, Callable[..., list[Any]]] = {
             **cmsgpack.FUNCTIONS,
-            "sha1hex": lambda text: [_digest(text)],
+            "sha1hex": lambda text: [digest_of(text)],
             "call": _call,
             "log": self._log,
         }
@@ -89,7 +89,7 @@ class Interpreter:
         if outcome == b"invalid":
             return {b"err": b"ERR Error compiling script (new function): " + value[:_TEXT_BYTES]}
         message, line = (b"ERR " + value, 1) if isinstance(value, bytes) else (value[1], value[2])
-        place = f" script: {_digest(source)}, on @user_script:{line}."
+        place = f" script: {digest_of(source)}, on @user_script:{line}."
         return {b"err": message[:_TEXT_BYTES].partition(b"\0")[0] + place.encode()}
 
     def _host(self, name: bytes, count: int, table: Any) -> Any:
@@ -120,10 +120,6 @@ class Interpreter:
 
 def _refuse_attribute(*_: Any) -> NoReturn:
     raise AttributeError
-
-
-def _digest(text: bytes) -> str:
-    return hashlib.sha1(text, usedforsecurity=False).hexdigest()
 
 
 def _call(protocol: int, arguments: Any) -> list[Any]:

@@ -65,9 +65,8 @@ async def _collect(context: LiveContext, prefix: bytes | None, changes: list[Str
     if prefix is None:
         return
     with contextlib.suppress(HttpError):
-        async with contextlib.aclosing(
-            watch_route.changes(context, checked_prefix(prefix))
-        ) as found:
+        found = watch_route.changes(context, checked_prefix(prefix))
+        async with contextlib.aclosing(found):
             async for event in found:
                 if isinstance(event.data, watch_route.Change) and len(changes) < CHANGES_MAX:
                     changes.append(event)
