@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from orchestrator.verification.simulation.run import SWARM
-from orchestrator.verification.simulation.world.planting import Bug
 
+from .bug import Bug
 from .bugs.bounds import BOUND_BUGS
 from .bugs.conditions import CONDITION_BUGS
 from .bugs.detection import DETECTION_BUGS

@@ -14,9 +14,9 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import NamedTuple
 
-from orchestrator.verification.simulation.world.planting import Bug, Planted
 from tests.support.paths import ROOT
 
+from .bug import Bug, Planted
 from .catalogue import bug_named
 from .pytest_plugin import BUG_VARIABLE
 

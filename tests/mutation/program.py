@@ -9,8 +9,7 @@ from concurrent.futures import ProcessPoolExecutor, as_completed
 from functools import partial
 from pathlib import Path
 
-from orchestrator.verification.simulation.world.planting import Bug
-
+from .bug import Bug
 from .catalogue import BUGS
 from .hunt import hunt_by_seeds, hunt_by_tests
 from .report import PAGE, Found, page, row, row_of_tests, verdict

@@ -7,8 +7,7 @@ import os
 
 import pytest
 
-from orchestrator.verification.simulation.world.planting import Planted
-
+from .bug import Planted
 from .catalogue import bug_named
 
 BUG_VARIABLE = "RAFTCACHE_PLANTED_BUG"

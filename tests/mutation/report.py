@@ -6,7 +6,8 @@ from statistics import median
 from typing import Final, NamedTuple
 
 from orchestrator.verification.simulation.run import SWARM
-from orchestrator.verification.simulation.world.planting import Bug
+
+from .bug import Bug
 
 PAGE = Path(__file__).parent / "RESULTS.md"
 

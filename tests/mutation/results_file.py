@@ -9,8 +9,7 @@ from pathlib import Path
 
 import msgspec
 
-from orchestrator.verification.simulation.world.planting import Bug
-
+from .bug import Bug
 from .hunt import ROOT, Catch
 from .report import Found, noted_tests
 

@@ -2,15 +2,15 @@
 
 import pytest
 
-from orchestrator.verification.simulation.world.planting import (
+from raftcache.raft import configuration
+
+from .bug import (
     Bug,
     Edit,
     Planted,
     PlantingFailed,
     bug,
 )
-from raftcache.raft import configuration
-
 from .catalogue import BUGS, bug_named
 
 

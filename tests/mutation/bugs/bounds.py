@@ -1,6 +1,6 @@
 """Mistakes that let the disk space or the memory of a node grow beyond its formula."""
 
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from ..bug import Edit, bug
 
 _FLOW_CONTROL = "raftcache.node.snapshots.flow_control:FlowControl"
 

@@ -1,6 +1,6 @@
 """Mistakes with fences, transactions, ranges, sliding TTLs and eviction."""
 
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from ..bug import Edit, bug
 
 _TRANSACTIONS = "raftcache.store.transactions"
 _WRITES = "raftcache.store.writes"

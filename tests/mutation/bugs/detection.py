@@ -1,6 +1,6 @@
 """Mistakes in detecting a dead leader, and in the early elections that follow."""
 
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from ..bug import Edit, bug
 
 _DETECTION = "raftcache.raft.early_election"
 _ROLES = "raftcache.raft.roles"

@@ -1,7 +1,8 @@
 """Mistakes in elections: votes, terms, PreVote, CheckQuorum, transfers (§5.2, §5.4.1, §9.6)."""
 
-from orchestrator.verification.simulation.world import broken_rules
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from orchestrator.verification.demo.lessons import catalogue as lessons
+
+from ..bug import Edit, bug
 
 _ELECTION = "raftcache.raft.election"
 _CORE = "raftcache.raft.core"
@@ -79,7 +80,7 @@ ELECTION_BUGS = (
             "last_log_term >= self.last_term",
         ),
     ),
-    broken_rules.VOTES_FOR_ANY_LOG,
+    bug("votes for any log", "§5.4.1: the election restriction", lessons.VOTES_FOR_ANY_LOG),
     bug(
         "counts a vote of an earlier election",
         "§5.1: what is of an older term is stale",

@@ -1,6 +1,6 @@
 """Mistakes with the identity of nodes: joining, incarnations and removed members."""
 
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from ..bug import Edit, bug
 
 _PLANS = "raftcache.node.membership.plans"
 _MEMBERSHIP = "raftcache.node.membership.changes"

@@ -1,6 +1,6 @@
 """Mistakes of read leases: each breaks a step of the argument in docs/internals/raft.md."""
 
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from ..bug import Edit, bug
 
 _LEASE = "raftcache.raft.lease"
 

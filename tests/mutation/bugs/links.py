@@ -1,6 +1,6 @@
 """Mistakes in leadership transfers and in fault injection."""
 
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from ..bug import Edit, bug
 
 _TRANSFER = "raftcache.raft.transfer"
 _FAULTS = "raftcache.transport.fault_injection"

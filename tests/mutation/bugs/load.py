@@ -1,6 +1,6 @@
 """Mistakes that keep a node's event loop busy for too long while a program fills the cache."""
 
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from ..bug import Edit, bug
 
 _DRIVER = "raftcache.node.raft_driver:RaftDriver"
 _ROUTER = "raftcache.node.requests.router:RequestRouter"

@@ -1,6 +1,6 @@
 """Mistakes in configuration changes (§6, thesis chapter 4)."""
 
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from ..bug import Edit, bug
 
 _MEMBERSHIP = "raftcache.raft.membership"
 _NODE = "raftcache.node.membership.changes:Membership"

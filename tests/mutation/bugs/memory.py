@@ -1,6 +1,6 @@
 """Mistakes with saved replies, fences and undelivered events."""
 
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from ..bug import Edit, bug
 
 _SESSIONS = "raftcache.store.sessions:Sessions"
 

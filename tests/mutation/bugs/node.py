@@ -1,6 +1,6 @@
 """Mistakes of a node around the Raft core: replies, forwarding, snapshot transfers (§7, §8)."""
 
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from ..bug import Edit, bug
 
 _READY = "raftcache.node.raft_driver"
 _REQUESTS = "raftcache.node.requests.router"

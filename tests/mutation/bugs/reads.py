@@ -1,6 +1,6 @@
 """Mistakes in reads at followers (thesis §6.4)."""
 
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from ..bug import Edit, bug
 
 _FOLLOWER_READS = "raftcache.raft.read_index"
 

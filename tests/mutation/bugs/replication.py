@@ -1,7 +1,8 @@
 """Mistakes in replication, commitment and reads (§5.3, §5.4.2, thesis §6.4, §10.2.1)."""
 
-from orchestrator.verification.simulation.world import broken_rules
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from orchestrator.verification.demo.lessons import catalogue as lessons
+
+from ..bug import Edit, bug
 
 _CORE = "raftcache.raft.core"
 _REPLICATION = "raftcache.raft.replication"
@@ -10,7 +11,11 @@ _LOG = "raftcache.raft.log"
 _FAST_QUORUM = "raftcache.raft.fast_quorum"
 
 REPLICATION_BUGS = (
-    broken_rules.COMMITS_OLDER_TERMS,
+    bug(
+        "commits an older term's entry by counting its copies",
+        "§5.4.2, Figure 8",
+        lessons.COMMITS_OLDER_TERMS,
+    ),
     bug(
         "shortens its log to what the message holds",
         "Figure 2, receiver rule 3: only a conflict removes entries",
@@ -180,7 +185,11 @@ REPLICATION_BUGS = (
             "state.last_applied = entry.index - (len(entries) > 40)",
         ),
     ),
-    broken_rules.READS_BEFORE_OWN_COMMIT,
+    bug(
+        "releases reads before an entry of its own term is committed",
+        "thesis §6.4, step 1",
+        lessons.READS_BEFORE_OWN_COMMIT,
+    ),
     bug(
         "takes the acknowledgement of an earlier round for the present one's",
         "thesis §6.4, step 3",
@@ -206,7 +215,11 @@ REPLICATION_BUGS = (
             ".append(context)",
         ),
     ),
-    broken_rules.READS_WITHOUT_MAJORITY,
+    bug(
+        "releases reads without asking anybody",
+        "thesis §6.4, step 3",
+        lessons.READS_WITHOUT_MAJORITY,
+    ),
     bug(
         "reads at an index that is too old",
         "thesis §6.4, step 2: the read index is the commit index",

@@ -1,6 +1,6 @@
 """Mistakes with requests that are sent again: each adds to the load of an overloaded cluster."""
 
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from ..bug import Edit, bug
 
 _RULE = "a cluster recovers once the load ends"
 _JOIN = "raftcache.node.retransmissions.writes:ProposedTable.join"

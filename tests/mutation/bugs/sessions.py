@@ -1,6 +1,6 @@
 """Mistakes with sessions: deduplication, expiry and bound keys."""
 
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from ..bug import Edit, bug
 
 _TABLE = "raftcache.store.sessions"
 _COMMANDS = "raftcache.store.exactly_once"

@@ -1,6 +1,6 @@
 """Mistakes of the simulator itself, with which it would reject a correct cluster."""
 
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from ..bug import Edit, bug
 
 _PACKAGE = "orchestrator.verification.simulation"
 _TURN = f"{_PACKAGE}.invariants.elections:Elections.on_turn"

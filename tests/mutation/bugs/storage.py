@@ -1,6 +1,6 @@
 """Mistakes in writing and recovering the data on disk (Figure 2)."""
 
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from ..bug import Edit, bug
 
 _WAL = "raftcache.storage.wal"
 _RECOVERY = "raftcache.storage.recovery"

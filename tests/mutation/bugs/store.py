@@ -1,6 +1,6 @@
 """Mistakes of the state machine: answers, revisions, order, what replicas must agree on (§2)."""
 
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from ..bug import Edit, bug
 
 _MACHINE = "raftcache.store.machine"
 _KEYSPACE = "raftcache.store.keyspace"

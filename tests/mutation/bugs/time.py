@@ -1,6 +1,6 @@
 """Mistakes with the cluster's clock, deadlines of keys and missed ticks."""
 
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from ..bug import Edit, bug
 
 _TIME = "raftcache.node.maintenance.cluster_clock"
 _MACHINE = "raftcache.store.machine"

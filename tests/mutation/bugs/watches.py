@@ -1,6 +1,6 @@
 """Mistakes with watches: missing, repeated, wrong or late events."""
 
-from orchestrator.verification.simulation.world.planting import Edit, bug
+from ..bug import Edit, bug
 
 _FEED = "raftcache.store.watch_events"
 _KEYSPACE = "raftcache.store.keyspace:Keyspace"

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from orchestrator.verification.simulation.world.planting import Bug, Planted
+from tests.mutation.bug import Bug, Planted
 from tests.mutation.catalogue import bug_named
 
 from .swarm import Swarm

@@ -6,9 +6,8 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from ...simulation.profile import Profile
-from ...simulation.world import broken_rules
-from ...simulation.world.planting import Bug
 from . import failover, figure_8, minority, overwritten_entry, split_vote
+from .planting import Edit
 from .script import PROFILE, Script
 
 
@@ -17,7 +16,7 @@ class Rule(NamedTuple):
 
     name: str
     about: str
-    bugs: tuple[Bug, ...]
+    edits: tuple[Edit, ...]
     """The changes of the code that switch it off."""
     summary: str
     """What happens in the lesson without it, in two sentences."""
@@ -34,6 +33,28 @@ class Lesson(NamedTuple):
     profile: Profile
     rule: Rule | None = None
 
+
+# The seeded bugs of the tests include these changes.
+VOTES_FOR_ANY_LOG: Final = Edit(
+    "raftcache.raft.election:_refusal",
+    "if state.log.is_up_to_date(last_log_index, last_log_term):",
+    "if True:",
+)
+COMMITS_OLDER_TERMS: Final = Edit(
+    "raftcache.raft.replication:rule_advance_commit_index",
+    "index >= state.term_start_index",
+    "index >= 1",
+)
+READS_BEFORE_OWN_COMMIT: Final = Edit(
+    "raftcache.raft.read_index:rule_start_round",
+    "state.commit_index < state.term_start_index",
+    "False",
+)
+READS_WITHOUT_MAJORITY: Final = Edit(
+    "raftcache.raft.read_index:rule_release_reads",
+    "state.progress[voter].read_round >= number",
+    "state.progress[voter].read_round >= 0",
+)
 
 _FIVE_NODES: Final = replace(PROFILE, nodes=5)
 LESSONS: Final = (
@@ -63,7 +84,7 @@ LESSONS: Final = (
         Rule(
             "read-quorum",
             "A majority confirms the leader before it answers a read (§8).",
-            (broken_rules.READS_WITHOUT_MAJORITY,),
+            (READS_WITHOUT_MAJORITY,),
             "A partition left the leader n1 with one follower, and the others elected n3, which "
             "acknowledged x=3. Then n1 answered a read with x=1: a stale read.",
         ),
@@ -78,7 +99,7 @@ LESSONS: Final = (
         Rule(
             "election-restriction",
             "No node votes for a log that is behind its own (§5.4.1).",
-            (broken_rules.VOTES_FOR_ANY_LOG,),
+            (VOTES_FOR_ANY_LOG,),
             "n1 was cut off while the others committed and acknowledged y=1. Then it was elected "
             "without that entry, and overwrote it: a lost write.",
         ),
@@ -94,7 +115,7 @@ LESSONS: Final = (
             "commit-own-term",
             "A leader relies only on a committed entry of its own term (§5.4.2).",
             # Reads wait for such an entry too, which would hide the wrong commit from clients.
-            (broken_rules.COMMITS_OLDER_TERMS, broken_rules.READS_BEFORE_OWN_COMMIT),
+            (COMMITS_OLDER_TERMS, READS_BEFORE_OWN_COMMIT),
             "n1 committed x=2, an entry of an earlier term, by counting its copies, and a client "
             "read it. The next leader overwrote it: a lost write.",
         ),

@@ -2,15 +2,15 @@
 
 import textwrap
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import ExitStack
+from contextlib import nullcontext
 
 from ...chaos.analysis import States, judge
 from ...chaos.results import WIDTH
 from ...checker.check import judge as verify
 from ...checker.history import Header, History
 from ...report.run import LessonStep, LogEntry, NodeState, Run
-from ...simulation.world.planting import Planted
 from .catalogue import Lesson, Rule
+from .planting import plant
 from .script import Script
 
 KEY = "Log entries are shown as term:write; [committed], and (not known to be)."
@@ -19,9 +19,7 @@ _INDENT = "   "
 
 def run_lesson(lesson: Lesson, broken: Rule | None = None) -> Run:
     """Run a lesson. A ``broken`` rule is switched off meanwhile, in this process only."""
-    with ExitStack() as planted:
-        for bug in broken.bugs if broken else ():
-            planted.callback(Planted(bug).remove)
+    with plant(broken.name, broken.edits) if broken else nullcontext():
         script = Script(lesson.profile, is_broken=broken is not None)
         lesson.play(script)
         script.end()

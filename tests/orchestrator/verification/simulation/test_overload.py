@@ -3,7 +3,7 @@
 import pytest
 
 from orchestrator.verification.simulation.run import Options, run_seed
-from orchestrator.verification.simulation.world.planting import Planted
+from tests.mutation.bug import Planted
 from tests.mutation.bugs.retries import RETRY_BUGS
 from tests.support.effort import scaled
 

@@ -5,10 +5,10 @@ from typing import Any
 import pytest
 
 from orchestrator.verification.simulation.run import Options, run_seed
-from orchestrator.verification.simulation.world.planting import Edit, Planted, bug
 from raftcache.store.expiry import DeadlineIndex
 from raftcache.store.results import Failure, Result
 from raftcache.store.sessions import Sessions
+from tests.mutation.bug import Edit, Planted, bug
 
 from .helpers import run_and_check
 

@@ -4,7 +4,7 @@ import msgspec
 
 from orchestrator.verification.simulation.run import Options, Outcome, run_seed
 from orchestrator.verification.simulation.shrink import shrink, signature
-from orchestrator.verification.simulation.world.planting import Planted
+from tests.mutation.bug import Planted
 from tests.mutation.catalogue import bug_named
 
 NEEDED = (4, "kill")

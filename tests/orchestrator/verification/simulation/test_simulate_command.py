@@ -15,7 +15,7 @@ from orchestrator.verification.simulation.aliases import alias_of
 from orchestrator.verification.simulation.parallel import Lost
 from orchestrator.verification.simulation.profiles import PROFILES
 from orchestrator.verification.simulation.run import Options, Outcome, run_seed
-from orchestrator.verification.simulation.world.planting import Planted
+from tests.mutation.bug import Planted
 from tests.mutation.catalogue import bug_named
 
 Captured = pytest.CaptureFixture[str]

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from orchestrator.verification.simulation.run import Options, run_seed
-from orchestrator.verification.simulation.world.planting import Planted
+from tests.mutation.bug import Planted
 from tests.mutation.catalogue import bug_named
 
 from .helpers import run_and_check

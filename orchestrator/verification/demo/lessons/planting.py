@@ -6,15 +6,15 @@ reference to the function has the bug.
 """
 
 import ast
-import builtins
-import dis
 import importlib
 import inspect
 import textwrap
+from collections.abc import Iterable
+from contextlib import ExitStack
 from copy import copy
 from dataclasses import dataclass
 from types import CodeType, FunctionType
-from typing import Any, Self
+from typing import Any
 
 from ....errors import OrchestratorError
 
@@ -38,70 +38,26 @@ class Edit:
     new: str
 
 
-@dataclass(frozen=True)
-class Bug:
-    """One mistake.
+def plant(bug: str, edits: Iterable[Edit]) -> ExitStack:
+    """Plant a bug of this name in the running program; closing the result removes it.
 
-    Attributes:
-        name: what the changed program does wrong, in a few words; unique.
-        rule: the rule that it breaks, with the section of the Raft paper or thesis if there is one.
-        edits: the changes.
-        world: the simulator's profile that is most likely to find it.
+    Raises:
+        PlantingFailed: the program doesn't have the quoted code, or has it more than once.
     """
-
-    name: str
-    rule: str
-    edits: tuple[Edit, ...]
-    world: str = "swarm"
-
-    @property
-    def area(self) -> str:
-        """The package that it changes, such as ``raft``."""
-        return self.edits[0].target.split(".")[1]
-
-
-def bug(name: str, rule: str, *edits: Edit, world: str = "swarm") -> Bug:
-    """Return a bug; this takes fewer lines than the class itself."""
-    return Bug(name, rule, edits, world)
+    trees: dict[FunctionType, ast.Module] = {}
+    for edit in edits:
+        function = function_of(bug, edit.target)
+        if function not in trees:
+            trees[function] = ast.parse(textwrap.dedent(inspect.getsource(function)))
+        _replace(bug, edit, trees[function])
+    planted = ExitStack()
+    for function, tree in trees.items():
+        planted.callback(setattr, function, "__code__", function.__code__)
+        function.__code__ = _compile(bug, function, tree)
+    return planted
 
 
-class Planted:
-    """A bug in the running program, until :meth:`remove` or the end of a ``with`` block."""
-
-    def __init__(self, bug: Bug) -> None:
-        """Plant a bug.
-
-        Raises:
-            PlantingFailed: the program doesn't have the quoted code, or has it more than once.
-        """
-        self._originals: list[tuple[FunctionType, CodeType]] = []
-        trees: dict[FunctionType, ast.Module] = {}
-        for edit in bug.edits:
-            function = function_of(bug, edit.target)
-            if function not in trees:
-                trees[function] = ast.parse(textwrap.dedent(inspect.getsource(function)))
-            _replace(bug, edit, trees[function])
-        for function, tree in trees.items():
-            changed = _compile(bug, function, tree)
-            self._originals.append((function, function.__code__))
-            function.__code__ = changed
-
-    def remove(self) -> None:
-        """Restore the original code."""
-        while self._originals:
-            function, code = self._originals.pop()
-            function.__code__ = code
-
-    def __enter__(self) -> Self:
-        """Return the planted bug."""
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        """Remove the bug."""
-        self.remove()
-
-
-def function_of(bug: Bug, target: str) -> FunctionType:
+def function_of(bug: str, target: str) -> FunctionType:
     """Return the function that a target names.
 
     Raises:
@@ -113,12 +69,12 @@ def function_of(bug: Bug, target: str) -> FunctionType:
         for name in path.split("."):
             found = inspect.getattr_static(found, name)
     except AttributeError as error:
-        raise PlantingFailed(f"bug `{bug.name}`: there is no {target}. Update the bug") from error
+        raise PlantingFailed(f"bug `{bug}`: there is no {target}. Update the bug") from error
     if isinstance(found, property):
         found = found.fget
     found = inspect.unwrap(getattr(found, "__func__", found))
     if not isinstance(found, FunctionType):
-        raise PlantingFailed(f"bug `{bug.name}`: {target} is no function")
+        raise PlantingFailed(f"bug `{bug}`: {target} is no function")
     return found
 
 
@@ -160,45 +116,24 @@ def _parse(quote: str) -> tuple[list[Any], bool]:
         return ast.parse(quote + " pass").body, True
 
 
-def _replace(bug: Bug, edit: Edit, tree: ast.Module) -> None:
+def _replace(bug: str, edit: Edit, tree: ast.Module) -> None:
     try:
         replacement = _Replacement(edit.old, edit.new)
     except SyntaxError as error:
-        raise PlantingFailed(f"bug `{bug.name}`: a quote is not valid Python: {error}") from error
+        raise PlantingFailed(f"bug `{bug}`: a quote is not valid Python: {error}") from error
     replacement.visit(tree)
     if replacement.count != 1:
         raise PlantingFailed(
-            f"bug `{bug.name}`: `{edit.old}` occurs {replacement.count} times in {edit.target}, "
+            f"bug `{bug}`: `{edit.old}` occurs {replacement.count} times in {edit.target}, "
             f"and must occur once. Update the bug"
         )
 
 
-def _compile(bug: Bug, function: FunctionType, tree: ast.Module) -> CodeType:
-    module = compile(ast.fix_missing_locations(tree), f"<bug: {bug.name}>", "exec")
+def _compile(bug: str, function: FunctionType, tree: ast.Module) -> CodeType:
+    module = compile(ast.fix_missing_locations(tree), f"<bug: {bug}>", "exec")
     # The function's code is a constant of the module, so the module need not be executed.
-    changed = next(
+    return next(
         constant
         for constant in module.co_consts
         if isinstance(constant, CodeType) and constant.co_name == function.__name__
     )
-    unknown = sorted(_globals_in(changed) - {*function.__globals__} - {*dir(builtins)})
-    if unknown:
-        # A NameError would be noticed at once, and would say nothing about the intended mistake.
-        raise PlantingFailed(
-            f"bug `{bug.name}`: {function.__module__} doesn't know {', '.join(unknown)}. "
-            f"Update the bug"
-        )
-    return changed
-
-
-def _globals_in(code: CodeType) -> set[str]:
-    """Return the global names that a function uses, nested functions included."""
-    found = {
-        instruction.argval
-        for instruction in dis.get_instructions(code)
-        if instruction.opname == "LOAD_GLOBAL"
-    }
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            found |= _globals_in(constant)
-    return found
