@@ -12,9 +12,8 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from .aliases import alias_of, name_of
-from .nemesis.all_faults import COMPANIONS, GENERAL, GROUPS
+from .nemesis.all_faults import COMPANIONS, GENERAL, GROUPS, LEASE_FAULTS
 from .nemesis.crash_points import NEEDS, POINTS
-from .nemesis.lease_faults import LEASE_FAULTS
 from .profile import Profile
 from .workload.requests import PLAIN_KEYS, SESSION_KEYS
 

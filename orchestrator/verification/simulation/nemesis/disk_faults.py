@@ -14,7 +14,7 @@ from raftcache.storage.identity import IDENTITY_NAME
 from raftcache.storage.wal_format import decode_header, segment_number
 
 from ..world.disk import SECTOR_BYTES
-from .injector import FaultInjector, Kind, on_node
+from .injector import FaultInjector, on_node
 
 CALLS = ("write", "sync", "create", "allocate", "rename", "sync_directory", "remove", "read")
 """File calls that may fail."""
@@ -225,19 +225,3 @@ def _exchange(faults: FaultInjector, name: str, files: dict[str, bytes], what: s
         faults.misplaced.discard(name)
 
     faults.repairs[name] = restore
-
-
-DISK_FAULTS: dict[str, Kind] = {
-    "fail_sync": fail_sync,
-    "fail_call": fail_call,
-    "fill_disk": fill_disk,
-    "hang_disk": hang_disk,
-    "lose_sync": lose_sync,
-    "corrupt_snapshot": corrupt_snapshot,
-    "corrupt_all_snapshots": corrupt_all_snapshots,
-    "corrupt_log": corrupt_log,
-}
-DIRECTORY_FAULTS: dict[str, Kind] = {
-    "swap_directories": swap_directories,
-    "restore_old_directory": restore_old_directory,
-}

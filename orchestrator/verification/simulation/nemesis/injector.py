@@ -8,7 +8,7 @@ may be down for a time, but data is never lost on a majority.
 from collections.abc import Callable, Mapping
 from functools import partial, wraps
 from random import Random
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from raftcache.errors import StorageError
 from raftcache.raft.types import ServerId
@@ -180,7 +180,7 @@ class FaultInjector:
             self.cluster.note(f"fault {number}: {kind}")
             self.cluster.record.event(b"strike")
             self.target = ""
-            if self._kinds[kind](self, random) is not False:
+            if self._kinds[kind].inject(self, random) is not False:
                 self.injected.append((number, kind))
                 self.cluster.keep_event(INJECTED, action=kind, target=self.target)
                 self.cluster.record.faults[kind] += 1
@@ -201,11 +201,19 @@ class FaultInjector:
         self.after(due_us - self.cluster.scheduler.now_us, start)
 
 
-Kind: TypeAlias = Callable[[FaultInjector, Random], bool | None]
+Inject: TypeAlias = Callable[[FaultInjector, Random], bool | None]
 """Injects the fault once; False: there was no target."""
 
 
-def on_node(fault: Callable[[FaultInjector, Random, str], bool | None]) -> Kind:
+class Kind(NamedTuple):
+    """A kind of fault."""
+
+    inject: Inject
+    label: str
+    """The fault in plain words; ``{}`` stands for the node that it affects."""
+
+
+def on_node(fault: Callable[[FaultInjector, Random, str], bool | None]) -> Inject:
     """Let a fault affect some running node, whose name it is called with."""
 
     @wraps(fault)

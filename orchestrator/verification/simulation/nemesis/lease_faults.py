@@ -10,7 +10,7 @@ from raftcache.raft.messages import RequestVote, TimeoutNow
 
 from ..world.calls import peer_frame
 from ..world.network import isolated
-from .injector import FaultInjector, Kind
+from .injector import FaultInjector
 from .link_faults import drop_outgoing
 
 READS = 20
@@ -76,6 +76,3 @@ def _keep_reading(faults: FaultInjector, name: str, first_us: int) -> None:
     read = partial(faults.cluster.request, name, "get", key="register-0", timeout_ms=300)
     for number in range(READS):
         faults.after(first_us + number * READ_PAUSE_US, read)
-
-
-LEASE_FAULTS: dict[str, Kind] = {"suspect_leader": suspect_leader, "late_transfer": late_transfer}

@@ -12,8 +12,8 @@ from raftcache.raft.messages import AppendEntries, RequestVote, TimeoutNow
 
 from ..invariants.elections import OTHER_CLUSTER_TERM
 from ..world.calls import peer_frame
-from ..world.network import Links, isolated, links_between
-from .injector import FaultInjector, Kind
+from ..world.network import Links, links_between
+from .injector import FaultInjector
 
 MESSAGES = (
     "PreVote",
@@ -35,6 +35,16 @@ def drop_outgoing(names: list[str]) -> Links:
     return links_between(names[:1], names[1:])
 
 
+def drop_incoming(names: list[str]) -> Links:
+    """All nodes hear the first one, and it hears none of them."""
+    return links_between(names[1:], names[:1])
+
+
+def one_way(names: list[str]) -> Links:
+    """The second node does not hear the first one."""
+    return {(names[0], names[1])}
+
+
 def halves(names: list[str]) -> Links:
     """A majority and a minority."""
     half = len(names) // 2
@@ -54,21 +64,16 @@ def ring(names: list[str]) -> Links:
     return {pair for pair in permutations(names, 2) if frozenset(pair) not in seen}
 
 
-PARTITIONS: dict[str, Callable[[list[str]], Links]] = {
-    "isolate": isolated,
-    "drop_outgoing": drop_outgoing,
-    "drop_incoming": lambda names: links_between(names[1:], names[:1]),
-    "cut_one_way": lambda names: {(names[0], names[1])},
-    "split": halves,
-    "bridge": bridge,
-    "ring": ring,
-    "isolate_all": lambda names: set(permutations(names, 2)),
-}
-"""The links to cut, given the names of the nodes in random order."""
+def isolate_all(names: list[str]) -> Links:
+    """No node reaches another one."""
+    return set(permutations(names, 2))
 
 
-def partition(shape: str, faults: FaultInjector, random: Random) -> bool:
-    """Cut links in a certain shape, often around the leader."""
+def partition(shape: Callable[[list[str]], Links], faults: FaultInjector, random: Random) -> bool:
+    """Cut links in a certain shape, often around the leader.
+
+    ``shape`` returns the links to cut, given the names of the nodes in random order.
+    """
     names = list(faults.cluster.names)
     if len(names) < 2:
         return False
@@ -78,7 +83,7 @@ def partition(shape: str, faults: FaultInjector, random: Random) -> bool:
         names.remove(leader)
         names.insert(0, leader)
     faults.target = names[0]
-    links = PARTITIONS[shape](names)
+    links = shape(names)
     faults.cut(random, links)
     return bool(links)
 
@@ -159,13 +164,3 @@ def other_cluster(faults: FaultInjector, random: Random) -> bool:
     frame = PeerFrame("f" * 32, sender, receiver, [message])
     target.on_peer_frame(encode_peer_frame(frame))
     return True
-
-
-LINK_FAULTS: dict[str, Kind] = {
-    **{name: partial(partition, name) for name in PARTITIONS},
-    "cut_random_links": cut_random_links,
-    "unreliable_network": unreliable_network,
-    "drop_message_type": drop_message_type,
-    "delay_message_type": delay_message_type,
-    "other_cluster": other_cluster,
-}

@@ -12,7 +12,7 @@ from raftcache.raft.configuration import Configuration
 
 from ..cluster import is_quiet, new_host, wipe
 from ..world.calls import Call
-from .injector import FaultInjector, Kind
+from .injector import FaultInjector
 
 HOSTS_MAX = 7
 VOTERS_MIN = 2
@@ -119,11 +119,3 @@ def _add_host(faults: FaultInjector, random: Random, op: str, replaced: str = ""
     names = {"id": replaced, "to": member.node_id} if replaced else {"id": member.node_id}
     _request(faults, op, **names, peer=member.peer_endpoint, client=member.client_endpoint)
     faults.after(random.randint(0, 20_000), partial(faults.start, member.node_id))
-
-
-MEMBER_FAULTS: dict[str, Kind] = {
-    "member_add": member_add,
-    "member_remove": member_remove,
-    "member_replace": member_replace,
-    "lose_state": lose_state,
-}

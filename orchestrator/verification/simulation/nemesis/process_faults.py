@@ -5,7 +5,7 @@ from itertools import count
 from random import Random
 
 from ..world.calls import Call
-from .injector import FaultInjector, Kind, on_node
+from .injector import FaultInjector, on_node
 
 CRASH_POINTS_MAX = 60
 AWAY_US = 400_000
@@ -127,20 +127,3 @@ def _check_successor(call: Call) -> None:
 def snapshot(faults: FaultInjector, _random: Random, name: str) -> None:
     """Ask some node to take a snapshot now."""
     faults.cluster.request(name, "snapshot", admin=True, timeout_ms=TIMEOUT_MS)
-
-
-PROCESS_FAULTS: dict[str, Kind] = {
-    "kill": kill,
-    "power": power,
-    "crash_at_point": crash_at_point,
-    "kill_all": kill_all,
-    "kill_majority": kill_majority,
-    "restart_at_once": restart_at_once,
-    "long_outage": long_outage,
-    "stop": stop,
-    "pause": on_node(FaultInjector.pause),
-    "clock_rate": clock_rate,
-    "clock_jump": clock_jump,
-    "false_disconnect": false_disconnect,
-}
-OPERATOR_REQUESTS: dict[str, Kind] = {"transfer": transfer, "snapshot": snapshot}

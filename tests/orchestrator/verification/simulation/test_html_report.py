@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.verification.simulation.nemesis.all_faults import KINDS, LABELS
+from orchestrator.verification.simulation.nemesis.all_faults import KINDS, label_of
 from orchestrator.verification.simulation.profile import CALM
 from orchestrator.verification.simulation.run import Options, run_seed
 from tests.support.reports import embedded
@@ -33,4 +33,6 @@ def test_a_report_has_the_run_and_does_not_change_it(
 
 
 def test_every_kind_of_fault_has_a_label() -> None:
-    assert set(LABELS) == {*KINDS, *CALM.point_effects}
+    labels = {action: label_of(action) for action in (*KINDS, *CALM.point_effects)}
+
+    assert len(set(labels.values())) == len(labels)
