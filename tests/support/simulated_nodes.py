@@ -21,8 +21,11 @@ def elected(
     seed: int = 1, profile: Profile = CALM, *, capacity_bytes: int | None = None
 ) -> tuple[SimulatedCluster, str, list[str]]:
     """Return a cluster that has elected its leader, the leader, and the others."""
-    cluster = SimulatedCluster(seed, profile, capacity_bytes=capacity_bytes).up()
-    leader = cluster.elect()
+    cluster = SimulatedCluster(seed, profile)
+    if capacity_bytes:
+        for host in cluster.hosts.values():
+            host.capacity_bytes = host.disk.capacity_bytes = capacity_bytes
+    leader = cluster.up().elect()
     return cluster, leader, [name for name in cluster.names if name != leader]
 
 

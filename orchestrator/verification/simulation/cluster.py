@@ -42,18 +42,10 @@ class SimulatedCluster:
     Args:
         seed: determines everything random.
         profile: the speed and the faults of the environment.
-        capacity_bytes: the size of each disk; None: as the profile says.
         verbose: keep a line for each message.
     """
 
-    def __init__(
-        self,
-        seed: int | str,
-        profile: Profile = CALM,
-        *,
-        capacity_bytes: int | None = None,
-        verbose: bool = False,
-    ) -> None:
+    def __init__(self, seed: int | str, profile: Profile = CALM, *, verbose: bool = False) -> None:
         self.seed = seed
         self.profile = profile
         self.scheduler = Scheduler()
@@ -86,7 +78,7 @@ class SimulatedCluster:
         self.checks = Checks(configuration)
         self.hosts: dict[str, SimulatedHost] = {}
         for number in numbers:
-            host = SimulatedHost(number, profile, capacity_bytes)
+            host = SimulatedHost(number, profile)
             host.bootstrap(configuration)
             self.hosts[host.member.node_id] = host
             self.checks.durable[host.member.node_id] = DurableLog(host.newest_snapshot)
@@ -249,7 +241,7 @@ class SimulatedCluster:
 
     def elect(self, *, within_ms: int = 10_000) -> str:
         """Let time pass until all nodes have applied a leader's whole log; return its name."""
-        self.run_until(lambda: self.leader() is not None and self.is_settled(), within_ms=within_ms)
+        self.run_until(self.is_settled, within_ms=within_ms)
         leader = self.leader()
         assert leader is not None
         return leader
@@ -389,7 +381,6 @@ class SimulatedCluster:
     def on_exit(self, process: Process, defect: Exception | None) -> None:
         """Release the process's resources; a defect fails the run unless it is expected."""
         host = self.hosts[process.name]
-        host.last_exit = process.exit_code
         host.died_us = self.scheduler.now_us
         self.checks.on_death(process)
         host.disk.kill_process()

@@ -12,6 +12,7 @@ from raftcache.storage.directory import bootstrap, open_directory
 from raftcache.storage.identity import Identity
 from raftcache.storage.recovery import Recovered
 from raftcache.storage.wal import Batch, Wal
+from tests.support.disks import open_handles
 
 CLUSTER_ID = "0123456789abcdef0123456789abcdef"
 
@@ -72,4 +73,4 @@ def test_failed_segment_removal_on_a_full_disk_raises_disk_failed() -> None:
     with pytest.raises(DiskFailed, match="could not remove the segment"):
         open_log(disk)
 
-    assert disk.open_handles == []
+    assert open_handles(disk) == []

@@ -1,7 +1,7 @@
 """Several cores, an in-memory network and in-memory disks, under virtual time.
 
 Everything is a pure function of the seed. One *step* is one event: a delivery, a disk's word, a
-tick. After each one, :class:`ClusterChecks` checks what it changed.
+tick. After each one, :class:`StepChecks` checks what it changed.
 """
 
 from collections.abc import Callable
@@ -11,7 +11,6 @@ from typing import NamedTuple
 
 import msgspec
 
-from orchestrator.verification.simulation.invariants.raft_state import ClusterChecks
 from raftcache.raft.configuration import Configuration, has_quorum
 from raftcache.raft.core import Raft
 from raftcache.raft.membership import may_take_part
@@ -29,6 +28,7 @@ from raftcache.raft.types import (
 
 from .disk import Disk, Stored
 from .server import Server
+from .step_checks import StepChecks
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(Message)
@@ -59,7 +59,7 @@ class Network:
         names = sorted(servers) if servers else [f"n{k}" for k in range(1, count + 1)]
         self.configuration = Configuration(voters=tuple(names))
         self.events: list[TraceEvent] = []
-        self.checks = ClusterChecks()
+        self.checks = StepChecks()
         self.reads_released = 0
         self.committed_at_read: dict[object, Index] = {}
         self.cut: set[tuple[ServerId, ServerId]] = set()

@@ -1,6 +1,5 @@
 """Builders for the storage tests: one cluster, one node, small segments."""
 
-from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.raft.configuration import Member, bootstrap_configuration
 from raftcache.raft.types import Entry, EntryKind, HardState
 from raftcache.settings import Durability
@@ -15,6 +14,7 @@ from raftcache.storage.wal_format import (
     segment_name,
 )
 from raftcache.storage.wal_reader import scan_segment
+from tests.support.disks import ScriptedDisk
 
 CLUSTER_ID = "0123456789abcdef0123456789abcdef"
 BOOT_ID = "boot-1"
@@ -91,9 +91,9 @@ def append(wal: Wal, *batches: Batch) -> None:
 DIRECTORY = "/nodes/n1"
 
 
-def written_disk(batches: list[Batch], *, segment_bytes: int = SEGMENT_BYTES) -> SimulatedDisk:
+def written_disk(batches: list[Batch], *, segment_bytes: int = SEGMENT_BYTES) -> ScriptedDisk:
     """Return a disk with a log of one frame per batch, after an unclean shutdown."""
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     make(DIRECTORY, disk, segment_bytes=segment_bytes)
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=segment_bytes)
     for one in batches:
@@ -106,9 +106,9 @@ def segment_path(segment: int = 1) -> str:
     return f"{DIRECTORY}/{segment_name(segment)}"
 
 
-def copy_of(disk: SimulatedDisk, **changed: bytes) -> SimulatedDisk:
+def copy_of(disk: ScriptedDisk, **changed: bytes) -> ScriptedDisk:
     """Return a disk with the same files, some of them with other content."""
-    copied = SimulatedDisk()
+    copied = ScriptedDisk()
     for name in disk.names(DIRECTORY):
         copied.put(f"{DIRECTORY}/{name}", disk.content(f"{DIRECTORY}/{name}"))
     for name, data in changed.items():
@@ -116,12 +116,12 @@ def copy_of(disk: SimulatedDisk, **changed: bytes) -> SimulatedDisk:
     return copied
 
 
-def with_segment(disk: SimulatedDisk, data: bytes, segment: int = 1) -> SimulatedDisk:
+def with_segment(disk: ScriptedDisk, data: bytes, segment: int = 1) -> ScriptedDisk:
     """Return a disk with the same files, but other content in one segment."""
     return copy_of(disk, **{segment_name(segment): data})
 
 
-def recovered_from(disk: SimulatedDisk) -> Recovered:
+def recovered_from(disk: ScriptedDisk) -> Recovered:
     """Open, close, and return what was found."""
     wal, recovered = reopen(DIRECTORY, disk)
     wal.close(clean=False)
@@ -134,7 +134,7 @@ def frame_offsets(data: bytes) -> list[int]:
     return [offset for offset, _ in scan.frames] + [scan.position]
 
 
-def many_segments() -> SimulatedDisk:
+def many_segments() -> ScriptedDisk:
     return written_disk(
         [batch(entry(i, data=bytes([i]) * 900), term=i) for i in range(1, 12)], segment_bytes=4096
     )

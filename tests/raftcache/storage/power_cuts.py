@@ -3,17 +3,17 @@
 from collections.abc import Callable, Iterator
 from random import Random
 
-from orchestrator.verification.simulation.world.disk import PowerCut, SimulatedDisk
+from tests.support.disks import PowerCut, ScriptedDisk
 from tests.support.effort import scaled
 
 SEEDS = range(scaled(5))
 
 
 def cut_at_every_step(
-    work: Callable[[SimulatedDisk], object],
+    work: Callable[[ScriptedDisk], object],
     *,
-    new_disk: Callable[[], SimulatedDisk] = SimulatedDisk,
-) -> Iterator[SimulatedDisk]:
+    new_disk: Callable[[], ScriptedDisk] = ScriptedDisk,
+) -> Iterator[ScriptedDisk]:
     """Yield the disk as each possible power cut during ``work`` leaves it."""
     step = 0
     finished = False

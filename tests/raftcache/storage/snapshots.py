@@ -1,6 +1,5 @@
 """Helpers for the tests of snapshot files."""
 
-from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.raft.configuration import bootstrap_configuration
 from raftcache.storage.files import Files
 from raftcache.storage.snapshot_catalog import SnapshotCatalog
@@ -12,6 +11,7 @@ from raftcache.storage.snapshot_file import (
 )
 from raftcache.storage.snapshot_format import SnapshotMeta
 from raftcache.storage.snapshot_receiver import SnapshotReceiver
+from tests.support.disks import ScriptedDisk
 
 from .builders import CLUSTER_ID, DIRECTORY, member
 
@@ -60,8 +60,8 @@ def newest_of(files: Files) -> StoredSnapshot | None:
     return shelf_of(files).find().newest
 
 
-def empty_disk() -> SimulatedDisk:
-    disk = SimulatedDisk()
+def empty_disk() -> ScriptedDisk:
+    disk = ScriptedDisk()
     disk.make_directory(DIRECTORY)
     return disk
 

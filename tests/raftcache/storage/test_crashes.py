@@ -7,9 +7,9 @@ from random import Random
 
 import pytest
 
-from orchestrator.verification.simulation.world.disk import PowerCut, SimulatedDisk
 from raftcache.errors import StorageError, WrongDirectory
 from raftcache.raft.types import Entry
+from tests.support.disks import PowerCut, ScriptedDisk
 from tests.support.effort import scaled
 
 from .builders import DIRECTORY, append, batch, copy_of, entry, make, recovered_from, reopen
@@ -42,7 +42,7 @@ class _Writing:
         self.begun = 0
         self.promised = 0
 
-    def __call__(self, disk: SimulatedDisk) -> None:
+    def __call__(self, disk: ScriptedDisk) -> None:
         self.begun = self.promised = 0
         make(DIRECTORY, disk, segment_bytes=4096)
         wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096)
@@ -59,7 +59,7 @@ def sized(index: int) -> Entry:
     return entry(index, term=index, data=bytes([index]) * (index * 379 % 2000))
 
 
-def lost_promise(disk: SimulatedDisk, writing: _Writing) -> str:
+def lost_promise(disk: ScriptedDisk, writing: _Writing) -> str:
     """Return what is wrong with a disk after a power cut, or nothing."""
     if writing.begun == 0:
         return ""  # the cut came during bootstrap
@@ -98,7 +98,7 @@ def test_the_same_power_cuts_lose_writes_if_fsync_does_nothing() -> None:
 
 
 def test_a_killed_process_loses_nothing_that_was_written() -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     make(DIRECTORY, disk, segment_bytes=4096)
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096, durability="os")
     for index in range(1, 13):
@@ -111,16 +111,16 @@ def test_a_killed_process_loses_nothing_that_was_written() -> None:
 
 
 def test_opening_interrupted_anywhere_can_be_repeated() -> None:
-    def torn_log(disk: SimulatedDisk) -> None:
+    def torn_log(disk: ScriptedDisk) -> None:
         """Leave a log whose last frame is torn, and whose roll to a segment is not finished."""
         make(DIRECTORY, disk, segment_bytes=4096)
         wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096)
         append(wal, batch(sized(1), term=1))
         append(wal, batch(sized(2), term=2))
         wal.write([batch(sized(3), term=3)])
-        disk.cut_power(keep=lambda _path, sector: sector % 2 == 1, names_kept=0)
+        disk.lose_cache(keep=lambda sector: sector % 2 == 1)
 
-    prepared = SimulatedDisk()
+    prepared = ScriptedDisk()
     torn_log(prepared)
     assert recovered_from(copy_of(prepared)).torn_bytes > 0
     step = 0
@@ -143,7 +143,7 @@ def test_opening_interrupted_anywhere_can_be_repeated() -> None:
 
 def test_two_power_cuts_in_a_row_lose_nothing() -> None:
     for step in range(1, 400):
-        disk = SimulatedDisk()
+        disk = ScriptedDisk()
         writing = _Writing()
         disk.interrupt_at = step
         try:

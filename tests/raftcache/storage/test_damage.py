@@ -5,7 +5,6 @@ from zlib import crc32
 
 import pytest
 
-from orchestrator.verification.simulation.world.disk import PowerCut, SimulatedDisk
 from raftcache.errors import CorruptRecord
 from raftcache.raft.types import HardState
 from raftcache.storage.wal import Batch, decode_batches, encode_batches
@@ -18,6 +17,7 @@ from raftcache.storage.wal_format import (
     segment_check,
 )
 from raftcache.storage.wal_reader import scan_segment
+from tests.support.disks import PowerCut, ScriptedDisk
 
 from .builders import (
     DIRECTORY,
@@ -114,10 +114,10 @@ def test_an_unfinished_roll_hides_no_damage(place: str) -> None:
     assert damaged_disk.names(DIRECTORY) == disk.names(DIRECTORY)
 
 
-def interrupted_roll() -> SimulatedDisk:
+def interrupted_roll() -> ScriptedDisk:
     """Return a disk whose second segment has its name, while the first is not sealed."""
     for step in range(1, 200):
-        disk = SimulatedDisk()
+        disk = ScriptedDisk()
         make(DIRECTORY, disk, segment_bytes=4096)
         wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096)
         disk.interrupt_at = step
@@ -131,7 +131,7 @@ def interrupted_roll() -> SimulatedDisk:
     raise AssertionError("a roll publishes a segment")
 
 
-def with_second(disk: SimulatedDisk) -> SimulatedDisk:
+def with_second(disk: ScriptedDisk) -> ScriptedDisk:
     return with_segment(disk, disk.content(segment_path(2)), segment=2)
 
 

@@ -9,7 +9,6 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.errors import (
     CorruptRecord,
     DirectoryLocked,
@@ -25,6 +24,7 @@ from raftcache.storage.identity import (
     decode_identity,
     encode_identity,
 )
+from tests.support.disks import ScriptedDisk
 from tests.support.effort import thinned
 
 from .builders import (
@@ -122,7 +122,7 @@ def test_any_missing_segment_is_noticed_the_last_one_too() -> None:
 def test_segments_of_others_and_under_wrong_names_are_refused() -> None:
     disk = many_segments()
     first, second = disk.content(segment_path(1)), disk.content(segment_path(2))
-    other = SimulatedDisk()
+    other = ScriptedDisk()
     bootstrap(DIRECTORY, identity(cluster_id=OTHER_CLUSTER), segment_bytes=4096, files=other)
 
     for name, data, says in [
@@ -214,7 +214,7 @@ def test_bootstrap_never_makes_a_new_node_out_of_a_used_log() -> None:
 )
 def test_an_identity_that_cannot_be_stored_is_refused(change: dict[str, object], says: str) -> None:
     with pytest.raises(StorageError, match=says):
-        bootstrap(DIRECTORY, msgspec.structs.replace(identity(), **change), files=SimulatedDisk())
+        bootstrap(DIRECTORY, msgspec.structs.replace(identity(), **change), files=ScriptedDisk())
 
 
 def test_os_durability_survives_a_reboot_after_a_clean_shutdown() -> None:

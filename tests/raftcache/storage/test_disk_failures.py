@@ -7,10 +7,11 @@ from itertools import count
 
 import pytest
 
-from orchestrator.verification.simulation.world.disk import SECTOR_BYTES, SimulatedDisk
+from orchestrator.verification.simulation.world.disk import SECTOR_BYTES
 from raftcache.errors import DiskFailed
 from raftcache.storage.wal import Wal
 from raftcache.storage.wal_writer import WalWriter
+from tests.support.disks import ScriptedDisk
 
 from .builders import (
     DIRECTORY,
@@ -26,7 +27,7 @@ from .builders import (
 )
 
 
-def opened(disk: SimulatedDisk, *, segment_bytes: int = 4096) -> Wal:
+def opened(disk: ScriptedDisk, *, segment_bytes: int = 4096) -> Wal:
     make(DIRECTORY, disk, segment_bytes=segment_bytes)
     return reopen(DIRECTORY, disk, segment_bytes=segment_bytes)[0]
 
@@ -55,7 +56,7 @@ def test_failed_disk_call_stops_writes_and_loses_no_acknowledged_entry(
     call: str, code: int, after: int
 ) -> None:
     """A retried fsync can succeed although the data is lost."""
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     wal = opened(disk)
     disk.fail(call, code, after=after)
     filling = Filling(wal, prepare=call.startswith(("rename", "sync_d")))
@@ -86,7 +87,7 @@ def test_failed_disk_call_stops_writes_and_loses_no_acknowledged_entry(
 def test_entries_recovered_after_any_failed_call_are_durable(
     call: str, code: int, after: int
 ) -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     filling = Filling(opened(disk))
     disk.fail(call, code, after=after)
     with pytest.raises(DiskFailed):
@@ -103,7 +104,7 @@ def test_entries_recovered_after_any_failed_call_are_durable(
 
 def test_data_cached_after_a_failed_fsync_is_rewritten_on_recovery() -> None:
     """Linux marks such pages as clean: they can be read, but a power cut loses them."""
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     wal = opened(disk)
     append(wal, batch(entry(1), term=1))
     wal.write([batch(entry(2))])
@@ -123,12 +124,12 @@ def test_data_cached_after_a_failed_fsync_is_rewritten_on_recovery() -> None:
     ("call", "after"), [("write", 0), ("write", 1), ("sync", 0), ("sync", 1), ("sync_directory", 0)]
 )
 def test_failed_recovery_leaves_no_remains_of_a_torn_write(call: str, after: int) -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     wal = opened(disk, segment_bytes=8192)
     append(wal, batch(entry(1), term=1))
     wal.write([batch(entry(2, data=b"x" * 2000))])
     lost = len(disk.content(segment_path()).rstrip(b"\0")) // SECTOR_BYTES - 2
-    disk.cut_power(keep=lambda _path, sector: sector != lost, names_kept=0)
+    disk.lose_cache(keep=lambda sector: sector != lost)
     assert recovered_from(copy_of(disk)).torn_bytes > 0
     disk.fail(call, errno.EIO, after=after)
     with pytest.raises(DiskFailed):
@@ -144,7 +145,7 @@ def test_failed_recovery_leaves_no_remains_of_a_torn_write(call: str, after: int
 
 
 def test_full_disk_is_detected_while_space_for_votes_remains() -> None:
-    disk = SimulatedDisk(capacity_bytes=4096 * 3)
+    disk = ScriptedDisk(capacity_bytes=4096 * 3)
     wal = opened(disk)
     index = 0
     while wal.has_room:
@@ -169,7 +170,7 @@ def test_full_disk_is_detected_while_space_for_votes_remains() -> None:
 
 
 def test_a_node_whose_disk_ran_full_starts_again() -> None:
-    disk = SimulatedDisk(capacity_bytes=4096 * 3)
+    disk = ScriptedDisk(capacity_bytes=4096 * 3)
     wal = opened(disk)
     filling = Filling(wal)
     with pytest.raises(DiskFailed, match="No space left"):
@@ -183,7 +184,7 @@ def test_a_node_whose_disk_ran_full_starts_again() -> None:
 
 
 def test_a_disk_that_fails_otherwise_while_preparing_ends_the_log() -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     wal = opened(disk, segment_bytes=1024 * 1024)
     append(wal, batch(entry(1, data=bytes(200_000)), term=1))
     disk.fail("sync", errno.EIO)
@@ -193,7 +194,7 @@ def test_a_disk_that_fails_otherwise_while_preparing_ends_the_log() -> None:
 
 
 def test_open_on_a_failing_disk_raises_and_unlocks_the_directory() -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     make(DIRECTORY, disk)
     for call in ("sync", "write", "sync_directory", "open", "read", "create"):
         disk.fail(call, errno.EIO)
@@ -206,7 +207,7 @@ def test_open_on_a_failing_disk_raises_and_unlocks_the_directory() -> None:
 
 @pytest.mark.parametrize("call", ["write", "sync"])
 def test_writer_thread_reports_a_failure_and_acknowledges_nothing_more(call: str) -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     notified = threading.Semaphore(0)
     wal = opened(disk, segment_bytes=65_536)
     writer = WalWriter(wal, notified.release)
@@ -230,7 +231,7 @@ def test_writer_thread_reports_a_failure_and_acknowledges_nothing_more(call: str
 def test_a_defect_in_the_writer_thread_is_a_failure_too() -> None:
     """A thread that dies in silence would leave clients waiting for ever."""
     notified = threading.Semaphore(0)
-    writer = WalWriter(opened(SimulatedDisk()), notified.release)
+    writer = WalWriter(opened(ScriptedDisk()), notified.release)
 
     writer.submit(batch(entry(7)))
     writer.begin()
@@ -243,7 +244,7 @@ def test_a_defect_in_the_writer_thread_is_a_failure_too() -> None:
 
 def test_writer_reports_when_the_disk_fills_and_frees_up(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftcache.storage.wal_writer._RETRY_SECONDS", 0.01)
-    disk = SimulatedDisk(capacity_bytes=4096 * 3)
+    disk = ScriptedDisk(capacity_bytes=4096 * 3)
     changed = threading.Semaphore(0)
     writer = WalWriter(opened(disk), changed.release)
 
@@ -272,7 +273,7 @@ def test_writer_reports_when_the_disk_fills_and_frees_up(monkeypatch: pytest.Mon
 
 
 def test_a_failure_names_the_file() -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     wal = opened(disk)
     disk.fail("write", errno.EIO)
 
@@ -286,7 +287,7 @@ def test_a_failure_names_the_file() -> None:
 @pytest.mark.parametrize("times", [1, 3])
 def test_log_resumes_after_waiting_for_disk_space(call: str, times: int) -> None:
     for after in range(25):
-        disk = SimulatedDisk()
+        disk = ScriptedDisk()
         wal = opened(disk)
         waits = count(1)
         wal.wait_for_room = lambda waits=waits: next(waits) > 0
@@ -301,7 +302,7 @@ def test_log_resumes_after_waiting_for_disk_space(call: str, times: int) -> None
 
 
 def test_data_dropped_by_a_full_disk_is_rewritten_before_sync_returns() -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     wal = opened(disk)
     wal.wait_for_room = lambda: True
     for index in range(1, 9):
@@ -317,7 +318,7 @@ def test_writer_reports_a_full_disk_and_resumes_when_space_returns(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("raftcache.storage.wal_writer._RETRY_SECONDS", 0.01)
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     changed = threading.Semaphore(0)
     writer = WalWriter(opened(disk), changed.release)
     for ticket in range(1, 4):
@@ -335,7 +336,7 @@ def test_writer_reports_a_full_disk_and_resumes_when_space_returns(
 
 
 def test_a_writer_is_closed_while_it_waits_for_room() -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     changed = threading.Semaphore(0)
     writer = WalWriter(opened(disk), changed.release)
     disk.fail("write", errno.ENOSPC, times=10**9)
@@ -352,7 +353,7 @@ def test_a_writer_is_closed_while_it_waits_for_room() -> None:
 
 @pytest.mark.parametrize("call", ["remove", "sync_directory"])
 def test_a_segment_that_can_not_be_freed_on_a_full_disk_is_freed_later(call: str) -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     wal = opened(disk)
     Filling(wal).run()
     size = wal.size_bytes
@@ -368,7 +369,7 @@ def test_a_segment_that_can_not_be_freed_on_a_full_disk_is_freed_later(call: str
 
 @pytest.mark.parametrize("call", ["create", "write", "sync", "rename", "sync_directory"])
 def test_a_log_that_is_not_synced_can_be_closed_on_a_full_disk(call: str) -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     make(DIRECTORY, disk)
     for index in range(1, 3):
         wal, _ = reopen(DIRECTORY, disk, durability="os")
@@ -381,7 +382,7 @@ def test_a_log_that_is_not_synced_can_be_closed_on_a_full_disk(call: str) -> Non
 
 
 def test_a_log_that_is_synced_is_closed_without_another_sync() -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     wal = opened(disk)
     append(wal, batch(entry(1), term=1))
     disk.fail("sync", errno.ENOSPC)

@@ -7,9 +7,9 @@ from random import Random
 
 import pytest
 
-from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.storage.files import OS_FILES, Files
 from raftcache.storage.memory import MemoryFiles
+from tests.support.disks import ScriptedDisk
 
 from .builders import append, batch, entry, make, reopen
 from .snapshots import SLICES, slices_of, take
@@ -61,7 +61,7 @@ def test_log_and_snapshots_survive_short_reads_and_writes(tmp_path: Path) -> Non
 def test_memory_and_simulated_files_behave_like_real_files(tmp_path: Path) -> None:
     for seed in range(20):
         folder = str(tmp_path / str(seed))
-        systems: list[Files] = [OS_FILES, MemoryFiles(), SimulatedDisk()]
+        systems: list[Files] = [OS_FILES, MemoryFiles(), ScriptedDisk()]
         outcomes = [course(files, folder, Random(seed)) for files in systems]
         assert outcomes[1] == outcomes[0], seed
         assert outcomes[2] == outcomes[0], seed

@@ -11,10 +11,10 @@ from zlib import crc32
 
 import pytest
 
-from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.errors import WrongDirectory
 from raftcache.raft.types import Entry, EntryKind, HardState
 from raftcache.storage.wal import Batch, Wal
+from tests.support.disks import ScriptedDisk
 from tests.support.paths import ROOT
 
 from .builders import (
@@ -56,9 +56,9 @@ def write_example(wal: Wal) -> None:
     append(wal, Batch(None, ENTRIES[4:]))
 
 
-def example() -> SimulatedDisk:
+def example() -> ScriptedDisk:
     """Write a snapshot, and a log that restarts behind it."""
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     make(DIRECTORY, disk, segment_bytes=SEGMENT_BYTES)
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=SEGMENT_BYTES)
     write_example(wal)
@@ -68,8 +68,8 @@ def example() -> SimulatedDisk:
     return disk
 
 
-def golden(version: int) -> SimulatedDisk:
-    disk = SimulatedDisk()
+def golden(version: int) -> ScriptedDisk:
+    disk = ScriptedDisk()
     for path in (GOLDEN / f"format_{version}").iterdir():
         disk.put(f"{DIRECTORY}/{path.name}", path.read_bytes())
     return disk

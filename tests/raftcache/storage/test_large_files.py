@@ -4,12 +4,12 @@ from collections.abc import Callable
 
 import pytest
 
-from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.storage import snapshot_export as export_module
 from raftcache.storage import snapshot_file, wal_format
 from raftcache.storage.snapshot_export import export
 from raftcache.storage.snapshot_file import SnapshotReader
 from raftcache.storage.wal_format import NextSegment
+from tests.support.disks import ScriptedDisk
 
 from .builders import CLUSTER_ID, DIRECTORY
 from .snapshots import empty_disk, receiver_of, slices_of, take
@@ -28,7 +28,7 @@ def _small_portions(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(wal_format, "_ZEROS", bytes(PORTION))
 
 
-def check_portions(disk: SimulatedDisk, work: Callable[[], object], *, slack: int = 0) -> None:
+def check_portions(disk: ScriptedDisk, work: Callable[[], object], *, slack: int = 0) -> None:
     """Check how much is written between two syncs, all along a piece of work."""
     unsynced, portions = 0, []
     write = disk.write

@@ -5,11 +5,11 @@ from random import Random
 
 import pytest
 
-from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.raft.types import Entry, HardState
 from raftcache.settings import Durability
 from raftcache.storage.recovery import Recovered
 from raftcache.storage.wal import Wal
+from tests.support.disks import ScriptedDisk, open_handles
 from tests.support.effort import scaled
 
 from .builders import DIRECTORY, append, batch, entry, make, reopen
@@ -56,7 +56,7 @@ class RandomRun:
 
     def __init__(self, seed: int, durability: Durability) -> None:
         self.random = Random(seed)
-        self.disk = SimulatedDisk()
+        self.disk = ScriptedDisk()
         make(DIRECTORY, self.disk, segment_bytes=SEGMENT_BYTES)
         self.model = Model()
         self.durability: Durability = durability
@@ -83,7 +83,7 @@ class RandomRun:
         self.open_again()
         for _ in range(2):
             self.wal.close(clean=True)
-        assert self.disk.open_handles == []
+        assert open_handles(self.disk) == []
 
     def segments(self) -> list[int]:
         found = (re.fullmatch(r"wal-(\d+)\.seg", name) for name in self.disk.names(DIRECTORY))

@@ -5,13 +5,13 @@ from typing import Final
 import msgspec
 import pytest
 
-from orchestrator.verification.simulation.world.disk import PowerCut, SimulatedDisk
 from raftcache.errors import DirectoryLocked, StateLost, StorageError, WrongDirectory
 from raftcache.raft.types import HardState
 from raftcache.storage.directory import bootstrap, open_directory, start_new_incarnation
 from raftcache.storage.identity import Identity, read_identity
 from raftcache.storage.memory import MemoryFiles, lock_for_memory, take_identity
 from raftcache.storage.wal import Batch
+from tests.support.disks import PowerCut, ScriptedDisk
 
 from .builders import (
     CLUSTER_ID,
@@ -33,7 +33,7 @@ def joined(incarnation: int = 7) -> Identity:
     )
 
 
-def open_any(disk: SimulatedDisk) -> tuple[int, HardState, int]:
+def open_any(disk: ScriptedDisk) -> tuple[int, HardState, int]:
     """Open a directory whatever its incarnation; return that, term and vote, and the log's end."""
     wal, recovered = open_directory(
         DIRECTORY,
@@ -100,7 +100,7 @@ def test_log_without_an_identity_is_refused_and_not_treated_as_lost_state() -> N
 
 
 def test_in_memory_identity_can_be_used_only_once() -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     bootstrap(DIRECTORY, in_memory(), files=disk)
     assert disk.names(DIRECTORY) == ["identity", "lock"]
 
@@ -115,7 +115,7 @@ def test_in_memory_identity_can_be_used_only_once() -> None:
 
 
 def test_repeated_bootstrap_does_not_revive_an_in_memory_identity() -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     bootstrap(DIRECTORY, in_memory(), files=disk)
     take_identity(DIRECTORY, **OWNER, files=disk)
     disk.kill_process()
@@ -132,7 +132,7 @@ def test_memory_durability_refuses_a_directory_with_a_log() -> None:
 
 
 def test_directory_is_locked_under_memory_durability() -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     lock_for_memory(DIRECTORY, **OWNER, files=disk)
 
     with pytest.raises(DirectoryLocked):

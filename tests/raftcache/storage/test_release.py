@@ -6,7 +6,6 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.errors import CorruptRecord, WrongDirectory
 from raftcache.raft.types import HardState
 from raftcache.storage.directory import bootstrap
@@ -22,6 +21,7 @@ from raftcache.storage.wal_format import (
 )
 from raftcache.storage.wal_reader import scan_segment
 from raftcache.storage.wal_writer import WalWriter
+from tests.support.disks import ScriptedDisk
 
 from .builders import (
     DIRECTORY,
@@ -44,18 +44,18 @@ from .snapshots import take
 SEGMENT_BYTES = 4096
 
 
-def opened(disk: SimulatedDisk) -> Wal:
+def opened(disk: ScriptedDisk) -> Wal:
     make(DIRECTORY, disk, segment_bytes=SEGMENT_BYTES)
     return reopen(DIRECTORY, disk, segment_bytes=SEGMENT_BYTES)[0]
 
 
-def segments(disk: SimulatedDisk) -> list[int]:
+def segments(disk: ScriptedDisk) -> list[int]:
     return [int(name[4:-4]) for name in disk.names(DIRECTORY) if name.endswith(".seg")]
 
 
 def test_release_deletes_only_whole_segments_up_to_the_index() -> None:
     for index in range(20):
-        disk = SimulatedDisk()
+        disk = ScriptedDisk()
         wal = opened(disk)
         for i in range(1, 16):
             append(wal, batch(sized(i), term=i))
@@ -75,7 +75,7 @@ def test_release_deletes_only_whole_segments_up_to_the_index() -> None:
 
 
 def test_active_segment_is_never_deleted() -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     wal = opened(disk)
     for i in range(1, 16):
         append(wal, batch(sized(i), term=i, vote="n2#1"))
@@ -92,7 +92,7 @@ def test_active_segment_is_never_deleted() -> None:
 
 def test_segment_with_term_and_vote_is_kept_while_the_next_is_empty() -> None:
     """A crash between a roll and its frame leaves it empty: the one before must stay."""
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     wal = opened(disk)
     append(wal, batch(sized(1), term=5, vote="n2#1"), batch(sized(2)))
     wal.write([batch(sized(3))])
@@ -115,7 +115,7 @@ def test_segment_with_term_and_vote_is_kept_while_the_next_is_empty() -> None:
 
 
 def test_log_restart_makes_all_earlier_segments_releasable() -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     wal = opened(disk)
     for i in range(1, 12):
         append(wal, batch(sized(i), term=1))
@@ -132,7 +132,7 @@ def test_log_restart_makes_all_earlier_segments_releasable() -> None:
 
 def test_log_restart_with_entries_is_recovered_across_later_segments() -> None:
     """A follower can install a snapshot and get the next entry in the same batch."""
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     wal = opened(disk)
     for i in range(1, 3):
         append(wal, batch(sized(i), term=1))
@@ -149,7 +149,7 @@ def test_log_restart_with_entries_is_recovered_across_later_segments() -> None:
 
 
 def test_a_snapshot_behind_the_restart_of_another_term_is_refused() -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     wal = opened(disk)
     take(disk, 5, term=3)
     append(wal, batch(term=4, base=(5, 3)))
@@ -163,7 +163,7 @@ def test_a_snapshot_behind_the_restart_of_another_term_is_refused() -> None:
 
 @pytest.mark.parametrize("missing", [1, 2, 3, 4])
 def test_missing_segment_is_detected_after_a_release(missing: int) -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     wal = opened(disk)
     for i in range(1, 12):
         append(wal, batch(sized(i), term=1))
@@ -178,12 +178,12 @@ def test_missing_segment_is_detected_after_a_release(missing: int) -> None:
 
 
 def test_a_segment_of_an_older_history_does_not_pass_for_the_first() -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     wal = opened(disk)
     for i in range(1, 7):
         append(wal, batch(sized(i), term=1))
     wal.close(clean=True)
-    other = SimulatedDisk()
+    other = ScriptedDisk()
     wal = opened(other)
     append(wal, batch(sized(1), sized(2), term=1))
     for i in range(3, 7):
@@ -195,7 +195,7 @@ def test_a_segment_of_an_older_history_does_not_pass_for_the_first() -> None:
 
 
 def test_a_segment_that_claims_another_place_in_the_log_is_refused() -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     wal = opened(disk)
     for i in range(1, 5):
         append(wal, batch(sized(i), term=1))
@@ -222,7 +222,7 @@ def test_a_segment_that_claims_another_place_in_the_log_is_refused() -> None:
 
 def test_a_first_segment_without_term_and_vote_is_refused() -> None:
     """A node that forgot its vote could vote twice."""
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     opened(disk).close(clean=True)
     data = disk.content(segment_path())
     frame = decode_header(data, frame_offsets(data)[0])
@@ -242,7 +242,7 @@ def test_a_first_segment_without_term_and_vote_is_refused() -> None:
 
 @pytest.mark.parametrize("gone", ["identity alone", "identity and most of the log"])
 def test_bootstrap_refuses_a_used_directory_without_an_identity(gone: str) -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     wal = opened(disk)
     for i in range(1, 12):
         append(wal, batch(sized(i), term=1))

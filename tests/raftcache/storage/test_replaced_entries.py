@@ -2,13 +2,13 @@
 
 import pytest
 
-from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.errors import WrongDirectory
 from raftcache.raft.types import Entry
 from raftcache.storage.wal import Wal
 from raftcache.storage.wal_format import segment_name
 from raftcache.storage.wal_index import SegmentSummary
 from raftcache.storage.wal_reader import LogReplay
+from tests.support.disks import ScriptedDisk
 
 from .builders import (
     DIRECTORY,
@@ -26,9 +26,9 @@ from .snapshots import path_of, take
 SEGMENT_BYTES = 4096
 
 
-def replaced_from(first: int) -> tuple[SimulatedDisk, Wal, list[Entry]]:
+def replaced_from(first: int) -> tuple[ScriptedDisk, Wal, list[Entry]]:
     """Return a log of twelve entries; from ``first`` on, a new leader replaced up to eight."""
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     make(DIRECTORY, disk, segment_bytes=SEGMENT_BYTES)
     wal = reopen(DIRECTORY, disk, segment_bytes=SEGMENT_BYTES)[0]
     log = [*(sized(i) for i in range(1, first)), *(sized(i, 2) for i in range(first, 13))]
@@ -87,7 +87,7 @@ def test_log_without_snapshots_recovers_from_a_valid_base_entry(first: int) -> N
 
 
 def test_a_log_that_ends_before_where_it_begins_is_refused_without_a_snapshot() -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     make(DIRECTORY, disk, segment_bytes=SEGMENT_BYTES)
     wal = reopen(DIRECTORY, disk, segment_bytes=SEGMENT_BYTES)[0]
     for i in range(1, 6):

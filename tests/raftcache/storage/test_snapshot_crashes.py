@@ -5,11 +5,11 @@ from itertools import count
 
 import pytest
 
-from orchestrator.verification.simulation.world.disk import PowerCut, SimulatedDisk
 from raftcache.errors import StorageError
 from raftcache.raft.types import Entry, HardState
 from raftcache.storage.recovery import Recovered
 from raftcache.storage.snapshot_file import SnapshotReader
+from tests.support.disks import PowerCut, ScriptedDisk
 
 from .builders import (
     CLUSTER_ID,
@@ -45,7 +45,7 @@ class _Living:
         self.begun = 0
         self.promised = 0
 
-    def __call__(self, disk: SimulatedDisk) -> None:
+    def __call__(self, disk: ScriptedDisk) -> None:
         self.begun = self.promised = 0
         make(DIRECTORY, disk, segment_bytes=4096)
         wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096)
@@ -60,7 +60,7 @@ class _Living:
         wal.close(clean=True)
 
 
-def lost(disk: SimulatedDisk, begun: int, promised: int) -> str:
+def lost(disk: ScriptedDisk, begun: int, promised: int) -> str:
     """Return what is wrong with a disk after a power cut, or nothing."""
     if begun == 0:
         return ""  # the cut came during bootstrap
@@ -79,7 +79,7 @@ def lost(disk: SimulatedDisk, begun: int, promised: int) -> str:
     return wrong_snapshot(disk, recovered)
 
 
-def wrong_snapshot(disk: SimulatedDisk, recovered: Recovered) -> str:
+def wrong_snapshot(disk: ScriptedDisk, recovered: Recovered) -> str:
     base = recovered.base[0]
     if (recovered.snapshot is None) != (base == 0):
         return "the log begins where no snapshot ends"
@@ -106,7 +106,7 @@ def test_no_acknowledged_data_is_lost_at_any_power_cut() -> None:
     assert bases == {0, 3, 6, 9, 12}
 
 
-class _LyingDisk(SimulatedDisk):
+class _LyingDisk(ScriptedDisk):
     """Silently ignores one kind of call on snapshot files."""
 
     lies_about = ""
@@ -139,7 +139,7 @@ def test_same_power_cuts_lose_data_if_fsync_does_nothing(
 
 
 def test_segments_are_freed_so_that_no_crash_leaves_a_gap() -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     make(DIRECTORY, disk, segment_bytes=4096)
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096)
     for index in range(1, 30):
@@ -165,7 +165,7 @@ class _Installing:
         self.published = False
         self.promised = 0
 
-        self.before = SimulatedDisk()
+        self.before = ScriptedDisk()
         make(DIRECTORY, self.before, segment_bytes=4096)
         wal, _ = reopen(DIRECTORY, self.before, segment_bytes=4096)
         for index in range(1, tail + 1):
@@ -175,10 +175,10 @@ class _Installing:
         self.theirs = take(other, self.index, self.term, slices=contents(self.index))
         self.reader = SnapshotReader(other, self.theirs.path, CLUSTER_ID)
 
-    def new_disk(self) -> SimulatedDisk:
+    def new_disk(self) -> ScriptedDisk:
         return copy_of(self.before)
 
-    def __call__(self, disk: SimulatedDisk) -> None:
+    def __call__(self, disk: ScriptedDisk) -> None:
         self.published = False
         self.promised = 0
         wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096)
@@ -247,7 +247,7 @@ def test_matching_snapshot_keeps_the_log_entries_after_it(tail: int) -> None:
             assert max(tail, installing.promised) <= last <= max(tail, installing.promised) + 1
 
 
-def wrong_snapshot_of(disk: SimulatedDisk, recovered: Recovered, installing: _Installing) -> str:
+def wrong_snapshot_of(disk: ScriptedDisk, recovered: Recovered, installing: _Installing) -> str:
     if recovered.snapshot is None:
         return "" if recovered.base == (0, 0) else "no snapshot"
     if recovered.snapshot.meta != meta(installing.index, installing.term):
@@ -256,7 +256,7 @@ def wrong_snapshot_of(disk: SimulatedDisk, recovered: Recovered, installing: _In
     return "" if right else "other contents"
 
 
-def interrupted(prepare: Callable[[], SimulatedDisk]) -> int:
+def interrupted(prepare: Callable[[], ScriptedDisk]) -> int:
     """Interrupt an opening at each step, and compare what is found afterwards with the first."""
     whole = recovered_from(prepare())
     for step in count(1):
@@ -281,8 +281,8 @@ def interrupted(prepare: Callable[[], SimulatedDisk]) -> int:
 
 
 def test_an_opening_that_falls_back_can_be_interrupted_anywhere() -> None:
-    def prepare() -> SimulatedDisk:
-        disk = SimulatedDisk()
+    def prepare() -> ScriptedDisk:
+        disk = ScriptedDisk()
         living = _Living()
         living(disk)
         path = path_of(12)
@@ -296,8 +296,8 @@ def test_an_opening_that_falls_back_can_be_interrupted_anywhere() -> None:
 
 
 def test_an_opening_that_restarts_the_log_can_be_interrupted_anywhere() -> None:
-    def prepare() -> SimulatedDisk:
-        disk = SimulatedDisk()
+    def prepare() -> ScriptedDisk:
+        disk = ScriptedDisk()
         make(DIRECTORY, disk, segment_bytes=4096)
         wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096)
         for index in range(1, 21):
@@ -316,7 +316,7 @@ def test_an_opening_that_restarts_the_log_can_be_interrupted_anywhere() -> None:
 
 
 def test_log_accepts_appends_after_a_restart_made_by_recovery() -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     make(DIRECTORY, disk, segment_bytes=4096)
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096)
     append(wal, batch(*(sized(index) for index in range(1, 13)), term=1))

@@ -6,12 +6,12 @@ from zlib import crc32
 
 import pytest
 
-from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.errors import CorruptRecord, DiskFailed, StorageError, WrongDirectory
 from raftcache.raft.configuration import bootstrap_configuration, encode_configuration
 from raftcache.raft.types import Entry, EntryKind
 from raftcache.storage.snapshot_file import snapshot_name
 from raftcache.storage.snapshot_format import CHUNK_BYTES, SnapshotMeta, encode_snapshot_header
+from tests.support.disks import ScriptedDisk
 
 from .builders import (
     CLUSTER_ID,
@@ -127,9 +127,9 @@ def test_out_of_range_snapshot_position_is_refused(position: tuple[int, int]) ->
         slices_of(disk, path_of(7))
 
 
-def node_with_two_snapshots() -> SimulatedDisk:
+def node_with_two_snapshots() -> ScriptedDisk:
     """Return a node's disk with snapshots of 20 and 30, a log from 20 on, and 40 entries."""
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     make(DIRECTORY, disk, segment_bytes=4096)
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096)
     shelf = shelf_of(disk)
@@ -144,7 +144,7 @@ def node_with_two_snapshots() -> SimulatedDisk:
     return disk
 
 
-def flipped(disk: SimulatedDisk, path: str, *, at: float = 0.5) -> SimulatedDisk:
+def flipped(disk: ScriptedDisk, path: str, *, at: float = 0.5) -> ScriptedDisk:
     data = disk.content(path)
     damaged = copy_of(disk)
     offset = int(at * len(data))
@@ -180,7 +180,7 @@ def test_without_damage_the_newest_snapshot_counts() -> None:
 
 
 def test_damaged_first_snapshot_falls_back_to_the_whole_log() -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     make(DIRECTORY, disk, segment_bytes=4096)
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096)
     append(wal, batch(*ENTRIES[:20], term=1))

@@ -4,8 +4,8 @@ import errno
 
 import pytest
 
-from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.storage.snapshot_file import SnapshotFailed, SnapshotReader, SnapshotWriter
+from tests.support.disks import ScriptedDisk, truncate
 
 from .builders import (
     CLUSTER_ID,
@@ -78,7 +78,7 @@ def test_a_refused_transfer_leaves_nothing_half_made(call: str) -> None:
 
 
 def test_a_snapshot_that_fills_the_disk_takes_nothing_from_the_log() -> None:
-    disk = SimulatedDisk(capacity_bytes=1_000_000)
+    disk = ScriptedDisk(capacity_bytes=1_000_000)
     make(DIRECTORY, disk, segment_bytes=16_384)
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=16_384)
     writer = SnapshotWriter(disk, DIRECTORY, CLUSTER_ID, meta(1))
@@ -116,7 +116,7 @@ def test_unreadable_snapshot_reports_the_permission_error(call: str) -> None:
 
 @pytest.mark.parametrize("call", ["remove", "sync_directory"])
 def test_a_log_that_can_not_be_freed_ends_the_node(call: str) -> None:
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     make(DIRECTORY, disk, segment_bytes=4096)
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=4096)
     for index in range(1, 20):
@@ -137,7 +137,7 @@ def test_a_log_that_can_not_be_freed_ends_the_node(call: str) -> None:
 def test_a_damaged_snapshot_that_can_not_be_set_aside_is_an_error_and_stays() -> None:
     disk = empty_disk()
     older, damaged = take(disk, 1), take(disk, 2)
-    disk.truncate(damaged.path, damaged.size_bytes - 1)
+    truncate(disk, damaged.path, damaged.size_bytes - 1)
     before = disk.names(DIRECTORY)
     disk.fail("rename", errno.EIO)
 

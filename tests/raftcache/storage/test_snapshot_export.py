@@ -7,12 +7,12 @@ from random import Random
 import msgspec
 import pytest
 
-from orchestrator.verification.simulation.world.disk import PowerCut, SimulatedDisk
 from raftcache.errors import CorruptRecord, StorageError, WrongDirectory
 from raftcache.storage.directory import bootstrap
 from raftcache.storage.files import OS_FILES
 from raftcache.storage.snapshot_export import export, read_export, write_snapshot
 from raftcache.storage.snapshot_file import SnapshotFailed, SnapshotReader
+from tests.support.disks import PowerCut, ScriptedDisk, open_handles
 
 from .builders import CLUSTER_ID, DIRECTORY, append, batch, entry, identity, recovered_from, reopen
 from .snapshots import SLICES, empty_disk, meta, path_of, slices_of, take
@@ -21,12 +21,12 @@ OTHER_CLUSTER = "f" * 32
 SAVED = "/saved/state.snapshot"
 
 
-def reader_of(disk: SimulatedDisk, index: int = 7) -> SnapshotReader:
+def reader_of(disk: ScriptedDisk, index: int = 7) -> SnapshotReader:
     stored = take(disk, index, term=3)
     return SnapshotReader(disk, stored.path, CLUSTER_ID)
 
 
-def saving_disk() -> SimulatedDisk:
+def saving_disk() -> ScriptedDisk:
     disk = empty_disk()
     disk.make_directory("/saved")
     return disk
@@ -126,7 +126,7 @@ def test_missing_export_raises_snapshot_failed(tmp_path: Path) -> None:
         read_export(str(tmp_path / "none"))
 
 
-def seeded(disk: SimulatedDisk, reader: SnapshotReader) -> None:
+def seeded(disk: ScriptedDisk, reader: SnapshotReader) -> None:
     bootstrap(
         DIRECTORY, identity(cluster_id=OTHER_CLUSTER), segment_bytes=4096, files=disk, seed=reader
     )
@@ -134,7 +134,7 @@ def seeded(disk: SimulatedDisk, reader: SnapshotReader) -> None:
 
 def test_a_new_cluster_begins_with_an_export() -> None:
     reader = reader_of(saving_disk())
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
 
     seeded(disk, reader)
 
@@ -152,7 +152,7 @@ def test_a_new_cluster_begins_with_an_export() -> None:
 
 def test_seeded_directory_without_its_snapshot_is_refused() -> None:
     """Empty nodes could otherwise outvote those with the data."""
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     seeded(disk, reader_of(saving_disk()))
     disk.remove(path_of(7, 3))
 
@@ -164,7 +164,7 @@ def test_interrupted_seeding_is_completed_by_a_retry() -> None:
     reader = reader_of(saving_disk())
     for step in range(1, 100):
         for seed in range(8):
-            disk = SimulatedDisk()
+            disk = ScriptedDisk()
             disk.interrupt_at = step
             try:
                 seeded(disk, reader)
@@ -180,7 +180,7 @@ def test_interrupted_seeding_is_completed_by_a_retry() -> None:
     pytest.fail("a bootstrap takes fewer steps than that")
 
 
-def slices_of_other(disk: SimulatedDisk) -> list[bytes]:
+def slices_of_other(disk: ScriptedDisk) -> list[bytes]:
     _, recovered = reopen(DIRECTORY, disk, cluster_id=OTHER_CLUSTER)
     assert recovered.base == (7, 3)
     return list(SnapshotReader(disk, recovered.snapshot.path, OTHER_CLUSTER).slices())
@@ -209,11 +209,11 @@ def test_a_snapshot_whose_source_fails_leaves_no_file() -> None:
     with pytest.raises(StorageError, match="the source has failed"):
         write_snapshot(disk, "/saved", CLUSTER_ID, meta(7), slices())
 
-    assert (disk.names("/saved"), [*disk.open_handles]) == ([], [])
+    assert (disk.names("/saved"), open_handles(disk)) == ([], [])
 
 
 def test_a_node_without_a_disk_refuses_to_begin_with_an_export() -> None:
-    disk, seed = SimulatedDisk(), reader_of(saving_disk())
+    disk, seed = ScriptedDisk(), reader_of(saving_disk())
     in_memory = msgspec.structs.replace(identity(), durability="memory")
 
     with pytest.raises(StorageError, match="can't begin with a snapshot"):

@@ -4,7 +4,6 @@ from random import Random
 
 import pytest
 
-from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.errors import CorruptRecord, MalformedFrames, WrongDirectory
 from raftcache.storage.snapshot_file import (
     SnapshotReader,
@@ -13,6 +12,7 @@ from raftcache.storage.snapshot_file import (
     snapshot_name,
 )
 from raftcache.storage.snapshot_receiver import SNAPSHOT_BYTES_MAX, SnapshotReceiver
+from tests.support.disks import ScriptedDisk
 
 from .builders import CLUSTER_ID, DIRECTORY
 from .snapshots import empty_disk, meta, newest_of, path_of, receiver_of, shelf_of, slices_of, take
@@ -205,7 +205,7 @@ def test_a_transfer_begins_anew_after_it_was_given_up() -> None:
 
 def test_a_node_takes_its_own_snapshot_while_another_one_arrives() -> None:
     stored, data = sent()
-    disk = SimulatedDisk()
+    disk = ScriptedDisk()
     disk.make_directory(DIRECTORY)
     receiver: SnapshotReceiver = receiver_of(disk, stored)
     receiver.write(0, data[:100])

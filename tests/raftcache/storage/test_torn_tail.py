@@ -4,10 +4,10 @@ from itertools import pairwise, product
 
 import pytest
 
-from orchestrator.verification.simulation.world.disk import SimulatedDisk
 from raftcache.errors import CorruptRecord
 from raftcache.raft.types import Entry
 from raftcache.storage.wal_format import SECTOR_BYTES
+from tests.support.disks import ScriptedDisk
 from tests.support.effort import thinned
 
 from .builders import (
@@ -30,7 +30,7 @@ ENTRIES = [entry(i, data=bytes([64 + i]) * size) for i, size in enumerate(SIZES,
 ENTRIES[3] = entry(4, data=bytes(1300))
 
 
-def disk_and_segment(entries: list[Entry] = ENTRIES) -> tuple[SimulatedDisk, bytes]:
+def disk_and_segment(entries: list[Entry] = ENTRIES) -> tuple[ScriptedDisk, bytes]:
     disk = written_disk([batch(one) for one in entries])
     return disk, disk.content(segment_path())
 

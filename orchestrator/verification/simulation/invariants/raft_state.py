@@ -164,19 +164,6 @@ class ClusterChecks:
         for one, other in combinations(states, 2):
             _check_log_matching(one, other)
 
-    def check_changed(
-        self, before: Snapshot, state: RaftState, others: Sequence[RaftState]
-    ) -> None:
-        """Check the changes of one step of one server."""
-        check(state)
-        check_step(before, state)
-        self._check_committed(state, before.commit_index + 1)
-        if state.role is Role.LEADER and before.role is not Role.LEADER:
-            self.check_leader(state)
-        if before.entries != tuple(state.log.entries):
-            for other in others:
-                _check_log_matching(state, other)
-
     def _check_committed(self, state: RaftState, first: Index) -> None:
         for index in range(max(first, state.log.base_index + 1), state.commit_index + 1):
             self.add_committed(state.log.entry(index), state.current_term)

@@ -6,12 +6,10 @@ the data involved. Its name is ``subject.moment``: what is being handled, and ho
 """
 
 from collections.abc import Callable, Iterable
-from functools import lru_cache
 from random import Random
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from raftcache.node.interfaces import Effects
-from raftcache.protocol.peer import PeerFrame
 from raftcache.raft.messages import (
     AppendEntries,
     AppendEntriesResponse,
@@ -98,20 +96,15 @@ _first_entry = _writes(lambda batch: batch.entries, _just_elected)
 _base = _writes(lambda batch: batch.base is not None)
 
 
-@lru_cache(maxsize=1)
-def _frame(data: bytes) -> PeerFrame:
-    return peer_frame(data)
-
-
 def _has(part: str) -> When:
     """Return a condition: the frame between nodes has such a part."""
-    return lambda _, data: getattr(_frame(data), part)
+    return lambda _, data: getattr(peer_frame(data), part)
 
 
 def _sends(kind: type[Message], test: Callable[[Any], object] = lambda _: True) -> When:
     """Return a condition: the frame between nodes has such a message."""
     return lambda _, data: any(
-        isinstance(message, kind) and test(message) for message in _frame(data).messages
+        isinstance(message, kind) and test(message) for message in peer_frame(data).messages
     )
 
 

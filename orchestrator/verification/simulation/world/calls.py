@@ -2,7 +2,8 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any
+from functools import lru_cache
+from typing import Any, cast
 
 import msgspec
 
@@ -11,11 +12,6 @@ from raftcache.protocol.join import decode_join_frame, is_join_frame
 from raftcache.protocol.peer import PeerFrame, decode_peer_frame
 
 LINE_MAX = 400
-
-_encode = msgspec.msgpack.Encoder().encode
-_decode = msgspec.msgpack.Decoder().decode
-_encode_json = msgspec.json.Encoder().encode
-_decode_json = msgspec.json.Decoder().decode
 
 
 @dataclass(slots=True)
@@ -71,7 +67,7 @@ class Call:
 def request_frames(number: int, fields: dict[str, Any], *, json: bool = False) -> list[bytes]:
     """Return what a ROUTER socket receives when a REQ socket sends this request."""
     request = {"id": number, **fields}
-    body = _encode_json(request) if json else _encode(request)
+    body = msgspec.json.encode(request) if json else msgspec.msgpack.encode(request)
     return [routing_id(number), b"", body]
 
 
@@ -87,10 +83,11 @@ def call_number(envelope: list[bytes]) -> int:
 
 def decode_reply(frame: bytes) -> dict[str, Any]:
     """Decode a reply."""
-    reply: dict[str, Any] = _decode_json(frame) if frame.startswith(b"{") else _decode(frame)
-    return reply
+    codec = msgspec.json if frame.startswith(b"{") else msgspec.msgpack
+    return cast("dict[str, Any]", codec.decode(frame))
 
 
+@lru_cache(maxsize=1)
 def peer_frame(data: bytes) -> PeerFrame:
     """Decode a frame between members; a join request counts as empty."""
     return PeerFrame("", "", "", []) if is_join_frame(data) else decode_peer_frame(data)

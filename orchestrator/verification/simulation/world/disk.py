@@ -8,7 +8,6 @@ durable only after ``sync_directory``.
 
 import errno
 import os
-from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from random import Random
@@ -16,10 +15,6 @@ from random import Random
 from raftcache.storage.files import UNLIMITED_BYTES
 
 SECTOR_BYTES = 512
-
-
-class PowerCut(Exception):  # noqa: N818 - an event, not an error of anybody's
-    """The simulated host lost its power before a call. The test decides what survives."""
 
 
 @dataclass(slots=True)
@@ -54,14 +49,8 @@ class SimulatedDisk:
         self.capacity_bytes = capacity_bytes
         self.needed_bytes_max = 0
         """The most space that was asked for on a disk of finite size, even if in vain."""
-        self.ignore_syncs = False
-        """True: syncs succeed and do nothing."""
-        self.interrupt_at: int | None = None
-        """Raise ``PowerCut`` instead of this modifying call: 1 is the next one, None for never."""
         self.before_change: Callable[[str, str], None] | None = None
         """Called with each modifying call's name and path, before it takes effect. It may raise."""
-        self.calls: Counter[str] = Counter()
-        """How often each modifying call was made."""
         self._faults: list[_Fault] = []
         self._directories: set[str] = set()
         self._names: dict[str, _File] = {}
@@ -100,10 +89,7 @@ class SimulatedDisk:
     def crash(self, random: Random) -> None:
         """Cut the power: a random part of the unsynced data survives."""
         self._lose_names(random)
-        self.cut_power(
-            keep=lambda _path, _sector: bool(random.getrandbits(1)),
-            names_kept=len(self._renames),
-        )
+        self._lose_sectors(keep=lambda _sector: bool(random.getrandbits(1)))
 
     def _lose_names(self, random: Random) -> None:
         """Lose some changes to names, and all later changes to the same names."""
@@ -117,28 +103,14 @@ class SimulatedDisk:
                 kept.append((old, new, file))
         self._renames = kept
 
-    def lose_cache(self) -> None:
-        """Cut the power: only synced data survives."""
-        self.cut_power(keep=lambda _path, _sector: False, names_kept=0)
-
-    def cut_power(self, *, keep: Callable[[str, int], bool], names_kept: int) -> None:
-        """Cut the power, and choose what survives.
-
-        Args:
-            keep: whether this unsynced sector of this file (path, number from 0) survives.
-            names_kept: how many of the unsynced changes to names survive, oldest first.
-        """
+    def _lose_sectors(self, keep: Callable[[int], bool]) -> None:
+        """Lose the page cache; ``keep``: whether an unsynced sector (number from 0) survives."""
         self.kill_process()
-        self.interrupt_at = None
-        paths = {id(file): path for _, path, file in self._renames}
-        paths.update((id(file), path) for path, file in self._durable_names.items())
-        paths.update((id(file), path) for path, file in self._names.items())
-        for old, new, file in self._renames[:names_kept]:
+        for old, new, file in self._renames:
             self._change_name(self._durable_names, old, new, file)
         self._renames.clear()
         for file in {id(file): file for file in self._durable_names.values()}.values():
-            kept = {sector for sector in sorted(file.dirty) if keep(paths[id(file)], sector)}
-            _copy_sectors(file, kept)
+            _copy_sectors(file, set(filter(keep, sorted(file.dirty))))
             file.cache = bytearray(file.disk)
             file.dirty.clear()
         self._names = dict(self._durable_names)
@@ -167,11 +139,6 @@ class SimulatedDisk:
         """
         return self._file(path).settled
 
-    @property
-    def open_handles(self) -> list[str]:
-        """The paths of all open files."""
-        return sorted(path for path, _ in self._handles.values())
-
     def put(self, path: str, data: bytes) -> None:
         """Write a file durably; create it and its directory if necessary."""
         self._directories.add(path.rpartition("/")[0])
@@ -195,11 +162,6 @@ class SimulatedDisk:
         for name, data in files.items():
             self.put(f"{directory}/{name}", data)
         return former
-
-    def truncate(self, path: str, size: int) -> None:
-        """Truncate a file in the cache and on the disk."""
-        file = self._file(path)
-        del file.cache[size:], file.disk[size:]
 
     # Calls of the interface
 
@@ -266,8 +228,6 @@ class SimulatedDisk:
         except OSError:
             file.dirty.clear()
             raise
-        if self.ignore_syncs:
-            return
         file.settled = file.last_write
         _copy_sectors(file, file.dirty)
         file.disk.extend(bytes(max(0, len(file.cache) - len(file.disk))))
@@ -293,9 +253,8 @@ class SimulatedDisk:
     def sync_directory(self, path: str) -> None:
         """Make the names in a directory durable; on this disk, all names."""
         self._begin("sync_directory", path)
-        if not self.ignore_syncs:
-            self._durable_names = dict(self._names)
-            self._renames.clear()
+        self._durable_names = dict(self._names)
+        self._renames.clear()
 
     def free_bytes(self, path: str) -> int:  # noqa: ARG002 - part of the interface
         """Return how much space is left."""
@@ -313,14 +272,9 @@ class SimulatedDisk:
         return handle
 
     def _begin(self, call: str, path: str = "") -> None:
-        """Count a modifying call, and let it fail if a fault is pending."""
+        """Report a modifying call, and let it fail if a fault is pending."""
         if self.before_change is not None:
             self.before_change(call, path)
-        if self.interrupt_at is not None:
-            self.interrupt_at -= 1
-            if self.interrupt_at <= 0:
-                raise PowerCut(f"before {call} {path}")
-        self.calls[call] += 1
         self._maybe_fail(call, path)
 
     def _maybe_fail(self, call: str, path: str) -> None:

@@ -23,10 +23,9 @@ class SimulatedHost:
     Args:
         number: the number of the node, from 1.
         profile: determines its clock and its durability.
-        capacity_bytes: the size of its disk; None: as the profile says.
     """
 
-    def __init__(self, number: int, profile: Profile, capacity_bytes: int | None = None) -> None:
+    def __init__(self, number: int, profile: Profile) -> None:
         self.member = member_at(number)
         """The node's name and endpoints. Its incarnation may have changed since."""
         self.clock_rate = profile.clock_rate(number - 1)
@@ -36,14 +35,12 @@ class SimulatedHost:
         """The id of the kernel's present boot."""
         self.join_peers: list[str] = []
         """The nodes that it asks to join when it has no state. Empty: it doesn't start then."""
-        share_bytes = profile.sizing().disk_bytes * profile.disk_share // 1_000
-        self._capacity_bytes = capacity_bytes or share_bytes or None
-        self.disk = SimulatedDisk(self._capacity_bytes)
+        self.capacity_bytes = profile.sizing().disk_bytes * profile.disk_share // 1_000 or None
+        self.disk = SimulatedDisk(self.capacity_bytes)
         self.directory = f"/nodes/{self.member.node_id}"
         """The path of the node's data directory."""
         self.process: Process | None = None
         self.lives = 0
-        self.last_exit: int | None = None
         self.died_us = 0
         self.replaced_files: list[str] | None = None
         """Its own durable files, while other files replace them."""
@@ -56,7 +53,7 @@ class SimulatedHost:
 
     def restore_capacity(self) -> None:
         """Give the node its whole disk again, after other files have taken a part."""
-        self.disk.capacity_bytes = self._capacity_bytes
+        self.disk.capacity_bytes = self.capacity_bytes
 
     def bootstrap(self, configuration: Configuration) -> None:
         """Create the data directory as the first start of a cluster does."""

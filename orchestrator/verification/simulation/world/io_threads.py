@@ -14,7 +14,6 @@ from raftcache.storage.wal import Batch, Wal
 from raftcache.storage.wal_writer import GROUP_BYTES_MAX
 
 from ..profile import CALM, Profile
-from .scheduler import Scheduler
 
 RETRY_US = 1_000_000
 """How often to check whether a full disk has space again."""
@@ -25,26 +24,25 @@ _T = TypeVar("_T")
 class Owner(Protocol):
     """The process that a thread belongs to."""
 
+    random: Random
+    profile: Profile
+
     def on_disk(self) -> None:
         """Called when a thread has a result."""
 
-    def guarded(self, action: Callable[[], object]) -> None:
-        """Run a step, unless the process has ended. If it is paused, the step runs later."""
+    def after(self, delay_us: int, action: Callable[[], object]) -> None:
+        """Run a step later, unless the process has ended. If it is paused, the step waits."""
 
     def point(self, name: str, detail: Any = None) -> None:
         """Called at each point at which the process may crash."""
 
 
 class _IoThread:
-    def __init__(
-        self, owner: Owner, scheduler: Scheduler, random: Random, profile: Profile
-    ) -> None:
+    def __init__(self, owner: Owner) -> None:
         self.paused = False
         """True: the disk hangs; nothing is finished until :meth:`resume`."""
         self._owner = owner
-        self._scheduler = scheduler
-        self._random = random
-        self._profile = profile
+        self._profile = owner.profile
         self._busy = False
 
     def resume(self) -> None:
@@ -67,16 +65,8 @@ class SimulatedWriter(_IoThread):
         on_durable: called with batches that have just become durable.
     """
 
-    def __init__(
-        self,
-        wal: Wal,
-        owner: Owner,
-        scheduler: Scheduler,
-        random: Random,
-        profile: Profile,
-        on_durable: Callable[[list[Batch]], None],
-    ) -> None:
-        super().__init__(owner, scheduler, random, profile)
+    def __init__(self, wal: Wal, owner: Owner, on_durable: Callable[[list[Batch]], None]) -> None:
+        super().__init__(owner)
         self.persisted = 0
         self.queued_bytes = 0
         self.has_room = wal.has_room
@@ -162,7 +152,7 @@ class SimulatedWriter(_IoThread):
                 self.failure = failure
                 self._owner.on_disk()
 
-        self._scheduler.after(delay_us, lambda: self._owner.guarded(act))
+        self._owner.after(delay_us, act)
 
     def _start_soon(self) -> None:
         if self._waiting and not self._busy and not self.paused:
@@ -180,8 +170,8 @@ class SimulatedWriter(_IoThread):
         self.overwrites = _overwrites(group, self.wal.last_index)
         self._owner.point("write", group)
         self.wal.write(group)
-        duration_us = self._random.randint(*self._profile.disk_us)
-        if self._random.randrange(1000) < self._profile.slow_disk:
+        duration_us = self._owner.random.randint(*self._profile.disk_us)
+        if self._owner.random.randrange(1000) < self._profile.slow_disk:
             duration_us *= SLOW_FACTOR
         self._finish = lambda: self._sync(group, size)
         self._finish_after(duration_us)
@@ -262,10 +252,8 @@ class SimulatedWorker(_IoThread):
     before each change to a file.
     """
 
-    def __init__(
-        self, owner: Owner, scheduler: Scheduler, random: Random, profile: Profile
-    ) -> None:
-        super().__init__(owner, scheduler, random, profile)
+    def __init__(self, owner: Owner) -> None:
+        super().__init__(owner)
         self._jobs: deque[Callable[[], Callable[[], None]]] = deque()
         self._results: deque[Callable[[], None]] = deque()
 
@@ -290,8 +278,7 @@ class SimulatedWorker(_IoThread):
     def _start_soon(self) -> None:
         if self._jobs and not self._busy and not self.paused:
             self._busy = True
-            delay_us = self._random.randint(*self._profile.job_us)
-            self._scheduler.after(delay_us, lambda: self._owner.guarded(self._run))
+            self._owner.after(self._owner.random.randint(*self._profile.job_us), self._run)
 
     def _run(self) -> None:
         self._busy = False

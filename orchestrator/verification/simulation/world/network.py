@@ -6,6 +6,7 @@ by design.
 """
 
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from itertools import product
 from random import Random
 from typing import TypeAlias
@@ -17,6 +18,7 @@ Links: TypeAlias = set[tuple[str, str]]
 """Directed links between nodes, by their names."""
 
 
+@dataclass(eq=False)
 class Network:
     """Sends frames between nodes, by their names.
 
@@ -28,28 +30,20 @@ class Network:
         deliver: called with a frame that arrives (source, target, data).
     """
 
-    def __init__(
-        self,
-        scheduler: Scheduler,
-        seed: str,
-        profile: Profile,
-        record: Trace,
-        deliver: Callable[[str, str, bytes], None],
-    ) -> None:
-        self.profile = profile
-        self.cuts: Links = set()
-        self.blocks: Callable[[str, str, bytes], bool] | None = None
-        """Selects frames (source, target, data) to lose."""
-        self.delays: Callable[[str, bytes], int] | None = None
-        """Returns an additional delay of a frame (target, data), in microseconds."""
-        self.on_cuts: Callable[[], None] = lambda: None
-        """Called when links were cut or restored."""
-        self._scheduler = scheduler
-        self._record = record
-        self._seed = seed
-        self._randoms: dict[tuple[str, str, bool], Random] = {}
-        self._deliver = deliver
-        self._last_us: dict[tuple[str, str, bool], int] = {}
+    scheduler: Scheduler
+    seed: str
+    profile: Profile
+    record: Trace
+    deliver: Callable[[str, str, bytes], None]
+    cuts: Links = field(default_factory=set)
+    blocks: Callable[[str, str, bytes], bool] | None = None
+    """Selects frames (source, target, data) to lose."""
+    delays: Callable[[str, bytes], int] | None = None
+    """Returns an additional delay of a frame (target, data), in microseconds."""
+    on_cuts: Callable[[], None] = lambda: None
+    """Called when links were cut or restored."""
+    _randoms: dict[tuple[str, str, bool], Random] = field(default_factory=dict)
+    _last_us: dict[tuple[str, str, bool], int] = field(default_factory=dict)
 
     def send(self, source: str, target: str, data: bytes, *, bulk: bool = False) -> None:
         """Send a frame, which may be delayed or lost.
@@ -60,29 +54,29 @@ class Network:
         link, profile = (source, target, bulk), self.profile
         random = self._randoms.get(link)
         if random is None:
-            random = self._randoms[link] = Random(f"{self._seed}/{source}>{target}/{bulk}")
+            random = self._randoms[link] = Random(f"{self.seed}/{source}>{target}/{bulk}")
         loss = profile.loss + profile.bulk_loss if bulk else profile.loss
         is_lost = self.blocks is not None and self.blocks(source, target, data)
         if (source, target) in self.cuts or is_lost:
             return
         if loss and random.randrange(1000) < loss:
-            self._record.faults["loss"] += 1
+            self.record.faults["loss"] += 1
             return
-        now_us = self._scheduler.now_us
+        now_us = self.scheduler.now_us
         due_us = now_us + random.randint(*profile.delay_us)
         delayed_us = 0 if self.delays is None else self.delays(target, data)
         if delayed_us:
-            self._record.faults["delay"] += 1
+            self.record.faults["delay"] += 1
             due_us += delayed_us
         elif profile.reorder and random.randrange(1000) < profile.reorder:
-            self._record.faults["reorder"] += 1
+            self.record.faults["reorder"] += 1
             due_us += random.randint(0, profile.late_us)
         else:
             due_us = max(due_us, self._last_us.get(link, 0))
             self._last_us[link] = due_us
         self._arrive(due_us - now_us, source, target, data)
         if profile.duplicate and random.randrange(1000) < profile.duplicate:
-            self._record.faults["duplicate"] += 1
+            self.record.faults["duplicate"] += 1
             late_us = random.randint(0, profile.late_us)
             self._arrive(due_us - now_us + late_us, source, target, data)
 
@@ -106,9 +100,9 @@ class Network:
     def _arrive(self, delay_us: int, source: str, target: str, data: bytes) -> None:
         def arrive() -> None:
             if (source, target) not in self.cuts:
-                self._deliver(source, target, data)
+                self.deliver(source, target, data)
 
-        self._scheduler.after(delay_us, arrive)
+        self.scheduler.after(delay_us, arrive)
 
 
 def links_between(sources: list[str], targets: list[str], *, both_ways: bool = False) -> Links:

@@ -160,11 +160,11 @@ class Process:
         self.storage: SimulatedWriter | MemoryLog | None = None
         self.last_change = ""
         """The last change to the disk, as ``call path``."""
-        self.worker = SimulatedWorker(self, world.scheduler, random, profile)
+        self.random = random
+        self.profile = profile
+        self.worker = SimulatedWorker(self)
         self._world = world
         self._environment = environment
-        self._random = random
-        self._profile = profile
         self._mark = self.name.encode()
         self._peer_frames: list[bytes] = []
         self._requests: list[tuple[int, list[bytes]]] = []
@@ -181,7 +181,7 @@ class Process:
         """The nodes whose frames have arrived since the last turn."""
         environment.disk.before_change = self._before_change
         self._target = self._open_or_join()
-        self._target.start(self.now_ms())
+        self._target.start(self.clock.now_ms())
         self._set_timer()
 
     def _open_or_join(self) -> Server | Joiner:
@@ -194,24 +194,22 @@ class Process:
             return Joiner(
                 info=self._info(0),
                 target=environment.join_target._replace(why=str(lost)),
-                tick_ms=self._profile.tick_ms,
-                limits=self._profile.limits(),
-                random=self._random,
+                tick_ms=self.profile.tick_ms,
+                limits=self.profile.limits(),
+                random=self.random,
                 publish=partial(self._world.on_event, self.name),
             )
 
     def _open(self, opened: OpenedState) -> Server:
         """Create the server from recovered or empty state."""
-        profile = self._profile
+        profile = self.profile
         self.recovered = opened.recovered
         self._world.on_open(self, opened)
         on_durable = partial(self._world.on_durable, self.name)
         if opened.wal is None:
             self.storage = SimulatedMemoryLog(on_durable)
         else:
-            self.storage = self.writer = SimulatedWriter(
-                opened.wal, self, self._world.scheduler, self._random, profile, on_durable
-            )
+            self.storage = self.writer = SimulatedWriter(opened.wal, self, on_durable)
         self.server = Server(
             info=self._info(opened.incarnation),
             recovered=restore_state(
@@ -225,7 +223,7 @@ class Process:
             tick_ms=profile.tick_ms,
             limits=profile.limits(),
             storage=self.storage,
-            random=self._random,
+            random=self.random,
             publish=partial(self._world.on_event, self.name),
             leases=LeaseSetup(profile.read_lease, self._environment.clock_id, self.clock.now_us),
         )
@@ -243,10 +241,6 @@ class Process:
             build="simulated",
             pid=1,
         )
-
-    def now_ms(self) -> int:
-        """Return the time of the node's own clock; it starts at 1,000."""
-        return self.clock.now_ms()
 
     def on_peer_frame(self, frame: bytes) -> None:
         """Receive a frame from a peer."""
@@ -294,6 +288,10 @@ class Process:
             self.guarded(action)
         self._turn_is_due = False
         self._wake()
+
+    def after(self, delay_us: int, action: Callable[[], object]) -> None:
+        """Run a step of this process later."""
+        self._world.scheduler.after(delay_us, partial(self.guarded, action))
 
     def guarded(self, action: Callable[[], object]) -> None:
         """Run a step of this process. Its exceptions end the process."""
@@ -348,9 +346,9 @@ class Process:
     def _wake(self) -> None:
         if not self._turn_is_due and self.alive:
             self._turn_is_due = True
-            delay_us = self._random.randint(*self._profile.turn_us)
+            delay_us = self.random.randint(*self.profile.turn_us)
             delay_us = max(delay_us, self._busy_until_us - self._world.scheduler.now_us)
-            self._world.scheduler.after(delay_us, lambda: self.guarded(self._turn))
+            self.after(delay_us, self._turn)
 
     def _set_timer(self) -> None:
         """Wake the loop when its next step is due, and no longer at the former time."""
@@ -362,14 +360,13 @@ class Process:
                 self._due_ms = 0
                 self._wake()
 
-        wait_us = self.clock.wait_us(self._due_ms)
-        self._world.scheduler.after(wait_us, lambda: self.guarded(wake))
+        self.after(self.clock.wait_us(self._due_ms), wake)
 
     def _turn(self) -> None:
         """Run one iteration of the loop, with the code of ``raftcache.node.turn``."""
         self._turn_is_due = False
         target = self._target
-        target.now_ms = self.now_ms()
+        target.now_ms = self.clock.now_ms()
         self.point("turn")
         if self.stopping and self._stop_deadline_ms == 0:
             self._stop_deadline_ms = target.now_ms + STOP_MS
@@ -404,7 +401,7 @@ class Process:
     def _become_member(self, granted: JoinAnswer) -> None:
         """Start as the new member, as ``main`` does."""
         self._target = self._open(start_incarnation(self._environment.directory, granted))
-        self._target.start(self.now_ms())
+        self._target.start(self.clock.now_ms())
         self._wake()
 
     # The interface for ``raftcache.node.turn``
@@ -458,10 +455,10 @@ class Process:
         self.outputs.extend(partial(self._send, outgoing) for outgoing in effects.peer_frames)
         self.outputs.extend(partial(self._send_bulk, chunk) for chunk in effects.bulk)
         self.outputs.extend(partial(self._reply, *reply) for reply in effects.replies)
-        busy_us = take_decoded_bytes() * self._profile.cpu_ns_per_byte // 1_000
+        busy_us = take_decoded_bytes() * self.profile.cpu_ns_per_byte // 1_000
         if busy_us:
             self._busy_until_us = self._world.scheduler.now_us + busy_us
-            self._world.scheduler.after(busy_us, lambda: self.guarded(self._send_outputs))
+            self.after(busy_us, self._send_outputs)
         else:
             self._send_outputs()
 

@@ -1,5 +1,7 @@
 """Runs that are drawn from seeds keep all guarantees, and reach every fault and crash point."""
 
+from unittest.mock import patch
+
 import msgspec
 import pytest
 
@@ -13,6 +15,7 @@ from orchestrator.verification.simulation.workload.clients import Workload
 from raftcache.node.requests import watches
 from raftcache.store import sessions
 from raftcache.store.sessions import SessionLimits
+from tests.support.disks import ScriptedDisk
 from tests.support.effort import scaled, thinned
 
 from .helpers import run_and_check
@@ -120,7 +123,8 @@ def test_limits_are_restored_after_a_run_with_small_limits() -> None:
 
 def power_cut_of_all(seed: int, *, honest_disks: bool) -> list[str]:
     """Cut the power of all hosts under load; return the errors in the history."""
-    cluster = SimulatedCluster(seed, Profile(clients=6, think_us=(0, 3_000))).up()
+    with patch("orchestrator.verification.simulation.world.host.SimulatedDisk", ScriptedDisk):
+        cluster = SimulatedCluster(seed, Profile(clients=6, think_us=(0, 3_000))).up()
     cluster.checks.enabled = honest_disks
     cluster.elect()
     for host in cluster.hosts.values():

@@ -94,7 +94,7 @@ def test_stopping_leader_transfers_leadership_first() -> None:
 
     assert waited_ms < 100, "less than any election timeout"
     cluster.run_until(lambda: len(cluster.running) == 2)
-    assert cluster.hosts[leader].last_exit == EXIT_STOPPED
+    assert cluster.hosts[leader].process.exit_code == EXIT_STOPPED
 
 
 @pytest.mark.parametrize("stopped", ["leader", "follower"])
@@ -107,7 +107,7 @@ def test_stopping_node_answers_all_pending_requests(stopped: str) -> None:
     cluster.run_ms(2)
 
     cluster.stop(node)
-    cluster.run_until(lambda: cluster.hosts[node].last_exit == EXIT_STOPPED)
+    cluster.run_until(lambda: cluster.hosts[node].process.exit_code == EXIT_STOPPED)
     cluster.run_ms(10)
 
     assert cluster.unanswered_calls() == []
@@ -166,7 +166,7 @@ def test_a_defect_in_apply_ends_the_node_before_any_reply(monkeypatch: pytest.Mo
     cluster.run_ms(100)
 
     assert defects == [(leader, "ZeroDivisionError")]
-    assert cluster.hosts[leader].last_exit == EXIT_DEFECT
+    assert cluster.hosts[leader].process.exit_code == EXIT_DEFECT
     assert not call.done
     assert good.outcome in ("ok", "silence")
     cluster.run_until(lambda: cluster.leader() in followers)
@@ -183,7 +183,7 @@ def test_disk_failure_stops_the_node_without_acknowledging_the_write(failing: st
     cluster.run_until(lambda: len(cluster.running) == 2)
     cluster.run_ms(300)
 
-    assert cluster.hosts[leader].last_exit == EXIT_DISK_FAILED
+    assert cluster.hosts[leader].process.exit_code == EXIT_DISK_FAILED
     assert not call.done
     cluster.network.heal()
     cluster.run_until(lambda: cluster.leader() in followers)

@@ -11,6 +11,7 @@ from orchestrator.verification.simulation.world.process import EXIT_DISK_FAILED
 from raftcache.node.snapshots.send import QUIET_TICKS_MAX, WINDOW_CHUNKS
 from raftcache.protocol.peer import decode_peer_frame
 from raftcache.storage.recovery import Recovered
+from tests.support.disks import open_handles, truncate
 from tests.support.effort import thinned
 from tests.support.simulated_nodes import (
     SNAPPY,
@@ -107,7 +108,7 @@ def test_snapshot_is_resent_after_a_disk_error_on_the_receiver(call: str) -> Non
 
     assert process.alive
     assert cluster.published[behind, "snapshot_failed"] >= 1
-    assert not any("incoming" in path for path in cluster.hosts[behind].disk.open_handles)
+    assert not any("incoming" in path for path in open_handles(cluster.hosts[behind].disk))
 
 
 @pytest.mark.parametrize("call", ["create", "write", "sync", "rename"])
@@ -128,7 +129,7 @@ def test_failed_snapshot_write_does_not_affect_the_next_snapshot(call: str) -> N
     assert refused["error"] == "conflict"
     assert cluster.published[leader, "snapshot_failed"] == failed + 1
     assert taken["ok"]
-    assert not any("snapshot" in path for path in disk.open_handles)
+    assert not any("snapshot" in path for path in open_handles(disk))
     caught_up(cluster)
 
 
@@ -163,7 +164,7 @@ def test_a_leader_whose_newest_snapshot_is_damaged_takes_another(seed: int) -> N
     assert cluster.hosts[leader].snapshots()[-1] >= newest
     assert elections(cluster) == before
     cluster.run_ms(100)
-    assert not any("snapshot" in path for path in disk.open_handles)
+    assert not any("snapshot" in path for path in open_handles(disk))
 
 
 def test_truncated_snapshot_is_detected_while_it_is_sent() -> None:
@@ -174,7 +175,7 @@ def test_truncated_snapshot_is_detected_while_it_is_sent() -> None:
     cluster.start(behind)
     cluster.run_until(lambda: cluster.bulk_bytes[leader, behind] > size // 3)
     name = next(n for n in reversed(host.disk.names(host.directory)) if n.startswith("snapshot-0"))
-    host.disk.truncate(f"{host.directory}/{name}", size // 2)
+    truncate(host.disk, f"{host.directory}/{name}", size // 2)
 
     caught_up(cluster)
 
@@ -220,9 +221,9 @@ def test_installs_leave_no_file_open() -> None:
         cluster.start(behind)
         caught_up(cluster)
         cluster.run_ms(1_000)
-        opened = cluster.hosts[behind].disk.open_handles
+        opened = open_handles(cluster.hosts[behind].disk)
         assert not any("snapshot" in path for path in opened)
-        assert not any("snapshot" in path for path in cluster.hosts[leader].disk.open_handles)
+        assert not any("snapshot" in path for path in open_handles(cluster.hosts[leader].disk))
         cluster.kill(behind)
         fill(cluster, leader, 40)
 
@@ -300,7 +301,7 @@ def test_a_checked_snapshot_that_can_not_be_read_for_a_moment_is_read_later(call
     assert process.alive
     assert cluster.published[behind, "snapshot_installed"] == 1
     cluster.run_ms(100)
-    assert not any("snapshot" in path for path in cluster.hosts[behind].disk.open_handles)
+    assert not any("snapshot" in path for path in open_handles(cluster.hosts[behind].disk))
 
 
 def test_a_checked_snapshot_that_stays_unreadable_ends_the_node() -> None:
@@ -338,4 +339,4 @@ def test_a_read_error_in_the_middle_of_loading_a_snapshot_begins_it_again() -> N
 
     assert (process.alive, disk._faults[0].times) == (True, 0)
     assert cluster.published[behind, "snapshot_installed"] == 1
-    assert not any("snapshot" in path for path in disk.open_handles)
+    assert not any("snapshot" in path for path in open_handles(disk))
