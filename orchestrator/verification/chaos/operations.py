@@ -29,7 +29,7 @@ from raftcache.client import (
 from raftcache.client import Operation as ClientOperation
 
 from ..checker.history import Arguments, Part, Result, text
-from ..checker.projection import bytes_of
+from ..checker.model import bytes_of
 from ..generator import Fields, RequestGenerator, arguments_of
 from .edits import draw_edit, send_edit
 from .recording import HistoryRecorder, result_of, written_result

@@ -50,15 +50,12 @@ def shrink(
     # Earlier answers explain more than later ones.
     ended = [((o.return_ns or 0) - stuck_ns, i) for i, o in enumerate(operations) if o.observes]
     nearest = sorted((late > 0, abs(late), i) for late, i in ended)
-    deadline = budget.clock() + budget.seconds
+    go_on = budget.start()
     unsure = False
 
     def contradict(binding: Collection[int]) -> bool:
         nonlocal unsure
-        found = search(
-            moves_of(operations, binding),
-            lambda nodes: nodes < budget.nodes and budget.clock() < deadline,
-        )
+        found = search(moves_of(operations, binding), go_on)
         unsure = unsure or found.explained is None
         return found.explained is False
 

@@ -16,10 +16,11 @@ from .history import EARLY_MS, Operation, Text
 from .marks import check_marks
 from .moves import moves_of
 from .projection import by_key
-from .revisions import BREACHES_MAX, Breach, find_breaches
+from .revisions import Breach, find_breaches
 from .search import Evidence, search
 from .simplify import simplify
 
+BREACHES_MAX = 20
 SECONDS_MAX = 60.0
 NODES_MAX = 2_000_000
 """For one key's search. A node takes about 300 bytes."""
@@ -41,8 +42,11 @@ class Budget(msgspec.Struct, frozen=True, kw_only=True):
     """For all keys together."""
     nodes: int = NODES_MAX
     """For each key."""
-    clock: Callable[[], float] = time.monotonic
-    """A clock in seconds; tests replace it."""
+
+    def start(self) -> Callable[[int], bool]:
+        """Return a function that tells whether the budget lasts, given the number of nodes."""
+        deadline = time.monotonic() + self.seconds
+        return lambda nodes: nodes < self.nodes and time.monotonic() < deadline
 
 
 DEFAULT_BUDGET = Budget()
@@ -83,16 +87,12 @@ def check(
     all_of_them = list(operations)
     simple = simplify(all_of_them)
     keys = by_key(simple, early_ms)
-    deadline = budget.clock() + budget.seconds
-    faults = []
-    nodes = 0
-    for key, of_key in sorted(keys.items(), key=lambda item: len(item[1])):
-        checked = check_key(key, of_key, budget, deadline)
-        nodes += checked.nodes
-        if checked.verdict is not Verdict.VALID:
-            faults.append(checked)
+    go_on = budget.start()
+    by_size = sorted(keys.items(), key=lambda item: len(item[1]))
+    checked = [_check_key(key, of_key, go_on) for key, of_key in by_size]
+    faults = [one for one in checked if one.verdict is not Verdict.VALID]
     faults.sort(key=lambda fault: fault.verdict is Verdict.UNKNOWN)
-    breaches = find_breaches(simple, early_ms)
+    breaches = tuple(islice(find_breaches(simple, early_ms), BREACHES_MAX))
     breaches += tuple(islice(check_marks(simple, keys), BREACHES_MAX))
     verdict = faults[0].verdict if faults else Verdict.VALID
     return Check(
@@ -100,24 +100,16 @@ def check(
         len(keys),
         len(all_of_them),
         tuple(faults),
-        nodes,
+        sum(one.nodes for one in checked),
         breaches,
     )
 
 
-def check_key(
-    key: Text,
-    operations: Sequence[Operation],
-    budget: Budget = DEFAULT_BUDGET,
-    deadline: float | None = None,
+def _check_key(
+    key: Text, operations: Sequence[Operation], go_on: Callable[[int], bool]
 ) -> KeyCheck:
     """Check the operations on one key."""
-    until = budget.clock() + budget.seconds if deadline is None else deadline
-
-    def go_on(nodes: int) -> bool:
-        return nodes < budget.nodes and budget.clock() < until
-
-    if budget.clock() >= until:
+    if not go_on(0):
         return KeyCheck(key, Verdict.UNKNOWN, tuple(operations), 0, 0)
     evidence = Evidence(operations, go_on)
     found = search(moves_of(operations), go_on, evidence.contradicts)

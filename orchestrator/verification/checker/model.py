@@ -207,7 +207,7 @@ class Append(Change, frozen=True, kw_only=True):
         """Write the bytes. A missing key counts as empty, and a gap is filled with zero bytes."""
         if state[0] is UNKNOWN or self.size > _SIZE_MAX:
             return self.put(UNKNOWN, state[2])
-        old = b"" if state[0] is None else _bytes_of(state[0])
+        old = b"" if state[0] is None else bytes_of(state[0])
         start = len(old) if self.offset is None else self.offset
         end = start + len(self.part)
         if self.size != max(len(old), end):
@@ -240,7 +240,7 @@ def _decimal(value: Value) -> float | None:
     """Return the number that ``incr_float`` reads; None: no number; NaN: it may be any, or none."""
     if value is UNKNOWN:
         return math.nan
-    data = b"0" if value is None else _bytes_of(value)
+    data = b"0" if value is None else bytes_of(value)
     if _ORDINARY.fullmatch(data):
         return float(data)
     return math.nan if _UNUSUAL.fullmatch(data) else None
@@ -262,11 +262,10 @@ class Comparison(msgspec.Struct, frozen=True):
         if self.field == "value":
             if value is None:
                 return False  # A missing key has no value: nothing holds of it, not even "!=".
-            if isinstance(
-                value, NotThisValue
-            ):  # A value that is compared with is mentioned, so it differs.
+            if isinstance(value, NotThisValue):
+                # A value that is compared with is mentioned, so it differs.
                 return self.cmp == "!=" if self.cmp in {"=", "!="} else None
-            return compared(_bytes_of(value), self.cmp, _bytes_of(self.to))
+            return compared(bytes_of(value), self.cmp, bytes_of(self.to))
         if value is None:
             return compared(0, self.cmp, self.to)
         if self.field == "mod_rev" and revision is not None:
@@ -326,7 +325,8 @@ def compared(one: Any, how: str, other: Any) -> bool:
     return bool(one < other) if how == "<" else bool(one > other)
 
 
-def _bytes_of(value: Any) -> bytes:
+def bytes_of(value: Any) -> bytes:
+    """Return the bytes of a key or value."""
     return value.b64 if isinstance(value, Binary) else str(value).encode()
 
 
@@ -374,7 +374,7 @@ def _derived(operation: Operation) -> ModelStep:
     """Return the step of an ``append``, an ``incr_float``, or a ``copy`` to its key."""
     args, result = operation.args, operation.result
     if operation.op == "append":
-        return Append(part=_bytes_of(args.value), offset=args.offset, size=result.size or 0)
+        return Append(part=bytes_of(args.value), offset=args.offset, size=result.size or 0)
     if operation.op == "copy":
         to = UNKNOWN if result.value is None else _value(result)
         return Write(value=ANYTHING if args.replace else None, to=to)
@@ -444,7 +444,7 @@ def singles_of(operation: Operation) -> Iterable[Operation]:
 def _test(compare: Compare) -> Comparison:
     to = compare.to
     if compare.field == "value" and isinstance(to, str | Binary):
-        return Comparison(compare.field, compare.cmp, value_of(to))
+        to = value_of(to)
     return Comparison(compare.field, compare.cmp, to)
 
 

@@ -17,6 +17,7 @@ The first two do not apply to a key whose values are derived from others, as by 
 """
 
 from bisect import bisect_left
+from collections import Counter
 from collections.abc import Collection, Sequence
 
 import msgspec
@@ -98,12 +99,9 @@ class _Preparation:
         changes = [one for _, o in (*self.required, *self.optional) for one in singles_of(o)]
         self.counting = any(one.op == "incr" for one in changes)
         self.deriving = any(one.op in DERIVING for one in changes)
-        self.writers: dict[Value, int] = {}
+        sets = [one.args.value for one in changes if one.op == "set" and one.mutates]
+        self.writers = Counter[object](value_of(value) for value in sets if value is not None)
         """How many operations may have written each value."""
-        for one in changes:
-            if one.op == "set" and one.mutates and one.args.value is not None:
-                written = value_of(one.args.value)
-                self.writers[written] = self.writers.get(written, 0) + 1
         self.values: set[Value] = set()
         self.revisions: set[int] = set()
         self.answered: set[int] = set()
@@ -151,7 +149,7 @@ class _Preparation:
             and step.present is True
             and step.value is not OTHER
             and not self._may_be_computed(step.value)
-            and self.writers.get(step.value, 2) == 1  # type: ignore[arg-type]  # not Anything
+            and self.writers[step.value] == 1
         )
 
     def _mention(self, operation: Operation) -> None:
@@ -167,9 +165,7 @@ class _Preparation:
                 self.answered.add(result.mod_rev)
         if operation.outcome == "ok" and operation.args.if_mod_rev:
             self.revisions.add(operation.args.if_mod_rev)
-        if isinstance(result.prev, msgspec.UnsetType):
-            pass
-        elif result.prev is not None:
+        if isinstance(result.prev, str | Binary):
             self._add_value(value_of(result.prev), operation, None)
         if result.value is None:
             return
@@ -248,7 +244,7 @@ class _Preparation:
     ) -> ModelStep:
         # If the answer doesn't count, the condition may have failed.
         conditional = answered or operation.outcome == "unknown"
-        step = step_of(operation, answered=answered, conditional=conditional)
+        step = self._masked(step_of(operation, answered=answered, conditional=conditional))
         changes: dict[str, object] = {}
         if step.revision:
             answered_to_change = step.revision in self.answered
@@ -258,17 +254,15 @@ class _Preparation:
             mod_rev = step.mod_rev if observation is None else observation.revision
             if mod_rev is not None:
                 changes |= {"mod_rev": mod_rev, "low": self._low(mod_rev)}
-        if isinstance(step, Write) and self._is_other(step.to):
-            changes["to"] = OTHER
         if isinstance(step, Transaction):
             changes["parts"] = tuple(self._masked(part) for part in step.parts)
         return msgspec.structs.replace(step, **changes) if changes else step
 
-    def _masked(self, part: ModelStep) -> ModelStep:
-        """Return a transaction's part; a written value that nobody mentions is replaced."""
-        if isinstance(part, Write) and self._is_other(part.to):
-            return msgspec.structs.replace(part, to=OTHER)
-        return part
+    def _masked(self, step: ModelStep) -> ModelStep:
+        """Return a step, or a part of one; a written value that nobody mentions is replaced."""
+        if isinstance(step, Write) and self._is_other(step.to):
+            return msgspec.structs.replace(step, to=OTHER)
+        return step
 
     def _low(self, revision: int) -> int:
         """Return the last mentioned revision before this one."""

@@ -5,7 +5,7 @@ with the same call and return. ``revisions`` checks that they took effect togeth
 delete without a known outcome. The result allows every linearization of the whole history.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 
 import msgspec
 
@@ -14,14 +14,12 @@ from .history import (
     COMPOUND,
     DERIVING,
     Arguments,
-    Binary,
-    Compare,
     Operation,
-    Part,
     Result,
     Text,
     executed,
 )
+from .model import bytes_of
 
 _SINGLE = frozenset({"get", "set", "delete", "incr", "expire", *DERIVING})
 
@@ -95,11 +93,6 @@ def _is_within(key: Text, args: Arguments) -> bool:
     return bytes_of(args.start or "") <= one and (args.end is None or one < bytes_of(args.end))
 
 
-def bytes_of(text: Text) -> bytes:
-    """Return the bytes of a key or value."""
-    return text.b64 if isinstance(text, Binary) else text.encode()
-
-
 def _add_parts(
     operation: Operation, found: dict[Text, list[Operation]], *, succeeded: bool
 ) -> None:
@@ -116,8 +109,9 @@ def _add_parts(
         if not parts and not compares:
             continue
         results = tuple(result.results[number] for number in chosen) if result.results else ()
-        one = _part(operation, key, compares, parts)
-        one = msgspec.structs.replace(one, result=Result(succeeded=True, results=results))
+        own = Arguments(compare=tuple(compares), then=parts)
+        done = Result(succeeded=True, results=results)
+        one = msgspec.structs.replace(operation, op="txn", key=key, args=own, result=done)
         revision = _last_revision(one) if operation.op == "group" else revision_of(result.results)
         answer = Result(succeeded=succeeded, results=results, mod_rev=revision)
         found[key].append(msgspec.structs.replace(one, result=answer))
@@ -127,17 +121,6 @@ def _last_revision(part: Operation) -> int | None:
     """Return the revision of a group's last change of one key: each change has its own."""
     changes = [one for one in executed(part) if one.mutates and one.result.deleted is not False]
     return changes[-1].result.mod_rev if changes else None
-
-
-def _part(
-    operation: Operation, key: Text, compares: Sequence[Compare], parts: tuple[Part, ...]
-) -> Operation:
-    return msgspec.structs.replace(
-        operation,
-        op="txn",
-        key=key,
-        args=Arguments(compare=tuple(compares), then=parts),
-    )
 
 
 def revision_of(results: Iterable[Result]) -> int | None:

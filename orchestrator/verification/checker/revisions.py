@@ -7,15 +7,13 @@ revisions and times in answers, so each sentence names two or three answers of w
 
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
-from itertools import islice, pairwise
+from itertools import pairwise
 
 import msgspec
 
 from .expiry import MS, Lifetimes
 from .history import COMPOUND, UNCHANGING, Operation, Text, executed
 from .projection import revision_of
-
-BREACHES_MAX = 20
 
 
 class Breach(msgspec.Struct, frozen=True):
@@ -33,12 +31,8 @@ class _Change(msgspec.Struct, frozen=True):
     operation: Operation
 
 
-def find_breaches(operations: Sequence[Operation], early_ms: int) -> tuple[Breach, ...]:
-    """Return the first few contradictions."""
-    return tuple(islice(_breaches(operations, early_ms), BREACHES_MAX))
-
-
-def _breaches(operations: Sequence[Operation], early_ms: int) -> Iterator[Breach]:
+def find_breaches(operations: Sequence[Operation], early_ms: int) -> Iterator[Breach]:
+    """Yield the contradictions."""
     changes = sorted(_changes(operations), key=lambda change: change.revision)
     yield from _shared(changes)
     yield from _out_of_order(changes)

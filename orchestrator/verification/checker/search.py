@@ -37,6 +37,7 @@ the whole history has none. If they have one, nothing is known.
 import heapq
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 import msgspec
@@ -397,7 +398,7 @@ class Found(msgspec.Struct, frozen=True):
 def search(
     moves: Moves,
     go_on: Callable[[int], bool],
-    contradicts: Callable[[int], bool] | None = None,
+    contradicts: Callable[[int], bool] = lambda _: False,
 ) -> Found:
     """Search for a linearization.
 
@@ -409,35 +410,26 @@ def search(
     """
     patience = _FIRST_GUESSES + _FIRST_GUESSES_PER_MOVE * len(moves.required)
     exact = SearchState(moves, generous=False)
-    ask = contradicts or _never
-    found, _ = _Search(exact, lambda nodes: nodes < patience and go_on(nodes), ask).run()
+    found, _ = _Search(exact, lambda nodes: nodes < patience and go_on(nodes), contradicts).run()
     if found.explained is not None:
         return found
-    found, overdrawn = _Search(SearchState(moves, generous=True), go_on, ask, found.nodes).run()
+    generous = SearchState(moves, generous=True)
+    found, overdrawn = _Search(generous, go_on, contradicts, found.nodes).run()
     if not overdrawn:
         return found
-    return _Search(exact, go_on, ask, found.nodes).run()[0]
+    return _Search(exact, go_on, contradicts, found.nodes).run()[0]
 
 
-def _never(_stuck_ns: int) -> bool:
-    return False
-
-
+@dataclass
 class _Search:
-    def __init__(
-        self,
-        state: SearchState,
-        go_on: Callable[[int], bool],
-        contradicts: Callable[[int], bool],
-        nodes: int = 0,
-    ) -> None:
-        self.state = state
-        self.go_on = go_on
-        self.contradicts = contradicts
-        self.nodes = nodes
-        self._asked = self._ask_from = 0
-        self._ask_after = _NO_PROGRESS_AFTER
-        self.seen: dict[tuple[int, int, State], list[int]] = {}
+    state: SearchState
+    go_on: Callable[[int], bool]
+    contradicts: Callable[[int], bool]
+    nodes: int = 0
+    seen: dict[tuple[int, int, State], list[int]] = field(default_factory=dict)
+    _asked: int = 0
+    _ask_from: int = 0
+    _ask_after: int = _NO_PROGRESS_AFTER
 
     def run(self) -> tuple[Found, bool]:
         """Visit nodes until all returns are passed, or no node is left.
@@ -523,7 +515,6 @@ class Evidence:
         self._attempts = 0
         self._stuck_ns = -1
         self._answers = FIRST_ANSWERS
-        self._by_return: list[tuple[int, int]] = []
 
     def contradicts(self, stuck_ns: int) -> bool:
         """Return whether the answers around ``stuck_ns`` contradict each other. False: unknown."""
@@ -533,11 +524,8 @@ class Evidence:
         # The search itself looks at all operations.
         if self._attempts > _ATTEMPTS_MAX or self._answers >= len(self._operations):
             return False
-        if not self._by_return:
-            self._by_return = sorted(
-                (o.return_ns or 0, i) for i, o in enumerate(self._operations) if o.observes
-            )
-        nearest = sorted(self._by_return, key=lambda one: abs(one[0] - stuck_ns))
+        ends = sorted((o.return_ns or 0, i) for i, o in enumerate(self._operations) if o.observes)
+        nearest = sorted(ends, key=lambda one: abs(one[0] - stuck_ns))
         binding = {position for _, position in nearest[: self._answers]}
         self._answers *= 4
         found = search(

@@ -14,18 +14,13 @@ from collections.abc import Generator
 from contextlib import suppress
 from itertools import islice
 from multiprocessing.connection import Connection, wait
-from typing import NamedTuple
-
-import msgspec
+from typing import NamedTuple, cast
 
 from .run import Options, Outcome, run_seed
 
 HANG_SECONDS = 180.0
 """A run without an outcome after this time counts as endless."""
 BEAT_SECONDS = 0.5
-
-_encode = msgspec.msgpack.Encoder().encode
-_decode = msgspec.msgpack.Decoder(Outcome).decode
 
 
 class Lost(NamedTuple):
@@ -105,7 +100,7 @@ class _Worker:
         try:
             if not self.connection.poll():
                 return Lost(self.seed, f"the run did not end within {HANG_SECONDS:.0f} s")
-            return _decode(self.connection.recv_bytes())
+            return cast("Outcome", self.connection.recv())
         except EOFError:
             self._process.join()
             code = self._process.exitcode
@@ -156,5 +151,5 @@ def _work(connection: Connection, seed: int, options: Options) -> None:
     """Run a seed, in the process of a worker."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     with suppress(BrokenPipeError):  # The parent has ended.
-        connection.send_bytes(_encode(run_seed(seed, options)))
+        connection.send(run_seed(seed, options))
     os._exit(0)

@@ -6,6 +6,7 @@ other random events with the same profile.
 
 import re
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any
 
 import msgspec
@@ -43,24 +44,15 @@ class Shrunk(msgspec.Struct, frozen=True):
     """How many runs the search took."""
 
 
-def shrink(
-    failed: Outcome,
-    options: Options,
-    *,
-    runs_max: int = RUNS_MAX,
-    go_on: Callable[[], bool] = lambda: True,
-    run: Callable[[int, Options], Outcome] = run_seed,
-) -> Shrunk:
+def shrink(failed: Outcome, options: Options, go_on: Callable[[], bool] = lambda: True) -> Shrunk:
     """Simplify a failing run.
 
     Args:
         failed: its outcome.
         options: its options.
-        runs_max: how many runs this may take.
         go_on: called before each run; False ends the search.
-        run: runs a seed; tests replace it.
     """
-    search = _Search(failed, options, runs_max, go_on, run)
+    search = _Search(failed, options, go_on)
     before = None
     while before != search.options and search.may_go_on():
         before = search.options
@@ -74,23 +66,13 @@ def signature(failure: str | None) -> str:
     return re.sub(r"[\d\W_]+", " ", rule)[:80]
 
 
+@dataclass
 class _Search:
-    def __init__(
-        self,
-        failed: Outcome,
-        options: Options,
-        runs_max: int,
-        go_on: Callable[[], bool],
-        run: Callable[[int, Options], Outcome],
-    ) -> None:
-        self.outcome = failed
-        self.options = options
-        """Those of the smallest run so far."""
-        self.runs = 0
-        self._signature = signature(failed.failure)
-        self._runs_max = runs_max
-        self._go_on = go_on
-        self._run = run
+    outcome: Outcome
+    options: Options
+    """Those of the smallest run so far."""
+    go_on: Callable[[], bool]
+    runs: int = 0
 
     def simplify(self) -> None:
         """Try each simplification once."""
@@ -114,7 +96,7 @@ class _Search:
 
     def may_go_on(self) -> bool:
         """Return whether there may be another run."""
-        return self.runs < self._runs_max and self._go_on()
+        return self.runs < RUNS_MAX and self.go_on()
 
     def _try_first(self, name: str, values: list[int]) -> None:
         """Keep the first of these lower values with which the run still fails."""
@@ -151,8 +133,8 @@ class _Search:
                 return False
             self.runs += 1
             options = msgspec.structs.replace(self.options, changes=changes, salt=salt)
-            outcome = self._run(self.outcome.seed, options)
-            if signature(outcome.failure) == self._signature:
+            outcome = run_seed(self.outcome.seed, options)
+            if signature(outcome.failure) == signature(self.outcome.failure):
                 self.options, self.outcome = options, outcome
                 return True
         return False

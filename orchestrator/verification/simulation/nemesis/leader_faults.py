@@ -53,11 +53,9 @@ class _DeposedLeader:
             after(number * pause_us, self._write)
         if random.random() < 0.3:
             after(random.randint(0, 20_000), self._pause)
-        if random.random() < 0.5:
+        if random.random() < 0.5 and hasattr(former, "writer"):
             # A write then ends after its entries were replaced.
-            writer = getattr(former, "writer", None)
-            if writer is not None:
-                writer.paused = self._disk_hangs = True
+            former.writer.paused = self._disk_hangs = True
         after(POLL_US, self._await_successor)
 
     def _cut(self, links: Links) -> None:

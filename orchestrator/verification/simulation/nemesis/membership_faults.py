@@ -8,6 +8,7 @@ from functools import partial
 from random import Random
 from typing import Any
 
+from raftcache.node.monitoring.events import name_of
 from raftcache.raft.configuration import Configuration
 
 from ..cluster import is_quiet, new_host, wipe
@@ -34,7 +35,7 @@ def member_remove(faults: FaultInjector, random: Random) -> bool:
     present = _settled(faults)
     if present is None or len(present.voters) <= VOTERS_MIN:
         return False
-    _request(faults, "member_remove", id=random.choice(present.voters).partition("#")[0])
+    _request(faults, "member_remove", id=name_of(random.choice(present.voters)))
     return True
 
 
@@ -43,7 +44,7 @@ def member_replace(faults: FaultInjector, random: Random) -> bool:
     present = _settled(faults)
     if present is None or len(faults.cluster.hosts) >= HOSTS_MAX:
         return False
-    _add_host(faults, random, "member_replace", random.choice(present.voters).partition("#")[0])
+    _add_host(faults, random, "member_replace", name_of(random.choice(present.voters)))
     return True
 
 
@@ -89,9 +90,7 @@ def _settled(faults: FaultInjector) -> Configuration | None:
     cluster, present = faults.cluster, faults.cluster.checks.configuration
     if present.voters_outgoing or faults.lost & set(present.voters) or faults.await_snapshots():
         return None
-    if not is_quiet(cluster) or not {one.partition("#")[0] for one in present.voters} <= {
-        *cluster.hosts
-    }:
+    if not is_quiet(cluster) or not {*map(name_of, present.voters)} <= {*cluster.hosts}:
         return None
     last = faults.member_call
     if last is not None and not last.done:

@@ -7,10 +7,13 @@ watch of a future revision is notified when that revision is written.
 
 from raftcache.node.requests.watches import GRACE_MS
 from raftcache.store.machine import StateDiverged
+from raftcache.store.session_replies import Session
+from raftcache.store.sessions import ANSWER_OVERHEAD_BYTES, SESSION_BYTES
 
 from ..cluster import SimulatedCluster
 from ..profile import Profile
 from ..workload.history import RunHistory
+from ..workload.requests import COUNTED_WITH_TTL, WITH_TTL
 from ..world.calls import Call
 from ..world.io_threads import SLOW_FACTOR
 
@@ -76,9 +79,8 @@ def check_rest(cluster: SimulatedCluster) -> None:
     profile = cluster.profile
     # One write may be the slowest that this profile allows.
     slowest_us = profile.disk_us[1] * (SLOW_FACTOR if profile.slow_disk else 1)
-    late_us = LATE_TICKS * profile.tick_ms * 1_000
     rest_us = cluster.scheduler.now_us + REST_MS * 1_000
-    rest_us = max([rest_us, *(end_us(cluster, call) + late_us for call in _unanswered(cluster))])
+    rest_us = max([rest_us, *(end_us(cluster, call) for call in _unanswered(cluster))])
     end_ms = (rest_us + 2 * slowest_us) // 1_000
     while (waiting := _waiting(cluster)) and cluster.scheduler.now_ms < end_ms:
         cluster.run_ms(REST_STEP_MS)
@@ -86,8 +88,9 @@ def check_rest(cluster: SimulatedCluster) -> None:
 
 
 def end_us(cluster: SimulatedCluster, call: Call) -> int:
-    """Return when a request times out, if it is read at once or after the last pause."""
-    return max(call.sent_us, cluster.healed_us) + call.timeout_ms * 1_000
+    """Return when a request is overdue, if it is read at once or after the last pause."""
+    late_ms = LATE_TICKS * cluster.profile.tick_ms
+    return max(call.sent_us, cluster.healed_us) + (call.timeout_ms + late_ms) * 1_000
 
 
 def _unanswered(cluster: SimulatedCluster) -> list[Call]:
@@ -118,12 +121,13 @@ def _waiting(cluster: SimulatedCluster) -> list[str]:
 
 def check_answered(cluster: SimulatedCluster) -> None:
     """Check that each running process has answered its requests in time."""
-    late_us = LATE_TICKS * cluster.profile.tick_ms * 1_000 + GRACE_MS * 1_000
     for call in _unanswered(cluster):
-        in_time = end_us(cluster, call) + late_us > cluster.scheduler.now_us
+        in_time = end_us(cluster, call) + GRACE_MS * 1_000 > cluster.scheduler.now_us
         assert in_time, f"every request is answered: {call}"
 
 
+EXPIRED_MS = 3_000
+"""Without faults, all keys with a TTL must be gone after this time."""
 SLIDING_MS = 400
 READS = 25
 READ_EVERY_MS = 40
@@ -151,6 +155,9 @@ def check_service(cluster: SimulatedCluster) -> None:
         AssertionError: one was broken.
     """
     profile = cluster.profile
+    if profile.sessions and {"ttl", "incr_ttl"} & {*profile.deeds}:
+        _check_expired(cluster)
+    _check_weights(cluster)
     if profile.watchers and not profile.is_full:
         _check_awaited(cluster)
     if profile.is_full:
@@ -193,6 +200,37 @@ def _is_quick(profile: Profile) -> bool:
     lossless = profile.loss == profile.reorder == profile.slow_disk == 0
     quick = profile.disk_us[1] <= QUICK_DISK_US and profile.delay_us[1] <= QUICK_LINK_US
     return lossless and quick
+
+
+def _check_expired(cluster: SimulatedCluster) -> None:
+    """Check that keys with a TTL expire in time without being read.
+
+    Assumes that there are no faults and no writes.
+    """
+    left, end_ms = [*WITH_TTL, COUNTED_WITH_TTL], cluster.scheduler.now_ms + EXPIRED_MS
+    while left and cluster.scheduler.now_ms < end_ms:
+        cluster.run_ms(TOLD_MS)
+        # A read would renew a sliding TTL.
+        keyspace = cluster.process(cluster.elect()).server.store.keyspace
+        left = [key for key in left if keyspace.get(key.encode()) is not None]
+    assert not left, f"{left} outlive their time by far, with a leader and no faults"
+
+
+def _check_weights(cluster: SimulatedCluster) -> None:
+    """Check that each node knows the size of its sessions."""
+    for process in cluster.running:
+        sessions = process.server.store.keyspace.sessions
+        weight = sum(map(_weight_of, map(sessions.get, sessions.ids())))
+        known = sessions.size_bytes
+        assert known == weight, f"{process.name}: the sessions have {weight} bytes, not {known}"
+
+
+def _weight_of(session: Session | None) -> int:
+    """Return a session's size, computed from its content."""
+    assert session is not None, "it is in the table"
+    kept = [one.answer for one in session.answers.values()]
+    kept += [one.digests + one.answer for one in session.runs]
+    return SESSION_BYTES + ANSWER_OVERHEAD_BYTES * len(kept) + sum(map(len, kept))
 
 
 def _check_session(cluster: SimulatedCluster) -> None:

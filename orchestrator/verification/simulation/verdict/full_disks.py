@@ -26,7 +26,7 @@ def check_full_disks(cluster: SimulatedCluster, workload: Workload) -> None:
     """
     sizing, counts = cluster.profile.sizing(), cluster.record.counts
     workload.running = True
-    start_heavy_writers(cluster, workload, f"{cluster.seed}/full")
+    start_heavy_writers(workload, f"{cluster.seed}/full")
     left = [cluster.hosts[name] for name in cluster.names]
     written, end_ms = counts[WRITTEN], cluster.scheduler.now_ms + WITHIN_MS
     while counts[WRITTEN] < written + sizing.disk_bytes:

@@ -14,7 +14,7 @@ from ..nemesis.injector import FaultInjector
 from ..world.calls import Call
 from ..world.network import isolated
 from ..world.process import Process
-from .final_state import LATE_TICKS, end_us
+from .final_state import end_us
 
 TIMEOUTS_MAX = 10
 SNAPSHOTS_MAX = 5
@@ -144,5 +144,4 @@ def settle_members(faults: FaultInjector) -> None:
 
 def _is_over(cluster: SimulatedCluster, asked: Call) -> bool:
     """Return whether a request is answered or has timed out, so that it can start nothing new."""
-    late_us = LATE_TICKS * cluster.profile.tick_ms * 1_000
-    return asked.done or cluster.scheduler.now_us > end_us(cluster, asked) + late_us
+    return asked.done or cluster.scheduler.now_us > end_us(cluster, asked)

@@ -28,9 +28,9 @@ class Workload:
     def __init__(self, cluster: SimulatedCluster, seed: int | str) -> None:
         self.history = RunHistory(cluster.profile)
         self.running = True
-        self._cluster = cluster
+        self.cluster = cluster
         for number in range(cluster.profile.clients):
-            _PlainClient(self, cluster, Random(f"{seed}/client/{number}"), number).think()
+            _PlainClient(self, f"{seed}/client/{number}", number).think()
 
     def stop(self) -> None:
         """Send no new requests; open ones may still be answered."""
@@ -38,11 +38,11 @@ class Workload:
 
     def read_all(self) -> None:
         """Read every key once, linearizably, and add this to the history."""
-        names = [process.name for process in self._cluster.running]
+        names = [process.name for process in self.cluster.running]
         for number, key in enumerate(KEYS):
             node = names[number % len(names)]
             operation = self.invoke(FINAL, node, "get", {"key": key})
-            reply = self._cluster.ask(node, "get", key=key.encode())
+            reply = self.cluster.ask(node, "get", key=key.encode())
             self.settle(operation, reply)
             assert reply["ok"], f"a final read failed: {reply}"
 
@@ -50,24 +50,24 @@ class Workload:
         self, client: int, node: str, op: str, fields: dict[str, Any], *, is_tracked: bool = True
     ) -> OpenRequest:
         """Return a request that starts now; if it is tracked, add it to the history."""
-        request = OpenRequest(client, node, op, fields, self._cluster.scheduler.now_us)
+        request = OpenRequest(client, node, op, fields, self.cluster.scheduler.now_us)
         if is_tracked:
             self.history.begin(request)
         return request
 
     def settle(self, request: OpenRequest, reply: dict[str, Any]) -> None:
         """Record the answer to a request."""
-        self.history.end(request, reply, self._cluster.scheduler.now_us)
+        self.history.end(request, reply, self.cluster.scheduler.now_us)
 
 
 class Client:
     """One client: sends a request, waits for the answer, pauses, and repeats this."""
 
-    def __init__(self, workload: Workload, cluster: SimulatedCluster, random: Random) -> None:
+    def __init__(self, workload: Workload, seed: str) -> None:
         self.workload = workload
-        self.cluster = cluster
-        self.random = random
-        self.think_us = cluster.profile.think_us
+        self.cluster = workload.cluster
+        self.random = Random(seed)
+        self.think_us = self.cluster.profile.think_us
         self.turn = 0
         """Changes with each request, and when the client stops waiting for its answer."""
 
@@ -92,47 +92,38 @@ class Client:
         request: dict[str, Any],
         on_answer: Callable[[Call], None],
         *,
-        on_late: Callable[[Call], None],
+        on_in_time: Callable[[Call], None] = lambda _: None,
         on_timeout: Callable[[], None] = lambda: None,
         timeout_ms: int,
         json: bool = False,
     ) -> None:
         """Send a request; continue after its answer, or after the timeout.
 
-        ``on_late`` is called with an answer after the timeout.
+        ``on_answer`` is called with every answer, ``on_in_time`` only with one before the timeout.
         """
         turn = self.turn
 
-        def answered(call: Call) -> None:
+        def go_on(first: Callable[[], None]) -> None:
             if turn == self.turn:
-                on_answer(call)
-                go_on()
-            else:
-                on_late(call)
-
-        def go_on() -> None:
-            if turn == self.turn:
+                first()
                 self.turn += 1
                 self.think()
 
-        def give_up() -> None:
-            if turn == self.turn:
-                on_timeout()
-                go_on()
+        def answered(call: Call) -> None:
+            on_answer(call)
+            go_on(lambda: on_in_time(call))
 
         self.cluster.request(node, op, json=json, **request).on_answer = answered
-        self.cluster.scheduler.after((timeout_ms + PATIENCE_MS) * 1_000, give_up)
+        self.cluster.scheduler.after((timeout_ms + PATIENCE_MS) * 1_000, lambda: go_on(on_timeout))
 
 
 class _PlainClient(Client):
     """A client without a session."""
 
-    def __init__(
-        self, workload: Workload, cluster: SimulatedCluster, random: Random, number: int
-    ) -> None:
-        super().__init__(workload, cluster, random)
+    def __init__(self, workload: Workload, seed: str, number: int) -> None:
+        super().__init__(workload, seed)
         self._number = number
-        self._requests = SimulatedRequests(random)
+        self._requests = SimulatedRequests(self.random)
 
     def new_value(self) -> str:
         """Return a unique value."""
@@ -153,17 +144,9 @@ class _PlainClient(Client):
         def count(call: Call) -> None:
             counts[f"{op} {call.outcome}"] += 1
 
-        def answered(call: Call) -> None:
-            count(call)
+        def settle(call: Call) -> None:
             self.workload.settle(operation, call.reply)
             self._requests.learn(op, request, call.reply)
 
-        self.send(
-            node,
-            op,
-            fields,
-            answered,
-            on_late=count,
-            timeout_ms=timeout_ms,
-            json=random.random() < 0.2,
-        )
+        json = random.random() < 0.2
+        self.send(node, op, fields, count, on_in_time=settle, timeout_ms=timeout_ms, json=json)

@@ -1,8 +1,5 @@
 """Clients that overwrite a full cache as fast as they are answered, faster than snapshots."""
 
-from random import Random
-
-from ..cluster import SimulatedCluster
 from ..world.calls import Call
 from .clients import Client, Workload
 
@@ -16,8 +13,8 @@ REFUSED_PAUSE_US = (5_000, 20_000)
 class HeavyWriter(Client):
     """Writes values of up to the largest size to keys that may be evicted."""
 
-    def __init__(self, workload: Workload, cluster: SimulatedCluster, seed: str) -> None:
-        super().__init__(workload, cluster, Random(seed))
+    def __init__(self, workload: Workload, seed: str) -> None:
+        super().__init__(workload, seed)
         self.think_us = (0, 0)
 
     def request(self) -> None:
@@ -35,12 +32,11 @@ class HeavyWriter(Client):
             "set",
             {"key": key, "value": b"." * size, "ttl_ms": TTL_MS, "timeout_ms": TIMEOUT_MS},
             count,
-            on_late=count,
             timeout_ms=TIMEOUT_MS,
         )
 
 
-def start_heavy_writers(cluster: SimulatedCluster, workload: Workload, seed: str) -> None:
+def start_heavy_writers(workload: Workload, seed: str) -> None:
     """Start as many writers as the profile has. They stop with the workload."""
-    for number in range(cluster.profile.heavy_writers):
-        HeavyWriter(workload, cluster, f"{seed}/heavy/{number}").think()
+    for number in range(workload.cluster.profile.heavy_writers):
+        HeavyWriter(workload, f"{seed}/heavy/{number}").think()

@@ -14,7 +14,8 @@ and stays there after the load has gone. These rules are checked:
 """
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
 from random import Random
 from typing import Any, Final
 
@@ -47,63 +48,21 @@ RETRIES_MAX: Final = 0.75
 """For each request that was answered."""
 
 
-class Client:
-    """Several callers that share what they know of the nodes, as those of an ``AsyncClient`` do.
-
-    Args:
-        cluster: the cluster that they write to.
-        number: determines their requests.
-        counts: counts written operations, answered requests, retries, and requests that were sent
-            to a follower first.
-        timeout_ms: when to repeat a request; 0: they learn it.
-    """
-
-    def __init__(
-        self, cluster: SimulatedCluster, number: int, counts: Counter[str], timeout_ms: int = 0
-    ) -> None:
-        endpoints = tuple(host.member.client_endpoint for host in cluster.hosts.values())
-        random = Random(f"{cluster.seed}/overload/{number}")
-        options = Options()
-        if timeout_ms:
-            options = Options(
-                silence_ms=timeout_ms, silence_ms_min=timeout_ms, silence_ms_max=timeout_ms
-            )
-        shared = routing.Routing(endpoints, options, random=random)
-        self.callers = [Caller(cluster, shared, random, counts) for _ in range(CALLERS)]
-
-    def start(self) -> None:
-        """Let all callers write."""
-        for caller in self.callers:
-            caller.start()
-
-    def stop(self) -> None:
-        """Let each caller finish its request."""
-        for caller in self.callers:
-            caller.is_stopping = True
-
-
+@dataclass(eq=False)
 class Caller:
     """Writes numbered batches one after the other, each until it is answered."""
 
-    def __init__(
-        self,
-        cluster: SimulatedCluster,
-        shared: routing.Routing,
-        random: Random,
-        counts: Counter[str],
-    ) -> None:
-        self.is_stopping = False
-        self._cluster = cluster
-        self._routing = shared
-        self._random = random
-        self._counts = counts
-        self._names = {host.member.client_endpoint: name for name, host in cluster.hosts.items()}
-        self._session = cluster.ask(cluster.names[0], "session_open", ttl_ms=600_000)["session"]
-        self._written = 0
-        self._fields: dict[str, Any] = {}
-        self._call: routing.Call | None = None
-        self._latest: Call | None = None
-        """The latest sending of the present request: its outcome decides what to do next."""
+    _cluster: SimulatedCluster
+    _routing: routing.Routing
+    _random: Random
+    _counts: Counter[str]
+    _session: int
+    is_stopping: bool = False
+    _written: int = 0
+    _fields: dict[str, Any] = field(default_factory=dict)
+    _call: routing.Call | None = None
+    _latest: Call | None = None
+    """The latest sending of the present request: its outcome decides what to do next."""
 
     @property
     def is_busy(self) -> bool:
@@ -139,8 +98,8 @@ class Caller:
         if isinstance(step, routing.Pause):
             self._after(step.until_ms, lambda: self._next_step(call))
             return
-        endpoint = step.endpoint
-        node = self._names[endpoint]
+        endpoint, hosts = step.endpoint, self._cluster.hosts
+        node = next(name for name in hosts if hosts[name].member.client_endpoint == endpoint)
         if self._latest is not None:
             self._counts["retries"] += 1
         elif node != self._cluster.leader():
@@ -178,6 +137,28 @@ class Caller:
         self._cluster.scheduler.after(max(1, wait_us), action)
 
 
+def _callers(
+    cluster: SimulatedCluster, clients: Iterable[int], counts: Counter[str], timeout_ms: int = 0
+) -> Iterator[Caller]:
+    """Yield callers. Those of one client share what they know of the nodes, as in ``AsyncClient``.
+
+    Args:
+        cluster: the cluster that they write to.
+        clients: the numbers of their clients, which determine their requests.
+        counts: counts written operations, answered requests, retries, and requests that were sent
+            to a follower first.
+        timeout_ms: when to repeat a request; 0: they learn it.
+    """
+    endpoints = tuple(host.member.client_endpoint for host in cluster.hosts.values())
+    fixed = Options(silence_ms=timeout_ms, silence_ms_min=timeout_ms, silence_ms_max=timeout_ms)
+    for number in clients:
+        random = Random(f"{cluster.seed}/overload/{number}")
+        shared = routing.Routing(endpoints, fixed if timeout_ms else Options(), random=random)
+        for _ in range(CALLERS):
+            session = cluster.ask(cluster.names[0], "session_open", ttl_ms=600_000)["session"]
+            yield Caller(cluster, shared, random, counts, session)
+
+
 class Window:
     """What the clients achieved in one period."""
 
@@ -205,36 +186,34 @@ def check_overload(cluster: SimulatedCluster) -> None:
     _check_large_request(cluster)
     profile = cluster.profile
     counts: Counter[str] = Counter()
-    permanent = [Client(cluster, number, counts) for number in range(PERMANENT_CLIENTS)]
+    clients = range(PERMANENT_CLIENTS + profile.overload_clients)
+    permanent = [*_callers(cluster, clients[:PERMANENT_CLIENTS], counts)]
     temporary = [
-        Client(cluster, PERMANENT_CLIENTS + number, counts, profile.overload_timeout_ms)
-        for number in range(profile.overload_clients)
+        *_callers(cluster, clients[PERMANENT_CLIENTS:], counts, profile.overload_timeout_ms)
     ]
-    for client in permanent:
-        client.start()
+    for caller in permanent:
+        caller.start()
     Window(cluster, counts)  # the clients find the leader
     usual = Window(cluster, counts)
-    for client in temporary:
-        client.start()
+    for caller in temporary:
+        caller.start()
     windows = [Window(cluster, counts) for _ in range(OVERLOAD_WINDOWS)]
-    for client in temporary:
-        client.stop()
+    for caller in temporary:
+        caller.is_stopping = True
     _check_throughput(cluster, usual, windows)
     _check_leader_is_asked(cluster, usual, windows)
     if profile.overload_timeout_ms == 0:
         _check_retries(cluster, windows[LEARNING_WINDOWS:])
     _check_recovery(cluster, usual, counts)
-    for client in permanent:
-        client.stop()
-    callers = [caller for client in (*permanent, *temporary) for caller in client.callers]
-    cluster.run_until(lambda: not any(caller.is_busy for caller in callers))
+    for caller in permanent:
+        caller.is_stopping = True
+    cluster.run_until(lambda: not any(caller.is_busy for caller in (*permanent, *temporary)))
 
 
 def _check_large_request(cluster: SimulatedCluster) -> None:
     counts: Counter[str] = Counter()
-    client = Client(cluster, PERMANENT_CLIENTS + cluster.profile.overload_clients, counts)
-    client.stop()
-    caller = client.callers[0]
+    caller, *_ = _callers(cluster, [PERMANENT_CLIENTS + cluster.profile.overload_clients], counts)
+    caller.is_stopping = True
     for count in (1, LARGE_OPERATIONS):  # the first finds the leader
         caller.write(count)
         cluster.run_until(lambda: not caller.is_busy)

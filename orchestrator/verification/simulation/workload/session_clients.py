@@ -5,26 +5,18 @@ notice if it took effect twice. Also, all answers to one number must be equal, a
 expire early.
 """
 
-from random import Random
 from typing import Any
 
 import msgspec
 
-from raftcache.store.session_replies import Session
-from raftcache.store.sessions import ANSWER_OVERHEAD_BYTES, SESSION_BYTES
-
-from ..cluster import SimulatedCluster
 from ..invariants.model_store import WINDOW
 from ..nemesis.process_faults import CLOCK_RATES
 from ..world.calls import Call
 from ..world.scheduler import NORMAL_RATE
 from .clients import Client, Workload
 from .history import OpenRequest, to_json_value
-from .requests import COUNTED_WITH_TTL, LOCK, SESSION_READS, UNTRACKED, WITH_TTL, SimulatedRequests
+from .requests import LOCK, SESSION_READS, UNTRACKED, SimulatedRequests
 
-EXPIRED_MS = 3_000
-"""Without faults, all keys with a TTL must be gone after this time."""
-POLL_MS = 100
 GUARDED = "fenced-unnumbered"
 """A key that is written with a fence, without a sequence number."""
 UNANSWERED_MAX = 5
@@ -56,71 +48,14 @@ class _Numbered(msgspec.Struct):
     """The first answer; all others must be equal."""
 
 
-class SessionClients:
-    """The clients with sessions of a run.
+class SessionClient(Client):
+    """A client with a session. It starts at once."""
 
-    Args:
-        workload: has the history.
-        cluster: the cluster that they use.
-        seed: determines their requests.
-    """
-
-    def __init__(self, workload: Workload, cluster: SimulatedCluster, seed: int | str) -> None:
-        self._cluster = cluster
-        first = cluster.profile.clients
-        self._clients = [
-            _SessionClient(workload, cluster, Random(f"{seed}/numbered/{number}"), first + number)
-            for number in range(cluster.profile.sessions)
-        ]
-        for client in self._clients:
-            client.think()
-
-    def settle_all(self) -> None:
-        """Repeat all unanswered requests after the faults."""
-        for client in self._clients:
-            client.settle_all()
-
-    def check_expired(self) -> None:
-        """Check that keys with a TTL expire in time without being read.
-
-        Assumes that there are no faults and no writes.
-        """
-        if not self._clients or not {"ttl", "incr_ttl"} & {*self._cluster.profile.deeds}:
-            return
-        cluster, end_ms = self._cluster, self._cluster.scheduler.now_ms + EXPIRED_MS
-        left = [*WITH_TTL, COUNTED_WITH_TTL]
-        while left and cluster.scheduler.now_ms < end_ms:
-            cluster.run_ms(POLL_MS)
-            # A read would renew a sliding TTL.
-            keyspace = cluster.process(cluster.elect()).server.store._keyspace  # noqa: SLF001 - as below
-            left = [key for key in left if keyspace.get(key.encode()) is not None]
-        assert not left, f"{left} outlive their time by far, with a leader and no faults"
-
-    def check_weights(self) -> None:
-        """Check that each node knows the size of its sessions."""
-        for process in self._cluster.running:
-            sessions = process.server.store._keyspace.sessions  # noqa: SLF001 - nobody else asks
-            weight = sum(map(_weight_of, map(sessions.get, sessions.ids())))
-            known = sessions.size_bytes
-            assert known == weight, f"{process.name}: the sessions have {weight} bytes, not {known}"
-
-
-def _weight_of(session: Session | None) -> int:
-    """Return a session's size, computed from its content."""
-    assert session is not None, "it is in the table"
-    kept = [one.answer for one in session.answers.values()]
-    kept += [one.digests + one.answer for one in session.runs]
-    return SESSION_BYTES + ANSWER_OVERHEAD_BYTES * len(kept) + sum(map(len, kept))
-
-
-class _SessionClient(Client):
-    def __init__(
-        self, workload: Workload, cluster: SimulatedCluster, random: Random, number: int
-    ) -> None:
-        super().__init__(workload, cluster, random)
-        self._number = number
-        self._requests = SimulatedRequests(random)
-        self._kinds = cluster.profile.deeds
+    def __init__(self, workload: Workload, number: int) -> None:
+        super().__init__(workload, f"{workload.cluster.seed}/numbered/{number}")
+        self._number = self.cluster.profile.clients + number
+        self._requests = SimulatedRequests(self.random)
+        self._kinds = self.cluster.profile.deeds
         self._writes = 0
         self._session = 0
         self._ttl_ms = 0
@@ -130,6 +65,7 @@ class _SessionClient(Client):
         self._ack = 0
         self._numbered: dict[tuple[int, int], _Numbered] = {}
         """All mutations by session and number, since late answers must be equal too."""
+        self.think()
 
     def settle_all(self) -> None:
         """Repeat requests until every number of the present session has its answer."""
@@ -296,15 +232,8 @@ class _SessionClient(Client):
             self.cluster.record.counts[f"{op} numbered {call.outcome}"] += 1
             on_reply(call.reply)
 
-        self.send(
-            node,
-            op,
-            {"timeout_ms": timeout_ms, **fields},
-            answered,
-            on_late=answered,
-            timeout_ms=timeout_ms,
-            json=random.random() < 0.2,
-        )
+        request, json = {"timeout_ms": timeout_ms, **fields}, random.random() < 0.2
+        self.send(node, op, request, answered, timeout_ms=timeout_ms, json=json)
         return node
 
     def _on_numbered(self, numbered: _Numbered, reply: dict[str, Any]) -> None:

@@ -4,13 +4,11 @@ They change nodes during crashes, pauses and partitions. Each must receive every
 once, in order and unmodified, or the error that it is no longer kept.
 """
 
-from random import Random
 from typing import Any, NamedTuple
 
 from raftcache.raft.types import Entry, EntryKind
 from raftcache.store.machine import StateMachine
 
-from ..cluster import SimulatedCluster
 from ..invariants.model_store import Event
 from ..world.calls import Call
 from .clients import Client, Workload
@@ -47,19 +45,17 @@ class WatchClients:
 
     Args:
         workload: tells whether clients continue.
-        cluster: the cluster that they use.
-        seed: determines their requests and nodes.
     """
 
-    def __init__(self, workload: Workload, cluster: SimulatedCluster, seed: int | str) -> None:
-        self._cluster = cluster
+    def __init__(self, workload: Workload) -> None:
+        self._cluster = cluster = workload.cluster
         self._machine = StateMachine()
         """Applies each committed entry at once, without interruption."""
         count = cluster.profile.watchers
         if count:
             cluster.checks.on_committed = self._apply
         self._clients = [
-            _WatchClient(workload, cluster, Random(f"{seed}/watcher/{number}"), self._machine)
+            _WatchClient(workload, f"{cluster.seed}/watcher/{number}", self._machine)
             for number in range(count)
         ]
 
@@ -84,13 +80,12 @@ class WatchClients:
 
 
 class _WatchClient(Client):
-    def __init__(
-        self, workload: Workload, cluster: SimulatedCluster, random: Random, machine: StateMachine
-    ) -> None:
-        super().__init__(workload, cluster, random)
+    def __init__(self, workload: Workload, seed: str, machine: StateMachine) -> None:
+        super().__init__(workload, seed)
+        random = self.random
         self.think_us = THINK_US
         self._machine = machine
-        self._node = random.choice(cluster.names)
+        self._node = random.choice(self.cluster.names)
         self._fields: dict[str, Any] = dict(random.choice(WATCHED))
         if random.random() < 0.5:
             self._fields["prev"] = True
@@ -127,16 +122,12 @@ class _WatchClient(Client):
         def count(call: Call) -> None:
             counts[f"watch {call.outcome}"] += 1
 
-        def answered(call: Call) -> None:
-            count(call)
-            self._take(call.reply, call.floor_rev)
-
         self.send(
             self._node,
             "watch",
             self._watch(wait_ms),
-            answered,
-            on_late=count,
+            count,
+            on_in_time=lambda call: self._take(call.reply, call.floor_rev),
             on_timeout=self._change_node,
             timeout_ms=wait_ms or 5_000,
         )

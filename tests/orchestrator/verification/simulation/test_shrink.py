@@ -2,6 +2,7 @@
 
 import msgspec
 
+from orchestrator.verification.simulation import shrink as shrinking
 from orchestrator.verification.simulation.run import Options, Outcome, run_seed
 from orchestrator.verification.simulation.shrink import shrink, signature
 from tests.mutation.bug import Planted
@@ -33,13 +34,14 @@ def fake_run(seed: int, options: Options) -> Outcome:
     )
 
 
-def test_shrink_removes_options_that_the_failure_does_not_need() -> None:
+def test_shrink_removes_options_that_the_failure_does_not_need(monkeypatch) -> None:
+    monkeypatch.setattr(shrinking, "run_seed", fake_run)
     points = ["reply.after_send", "leader_tick.after_receive", "shutdown.in_progress"]
     options = Options(
         profile="frequent_faults", changes={"points": points, "clients": 8, "nodes": 5}
     )
 
-    found = shrink(fake_run(7, options), options, run=fake_run)
+    found = shrink(fake_run(7, options), options)
 
     assert found.outcome.strikes == (NEEDED,)
     assert found.outcome.profile.points == ("reply.after_send",)
@@ -47,24 +49,28 @@ def test_shrink_removes_options_that_the_failure_does_not_need() -> None:
     assert (found.outcome.profile.loss, len(set(found.outcome.profile.mix))) == (0, 1)
 
 
-def test_shrink_stops_on_request_or_at_its_run_limit() -> None:
+def test_shrink_stops_on_request_or_at_its_run_limit(monkeypatch) -> None:
+    monkeypatch.setattr(shrinking, "run_seed", fake_run)
+    monkeypatch.setattr(shrinking, "RUNS_MAX", 5)
     options = Options(changes={"points": ["reply.after_send"]})
 
-    unchanged = shrink(fake_run(7, options), options, go_on=lambda: False, run=fake_run)
-    bounded = shrink(fake_run(7, options), options, runs_max=5, run=fake_run)
+    unchanged = shrink(fake_run(7, options), options, go_on=lambda: False)
+    bounded = shrink(fake_run(7, options), options)
 
     assert (unchanged.options, unchanged.runs) == (options, 0)
     assert bounded.runs == 5
 
 
-def test_shrink_rejects_a_different_failure() -> None:
+def test_shrink_rejects_a_different_failure(monkeypatch) -> None:
     options = Options()
     failed = msgspec.structs.replace(fake_run(7, options), failure="entry 7 is gone")
 
     def otherwise(seed: int, options: Options) -> Outcome:
         return msgspec.structs.replace(fake_run(seed, options), failure="two leaders in term 3")
 
-    found = shrink(failed, options, run=otherwise)
+    monkeypatch.setattr(shrinking, "run_seed", otherwise)
+
+    found = shrink(failed, options)
 
     assert found.options == options
 
@@ -76,10 +82,11 @@ def test_failure_signature_ignores_numbers() -> None:
     assert signature(None) == ""
 
 
-def test_a_planted_bug_is_found_shrunk_and_repeated() -> None:
+def test_a_planted_bug_is_found_shrunk_and_repeated(monkeypatch) -> None:
+    monkeypatch.setattr(shrinking, "RUNS_MAX", 60)
     with Planted(bug_named("lets promises leave before the disk has them")):
         failed = next(one for seed in range(1, 20) if not (one := run_seed(seed)).ok)
-        found = shrink(failed, Options(), runs_max=60)
+        found = shrink(failed, Options())
         again = run_seed(failed.seed, found.options)
 
     assert found.outcome.events < failed.profile.events
