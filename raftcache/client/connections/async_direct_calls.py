@@ -129,7 +129,7 @@ class AsyncDirectCalls:
         routing, now = self._routing, now_ms()
         routing.on_contact(attempt.connection.endpoint, outcome.leader, now, through_leader=True)
         if numbered is not None or attempt.spec.kind is _READ:
-            routing.patience.learn(max(0, now - attempt.sent_ms - attempt.work_ms))
+            routing.response_times.learn(max(0, now - attempt.sent_ms - attempt.work_ms))
 
     def _start_task(self, request_id: int) -> None:
         self._tasks.add(task := self._loop.create_task(self._continue(request_id)))

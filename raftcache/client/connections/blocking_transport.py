@@ -308,9 +308,6 @@ class BlockingTransport:
         if connecting is None and not self._unanswered:
             sleep(left_ms / 1_000)
             return False
-        if connecting is None and len(self._unanswered) == 1:
-            [connection] = self._unanswered.values()
-            return connection.wait(left_ms)
         poller = zmq.Poller()
         if connecting is not None:
             connecting.listen_with(poller, zmq.POLLOUT)

@@ -164,7 +164,7 @@ class Driver:
             self._spare_numbers, attempt.numbers = attempt.numbers, None
         if is_sent and kind is not _MUTATION:
             taken_ms = now_ms() - now - work
-            routing.patience.learn(taken_ms if taken_ms > 0 else 0.0)
+            routing.response_times.learn(taken_ms if taken_ms > 0 else 0.0)
         return is_sent
 
     def _number(self, attempt: _Attempt, fields: Fields) -> Numbered | None:

@@ -78,16 +78,14 @@ class EventSubscription(RenewedAfterFork):
         servers = [""] if keys is None else keys.cluster
         wanted = dict.fromkeys((endpoint, server) for endpoint in endpoints for server in servers)
         # Connections to nodes that stay are kept, because a new one would miss events.
-        known = {one.address: one for one in self._subscribers}
+        former = self._subscribers
+        known = {one.address: one for one in former if not one.must_be_replaced()}
         self._subscribers = [
             known.get(address) or _Subscriber(self._context.started(), address, self._topics, keys)
             for address in wanted
         ]
-        for address in known.keys() - wanted.keys():
-            known[address].close()
-        self._subscribers = [
-            one.connect_again() if one.must_be_replaced() else one for one in self._subscribers
-        ]
+        for one in {*former}.difference(self._subscribers):
+            one.close()
 
     def wait(self, timeout_ms: int) -> bool:
         """Wait for an event; return whether there is one."""
@@ -148,7 +146,6 @@ class _Subscriber:
     ) -> None:
         self.address = address
         endpoint, server_key = address
-        self._arguments = context, address, topics, keys
         self._state = 0
         self.socket = socket = context.socket(zmq.SUB)
         socket.setsockopt(zmq.LINGER, 0)
@@ -180,11 +177,6 @@ class _Subscriber:
         if state == zmq.Event.HANDSHAKE_SUCCEEDED:
             return False
         return state == zmq.Event.HANDSHAKE_FAILED_AUTH or self.connector.is_outdated()
-
-    def connect_again(self) -> "_Subscriber":
-        """Replace this socket, to which libzmq does not connect any more."""
-        self.close()
-        return _Subscriber(*self._arguments)
 
     def close(self) -> None:
         """Close the socket and its monitor."""

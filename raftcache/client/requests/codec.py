@@ -27,7 +27,6 @@ from ...limits import FRAME_BYTES_MAX
 from ...operations import OPERATIONS, WRITE_OPS
 from .recipe_keys import is_skipped
 from .records import (
-    NO_VALUE,
     Compare,
     Event,
     Get,
@@ -168,13 +167,11 @@ def result_reader(op: str) -> Callable[[Fields], T]:
     return _READERS[op]
 
 
-def outcomes_of(
-    operations: Iterable[Operation], results: list[Fields], codec: Codec[Any]
-) -> list[Outcome]:
+def outcomes_of(operations: Iterable[Operation], reply: Fields, codec: Codec[Any]) -> list[Outcome]:
     """Return the outcomes of a batch in order; the outcome of a failed operation is its error."""
     return [
         _outcome_of(operation, result, codec)
-        for operation, result in zip(operations, results, strict=True)
+        for operation, result in zip(operations, reply["results"], strict=True)
     ]
 
 
@@ -236,7 +233,7 @@ def written_of(reply: Fields) -> Written:
 
 def page_of(reply: Fields, codec: Codec[V]) -> Page[V]:
     """Return the page in a ``range`` reply, without undecodable values of recipes."""
-    no_value: Any = NO_VALUE
+    no_value: Any = b""  # if only keys were requested
     items = tuple(
         Item(
             key=item["key"],
@@ -291,7 +288,7 @@ def event_of(event: Fields, codec: Codec[V]) -> Event[V]:
 
 def members_of(reply: Fields) -> list[Member]:
     """Return the members in a ``members`` reply."""
-    return [msgspec.convert(member, Member) for member in reply["members"]]
+    return msgspec.convert(reply["members"], list[Member])
 
 
 def with_sequence_numbers(fields: Fields, session: Session, allocated: AllocatedNumbers) -> Fields:

@@ -23,52 +23,24 @@ class WatchOutage:
     on_change: Callable[[], None] = lambda: None
     is_active: bool = False
 
-    def on_failure(self, since_ms: float | None, now_ms: float) -> float:
-        """Record a failed request of a watch. ``since_ms``: the result for its previous failure."""
-        if since_ms is None:
-            return now_ms
-        if now_ms - since_ms <= self.timeout_ms:
-            return since_ms
-        self._set(is_active=True)
-        return now_ms
-
-    def on_answer(self) -> None:
-        """Record that the cluster has answered."""
-        self._set(is_active=False)
-
-    def _set(self, *, is_active: bool) -> None:
+    def set(self, *, is_active: bool) -> None:
+        """Record that a watch has failed for too long, or that the cluster has answered."""
         if is_active != self.is_active:
             self.is_active = is_active
             self.on_change()
 
 
-class StateChanges:
-    """Decides what listeners receive: every change of state, and the loss of every session."""
-
-    def __init__(self) -> None:
-        self._session: Session | None = None
-        self._last_state: State | None = None
-
-    def of(self, session: Session, state: State) -> list[State]:
-        """Return the states that listeners have not received yet."""
-        changes = []
-        if session is not self._session:
-            if self._last_state not in (None, State.LOST):
-                changes.append(State.LOST)  # the previous session
-            self._session, self._last_state = session, None
-        if state is not self._last_state:
-            changes.append(state)
-            self._last_state = state
-        return changes
-
-
 class Notifications:
-    """Combines the changes of the session with the outages of watches."""
+    """Decides what listeners receive: every change of state, and the loss of every session.
+
+    It combines the changes of the session with the outages of watches.
+    """
 
     def __init__(self, listeners: list[Listener], outage: WatchOutage) -> None:
         self._listeners = listeners
         self._outage = outage
-        self._changes = StateChanges()
+        self._session: Session | None = None
+        self._session_state: State | None = None
         self._had_outage = outage.is_active
         self._last_state: State | None = None
 
@@ -76,7 +48,7 @@ class Notifications:
         """Return the calls of listeners that are due, in order."""
         has_outage = self._outage.is_active
         state = None if session is None else session.state(now_ms())
-        of_session = [] if session is None or state is None else self._changes.of(session, state)
+        of_session = [] if session is None or state is None else self._changes(session, state)
         states = [one for one in of_session if not (has_outage and one is State.CONNECTED)]
         if has_outage and not self._had_outage:
             states.insert(0, State.SUSPENDED)
@@ -95,6 +67,18 @@ class Notifications:
                 listener.due(of_session) if isinstance(listener, SessionListener) else combined
             )
         ]
+
+    def _changes(self, session: Session, state: State) -> list[State]:
+        """Return the states of sessions that listeners have not received yet."""
+        changes = []
+        if session is not self._session:
+            if self._session_state not in (None, State.LOST):
+                changes.append(State.LOST)  # the previous session
+            self._session, self._session_state = session, None
+        if state is not self._session_state:
+            changes.append(state)
+            self._session_state = state
+        return changes
 
 
 def logger() -> "logging.Logger":

@@ -317,10 +317,6 @@ class TxnResult(msgspec.Struct, frozen=True):
     results: tuple[Record[Any] | int | float | bool | None, ...]
 
 
-NO_VALUE: Final = b""
-"""The value of an item if only keys were requested."""
-
-
 def milliseconds(seconds: Seconds) -> int:
     """Convert a TTL to milliseconds."""
     if isinstance(seconds, timedelta):

@@ -72,10 +72,8 @@ def work_ms(fields: Mapping[str, Any]) -> float:
 class ResponseTimes:
     """An estimate of response times, in milliseconds."""
 
-    initial_ms: float
-    """The timeout before the first measurement."""
-    least_ms: float
-    most_ms: float
+    options: Options
+    """Has the timeout before the first measurement, and the bounds."""
     _mean_ms: float = -1
     """Negative before the first measurement."""
     _deviation_ms: float = 0
@@ -84,9 +82,9 @@ class ResponseTimes:
     def silence_ms(self) -> float:
         """How long to wait for a node before another one is asked, too."""
         if self._mean_ms < 0:
-            return self.initial_ms
+            return self.options.silence_ms
         learnt = self._mean_ms + _DEVIATIONS * self._deviation_ms
-        return min(max(learnt, self.least_ms), self.most_ms)
+        return min(max(learnt, self.options.silence_ms_min), self.options.silence_ms_max)
 
     def learn(self, answered_in_ms: float) -> None:
         """Add a measured response time."""

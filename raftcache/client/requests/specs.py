@@ -115,10 +115,7 @@ class RequestBuilder(Generic[V]):
                 f"a batch can have at most {OPERATIONS_MAX} operations, not {len(operations)}: use"
                 " a pipeline, which has no limit"
             )
-
-        def outcomes(reply: Fields) -> Results:
-            return wire.outcomes_of(operations, reply["results"], self.codec)
-
+        outcomes = partial(wire.outcomes_of, operations, codec=self.codec)
         fields: Fields = {"ops": self._all_fields(operations)}
         return RequestSpec("batch", fields, _kind_of(operations), outcomes)
 
@@ -138,10 +135,7 @@ class RequestBuilder(Generic[V]):
             "else": self._all_fields(otherwise),
         }
         with_fence(fields, fence)
-
-        def read(reply: Fields) -> TxnResult:
-            return wire.txn_of(then, otherwise, reply, self.codec)
-
+        read = partial(wire.txn_of, then, otherwise, codec=self.codec)
         return RequestSpec("txn", fields, _kind_of([*then, *otherwise]), read)
 
     def delete_range(
@@ -170,11 +164,7 @@ class RequestBuilder(Generic[V]):
         for name, value in options.items():
             if value is not None and value is not False:
                 fields[name] = value
-
-        def read(reply: Fields) -> Page[V]:
-            return wire.page_of(reply, self.codec)
-
-        return RequestSpec("range", fields, Kind.READ, read)
+        return RequestSpec("range", fields, Kind.READ, partial(wire.page_of, codec=self.codec))
 
     def next_page(
         self, prefix: Text, before: Page[V], *, snapshot: bool = True, **options: Any

@@ -92,10 +92,6 @@ def require_int(name: str, number: int) -> int:
     return number
 
 
-def _unchanged(stored: bytes) -> bytes:
-    return stored
-
-
 def _to_json(value: object) -> bytes:
     """Encode a value as JSON.
 
@@ -141,7 +137,7 @@ def _check_keys(stored: bytes) -> None:
     json.loads(stored, object_pairs_hook=check)
 
 
-BYTES: Final[Codec[bytes]] = Codec(as_bytes, _unchanged)
+BYTES: Final[Codec[bytes]] = Codec(as_bytes, bytes)
 STR: Final[Codec[str]] = Codec(as_bytes, bytes.decode)
 JSON: Final[Codec[Any]] = Codec(_to_json, msgspec.json.decode)
 MSGPACK: Final[Codec[Any]] = Codec(msgspec.msgpack.encode, msgspec.msgpack.decode)

@@ -50,4 +50,5 @@ def test_remaining_ttl_is_returned_in_seconds(ttl_ms, ttl):
 
 def test_expire_tells_whether_there_is_such_a_key():
     assert PLANS.write(Expire("k", 1), codec.result_reader("expire")).read({"found": True}) is True
-    assert codec.outcomes_of([Expire("k", 1)], [{"ok": True, "found": False}], BYTES) == [False]
+    reply = {"results": [{"ok": True, "found": False}]}
+    assert codec.outcomes_of([Expire("k", 1)], reply, BYTES) == [False]

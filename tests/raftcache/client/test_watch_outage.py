@@ -6,6 +6,7 @@ from raftcache.client import State
 from raftcache.client.recipes import AsyncLock, Lock
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.listeners import Notifications, WatchOutage
+from raftcache.client.requests.routing import Routing
 from raftcache.client.requests.sessions import Session, SessionListener
 from tests.support.clients import connected
 from tests.support.fake_node import FakeNode, leader_at, refusal
@@ -72,14 +73,19 @@ def test_an_outage_puts_no_lock_at_risk_and_ends_with_any_answer(kind):
 
 
 def test_an_outage_begins_after_more_than_the_timeout():
-    changes = []
-    outage = WatchOutage(5_000, lambda: changes.append(outage.is_active))
+    changes, routing = [], Routing(["tcp://a"])
+    outage = routing.nodes.watch_outage = WatchOutage(
+        5_000, lambda: changes.append(outage.is_active)
+    )
 
-    since_ms = outage.on_failure(outage.on_failure(None, 1_000), 6_000)
+    for failed_ms in (1_000, 6_000):
+        routing.on_watch_failure(failed_ms)
     assert not changes
-    outage.on_failure(outage.on_failure(since_ms, 6_001), 60_000)
-    outage.on_answer()
-    outage.on_answer()
+    routing.on_watch_failure(6_001)
+    assert changes == [True]
+    routing.on_watch_failure(60_000)
+    routing.on_answer()
+    routing.on_answer()
     assert changes == [True, False]
 
 

@@ -51,7 +51,7 @@ def set_silence(client, ms):
     """Set the time after which the client asks another node."""
     routing = client._routing
     routing.options = replace(routing.options, silence_ms_max=ms)
-    routing.patience.initial_ms = routing.patience.least_ms = routing.patience.most_ms = ms
+    routing.response_times.options = replace(routing.options, silence_ms=ms, silence_ms_min=ms)
 
 
 def warm(*nodes, **options):

@@ -185,26 +185,26 @@ def test_any_node_read_is_not_routed_to_the_leader():
 
 
 def test_attempt_timeout_follows_response_times_within_bounds():
-    patience = ResponseTimes(100, 75, 2_000)
+    times = ResponseTimes(Options())
 
-    assert patience.silence_ms == 100
+    assert times.silence_ms == 100
     for _ in range(50):
-        patience.learn(1)
-    assert patience.silence_ms == 75
+        times.learn(1)
+    assert times.silence_ms == 75
     for _ in range(50):
-        patience.learn(300)
-    assert 300 <= patience.silence_ms < 400
+        times.learn(300)
+    assert 300 <= times.silence_ms < 400
     for _ in range(50):
-        patience.learn(60_000)
-    assert patience.silence_ms == 2_000
+        times.learn(60_000)
+    assert times.silence_ms == 2_000
 
 
 def test_a_busy_cluster_is_given_time_after_its_first_slow_answer():
-    patience = ResponseTimes(100, 75, 2_000)
+    times = ResponseTimes(Options())
 
-    patience.learn(200)
+    times.learn(200)
 
-    assert patience.silence_ms == 600
+    assert times.silence_ms == 600
 
 
 def test_retried_request_does_not_update_the_response_time_estimate():
@@ -213,7 +213,7 @@ def test_retried_request_does_not_update_the_response_time_estimate():
 
     world.run(Kind.READ)
 
-    assert world.routing.patience.silence_ms == Options().silence_ms
+    assert world.routing.response_times.silence_ms == Options().silence_ms
 
 
 def test_endpoints_are_all_tried_in_turn():
