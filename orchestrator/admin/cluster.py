@@ -57,11 +57,8 @@ class Members(msgspec.Struct, frozen=True, kw_only=True):
     """The latest configuration of the leader."""
 
     members: list[Member]
-    joint: bool = False
     changing: bool = False
     """Whether a change is in its joint phase, or not committed yet."""
-    changed: bool = True
-    """False if the requested change had been made before."""
 
     def of(self, name: str) -> list[Member]:
         """Return all members with this name."""

@@ -7,6 +7,7 @@ have a rule at the sender only, because they would happen twice otherwise.
 
 import random
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from itertools import permutations
 from typing import Any
 
@@ -90,10 +91,8 @@ def parse_rules(fields: object) -> list[FaultRule]:
     """Decode the rules in a node's reply; skip those of an unknown, newer kind."""
     found = []
     for one in fields if isinstance(fields, list) else []:
-        try:
+        with suppress(msgspec.ValidationError):
             found.append(msgspec.convert(one, FaultRule, strict=False))
-        except msgspec.ValidationError:
-            continue
     return found
 
 
@@ -219,21 +218,16 @@ def describe_order(name: str, rules: Sequence[FaultRule]) -> str:
 
 def describe_faults(links: LinkState) -> list[str]:
     """Describe other faults, a line for each link, or for each direction if they differ."""
-    lines = []
-    seen: set[tuple[Pair, FaultRule]] = set()
-    plain = {(one.pair, msgspec.structs.replace(one.rule, peer="")) for one in links.faults}
-    for one in links.faults:
-        source, target = one.pair
-        rule = msgspec.structs.replace(one.rule, peer="")
-        if (one.pair, rule) in seen:
-            continue
-        seen.add((one.pair, rule))
-        arrow = "->"
-        if ((target, source), rule) in plain:
-            seen.add(((target, source), rule))
-            arrow = "<->"
-        lines.append(f"{source} {arrow} {target}: {describe_rule(rule)}")
-    return lines
+    faults = dict.fromkeys(
+        (one.pair, msgspec.structs.replace(one.rule, peer="")) for one in links.faults
+    )
+    lines: dict[tuple[Pair, FaultRule], str] = {}
+    for (source, target), rule in faults:
+        opposite = (target, source), rule
+        if opposite not in lines:
+            arrow = "<->" if opposite in faults else "->"
+            lines[(source, target), rule] = f"{source} {arrow} {target}: {describe_rule(rule)}"
+    return [*lines.values()]
 
 
 def describe_rule(rule: FaultRule) -> str:

@@ -158,23 +158,17 @@ class _EventPrinter:
             )
             place = f"{event.get('node')}@{event.get('term')}"
             self._line(since_s, f"{place:<8} {event.get('kind')}  {details}")
-            return
-        if election is not None:
+        elif election is not None:
             headline, *sentences = explain(election, self._nodes)
-            self._line(since_s, headline, bold=True)
+            self._line(since_s, headline, "bold")
             for sentence in sentences:
                 print(printable(f"{_INDENT}{sentence}".encode()), flush=True)
-            return
-        if str(event.get("kind", "")).startswith("fault_"):
+        elif str(event.get("kind", "")).startswith("fault_"):
             order = describe_order(str(event.get("node")), parse_rules(event.get("rules")))
             self._line(since_s, order)
-            return
-        line = narrate(event)
-        if line is not None:
+        elif (line := narrate(event)) is not None:
             self._line(since_s, line.text)
 
-    def _line(self, since_s: float, text: str, *, bold: bool = False) -> None:
-        shown = printable(text.encode())
-        print(
-            f"{since_s:8.3f} s  {self._console.paint(shown, 'bold') if bold else shown}", flush=True
-        )
+    def _line(self, since_s: float, text: str, colour: str = "") -> None:
+        shown = self._console.paint(printable(text.encode()), colour)
+        print(f"{since_s:8.3f} s  {shown}", flush=True)

@@ -34,18 +34,6 @@ class LocalExecutor(ChangeExecutor):
     _state: ClusterState
     _effects: MembershipEffects
 
-    def __init__(
-        self,
-        state: ClusterState,
-        effects: MembershipEffects,
-        *,
-        notify: Callable[[str], None] = lambda _: None,
-        on_step: Callable[[str], None] = lambda _: None,
-        pause: Callable[[float], None] = time.sleep,
-    ) -> None:
-        super().__init__(state, effects, notify=notify, on_step=on_step)
-        self._pause = pause
-
     def begin(
         self,
         change: MembershipChange,
@@ -60,7 +48,6 @@ class LocalExecutor(ChangeExecutor):
         )
         self._state.change = change
         self._effects.save()
-        self._on_step("planned")
         return self.resume(seconds)
 
     def resume(self, seconds: float | None = None) -> Outcome:
@@ -71,7 +58,8 @@ class LocalExecutor(ChangeExecutor):
             CheckFailed: a node can't start. Added nodes were removed again.
         """
         change = self._change()
-        return self._execute(change, [self._state.node(name) for name in change.added], seconds)
+        records = [self._state.node(name) for name in change.added]
+        return super().begin(change, records, seconds=seconds)
 
     def _complete(
         self, change: MembershipChange, seconds: float | None
@@ -86,7 +74,6 @@ class LocalExecutor(ChangeExecutor):
         self._record_members(members)
         self._state.change = None
         self._effects.save()
-        self._on_step("done")
         return members, kept
 
     def discard(self) -> None:
@@ -104,7 +91,6 @@ class LocalExecutor(ChangeExecutor):
         present = [name for name in change.added if self._effects.members().of(name)]
         if present:
             self._effects.commit({"op": "member_change", "add": [], "remove": present})
-        self._on_step("undone")
         for name in change.added:
             self._effects.stop(name)
         self._remove_records(change.added)
@@ -123,7 +109,6 @@ class LocalExecutor(ChangeExecutor):
     def _save_step(self, change: MembershipChange, step: str) -> None:
         change.step = step
         self._effects.save()
-        self._on_step(step)
 
     def _commit(self, change: MembershipChange, records: Sequence[NodeRecord]) -> None:
         try:
@@ -132,7 +117,6 @@ class LocalExecutor(ChangeExecutor):
             change.step = PLANNED
             self.discard()
             raise
-        self._on_step("committed")
         for name in change.removed:
             change.aside.setdefault(name, archive_name(name, "removed"))
         for name in change.replaced:
@@ -144,9 +128,7 @@ class LocalExecutor(ChangeExecutor):
         for name in [*change.removed, *change.replaced]:
             if name not in change.cleared:
                 self._effects.stop(name)
-                self._on_step("stopped")
                 self._effects.archive(name, change.aside[name])
-                self._on_step("set aside")
                 change.cleared.append(name)
                 self._effects.save()
             path = self._effects.archived_path(change.aside[name])
@@ -156,11 +138,9 @@ class LocalExecutor(ChangeExecutor):
             self._remove_records(change.removed)
             self._effects.unregister(change.removed)
             self._effects.save()
-            self._on_step("forgotten")
         new_nodes = [*change.added, *change.replaced]
         if new_nodes:
             self._effects.start(new_nodes)
-            self._on_step("started")
         return kept
 
     def _remove_records(self, names: list[str]) -> None:
@@ -175,7 +155,6 @@ class LocalExecutor(ChangeExecutor):
             members = self._effects.members()
             waiting = stages.look(members)
             if not waiting and members.quiet and self._effects.have_caught_up(new_nodes):
-                self._on_step("voting")
                 return
             failed = self._effects.unrecoverable(waiting)
             if failed:
@@ -184,7 +163,7 @@ class LocalExecutor(ChangeExecutor):
                 progress.update(self._effects.observe(), waiting or new_nodes)
             if deadline.has_passed:
                 raise self._timed_out(change, waiting or new_nodes, deadline)
-            self._pause(POLL_SECONDS)
+            time.sleep(POLL_SECONDS)
 
     def _timed_out(
         self, change: MembershipChange, names: list[str], deadline: Deadline

@@ -31,6 +31,11 @@ NEVER = 10**6
 EMPTY = 0
 
 
+@pytest.fixture(autouse=True)
+def _no_pauses(monkeypatch):
+    monkeypatch.setattr(execute, "POLL_SECONDS", 0)
+
+
 class Killed(BaseException):
     """Ends the command as SIGKILL would."""
 
@@ -106,6 +111,7 @@ class FakeEffects:
     def save(self) -> None:
         self._world.event("save")
         self._world.write(self._state)
+        self._world.event("saved")
 
     def members(self) -> Members:
         return self._world.members()
@@ -170,6 +176,7 @@ class FakeEffects:
         self._world.directories.pop(name, None)
 
     def update_gateway(self) -> None:
+        self._world.event("update the gateway")
         self._world.gateway = [record.name for record in self._state.nodes]
 
     def unrecoverable(self, names: list[str]) -> dict[str, str]:
@@ -216,18 +223,14 @@ ALL: list[Plan] = list(MEMBERS_AFTER)
 def begin(world: World, plan: Plan) -> None:
     state = world.read()
     change, records = plan(state, world.view())
-    LocalExecutor(
-        state, FakeEffects(world, state), on_step=world.event, pause=lambda _: None
-    ).begin(change, records, seconds=0.0)
+    LocalExecutor(state, FakeEffects(world, state)).begin(change, records, seconds=0.0)
 
 
 def next_command(world: World, *, given_up: tuple[str, ...] = ()) -> list[str]:
     """Resolve an interrupted change as the next command does; return its messages."""
     messages: list[str] = []
     state = world.read()
-    work = LocalExecutor(
-        state, FakeEffects(world, state), on_step=world.event, pause=lambda _: None
-    )
+    work = LocalExecutor(state, FakeEffects(world, state))
     resolve_interrupted(state, work, messages.append, given_up=given_up)
     world.write(state)
     return messages
@@ -342,7 +345,7 @@ def test_add_is_rolled_back_if_the_new_node_cannot_start(plan: Plan) -> None:
 def test_rollback_of_an_add_survives_a_kill_at_any_point() -> None:
     for events in range(NEVER):
         world = World()
-        killed_after(world, 8, partial(begin, world, adding))
+        killed_after(world, 7, partial(begin, world, adding))
         assert world.learns, "the cluster has agreed, and n4 does not run"
         revert = partial(next_command, world, given_up=("n4",))
         if not killed_after(world, events, revert):
@@ -378,9 +381,10 @@ def test_new_node_is_awaited_while_it_progresses_unless_a_timeout_is_given(
         clock.now += 10
 
     effects.observe = observe
+    monkeypatch.setattr(execute, "time", SimpleNamespace(sleep=pause))
 
     with pytest.raises(TryAgain, match=f"n4 did not catch up within {says}"):
-        LocalExecutor(state, effects, pause=pause).begin(change, records, seconds=seconds)
+        LocalExecutor(state, effects).begin(change, records, seconds=seconds)
 
     assert clock.now == lasts
 
@@ -509,8 +513,6 @@ def test_replacement_targets_the_older_of_two_incarnations() -> None:
     change, _ = replacing(state, world.view())
 
     with pytest.raises(TryAgain):
-        LocalExecutor(state, FakeEffects(world, state), pause=lambda _: None).begin(
-            change, seconds=-1.0
-        )
+        LocalExecutor(state, FakeEffects(world, state)).begin(change, seconds=-1.0)
 
     assert change.former == {"n2": old}

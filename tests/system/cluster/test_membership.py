@@ -13,7 +13,6 @@ from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.folder.state import load_existing
 from orchestrator.hosting.membership import commands
 from orchestrator.hosting.membership.effects import MembershipEffects
-from orchestrator.hosting.membership.execute import LocalExecutor
 from raftcache.client import Client
 from tests.support.shell import BOUND_S, SMALL_LOG, Shell, cluster_in
 from tests.support.waiting import wait_until
@@ -199,33 +198,26 @@ def test_membership_survives_down_and_up(shell: Shell) -> None:
     assert shell("get", "kept")[1] == "value\n"
 
 
-@pytest.mark.parametrize("point", ["planned", "stopped"])
-def test_a_removal_that_dies_is_settled_by_the_next(shell: Shell, point: str) -> None:
+@pytest.mark.parametrize("before", ["transfer_leadership_from", "archive"])
+def test_a_removal_that_dies_is_settled_by_the_next(shell: Shell, before: str) -> None:
 
     class Died(BaseException):
         pass
 
-    def die(where: str) -> None:
-        if where == point:
-            raise Died
+    def die(*_arguments) -> None:
+        raise Died
 
     ensure_four_nodes(shell)
     cluster = Cluster.at(shell.folder / "cluster.yaml")
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(
-            commands.LocalOperation,
-            "executor",
-            lambda self: LocalExecutor(
-                self.state, MembershipEffects(self.paths, self.state), on_step=die
-            ),
-        )
+        patch.setattr(MembershipEffects, before, die)
         with pytest.raises(Died), commands.begin(cluster.paths, "remove") as operation:
             operation.remove(["n4"])
 
     err = settle(shell)
 
     done = "n4" not in roles(shell)
-    assert done == (point != "planned")
+    assert done == (before == "archive")
     assert ("is finished" if done else "undone") in err
     assert {node.name for node in load_existing(cluster.paths).nodes} == {*roles(shell)}
     assert ("n4" in shell.pids()) == (not done)
