@@ -2,12 +2,12 @@
 
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import islice
 from typing import Any, Final, TypeVar
 
 from ..client import Client, NoLocalCluster
 from ..client.recipes.outages import outage_of
-from ..errors import NO_ANSWER, NoSpace
-from . import bulk
+from ..errors import NO_ANSWER, NoSpace, TooLarge
 
 T = TypeVar("T")
 
@@ -15,18 +15,29 @@ TIMEOUT_S: Final = 5.0
 OUTDATED_BYTES_MAX: Final = 1024 * 1024
 """How much memory the keys may take that are deleted after an outage."""
 KEY_OVERHEAD_BYTES: Final = 100
+_PAGE: Final = 10_000
 
 log: Final = logging.getLogger("raftcache.integrations")
 
 
 class Connection:
-    """A client, created with the first call. Without endpoints, it uses the local cluster."""
+    """A client, created with the first call. Without endpoints, it uses the local cluster.
 
-    def __init__(self, endpoints: str, timeout: float) -> None:
+    With ``ignore_exc``, it turns an outage into cache misses. Only the first call waits for the
+    timeout. The cluster keeps its data during an outage, so the keys that could not be changed are
+    deleted before the next request.
+    """
+
+    def __init__(self, endpoints: str, timeout: float, *, ignore_exc: bool = False) -> None:
         self._endpoints = endpoints
         self._timeout = timeout
+        self._ignores_outages = ignore_exc
         self._clients: list[Client[bytes]] = []
         """Several threads may create one at the same time. All use the first."""
+        self._is_failing = False
+        self._outdated: dict[tuple[bytes, bool], None] = {}
+        """Each key or prefix to delete, and whether it is a prefix."""
+        self._outdated_bytes = 0
 
     @property
     def client(self) -> Client[bytes]:
@@ -41,11 +52,11 @@ class Connection:
     def run(
         self,
         work: Callable[[Client[bytes]], T],
-        miss: T,  # noqa: ARG002 - for the subclass
-        keys: Iterable[bytes] = (),  # noqa: ARG002
-        prefix: bytes | None = None,  # noqa: ARG002
+        miss: T,
+        keys: Iterable[bytes] = (),
+        prefix: bytes | None = None,
     ) -> T:
-        """Call ``work`` with the client, and return its result.
+        """Call ``work`` with the client, and return its result, or ``miss`` during an outage.
 
         Args:
             work: Sends the requests.
@@ -53,31 +64,8 @@ class Connection:
             keys: The keys whose values ``work`` replaces or deletes.
             prefix: The prefix of the keys that ``work`` deletes.
         """
-        return work(self.client)
-
-
-class OptionalConnection(Connection):
-    """A connection that turns an outage into cache misses.
-
-    Only the first call waits for the timeout. The cluster keeps its data during an outage, so the
-    keys that could not be changed are deleted before the next request.
-    """
-
-    def __init__(self, endpoints: str, timeout: float) -> None:
-        super().__init__(endpoints, timeout)
-        self._is_failing = False
-        self._outdated: dict[tuple[bytes, bool], None] = {}
-        """Each key or prefix to delete, and whether it is a prefix."""
-        self._outdated_bytes = 0
-
-    def run(
-        self,
-        work: Callable[[Client[bytes]], T],
-        miss: T,
-        keys: Iterable[bytes] = (),
-        prefix: bytes | None = None,
-    ) -> T:
-        """Return the result of ``work``, or ``miss`` if the cluster does not answer."""
+        if not self._ignores_outages:
+            return work(self.client)
         try:
             client = self.client
             if not outage_of(client).is_known:
@@ -123,15 +111,25 @@ class OptionalConnection(Connection):
         outdated = [*self._outdated]
         if not outdated:
             return
-        bulk.delete(client, [name for name, is_prefix in outdated if not is_prefix])
+        client.delete_many([name for name, is_prefix in outdated if not is_prefix])
         for name, is_prefix in outdated:
             if is_prefix:
-                bulk.delete_prefix(client, name)
+                delete_prefix(client, name)
             self._outdated.pop((name, is_prefix), None)
         self._outdated_bytes = 0
 
 
-_shared: Final[dict[tuple[type[Connection], str, float], Connection]] = {}
+def delete_prefix(client: Client[bytes], prefix: bytes) -> None:
+    """Delete all keys with a prefix."""
+    try:
+        client.delete_range(prefix)
+    except TooLarge:  # More than one request may delete.
+        names = client.keys(prefix, snapshot=False)
+        while page := [*islice(names, _PAGE)]:
+            client.delete_many(page)
+
+
+_shared: Final[dict[tuple[str, float, bool], Connection]] = {}
 
 
 def shared_connection(endpoints: str | Sequence[str], options: Mapping[str, Any]) -> Connection:
@@ -142,7 +140,7 @@ def shared_connection(endpoints: str | Sequence[str], options: Mapping[str, Any]
     Raises:
         ValueError: The option ``timeout``, ``ignore_exc`` or ``wait`` is not valid.
     """
-    timeout, ignore_exc = options.get("timeout"), options.get("ignore_exc")
+    timeout, ignore_exc = options.get("timeout"), bool(options.get("ignore_exc"))
     if timeout is None:
         timeout = TIMEOUT_S
     if not isinstance(timeout, int | float) or not timeout > 0:
@@ -150,7 +148,7 @@ def shared_connection(endpoints: str | Sequence[str], options: Mapping[str, Any]
     for name in ("ignore_exc", "wait"):
         if options.get(name) not in (None, True, False):
             raise ValueError(f"the cache option {name} is {options[name]!r}: give True or False")
-    kind = OptionalConnection if ignore_exc else Connection
     text = endpoints if isinstance(endpoints, str) else ",".join(endpoints or ())
     text = text.replace(";", ",")
-    return _shared.setdefault((kind, text, timeout), kind(text, timeout))
+    connection = Connection(text, timeout, ignore_exc=ignore_exc)
+    return _shared.setdefault((text, timeout, ignore_exc), connection)

@@ -2,7 +2,7 @@
 
 import hashlib
 import pickle
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from datetime import timedelta
 from typing import Any, Final, Protocol
@@ -10,10 +10,9 @@ from typing import Any, Final, Protocol
 from ..client import Client, Compare, Conflict, Delete, Incr, Set
 from ..client.requests.records import TTL_S_MAX
 from ..client.requests.steps import REQUESTS
-from ..errors import OutOfRange, WrongType
+from ..errors import REFUSALS, DefiniteError, OutOfRange, WrongType
 from ..limits import SHORT_KEY_BYTES_MAX
-from . import bulk
-from .connection import Connection, log, shared_connection
+from .connection import Connection, delete_prefix, log
 
 MISSING: Final = object()
 """Stands for the value of a key that does not exist, because None can be stored."""
@@ -74,12 +73,7 @@ class ObjectCache:
     Times to live are results of :func:`seconds_of`. None: without an end; 0: expired at once.
     """
 
-    def __init__(
-        self, endpoints: Connection | str | Sequence[str], prefix: str | Callable[[], str]
-    ) -> None:
-        connection = (
-            endpoints if isinstance(endpoints, Connection) else shared_connection(endpoints, {})
-        )
+    def __init__(self, connection: Connection, prefix: str | Callable[[], str]) -> None:
         self.serializer: Serializer = PICKLE
         self.waits = True
         self._run = connection.run
@@ -106,20 +100,16 @@ class ObjectCache:
             log.warning("the value of '%.*s' can't be read: %r", _LOGGED_CHARACTERS, key, error)
             return MISSING
 
-    def get(self, key: str) -> Any:
-        """Return an object, or :data:`MISSING`."""
-        return self._loads(key, self._run(lambda client: client.get(self._name(key)), None))
+    def get(self, key: str, default: Any = None) -> Any:
+        """Return an object, or ``default``."""
+        value = self._loads(key, self._run(lambda client: client.get(self._name(key)), None))
+        return default if value is MISSING else value
 
     def get_many(self, keys: Iterable[str]) -> dict[str, Any]:
         """Return the objects that exist."""
-
-        def read(client: Client[bytes]) -> dict[str, bytes | None]:
-            with client.pipeline() as pipeline:
-                results = {key: pipeline.get(self._name(key)) for key in keys}
-            return {key: result.result() for key, result in results.items()}
-
-        stored: dict[str, bytes | None] = self._run(read, {})
-        found = {key: self._loads(key, data) for key, data in stored.items()}
+        names = {key: self._name(key) for key in keys}
+        stored: dict[bytes, bytes] = self._run(lambda client: client.get_many(names.values()), {})
+        found = {key: self._loads(key, stored.get(name)) for key, name in names.items()}
         return {key: value for key, value in found.items() if value is not MISSING}
 
     def set_many(self, values: Mapping[str, Any], ttl: float | None) -> set[str]:
@@ -139,17 +129,13 @@ class ObjectCache:
             for name in [] if self.waits else valid:
                 ops = REQUESTS.batch([Set(name, valid[name], ttl=ttl), Delete(name)]).fields["ops"]
                 client._enqueue(ops[:1], ops[1:])  # noqa: SLF001 - a failure deletes the old value
-            errors = refused | bulk.store(client, valid if self.waits else {}, ttl)
+            errors = refused | _store(client, valid if self.waits else {}, ttl)
             for name, error in errors.items():
                 log_refusal(keys[name], error)
-            bulk.delete(client, errors)
+            client.delete_many(errors)
             return {keys[name] for name in errors}
 
         return self._run(write, {*values}, keys)
-
-    def set(self, key: str, value: Any, ttl: float | None) -> bool:
-        """Store an object; return False and delete the key if it can't be stored."""
-        return not self.set_many({key: value}, ttl)
 
     def add(self, key: str, value: Any, ttl: float | None) -> bool:
         """Store an object unless there is one; return whether it was stored."""
@@ -223,12 +209,36 @@ class ObjectCache:
     def delete_many(self, keys: Iterable[str]) -> bool:
         """Delete several objects; return False if an outage prevented it."""
         names = [*map(self._name, keys)]
-        return self._run(lambda client: bulk.delete(client, names), MISSING, names) is None
+        return self._run(lambda client: client.delete_many(names), None, names) is not None
 
     def clear(self, start: str = "") -> bool:
         """Delete the objects whose keys start so; return False if an outage prevented it."""
         head = self._name(start)[:_HEAD_BYTES]
-        return self._run(lambda client: bulk.delete_prefix(client, head), MISSING, (), head) is None
+        return self._run(lambda client: delete_prefix(client, head), MISSING, (), head) is None
+
+
+def _store(
+    client: Client[bytes], values: Mapping[bytes, bytes], ttl: float | None
+) -> dict[bytes, Exception]:
+    """Write keys; return the error for each one that was refused."""
+    refused: dict[bytes, Exception] = {}
+    unsent = [*values]
+    while unsent:
+        pipeline = client.pipeline()
+        results = {name: pipeline.set(name, values[name], ttl=ttl) for name in unsent}
+        with suppress(*REFUSALS):  # of a whole batch; the pipeline does not send the next ones
+            pipeline.send()
+        unsent = []
+        for name, result in results.items():
+            try:
+                result.result()
+            except REFUSALS as error:
+                refused[name] = error
+            except DefiniteError as error:
+                if type(error) is not DefiniteError:
+                    raise
+                unsent.append(name)
+    return refused
 
 
 def _is_integer(value: object) -> bool:

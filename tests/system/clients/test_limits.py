@@ -103,7 +103,7 @@ def test_a_large_value_is_read_in_every_way_through_a_follower(large_values):
     connection = Connection(follower, BOUND_S)
     with connection.client:
         objects = ObjectCache(connection, "objects:")
-        objects.set("a", LARGE[: 5 * 2**20], None)
+        objects.set_many({"a": LARGE[: 5 * 2**20]}, None)
         assert len(objects.get_many(["a", "b"])["a"]) == 5 * 2**20
 
 
