@@ -8,11 +8,12 @@ import os
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self, TypeVar, Unpack, overload
 
-from raftcache.client import Client, Delete, RequestError
+from raftcache.client import Client, RequestError
 from raftcache.client.client_base import BytesOptions, CodecOptions
 
 from ..admin.observe.failover import Failover
@@ -30,8 +31,6 @@ T = TypeVar("T")
 READY_SECONDS_MAX = 60.0
 """The limit for a busy host. It usually takes much less than a second."""
 _RESET_CALL_SECONDS = 30.0
-_WIPE_KEYS = 1_000
-"""How many keys one batch deletes: the maximum of operations in a batch."""
 _LOG_LINES = 8
 _LEADERSHIP = ("leader", "followers", "one-follower")
 """Selectors that need a leader."""
@@ -182,22 +181,17 @@ class RaftCluster:
 
     def resume(self, *nodes: str) -> list[str]:
         """Resume nodes (default: all that are paused); return those that were paused."""
-        return self._do("resume", nodes, lambda: self.cluster.resume(*nodes))
+        return self._do("resume", nodes, self.cluster.resume)
 
     def start(self, *nodes: str) -> list[str]:
         """Start nodes (default: all that are down); return them when they have caught up."""
-        return self._do(
-            "start", nodes, lambda: self.cluster.start(*nodes, seconds=READY_SECONDS_MAX)
-        )[0]
+        return self._do("start", nodes, partial(self.cluster.start, seconds=READY_SECONDS_MAX))[0]
 
     def restart(self, *nodes: str, rolling: bool = False) -> list[str]:
         """Stop and start nodes (default: all); ``rolling``: one by one."""
         self._await_leader(nodes)
-        return self._do(
-            "restart",
-            nodes,
-            lambda: self.cluster.restart(*nodes, rolling=rolling, seconds=READY_SECONDS_MAX),
-        )[0]
+        restart = partial(self.cluster.restart, rolling=rolling, seconds=READY_SECONDS_MAX)
+        return self._do("restart", nodes, restart)[0]
 
     # Links
 
@@ -232,10 +226,8 @@ class RaftCluster:
             self._suspect = False
         self._actions.clear()
         with Client(self.endpoints, timeout=_RESET_CALL_SECONDS, key="") as client:
-            while keys := client.range("", keys_only=True, limit=_WIPE_KEYS).items:
-                for outcome in client.batch([Delete(item.key) for item in keys]):
-                    if isinstance(outcome, Exception):
-                        raise outcome
+            while page := client.range("", keys_only=True).items:
+                client.delete_many([item.key for item in page])
 
     def close_clients(self) -> None:
         """Close the clients that :meth:`client` has created."""
@@ -284,7 +276,7 @@ class RaftCluster:
         """Inject a fault, and wait for a new leader if there can be one."""
         if not nodes:
             raise CheckFailed(f"raft_cluster.{verb}(): which nodes? For example {verb}('leader')")
-        result = self._do(verb, nodes, lambda: self._with_leader(nodes, inject))
+        result = self._do(verb, nodes, partial(self._with_leader, inject))
         failover = result.failover if isinstance(result, LinkChange) else result
         if failover.leader is None and failover.has_quorum:
             with suppress(TryAgain):  # perhaps no majority is connected, as intended
@@ -296,7 +288,7 @@ class RaftCluster:
             )
         return failover
 
-    def _with_leader(self, selectors: Sequence[str], inject: Callable[..., T]) -> T:
+    def _with_leader(self, inject: Callable[..., T], *selectors: str) -> T:
         """Inject a fault. On a busy host the leader may be silent again when it is selected."""
         deadline = time.monotonic() + READY_SECONDS_MAX
         while True:
@@ -311,11 +303,11 @@ class RaftCluster:
         if any(word in selector for selector in selectors for word in _LEADERSHIP):
             self.cluster.wait("leader", seconds=READY_SECONDS_MAX)
 
-    def _do(self, verb: str, nodes: Sequence[str], action: Callable[[], T]) -> T:
+    def _do(self, verb: str, nodes: Sequence[str], action: Callable[..., T]) -> T:
         self._suspect = True
         self._actions.append(" ".join((verb, *nodes)))
         try:
-            return action()
+            return action(*nodes)
         except OrchestratorError as error:
             # Include the hint: a failed test shows only the message.
             hint = f": {error.hint}" if error.hint else ""

@@ -4,7 +4,6 @@ At most ``IDLE_MAX`` clusters are kept while no test uses them: the most recentl
 """
 
 import difflib
-import itertools
 import json
 from collections.abc import Mapping
 from pathlib import Path
@@ -38,12 +37,7 @@ class Shape(msgspec.Struct, frozen=True):
     fresh: bool = False
     """Whether the test needs a cluster of its own."""
     settings: str = ""
-    """Other settings of cluster.yaml, as text."""
-
-    @property
-    def text(self) -> str:
-        """The cluster.yaml, without what the temporary cluster sets."""
-        return self.settings or f"storage: {{durability: {self.durability}}}\n"
+    """The cluster.yaml as text, without what the temporary cluster sets."""
 
 
 def read_shape(default: Shape, arguments: tuple[Any, ...], options: Mapping[str, Any]) -> Shape:
@@ -66,7 +60,6 @@ def read_shape(default: Shape, arguments: tuple[Any, ...], options: Mapping[str,
         options.get("nodes", default.nodes),
         options.get("durability", default.durability),
         options.get("fresh", default.fresh),
-        default.settings,
     )
     _check(shape)
     return msgspec.structs.replace(shape, settings=_settings(shape, options.get("settings", {})))
@@ -111,8 +104,7 @@ class Pool:
         self._current = current
         self._keep = keep
         self._idle: dict[Shape, RaftCluster] = {}
-        self._living: dict[int, tuple[RaftCluster, TemporaryCluster]] = {}
-        self._numbers = itertools.count(1)
+        self._living: dict[RaftCluster, TemporaryCluster] = {}
 
     def take(self, shape: Shape) -> RaftCluster:
         """Return a healed and empty cluster, reserved until it is released."""
@@ -148,17 +140,17 @@ class Pool:
         Raises:
             OrchestratorError: it could not be started. Nothing is left of it.
         """
-        for attempt in itertools.count(1):
+        for _ in range(ATTEMPTS - 1):
             try:
                 return self._make(shape)
             except BadConfiguration as error:
-                if attempt == ATTEMPTS or "in use" not in error.message:
+                if "in use" not in error.message:
                     raise
-        raise AssertionError("an endless loop ends only by return or raise")
+        return self._make(shape)
 
     def _make(self, shape: Shape) -> RaftCluster:
         site = TemporaryCluster(
-            shape.nodes, prefix="raftcache-test-", shape=shape.text, signals=False
+            shape.nodes, prefix="raftcache-test-", shape=shape.settings, signals=False
         )
         site.keep = self._keep
         site.__enter__()
@@ -168,17 +160,15 @@ class Pool:
             site.__exit__(None, None, None)
             raise
         cluster = RaftCluster(site, self._evidence)
-        number = next(self._numbers)
-        self._living[number] = (cluster, site)
-        cluster.closes_with(lambda: self._end(number))
+        self._living[cluster] = site
+        cluster.closes_with(lambda: self._end(cluster))
         self._current.begin(cluster)
         return cluster
 
-    def _end(self, number: int) -> None:
-        living = self._living.pop(number, None)
-        if living is None:
+    def _end(self, cluster: RaftCluster) -> None:
+        site = self._living.pop(cluster, None)
+        if site is None:
             return  # closing twice is harmless
-        cluster, site = living
         self._current.end(cluster)
         if self._keep:
             self.kept.append(site.folder)
@@ -192,7 +182,7 @@ class Pool:
         """
         self._idle.clear()
         failure: BaseException | None = None
-        for cluster, _ in list(self._living.values()):
+        for cluster in list(self._living):
             try:
                 cluster.close()
             except OrchestratorError as error:

@@ -16,7 +16,7 @@ def test_a_shape_becomes_a_part_of_cluster_yaml() -> None:
         {"durability": "memory", "settings": {"raft": {"heartbeat": "20ms"}, "restart": "never"}},
     )
 
-    spec = parse_spec(shape.text.encode()).spec
+    spec = parse_spec(shape.settings.encode()).spec
 
     assert (shape.nodes, shape.fresh) == (1, False)
     assert (spec.durability, spec.heartbeat_ms, spec.restart) == ("memory", 20, "never")
