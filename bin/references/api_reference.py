@@ -79,7 +79,7 @@ def _describe(name: str, value: Any) -> list[str]:
     created = members.pop("__init__", None)
     bases = [_link(base.__name__) for base in value.__bases__ if base in _public().values()]
     parts = [
-        _code(_constructor(value, created.declaration)) if created else "",
+        _code(created.declaration.replace("__init__", name)) if created else "",
         _markdown(inspect.cleandoc(vars(value)["__doc__"])),
         f"A subclass of {', '.join(bases)}." if bases else "",
     ]
@@ -90,14 +90,6 @@ def _describe(name: str, value: Any) -> list[str]:
             parts.append(_markdown(f"Described under :class:`{twin.__name__}`: {listed}."))
         members = {one: member for one, member in members.items() if one not in shared}
     return parts + _member_parts(name, members)
-
-
-def _constructor(kind: Any, declaration: str) -> str:
-    """Name the class, and the client that the type variable of its base class stands for."""
-    client_name = "AsyncClient" if kind.__name__.startswith("Async") else "Client"
-    value = "V" if getattr(kind, "__parameters__", ()) else "Any"
-    named = declaration.replace("__init__", kind.__name__)
-    return named.replace("client: C,", f"client: {client_name}[{value}],")
 
 
 def _member_parts(owner: str, members: dict[str, Member]) -> list[str]:
@@ -126,6 +118,10 @@ def _members(kind: type) -> dict[str, Member]:
     found: dict[str, Member] = {}
     for base in reversed(kind.__mro__):
         if base not in documented and base.__module__.startswith("raftcache."):
+            for variable, written in _type_arguments(base):
+                for name, one in found.items():
+                    declaration = re.sub(rf"\b{variable}\b", written, one.declaration)
+                    found[name] = one._replace(declaration=declaration)
             found |= _own_members(base)
     if issubclass(kind, Exception):  # their docstrings describe the attributes
         found = {name: one for name, one in found.items() if one.doc or name == "code"}
@@ -134,6 +130,17 @@ def _members(kind: type) -> dict[str, Member]:
     special = {"__init__", *_OPERATORS}
     names = [name for name in found if name[0] != "_" or name in special]
     return {name: found[name] for name in _SHOWN.get(kind.__name__, names) if name != "fields"}
+
+
+def _type_arguments(kind: type) -> Iterator[tuple[str, str]]:
+    """Yield the type variables of the bases of a class, each with the type that it passes."""
+    bases = vars(kind).get("__orig_bases__", ())
+    for base, node in zip(bases, _parsed(kind).body[0].bases, strict=False):
+        if isinstance(node, ast.Subscript):
+            arguments = node.slice.elts if isinstance(node.slice, ast.Tuple) else [node.slice]
+            variables = getattr(base.__origin__, "__parameters__", ())
+            for variable, argument in zip(variables, arguments, strict=False):
+                yield variable.__name__, _unquoted(argument)
 
 
 def _own_members(kind: type) -> dict[str, Member]:

@@ -16,7 +16,6 @@ from .connections.async_session import AsyncSessionManager
 from .connections.async_transport import AsyncTransport
 from .connections.batching import BatchQueue
 from .connections.session_manager import Cleanup
-from .discovery import local_arguments
 from .fixture_client import local_client
 from .locks.locks import AsyncLock, OnRisk
 from .namespaces import NamespaceBase
@@ -132,9 +131,7 @@ class AsyncClient(AsyncClientBase[V]):
         Raises:
             NoLocalCluster: No cluster was found, or it is not running. The message says what to do.
         """
-        if folder is None:
-            return local_client(AsyncClient, options)
-        return AsyncClient(**local_arguments(folder, options))
+        return local_client(AsyncClient, folder, options)
 
     @overload
     def namespace(self, prefix: Text, codec: None = None) -> "AsyncNamespace[V]": ...

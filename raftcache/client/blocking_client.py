@@ -13,9 +13,7 @@ from .connections.blocking_session import BlockingSessionManager
 from .connections.blocking_transport import Interrupted
 from .connections.driver_pool import DriverPool
 from .connections.session_manager import Cleanup
-from .connections.transport import Work
 from .connections.zmq_context import warn_of_dropped
-from .discovery import local_arguments
 from .fixture_client import local_client
 from .locks.locks import Lock, OnRisk
 from .namespaces import NamespaceBase
@@ -140,9 +138,7 @@ class Client(BlockingClientBase[V], Closeable):
         Raises:
             NoLocalCluster: No cluster was found, or it is not running. The message says what to do.
         """
-        if folder is None:
-            return local_client(Client, options)
-        return Client(**local_arguments(folder, options))
+        return local_client(Client, folder, options)
 
     def __contains__(self, key: Text) -> bool:
         """Return whether a key exists."""
@@ -253,9 +249,12 @@ class Client(BlockingClientBase[V], Closeable):
                 support sessions yet.
         """
         deadline_ms = self._deadline_ms(timeout)
-        return self._do(
-            lambda transport: self._sessions.require(transport, deadline_ms), deadline_ms
-        )
+        self._check_usable()
+        require = partial(self._sessions.require, deadline_ms=deadline_ms)
+        try:  # in a driver, so that signal handlers can interrupt the wait
+            return self._drivers.do(require, deadline_ms)
+        except Interrupted:
+            raise ValueError(_CLOSED) from None
 
     def close(self) -> None:
         """Send queued writes, end the session and close all connections. Doing so twice is safe.
@@ -311,14 +310,6 @@ class Client(BlockingClientBase[V], Closeable):
             return step.kept.next(start, step.seconds)
         with start() as watch:
             return watch.next(step.seconds)
-
-    def _do(self, work: Work[T], deadline_ms: float) -> T:
-        """Run a coroutine function in a driver. Signal handlers can interrupt the wait."""
-        self._check_usable()
-        try:
-            return self._drivers.do(work, deadline_ms)
-        except Interrupted:
-            raise ValueError(_CLOSED) from None
 
     def _check_usable(self) -> None:
         self._notice_fork()

@@ -53,9 +53,102 @@ K = TypeVar("K", bound=Text)
 P = ParamSpec("P")
 T = TypeVar("T")
 D = TypeVar("D")
+Items = TypeVar("Items")
+StrItems = TypeVar("StrItems")
+Keys = TypeVar("Keys")
+StrKeys = TypeVar("StrKeys")
 
 
-class Commands(Generic[V]):
+class _Iteration(Generic[Items, StrItems, Keys, StrKeys]):
+    """The methods that return iterators. Those of an asyncio client are asynchronous."""
+
+    _walk: Callable[..., Any]
+
+    @overload
+    def items(
+        self,
+        prefix: Text = b"",
+        *,
+        as_str: Literal[False] = False,
+        reverse: bool = False,
+        snapshot: bool = True,
+        timeout: Seconds | None = None,
+    ) -> Items: ...
+    @overload
+    def items(
+        self,
+        prefix: Text = b"",
+        *,
+        as_str: Literal[True],
+        reverse: bool = False,
+        snapshot: bool = True,
+        timeout: Seconds | None = None,
+    ) -> StrItems: ...
+    def items(
+        self,
+        prefix: Text = b"",
+        *,
+        as_str: bool = False,
+        reverse: bool = False,
+        snapshot: bool = True,
+        timeout: Seconds | None = None,
+    ) -> Any:
+        """Yield the keys with ``prefix`` and their values, sorted by key, from one snapshot.
+
+        That raises :class:`Compacted` if others write more than the history holds meanwhile. With
+        ``snapshot=False`` each page shows the present instead, so the iteration always finishes.
+        A key that exists all the time is then yielded once; others are yielded at most once.
+
+        With ``reverse``, the last key comes first. With ``as_str``, keys are str instead of bytes.
+        An item can be unpacked: ``for key, value in cache.items()``.
+
+        ``timeout`` applies to each page that is read. This raises the same errors as :meth:`range`.
+        """
+        return self._walk(
+            prefix, as_str=as_str, reverse=reverse, snapshot=snapshot, timeout=timeout
+        )
+
+    @overload
+    def keys(
+        self,
+        prefix: Text = b"",
+        *,
+        as_str: Literal[False] = False,
+        reverse: bool = False,
+        snapshot: bool = True,
+        timeout: Seconds | None = None,
+    ) -> Keys: ...
+    @overload
+    def keys(
+        self,
+        prefix: Text = b"",
+        *,
+        as_str: Literal[True],
+        reverse: bool = False,
+        snapshot: bool = True,
+        timeout: Seconds | None = None,
+    ) -> StrKeys: ...
+    def keys(
+        self,
+        prefix: Text = b"",
+        *,
+        as_str: bool = False,
+        reverse: bool = False,
+        snapshot: bool = True,
+        timeout: Seconds | None = None,
+    ) -> Any:
+        """Yield the keys with ``prefix``, sorted. The arguments are those of :meth:`items`."""
+        options = {"keys_only": True, "reverse": reverse}
+        return self._walk(prefix, as_str=as_str, snapshot=snapshot, timeout=timeout, **options)
+
+
+def _entries(page: Page[Any], *, as_str: bool, keys_only: bool) -> Iterable[Any]:
+    """Return what an iteration yields for a page."""
+    items: Iterable[Any] = map(pages.with_str_key, page.items) if as_str else page.items
+    return (item.key for item in items) if keys_only else items
+
+
+class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[bytes], Iterator[str]]):
     """The commands of a client. Durations are seconds or a ``timedelta``.
 
     A ``timeout`` of None stands for the client's own timeout.
@@ -378,92 +471,6 @@ class Commands(Generic[V]):
         """Return the number of keys with ``prefix``."""
         return self._perform(specs.count(prefix), timeout)
 
-    @overload
-    def items(
-        self,
-        prefix: Text = b"",
-        *,
-        as_str: Literal[False] = False,
-        reverse: bool = False,
-        snapshot: bool = True,
-        timeout: Seconds | None = None,
-    ) -> Iterator[Item[V]]: ...
-    @overload
-    def items(
-        self,
-        prefix: Text = b"",
-        *,
-        as_str: Literal[True],
-        reverse: bool = False,
-        snapshot: bool = True,
-        timeout: Seconds | None = None,
-    ) -> Iterator[StrItem[V]]: ...
-    def items(
-        self,
-        prefix: Text = b"",
-        *,
-        as_str: bool = False,
-        reverse: bool = False,
-        snapshot: bool = True,
-        timeout: Seconds | None = None,
-    ) -> Iterator[Any]:
-        """Yield the keys with ``prefix`` and their values, sorted by key, from one snapshot.
-
-        That raises :class:`Compacted` if others write more than the history holds meanwhile. With
-        ``snapshot=False`` each page shows the present instead, so the iteration always finishes.
-        A key that exists all the time is then yielded once; others are yielded at most once.
-
-        With ``reverse``, the last key comes first. With ``as_str``, keys are str instead of bytes.
-        An item can be unpacked: ``for key, value in cache.items()``.
-
-        ``timeout`` applies to each page that is read. This raises the same errors as :meth:`range`.
-        """
-        return self._walk(
-            prefix, as_str=as_str, reverse=reverse, snapshot=snapshot, timeout=timeout
-        )
-
-    @overload
-    def keys(
-        self,
-        prefix: Text = b"",
-        *,
-        as_str: Literal[False] = False,
-        reverse: bool = False,
-        snapshot: bool = True,
-        timeout: Seconds | None = None,
-    ) -> Iterator[bytes]: ...
-    @overload
-    def keys(
-        self,
-        prefix: Text = b"",
-        *,
-        as_str: Literal[True],
-        reverse: bool = False,
-        snapshot: bool = True,
-        timeout: Seconds | None = None,
-    ) -> Iterator[str]: ...
-    def keys(
-        self,
-        prefix: Text = b"",
-        *,
-        as_str: bool = False,
-        reverse: bool = False,
-        snapshot: bool = True,
-        timeout: Seconds | None = None,
-    ) -> Iterator[Any]:
-        """Yield the keys with ``prefix``, sorted. The arguments are those of :meth:`items`."""
-        return (
-            item.key
-            for item in self._walk(
-                prefix,
-                keys_only=True,
-                as_str=as_str,
-                reverse=reverse,
-                snapshot=snapshot,
-                timeout=timeout,
-            )
-        )
-
     def exists(self, key: Text, *, timeout: Seconds | None = None) -> bool:
         """Return whether a key exists. That does not restart a sliding TTL."""
         return self._run(single_keys.exists(key), timeout)
@@ -623,7 +630,7 @@ class Commands(Generic[V]):
         spec: RequestSpec[Page[V]] | None = self._requests.page(prefix, **options)
         while spec is not None:
             page = self._run(pages.read(spec), timeout)
-            yield from map(pages.with_str_key, page.items) if as_str else page.items
+            yield from _entries(page, as_str=as_str, keys_only="keys_only" in options)
             spec = self._requests.next_page(prefix, page, snapshot=snapshot, **options)
 
     def _write(
@@ -660,7 +667,11 @@ def as_coroutine(
     return command
 
 
-class AsyncCommands(Generic[V]):
+class AsyncCommands(
+    _Iteration[
+        AsyncIterator[Item[V]], AsyncIterator[StrItem[V]], AsyncIterator[bytes], AsyncIterator[str]
+    ]
+):
     """The commands of :class:`Commands` as coroutines."""
 
     _requests: RequestBuilder[V]
@@ -764,92 +775,6 @@ class AsyncCommands(Generic[V]):
         """
         return AsyncPipeline(self._requests.codec, partial(self.batch, timeout=timeout))
 
-    @overload
-    def items(
-        self,
-        prefix: Text = b"",
-        *,
-        as_str: Literal[False] = False,
-        reverse: bool = False,
-        snapshot: bool = True,
-        timeout: Seconds | None = None,
-    ) -> AsyncIterator[Item[V]]: ...
-    @overload
-    def items(
-        self,
-        prefix: Text = b"",
-        *,
-        as_str: Literal[True],
-        reverse: bool = False,
-        snapshot: bool = True,
-        timeout: Seconds | None = None,
-    ) -> AsyncIterator[StrItem[V]]: ...
-    def items(
-        self,
-        prefix: Text = b"",
-        *,
-        as_str: bool = False,
-        reverse: bool = False,
-        snapshot: bool = True,
-        timeout: Seconds | None = None,
-    ) -> AsyncIterator[Any]:
-        """Yield the keys with ``prefix`` and their values, sorted by key, from one snapshot.
-
-        That raises :class:`Compacted` if others write more than the history holds meanwhile. With
-        ``snapshot=False`` each page shows the present instead, so the iteration always finishes.
-        A key that exists all the time is then yielded once; others are yielded at most once.
-
-        With ``reverse``, the last key comes first. With ``as_str``, keys are str instead of bytes.
-        An item can be unpacked: ``for key, value in cache.items()``.
-
-        ``timeout`` applies to each page that is read. This raises the same errors as :meth:`range`.
-        """
-        return self._walk(
-            prefix, as_str=as_str, reverse=reverse, snapshot=snapshot, timeout=timeout
-        )
-
-    @overload
-    def keys(
-        self,
-        prefix: Text = b"",
-        *,
-        as_str: Literal[False] = False,
-        reverse: bool = False,
-        snapshot: bool = True,
-        timeout: Seconds | None = None,
-    ) -> AsyncIterator[bytes]: ...
-    @overload
-    def keys(
-        self,
-        prefix: Text = b"",
-        *,
-        as_str: Literal[True],
-        reverse: bool = False,
-        snapshot: bool = True,
-        timeout: Seconds | None = None,
-    ) -> AsyncIterator[str]: ...
-    def keys(
-        self,
-        prefix: Text = b"",
-        *,
-        as_str: bool = False,
-        reverse: bool = False,
-        snapshot: bool = True,
-        timeout: Seconds | None = None,
-    ) -> AsyncIterator[Any]:
-        """Yield the keys with ``prefix``, sorted. The arguments are those of :meth:`items`."""
-        return (
-            item.key
-            async for item in self._walk(
-                prefix,
-                keys_only=True,
-                as_str=as_str,
-                reverse=reverse,
-                snapshot=snapshot,
-                timeout=timeout,
-            )
-        )
-
     async def _walk(
         self,
         prefix: Text,
@@ -862,8 +787,8 @@ class AsyncCommands(Generic[V]):
         spec: RequestSpec[Page[V]] | None = self._requests.page(prefix, **options)
         while spec is not None:
             page = await self._run(pages.read(spec), timeout)
-            for item in map(pages.with_str_key, page.items) if as_str else page.items:
-                yield item
+            for entry in _entries(page, as_str=as_str, keys_only="keys_only" in options):
+                yield entry
             spec = self._requests.next_page(prefix, page, snapshot=snapshot, **options)
 
     async def _perform(self, spec: RequestSpec[T], timeout: Seconds | None) -> T:

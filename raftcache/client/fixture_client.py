@@ -12,7 +12,7 @@ import weakref
 from typing import Any, Final, TypeVar
 
 from ..process.environment import read_variable
-from .client_base import ClientBase
+from .client_base import ClientBase, Folder
 from .discovery import ENDPOINTS_VARIABLE, NoLocalCluster, local_arguments
 
 C = TypeVar("C", bound=ClientBase[Any])
@@ -121,14 +121,14 @@ class _FixtureClient(_Base):  # type: ignore[misc]
 fixture: Final = Fixture()
 
 
-def local_client(kind: type[C], options: dict[str, Any]) -> C:
-    """Return a client of the local cluster, or in a test of the test's cluster.
+def local_client(kind: type[C], folder: Folder, options: dict[str, Any]) -> C:
+    """Return a client of the local cluster, or in a test without ``folder`` of its cluster.
 
     Raises:
         NoLocalCluster: There is none, and no fixture is expected to start one.
     """
-    if not fixture.is_loaded and not _is_conftest_imported():
-        return kind(**local_arguments(None, options))
+    if folder is not None or not (fixture.is_loaded or _is_conftest_imported()):
+        return kind(**local_arguments(folder, options))
     client: Any = type(kind.__name__, (_FixtureClient, kind), {})(options)
     fixture.clients.add(client)
     made: C = client

@@ -59,6 +59,8 @@ def blocking(cache: Client[int]) -> None:
     for item in cache.items(as_str=True):
         assert_type(item.key, str)
         assert_type(item.value, int)
+    assert_type(next(cache.items()).value, int)
+    assert_type(next(cache.keys(as_str=True)), str)
     for event in cache.watch(prefix="k"):
         assert_type(event.value, int | None)
     with cache.pipeline() as pipe:
@@ -87,6 +89,9 @@ async def awaited(cache: AsyncClient[int]) -> None:
     assert_type(await cache.namespace("n/", "str").get("k"), str | None)
     async for key in cache.keys():
         assert_type(key, bytes)
+    async for item in cache.items(as_str=True):
+        assert_type(item.key, str)
+        assert_type(item.value, int)
     async for event in cache.watch("k"):
         assert_type(event.value, int | None)
     async with AsyncNearCache(cache, "k") as near:

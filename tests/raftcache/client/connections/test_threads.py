@@ -105,5 +105,5 @@ def test_a_destructor_in_the_midst_of_a_call_is_refused(store):
     """It would wait for a lock that its own thread holds."""
     with serving(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
         with ThreadPoolExecutor(1) as pool, pytest.raises(RuntimeError, match="destructor"):
-            pool.submit(client._do, lambda _driver: client.get("k"), 1e15).result()
+            pool.submit(client._drivers.do, lambda _driver: client.get("k"), 1e15).result()
         assert client.get("k") is None
