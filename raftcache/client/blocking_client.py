@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, overload
 
 from .client_base import BlockingClientBase, Endpoints, Folder
-from .connections.background import BackgroundTransport
+from .connections.background_transport import BackgroundTransport
 from .connections.blocking_session import BlockingSessionManager
 from .connections.blocking_transport import Interrupted
 from .connections.driver_pool import DriverPool

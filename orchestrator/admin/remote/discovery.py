@@ -10,7 +10,7 @@ import msgspec
 import zmq
 
 from raftcache.client.client_key import ClientKey
-from raftcache.client.connections.blocking_connection import Connection
+from raftcache.client.connections.connection import Connection
 from raftcache.narration.names import in_order
 
 from ...errors import NoCluster, UsageError

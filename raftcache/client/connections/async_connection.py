@@ -19,7 +19,7 @@ from ..requests import codec, routing, specs
 from ..requests.clock import now_ms
 from ..requests.codec import Fields
 from ..requests.members import MEMBERS_ID
-from .blocking_connection import Connection
+from .connection import Connection
 from .zmq_context import ZmqContext
 
 FRAMES_PER_STEP = 500

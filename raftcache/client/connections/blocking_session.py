@@ -13,7 +13,7 @@ from ...errors import RequestError
 from ..client_key import ClientKey
 from ..requests.listeners import Notifications, logger
 from ..requests.sessions import Listener, Session, State
-from .background import BackgroundTransport
+from .background_transport import BackgroundTransport
 from .blocking_transport import Interrupted
 from .session_manager import SessionManager, renew
 from .threads import allocate_lock, sleep, start

@@ -21,7 +21,7 @@ from ..requests import codec, routing, specs
 from ..requests.clock import now_ms
 from ..requests.codec import Fields
 from ..requests.members import MEMBERS_ID
-from .blocking_connection import Connection
+from .connection import Connection
 from .descriptors import reason_of
 from .threads import sleep
 from .zmq_context import ZmqContext

@@ -27,8 +27,8 @@ from ..requests.response_times import work_ms
 from ..requests.routing import Kind, Routing
 from ..requests.sessions import AllocatedNumbers
 from ..requests.specs import RequestSpec
-from .blocking_connection import Connection
 from .blocking_transport import CLOSED_IN_FLIGHT, BlockingTransport, FirstRequest, Interrupted
+from .connection import Connection
 from .session_manager import Numbered, SessionManager
 from .threads import allocate_lock, get_ident
 from .transport import Work, run_blocking

@@ -13,7 +13,7 @@ from ...formats.key_files import ClientKeys, encrypt, read_client_keys
 from ...network.lost_hosts import limit_silence
 from ...network.monitors import open_monitor
 from ..forks import RenewedAfterFork
-from .blocking_connection import MONITOR_EVENT
+from .connection import MONITOR_EVENT
 from .connector import Connector
 from .zmq_context import ZmqContext
 

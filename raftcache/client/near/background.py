@@ -13,9 +13,9 @@ from contextlib import closing, suppress
 from typing import Any, Final, cast
 
 from ...errors import RequestError
-from ..connections.background import BackgroundTransport
-from ..connections.blocking_connection import Connection
+from ..connections.background_transport import BackgroundTransport
 from ..connections.blocking_transport import CHECK_MS, Interrupted
+from ..connections.connection import Connection
 from ..forks import process_lock
 from ..requests import codec
 from ..requests.clock import left, now_ms

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from ...errors import RequestError
 from ..client_key import ClientKey
-from ..connections.background import BackgroundTransport
+from ..connections.background_transport import BackgroundTransport
 from ..connections.blocking_transport import Interrupted
 from ..forks import RenewedAfterFork, process_lock
 from ..requests import routing

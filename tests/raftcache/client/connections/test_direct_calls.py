@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from raftcache.client import Client, Conflict, Get, OutcomeUnknown, Timeout
 from raftcache.client.connections import direct_calls, session_manager, threads
-from raftcache.client.connections.blocking_connection import Connection
+from raftcache.client.connections.connection import Connection
 from raftcache.client.connections.worker import Worker
 from raftcache.client.requests import members
 from raftcache.client.requests.clock import now_ms

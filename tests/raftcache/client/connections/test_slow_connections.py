@@ -8,7 +8,7 @@ import pytest
 import zmq
 
 from raftcache.client import Unreachable
-from raftcache.client.connections import blocking_connection
+from raftcache.client.connections import connection
 from raftcache.client.requests.response_times import Options
 from tests.support.clients import connected
 from tests.support.fake_node import FakeNode, found, leader_at, refusal
@@ -29,8 +29,8 @@ class Distant:
         return self
 
     def __exit__(self, *_error):
-        for connection in [self.listener, *self.accepted]:
-            connection.close()
+        for one in [self.listener, *self.accepted]:
+            one.close()
 
     def wait(self):
         """Wait until a client connects."""
@@ -45,8 +45,8 @@ class Distant:
 
 @pytest.fixture(autouse=True)
 def _patient_handshakes(monkeypatch):
-    monkeypatch.setattr(blocking_connection, "_HANDSHAKE_MS", LONG_MS)
-    monkeypatch.setattr(blocking_connection, "_CONNECT_MS", LONG_MS)
+    monkeypatch.setattr(connection, "_HANDSHAKE_MS", LONG_MS)
+    monkeypatch.setattr(connection, "_CONNECT_MS", LONG_MS)
 
 
 def wait_for_connections(client):
@@ -112,7 +112,7 @@ def test_a_connection_may_take_longer_than_one_attempt(kind):
 
 
 def test_a_connection_that_never_becomes_ready_is_replaced(kind, monkeypatch):
-    monkeypatch.setattr(blocking_connection, "_READY_MS", 0)
+    monkeypatch.setattr(connection, "_READY_MS", 0)
     with Distant() as distant, FakeNode(never) as silent, connected(kind, silent) as client:
         client.inner._routing.endpoints = (distant.endpoint,)
         client.inner._routing.options = Options(connect_ms=1)
@@ -127,7 +127,7 @@ def test_a_connection_that_never_becomes_ready_is_replaced(kind, monkeypatch):
 
 def test_a_connection_to_an_unreachable_host_ends(monkeypatch):
     """The system itself tries for two minutes. Here, a full queue drops the packets."""
-    monkeypatch.setattr(blocking_connection, "_CONNECT_MS", 100)
+    monkeypatch.setattr(connection, "_CONNECT_MS", 100)
     with socket.create_server(("127.0.0.1", 0), backlog=0) as full:
         address = full.getsockname()
         callers = [socket.socket() for _ in range(3)]
@@ -137,9 +137,9 @@ def test_a_connection_to_an_unreachable_host_ends(monkeypatch):
                 caller.connect(address)
         endpoint = f"tcp://127.0.0.1:{address[1]}"
         with zmq.Context() as context:
-            connection = blocking_connection.Connection(context, endpoint)
-            with closing(connection):
-                assert connection.wait(LONG_MS / 2)
-                assert connection.failure() == "no connection in time"
+            made = connection.Connection(context, endpoint)
+            with closing(made):
+                assert made.wait(LONG_MS / 2)
+                assert made.failure() == "no connection in time"
         for caller in callers:
             caller.close()
