@@ -18,14 +18,13 @@ from ...errors import UsageError
 from ...units import format_size, parse_size_bytes
 from ...verification.bench.cache_workload import cache_bytes
 from ...verification.bench.loads import CACHES, MIXES, Load
-from ...verification.bench.measure import Row, Times, describe_python
+from ...verification.bench.measure import Row, Times, describe_python, measure_both
 from ...verification.bench.profiling import Profile
 from ...verification.bench.suite import (
     PROFILE_TIMES,
     SUITE,
     SUITE_TIMES,
     Site,
-    run_suite,
     site,
     small_cache_site,
 )
@@ -117,7 +116,9 @@ def run_bench(call: Call) -> None:
             if options.profile is not None:
                 progress.profile = Profile(where.leader_pid, times.cluster - 1, options.profile)
             console.say("\n" * bool(rows) + _title(where, same[0]) + f"\n\n{_HEAD}")
-            for row in run_suite(where, same, times, begins=progress.begin, tick=progress.tick):
+            for load in same:
+                progress.begin(load)
+                row = measure_both(where.endpoint, load, where.pids, times, progress.tick)
                 progress.show("")
                 console.say(_format_row(row))
                 rows.append(row)

@@ -64,7 +64,7 @@ def run_partition(call: Call) -> None:
         bin/cluster partition leader followers   # without quotes
     """
     seen = control.read_links(call.paths, "partition")
-    change = control.plan_partition(seen.view, seen.state, call.options.groups)
+    change = control.plan_partition(seen.candidates, call.options.groups)
     _inject(call, "partition", change)
 
 
@@ -90,8 +90,7 @@ def run_isolate(call: Call) -> None:
     options = call.options
     seen = control.read_links(call.paths, "isolate")
     change = control.plan_isolation(
-        seen.view,
-        seen.state,
+        seen.candidates,
         options.nodes,
         inward=not options.only_out,
         outward=not options.only_in,
@@ -167,9 +166,7 @@ def run_link(call: Call) -> None:
             hint=f"{PROGRAM} link {shlex.join(options.ends)} --drop 0.1",
         )
     seen = control.read_links(call.paths, "link")
-    change = control.plan_link(
-        seen.view.candidates(seen.state), options.ends, rule, one_way=options.one_way
-    )
+    change = control.plan_link(seen.candidates, options.ends, rule, one_way=options.one_way)
     _inject(call, "link", change)
 
 

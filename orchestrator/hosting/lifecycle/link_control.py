@@ -105,6 +105,7 @@ class Network:
         self.prober = prober
         self.view = view
         state.saw_leader(view.leader, view.term)
+        self.candidates = view.candidates(state)
         self.nodes = [node.name for node in self.view.nodes]
         self.alive = view.running
         self._admin = admin
@@ -180,17 +181,14 @@ def _open_network(
 
 
 def plan_partition(
-    view: ClusterView,
-    state: ClusterState,
-    texts: Sequence[str],
-    rng: random.Random | None = None,
+    candidates: Candidates, texts: Sequence[str], rng: random.Random | None = None
 ) -> LinkPlan:
     """Plan a partition into groups such as `n1|n2,n3`; a node in no group keeps all its links.
 
     Raises:
         UsageError: there are fewer than two groups, or no such nodes.
     """
-    groups = parse_groups(texts, view.candidates(state), rng)
+    groups = parse_groups(texts, candidates, rng)
     cuts = cuts_between(groups)
     if not cuts:
         raise UsageError("these groups have the same nodes, so no link would be cut")
@@ -198,8 +196,7 @@ def plan_partition(
 
 
 def plan_isolation(
-    view: ClusterView,
-    state: ClusterState,
+    candidates: Candidates,
     texts: Sequence[str],
     *,
     inward: bool = True,
@@ -207,9 +204,8 @@ def plan_isolation(
     rng: random.Random | None = None,
 ) -> LinkPlan:
     """Plan to cut all links of nodes, or only one direction of them."""
-    names = _chosen(view.candidates(state), texts, rng)
-    nodes = [node.name for node in view.nodes]
-    cuts = cuts_around(names, nodes, inward=inward, outward=outward)
+    names = _chosen(candidates, texts, rng)
+    cuts = cuts_around(names, candidates.names, inward=inward, outward=outward)
     if not cuts:
         raise UsageError("a cluster of one node has no links")
     return LinkPlan(cuts=cuts, isolated=tuple(names))
@@ -323,7 +319,7 @@ def heal(paths: Paths, texts: Sequence[str] = (), *, wait: bool = True) -> HealR
     def healed(network: Network, links: LinkState) -> LinkState:
         if not texts:
             return LinkState()
-        return links.without(_chosen(network.view.candidates(network.state), texts, None))
+        return links.without(_chosen(network.candidates, texts, None))
 
     return _remove_faults(paths, "heal", healed, wait=wait)
 

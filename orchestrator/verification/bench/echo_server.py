@@ -35,9 +35,8 @@ def main(arguments: list[str]) -> None:
             while True:
                 *envelope, body = router.recv_multipart()
                 at = body.find(ID)
-                op = body[
-                    5 : 5 + (body[4] & 31)
-                ]  # after the header of the map, `op`, and the header of a text
+                # After the header of the map, `op`, and the header of a text.
+                op = body[5 : 5 + (body[4] & 31)]
                 reply = b"\x82" + OK + body[at : at + ID_BYTES] + paddings[op]
                 router.send_multipart([*envelope, reply])
         except zmq.Again:

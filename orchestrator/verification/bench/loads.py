@@ -73,33 +73,30 @@ def key_of(number: int) -> bytes:
 def requests_of(load: Load) -> list[Request]:
     """Encode the requests of this load, which are sent repeatedly, with different keys."""
     value = value_of(load)
-    size = load.batch * (value_weight(load) + 48)
+    size = load.batch * (48 if load.mix == "get" else 48 + load.value_bytes)  # at most
     count = max(REQUESTS_MIN, min(load.keys, ENCODED_BYTES_MAX // size))
     operations = 0
     made = []
     for _ in range(count):
-        group = []
+        group: list[dict[str, object]] = []
         for _ in range(load.batch):
             is_set = load.mix == "set" or (load.mix != "get" and operations % 10 == 0)
             key = key_of(operations * _STRIDE % load.keys)
-            group.append(_operation(is_set=is_set, key=key, value=value))
+            group.append(
+                {"op": "set", "key": key, "value": value} if is_set else {"op": "get", "key": key}
+            )
             operations += 1
         made.append(_request(group))
     return made
 
 
-def value_weight(load: Load) -> int:
-    """Return the maximum of bytes that an operation of this load sends."""
-    return 0 if load.mix == "get" else load.value_bytes
-
-
-def fill_requests(load: Load, batch: int = 100) -> list[bytes]:
+def fill_requests(load: Load) -> list[bytes]:
     """Encode batches that write every key of a load once, so that every get finds a value."""
     value = value_of(load)
-    batch = max(1, min(batch, 1024 * 1024 // (load.value_bytes + 64)))
+    batch = max(1, min(100, 1024 * 1024 // (load.value_bytes + 64)))
     keys = [key_of(number) for number in range(load.keys)]
     return [
-        whole(_request([_operation(is_set=True, key=key, value=value) for key in group]), 0)
+        whole(_request([{"op": "set", "key": key, "value": value} for key in group]), 0)
         for group in (keys[start : start + batch] for start in range(0, len(keys), batch))
     ]
 
@@ -112,10 +109,6 @@ def whole(request: Request, slot: int) -> bytes:
 def slot_digits(slot: int) -> bytes:
     """Return the text for a slot."""
     return b"%0*d" % (SLOT_DIGITS, slot)
-
-
-def _operation(*, is_set: bool, key: bytes, value: bytes) -> dict[str, object]:
-    return {"op": "set", "key": key, "value": value} if is_set else {"op": "get", "key": key}
 
 
 def _request(operations: list[dict[str, object]]) -> Request:

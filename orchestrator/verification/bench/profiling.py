@@ -32,7 +32,6 @@ _RULES: Final = (
     ),
     ("(raftcache/transport/", {"receive": "receive", "send": "reply", "_send": "reply"}),
     ("(raftcache/protocol/replies.py", {"": "encode"}),
-    ("(raftcache/protocol/peer.py", {"encode": "encode", "": "decode"}),
     ("(raftcache/protocol/", {"encode": "encode", "": "decode"}),
     ("(raftcache/raft/", {"": "raft"}),
     ("(raftcache/store/commands.py", {"encode": "encode", "": "decode"}),

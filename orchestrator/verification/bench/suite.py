@@ -1,6 +1,6 @@
-"""Measures several loads, on the running cluster or on a temporary one."""
+"""The default loads, and the cluster that is measured: the running one, or a temporary one."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 
 import msgspec
@@ -16,7 +16,7 @@ from ...hosting.supervision.supervisor import Supervisor
 from ...hosting.temporary import TemporaryCluster
 from .cache_workload import cache_bytes
 from .loads import CACHES, KEY_PREFIX, Load
-from .measure import Row, Times, measure_both
+from .measure import Times
 
 SUITE = (
     *[Load(clients=clients, mix=mix) for mix in CACHES for clients in (1, 8)],
@@ -72,20 +72,6 @@ def _temporary_site(settings: str) -> Iterator[Site]:
     with TemporaryCluster(prefix="raftcache-bench-", shape=settings) as temporary:
         temporary.up()
         yield _describe_site(temporary.cluster, own=True)
-
-
-def run_suite(
-    where: Site,
-    loads: Sequence[Load],
-    times: Times,
-    *,
-    begins: Callable[[Load], None],
-    tick: Callable[[int, float], None] | None,
-) -> Iterator[Row]:
-    """Measure the loads. ``begins`` is called for each, ``tick`` with the progress."""
-    for load in loads:
-        begins(load)
-        yield measure_both(where.endpoint, load, where.pids, times, tick)
 
 
 def _describe_site(cluster: Cluster, *, own: bool) -> Site:

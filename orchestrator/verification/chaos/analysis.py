@@ -317,7 +317,6 @@ def _digest(client: Client, endpoint: str) -> tuple[int, str] | None:
 
 def compare(
     limits: Limits,
-    *,
     elections: int,
     unavailable_ms: float | None = None,
     failed_requests: int | None = None,

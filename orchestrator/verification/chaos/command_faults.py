@@ -2,13 +2,10 @@
 
 import secrets
 import shlex
-import tempfile
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, Self
-
-import msgspec
+from typing import Self
 
 from ...hosting.lifecycle.cleanup import CleanupStack
 from ...hosting.temporary import TemporaryCluster
@@ -37,8 +34,7 @@ class CommandFaults:
         self._scenario = scenario
         self._say = say
         self._seed = secrets.randbelow(1_000_000) if scenario.seed is None else scenario.seed
-        self._file = tempfile.TemporaryFile()  # noqa: SIM115 - closed by __exit__
-        self._log = EventLog(site.events_up_to(scenario.last_node), self._file)
+        self._log = EventLog(site.events_up_to(scenario.last_node))
         self._commands = StepCommands(site.environment)
         self._began_ms = 0.0
         self._faults: list[Fault] = []
@@ -52,7 +48,6 @@ class CommandFaults:
     def __exit__(self, *_: object) -> None:
         """Stop recording."""
         self._log.stop()
-        self._file.close()
 
     @property
     def injected(self) -> int:
@@ -114,11 +109,8 @@ class CommandFaults:
 
     def _tell_of_fault(self, fault: Fault) -> None:
         now_s = time.monotonic() - self._began_ms / 1_000
-        if fault.undone_ms is not None:
-            self._log.add_fault(fault)
-            self._say(f"{now_s:7.2f} s  {describe_end(fault)}")
-        else:
-            self._say(f"{now_s:7.2f} s  {describe(fault)}")
+        words = describe(fault) if fault.undone_ms is None else describe_end(fault)
+        self._say(f"{now_s:7.2f} s  {words}")
 
     def write_report(self, runs: Path, command: Sequence[str], code: int, output: str) -> Path:
         """Write the report into a new folder in ``runs``; return its path.
@@ -128,39 +120,27 @@ class CommandFaults:
             OSError: the report can't be written.
         """
         ended_ms = time.monotonic() * 1_000
-        self._file.seek(0)
-        events = [*map(msgspec.json.decode, self._file.readlines())]
-        path = make_folder(runs, self._scenario.name) / REPORT
-        write_report(path, self._run(events, command, code, output, ended_ms))
-        return path
-
-    def _run(
-        self,
-        events: Sequence[dict[str, Any]],
-        command: Sequence[str],
-        code: int,
-        output: str,
-        ended_ms: float,
-    ) -> Run:
-        facts: Iterable[tuple[str, str]] = (
-            ("faults", str(self.injected)),
-            ("duration", f"{(ended_ms - self._began_ms) / 1_000:.1f} s"),
-            ("command", shlex.join(command)),
-        )
         warning = "" if self.injected else f", but {self._without_faults()}"
-        return Run(
+        run = Run(
             title=f"{self._scenario.name}, seed {self._seed}",
             state="violated" if code else "ok" if self.injected else "unknown",
             sentence=f"The command ended with exit code {code}{warning}.",
             about=self._scenario.about,
             expectations=self.expectations,
             output=output + self._commands.output,
-            facts=[*facts],
+            facts=[
+                ("faults", str(self.injected)),
+                ("duration", f"{(ended_ms - self._began_ms) / 1_000:.1f} s"),
+                ("command", shlex.join(command)),
+            ],
             nodes=[f"n{number}" for number in range(1, self._scenario.nodes + 1)],
             began_ms=self._began_ms,
             ended_ms=ended_ms,
             operations=(),
-            events=events,
+            events=self._log.events,
             faults=[*faults_of_report(self._faults, ended_ms)],
             skipped=skipped_steps(self._faults),
         )
+        path = make_folder(runs, self._scenario.name) / REPORT
+        write_report(path, run)
+        return path

@@ -8,7 +8,7 @@ changes.
 import threading
 import time
 from collections.abc import Callable, Sequence
-from typing import Any, BinaryIO
+from typing import Any
 
 import msgspec
 
@@ -24,21 +24,20 @@ _TOPICS = (b"raft", b"live")
 
 
 class EventLog:
-    """Writes all events of a run to a file, from a thread of its own.
+    """Collects all events of a run in ``events``, from a thread of its own.
 
-    ``on_event`` gets each event when it is written, and ``on_election`` each election.
+    ``on_event`` gets each event when it is recorded, and ``on_election`` each election.
     """
 
     def __init__(
         self,
         endpoints: Sequence[str],
-        file: BinaryIO,
         on_event: Callable[[dict[str, Any]], None] = lambda _: None,
         on_election: Callable[[Election], None] = lambda _: None,
     ) -> None:
+        self.events: list[dict[str, Any]] = []
         self.elections: list[Election] = []
         self._endpoints = endpoints
-        self._file = file
         self._on_event = on_event
         self._on_election = on_election
         self._collected = Elections()
@@ -46,7 +45,8 @@ class EventLog:
         self._queue = EventQueue()
         self._recorded: dict[tuple[str, str], dict[str, Any]] = {}
         """The fields of the last regular event, by node and kind."""
-        self._zero_ms = time.monotonic() * 1_000
+        self.zero_ms = time.monotonic() * 1_000
+        """From when ``at_s`` counts in further events: the start of the load, once it is known."""
         self._end = threading.Event()
         self._ready = threading.Event()
         self._thread = threading.Thread(target=self._run, name="event log")
@@ -57,20 +57,12 @@ class EventLog:
         self._ready.wait()
 
     def stop(self) -> None:
-        """Write the remaining events, and stop. Harmless if repeated or not started."""
+        """Record the remaining events, and stop. Harmless if repeated or not started."""
         self._end.set()
         if self._thread.ident is not None:
             self._thread.join()
-        self._write(float("inf"))
-        self._file.seek(0)
-        lines = sorted(self._file.readlines(), key=lambda line: order_of(msgspec.json.decode(line)))
-        self._file.seek(0)
-        self._file.writelines(lines)
-        self._file.flush()
-
-    def count_from(self, zero_ms: float) -> None:
-        """From now on ``at_s`` counts from this time, the start of the load."""
-        self._zero_ms = zero_ms
+        self._record(float("inf"))
+        self.events.sort(key=order_of)
 
     def add(self, at_ms: float, kind: str, **fields: Any) -> None:
         """Add an event of the run itself."""
@@ -89,7 +81,7 @@ class EventLog:
                 self._ready.set()
                 if event is not None and isinstance(event.get("t_ms"), int | float):
                     self._receive(event)
-                self._write(time.monotonic() * 1_000 - HOLD_MS)
+                self._record(time.monotonic() * 1_000 - HOLD_MS)
                 if self._end.is_set():
                     return
         finally:
@@ -111,13 +103,12 @@ class EventLog:
         with self._lock:
             self._queue.add(event)
 
-    def _write(self, until_ms: float) -> None:
+    def _record(self, until_ms: float) -> None:
         with self._lock:
             for event in self._queue.take(until_ms):
-                at_s = round((time_of(event) - self._zero_ms) / 1_000, 3)
-                line = msgspec.json.encode({"at_s": at_s, **event}, enc_hook=str)
-                self._file.write(line + b"\n")
-                self._file.flush()
+                at_s = round((time_of(event) - self.zero_ms) / 1_000, 3)
+                timed = {"at_s": at_s, **event}
+                self.events.append(msgspec.to_builtins(timed, str_keys=True, enc_hook=str))
                 self._on_event(event)
                 election = self._collected.add(event)
                 if election is not None:

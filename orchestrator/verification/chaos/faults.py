@@ -24,7 +24,7 @@ from ...hosting.folder.paths import Paths
 from ...hosting.lifecycle import process_control
 from ...hosting.lifecycle.link_control import LinkPlan
 from ...hosting.membership.commands import begin, try_resolve_interrupted
-from .link_faults import Links, plan, words_of
+from .link_faults import Links, plan
 from .scenario import (
     ADMIN_ACTIONS,
     LINK_FAULTS,
@@ -76,8 +76,8 @@ class Fault(msgspec.Struct, kw_only=True):
 class FaultInjector:
     """Injects faults into one cluster, and undoes them.
 
-    ``before`` is called before each fault, so that an interrupted one leaves a trace; ``after``
-    when it was injected, and again when it was undone. ``run`` starts the command of a step.
+    ``record`` is called before each fault, so that an interrupted one leaves a trace; ``after``
+    when it was injected; and both when it was undone. ``run`` starts the command of a step.
     """
 
     def __init__(
@@ -85,7 +85,7 @@ class FaultInjector:
         cluster: Cluster,
         rng: random.Random,
         after: Callable[[Fault], None] = lambda _: None,
-        before: Callable[[Fault], None] = lambda _: None,
+        record: Callable[[Fault], None] = lambda _: None,
         run: Callable[[str], None] = lambda _: None,
         *,
         workers: WorkerPool | None = None,
@@ -97,7 +97,7 @@ class FaultInjector:
         self._paths = cluster.paths
         self._rng = rng
         self._after = after
-        self._before = before
+        self._record = record
         self._due_ms: dict[int, float] = {}
         """When each fault is undone, by its number (CLOCK_MONOTONIC); infinite: at the end."""
         self._links = Links(cluster.paths)
@@ -117,7 +117,7 @@ class FaultInjector:
             OrchestratorError: the fault could not be injected.
         """
         step = planned.step
-        fault = self._record(planned)
+        fault = self._new_fault(planned)
         with closing(Prober(endpoints(self._cluster.state))) as prober:
             self._resolve(fault, step, prober)
         if not fault.skipped and step.action in ADMIN_ACTIONS:
@@ -128,7 +128,7 @@ class FaultInjector:
                 if step.action not in LINK_FAULTS:
                     self._last_faults.update(dict.fromkeys(fault.targets, fault.number))
             fault.at_ms = time.monotonic() * 1_000
-            self._before(fault)
+            self._record(fault)
             if step.action in _SLOW:
                 self._after(fault)
             self._inject(fault)
@@ -145,7 +145,7 @@ class FaultInjector:
 
     def skip(self, planned: ScheduledStep, reason: str) -> None:
         """Record a step that is not executed."""
-        fault = self._record(planned)
+        fault = self._new_fault(planned)
         fault.skipped = reason
         self._after(fault)
 
@@ -187,7 +187,7 @@ class FaultInjector:
                 f"not all nodes are ready {seconds:g} s after the last fault: {error.message}"
             ) from error
 
-    def _record(self, planned: ScheduledStep) -> Fault:
+    def _new_fault(self, planned: ScheduledStep) -> Fault:
         fault = Fault(
             number=len(self.faults) + 1,
             line=planned.step.line,
@@ -216,12 +216,12 @@ class FaultInjector:
             fault.leader, fault.term = view.leader, view.term
             if step.action in {"add", "run"}:
                 return
+            candidates = view.candidates(state)
             try:
                 if step.action in LINK_FAULTS:
-                    self._change, fault.targets = plan(step, view, state, self._rng)
-                    fault.words = words_of(step, self._change)
+                    self._change, fault.targets, fault.words = plan(step, candidates, self._rng)
                     return
-                names = resolve([fault.selector], view.candidates(state), self._rng)
+                names = resolve([fault.selector], candidates, self._rng)
                 break
             except NoQuorum as error:
                 if time.monotonic() > deadline:
@@ -245,7 +245,7 @@ class FaultInjector:
             fault.skipped = " ".join(error.message.split())
             return
         fault.done_ms = time.monotonic() * 1_000
-        self._before(fault)
+        self._record(fault)
         if fault.action == "remove":
             self._release(fault.targets, fault.done_ms)
 
@@ -291,6 +291,7 @@ class FaultInjector:
                     self._start(names)
             self._release(names, at_ms)
         self._end(fault, at_ms)  # also if later faults affect all its nodes
+        self._record(fault)
         self._after(fault)
 
     def _end(self, fault: Fault, at_ms: float) -> None:

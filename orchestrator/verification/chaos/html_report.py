@@ -1,71 +1,57 @@
-"""Makes the report of a chaos run from the files in its folder."""
+"""Makes the report of a chaos run from its results, its events and its history."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from pathlib import Path
 from typing import Any
-
-import msgspec
 
 from raftcache.narration.names import CLIENTS
 
 from ..checker.history import Operation, read_history
-from ..report.report import Expectation, Fault, Run, write_report
-from . import results as files
+from ..report.report import Fault, Run, write_report
 from .analysis import describe
 from .faults import Fault as InjectedFault
+from .results import HISTORY, Results
 from .scenario import PROCESS_FAULTS, REVERSIBLE_FAULTS
 
 REPORT = "report.html"
 
 
 def write_chaos_report(
-    folder: Path,
-    faults: Sequence[InjectedFault],
-    blamed: Sequence[Operation] = (),
-    *,
-    about: str = "",
-    expectations: Sequence[Expectation] = (),
-    output: str = "",
-) -> Path:
-    """Write the report of the run in ``folder``; return its path.
+    results: Results,
+    events: Sequence[Mapping[str, Any]],
+    blamed: Sequence[Operation],
+    about: str,
+    output: str,
+) -> None:
+    """Write the report of a run into its folder.
 
     ``blamed`` are the operations that contradict each other.
     """
-    results = msgspec.json.decode((folder / files.RESULTS).read_bytes())
-    history = read_history(folder / files.HISTORY)
-    events = [*map(msgspec.json.decode, (folder / files.EVENTS).read_bytes().splitlines())]
-    began_ms = history.start_ns / 1e6
-    last_ns = max((one.return_ns or 0 for one in history.operations), default=0)
-    ended_ms = max(began_ms + results["seconds"] * 1_000, last_ns / 1e6)
-    path = folder / REPORT
+    operations = read_history(results.folder / HISTORY).operations
+    judgement, began_ms = results.judgement, results.began_ms
+    last_ns = max((one.return_ns or 0 for one in operations), default=0)
+    ended_ms = max(began_ms + results.seconds * 1_000, last_ns / 1e6)
+    gaps = [(began_ms + window.begin_s * 1_000, window.ms) for window in results.windows]
     run = Run(
-        title=f"{results['name']}, seed {results['seed']}",
-        state=results["verdict"],
-        sentence=results["sentence"],
-        violations=results["violations"] if len(results["violations"]) > 1 else (),
+        title=f"{results.name}, seed {results.seed}",
+        state=judgement.verdict,
+        sentence=judgement.sentence,
+        violations=judgement.violations if len(judgement.violations) > 1 else (),
         about=about,
-        expectations=expectations,
+        expectations=results.expectations,
         output=output,
         blamed=blamed,
         facts=_facts(results),
-        nodes=[f"n{number}" for number in range(1, results["nodes"] + 1)],
+        nodes=[f"n{number}" for number in range(1, results.nodes + 1)],
         began_ms=began_ms,
         ended_ms=ended_ms,
-        operations=history.operations,
+        operations=operations,
         events=events,
-        faults=[*faults_of_report(faults, ended_ms)],
-        skipped=skipped_steps(faults),
-        longest_gap_ms=results["longest_gap_ms"],
-        gaps=[
-            (
-                began_ms + gap["begin_s"] * 1_000,
-                began_ms + gap["begin_s"] * 1_000 + gap["ms"],
-            )
-            for gap in results["unavailable"]
-        ],
+        faults=[*faults_of_report(results.faults, ended_ms)],
+        skipped=skipped_steps(results.faults),
+        longest_gap_ms=results.longest_gap_ms,
+        gaps=[(from_ms, from_ms + length_ms) for from_ms, length_ms in gaps],
     )
-    write_report(path, run)
-    return path
+    write_report(results.folder / REPORT, run)
 
 
 def faults_of_report(faults: Iterable[InjectedFault], ended_ms: float) -> Iterable[Fault]:
@@ -109,15 +95,15 @@ def _kind(fault: InjectedFault) -> str:
     return ""
 
 
-def _facts(results: Mapping[str, Any]) -> list[tuple[str, str]]:
-    healed = "no" if results["healed_s"] is None else f"{results['healed_s']:.1f} s"
+def _facts(results: Results) -> list[tuple[str, str]]:
+    healed = "no" if results.healed_s is None else f"{results.healed_s:.1f} s"
     return [
-        ("operations", f"{results['operations']:,}"),
-        *([("less load than planned", results["shortfall"])] if results.get("shortfall") else []),
-        ("acknowledged writes", f"{results['acknowledged']:,}"),
-        ("lost writes", f"{results['lost']:,}"),
-        ("unknown outcome", f"{results['unknown']:,}"),
-        ("longest time without a write", f"{results['longest_gap_ms']:,.0f} ms"),
+        ("operations", f"{results.judgement.operations:,}"),
+        *([("less load than planned", results.shortfall)] if results.shortfall else []),
+        ("acknowledged writes", f"{results.writes.acknowledged:,}"),
+        ("lost writes", f"{results.writes.lost:,}"),
+        ("unknown outcome", f"{results.writes.unknown:,}"),
+        ("longest time without a write", f"{results.longest_gap_ms:,.0f} ms"),
         ("recovered after", healed),
-        ("duration", f"{results['seconds']:.0f} s"),
+        ("duration", f"{results.seconds:.0f} s"),
     ]

@@ -11,9 +11,8 @@ from raftcache.health.links import Pair
 from raftcache.narration.names import in_order
 
 from ...admin.links import LinkState, describe_rule
-from ...admin.observe.view import ClusterView
+from ...admin.selectors import Candidates
 from ...hosting.folder.paths import Paths
-from ...hosting.folder.state import ClusterState
 from ...hosting.lifecycle import link_control as control
 from ...hosting.lifecycle.link_control import LinkPlan
 from .parser import ends_of
@@ -75,52 +74,35 @@ class Links:
         return control.set_links(self._paths, self.links, "chaos")
 
 
-def plan(
-    step: Step, view: ClusterView, state: ClusterState, rng: random.Random
-) -> tuple[LinkPlan, list[str]]:
-    """Return the change of the links by a step, and the nodes that it affects.
+def plan(step: Step, nodes: Candidates, rng: random.Random) -> tuple[LinkPlan, list[str], str]:
+    """Return the change of the links by a step, the nodes that it affects, and a description.
 
     Raises:
         UsageError: no node matches the selector.
         NoQuorum: the selector needs a leader, and there is none.
     """
-    everybody = [node.name for node in view.nodes]
     if step.action == "partition":
-        change = control.plan_partition(view, state, [step.selector], rng)
+        change = control.plan_partition(nodes, [step.selector], rng)
         about = {name for group in change.groups for name in group}
+        words = " | ".join(", ".join(group) for group in change.groups)
     elif step.action == "isolate":
+        inward, outward = step.direction != "out", step.direction != "in"
         change = control.plan_isolation(
-            view,
-            state,
-            [step.selector],
-            inward=step.direction != "out",
-            outward=step.direction != "in",
-            rng=rng,
+            nodes, [step.selector], inward=inward, outward=outward, rng=rng
         )
-        about = set(change.isolated)
+        about, words = set(change.isolated), ", ".join(change.isolated)
+        if not inward:
+            words += ", whose messages are lost"
+        elif not outward:
+            words += f", which {'receives' if len(about) == 1 else 'receive'} nothing"
     else:
         assert step.rule is not None, "the grammar gives every link its rule"
         ends = ends_of(step.selector)
-        change = control.plan_link(
-            view.candidates(state), ends, step.rule, one_way=step.one_way, rng=rng
-        )
-        about = {name for way in (*change.cuts, *(c.pair for c in change.faults)) for name in way}
-    return change, [name for name in everybody if name in about]
-
-
-def words_of(step: Step, change: LinkPlan) -> str:
-    """Describe a change of the links in a few words."""
-    if step.action == "partition":
-        return " | ".join(", ".join(group) for group in change.groups)
-    if step.action == "isolate":
-        names = ", ".join(change.isolated)
-        if step.direction == "out":
-            return f"{names}, whose messages are lost"
-        receive = "receives" if len(change.isolated) == 1 else "receive"
-        return f"{names}, which {receive} nothing" if step.direction == "in" else names
-    assert step.rule is not None, "the grammar gives every link its rule"
-    ways = sorted({*change.cuts, *(one.pair for one in change.faults)})
-    return f"{_name_links(ways)}: {describe_rule(step.rule)}"
+        change = control.plan_link(nodes, ends, step.rule, one_way=step.one_way, rng=rng)
+        ways = sorted({*change.cuts, *(one.pair for one in change.faults)})
+        about = {name for way in ways for name in way}
+        words = f"{_name_links(ways)}: {describe_rule(step.rule)}"
+    return change, [name for name in nodes.names if name in about], words
 
 
 def _name_links(ways: Sequence[Pair]) -> str:

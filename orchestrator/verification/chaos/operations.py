@@ -9,9 +9,9 @@ its answer.
 import itertools
 import random
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
-from functools import cache
+from functools import cache, partial
 
 from raftcache.client import (
     Client,
@@ -58,9 +58,8 @@ class RandomOperations:
         chance: random.Random,
         load: Load,
     ) -> None:
-        self._name = f"c{number}"
         self._client = client
-        self._recorder = recorder
+        self._record = partial(recorder.record, f"c{number}")
         self._chance = chance
         self._load = load
         self._generator = RequestGenerator(
@@ -70,7 +69,7 @@ class RandomOperations:
             lock=f"lock/{number % LOCKS}",
             ttls_ms=TTLS_MS,
         )
-        self._new_value = unique_values(self._name, chance, load).__next__
+        self._new_value = unique_values(f"c{number}", chance, load).__next__
         self._marks: dict[str, int] = {}
         self._session = 0
         self._since_ns = time.monotonic_ns()
@@ -152,19 +151,6 @@ class RandomOperations:
             self._record("session_open", "", args, lambda: opened, call_ns=self._since_ns)
         self._since_ns = time.monotonic_ns()
         return True
-
-    def _record(
-        self,
-        op: str,
-        key: str,
-        args: Arguments,
-        call: Callable[[], Result],
-        *,
-        call_ns: int | None = None,
-    ) -> Result:
-        return self._recorder.record(
-            self._name, op, key, args, call, lambda result: result, call_ns=call_ns
-        )
 
 
 def draw_kind(chance: random.Random, load: Load) -> tuple[str, str]:

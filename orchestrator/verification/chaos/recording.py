@@ -8,7 +8,7 @@ import itertools
 import threading
 import time
 from collections.abc import Callable
-from typing import BinaryIO, Literal, Protocol, TypeAlias, TypeVar
+from typing import Any, BinaryIO, Literal, Protocol, TypeAlias, TypeVar
 
 from raftcache.client import Conflict, DefiniteError, IndefiniteError, Record, Written
 
@@ -77,7 +77,7 @@ class HistoryRecorder:
         key: Text,
         args: Arguments,
         call: Callable[[], T],
-        result: Callable[[T], Result],
+        result: Callable[[Any], Result] = lambda answer: answer,
         *,
         call_ns: int | None = None,
     ) -> T:
@@ -89,7 +89,7 @@ class HistoryRecorder:
             key: its key; empty if there is none.
             args: its arguments.
             call: calls the client.
-            result: converts the answer for the history.
+            result: converts the answer for the history, unless it is a result already.
             call_ns: when the operation began, if it was before this call.
         """
         number = next(self._numbers)

@@ -178,7 +178,7 @@ class RedisOperations:
 
     def _record(self, op: str, key: str, args: Arguments, call: Callable[[], Result]) -> Result:
         native = key and PREFIX + key
-        return self._recorder.record(self._name, op, native, args, call, lambda result: result)
+        return self._recorder.record(self._name, op, native, args, call)
 
 
 def _found(value: bytes | None) -> Result:

@@ -18,7 +18,7 @@ from raftcache.process.program import PROGRAM
 
 from ...display import shell_word
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN, BadConfiguration
-from ...files import write_private
+from ...files import format_json, write_private
 from ...hosting.folder.paths import Paths
 from ..checker.summary import Writes
 from ..report.report import Expectation
@@ -128,16 +128,15 @@ def make_folder(runs: Path, name: str) -> Path:
     """
     stamp = time.strftime("%Y%m%d-%H%M%S")
     create_runs(runs)
-    try:
-        for number in range(1, 1_000):
-            folder = runs / f"{stamp}-{name}{'' if number == 1 else f'-{number}'}"
-            try:
-                folder.mkdir(mode=0o700)
-            except FileExistsError:
-                continue
-            return folder
-    except OSError as error:
-        raise BadConfiguration(f"{error.filename}: {error.strerror}") from error
+    for number in range(1, 1_000):
+        folder = runs / f"{stamp}-{name}{'' if number == 1 else f'-{number}'}"
+        try:
+            folder.mkdir(mode=0o700)
+        except FileExistsError:
+            continue
+        except OSError as error:
+            raise BadConfiguration(f"{error.filename}: {error.strerror}") from error
+        return folder
     raise BadConfiguration(f"{runs}: too many runs were started in the same second; try again")
 
 
@@ -163,8 +162,7 @@ def create_runs(runs: Path) -> None:
 
 def write(results: Results) -> None:
     """Write results.json and summary.md."""
-    document = msgspec.json.format(msgspec.json.encode(results.as_json()), indent=2)
-    write_private(results.folder / RESULTS, document + b"\n")
+    write_private(results.folder / RESULTS, format_json(results.as_json()))
     write_private(results.folder / SUMMARY, "\n".join([*_summary(results), ""]).encode())
 
 

@@ -9,11 +9,8 @@ import shutil
 import time
 from functools import partial
 from pathlib import Path
-from typing import Any, BinaryIO
 
 import msgspec
-
-from raftcache.narration.elections import Election
 
 from ...admin.cluster import endpoints as endpoints_of
 from ...errors import CheckFailed, OrchestratorError
@@ -36,14 +33,11 @@ from .event_log import EventLog
 from .faults import Fault, FaultInjector, drive
 from .html_report import write_chaos_report
 from .near_load import NearLoad, NearVerdict
+from .printer import Printer
 from .queue_load import QueueLoad, QueueVerdict
 from .recording import HistoryRecorder
 from .results import Results
-from .scenario import (
-    Scenario,
-    plan,
-    random_for_targets,
-)
+from .scenario import Scenario, plan, random_for_targets
 from .step_commands import StepCommands
 from .workload import Workload, read_back
 
@@ -57,38 +51,8 @@ and handling a request takes the request for older, by at most the default elect
 CHECK_SECONDS_MAX = 60.0
 
 
-class RunObserver:
-    """Follows a run. The methods are called from two threads, and do nothing here."""
-
-    def begin(self, scenario: Scenario, seed: int) -> None:
-        """The cluster is about to start."""
-
-    def load_started(self, at_ms: float) -> None:
-        """The load has started."""
-
-    def event(self, event: dict[str, Any]) -> None:
-        """A node published an event, or a fault is about to be injected, or was undone."""
-
-    def fault(self, fault: Fault) -> None:
-        """A fault was injected, or undone."""
-
-    def election(self, election: Election) -> None:
-        """A node was elected."""
-
-    def say(self, text: str) -> None:
-        """The run has reached its next step."""
-
-    def progress(self, recorder: HistoryRecorder, seconds: float, total_seconds: float) -> None:
-        """The load continues; called about ten times a second."""
-
-
 def run_scenario(
-    scenario: Scenario,
-    *,
-    seed: int,
-    runs: Path,
-    file: Path | None = None,
-    observer: RunObserver | None = None,
+    scenario: Scenario, *, seed: int, runs: Path, file: Path | None = None, observer: Printer
 ) -> Results:
     """Run a scenario on a temporary cluster, and write the results to a new folder in ``runs``.
 
@@ -101,7 +65,10 @@ def run_scenario(
     if file is not None:
         shutil.copyfile(file, folder / files.SCENARIO)
     try:
-        return _Run(scenario, seed, folder, observer or RunObserver()).perform()
+        with TemporaryCluster(
+            scenario.nodes, prefix="raftcache-chaos-", shape=scenario.shape
+        ) as site:
+            return _Run(site, scenario, seed, folder, observer).perform()
     except (OrchestratorError, KeyboardInterrupt) as reason:
         why = str(reason) if isinstance(reason, OrchestratorError) else "it was interrupted"
         files.write_broken_off(folder, name=scenario.name, seed=seed, why=why)
@@ -111,11 +78,18 @@ def run_scenario(
 class _Run:
     """One run."""
 
-    def __init__(self, scenario: Scenario, seed: int, folder: Path, observer: RunObserver) -> None:
+    def __init__(
+        self, site: TemporaryCluster, scenario: Scenario, seed: int, folder: Path, observer: Printer
+    ) -> None:
+        self.site = site
         self.scenario = scenario
         self.seed = seed
         self.folder = folder
         self.observer = observer
+        sources = site.events_up_to(scenario.last_node)
+        self._log = EventLog(sources, observer.event, observer.election)
+        self._commands = StepCommands(site.environment)
+        self._history = io.BytesIO()
         self._blamed: list[Operation] = []
         """Operations that contradict each other."""
         self._near = NearVerdict()
@@ -123,46 +97,32 @@ class _Run:
 
     def perform(self) -> Results:
         """Start the cluster, run the load with its faults, and judge the history."""
-        scenario, history, events = self.scenario, io.BytesIO(), io.BytesIO()
-        with TemporaryCluster(
-            scenario.nodes, prefix="raftcache-chaos-", shape=scenario.shape
-        ) as site:
-            sources = site.events_up_to(scenario.last_node)
-            log = EventLog(sources, events, self.observer.event, self.observer.election)
-            commands = StepCommands(site.environment)
-            try:
-                self.observer.begin(scenario, self.seed)
-                log.start()
-                site.up()
-                results = self._run_load(site, log, history, commands)
-            finally:
-                log.stop()
-                write_private(self.folder / files.HISTORY, history.getvalue())
-                write_private(self.folder / files.EVENTS, events.getvalue())
-                shutil.copytree(
-                    site.cluster.paths.logs, self.folder / files.LOGS, dirs_exist_ok=True
-                )
-            files.write(results)
-            write_chaos_report(
-                self.folder,
-                results.faults,
-                self._blamed,
-                about=scenario.about,
-                expectations=results.expectations,
-                output=commands.output,
-            )
-            if commands.output:
-                write_private(self.folder / files.LOGS / "commands.log", commands.output.encode())
+        try:
+            self.observer.begin(self.scenario, self.seed)
+            self._log.start()
+            self.site.up()
+            results = self._run_load()
+        finally:
+            self._log.stop()
+            events = msgspec.json.Encoder().encode_lines(self._log.events)
+            write_private(self.folder / files.HISTORY, self._history.getvalue())
+            write_private(self.folder / files.EVENTS, events)
+            logs = self.site.cluster.paths.logs
+            shutil.copytree(logs, self.folder / files.LOGS, dirs_exist_ok=True)
+        files.write(results)
+        output = self._commands.output
+        write_chaos_report(results, self._log.events, self._blamed, self.scenario.about, output)
+        if output:
+            write_private(self.folder / files.LOGS / "commands.log", output.encode())
         return results
 
-    def _run_load(
-        self, site: TemporaryCluster, log: EventLog, history: BinaryIO, commands: StepCommands
-    ) -> Results:
+    def _run_load(self) -> Results:
         """Run the load while the steps are executed, heal the cluster, and judge the history."""
+        site, log, commands = self.site, self._log, self._commands
         began_ns = time.monotonic_ns()
         began_ms = began_ns / 1_000_000
         header = Header(name=self.scenario.name, started_ns=began_ns, early_ms=EARLY_MS)
-        recorder = HistoryRecorder(header, history)
+        recorder = HistoryRecorder(header, self._history)
         endpoints = list(site.endpoints.values())
         is_redis = self.scenario.load.protocol == "redis"
         servers = [site.cluster.state.redis] if is_redis else endpoints
@@ -171,15 +131,9 @@ class _Run:
         jobs = QueueLoad(
             self.scenario.load, endpoints, seed=self.seed, logs=self.folder / files.LOGS
         )
-
-        def after(fault: Fault) -> None:
-            if fault.undone_ms is not None:
-                log.add_fault(fault)
-            self.observer.fault(fault)
-
-        chance = random_for_targets(self.seed)
+        chance, tell = random_for_targets(self.seed), self.observer.fault
         faults = FaultInjector(
-            site.cluster, chance, after, log.add_fault, commands.start, workers=jobs.workers
+            site.cluster, chance, tell, log.add_fault, commands.start, workers=jobs.workers
         )
         with CleanupStack() as undoing:
             undoing.callback(load.stop)
@@ -187,7 +141,7 @@ class _Run:
             undoing.callback(jobs.stop)
             undoing.callback(faults.undo_all)
             undoing.callback(commands.close)
-            log.count_from(began_ms)
+            log.zero_ms = began_ms
             self.observer.load_started(began_ms)
             load.start()
             near.start()
@@ -197,7 +151,7 @@ class _Run:
                 plan(self.scenario, self.seed),
                 began_ms=began_ms,
                 end_ms=self.scenario.duration_ms,
-                go_on=partial(self._go_on, load, recorder),
+                go_on=partial(self._go_on, load),
             )
             healing_ms = time.monotonic() * 1_000
             failure = self._heal(faults)
@@ -210,23 +164,11 @@ class _Run:
         load.check()
         self._near = near.verdict()
         healed_s = None if failure else round((healed_ms - healing_ms) / 1_000, 3)
-        failed = count_failed(recorder.operations)
-        results = self._judge(site, log, recorder, faults.faults, ended_ms, healed_s, failure)
-        compared = compare(
-            self.scenario.expect,
-            elections=len(results.elections),
-            unavailable_ms=results.longest_gap_ms,
-            failed_requests=failed,
-        )
-        return msgspec.structs.replace(
-            results,
-            expectations=[*compared, *commands.expectations],
-            shortfall=load.shortfall(results.seconds),
-        )
+        return self._judge(load, faults.faults, ended_ms, healed_s, failure)
 
-    def _go_on(self, load: Workload, recorder: HistoryRecorder, now_ms: float) -> bool:
+    def _go_on(self, load: Workload, now_ms: float) -> bool:
         load.check()
-        self.observer.progress(recorder, now_ms / 1_000, self.scenario.duration_ms / 1_000)
+        self.observer.progress(load.recorder, now_ms / 1_000, self.scenario.duration_ms / 1_000)
         return True
 
     def _heal(self, faults: FaultInjector) -> str:
@@ -241,17 +183,16 @@ class _Run:
 
     def _judge(
         self,
-        site: TemporaryCluster,
-        log: EventLog,
-        recorder: HistoryRecorder,
+        load: Workload,
         faults: list[Fault],
         ended_ms: float,
         healed_s: float | None,
         heal_failure: str,
     ) -> Results:
-        began_ms = (recorder.header.started_ns or 0) / 1e6
+        log, recorder, began_ms = self._log, load.recorder, self._log.zero_ms
+        failed = count_failed(recorder.operations)
         self.observer.say("the load has ended; every key is read once more")
-        members = endpoints_of(site.cluster.state)
+        members = endpoints_of(self.site.cluster.state)
         read_back(list(members.values()), recorder, READ_BACK_SECONDS_MAX)
         states = compare_states(members)
         log.stop()
@@ -260,22 +201,28 @@ class _Run:
         verified = verify(history, Budget(seconds=CHECK_SECONDS_MAX))
         for violation in verified.violations:
             self._blamed += violation.contradiction.operations
+        seconds = (ended_ms - began_ms) / 1_000
+        elections = [one for one in log.elections if one.won_ms >= began_ms]
+        gap_ms = longest_gap_ms(recorder.operations, began_ms, ended_ms)
+        compared = compare(self.scenario.expect, len(elections), gap_ms, failed)
         return Results(
             name=self.scenario.name,
             seed=self.seed,
             nodes=self.scenario.nodes,
             folder=self.folder,
-            seconds=(ended_ms - began_ms) / 1_000,
+            seconds=seconds,
             began_ms=began_ms,
             judgement=judge(
                 verified, states, heal_failure=heal_failure, near=self._near, jobs=self._jobs
             ),
             writes=verified.summary.writes,
-            longest_gap_ms=longest_gap_ms(recorder.operations, began_ms, ended_ms),
+            longest_gap_ms=gap_ms,
             windows=find_windows(
                 recorder.operations, faults, log.elections, began_ms=began_ms, ended_ms=ended_ms
             ),
-            elections=[one for one in log.elections if one.won_ms >= began_ms],
+            elections=elections,
             faults=faults,
             healed_s=healed_s,
+            expectations=[*compared, *self._commands.expectations],
+            shortfall=load.shortfall(seconds),
         )

@@ -8,6 +8,7 @@ import random
 import threading
 import time
 from collections.abc import Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 
 from raftcache.client import Client, RequestError
@@ -38,28 +39,23 @@ class Workload:
     ) -> None:
         self._load = load
         self._endpoints = list(endpoints)
-        self._recorder = recorder
+        self.recorder = recorder
         self._seed = seed
         self._key_file = key_file
         self._stop = threading.Event()
         self._performed = [0] * load.clients
-        self._errors: list[BaseException] = []
-        self._threads = [
-            threading.Thread(target=self._run, args=(number,), name=f"client {number}")
-            for number in range(1, load.clients + 1)
-        ]
+        self._pool = ThreadPoolExecutor(load.clients, "client")
+        self._clients: list[Future[None]] = []
 
     def start(self) -> None:
         """Start the clients."""
-        for thread in self._threads:
-            thread.start()
+        for number in range(1, self._load.clients + 1):
+            self._clients.append(self._pool.submit(self._run, number))
 
     def stop(self) -> None:
         """Let each client finish its operation, and stop. Repeated calls are harmless."""
         self._stop.set()
-        for thread in self._threads:
-            if thread.ident is not None:
-                thread.join()
+        self._pool.shutdown()
 
     def check(self) -> None:
         """Check that all clients can record.
@@ -67,27 +63,25 @@ class Workload:
         Raises:
             RuntimeError: one could not.
         """
-        if self._errors:
-            raise RuntimeError("a recording client failed") from self._errors[0]
+        for client in self._clients:
+            if client.done() and (error := client.exception()):
+                raise RuntimeError("a recording client failed") from error
 
     def shortfall(self, seconds: float) -> str:
         """Describe the rate of a run of this length, if it was much lower than planned."""
         rate, planned = sum(self._performed) / seconds, self._load.rate
-        if planned is None or not self._threads or rate >= planned * _RATE_SHARE_MIN:
+        if planned is None or rate >= planned * _RATE_SHARE_MIN:
             return ""
         return f"{rate:,.0f} of {planned:,g} operations/s"
 
     def _run(self, number: int) -> None:
         chance = random.Random(f"{self._seed}: client {number}")
-        try:
-            with self._operations(number, chance) as operations:
-                while not self._stop.is_set():
-                    began = time.monotonic()
-                    operations.perform()
-                    self._performed[number - 1] += 1
-                    self._pause(began, chance)
-        except BaseException as error:  # noqa: BLE001 - `check` raises it on the main thread
-            self._errors.append(error)
+        with self._operations(number, chance) as operations:
+            while not self._stop.is_set():
+                began = time.monotonic()
+                operations.perform()
+                self._performed[number - 1] += 1
+                self._pause(began, chance)
 
     @contextmanager
     def _operations(
@@ -96,7 +90,7 @@ class Workload:
         load = self._load
         if load.protocol == "redis":
             with closing(RedisConnection(self._endpoints[0], load.timeout_ms / 1_000)) as redis:
-                yield RedisOperations(number, redis, self._recorder, chance, load)
+                yield RedisOperations(number, redis, self.recorder, chance, load)
             return
         # Without a session a write is sent once, so that a fault shows as an unknown outcome and
         # the verdict is about the cluster and not about retries. Some operations need a session.
@@ -107,7 +101,7 @@ class Workload:
             key=self._key_file,
         )
         with client:
-            operations = RandomOperations(number, client, self._recorder, chance, load)
+            operations = RandomOperations(number, client, self.recorder, chance, load)
             yield operations
             operations.finish()
 

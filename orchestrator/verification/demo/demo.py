@@ -14,8 +14,8 @@ from raftcache.narration.sentences import Line, Rules, narrate
 from ...errors import OrchestratorError, TryAgain
 from ..chaos.faults import Fault
 from ..chaos.html_report import REPORT
+from ..chaos.printer import Printer
 from ..chaos.recording import HistoryRecorder
-from ..chaos.report import Printer
 from ..chaos.results import WIDTH, Results
 from ..chaos.runner import run_scenario
 from ..chaos.scenario import Load, Scenario, Step

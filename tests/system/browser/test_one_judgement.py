@@ -6,7 +6,6 @@ The expectation is derived from the faults alone. Nothing is assumed about how s
 import json
 import random
 import re
-import tempfile
 import time
 from collections import Counter
 from contextlib import ExitStack, closing
@@ -209,16 +208,10 @@ def watched(browser, tmp_path):
         page = stack.enter_context(LivePage(browser, shell.document("up")["page"]))
         cluster = Cluster.at(tmp_path / "cluster.yaml")
         top = stack.enter_context(closing(Monitor(cluster)))
-        file = stack.enter_context(tempfile.TemporaryFile())
-        log = EventLog([node.events for node in cluster.state.nodes], file, events.append)
+        log = EventLog([node.events for node in cluster.state.nodes], events.append)
         stack.callback(log.stop)
         log.start()
-
-        def after(fault):
-            if fault.undone_ms is not None:
-                log.add_fault(fault)
-
-        injector = FaultInjector(cluster, random.Random(SEED), after, log.add_fault)
+        injector = FaultInjector(cluster, random.Random(SEED), record=log.add_fault)
         yield Observers(shell, page, top, events), injector
 
 

@@ -4,6 +4,7 @@ import argparse
 from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -13,7 +14,7 @@ from orchestrator.cli.console import Console
 from orchestrator.cli.dispatch import build_parser, find_command, run
 from orchestrator.cli.registry import ENTRIES, WITH_ENDPOINTS
 from orchestrator.cli.target import hint_for, require_remote_command
-from orchestrator.errors import UsageError
+from orchestrator.errors import TryAgain, UsageError
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.paths import locate
 from orchestrator.hosting.folder.state import new_state, save
@@ -145,9 +146,10 @@ def test_a_command_for_processes_is_not_for_the_variable(verb, monkeypatch, caps
 
 
 def test_bench_says_that_it_measures_another_cluster(monkeypatch):
-    site = SimpleNamespace(own=True, pids=[], durability="fsync")
+    site = SimpleNamespace(own=True, endpoint="", pids=[], durability="fsync")
     monkeypatch.setattr("orchestrator.cli.commands.bench.site", lambda _: nullcontext(site))
-    monkeypatch.setattr("orchestrator.cli.commands.bench.run_suite", lambda *_, **__: [])
+    measure = Mock(side_effect=TryAgain("no reply"))
+    monkeypatch.setattr("orchestrator.cli.commands.bench.measure_both", measure)
     monkeypatch.setenv("RAFTCACHE_ENDPOINTS", OTHER)
 
     assert "measured, not that of RAFTCACHE_ENDPOINTS" in run_here("bench", "--mix", "set")[2]

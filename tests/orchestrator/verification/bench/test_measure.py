@@ -12,8 +12,7 @@ from orchestrator.errors import CheckFailed
 from orchestrator.hosting.temporary import TemporaryCluster
 from orchestrator.verification.bench.load_generator import Clock, slot_in
 from orchestrator.verification.bench.loads import Load
-from orchestrator.verification.bench.measure import Row, Times, speed_of
-from orchestrator.verification.bench.suite import Site, run_suite
+from orchestrator.verification.bench.measure import Row, Times, measure_both, speed_of
 from raftcache.client import Client
 
 T = TypeVar("T")
@@ -101,21 +100,14 @@ def test_load_is_measured_on_the_cluster_and_the_baseline_server() -> None:
         temporary.up()
         (endpoint,) = temporary.endpoints.values()
         pids = [node.pid for node in temporary.cluster.status().nodes if node.pid is not None]
-        site = Site(endpoint, pids, pids[0], "fsync", own=True)
         loads = [Load(clients=2, in_flight=4, mix="90/10"), Load(clients=2, batch=5)]
 
-        begun: list[str] = []
-
         def measure(times: Times) -> list[Row]:
-            begun.clear()
-            begins = begun.append
-            return list(
-                run_suite(site, loads, times, begins=lambda load: begins(load.name), tick=None)
-            )
+            return [measure_both(endpoint, load, pids, times) for load in loads]
 
         rows = with_longer_retries(measure, Times(warm_up=0.05, cluster=0.3, floor=0.2))
 
-        assert begun == [load.name for load in loads]
+        assert [row.load for row in rows] == loads
         for row in rows:
             assert row.cluster.per_second > 0
             assert row.floor.per_second > 0

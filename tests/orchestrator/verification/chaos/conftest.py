@@ -3,6 +3,7 @@
 import pytest
 
 from orchestrator.verification.chaos import analysis, faults, runner, step_commands
+from orchestrator.verification.chaos.printer import Printer
 from tests.support.waiting import BOUND_S
 
 
@@ -26,10 +27,11 @@ def run(tmp_path, monkeypatch):
     return run
 
 
-class Progress(runner.RunObserver):
+class Progress(Printer):
     """The faults of a run so far, by number, and the recorder of its operations."""
 
     def __init__(self):
+        super().__init__(lambda text, _colour: text, lines=False)
         self.faults, self.recorder = {}, None
 
     def fault(self, fault):

@@ -1,15 +1,11 @@
 """The event log of a run: every event once, in the order of time."""
 
-import io
-import json
-
 from orchestrator.verification.chaos.event_log import EventLog
 
 
 def test_late_events_are_sorted_into_place_on_stop() -> None:
     """A busy host delivers a node's events when those of others are written already."""
-    file = io.BytesIO()
-    log = EventLog([], file)
+    log = EventLog([])
     log.add(5, "fault")
     log.stop()
 
@@ -17,8 +13,7 @@ def test_late_events_are_sorted_into_place_on_stop() -> None:
     log.add(4, "role")
     log.stop()
 
-    lines = [json.loads(line) for line in file.getvalue().splitlines()]
-    assert [(line["t_ms"], line["kind"]) for line in lines] == [
+    assert [(line["t_ms"], line["kind"]) for line in log.events] == [
         (3, "role"),
         (4, "role"),
         (5, "fault"),

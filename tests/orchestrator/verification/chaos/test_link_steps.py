@@ -13,7 +13,7 @@ from orchestrator.hosting.lifecycle.link_control import LinkPlan
 from orchestrator.verification.chaos import link_faults as module
 from orchestrator.verification.chaos.analysis import describe, describe_end
 from orchestrator.verification.chaos.faults import Fault
-from orchestrator.verification.chaos.link_faults import Links, plan, words_of
+from orchestrator.verification.chaos.link_faults import Links, plan
 from orchestrator.verification.chaos.parser import parse_scenario
 from orchestrator.verification.chaos.scenario import Step
 from raftcache.health.links import cuts_between
@@ -25,16 +25,6 @@ NAMES = ["n1", "n2", "n3"]
 def step_of(text: str) -> Step:
     [step] = parse_scenario(f"steps:\n  - {{at: 1s, {text}}}".encode()).steps
     return step
-
-
-def planned(text: str) -> tuple[Step, LinkPlan, list[str]]:
-    step = step_of(text)
-    found = Candidates(NAMES, NAMES, [], "n1", None)
-    view: Any = SimpleNamespace(
-        nodes=[SimpleNamespace(name=name) for name in NAMES], candidates=lambda _state: found
-    )
-    state: Any = None
-    return step, *plan(step, view, state, random.Random(1))
 
 
 class World:
@@ -155,9 +145,11 @@ def test_a_cluster_of_one_has_no_links() -> None:
 def test_link_step_resolves_to_cuts_nodes_and_a_description(
     text: str, cuts: frozenset[tuple[str, str]], about: list[str], words: str
 ) -> None:
-    step, change, nodes = planned(text)
+    candidates = Candidates(NAMES, NAMES, [], "n1", None)
 
-    assert (change.cuts, nodes, words_of(step, change)) == (cuts, about, words)
+    change, nodes, said = plan(step_of(text), candidates, random.Random(1))
+
+    assert (change.cuts, nodes, said) == (cuts, about, words)
 
 
 def test_fault_description_names_the_leader_and_the_healed_links() -> None:

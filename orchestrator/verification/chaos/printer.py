@@ -9,6 +9,7 @@ import textwrap
 import threading
 import time
 from collections.abc import Callable
+from typing import Any
 
 from raftcache.narration.elections import Election
 from raftcache.narration.names import join_names
@@ -20,7 +21,6 @@ from .faults import Fault
 from .html_report import REPORT, faults_of_report
 from .recording import HistoryRecorder
 from .results import WIDTH, Results, summary_row, summary_rows
-from .runner import RunObserver
 from .scenario import REVERSIBLE_FAULTS, Scenario, ScheduledStep
 
 WINDOWS_SHOWN = 15
@@ -30,8 +30,8 @@ _PROGRESS_SECONDS_FILE = 5.0
 _CLEAR_LINE = "\r\x1b[K"
 
 
-class Printer(RunObserver):
-    """Prints a run while it goes on, and its results.
+class Printer:
+    """Prints a run while it goes on, and its results. The methods are called from two threads.
 
     Args:
         paint: returns a text in a colour.
@@ -70,6 +70,9 @@ class Printer(RunObserver):
         self._zero_ms = at_ms
         self._line(at_ms, "the load starts")
 
+    def event(self, event: dict[str, Any]) -> None:
+        """Ignore an event of a node, or that a fault is about to be injected, or was undone."""
+
     def fault(self, fault: Fault) -> None:
         """Print a fault, or its end."""
         if fault.undone_ms is not None:
@@ -102,7 +105,7 @@ class Printer(RunObserver):
         self._line(time.monotonic() * 1_000, text)
 
     def progress(self, recorder: HistoryRecorder, seconds: float, total_seconds: float) -> None:
-        """Print the progress from time to time."""
+        """Print the progress from time to time; called about ten times a second."""
         every = _PROGRESS_SECONDS_TERMINAL if self._terminal else _PROGRESS_SECONDS_FILE
         now = time.monotonic()
         if now - self._progress_at < every:
