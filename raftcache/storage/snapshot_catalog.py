@@ -107,6 +107,17 @@ class SnapshotCatalog:
                 break
         return search
 
+    def newest(self) -> StoredSnapshot | None:
+        """Return the newest intact snapshot, and rename damaged newer ones.
+
+        Raises:
+            WrongDirectory, SnapshotFailed: see :meth:`find`.
+        """
+        search = self.find()
+        for error in search.damaged:
+            self.rename_damaged(error.path)
+        return search.newest
+
     def rename_damaged(self, path: str) -> str:
         """Rename a damaged snapshot, so that it is kept but not used.
 
