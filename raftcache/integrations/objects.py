@@ -100,10 +100,9 @@ class ObjectCache:
             log.warning("the value of '%.*s' can't be read: %r", _LOGGED_CHARACTERS, key, error)
             return MISSING
 
-    def get(self, key: str, default: Any = None) -> Any:
-        """Return an object, or ``default``."""
-        value = self._loads(key, self._run(lambda client: client.get(self._name(key)), None))
-        return default if value is MISSING else value
+    def get(self, key: str) -> Any:
+        """Return an object, or :data:`MISSING`."""
+        return self._loads(key, self._run(lambda client: client.get(self._name(key)), None))
 
     def get_many(self, keys: Iterable[str]) -> dict[str, Any]:
         """Return the objects that exist."""
