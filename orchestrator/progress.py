@@ -1,7 +1,7 @@
-"""Progress messages of long commands, and a time limit that progress extends."""
+"""Progress messages of long commands, a time limit that progress extends, and polling."""
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final
 
 NOTIFY_SECONDS: Final = 2.0
@@ -58,3 +58,12 @@ class Deadline:
         """Start the time again, unless the user has set a limit."""
         if not self._is_fixed:
             self._end = time.monotonic() + self.seconds
+
+
+def polling(seconds: float, pause_seconds: float) -> Iterator[None]:
+    """Yield at once, and then after each pause, until ``seconds`` have passed."""
+    deadline = time.monotonic() + seconds
+    yield
+    while time.monotonic() < deadline:
+        time.sleep(pause_seconds)
+        yield

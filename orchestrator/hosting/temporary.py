@@ -13,9 +13,7 @@ import sys
 import tempfile
 import time
 import zlib
-from collections.abc import Mapping
 from pathlib import Path
-from types import TracebackType
 from typing import Self
 
 from raftcache.client.client_key import KEY_VARIABLE
@@ -28,7 +26,7 @@ from .config import FILE_NAME
 from .config.cluster_file import parse_spec, read_spec
 from .config.spec import REDIS_OFFSET
 from .folder.paths import FILE_VARIABLE
-from .folder.state import locked, new_record, new_state, port_offsets, save
+from .folder.state import first_nodes, locked, port_offsets, save
 from .lifecycle.cleanup import CleanupStack
 from .processes.ports import PortReservation, reserve_ports
 from .processes.watchdog import Watchdog
@@ -36,7 +34,6 @@ from .supervision import gateway
 
 NODES = 3
 UP_SECONDS_MAX = 60.0
-START_SECONDS_MAX = 60.0
 """Enough for a busy host; usually it takes one second."""
 CLIENTS = 500
 """Maximum client connections per node: few, so that any limit of file descriptors suffices."""
@@ -44,7 +41,7 @@ _CHAOS = "chaos: {enabled: true}\n"
 _REMOVE_ATTEMPTS = 5
 
 
-class TemporaryCluster:
+class TemporaryCluster(CleanupStack):
     """A cluster that exists during a ``with`` block."""
 
     def __init__(
@@ -66,28 +63,20 @@ class TemporaryCluster:
             signals: whether signals leave the block. Pass False if the process handles them
                 itself; if it ends without leaving the block, the second process cleans up.
         """
-        self._cleanup = CleanupStack(signals=signals)
+        super().__init__(signals=signals)
         self.keep = False
         """Set this to keep the folder with logs and data."""
-        self._folder = Path(tempfile.mkdtemp(prefix=prefix))
-        self._claim: PortReservation | None = None
-        """Reserves the ports until the end, because all nodes may be down for a while."""
-        try:
-            self.records = self._describe(nodes, clients, shape)
-        except BaseException:
-            shutil.rmtree(self._folder, ignore_errors=True)
-            raise
-        self.cluster = Cluster.at(self._folder / FILE_NAME)
-
-    @property
-    def folder(self) -> Path:
+        self.folder = Path(tempfile.mkdtemp(prefix=prefix))
         """The folder with cluster.yaml, logs and data."""
-        return self._folder
-
-    @property
-    def endpoints(self) -> Mapping[str, str]:
+        try:
+            self._claim = _write_file(self.folder, nodes, clients, shape)
+            """Reserves the ports until the end, because all nodes may be down for a while."""
+        except BaseException:
+            shutil.rmtree(self.folder, ignore_errors=True)
+            raise
+        self.cluster = Cluster.at(self.folder / FILE_NAME)
+        self.endpoints = {node.name: node.client for node in self._first_nodes(nodes)}
         """Client endpoints by node, available before the cluster is up."""
-        return {record.name: record.client for record in self.records}
 
     @property
     def environment(self) -> dict[str, str]:
@@ -95,20 +84,15 @@ class TemporaryCluster:
         return {
             ENDPOINTS_VARIABLE: ",".join(self.endpoints.values()),
             KEY_VARIABLE: "",
-            FILE_VARIABLE: str(self._folder / FILE_NAME),
+            FILE_VARIABLE: str(self.folder / FILE_NAME),
         }
 
-    @property
-    def events(self) -> list[str]:
-        """Event endpoints of the nodes, available before the cluster is up."""
-        return [record.events for record in self.records]
-
     def events_up_to(self, last_node: int) -> list[str]:
-        """Return the same, and those of the nodes up to this number that may be added."""
-        assert self._claim is not None, "the ports were reserved at the start"
-        host, base = self._host, self._claim.base
-        later = range(len(self.records) + 1, last_node + 1)
-        return [*self.events, *(new_record("", host, base + k).events for k in later)]
+        """Return the event endpoints of all nodes, and of those that may be added up to a number.
+
+        They are available before the cluster is up.
+        """
+        return [node.events for node in self._first_nodes(max(last_node, len(self.endpoints)))]
 
     def up(self) -> None:
         """Start all nodes and wait until they are ready.
@@ -124,29 +108,17 @@ class TemporaryCluster:
         Raises:
             OrchestratorError: it could not be started.
         """
-        paths, file = self.cluster.paths, self._folder / FILE_NAME
+        paths, file = self.cluster.paths, self.folder / FILE_NAME
         with locked(paths, "up"):
             state = self.cluster.state
             if not state.redis:
                 file.write_text(f"{file.read_text()}gateway: {{redis: auto}}\n")
             spec = read_spec(file).spec
-            state.redis = gateway.redis_address(spec, state.base_port)
+            gateway.set_addresses(state, spec)
             save(paths, state)
             gateway.apply_settings(paths, state, spec)
         gateway.await_ready(paths, state)
         return state.redis_url
-
-    def kill(self, node: str) -> None:
-        """Send SIGKILL to a node, which stays down; don't wait for an election."""
-        self.cluster.kill(node, wait=False)
-
-    def start(self, node: str) -> None:
-        """Start a node that is down, and wait until it has caught up.
-
-        Raises:
-            TryAgain: it had not caught up in time.
-        """
-        self.cluster.start(node, seconds=START_SECONDS_MAX)
 
     def down(self) -> None:
         """Stop the cluster, and delete its folder unless ``keep`` is set.
@@ -159,28 +131,18 @@ class TemporaryCluster:
         except NoCluster:
             ended = None  # it was never started
         finally:
-            if self._claim is not None:
-                self._claim.close()
+            self._claim.close()
         if ended is not None and ended.leftovers.found:
             raise CheckFailed("still there: " + "; ".join(ended.leftovers.found))
         if not self.keep:
-            shutil.rmtree(self._folder, ignore_errors=True)
+            shutil.rmtree(self.folder, ignore_errors=True)
 
     def __enter__(self) -> Self:
         """Install the signal handlers, and start the second process."""
-        self._cleanup.__enter__()
-        program = [sys.executable, "-P", "-m", __name__, str(self._folder)]
-        self._cleanup.callback(self._end, Watchdog(program, new_session=True))
+        super().__enter__()
+        program = [sys.executable, "-P", "-m", __name__, str(self.folder)]
+        self.callback(self._end, Watchdog(program, new_session=True))
         return self
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        """Stop the cluster, and restore the signal handlers."""
-        self._cleanup.__exit__(kind, error, traceback)
 
     def _end(self, watchdog: Watchdog) -> None:
         """Stop the cluster. If that is interrupted, the second process does it."""
@@ -191,20 +153,19 @@ class TemporaryCluster:
             raise
         watchdog.dismiss()
 
-    def _describe(self, nodes: int, clients: int, shape: str) -> list[NodeRecord]:
-        """Write cluster.yaml with free ports; return the future nodes."""
-        text = (
-            f"cluster: throwaway\nnodes: {nodes}\nlimits: {{clients: {clients}}}\n{_CHAOS}{shape}"
-        )
-        spec = parse_spec(text.encode()).spec
-        self._host = spec.host
-        start = zlib.crc32(bytes(self._folder))
-        self._claim = reserve_ports(spec.host, [*port_offsets(nodes), REDIS_OFFSET], start=start)
-        if self._claim is None:
-            raise BadConfiguration("found no free range of ports on this host")
-        base_port = self._claim.base
-        (self._folder / FILE_NAME).write_text(f"{text}base_port: {base_port}\n")
-        return new_state(spec, nodes, base_port).nodes
+    def _first_nodes(self, count: int) -> list[NodeRecord]:
+        return first_nodes(self._claim.host, self._claim.base, count)
+
+
+def _write_file(folder: Path, nodes: int, clients: int, shape: str) -> PortReservation:
+    """Write cluster.yaml with free ports; return their reservation."""
+    text = f"cluster: throwaway\nnodes: {nodes}\nlimits: {{clients: {clients}}}\n{_CHAOS}{shape}"
+    host, start = parse_spec(text.encode()).spec.host, zlib.crc32(bytes(folder))
+    claim = reserve_ports(host, [*port_offsets(nodes), REDIS_OFFSET], start=start)
+    if claim is None:
+        raise BadConfiguration("found no free range of ports on this host")
+    (folder / FILE_NAME).write_text(f"{text}base_port: {claim.base}\n")
+    return claim
 
 
 def main(arguments: list[str]) -> int:

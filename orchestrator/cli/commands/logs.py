@@ -13,7 +13,7 @@ from ...admin.selectors import HELP, Candidates, resolve
 from ...errors import NoCluster
 from ...hosting.access import observe_once
 from ...hosting.config.spec import GATEWAY
-from ...hosting.folder.logs import SUPERVISOR, follow, last_lines, log_path
+from ...hosting.folder.logs import SUPERVISOR, follow, last_lines
 from ...hosting.folder.paths import Paths
 from ...hosting.folder.state import ClusterState, load_existing
 from ..command import Call, argument, command, number, switch, to_seconds
@@ -49,11 +49,11 @@ def run_logs(call: Call) -> None:
     paths = call.paths
     state = load_existing(paths)
     names = _chosen(call, paths, state)
-    found = {name: last_lines(log_path(paths, name), call.options.n) for name in names}
+    found = {name: last_lines(paths.log(name), call.options.n) for name in names}
     if call.console.as_json and not call.options.follow:
         call.console.document(
             logs=[
-                {"node": name, "file": str(log_path(paths, name)), "lines": lines}
+                {"node": name, "file": str(paths.log(name)), "lines": lines}
                 for name, lines in found.items()
             ]
         )

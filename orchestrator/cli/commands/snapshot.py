@@ -168,7 +168,7 @@ def _save_file(call: Call, target: Path) -> "Saved":
 
 
 def _inspect(call: Call) -> None:
-    from ...hosting.folder.backups import inspect_snapshot
+    from ...hosting.lifecycle.snapshots import inspect_snapshot
 
     source, console = Path(call.options.path), call.console
     found = inspect_snapshot(source, ProgressNotes(console.note))

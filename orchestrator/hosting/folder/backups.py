@@ -1,58 +1,52 @@
-"""Saved snapshots as backups: what a file holds, and a folder that keeps the last ones."""
+"""Finds the saved snapshots in a folder, and keeps the last ones as backups."""
 
 import re
-from contextlib import closing
+from contextlib import closing, suppress
 from datetime import UTC, datetime
 from pathlib import Path
-
-import msgspec
+from typing import NamedTuple
 
 from raftcache.errors import RaftCacheError
 from raftcache.storage.files import OS_FILES
-from raftcache.storage.restore import load_keyspace
 from raftcache.storage.snapshot_file import SnapshotReader
 
-from ...admin.snapshots import Contents, contents_of
+from ...display import shell_word
 from ...errors import CheckFailed, UsageError
-from ...progress import ProgressNotes
-from .backup_files import backups_in
-from .paths import describe_non_file
 
 
-class Inspected(msgspec.Struct, frozen=True):
-    """What a verified file holds."""
+class Backup(NamedTuple):
+    """A saved snapshot. The newest one is the largest."""
 
-    contents: Contents
-    taken: datetime | None
-    """None: the file does not say when it was taken."""
-    expiring_keys: int
-    bound_keys: int
-    sessions: int
+    taken_ms: int
+    path: Path
+    cluster_id: str
 
 
-def inspect_snapshot(source: Path, notes: ProgressNotes) -> Inspected:
-    """Check a file as a restore does, which needs as much memory as a node.
+def backups_in(folder: Path) -> list[Backup]:
+    """Return the files of a folder that begin and end as a snapshot does."""
+    found = []
+    for path in folder.glob("*"):
+        with suppress(RaftCacheError, OSError):
+            if path.is_file():
+                found.append(_read(path))
+    return found
 
-    Raises:
-        UsageError: there is no such file.
-        CheckFailed: it is damaged, no snapshot, or of a newer release.
-    """
-    if not source.is_file():
-        raise UsageError(f"{source}: {describe_non_file(source)}")
-    try:
-        with closing(SnapshotReader(OS_FILES, str(source.absolute()), cluster_id=None)) as reader:
-            keyspace = load_keyspace(reader, notes.share)
-            contents, taken = contents_of(reader), reader.meta.taken
-    except RaftCacheError as error:
-        raise CheckFailed(f"{source} can't be restored: {error}") from error
-    expiring_keys, sessions = len(keyspace.deadlines), [*keyspace.sessions.ids()]
-    return Inspected(
-        contents,
-        None if taken is None else datetime.fromtimestamp(taken.wall_ms // 1_000, UTC),
-        expiring_keys,
-        sum(len(keyspace.sessions.end(session) or []) for session in sessions),
-        len(sessions),
-    )
+
+def _read(path: Path) -> Backup:
+    with closing(SnapshotReader(OS_FILES, str(path.absolute()), cluster_id=None)) as reader:
+        taken = reader.meta.taken
+        taken_ms = taken.wall_ms if taken else path.stat().st_mtime_ns // 1_000_000
+        return Backup(taken_ms, path, reader.cluster_id)
+
+
+def describe_folder(folder: Path) -> str:
+    """Return what to tell a user who has named a folder instead of a file."""
+    backups = backups_in(folder)
+    if not backups:
+        return "this is a folder; name a file"
+    clusters = len({one.cluster_id for one in backups})
+    owners = f" of {clusters} different clusters" if clusters > 1 else ""
+    return f"this is a folder of backups{owners}; the newest is {shell_word(max(backups).path)}"
 
 
 class BackupFolder:

@@ -14,11 +14,6 @@ POLL_SECONDS = 0.1
 _CHUNK = 65_536
 
 
-def log_path(paths: Paths, name: str) -> Path:
-    """Return the log file of a node, or of supervisord."""
-    return paths.supervisor_log if name == SUPERVISOR else paths.log(name)
-
-
 def last_lines(path: Path, count: int) -> list[str]:
     """Return the last ``count`` lines of a file; empty if it can't be read."""
     if count <= 0:
@@ -39,7 +34,7 @@ def last_lines(path: Path, count: int) -> list[str]:
 
 def follow(paths: Paths, names: list[str]) -> Iterator[tuple[str, str]]:
     """Yield (name, line) for every new line, without an end."""
-    tails = [(name, LogTail(log_path(paths, name))) for name in names]
+    tails = [(name, LogTail(paths.log(name))) for name in names]
     while True:
         idle = True
         for name, tail in tails:

@@ -17,7 +17,6 @@ from raftcache.raft.configuration import Configuration
 from raftcache.raft.types import EntryKind
 from raftcache.storage.directory import open_directory
 from raftcache.storage.files import OS_FILES, kernel_boot_id
-from raftcache.storage.identity import Identity
 from raftcache.storage.recovery import Recovered
 from raftcache.storage.snapshot_export import write_snapshot
 from raftcache.storage.snapshot_file import SnapshotReader
@@ -79,24 +78,13 @@ def data_on_disk(paths: Paths, state: ClusterState, notes: ProgressNotes) -> Clu
     return _data(*best, notes)
 
 
-def data_of_node(directory: str, identity: Identity, notes: ProgressNotes) -> ClusterData:
+def data_of_node(directory: str, cluster_id: str, name: str, notes: ProgressNotes) -> ClusterData:
     """Read the data of a single stopped node, with entries that may not have been committed.
 
     Raises:
         RaftCacheError: it can't be read, or the node still runs.
     """
-    return _data(identity.node_id, _read(directory, identity.cluster_id, identity.node_id), notes)
-
-
-def data_of_stopped_node(
-    paths: Paths, state: ClusterState, name: str, notes: ProgressNotes
-) -> ClusterData:
-    """Read the data of one node of a stopped cluster, as :func:`data_of_node` does.
-
-    Raises:
-        RaftCacheError: it can't be read.
-    """
-    return _data(name, _read(str(paths.data(name)), state.cluster_id, name), notes)
+    return _data(name, _read(directory, cluster_id, name), notes)
 
 
 def data_in_memory(state: ClusterState, notes: ProgressNotes) -> ClusterData:
@@ -136,12 +124,9 @@ def open_snapshot(
     )
     with temporary_folder(folder) as scratch:
         stored = write_snapshot(OS_FILES, str(scratch), cluster_id, meta, _slices(run, notes))
-        reader = SnapshotReader(OS_FILES, stored.path, cluster_id=cluster_id)
-        try:
+        with closing(SnapshotReader(OS_FILES, stored.path, cluster_id=cluster_id)) as reader:
             reader.verify()
             yield reader
-        finally:
-            reader.close()
 
 
 def _slices(run: SnapshotRun, notes: ProgressNotes) -> Iterator[bytes]:
@@ -185,13 +170,11 @@ def _replay(found: Recovered, notes: ProgressNotes) -> StateMachine:
         restorer = Restorer()
         reader = SnapshotReader(OS_FILES, found.snapshot.path, cluster_id=found.identity.cluster_id)
         read_bytes = 0
-        try:
+        with closing(reader):
             for piece in reader.slices():
                 restorer.feed(piece)
                 read_bytes += len(piece)
                 notes.share("reading the snapshot", read_bytes / reader.size_bytes)
-        finally:
-            reader.close()
         machine = StateMachine.resume(*restorer.finish())
     for number, entry in enumerate(found.entries):
         notes.share("applying the log", number / len(found.entries))

@@ -12,7 +12,8 @@ from typing import Any
 
 import msgspec
 
-from ...admin.observe.probe import Prober, Reply
+from ...admin.cluster import NodeRecord
+from ...admin.observe.probe import Prober
 from ..config.spec import GATEWAY, PORT_BAND
 from ..processes.process import arguments_of, listening_ports, processes_of_run
 from ..processes.runs import Run, run_in
@@ -53,13 +54,13 @@ def _from_settings(paths: Paths) -> Fields | None:
         "cluster_id": one["cluster_id"],
         "durability": one.get("storage", {}).get("durability", "fsync"),
         "nodes": [
-            {
-                "name": settings["node_id"],
-                "incarnation": settings["incarnation"],
-                "client": settings["client_endpoint"],
-                "peer": settings["peer_endpoint"],
-                "events": settings["events_endpoint"],
-            }
+            NodeRecord(
+                settings["node_id"],
+                settings["incarnation"],
+                settings["client_endpoint"],
+                settings["peer_endpoint"],
+                settings["events_endpoint"],
+            )
             for settings in found
         ],
     }
@@ -84,7 +85,10 @@ def _from_nodes(run: Run) -> Fields | None:
         "cluster": status["cluster"],
         "cluster_id": status["cluster_id"],
         "durability": status["durability"],
-        "nodes": [_record(member) for member in members["members"]],
+        "nodes": [
+            _record(one["id"], one["incarnation"], one["client"], one["peer"], one["role"])
+            for one in members["members"]
+        ],
     }
 
 
@@ -109,14 +113,7 @@ def _from_identities(paths: Paths) -> Fields | None:
             return None
         first = first or identity
         nodes.append(
-            _record(
-                {
-                    "id": identity.node_id,
-                    "incarnation": identity.incarnation,
-                    "client": place.client_endpoint,
-                    "peer": place.peer_endpoint,
-                }
-            )
+            _record(folder.name, identity.incarnation, place.client_endpoint, place.peer_endpoint)
         )
     if first is None:
         return None
@@ -128,23 +125,17 @@ def _from_identities(paths: Paths) -> Fields | None:
     }
 
 
-def _record(member: Reply) -> Fields:
-    host, _, port = member["client"].rpartition(":")
-    return {
-        "name": member["id"],
-        "incarnation": member["incarnation"],
-        "client": member["client"],
-        "peer": member["peer"],
-        "events": f"{host}:{int(port) + 2 * PORT_BAND}",
-        "voter": member.get("role", "voter") == "voter",
-    }
+def _record(name: str, incarnation: int, client: str, peer: str, role: str = "voter") -> NodeRecord:
+    host, _, port = client.rpartition(":")
+    events = f"{host}:{int(port) + 2 * PORT_BAND}"
+    return NodeRecord(name, incarnation, client, peer, events, voter=role == "voter")
 
 
-def _first_port(nodes: list[Fields]) -> tuple[str, int, int]:
+def _first_port(nodes: list[NodeRecord]) -> tuple[str, int, int]:
     """Return the host, client port and number of the first node whose name has a number."""
     for node in nodes:
-        host, _, port = node["client"].removeprefix("tcp://").rpartition(":")
-        if number := _NODE_NAME.fullmatch(node["name"]):
+        host, _, port = node.client.removeprefix("tcp://").rpartition(":")
+        if number := _NODE_NAME.fullmatch(node.name):
             return host, int(port), int(number[1])
     return host, int(port), 1
 

@@ -95,13 +95,8 @@ class ClusterState(ClusterInfo, kw_only=True):
     def gateway_url(self) -> str:
         """The URL of the gateway; empty if there is none."""
         if self.gateway and self.gateway_name:
-            return f"https://{self.gateway_name}:{self.gateway_port}"
+            return f"https://{self.gateway_name}:{self.gateway.rpartition(':')[2]}"
         return f"http://{self.gateway}" if self.gateway else ""
-
-    @property
-    def gateway_port(self) -> int:
-        """The port of the gateway, which must exist."""
-        return int(self.gateway.rpartition(":")[2])
 
 
 def port_offsets(nodes: int) -> list[int]:
@@ -118,11 +113,13 @@ def new_state(spec: Spec, nodes: int, base_port: int) -> ClusterState:
         base_port_auto=spec.base_port is None,
         host=spec.host,
         durability=spec.durability,
-        nodes=[
-            new_record(f"n{k}", spec.host, base_port + k, incarnation=1)
-            for k in range(1, nodes + 1)
-        ],
+        nodes=first_nodes(spec.host, base_port, nodes),
     )
+
+
+def first_nodes(host: str, base_port: int, count: int) -> list[NodeRecord]:
+    """Return the nodes of a new cluster."""
+    return [new_record(f"n{k}", host, base_port + k, incarnation=1) for k in range(1, count + 1)]
 
 
 def new_record(name: str, host: str, port: int, *, incarnation: int = 0) -> NodeRecord:

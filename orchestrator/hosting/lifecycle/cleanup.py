@@ -12,7 +12,7 @@ happened, which is harmless.
 import signal
 from contextlib import ExitStack
 from types import FrameType, TracebackType
-from typing import Any, Self
+from typing import Self
 
 _SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
@@ -24,11 +24,12 @@ class CleanupStack(ExitStack):
         """Pass ``signals=False`` if the process handles signals itself."""
         super().__init__()
         self._signals = _SIGNALS if signals else ()
-        self._handlers: dict[int, Any] = {}
 
     def __enter__(self) -> Self:
         """Install the signal handlers."""
-        self._handlers = {number: signal.signal(number, _interrupt) for number in self._signals}
+        for number in self._signals:
+            previous = signal.signal(number, _interrupt)
+            self.callback(signal.signal, number, previous)
         return self
 
     def __exit__(
@@ -40,11 +41,7 @@ class CleanupStack(ExitStack):
         """Call all functions, the last first, and restore the signal handlers."""
         for number in self._signals:
             signal.signal(number, signal.SIG_IGN)
-        try:
-            return super().__exit__(kind, error, traceback)
-        finally:
-            for handled, handler in self._handlers.items():
-                signal.signal(handled, handler)
+        return super().__exit__(kind, error, traceback)
 
 
 def _interrupt(number: int, _frame: FrameType | None) -> None:

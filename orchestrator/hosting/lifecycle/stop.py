@@ -20,6 +20,7 @@ from ..processes.process import (
     command_line,
     processes_of_run,
     send,
+    terminate,
     wait_gone,
 )
 from ..processes.runs import Run, find_runs, run_in
@@ -131,8 +132,9 @@ def _end_processes(
     run_id: str, run: Run | None, shutdown: Callable[[], None] = lambda: None
 ) -> tuple[int, int]:
     """End all processes of a run; return the number of nodes, and how many needed SIGKILL."""
-    _end(_processes_of(run_id, "raftcache.gateway"))  # first, so that it can finish its requests
-    nodes = node_processes(run_id)
+    # The gateway first, so that it can finish its requests.
+    _end(processes_running(run_id, "raftcache.gateway"))
+    nodes = processes_running(run_id, "raftcache.node")
     stubborn = _end(nodes)
     shutdown()
     if run is not None:
@@ -143,10 +145,7 @@ def _end_processes(
 
 def _end(processes: list[Process]) -> int:
     """Stop processes by SIGTERM; return how many needed SIGKILL."""
-    for process in processes:
-        send(process, signal.SIGCONT)  # a paused process can't handle SIGTERM
-        send(process, signal.SIGTERM)
-    stubborn = wait_gone(processes, GRACE_SECONDS)
+    stubborn = terminate(processes, GRACE_SECONDS)
     for process in stubborn:
         send(process, signal.SIGKILL)
     return len(stubborn)
@@ -154,8 +153,6 @@ def _end(processes: list[Process]) -> int:
 
 def kill_leftovers(run_id: str) -> int:
     """Kill all processes with this run id; return their number."""
-    if not run_id:
-        return 0
     count = 0
     for _ in range(3):  # the first look may miss a process that is just being forked
         left = processes_of_run(run_id)
@@ -209,7 +206,7 @@ def _find_leftovers(paths: Paths, state: ClusterState) -> Leftovers:
 
 
 def _describe_processes(run_id: str) -> list[str]:
-    found = processes_of_run(run_id) if run_id else []
+    found = processes_of_run(run_id)
     return [f"pid {process.pid}: {command_line(process.pid)}" for process in found]
 
 
@@ -221,12 +218,6 @@ def _remove_sockets(paths: Paths) -> None:
             paths.sockets.rmdir()
 
 
-def node_processes(run_id: str) -> list[Process]:
-    """Return the node processes of a run."""
-    return _processes_of(run_id, "raftcache.node")
-
-
-def _processes_of(run_id: str, module: str) -> list[Process]:
+def processes_running(run_id: str, module: str) -> list[Process]:
     """Return the processes of a run that run this module."""
-    found = processes_of_run(run_id) if run_id else []
-    return [process for process in found if module in arguments_of(process.pid)]
+    return [one for one in processes_of_run(run_id) if module in arguments_of(one.pid)]

@@ -1,7 +1,6 @@
 """Side effects of a membership change: admin requests, processes, files and directories."""
 
 import shutil
-import time
 from contextlib import closing
 
 from raftcache.process.program import PROGRAM
@@ -10,6 +9,7 @@ from ...admin.cluster import UP
 from ...admin.membership.requests import MembershipRequests
 from ...admin.observe.view import ClusterView
 from ...errors import TryAgain
+from ...progress import polling
 from ..access import LocalAccess, observe_once
 from ..folder.node_settings import extend_settings
 from ..folder.paths import Paths
@@ -120,12 +120,11 @@ def await_quiet(paths: Paths, state: ClusterState, seconds: float) -> None:
         TryAgain: a change was still under way after ``seconds``.
     """
     effects = MembershipEffects(paths, state)
-    deadline = time.monotonic() + seconds
-    while not (members := effects.members()).quiet:
-        if time.monotonic() > deadline:
-            joining = ", ".join(one.id for one in members.members if one.joins)
-            raise TryAgain(
-                f"{joining or 'the restarted node'} has not become a voter within {seconds:g} s",
-                hint=f"{PROGRAM} status   shows the state of all nodes",
-            )
-        time.sleep(QUIET_POLL_SECONDS)
+    for _ in polling(seconds, QUIET_POLL_SECONDS):
+        if (members := effects.members()).quiet:
+            return
+    joining = ", ".join(one.id for one in members.members if one.joins)
+    raise TryAgain(
+        f"{joining or 'the restarted node'} has not become a voter within {seconds:g} s",
+        hint=f"{PROGRAM} status   shows the state of all nodes",
+    )

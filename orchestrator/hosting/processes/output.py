@@ -32,8 +32,8 @@ class CopiedOutput:
 
     @property
     def text(self) -> str:
-        """The last :data:`KEPT_BYTES` of the output."""
-        return as_text(self._kept)
+        """The last :data:`KEPT_BYTES` of the output, which may be no text."""
+        return self._kept.decode(errors="replace")
 
     def __enter__(self) -> Self:
         """Begin to copy."""
@@ -82,8 +82,3 @@ class CopiedOutput:
                 rest = rest[os.write(self._targets[source], rest) :]
             return bool(data)
         return False
-
-
-def as_text(output: bytes | bytearray) -> str:
-    """Decode the output of a command, which may be no text."""
-    return output.decode(errors="replace")

@@ -72,7 +72,7 @@ class PortReservation:
     """
 
     def __init__(self, host: str, base: int) -> None:
-        self.base = base
+        self.host, self.base = host, base
         self._socket = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
         try:
             self._socket.bind((host, base))

@@ -7,12 +7,13 @@ cluster also carry the id of the run in their environment (``RAFTCACHE_RUN_ID``)
 
 import os
 import signal
-import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
+
+from ...progress import polling
 
 RUN_ID_VARIABLE = "RAFTCACHE_RUN_ID"
 JOB_VARIABLE = "RAFTCACHE_JOB"
@@ -96,44 +97,44 @@ def send(process: Process, number: signal.Signals) -> bool:
 
 
 def open_pid(pid: int) -> int | None:
-    """Return a pid file descriptor, or None if the kernel refuses."""
+    """Return a pid file descriptor, or None if the process is gone or the kernel refuses."""
     try:
         return os.pidfd_open(pid) if hasattr(os, "pidfd_open") else None
-    except ProcessLookupError:
-        raise
     except OSError:
         return None
 
 
-def wait_gone(processes: Iterable[Process], seconds: float) -> list[Process]:
+def terminate(processes: list[Process], seconds: float) -> list[Process]:
+    """Send SIGTERM to processes; return those that still run after ``seconds``."""
+    for process in processes:
+        send(process, signal.SIGCONT)  # a paused process can't handle SIGTERM
+        send(process, signal.SIGTERM)
+    return wait_gone(processes, seconds)
+
+
+def wait_gone(processes: list[Process], seconds: float) -> list[Process]:
     """Wait until the processes have ended; return those that still run after ``seconds``."""
-    deadline = time.monotonic() + seconds
-    left = [process for process in processes if is_alive(process)]
-    while left and time.monotonic() < deadline:
-        time.sleep(0.005)
-        left = [process for process in left if is_alive(process)]
-    return left
+    for _ in polling(seconds, 0.005):
+        if not (processes := [process for process in processes if is_alive(process)]):
+            break
+    return processes
 
 
-def wait_paused(processes: Iterable[Process], seconds: float) -> None:
+def wait_paused(processes: list[Process], seconds: float) -> None:
     """Wait until the processes are paused or have ended.
 
     SIGSTOP takes effect when the process is scheduled next, which takes longer on a busy host.
     """
-    deadline = time.monotonic() + seconds
-    left = list(processes)
-    while left and time.monotonic() < deadline:
-        left = [
-            process
-            for process in left
-            if is_alive(process) and not ((seen := sample(process.pid)) and seen.paused)
-        ]
-        if left:
-            time.sleep(0.001)
+    for _ in polling(seconds, 0.001):
+        samples = [sample(process.pid) for process in processes if is_alive(process)]
+        if all(seen is None or seen.paused for seen in samples):
+            return
 
 
 def processes_of_run(run_id: str) -> list[Process]:
     """Return all processes with this run id in their environment, except the calling one."""
+    if not run_id:
+        return []
     found = [identify(pid) for pid, its_id in processes_with_run_id() if its_id == run_id]
     return [process for process in found if process is not None and process.pid != os.getpid()]
 

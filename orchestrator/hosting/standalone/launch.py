@@ -19,7 +19,7 @@ from ...admin.snapshots import export_to
 from ...errors import BadConfiguration
 from ...files import format_json
 from ...progress import ProgressNotes
-from ..folder.backup_files import backups_in, describe_folder
+from ..folder.backups import backups_in, describe_folder
 from ..folder.offline_export import data_of_node, open_snapshot
 from ..processes.environment import program_environment
 from .options import NodeOptions
@@ -164,7 +164,7 @@ def _snapshot_to_restore(source: str, state: Path, run: Path, notes: ProgressNot
                 f"--restore: {folder} has no data of a node{backups}",
                 hint="name the folder that was the --data of a node, or a saved snapshot",
             )
-        data = data_of_node(str(old), identity, notes)
+        data = data_of_node(str(old), identity.cluster_id, identity.node_id, notes)
         with open_snapshot(data, identity.cluster_id, run, notes) as reader:
             export_to(reader, made, notes, force=True)
     except (RaftCacheError, OSError) as error:

@@ -1,7 +1,7 @@
 """A small XML-RPC client for supervisord's Unix socket.
 
 Importing ``xmlrpc.client`` of the standard library would delay every command by 40 ms. This module
-supports the types that supervisord uses, and opens a new connection for each call.
+supports the types that these calls use, and opens a new connection for each call.
 """
 
 import socket
@@ -27,7 +27,7 @@ class Unreachable(Exception):  # noqa: N818 - named for the fact
 def call(
     path: str,
     method: str,
-    *arguments: str | int | bool,
+    *arguments: str | bool,
     accept: Callable[[socket.socket], bool] = lambda _: True,
 ) -> Any:
     """Call a method of the supervisord that listens at ``path``.
@@ -69,11 +69,9 @@ def call(
     return _decode(value)
 
 
-def _encode(value: str | int | bool) -> str:  # noqa: FBT001 - one of XML-RPC's types
+def _encode(value: str | bool) -> str:  # noqa: FBT001 - one of XML-RPC's types
     if isinstance(value, bool):
         return f"<boolean>{int(value)}</boolean>"
-    if isinstance(value, int):
-        return f"<int>{value}</int>"
     escaped = value.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
     return f"<string>{escaped}</string>"
 

@@ -4,7 +4,6 @@ The verdict is from the checked history, the states of the nodes, and the recove
 needs a proof. A check that could not be completed makes the verdict ``unknown``.
 """
 
-import time
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise
 
@@ -15,6 +14,7 @@ from raftcache.narration.elections import Election
 from raftcache.narration.names import join_names
 
 from ...display import shorten
+from ...progress import polling
 from ..checker.check import Judgement as Verified
 from ..checker.history import UNCHANGING, Operation
 from ..checker.linearizability import Verdict
@@ -289,16 +289,12 @@ def _wrong_counts(summary: Summary) -> list[str]:
 
 def compare_states(endpoints: Mapping[str, str]) -> States:
     """Compare the digests of all nodes' states, once they are at the same index."""
-    deadline = time.monotonic() + STATES_SECONDS_MAX
     with Client(list(endpoints.values()), key="") as client:
-        while True:
+        for _ in polling(STATES_SECONDS_MAX, _POLL_SECONDS):
             digests = {node: _digest(client, place) for node, place in endpoints.items()}
             known = [digest for digest in digests.values() if digest is not None]
             if len(known) == len(digests) and len(set(known)) == 1:
                 return States(True, f"the same on {join_names(digests)}, at index {known[0][0]:,}")
-            if time.monotonic() > deadline:
-                break
-            time.sleep(_POLL_SECONDS)
     shown = ", ".join(
         f"{node} {'does not answer' if digest is None else f'{digest[1]} at {digest[0]}'}"
         for node, digest in digests.items()

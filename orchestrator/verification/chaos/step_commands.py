@@ -4,13 +4,13 @@ import os
 import signal
 import subprocess
 import tempfile
-import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import IO
 
 from ...display import shorten
-from ...hosting.processes.output import KEPT_BYTES, as_text
+from ...hosting.processes.output import KEPT_BYTES
+from ...progress import polling
 from ..report.report import Expectation
 
 END_SECONDS_MAX = 60.0
@@ -43,11 +43,9 @@ class StepCommands:
 
     def wait(self, go_on: Callable[[], bool] = lambda: True) -> None:
         """Wait until all commands have ended, their time is over, or ``go_on`` returns False."""
-        deadline = time.monotonic() + END_SECONDS_MAX
-        while any(process.poll() is None for _, process, _ in self._running):
-            if time.monotonic() > deadline or not go_on():
+        for _ in polling(END_SECONDS_MAX, _POLL_SECONDS):
+            if all(process.poll() is not None for _, process, _ in self._running) or not go_on():
                 return
-            time.sleep(_POLL_SECONDS)
 
     def close(self) -> None:
         """Kill what is left of the commands, and collect their results."""
@@ -59,7 +57,8 @@ class StepCommands:
             process.wait()
             with file:
                 file.seek(max(0, os.fstat(file.fileno()).st_size - KEPT_BYTES))
-                self.output = f"{self.output}$ {command}\n{as_text(file.read())}"[-KEPT_BYTES:]
+                printed = file.read().decode(errors="replace")
+            self.output = f"{self.output}$ {command}\n{printed}"[-KEPT_BYTES:]
             measured = "none, as it did not end" if code is None else str(code)
             name = f"the exit code of `{shorten(command)}`"
             self.expectations.append(Expectation(name, "0", measured, code == 0))

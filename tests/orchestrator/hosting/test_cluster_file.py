@@ -8,7 +8,8 @@ import pytest
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.config.cluster_file import parse_spec, read_spec
 from orchestrator.hosting.config.spec import Spec
-from orchestrator.hosting.supervision.gateway import gateway_address
+from orchestrator.hosting.folder.state import new_state
+from orchestrator.hosting.supervision.gateway import set_addresses
 from raftcache.settings import MIB
 from tests.support.paths import ROOT
 
@@ -142,8 +143,11 @@ def test_gateway_address_is_configured_or_derived_from_the_base_port(
     text: str, address: str
 ) -> None:
     spec = parse_spec(text.encode()).spec
+    state = new_state(spec, 1, spec.base_port or 20_000)
 
-    assert gateway_address(spec, spec.base_port or 20_000) == address
+    set_addresses(state, spec)
+
+    assert state.gateway == address
 
 
 def test_a_file_that_cant_be_read_is_named(tmp_path: Path) -> None:

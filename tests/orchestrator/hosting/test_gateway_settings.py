@@ -19,7 +19,7 @@ SPEC = Spec(gateway_host="127.0.0.1", gateway_port=7480)
 
 def state_of(spec: Spec, nodes: int = 3) -> ClusterState:
     state = new_state(spec, nodes, 7400)
-    state.gateway = gateway.gateway_address(spec, 7400)
+    gateway.set_addresses(state, spec)
     return state
 
 
@@ -170,11 +170,11 @@ def test_only_a_gateway_that_answers_200_works(reply: bytes, works: bool) -> Non
         thread = threading.Thread(target=serve)
         thread.start()
         try:
-            address = f"127.0.0.1:{server.getsockname()[1]}"
-            assert gateway.is_answering(address, seconds=30) is works
+            state = state_of(Spec(gateway_host="127.0.0.1", gateway_port=server.getsockname()[1]))
+            assert gateway.is_answering(state, seconds=30) is works
         finally:
             thread.join()
-    assert not gateway.is_answering(address), "nobody listens there any more"
+    assert not gateway.is_answering(state), "nobody listens there any more"
 
 
 def test_every_setting_of_the_gateway_is_compared(paths: Paths) -> None:

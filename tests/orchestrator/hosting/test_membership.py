@@ -36,6 +36,11 @@ def _no_pauses(monkeypatch):
     monkeypatch.setattr(execute, "POLL_SECONDS", 0)
 
 
+@pytest.fixture(autouse=True)
+def _free_ports(monkeypatch):
+    monkeypatch.setattr("orchestrator.hosting.membership.plan.is_free", lambda _host, _port: True)
+
+
 class Killed(BaseException):
     """Ends the command as SIGKILL would."""
 
@@ -196,11 +201,11 @@ Plan = Callable[[ClusterState, ClusterView], tuple[MembershipChange, list[NodeRe
 
 
 def adding(state: ClusterState, _view: ClusterView) -> tuple[MembershipChange, list[NodeRecord]]:
-    return plan_addition(state, 1, "add", free=lambda _host, _port: True)
+    return plan_addition(state, 1, "add")
 
 
 def growing(state: ClusterState, _view: ClusterView) -> tuple[MembershipChange, list[NodeRecord]]:
-    return plan_addition(state, 2, "scale 5", free=lambda _host, _port: True)
+    return plan_addition(state, 2, "scale 5")
 
 
 def removing(state: ClusterState, view: ClusterView) -> tuple[MembershipChange, list[NodeRecord]]:
@@ -463,12 +468,12 @@ def test_names_of_removed_nodes_are_reused_up_to_the_limit() -> None:
     state = new_state(Spec(), NODES_MAX, 7400)
     state.nodes = [one for one in state.nodes if one.name not in {"n2", "n5"}]
 
-    change, records = plan_addition(state, 2, "add", free=lambda _host, _port: True)
+    change, records = plan_addition(state, 2, "add")
 
     assert change.added == ["n2", "n5"]
     assert [record.client.rpartition(":")[2] for record in records] == ["7402", "7405"]
     with pytest.raises(UsageError, match=f"at most {NODES_MAX} nodes; this one has 23"):
-        plan_addition(state, 3, "add", free=lambda _host, _port: True)
+        plan_addition(state, 3, "add")
     del state.nodes[2:]
     assert growing(state, None)[0].added == ["n2", "n4"]
 

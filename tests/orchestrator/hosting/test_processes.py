@@ -220,7 +220,7 @@ def test_a_range_is_shared_if_all_are_partly_used(monkeypatch: pytest.MonkeyPatc
 def test_a_temporary_cluster_keeps_its_ports_while_all_nodes_are_down() -> None:
     with TemporaryCluster(1, signals=False) as temporary:
         temporary.up()
-        temporary.kill("n1")
+        temporary.cluster.kill("n1", wait=False)
         base = temporary.cluster.state.base_port
         assert next_base(port_offsets(1), start=start_of(base)) != base
 

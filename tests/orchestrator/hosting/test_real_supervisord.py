@@ -58,7 +58,7 @@ def paths(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Paths]:
 def launch(paths: Paths, *nodes: str) -> Process:
     supervisor = Supervisor(paths)
     supervisor.configure([*nodes], restart="never")
-    return supervisor.launch("a run", descriptors=256)
+    return supervisor.launch("a run")
 
 
 def test_supervisord_starts_despite_a_stale_socket_and_pid_file(paths: Paths) -> None:

@@ -137,14 +137,13 @@ def test_response_is_decoded_and_request_is_escaped(tmp_path: Path) -> None:
     path = tmp_path / "s"
     thread, asked = answer(path, http(ARRAY))
 
-    found = call(str(path), "supervisor.startProcess", "<n&1>", True, 7)
+    found = call(str(path), "supervisor.startProcess", "<n&1>", True)
 
     thread.join()
     assert found == [{"name": "n<1>", "pid": -42, "bare": "no type", "empty": ""}, 1, []]
     assert b"<methodName>supervisor.startProcess</methodName>" in asked[0]
     assert b"<string>&lt;n&amp;1&gt;</string>" in asked[0]
     assert b"<boolean>1</boolean>" in asked[0]
-    assert b"<int>7</int>" in asked[0]
 
 
 def test_a_fault_is_raised_with_its_number(tmp_path: Path) -> None:

@@ -38,7 +38,7 @@ def test_causes_come_before_their_effects(shell):
     (shell.folder / "cluster.yaml").write_text(YAML)
     shell.document("up")
     live, printed, is_over = [], [], threading.Event()
-    port = Cluster.at(shell.folder / "cluster.yaml").state.gateway_port
+    port = int(Cluster.at(shell.folder / "cluster.yaml").state.gateway.rpartition(":")[2])
     page = threading.Thread(target=follow, args=(port, live, is_over), daemon=True)
     page.start()
     with shell.running("events", "-f", "--all", "--json") as command:

@@ -21,7 +21,7 @@ from ....admin.observe.probe import Prober
 from ....errors import OrchestratorError
 from ....hosting.access import observe
 from ....hosting.cluster import Cluster
-from ....hosting.folder.logs import last_lines, log_path
+from ....hosting.folder.logs import last_lines
 from ....hosting.membership.commands import begin
 from ....hosting.supervision.gateway import read_status
 from .screen import HISTORY, Screen
@@ -84,7 +84,7 @@ class Monitor:
             f"{time.strftime('%H:%M:%S', time.localtime(offset_s + at_ms / 1_000))}  {text}"
             for at_ms, text in sorted(self._events.copy(), key=lambda event: event[0])
         ]
-        path = log_path(self._cluster.paths, screen.chosen)
+        path = self._cluster.paths.log(screen.chosen)
         screen.log = last_lines(path, _LOG_LINES) if self._shows_log else None
 
     def _assess(self) -> tuple[Health, Load]:

@@ -36,12 +36,12 @@ def test_a_failover_is_a_delay_and_without_a_majority_commands_fail():
                 counting = pool.submit(count_until, wire, seen, stop)
                 try:
                     wait_until(lambda: seen or counting.done())
-                    cluster.kill("leader")
+                    cluster.cluster.kill("leader", wait=False)
                 finally:
                     stop.set()
                 counting.result()
 
-        cluster.kill("one")
+        cluster.cluster.kill("one", wait=False)
         with RedisGateway(endpoints, timeout_ms=300) as gateway, gateway.wire() as wire:
             wait_until(lambda: wire.ask("GET", "n").startswith(b"-UNAVAILABLE "))
             for command in ["MGET n n", "KEYS *", "SCAN 0", "WATCH n"]:
