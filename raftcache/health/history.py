@@ -41,12 +41,11 @@ class _Change(NamedTuple):
     plural: str
 
 
-_ENDED: Final = _Change("down", "was killed, or has crashed", "were killed, or have crashed")
 _INTO: Final = {
     "killed": _Change("down", "was killed", "were killed"),
     "stopped": _Change("down", "was stopped", "were stopped"),
     "crashed": _Change("down", "has crashed", "have crashed"),
-    "down": _ENDED,
+    "down": _Change("down", "was killed, or has crashed", "were killed, or have crashed"),
     "starting": _Change("down", "has ended", "have ended"),
     "paused": _Change("paused", "is paused", "are paused"),
 }

@@ -149,11 +149,6 @@ class _Cluster:
             elif fault["action"] in {"start", "resume"}:
                 node.set_process("running", at_ms)
 
-    @property
-    def knows_voters(self) -> bool:
-        """Whether a node has reported the voters."""
-        return any(node.fields.get("voters") for node in self.nodes.values())
-
     def judge(self, now_ms: float = float("-inf")) -> Health:
         """Return the judgement. With a time, nodes that were not heard lately are silent."""
         unknown = SILENT if self._is_local else UNREACHABLE
@@ -182,7 +177,8 @@ def timeline(events: Sequence[Event], nodes: Sequence[str]) -> list[tuple[float,
             health = cluster.judge()
             # Whatever its process does then, a node that has ceased to be a voter is removed.
             left = [one.id for one in health.nodes if one.id in voters and not one.voter]
-            voters = {one.id for one in health.nodes if one.voter and cluster.knows_voters}
+            are_reported = any(node.fields.get("voters") for node in cluster.nodes.values())
+            voters = {one.id for one in health.nodes if one.voter and are_reported}
             for name in left:
                 cluster.nodes[name].set_process("removed", time_of(event), fault=0)
                 health = cluster.judge()

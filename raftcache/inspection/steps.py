@@ -1,18 +1,14 @@
-"""The steps of a collection: it asks nodes, or pauses. Also how to perform them with asyncio."""
+"""The steps of a collection: it asks nodes, or pauses."""
 
 from base64 import b64encode
 from collections import Counter
 from collections.abc import Generator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
 
 import msgspec
 
-from ..client.requests import specs
-from ..client.requests.steps import Pause, await_steps
+from ..client.requests.steps import Pause
 from ..errors import RequestError, Unreachable, Unsupported
-
-if TYPE_CHECKING:
-    from ..client import AsyncClient
 
 T = TypeVar("T")
 
@@ -112,31 +108,6 @@ class PageReader:
             page = yield from self.page(topic, **{cursor: page["next"]})
             items += page["items"]
         return [msgspec.convert(item, kind) for item in items]
-
-
-async def run_async(steps: Collection[T], client: "AsyncClient", nodes: Mapping[str, str]) -> T:
-    """Perform the steps of a topic. ``nodes`` has the client endpoint of each node."""
-    import asyncio  # noqa: PLC0415 - the command line starts faster without it
-
-    async def ask(node: str, request: dict[str, Any]) -> Reply | None:
-        spec = specs.ask(request["op"], nodes[node], request)
-        try:
-            return await client._perform(spec, ANSWER_SECONDS)  # noqa: SLF001 - it has no method
-        except RequestError as error:
-            refusal = {"ok": False, "error": error.code, "message": error.message}
-            return None if error.node is None else refusal
-
-    async def perform(step: Ask | Pause) -> object:
-        if isinstance(step, Pause):
-            await asyncio.sleep(step.seconds)
-            return None
-        names = [*nodes] if step.nodes is None else step.nodes
-        replies = await asyncio.gather(*(ask(node, step.request) for node in names))
-        return dict(zip(names, replies, strict=True))
-
-    performed: Any = steps
-    result: T = await await_steps(performed, perform)
-    return result
 
 
 def as_json(report: object) -> Any:

@@ -37,16 +37,16 @@ class Election(msgspec.Struct, frozen=True, kw_only=True):
     won_ms: float
     leader: str
     term: int
-    before: str | None
+    before: str | None = None
     """The last known leader before."""
     reason: str
     """Why the winner started the election, as it reported."""
     votes: list[str]
-    late: list[str]
+    late: list[str] = []
     """Nodes whose votes were not among those of the majority."""
-    refusals: dict[str, str]
+    refusals: dict[str, str] = {}
     """Nodes that refused the winner a vote or a pre-vote for this term, with the reasons."""
-    rivals: list[str]
+    rivals: list[str] = []
     """Other candidates."""
     pre_rivals: list[str] = []
     """Other nodes that only asked for pre-votes."""

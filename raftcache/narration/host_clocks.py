@@ -38,13 +38,9 @@ class HostClocks:
         back = self._limits.get((target, source))
         if back is not None and limit + back + 2 * DRIFT * now < 0:
             # A clock was set back, as when a host restarts: what was known of it is wrong.
-            self.forget(source if target == GATEWAY else target)
+            node = source if target == GATEWAY else target
+            self._limits = {ends: one for ends, one in self._limits.items() if node not in ends}
         self._limits[link] = limit
-        self._is_current = False
-
-    def forget(self, node: str) -> None:
-        """Forget a node, whose host may have changed."""
-        self._limits = {link: limit for link, limit in self._limits.items() if node not in link}
         self._is_current = False
 
     def offsets(self, now: float) -> Mapping[str, float]:
@@ -52,9 +48,8 @@ class HostClocks:
         if not self._is_current and not self._is_within_limits(now):
             limits = {link: limit + DRIFT * now for link, limit in self._limits.items()}
             found = choose_offsets(limits, self._offsets)
-            if (
-                found is None
-            ):  # Two nodes contradict each other: rely on the gateway's own requests.
+            if found is None:
+                # Two nodes contradict each other: rely on the gateway's own requests.
                 self._limits = {link: one for link, one in self._limits.items() if GATEWAY in link}
                 found = choose_offsets({link: limits[link] for link in self._limits}, {})
             self._offsets = found or {}

@@ -69,12 +69,8 @@ class Narrator:
             won_ms=past["won_ms"],
             leader=leader,
             term=past["term"],
-            before=None,
             reason=past["reason"],
             votes=past["votes"],
-            late=[],
-            refusals={},
-            rivals=[],
         )
         return [self._describe(election)]
 

@@ -4,7 +4,7 @@ The nodes count; a scrape asks each of them for its ``status``. A node that does
 with ``raftcache_up`` 0 and without other metrics, so that they become stale.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from typing import Any, Final
 
@@ -172,13 +172,12 @@ class _Collector(Collector):
             "Whether the cache refuses writes because it is full and too little may be evicted.",
             lambda status: any(one.startswith("over_quota:") for one in status.get("alarms", ())),
         )
-        for name, text, path in _GAUGES:
-            yield self._gauge(name, text, lambda status, path=path: _value(status, path))
-        for name, text, path in _COUNTERS:
-            counter = CounterMetricFamily(name, text, labels=["node"])
-            for node, value in self._values(path):
-                counter.add_metric([node], value)
-            yield counter
+        for kind, rows in ((GaugeMetricFamily, _GAUGES), (CounterMetricFamily, _COUNTERS)):
+            for name, text, path in rows:
+                metric = kind(name, text, labels=["node"])
+                for node, value in self._values(path):
+                    metric.add_metric([node], value)
+                yield metric
         for name, text, path in _HISTOGRAMS:
             histogram = HistogramMetricFamily(name, text, labels=["node"])
             for node, value in self._values(path):
@@ -196,17 +195,18 @@ class _Collector(Collector):
             family, name, text = _REDIS[field]
             yield family(name, text, value=count)
 
-    def _gauge(self, name: str, text: str, read: Any) -> GaugeMetricFamily:
+    def _gauge(self, name: str, text: str, read: Callable[[Status], float]) -> GaugeMetricFamily:
         gauge = GaugeMetricFamily(name, text, labels=["node"])
         for node, status in self._up.items():
-            value = read(status)
-            if value is not None:
-                gauge.add_metric([node], value)
+            gauge.add_metric([node], read(status))
         return gauge
 
     def _values(self, path: Sequence[str]) -> Iterator[tuple[str, Any]]:
+        """Yield a field of the status of each node that reports it."""
         for node, status in self._up.items():
-            value = _value(status, path)
+            value: Any = status
+            for name in path:
+                value = value.get(name) if isinstance(value, Mapping) else None
             if value is not None:
                 yield node, value
 
@@ -268,14 +268,6 @@ def exposition(
             registry=registry,
         )
     return generate_latest(registry)
-
-
-def _value(status: Status, path: Sequence[str]) -> Any:
-    """Return a field of a status; None if the node does not report it."""
-    found: Any = status
-    for name in path:
-        found = found.get(name) if isinstance(found, Mapping) else None
-    return found
 
 
 def _buckets(counts: Sequence[int]) -> list[tuple[str, float]]:

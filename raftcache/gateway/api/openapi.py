@@ -227,6 +227,8 @@ def _errors_of(route: Route) -> set[HTTPStatus]:
         found |= _OF_WRITES
     if route.role is Role.ADMIN:
         found |= {S.UNAUTHORIZED, S.CONFLICT}
+    if "If-Match" in route.headers:
+        found.add(S.PRECONDITION_FAILED)
     if "{" in route.path:
         found.add(S.NOT_FOUND)
     return found

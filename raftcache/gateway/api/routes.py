@@ -53,7 +53,7 @@ class Route(msgspec.Struct, frozen=True):
     responses: Mapping[HTTPStatus, Content] = {}
     """The responses of successful requests."""
     errors: tuple[HTTPStatus, ...] = ()
-    """The errors of this route, without those that every route has."""
+    """The errors of this route, without those that follow from its other fields."""
 
 
 class _Resource:
@@ -76,14 +76,11 @@ class Router:
 
     def __init__(self, routes: Sequence[Route], advice: str = _KEYS) -> None:
         self._advice = advice
-        resources: dict[str, _Resource] = {}
-        self._by_length: dict[int, list[_Resource]] = {}
+        self._by_length: dict[int, dict[str, _Resource]] = {}
         for route in routes:
-            resource = resources.get(route.path)
-            if resource is None:
-                segments = route.path.split("/")
-                resource = resources[route.path] = _Resource(segments)
-                self._by_length.setdefault(len(segments), []).append(resource)
+            segments = route.path.split("/")
+            resources = self._by_length.setdefault(len(segments), {})
+            resource = resources.setdefault(route.path, _Resource(segments))
             resource.routes[route.method] = route
             if route.method == "GET":
                 resource.routes["HEAD"] = route
@@ -95,7 +92,7 @@ class Router:
             HttpError: The path does not exist, or not with this method.
         """
         segments = path.split("/")
-        for resource in self._by_length.get(len(segments), ()):
+        for resource in self._by_length.get(len(segments), {}).values():
             if resource.match(segments):
                 route = resource.routes.get(method)
                 if route is None:

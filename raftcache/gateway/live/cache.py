@@ -2,12 +2,15 @@
 
 import asyncio
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from aiohttp.web_response import StreamResponse
 
+from ...client.requests import specs
+from ...client.requests.steps import Pause, await_steps
+from ...errors import RequestError
 from ...inspection import topics
-from ...inspection.steps import Collection, as_json, run_async
+from ...inspection.steps import ANSWER_SECONDS, Ask, Collection, Reply, as_json
 from ..http.call import Call
 from ..http.event_streams import Events, StreamEvent
 from ..http.responses import HttpError, result_of
@@ -55,5 +58,25 @@ async def report(topic: Callable[[], Collection[object]], context: LiveContext, 
 
 
 async def _collect(context: LiveContext, steps: Collection[T]) -> T:
+    """Perform the steps of a topic with the present nodes."""
     nodes = {node.id: node.client for node in context.nodes}
-    return await result_of(run_async(steps, context.client, nodes), is_read=True)
+
+    async def ask(node: str, request: dict[str, Any]) -> Reply | None:
+        spec = specs.ask(request["op"], nodes[node], request)
+        try:
+            return await context.client._perform(spec, ANSWER_SECONDS)  # noqa: SLF001 - no method
+        except RequestError as error:
+            refusal = {"ok": False, "error": error.code, "message": error.message}
+            return None if error.node is None else refusal
+
+    async def perform(step: Ask | Pause) -> object:
+        if isinstance(step, Pause):
+            await asyncio.sleep(step.seconds)
+            return None
+        names = [*nodes] if step.nodes is None else step.nodes
+        replies = await asyncio.gather(*(ask(node, step.request) for node in names))
+        return dict(zip(names, replies, strict=True))
+
+    performed: Any = steps
+    result: T = await result_of(await_steps(performed, perform), is_read=True)
+    return result

@@ -146,7 +146,7 @@ async def _list(context: Context, prefix: bytes, after: bytes) -> tuple[list[Fol
             if not (is_folder and page.items and page.items[0].key.startswith(after)):
                 break
         budget -= sum(len(item.value) for item in page.items)
-        for name, group in groupby(page.items, lambda one: _name_in(prefix, one.key)):
+        for name, group in groupby(page.items, lambda one: folder_of(prefix, one.key) or one.key):
             if len(entries) == ROWS:
                 return entries, after
             items, after = [*group], name
@@ -190,10 +190,6 @@ async def read_page(
     """Return the keys with a prefix that follow ``after``; empty: the first ones."""
     requested = context.client.range(prefix, after=after or None, limit=limit, keys_only=not values)
     return await result_of(requested, is_read=True)
-
-
-def _name_in(prefix: bytes, key: bytes) -> bytes:
-    return folder_of(prefix, key) or key
 
 
 def _key_entry(item: Item[bytes], size: int | None) -> FolderEntry:

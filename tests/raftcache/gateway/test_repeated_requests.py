@@ -1,5 +1,6 @@
 """State that could leak between requests: on one connection, after errors, and with new nodes."""
 
+import asyncio
 import threading
 from unittest.mock import AsyncMock, Mock
 
@@ -7,12 +8,12 @@ import msgspec
 import pytest
 
 from raftcache.client import Conflict
+from raftcache.gateway import main
 from raftcache.gateway.api import cluster_command
 from raftcache.gateway.api import key_routes as keys_module
 from raftcache.gateway.api.cluster_command import ClusterCommand
 from raftcache.gateway.http.preconditions import parse_conditions
 from raftcache.gateway.http.responses import HttpError
-from raftcache.gateway.main import _renewed
 from raftcache.gateway.settings import NodeAddress, Settings
 from tests.support.fake_node import FakeNode
 from tests.support.gateway import Running, Store, gateway_with_store, patiently
@@ -279,23 +280,33 @@ def test_in_flight_request_completes_when_the_nodes_change():
         assert wire.read().status == 201
 
 
-def test_the_nodes_may_change_back_to_the_first_ones(tmp_path):
+def test_the_nodes_may_change_back_to_the_first_ones(tmp_path, monkeypatch):
+    monkeypatch.setattr(main, "CHECK_SECONDS", 0)
     path = tmp_path / "gateway.json"
     one, two = [NodeAddress("n1", "tcp://127.0.0.1:1")], [NodeAddress("n2", "tcp://127.0.0.1:2")]
+    settings = Settings(format=1, cluster="c", host="127.0.0.1", port=0, nodes=one)
+    texts = [
+        msgspec.json.encode(msgspec.structs.replace(settings, nodes=nodes))
+        for nodes in (one, two, two, one, [*one, *two])
+    ] + [b"{"]  # half written: the nodes stay
     used = []
 
     class Gateway:
-        use_nodes = used.append
+        context = Mock(nodes=one)
 
-    settings = Settings(format=1, cluster="c", host="127.0.0.1", port=0, nodes=one)
-    for nodes in (one, two, two, one, [*one, *two]):
-        path.write_bytes(msgspec.json.encode(msgspec.structs.replace(settings, nodes=nodes)))
-        settings = _renewed(settings, str(path), Gateway())
-    path.write_text("{")  # half written: the nodes stay
-    settings = _renewed(settings, str(path), Gateway())
+        def use_nodes(self, nodes):
+            self.context.nodes = nodes
+            used.append(nodes)
+
+    def write_next():
+        if not texts:
+            raise SystemExit
+        path.write_bytes(texts.pop(0))
+
+    with pytest.raises(SystemExit):
+        asyncio.run(main._follow_file(Gateway(), str(path), Mock(check=write_next)))
 
     assert used == [two, one, [*one, *two]]
-    assert settings.nodes == [*one, *two]
 
 
 def test_membership_change_continues_after_its_request_times_out(tmp_path, monkeypatch):

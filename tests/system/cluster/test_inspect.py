@@ -3,13 +3,15 @@
 import asyncio
 import os
 from contextlib import suppress
+from types import SimpleNamespace
 
 import pytest
 
 from orchestrator.admin.data import queues
 from raftcache import AsyncClient, Client
+from raftcache.gateway.live.cache import _collect
+from raftcache.gateway.settings import NodeAddress
 from raftcache.inspection import topics
-from raftcache.inspection.steps import run_async
 from raftcache.limits import KEY_BYTES_MAX
 from tests.support import hidden_problems as hidden
 from tests.support.shell import SMALL_LOG, cluster_in
@@ -98,7 +100,8 @@ def test_the_same_steps_run_with_asyncio(endpoints, client):
 
     async def collect(steps):
         async with AsyncClient(endpoints) as asking:
-            return await run_async(steps, asking, dict(zip("abc", endpoints, strict=True)))
+            nodes = [NodeAddress(*one) for one in zip("abc", endpoints, strict=True)]
+            return await _collect(SimpleNamespace(client=asking, nodes=nodes), steps)
 
     assert asyncio.run(collect(topics.memory(b"asyncio/"))).total.keys == 1
     assert asyncio.run(collect(topics.hot(0.01))).seconds == 0.01
