@@ -1,5 +1,6 @@
 """Helpers for tests of whole nodes in the simulator."""
 
+from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
@@ -8,7 +9,8 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import CALM, Profile
-from orchestrator.verification.simulation.world.calls import peer_frame
+from orchestrator.verification.simulation.world.calls import Call, peer_frame
+from orchestrator.verification.simulation.world.network import isolated
 from raftcache.protocol.peer import PeerFrame
 from raftcache.store.commands import (
     COMMAND_VERSION,
@@ -27,6 +29,25 @@ def elected(
             host.capacity_bytes = host.disk.capacity_bytes = capacity_bytes
     leader = cluster.up().elect()
     return cluster, leader, [name for name in cluster.names if name != leader]
+
+
+def isolate(cluster: SimulatedCluster, name: str) -> None:
+    """Cut a node off from all others; its clients still reach it."""
+    cluster.note(f"{name} is cut off")
+    cluster.network.cut(isolated([name, *(other for other in cluster.names if other != name)]))
+
+
+def count_snapshot_bytes(cluster: SimulatedCluster) -> Counter[tuple[str, str]]:
+    """Count the bytes of snapshots that are sent from now on, by source and target."""
+    sent: Counter[tuple[str, str]] = Counter()
+    send = cluster.network.send
+
+    def count(source: str, target: str, data: bytes, *, bulk: bool = False) -> None:
+        sent[source, target] += sum(len(chunk.data) for chunk in peer_frame(data).chunks)
+        send(source, target, data, bulk=bulk)
+
+    cluster.network.send = count
+    return sent
 
 
 def lose(cluster: SimulatedCluster, test: FrameTest) -> None:
@@ -48,6 +69,10 @@ def keep_copies(
 
     cluster.network.blocks = look
     return copies
+
+
+def unanswered_calls(cluster: SimulatedCluster) -> list[Call]:
+    return [call for call in cluster.calls.values() if not call.done]
 
 
 def commit_index(cluster: SimulatedCluster, name: str) -> int:

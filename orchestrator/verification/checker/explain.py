@@ -12,6 +12,7 @@ first: its answer is impossible, given the answers to the others. Times are in s
 start of the load: for the last operation when it was sent, for the others when they returned.
 """
 
+from bisect import bisect_left
 from collections.abc import Callable, Collection, Sequence
 
 import msgspec
@@ -71,22 +72,18 @@ def _smallest(candidates: list[int], contradict: Callable[[Collection[int]], boo
     """
     kept: list[int] = []
     rest = candidates
+
+    def suffice(count: int) -> bool:
+        return contradict([*kept, *rest[:count]])
+
     while not contradict(kept):
         # How many of the rest are needed, the nearest first: double until enough, then bisect.
         enough = 1
-        while enough < len(rest) and not contradict([*kept, *rest[:enough]]):
+        while enough < len(rest) and not suffice(enough):
             enough *= 2
-        if enough >= len(rest):
-            if not contradict([*kept, *rest]):
-                return [*kept, *rest]
-            enough = len(rest)
-        too_few = enough // 2
-        while enough - too_few > 1:
-            middle = (enough + too_few) // 2
-            if contradict([*kept, *rest[:middle]]):
-                enough = middle
-            else:
-                too_few = middle
+        if enough >= len(rest) and not suffice(len(rest)):
+            return [*kept, *rest]
+        enough = bisect_left(range(min(enough, len(rest))), True, lo=enough // 2 + 1, key=suffice)
         kept.append(rest[enough - 1])
         rest = rest[: enough - 1]
     return kept

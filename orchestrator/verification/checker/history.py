@@ -261,8 +261,6 @@ class _Marks(msgspec.Struct):
     kind: Literal["history"]
 
 
-_marks_decoder = msgspec.json.Decoder(_Marks)
-_header_decoder = msgspec.json.Decoder(Header)
 _operation_decoder = msgspec.json.Decoder(Operation)
 _encoder = msgspec.json.Encoder()
 
@@ -309,21 +307,21 @@ def read_header(lines: Iterator[bytes]) -> Header:
     """
     line = next(lines, b"")
     try:
-        schema = _marks_decoder.decode(line).schema
+        schema = msgspec.json.decode(line, type=_Marks).schema
         if schema != SCHEMA:
             raise HistoryError(f"line 1: schema {schema}, but this program reads {SCHEMA}")
-        return _header_decoder.decode(line)
+        return msgspec.json.decode(line, type=Header)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise HistoryError(f"line 1: not the header of a history: {error}") from None
 
 
-def read_operations(lines: Iterable[bytes], first_line: int = 2) -> Iterator[Operation]:
+def read_operations(lines: Iterable[bytes]) -> Iterator[Operation]:
     """Yield the operations one by one, without keeping them in memory.
 
     Raises:
         HistoryError: a line is incomplete, invalid, or contradicts itself.
     """
-    for number, line in enumerate(lines, first_line):
+    for number, line in enumerate(lines, 2):
         try:
             operation = _operation_decoder.decode(line)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:

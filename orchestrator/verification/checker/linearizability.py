@@ -113,8 +113,5 @@ def _check_key(
         return KeyCheck(key, Verdict.UNKNOWN, tuple(operations), 0, 0)
     evidence = Evidence(operations, go_on)
     found = search(moves_of(operations), go_on, evidence.contradicts)
-    if found.explained is None:
-        verdict = Verdict.UNKNOWN
-    else:
-        verdict = Verdict.VALID if found.explained else Verdict.INVALID
+    verdict = {True: Verdict.VALID, False: Verdict.INVALID, None: Verdict.UNKNOWN}[found.explained]
     return KeyCheck(key, verdict, tuple(operations), found.stuck_ns, found.nodes)

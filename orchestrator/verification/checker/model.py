@@ -58,19 +58,6 @@ State: TypeAlias = tuple[Value, int | None, int]
 INITIAL: Final[State] = (None, 0, 0)
 
 
-class Condition(msgspec.Struct, frozen=True):
-    """The condition of a change; None: any."""
-
-    mod_rev: int | None
-    value: Value
-
-    def holds(self, value: Value, revision: int | None) -> bool:
-        """Return whether a change with this condition would take effect."""
-        return (self.mod_rev is None or self.mod_rev == revision) and (
-            self.value is None or self.value == value
-        )
-
-
 class ModelStep(msgspec.Struct, frozen=True, kw_only=True):
     """One operation, as a partial function from state to state.
 
@@ -116,12 +103,15 @@ class Read(ModelStep, frozen=True):
 class Conflict(ModelStep, frozen=True):
     """A conditional change that was refused because its condition did not hold."""
 
-    condition: Condition
+    if_mod_rev: int | None
+    if_value: Value
+    """The condition of the change; None: any."""
 
     def effect(self, state: State) -> State | None:
         """If the revision is not known, the condition may have failed because of it."""
         value, revision, _floor = state
-        return None if self.condition.holds(value, revision) else state
+        holds = self.if_mod_rev in (None, revision) and self.if_value in (None, value)
+        return None if holds else state
 
 
 class NotCounted(ModelStep, frozen=True):
@@ -409,10 +399,9 @@ def _txn(operation: Operation, *, answered: bool, conditional: bool) -> ModelSte
             needed.append(step)
         changed = changed or isinstance(step, Change | Delete)
         # All changes have the revision of the whole transaction.
-        changes: dict[str, object] = {"revision": None}
         if isinstance(step, Change):
-            changes["mod_rev"] = None
-        parts.append(msgspec.structs.replace(step, **changes))
+            step = msgspec.structs.replace(step, mod_rev=None)
+        parts.append(msgspec.structs.replace(step, revision=None))
     together = _together(needed)
     if together is None:
         return Impossible()
@@ -510,15 +499,15 @@ def _refused(operation: Operation) -> ModelStep:
     args, result = operation.args, operation.result
     if operation.error != "conflict":
         return NotCounted(by=args.by, out_of_range=operation.error == "out_of_range")
-    condition = Condition(
-        args.if_mod_rev, None if args.if_value is None else value_of(args.if_value)
-    )
+    if_value = None if args.if_value is None else value_of(args.if_value)
     if result.found is False or result.mod_rev == 0:
         # The model's revision of a missing key is 0, as in the condition.
-        return Conflict(value=None, condition=condition)
+        return Conflict(args.if_mod_rev, if_value, value=None)
     value: Value | AnyValue = ANYTHING if result.value is None else _value(result)
     present = True if result.mod_rev is not None or result.value is not None else None
-    return Conflict(value=value, present=present, revision=result.mod_rev, condition=condition)
+    return Conflict(
+        args.if_mod_rev, if_value, value=value, present=present, revision=result.mod_rev
+    )
 
 
 def _value(result: Result) -> Value:

@@ -21,8 +21,9 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 
 import msgspec
+from msgspec.structs import replace
 
-from .history import DERIVING, Binary, Operation, Result
+from .history import DERIVING, Binary, Operation
 from .model import (
     OTHER,
     Change,
@@ -185,7 +186,9 @@ class _Preparation:
                 continue
             # A delete of a missing key has no part in the revision.
             changed = changed or (one.mutates and one.result.deleted is not False)
-            self._mention(msgspec.structs.replace(one, result=_without_own_revision(one)))
+            # The revision in the result of a change is that of the whole transaction.
+            own_rev = None if one.result.found is None else one.result.mod_rev
+            self._mention(replace(one, result=replace(one.result, mod_rev=own_rev)))
         if changed and operation.result.mod_rev:
             self.revisions.add(operation.result.mod_rev)
             self.answered.add(operation.result.mod_rev)
@@ -256,12 +259,12 @@ class _Preparation:
                 changes |= {"mod_rev": mod_rev, "low": self._low(mod_rev)}
         if isinstance(step, Transaction):
             changes["parts"] = tuple(self._masked(part) for part in step.parts)
-        return msgspec.structs.replace(step, **changes) if changes else step
+        return replace(step, **changes) if changes else step
 
     def _masked(self, step: ModelStep) -> ModelStep:
         """Return a step, or a part of one; a written value that nobody mentions is replaced."""
         if isinstance(step, Write) and self._is_other(step.to):
-            return msgspec.structs.replace(step, to=OTHER)
+            return replace(step, to=OTHER)
         return step
 
     def _low(self, revision: int) -> int:
@@ -275,10 +278,3 @@ class _Preparation:
     def _may_be_computed(self, value: object) -> bool:
         """Whether an operation may compute this value, or another one from it."""
         return self.deriving or (self.counting and isinstance(value, int))
-
-
-def _without_own_revision(one: Operation) -> Result:
-    """Return the result of a transaction's part without the whole transaction's revision."""
-    if one.result.found is None:
-        return msgspec.structs.replace(one.result, mod_rev=None)
-    return one.result

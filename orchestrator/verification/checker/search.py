@@ -269,19 +269,16 @@ class SearchState:
         nodes: list[Node] = []
         now_ns = self.returns[position][1].return_ns
         for pool in self._pools_for(state):
-            calls = pool.possible.calls_ns
+            step, calls = pool.possible.step, pool.possible.calls_ns
             if not pool.mask:  # Whatever it takes away is never there again.
-                after = pool.possible.step.take(state) if calls[0] <= now_ns else None
-                if after is not None and (
-                    before is None or pool.possible.step.take(before) != after
-                ):
+                after = step.take(state) if calls[0] <= now_ns else None
+                if after is not None and (before is None or step.take(before) != after):
                     nodes.append(Node(position, mask, used, overdrawn, after, state))
                 continue
             count = (used >> pool.shift) & pool.mask
             lacks = count == len(calls) or calls[count] > now_ns
             if lacks and (pool.exact or calls[0] > now_ns):
                 continue
-            step = pool.possible.step
             after = step.take(state)
             if after is None or after == state:
                 continue

@@ -1,7 +1,7 @@
 """A cluster in one process and thread, with virtual time. A run depends only on its seed.
 
 Every node runs the product's server and log, on a simulated disk. The methods match the commands
-for a real cluster: start, kill, stop, pause, resume, isolate, heal. Time passes only in ``run_ms``
+for a real cluster: start, kill, stop, pause, resume, heal. Time passes only in ``run_ms``
 and ``run_until``.
 """
 
@@ -13,7 +13,6 @@ from typing import Any
 from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET
 from raftcache.node.startup import OpenedState
 from raftcache.protocol.join import is_join_frame
-from raftcache.protocol.peer import decode_peer_frame
 from raftcache.raft.configuration import Member, bootstrap_configuration
 from raftcache.storage.wal import Batch
 
@@ -24,7 +23,7 @@ from .profile import CALM, Profile
 from .world.calls import Call, call_number, decode_reply, describe_frame, request_frames
 from .world.disk import SimulatedDisk
 from .world.host import SimulatedHost, member_at, newest_snapshot
-from .world.network import Network, isolated
+from .world.network import Network
 from .world.process import Killed, Process
 from .world.scheduler import Scheduler, Trace
 
@@ -63,8 +62,6 @@ class SimulatedCluster:
         self.members_changed = False
         self.healed_us = 0
         """When the last fault ended: all clocks and links were in order, and no process paused."""
-        self.bulk_bytes: Counter[tuple[str, str]] = Counter()
-        """How many bytes of snapshots were sent, by source and target."""
         self.on_defect: Callable[[str, Exception], None] | None = None
         """Called when a node ends because of a defect; None: the run fails then."""
         self.on_gone: Callable[[str], None] = lambda _: None
@@ -171,11 +168,6 @@ class SimulatedCluster:
         self.process(name).resume()
         self._keep_cuts()
 
-    def isolate(self, name: str) -> None:
-        """Cut a node off from all others; its clients still reach it."""
-        self.note(f"{name} is cut off")
-        self.network.cut(isolated([name, *(other for other in self.names if other != name)]))
-
     def heal(self) -> None:
         """Restore all links."""
         self.note("all links are mended")
@@ -269,18 +261,14 @@ class SimulatedCluster:
         """Return a failure's message, with the seed, the profile and the end of the trace."""
         return "\n".join([f"seed {self.seed}: {what}", repr(self.profile), *self.record.lines])
 
-    def unanswered_calls(self) -> list[Call]:
-        """Return the requests without a reply."""
-        return [call for call in self.calls.values() if not call.done]
-
     def digests(self) -> dict[str, int]:
         """Return the digest of each running node's state."""
         return {process.name: process.server.store.digest() for process in self.running}
 
     # Called by processes
 
-    def on_open(self, process: Process, opened: OpenedState) -> None:
-        """Check the state that a process has recovered."""
+    def on_open(self, process: Process, opened: OpenedState) -> Callable[[list[Batch]], None]:
+        """Check the state that a process has recovered; return what records its later writes."""
         name, recovered = process.name, opened.recovered
         self.checks.on_start(
             name,
@@ -293,6 +281,7 @@ class SimulatedCluster:
             f"{name}#{opened.incarnation} starts: base={recovered.base} "
             f"+{len(recovered.entries)} {recovered.hard_state}"
         )
+        return self.checks.durable[name].add
 
     def on_event(self, name: str, kind: str, fields: dict[str, Any]) -> None:
         """Count a published event, and add it to the trace."""
@@ -322,10 +311,6 @@ class SimulatedCluster:
             if not process.paused:
                 self.keep_event("fault_set", node=process.name, rules=rules)
 
-    def on_durable(self, name: str, batches: list[Batch]) -> None:
-        """Record what a node's disk has now."""
-        self.checks.durable[name].add(batches)
-
     def send_to_peer(self, name: str, peer: str, frame: bytes) -> bool:
         """Send a frame to the endpoint that the sender uses for this peer.
 
@@ -345,8 +330,6 @@ class SimulatedCluster:
         """Send a chunk of a snapshot. Its loss is not reported."""
         target = self._peer_host(name, peer)
         if target is not None and target.is_running:
-            size = sum(len(chunk.data) for chunk in decode_peer_frame(frame).chunks)
-            self.bulk_bytes[name, target.member.node_id] += size
             self.network.send(name, target.member.node_id, frame, bulk=True)
 
     def _peer_host(self, name: str, peer: str) -> SimulatedHost | None:

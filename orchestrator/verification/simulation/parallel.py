@@ -82,18 +82,14 @@ class _Worker:
         context = multiprocessing.get_context("fork")
         self.connection, theirs = context.Pipe(duplex=False)
         self._process = context.Process(target=_work, args=(theirs, seed, options), daemon=True)
-        self._started = time.monotonic()
+        self.deadline = time.monotonic() + HANG_SECONDS
+        """From then on, its run counts as endless."""
         with warnings.catch_warnings():
             # Newer Pythons warn about fork with threads. A worker needs no lock that a thread could
             # hold.
             warnings.simplefilter("ignore", DeprecationWarning)
             self._process.start()
         theirs.close()
-
-    @property
-    def is_late(self) -> bool:
-        """Whether its run counts as endless."""
-        return time.monotonic() - self._started >= HANG_SECONDS
 
     def finish(self) -> Outcome | Lost:
         """Return its outcome, and end the process."""
@@ -133,7 +129,7 @@ def run_seeds(
                 return
             ready = wait([worker.connection for worker in running], BEAT_SECONDS)
             for worker in list(running):
-                if worker.connection in ready or worker.is_late:
+                if worker.connection in ready or time.monotonic() >= worker.deadline:
                     running.remove(worker)
                     yield worker.finish()
             yield None

@@ -118,7 +118,7 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     watchers: int = 0
     """How many clients watch keys; see ``watch_clients``."""
     heavy_writers: int = 0
-    """How many clients write large values without a pause; see ``heavy_writes``."""
+    """How many clients write large values without a pause; see ``clients``."""
     think_us: tuple[int, int] = (0, 20_000)
     """How long a client waits between an answer and its next request."""
     value_bytes: int = 0

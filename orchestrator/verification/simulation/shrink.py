@@ -18,13 +18,10 @@ from .run import Options, Outcome, run_seed
 RUNS_MAX = 600
 SALTS = 3
 """How many salts each attempt gets."""
+_PROBABILITIES = ("loss", "duplicate", "reorder", "bulk_loss", "slow_disk")
 _UNIMPORTANT: tuple[dict[str, Any], ...] = (
-    {"loss": 0, "duplicate": 0, "reorder": 0, "bulk_loss": 0, "slow_disk": 0},
-    {"loss": 0},
-    {"duplicate": 0},
-    {"reorder": 0},
-    {"bulk_loss": 0},
-    {"slow_disk": 0},
+    dict.fromkeys(_PROBABILITIES, 0),
+    *({name: 0} for name in _PROBABILITIES),
     {"clock_rates": [1000]},
     {"snapshot_log_bytes": NEVER_BYTES},
     *(
@@ -35,31 +32,6 @@ _UNIMPORTANT: tuple[dict[str, Any], ...] = (
 """Settings that may not matter for the failure."""
 
 
-class Shrunk(msgspec.Struct, frozen=True):
-    """The smallest failing run that was found."""
-
-    options: Options
-    outcome: Outcome
-    runs: int
-    """How many runs the search took."""
-
-
-def shrink(failed: Outcome, options: Options, go_on: Callable[[], bool] = lambda: True) -> Shrunk:
-    """Simplify a failing run.
-
-    Args:
-        failed: its outcome.
-        options: its options.
-        go_on: called before each run; False ends the search.
-    """
-    search = _Search(failed, options, go_on)
-    before = None
-    while before != search.options and search.may_go_on():
-        before = search.options
-        search.simplify()
-    return Shrunk(search.options, search.outcome, search.runs)
-
-
 def signature(failure: str | None) -> str:
     """Return a failure without its node and numbers, so that failures with one cause are equal."""
     rule = re.sub(r"^n\d+: ", "", failure or "").partition(":")[0]
@@ -67,12 +39,15 @@ def signature(failure: str | None) -> str:
 
 
 @dataclass
-class _Search:
+class Shrunk:
+    """The smallest failing run that was found, and the search for a smaller one."""
+
     outcome: Outcome
     options: Options
     """Those of the smallest run so far."""
     go_on: Callable[[], bool]
     runs: int = 0
+    """How many runs the search took."""
 
     def simplify(self) -> None:
         """Try each simplification once."""
@@ -138,3 +113,19 @@ class _Search:
                 self.options, self.outcome = options, outcome
                 return True
         return False
+
+
+def shrink(failed: Outcome, options: Options, go_on: Callable[[], bool] = lambda: True) -> Shrunk:
+    """Simplify a failing run.
+
+    Args:
+        failed: its outcome.
+        options: its options.
+        go_on: called before each run; False ends the search.
+    """
+    search = Shrunk(failed, options, go_on)
+    before = None
+    while before != search.options and search.may_go_on():
+        before = search.options
+        search.simplify()
+    return search

@@ -12,7 +12,7 @@ from raftcache.inspection import topics
 from raftcache.inspection.steps import as_json
 from raftcache.node import inspection as pages
 from raftcache.store.history import RevisionTimes
-from tests.support.simulated_nodes import SNAPPY, fill, ready
+from tests.support.simulated_nodes import SNAPPY, fill, isolate, ready
 
 from .simulated import collect, store
 
@@ -84,7 +84,7 @@ def test_a_follower_is_read_and_its_keys_do_not_count_as_used():
 
 def test_nodes_that_are_behind_or_of_an_earlier_release_are_passed_over():
     cluster, leader, (behind, old) = ready()
-    cluster.isolate(behind)
+    isolate(cluster, behind)
     store(cluster, leader, {b"a": b"1"})
 
     report = collect(cluster, topics.memory(), earlier=[old])

@@ -155,9 +155,9 @@ class Checks:
         known, state, store = process.history, process.server.raft.state, process.server.store
         if state.role is Role.LEADER:
             self._check_leader(process)
-        if known.state is not None:
-            check_movement(known.state, state)
-        known.state = snapshot(state, with_log=False)
+        before, known.state = known.state, snapshot(state, with_log=False)
+        if before is not None:
+            check_movement(before, state)
         digest = store.digest()
         is_same = self.digests.setdefault(store.last_applied, digest) == digest
         assert is_same, f"the nodes' states differ at index {store.last_applied}"
@@ -178,8 +178,7 @@ class Checks:
         # This list lacks a leader that died in its first turn.
         had_led = self._cluster.leaders.get(state.current_term, gone) == gone
         assert gone is None or had_led, f"campaigns because of {gone}, which did not lead"
-        if known.base_index != state.log.base_index:
-            known.base_index = state.log.base_index
+        if before is None or before.base_index != state.log.base_index:
             check(state)
         self._turns += 1
         if self._turns % FULL_CHECK_TURNS == 0:

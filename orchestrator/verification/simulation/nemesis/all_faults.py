@@ -6,7 +6,6 @@ from typing import Final
 from ..world.network import isolated
 from . import disk_faults as disk
 from . import leader_faults as leader
-from . import lease_faults as lease
 from . import link_faults as link
 from . import membership_faults as member
 from . import process_faults as process
@@ -73,8 +72,8 @@ GROUPS: Final = {
     },
 }
 LEASE_FAULTS: Final = {
-    "suspect_leader": Kind(lease.suspect_leader, "cut off or pause the leader during reads"),
-    "late_transfer": Kind(lease.late_transfer, "delay a transfer of the leadership"),
+    "suspect_leader": Kind(leader.suspect_leader, "cut off or pause the leader during reads"),
+    "late_transfer": Kind(leader.late_transfer, "delay a transfer of the leadership"),
 }
 GENERAL: Final = {name: kind for group in GROUPS.values() for name, kind in group.items()}
 """The kinds that are drawn with and without read leases."""

@@ -1,13 +1,17 @@
-"""A fault of leaders that needs several steps, because random faults rarely combine like this.
+"""Faults of leaders that need several steps, because random faults rarely combine like this.
 
 A leader is cut off or paused with entries that no other node has. Another one is elected and
 commits entries. Then the former leader returns: either the new one has failed too, or the former
 one is still cut off and receives reads (§5.4.1, Figures 7 and 8).
+
+Two other faults elect another leader within milliseconds, while the present one has a read lease.
+An election timeout is much longer than a lease, so other faults seldom do that.
 """
 
+from functools import partial
 from random import Random
 
-from raftcache.raft.messages import AppendEntriesResponse
+from raftcache.raft.messages import AppendEntriesResponse, RequestVote, TimeoutNow
 
 from ..world.calls import peer_frame
 from ..world.network import Links, isolated
@@ -24,6 +28,10 @@ READS_MAX = 40
 READ_PAUSE_US = 10_000
 LATE_US = 500_000
 """How late a cut-off leader hears anything except the replies to its own messages."""
+LEASE_READS = 20
+LEASE_READ_PAUSE_US = 4_000
+LATE_ELECTION_US = 50_000
+"""How late a leader hears of the election that it has asked for."""
 
 
 class _DeposedLeader:
@@ -84,8 +92,7 @@ class _DeposedLeader:
 
         self._cluster.network.delays = delay_us
         self._is_delayed = True
-        for number in range(READS_MAX):
-            self._faults.after(number * READ_PAUSE_US, self._read)
+        _keep_reading(self._faults, former, READS_MAX, READ_PAUSE_US)
 
     def _await_successor(self) -> None:
         """Wait until another leader has committed something."""
@@ -109,8 +116,9 @@ class _DeposedLeader:
         cluster.note(f"{former.name} is back: {ending}")
         leader = cluster.leader()
         if ending == "read":
+            read = partial(_read, self._faults, former.name)
             for _ in range(READS):
-                self._faults.after(random.randint(0, 5_000), self._read)
+                self._faults.after(random.randint(0, 5_000), read)
             self._faults.after(random.randint(5_000, 60_000), self._end)
             return
         if leader is not None and leader != former.name:
@@ -120,9 +128,6 @@ class _DeposedLeader:
                 others = [name for name in cluster.names if name != leader]
                 self._faults.cut(random, isolated([leader, *others]) - self._cuts)
         self._end()
-
-    def _read(self) -> None:
-        self._cluster.request(self._former.name, "get", key="register-0", timeout_ms=300)
 
     def _end(self) -> None:
         self._cluster.network.restore(self._cuts)
@@ -140,3 +145,67 @@ def depose_leader(faults: FaultInjector, random: Random) -> bool:
         return False
     _DeposedLeader(faults, random, faults.cluster.process(leader)).begin()
     return True
+
+
+def suspect_leader(faults: FaultInjector, random: Random) -> bool:
+    """Cut off or pause a leader that answers reads, and tell all others that it has ended."""
+    leader = faults.cluster.leader()
+    if leader is None:
+        return False
+    _keep_reading(faults, leader, LEASE_READS, LEASE_READ_PAUSE_US)
+    faults.after(random.randint(0, 20_000), partial(_report_as_gone, faults, random, leader))
+    return True
+
+
+def _report_as_gone(faults: FaultInjector, random: Random, leader: str) -> None:
+    cluster = faults.cluster
+    if cluster.leader() != leader or cluster.process(leader).paused:
+        return
+    others = [process for process in cluster.running if process.name != leader]
+    if random.random() < 0.3:
+        faults.pause(random, leader)
+    else:
+        names = [leader, *(name for name in cluster.names if name != leader)]
+        faults.cut(random, random.choice((isolated, drop_outgoing))(names))
+    cluster.note(f"all take {leader} for gone")
+    server_id = cluster.process(leader).server.server_id
+    for process in others:
+        if cluster.profile.durability != "memory" and random.random() < 0.25:
+            cluster.kill(process.name)  # It forgets what it has promised.
+            faults.after(random.randint(100, 1_000), partial(faults.start, process.name))
+        else:
+            faults.after(random.randint(0, 2_000), partial(process.on_peer_gone, server_id))
+
+
+def late_transfer(faults: FaultInjector, random: Random) -> bool:
+    """Let TimeoutNow arrive late, often after the transfer was given up, and during reads."""
+    cluster, network = faults.cluster, faults.cluster.network
+    leader = cluster.leader()
+    if leader is None or len(cluster.names) == 1 or network.delays is not None:
+        return False
+    late_us = random.choice((1_000, 200_000, 300_000))
+
+    def delay_us(target: str, data: bytes) -> int:
+        kinds = set(map(type, peer_frame(data).messages))
+        if TimeoutNow in kinds:
+            return late_us
+        return LATE_ELECTION_US if target == leader and RequestVote in kinds else 0
+
+    network.delays = delay_us
+    faults.after(late_us + LATE_ELECTION_US, partial(setattr, network, "delays", None))
+    target = random.choice([name for name in cluster.names if name != leader])
+    _read(faults, leader)
+    cluster.request(leader, "leader_transfer", admin=True, to=target, timeout_ms=1_000)
+    _keep_reading(faults, leader, LEASE_READS, LEASE_READ_PAUSE_US, max(0, late_us - 20_000))
+    return True
+
+
+def _keep_reading(
+    faults: FaultInjector, name: str, count: int, pause_us: int, first_us: int = 0
+) -> None:
+    for number in range(count):
+        faults.after(first_us + number * pause_us, partial(_read, faults, name))
+
+
+def _read(faults: FaultInjector, name: str) -> None:
+    faults.cluster.request(name, "get", key="register-0", timeout_ms=300)

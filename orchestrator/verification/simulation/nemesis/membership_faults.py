@@ -12,7 +12,6 @@ from raftcache.node.monitoring.events import name_of
 from raftcache.raft.configuration import Configuration
 
 from ..cluster import is_quiet, new_host, wipe
-from ..world.calls import Call
 from .injector import FaultInjector
 
 HOSTS_MAX = 7
@@ -103,11 +102,7 @@ def _request(faults: FaultInjector, op: str, **fields: Any) -> None:
     cluster, leader = faults.cluster, faults.cluster.leader()
     assert leader is not None, "the members are settled, so there is a leader"
     call = cluster.request(leader, op, admin=True, timeout_ms=TIMEOUT_MS, **fields)
-
-    def answered(call: Call) -> None:
-        cluster.record.counts[f"{op} {call.outcome}"] += 1
-
-    call.on_answer = answered
+    call.on_answer = lambda _: cluster.record.counts.update([f"{op} {call.outcome}"])
     faults.member_call = call
     cluster.members_changed = True
 

@@ -95,12 +95,9 @@ def end_us(cluster: SimulatedCluster, call: Call) -> int:
 
 def _unanswered(cluster: SimulatedCluster) -> list[Call]:
     """Return the unanswered requests that were received by processes which still run."""
-    hosts = cluster.hosts
-    return [
-        call
-        for call in cluster.unanswered_calls()
-        if hosts[call.node].is_running and call.life == hosts[call.node].lives
-    ]
+    lives = {name: host.lives for name, host in cluster.hosts.items() if host.is_running}
+    calls = cluster.calls.values()
+    return [call for call in calls if not call.done and call.life == lives.get(call.node)]
 
 
 def _waiting(cluster: SimulatedCluster) -> list[str]:

@@ -7,8 +7,7 @@ has an older snapshot to give up, and uses enough space for its newest log and t
 from raftcache.sizing import Sizing
 
 from ..cluster import SimulatedCluster
-from ..workload.clients import Workload
-from ..workload.heavy_writes import WRITTEN, start_heavy_writers
+from ..workload.clients import WRITTEN, Workload
 from ..world.host import SimulatedHost
 from .liveness import SETTLE_MS
 
@@ -26,7 +25,7 @@ def check_full_disks(cluster: SimulatedCluster, workload: Workload) -> None:
     """
     sizing, counts = cluster.profile.sizing(), cluster.record.counts
     workload.running = True
-    start_heavy_writers(workload, f"{cluster.seed}/full")
+    workload.start_heavy_writers(f"{cluster.seed}/full")
     left = [cluster.hosts[name] for name in cluster.names]
     written, end_ms = counts[WRITTEN], cluster.scheduler.now_ms + WITHIN_MS
     while counts[WRITTEN] < written + sizing.disk_bytes:

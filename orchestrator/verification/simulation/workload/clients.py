@@ -15,6 +15,11 @@ from .requests import KEYS, SimulatedRequests
 
 PATIENCE_MS = 300
 """How long a client waits after the timeout in its request."""
+WRITTEN = "bytes of heavy writes"
+"""The counter of the values that were acknowledged."""
+HEAVY_TTL_MS = 600_000
+HEAVY_TIMEOUT_MS = 200
+REFUSED_PAUSE_US = (5_000, 20_000)
 
 
 class Workload:
@@ -31,6 +36,12 @@ class Workload:
         self.cluster = cluster
         for number in range(cluster.profile.clients):
             _PlainClient(self, f"{seed}/client/{number}", number).think()
+        self.start_heavy_writers(seed)
+
+    def start_heavy_writers(self, seed: int | str) -> None:
+        """Start as many writers as the profile has. They stop with the workload."""
+        for number in range(self.cluster.profile.heavy_writers):
+            _HeavyWriter(self, f"{seed}/heavy/{number}", think_us=(0, 0)).think()
 
     def stop(self) -> None:
         """Send no new requests; open ones may still be answered."""
@@ -63,11 +74,11 @@ class Workload:
 class Client:
     """One client: sends a request, waits for the answer, pauses, and repeats this."""
 
-    def __init__(self, workload: Workload, seed: str) -> None:
+    def __init__(self, workload: Workload, seed: str, think_us: tuple[int, int]) -> None:
         self.workload = workload
         self.cluster = workload.cluster
         self.random = Random(seed)
-        self.think_us = self.cluster.profile.think_us
+        self.think_us = think_us
         self.turn = 0
         """Changes with each request, and when the client stops waiting for its answer."""
 
@@ -121,7 +132,7 @@ class _PlainClient(Client):
     """A client without a session."""
 
     def __init__(self, workload: Workload, seed: str, number: int) -> None:
-        super().__init__(workload, seed)
+        super().__init__(workload, seed, workload.cluster.profile.think_us)
         self._number = number
         self._requests = SimulatedRequests(self.random)
 
@@ -150,3 +161,25 @@ class _PlainClient(Client):
 
         json = random.random() < 0.2
         self.send(node, op, fields, count, on_in_time=settle, timeout_ms=timeout_ms, json=json)
+
+
+class _HeavyWriter(Client):
+    """Overwrites a full cache as fast as it is answered, faster than snapshots.
+
+    It writes values of up to the largest size to keys that may be evicted.
+    """
+
+    def request(self) -> None:
+        """Set one of twice as many keys as the cache can hold."""
+        cluster, random, limits = self.cluster, self.random, self.cluster.profile.limits()
+        size = random.randint(1, limits.value_bytes)
+        key = f"cached-{random.randrange(4 * limits.cache_bytes // limits.value_bytes)}"
+
+        def count(call: Call) -> None:
+            self.think_us = (0, 0) if call.reply["ok"] else REFUSED_PAUSE_US
+            cluster.record.counts[WRITTEN] += size if call.reply["ok"] else 0
+
+        node = cluster.leader() or random.choice(cluster.names)
+        write = {"key": key, "value": b"." * size, "ttl_ms": HEAVY_TTL_MS}
+        fields = {**write, "timeout_ms": HEAVY_TIMEOUT_MS}
+        self.send(node, "set", fields, count, timeout_ms=HEAVY_TIMEOUT_MS)

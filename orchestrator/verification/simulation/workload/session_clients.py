@@ -52,10 +52,11 @@ class SessionClient(Client):
     """A client with a session. It starts at once."""
 
     def __init__(self, workload: Workload, number: int) -> None:
-        super().__init__(workload, f"{workload.cluster.seed}/numbered/{number}")
-        self._number = self.cluster.profile.clients + number
+        cluster = workload.cluster
+        super().__init__(workload, f"{cluster.seed}/numbered/{number}", cluster.profile.think_us)
+        self._number = cluster.profile.clients + number
         self._requests = SimulatedRequests(self.random)
-        self._kinds = self.cluster.profile.deeds
+        self._kinds = cluster.profile.deeds
         self._writes = 0
         self._session = 0
         self._ttl_ms = 0

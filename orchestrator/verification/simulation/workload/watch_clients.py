@@ -4,6 +4,7 @@ They change nodes during crashes, pauses and partitions. Each must receive every
 once, in order and unmodified, or the error that it is no longer kept.
 """
 
+from functools import partial
 from typing import Any, NamedTuple
 
 from raftcache.raft.types import Entry, EntryKind
@@ -40,51 +41,30 @@ class _Answer(NamedTuple):
     """The newest revision that any node had applied when the request arrived."""
 
 
-class WatchClients:
-    """The watching clients, each with its own random stream.
-
-    Args:
-        workload: tells whether clients continue.
-    """
-
-    def __init__(self, workload: Workload) -> None:
-        self._cluster = cluster = workload.cluster
-        self._machine = StateMachine()
-        """Applies each committed entry at once, without interruption."""
-        count = cluster.profile.watchers
-        if count:
-            cluster.checks.on_committed = self._apply
-        self._clients = [
-            _WatchClient(workload, f"{cluster.seed}/watcher/{number}", self._machine)
-            for number in range(count)
-        ]
-
-    def _apply(self, entry: Entry) -> None:
-        if entry.kind is EntryKind.COMMANDS:
-            self._machine.apply(entry.index, entry.data)
-        else:
-            # A new leader restarts the TTL of sessions, here as on the nodes.
-            self._machine.apply_empty(entry.index, begins_term=entry.kind is EntryKind.NOOP)
-
-    def verify(self) -> None:
-        """Let each client request the missing events, and compare all of them with the log.
-
-        Assumes that there are no faults, and that all committed entries are applied.
-
-        Raises:
-            AssertionError: an event was missing, repeated, or wrong.
-        """
-        names = [process.name for process in self._cluster.running]
-        for number, client in enumerate(self._clients):
-            client.finish(names[number % len(names)])
+def start_watch_clients(workload: Workload) -> "list[WatchClient]":
+    """Start as many clients as the profile has, each with its own random stream."""
+    cluster, machine = workload.cluster, StateMachine()
+    if cluster.profile.watchers:
+        cluster.checks.on_committed = partial(_apply, machine)
+    return [WatchClient(workload, number, machine) for number in range(cluster.profile.watchers)]
 
 
-class _WatchClient(Client):
-    def __init__(self, workload: Workload, seed: str, machine: StateMachine) -> None:
-        super().__init__(workload, seed)
+def _apply(machine: StateMachine, entry: Entry) -> None:
+    if entry.kind is EntryKind.COMMANDS:
+        machine.apply(entry.index, entry.data)
+    else:
+        # A new leader restarts the TTL of sessions, here as on the nodes.
+        machine.apply_empty(entry.index, begins_term=entry.kind is EntryKind.NOOP)
+
+
+class WatchClient(Client):
+    """A client that watches a key or a prefix. It starts at once."""
+
+    def __init__(self, workload: Workload, number: int, machine: StateMachine) -> None:
+        super().__init__(workload, f"{workload.cluster.seed}/watcher/{number}", THINK_US)
         random = self.random
-        self.think_us = THINK_US
         self._machine = machine
+        """Applies each committed entry at once, without interruption."""
         self._node = random.choice(self.cluster.names)
         self._fields: dict[str, Any] = dict(random.choice(WATCHED))
         if random.random() < 0.5:
@@ -97,7 +77,13 @@ class _WatchClient(Client):
         self.think()
 
     def finish(self, node: str) -> None:
-        """Request all remaining events from one node."""
+        """Request the missing events from one node, and compare all of them with the log.
+
+        Assumes that there are no faults, and that all committed entries are applied.
+
+        Raises:
+            AssertionError: an event was missing, repeated, or wrong.
+        """
         self.turn += 1
         last_rev = self._machine.store_rev
         while self._next_rev is None or self._next_rev <= last_rev:

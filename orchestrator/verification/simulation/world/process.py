@@ -61,14 +61,11 @@ class World(Protocol):
     watched: dict[str, list[Callable[["Process", Any], None]]]
     """The callbacks for each point that processes report."""
 
-    def on_open(self, process: "Process", opened: OpenedState) -> None:
-        """Called with the state that a process has recovered."""
+    def on_open(self, process: "Process", opened: OpenedState) -> Callable[[list[Batch]], None]:
+        """Called with the recovered state; returns what to call with newly durable batches."""
 
     def on_event(self, name: str, kind: str, fields: dict[str, Any]) -> None:
         """Called with each published event."""
-
-    def on_durable(self, name: str, batches: list[Batch]) -> None:
-        """Called with batches that have just become durable."""
 
     def send_to_peer(self, name: str, peer: str, frame: bytes) -> bool:
         """Send a frame; return False if there is no connection."""
@@ -204,8 +201,7 @@ class Process:
         """Create the server from recovered or empty state."""
         profile = self.profile
         self.recovered = opened.recovered
-        self._world.on_open(self, opened)
-        on_durable = partial(self._world.on_durable, self.name)
+        on_durable = self._world.on_open(self, opened)
         if opened.wal is None:
             self.storage = SimulatedMemoryLog(on_durable)
         else:

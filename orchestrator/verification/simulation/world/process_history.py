@@ -89,4 +89,3 @@ class ProcessHistory:
     """Its state at the last comparison of whole logs."""
     replied: tuple[Term, int] = (0, 0)
     """The term and revision in its last reply."""
-    base_index: Index | None = None

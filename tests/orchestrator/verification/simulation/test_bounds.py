@@ -4,7 +4,7 @@ import pytest
 
 from orchestrator.verification.simulation.run import Options, run_seed
 from orchestrator.verification.simulation.verdict.full_disks import FILLED
-from orchestrator.verification.simulation.workload.heavy_writes import WRITTEN
+from orchestrator.verification.simulation.workload.clients import WRITTEN
 from tests.mutation.bug import Planted
 from tests.mutation.bugs.bounds import BOUND_BUGS
 from tests.support.effort import COVERS_THE_USUAL, scaled

@@ -10,6 +10,7 @@ from orchestrator.verification.simulation.profile import CALM
 from orchestrator.verification.simulation.verdict.final_state import check_final_state
 from orchestrator.verification.simulation.workload.history import RunHistory
 from raftcache.store.records import Change
+from tests.support.simulated_nodes import isolate
 
 KEY = b"k"
 NEWEST_REV = 40
@@ -37,7 +38,7 @@ def test_final_check_tolerates_a_node_lagging_behind_a_late_request(
         reply = ask(node, op, **fields)
         if not late:
             assert leader is not None
-            cluster.isolate(lagging)
+            isolate(cluster, lagging)
             late.extend(ask(leader, "incr", key=b"late")["ok"] for _ in range(2))
             cluster.run_until(lambda: revision_of(first) == NEWEST_REV + 2)
         return reply

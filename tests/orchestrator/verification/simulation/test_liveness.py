@@ -11,6 +11,7 @@ from orchestrator.verification.simulation.verdict.liveness import heal_cluster, 
 from orchestrator.verification.simulation.world.network import isolated
 from raftcache.node.messages.pending import ForwardedRequests
 from raftcache.raft import core, membership
+from tests.support.simulated_nodes import unanswered_calls
 
 TIMEOUT_MS = 3_000
 
@@ -25,7 +26,7 @@ def cluster_that_waits() -> SimulatedCluster:
     cluster.run_ms(20)
     cluster.network.cuts = set()
     cluster.run_ms(20)
-    assert cluster.unanswered_calls()
+    assert unanswered_calls(cluster)
     return cluster
 
 

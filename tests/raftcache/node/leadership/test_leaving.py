@@ -12,7 +12,7 @@ from orchestrator.verification.simulation.world.process import (
     EXIT_STOPPED,
 )
 from raftcache.store.machine import StateMachine
-from tests.support.simulated_nodes import counter, elected, lose
+from tests.support.simulated_nodes import counter, elected, lose, unanswered_calls
 
 
 def test_a_transfer_leaves_no_request_without_its_answer() -> None:
@@ -110,7 +110,7 @@ def test_stopping_node_answers_all_pending_requests(stopped: str) -> None:
     cluster.run_until(lambda: cluster.hosts[node].process.exit_code == EXIT_STOPPED)
     cluster.run_ms(10)
 
-    assert cluster.unanswered_calls() == []
+    assert unanswered_calls(cluster) == []
     assert calls[-1].outcome == "timeout/no"
     outcomes = [call.outcome for call in calls[:-1]]
     assert set(outcomes) <= {"ok", "timeout/unknown", "no_leader/no"}

@@ -10,7 +10,14 @@ from orchestrator.verification.simulation.profile import CALM
 from raftcache.node.maintenance.state_check import CHECK_TICKS, GRID
 from raftcache.node.scheduler import CHECK_MS, LOG_TIMERS, TIMERS, Task
 from raftcache.raft.types import Role
-from tests.support.simulated_nodes import commit_index, elected, elections, fill, keep_copies
+from tests.support.simulated_nodes import (
+    commit_index,
+    elected,
+    elections,
+    fill,
+    isolate,
+    keep_copies,
+)
 
 SLEEPY = msgspec.structs.replace(CALM, delay_us=(50, 200))
 TICK_MS = SLEEPY.tick_ms
@@ -79,7 +86,7 @@ def test_an_idle_follower_stands_for_election_at_its_timeout(seed) -> None:
 def test_an_idle_leader_without_a_majority_steps_down_at_its_timeout() -> None:
     cluster, leader, _ = idle_cluster()
     raft, timeout_ms = cluster.process(leader).server.raft, SLEEPY.election_ticks_max * TICK_MS
-    cluster.isolate(leader)
+    isolate(cluster, leader)
 
     assert timeout_ms - HEARTBEAT_MS <= cluster.run_until(lambda: not raft.is_leader) <= timeout_ms
 

@@ -8,6 +8,7 @@ from orchestrator.verification.simulation.profile import CALM
 from orchestrator.verification.simulation.world.process import Process
 from raftcache.node.leadership.read_lease import NO_CLOCK, clock_id_of
 from raftcache.raft import lease
+from tests.support.simulated_nodes import isolate
 
 LEASE_MS = lease.LEASE_US // 1_000
 
@@ -34,7 +35,7 @@ def lease_reads(cluster: SimulatedCluster, leader: str, count: int = 10) -> int:
 
 def replace_leader(cluster: SimulatedCluster, former: str) -> None:
     """Tell the others that the leader is gone, and write a new value through its successor."""
-    cluster.isolate(former)
+    isolate(cluster, former)
     for process in cluster.running:
         process.on_peer_gone(cluster.process(former).server.server_id)
     cluster.run_until(lambda: cluster.leader() not in {None, former})

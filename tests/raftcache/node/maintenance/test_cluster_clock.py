@@ -11,7 +11,7 @@ from raftcache.formats.job_keys import JOBS, encode_state, job_key
 from raftcache.node.maintenance.cluster_clock import ClusterTime
 from raftcache.store.machine import EXPIRED_MAX
 from tests.support.effort import thinned
-from tests.support.simulated_nodes import ready
+from tests.support.simulated_nodes import isolate, ready
 
 
 def put(cluster: SimulatedCluster, node: str, key: bytes, ttl_ms: int) -> None:
@@ -136,7 +136,7 @@ def test_cluster_time_stops_without_a_leader() -> None:
 def test_cluster_time_stops_on_an_isolated_leader() -> None:
     cluster, leader, _ = ready()
     cluster.run_ms(100)
-    cluster.isolate(leader)
+    isolate(cluster, leader)
     cut_ms = time_of(cluster, leader)
 
     cluster.run_ms(2_000)

@@ -18,7 +18,7 @@ from raftcache.protocol.join import (
     encode_join_frame,
 )
 from raftcache.protocol.peer import PeerFrame, decode_peer_frame, encode_peer_frame
-from tests.support.simulated_nodes import keep_copies
+from tests.support.simulated_nodes import isolate, keep_copies
 
 from .changes import administer, configuration, joinable, settle
 
@@ -107,7 +107,7 @@ def test_a_follower_never_admits_a_node():
 
 def test_a_node_is_not_admitted_before_its_membership_is_committed():
     cluster, leader, _ = standalone()
-    cluster.isolate(leader)
+    isolate(cluster, leader)
 
     assert repeat(cluster, leader, request("n9"), for_ms=200) == ["wait", "wait"]
 
@@ -283,7 +283,7 @@ def test_a_node_without_a_leader_also_asks_at_the_addresses_that_it_was_started_
     cluster.process(follower).server.peers.announce(announced)
     sent = sent_by(cluster, follower, JoinRequest)
 
-    cluster.isolate(follower)
+    isolate(cluster, follower)
     cluster.run_ms(SILENCE_MS - 100)
     assert sent == []
     cluster.run_ms(200)
@@ -297,7 +297,7 @@ def test_a_node_without_a_leader_also_asks_at_the_addresses_that_it_was_started_
 @pytest.mark.parametrize("how", ["deadline", "stop"])
 def test_a_change_without_a_majority_is_answered_once_with_an_unknown_outcome(how):
     cluster, leader, (follower, _) = joinable()
-    cluster.isolate(leader)
+    isolate(cluster, leader)
     timeout_ms = 50 if how == "deadline" else 60_000
     call = cluster.request(leader, "member_remove", admin=True, id=follower, timeout_ms=timeout_ms)
     cluster.run_ms(20)
@@ -316,7 +316,7 @@ def test_a_change_without_a_majority_is_answered_once_with_an_unknown_outcome(ho
 def test_the_number_of_waiting_changes_is_limited(monkeypatch):
     monkeypatch.setattr(changes, "PENDING_MAX", 2)
     cluster, leader, _ = joinable()
-    cluster.isolate(leader)
+    isolate(cluster, leader)
     fields = {"admin": True, "id": "n9", "peer": PEER, "client": CLIENT}
 
     calls = []

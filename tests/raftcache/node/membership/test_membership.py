@@ -10,7 +10,7 @@ from orchestrator.verification.simulation.cluster import (
 )
 from orchestrator.verification.simulation.profile import Profile
 from orchestrator.verification.simulation.workload.clients import Workload
-from tests.support.simulated_nodes import SNAPPY, elected, fill, keep_copies, lose
+from tests.support.simulated_nodes import SNAPPY, elected, fill, isolate, keep_copies, lose
 
 from .changes import add, administer, configuration, endpoints, joinable, settle, voters
 
@@ -207,7 +207,7 @@ def test_a_second_change_is_refused_while_one_is_under_way() -> None:
 
 def test_a_change_that_is_lost_with_its_leader_is_answered_unknown() -> None:
     cluster, leader, (other, _) = joinable()
-    cluster.isolate(leader)
+    isolate(cluster, leader)
 
     call = cluster.request(leader, "member_remove", admin=True, id=other, timeout_ms=60_000)
     cluster.run_until(lambda: call.done)

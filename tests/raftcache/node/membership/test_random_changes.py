@@ -15,6 +15,7 @@ from orchestrator.verification.simulation.cluster import (
 from orchestrator.verification.simulation.profile import Profile
 from orchestrator.verification.simulation.workload.clients import Workload
 from tests.support.effort import scaled
+from tests.support.simulated_nodes import isolate
 
 from .changes import endpoints, settle
 
@@ -101,7 +102,7 @@ def inject_fault(cluster: SimulatedCluster, random: Random, name: str) -> None:
             cluster.kill(name)
             wipe(cluster, name)
         case "cut":
-            cluster.isolate(name)
+            isolate(cluster, name)
         case "heal":
             cluster.heal()
         case _:

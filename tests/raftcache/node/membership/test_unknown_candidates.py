@@ -7,7 +7,7 @@ from orchestrator.verification.simulation.world.host import CLUSTER_ID
 from raftcache.node.membership.peers import CALLER_MS, CALLERS_MAX
 from raftcache.node.server import Server
 from raftcache.protocol.peer import PeerFrame, encode_peer_frame
-from tests.support.simulated_nodes import SNAPPY, fill
+from tests.support.simulated_nodes import SNAPPY, count_snapshot_bytes, fill
 
 from .changes import administer, configuration, endpoints, joinable, settle
 
@@ -48,6 +48,7 @@ def test_a_voter_that_lags_can_give_its_vote_to_a_candidate_it_does_not_know() -
 
 def test_a_voter_that_lags_follows_a_leader_it_does_not_know_and_gets_its_snapshot() -> None:
     cluster, newcomer, asleep, third = replaced(snapshots=True)
+    sent = count_snapshot_bytes(cluster)
     cluster.start(third)
     cluster.start(newcomer)
     if cluster.elect() == third:
@@ -56,7 +57,7 @@ def test_a_voter_that_lags_follows_a_leader_it_does_not_know_and_gets_its_snapsh
     cluster.start(asleep)
     cluster.kill(third)
 
-    cluster.run_until(lambda: bool(cluster.bulk_bytes[newcomer, asleep]))
+    cluster.run_until(lambda: bool(sent[newcomer, asleep]))
     cluster.elect()
 
     assert cluster.ask(asleep, "set", key=b"a", value=b"1")["ok"]

@@ -8,7 +8,7 @@ from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.world.calls import Call
 from raftcache.node import admin
 from raftcache.node.requests import router
-from tests.support.simulated_nodes import elected
+from tests.support.simulated_nodes import elected, isolate, unanswered_calls
 
 BOUND = 10
 
@@ -104,7 +104,7 @@ def test_hashes_that_wait_for_their_index_are_bounded() -> None:
     assert outcomes(calls).count("overloaded/no") == 2 * BOUND
     cluster.run_ms(1_100)
     assert outcomes(calls).count("timeout/no") == BOUND
-    assert cluster.unanswered_calls() == []
+    assert unanswered_calls(cluster) == []
 
 
 @pytest.mark.parametrize("place", ["read index", "forwarded", "no leader"])
@@ -116,7 +116,7 @@ def test_waiting_requests_are_bounded_in_bytes(place, monkeypatch: pytest.Monkey
         cluster.kill(other)
         cluster.run_ms(500)
     else:
-        cluster.isolate(leader)
+        isolate(cluster, leader)
     node, op = (leader, "get") if place == "read index" else (follower, "incr")
 
     calls = crowd(cluster, node, op, key=b"k" * 1_024)

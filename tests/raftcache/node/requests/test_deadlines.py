@@ -12,7 +12,7 @@ from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.world.calls import Call, routing_id
 from tests.support.effort import thinned
 from tests.support.protocol_page import examples
-from tests.support.simulated_nodes import elected
+from tests.support.simulated_nodes import elected, isolate
 
 TIMEOUT_MS = 200
 SLACK_MS = 50
@@ -60,7 +60,7 @@ def test_deadline_answers_and_frees_waiting_requests(asked: str) -> None:
     if len(nodes) > 1:
         cluster.kill(leader)
     for node in nodes:
-        cluster.isolate(node)
+        isolate(cluster, node)
     if len(nodes) > 1:
         cluster.run_ms(1_000)
 
@@ -86,7 +86,7 @@ def test_every_request_gets_one_answer_whatever_happens_meanwhile(seed: int) -> 
         cluster.run_ms(chance.randrange(5, 150))
         leader = cluster.leader() or chance.choice(cluster.names)
         if chance.random() < 0.5:
-            cluster.isolate(leader)
+            isolate(cluster, leader)
             cluster.run_ms(chance.randrange(10, 400))
             cluster.heal()
         else:

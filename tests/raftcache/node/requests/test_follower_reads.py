@@ -5,7 +5,7 @@ import pytest
 from raftcache.node.requests import router
 from raftcache.protocol.peer import PeerFrame
 from raftcache.raft.messages import AppendEntries, PreVote, ReadIndex, ReadIndexResponse
-from tests.support.simulated_nodes import elected, keep_copies, lose
+from tests.support.simulated_nodes import elected, isolate, keep_copies, lose
 
 
 def asks(_source: str, _target: str, frame: PeerFrame) -> bool:
@@ -73,7 +73,7 @@ def test_read_index_response_of_a_deposed_leader_is_ignored() -> None:
     call = cluster.request(follower, "get", key=b"a", timeout_ms=60_000)
     cluster.run_until(lambda: bool(copies))
     of_the_deposed = copies[:1]
-    cluster.isolate(leader)
+    isolate(cluster, leader)
     cluster.run_until(lambda: cluster.leader() == other)
     assert cluster.ask(other, "set", key=b"a", value=b"new")["ok"]
 

@@ -2,7 +2,7 @@
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.protocol.peer import PeerFrame, decode_peer_frame
-from tests.support.simulated_nodes import counter, elected, keep_copies, lose
+from tests.support.simulated_nodes import counter, elected, isolate, keep_copies, lose
 
 
 def hands_on(_source: str, _target: str, frame: PeerFrame) -> bool:
@@ -150,7 +150,7 @@ def test_reply_from_before_a_restart_is_not_matched_to_a_new_request() -> None:
 
 def test_queued_request_is_forwarded_with_its_remaining_timeout() -> None:
     cluster, leader, (follower, other) = elected()
-    cluster.isolate(follower)
+    isolate(cluster, follower)
     cluster.run_ms(500)
     call = cluster.request(follower, "incr", key=b"hits", timeout_ms=3_000)
     cluster.run_ms(2_000)

@@ -4,13 +4,13 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from tests.support.effort import thinned
-from tests.support.simulated_nodes import elected
+from tests.support.simulated_nodes import elected, isolate
 
 
 def test_deposed_leader_serves_no_stale_read() -> None:
     cluster, leader, followers = elected()
     cluster.ask(leader, "set", key=b"a", value=b"old")
-    cluster.isolate(leader)
+    isolate(cluster, leader)
     early = [cluster.request(leader, "get", key=b"a") for _ in range(3)]
     cluster.run_until(lambda: cluster.leader() in followers)
     assert cluster.ask(followers[0], "set", key=b"a", value=b"new")["ok"]
@@ -98,7 +98,7 @@ def test_acknowledgements_of_an_older_round_do_not_release_a_newer_read() -> Non
     cluster.network.blocks = copy_answers
     cluster.ask(leader, "get", key=b"a")
     cluster.network.blocks = None
-    cluster.isolate(leader)
+    isolate(cluster, leader)
     call = cluster.request(leader, "get", key=b"a", timeout_ms=60_000)
     cluster.run_ms(5)
 
@@ -166,7 +166,7 @@ def leaders(cluster: SimulatedCluster) -> list[str]:
 def test_a_node_that_stops_without_a_majority_answers_what_waits() -> None:
     cluster, leader, (follower, _) = elected()
     for name in cluster.names:
-        cluster.isolate(name)
+        isolate(cluster, name)
     read = cluster.request(follower, "get", key=b"a", timeout_ms=60_000)
     cluster.run_ms(20)
     cluster.stop(follower)

@@ -11,7 +11,15 @@ from raftcache.node.interfaces import CLIENT_SOCKET
 from raftcache.node.scheduler import Task
 from raftcache.store.commands import COMMAND_VERSION
 from tests.support.effort import thinned
-from tests.support.simulated_nodes import SNAPPY, elected, fill, left_behind, ready, versions
+from tests.support.simulated_nodes import (
+    SNAPPY,
+    elected,
+    fill,
+    isolate,
+    left_behind,
+    ready,
+    versions,
+)
 
 from .watching import Event, events_of, follow, is_empty, start_watch, watches_of
 
@@ -133,7 +141,7 @@ def test_a_watch_that_moves_to_a_node_that_is_behind_waits_there() -> None:
     cluster, leader, (behind, _) = ready()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     cluster.run_ms(500)
-    cluster.isolate(behind)
+    isolate(cluster, behind)
     for number in (2, 3):
         cluster.ask(leader, "set", key=b"a", value=b"%d" % number)
     found, next_rev = follow(cluster, leader, 1)
@@ -167,7 +175,7 @@ def test_watch_across_nodes_and_failovers_has_no_gaps_or_duplicates(seed: int) -
         if round_number % 3 == 0:
             cluster.kill(leader)
         elif round_number % 3 == 1:
-            cluster.isolate(leader)
+            isolate(cluster, leader)
             # The one that was killed has to be back, or there is no majority.
         if round_number % 3 != 2:
             part, next_rev = follow(cluster, _another(cluster, leader), next_rev)
@@ -191,7 +199,7 @@ def _another(cluster: SimulatedCluster, than: str) -> str:
 
 def test_watch_from_now_on_a_deposed_leader_skips_acknowledged_writes() -> None:
     cluster, deposed, _ = ready()
-    cluster.isolate(deposed)
+    isolate(cluster, deposed)
     call = cluster.request(deposed, "watch", key=b"a", wait_ms=30_000)
     cluster.run_until(lambda: cluster.leader() not in {None, deposed})
     leader = cluster.leader()
@@ -211,7 +219,7 @@ def test_without_a_leader_only_watches_from_a_revision_or_local_are_served() -> 
     cluster, leader, (cut_off, _) = ready()
     cluster.ask(leader, "set", key=b"a", value=b"1")
     cluster.run_ms(500)
-    cluster.isolate(cut_off)
+    isolate(cluster, cut_off)
     cluster.run_ms(2_000)
 
     assert events_of(cluster.ask(cut_off, "watch", key=b"a", from_rev=1)) == [
@@ -300,7 +308,7 @@ def test_waiting_watch_misses_no_event_during_a_snapshot_install() -> None:
     cluster.run_until(lambda: at_rev(cluster, behind) == at_rev(cluster, leader))
     call = start_watch(cluster, behind, key=b"key-9")
     begins = at_rev(cluster, behind) + 1
-    cluster.isolate(behind)
+    isolate(cluster, behind)
 
     fill(cluster, leader, 60)
     cluster.heal()

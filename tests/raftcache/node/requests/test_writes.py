@@ -8,7 +8,7 @@ from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import Profile
 from raftcache.node.requests import log_entries
 from raftcache.store.commands import decode_commands
-from tests.support.simulated_nodes import counter, elected
+from tests.support.simulated_nodes import counter, elected, isolate
 
 
 def index_of_next(cluster: SimulatedCluster, leader: str) -> int:
@@ -151,7 +151,7 @@ def test_writes_over_the_entry_limits_are_split_into_ordered_entries(
 
 def test_leadership_loss_answers_all_pending_writes_as_unknown() -> None:
     cluster, leader, _ = elected()
-    cluster.isolate(leader)
+    isolate(cluster, leader)
     writes = [cluster.request(leader, "incr", key=b"hits", timeout_ms=60_000) for _ in range(5)]
     reads = [cluster.request(leader, "get", key=b"hits", timeout_ms=60_000) for _ in range(5)]
 
@@ -166,7 +166,7 @@ def test_leadership_loss_answers_all_pending_writes_as_unknown() -> None:
 def test_overwritten_uncommitted_write_is_applied_on_no_node() -> None:
     """§5.3, Figure 7."""
     cluster, leader, followers = elected()
-    cluster.isolate(leader)
+    isolate(cluster, leader)
     call = cluster.request(leader, "set", key=b"a", value=b"lost")
     cluster.run_until(lambda: call.done)
     cluster.run_until(lambda: cluster.leader() in followers)

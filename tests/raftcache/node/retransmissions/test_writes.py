@@ -10,7 +10,7 @@ from orchestrator.verification.simulation.world.calls import Call
 from raftcache.node.retransmissions import decoder as repeated
 from raftcache.settings import Limits
 from raftcache.store.sessions import WINDOW
-from tests.support.simulated_nodes import counter, lose, open_session, ready
+from tests.support.simulated_nodes import counter, isolate, lose, open_session, ready
 
 BATCH: dict[str, Any] = {
     "op": "batch",
@@ -124,7 +124,7 @@ def test_a_repeated_request_is_unknown_when_the_leadership_is_lost_and_is_done_o
     held(cluster)
     calls = [send(cluster, leader, request) for _ in range(3)]
     cluster.heal()
-    cluster.isolate(leader)
+    isolate(cluster, leader)
     cluster.run_until(lambda: cluster.leader() in others)
     first = send(cluster, others[0], request)
     cluster.heal()

@@ -17,9 +17,11 @@ from tests.support.simulated_nodes import (
     SNAPPY,
     base_index,
     caught_up,
+    count_snapshot_bytes,
     elected,
     elections,
     fill,
+    isolate,
     left_behind,
     lose,
     snapshot_size,
@@ -32,6 +34,7 @@ SMALL_CHUNKS = msgspec.structs.replace(SNAPPY, chunk_bytes=CHUNK_BYTES)
 
 def test_snapshot_transfer_resumes_after_a_lost_chunk() -> None:
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
+    sent = count_snapshot_bytes(cluster)
     size = snapshot_size(cluster, leader)
     assert size > 3 * WINDOW_BYTES
     chunks = 0
@@ -46,29 +49,31 @@ def test_snapshot_transfer_resumes_after_a_lost_chunk() -> None:
     caught_up(cluster)
 
     assert cluster.published[behind, "snapshot_receiving"] == 1
-    assert size < cluster.bulk_bytes[leader, behind] <= size + 4 * WINDOW_BYTES
+    assert size < sent[leader, behind] <= size + 4 * WINDOW_BYTES
 
 
 def test_snapshot_transfer_resumes_after_a_partition() -> None:
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
+    sent = count_snapshot_bytes(cluster)
     size = snapshot_size(cluster, leader)
     cluster.start(behind)
-    cluster.run_until(lambda: cluster.bulk_bytes[leader, behind] > size // 2)
+    cluster.run_until(lambda: sent[leader, behind] > size // 2)
 
-    cluster.isolate(behind)
+    isolate(cluster, behind)
     cluster.run_ms(1_500)
     cluster.heal()
     caught_up(cluster)
 
     assert cluster.published[behind, "snapshot_receiving"] == 1
-    assert cluster.bulk_bytes[leader, behind] <= size + 2 * WINDOW_BYTES
+    assert sent[leader, behind] <= size + 2 * WINDOW_BYTES
 
 
 def test_new_leader_restarts_the_transfer_with_its_own_snapshot() -> None:
     cluster, leader, other, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
+    sent = count_snapshot_bytes(cluster)
     size = snapshot_size(cluster, leader)
     cluster.start(behind)
-    cluster.run_until(lambda: cluster.bulk_bytes[leader, behind] > size // 2)
+    cluster.run_until(lambda: sent[leader, behind] > size // 2)
 
     cluster.kill(leader)
     cluster.run_until(lambda: cluster.leader() == other)
@@ -169,25 +174,27 @@ def test_a_leader_whose_newest_snapshot_is_damaged_takes_another(seed: int) -> N
 
 def test_truncated_snapshot_is_detected_while_it_is_sent() -> None:
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
+    sent = count_snapshot_bytes(cluster)
     host = cluster.hosts[leader]
     cluster.run_ms(500)  # A snapshot that is due or in progress would replace the one that is sent.
     size = snapshot_size(cluster, leader)
     cluster.start(behind)
-    cluster.run_until(lambda: cluster.bulk_bytes[leader, behind] > size // 3)
+    cluster.run_until(lambda: sent[leader, behind] > size // 3)
     name = next(n for n in reversed(host.disk.names(host.directory)) if n.startswith("snapshot-0"))
     truncate(host.disk, f"{host.directory}/{name}", size // 2)
 
     caught_up(cluster)
 
     assert cluster.published[leader, "snapshot_damaged"] == 1
-    assert cluster.bulk_bytes[leader, behind] < 4 * size
+    assert sent[leader, behind] < 4 * size
 
 
 def test_snapshot_replaced_during_a_transfer_is_not_reported_as_damaged() -> None:
     profile = msgspec.structs.replace(SMALL_CHUNKS, snapshots_kept=1)
     cluster, leader, _, behind = left_behind(profile=profile, writes=80)
+    sent = count_snapshot_bytes(cluster)
     cluster.start(behind)
-    cluster.run_until(lambda: cluster.bulk_bytes[leader, behind] > 500)
+    cluster.run_until(lambda: sent[leader, behind] > 500)
     lose(cluster, lambda _, target, frame: target == behind and bool(frame.chunks))
     fill(cluster, leader, 40)
     cluster.heal()
@@ -230,9 +237,10 @@ def test_installs_leave_no_file_open() -> None:
 
 def test_no_partial_snapshot_file_remains_after_catch_up() -> None:
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
+    sent = count_snapshot_bytes(cluster)
     size = snapshot_size(cluster, leader)
     process = cluster.start(behind)
-    cluster.run_until(lambda: cluster.bulk_bytes[leader, behind] > size // 2)
+    cluster.run_until(lambda: sent[leader, behind] > size // 2)
     process.worker.paused = True
     cluster.run_ms(50)
     process.worker.resume()
