@@ -5,17 +5,16 @@ A part sees only what is declared here, so none depends on the server.
 """
 
 from collections import Counter
-from collections.abc import Callable, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias
+from typing import Any
 
 from ..metrics import Counters
 from ..protocol.replies import Leader, ReplyHeader
+from ..raft.configuration import has_quorum, server_id_of
 from ..raft.core import Raft
-from ..raft.types import Index, Role, ServerId
+from ..raft.types import Role, ServerId
 from ..settings import Limits
-from ..store.commands import Command
 from ..store.machine import StateMachine
 from ..transport.fault_injection import LinkFaults
 from .budget import Budget
@@ -25,28 +24,19 @@ from .messages.replies import ReplySender
 from .monitoring.events import EventBridge
 from .scheduler import Scheduler
 
-Propose: TypeAlias = Callable[[Sequence[Command]], Index]
-"""Appends commands of the leader itself to the log, as one entry; returns its index."""
 
-
-@dataclass(slots=True, kw_only=True)
-class NodeContext:
-    """What the parts of one node have in common."""
+@dataclass(slots=True, kw_only=True, eq=False)
+class BaseNode:
+    """What a node has even while it waits to join a cluster."""
 
     info: NodeInfo
-    server_id: ServerId
     limits: Limits
+    """Limits for requests and for the cache."""
     tick_ms: int
-    raft: Raft
-    store: StateMachine
-    """Replaced when a snapshot is installed."""
-    storage: Storage
-    outbox: Outbox
-    replies: ReplySender
     events: EventBridge
-    scheduler: Scheduler
-    budget: Budget
-    """Limits the time in which a turn applies entries and answers reads."""
+    server_id: ServerId = field(init=False)
+    scheduler: Scheduler = field(init=False)
+    outbox: Outbox = field(init=False)
     now_ms: int = 0
     """The time of a monotonic clock when the present turn began."""
     started_ms: int = 0
@@ -57,10 +47,33 @@ class NodeContext:
     longest_turn_ms: float = 0.0
     dropped: Counter[str] = field(default_factory=Counter)
     """How many frames of peers were ignored, by reason."""
-    faults: LinkFaults | None = None
-    """Faults injected into the links to the peers; None: ``chaos.enabled`` is not set."""
     slow_clients: AbstractSet[bytes] = frozenset()
     """The routing ids of clients that have many replies left to read. Their reads wait."""
+
+    def __post_init__(self) -> None:
+        """Create what follows from the arguments."""
+        self.server_id = server_id_of(self.info.node_id, self.info.incarnation)
+        self.scheduler = Scheduler(self.tick_ms)
+        self.outbox = Outbox(self.info.cluster_id, self.server_id)
+
+    def start(self, now_ms: int) -> None:
+        """Record when the node started, in milliseconds of a monotonic clock."""
+        self.now_ms = self.started_ms = now_ms
+        self.scheduler.start(now_ms)
+
+
+class NodeContext(BaseNode):
+    """What the parts of one node have in common."""
+
+    raft: Raft
+    store: StateMachine
+    """Replaced when a snapshot is installed."""
+    storage: Storage
+    replies: ReplySender
+    budget: Budget
+    """Limits the time in which a turn applies entries and answers reads."""
+    faults: LinkFaults | None
+    """Faults injected into the links to the peers; None: ``chaos.enabled`` is not set."""
     _header_leader: ServerId | None = None
 
     def refresh_header(self) -> None:
@@ -88,6 +101,17 @@ class NodeContext:
     def publish(self, kind: str, **fields: Any) -> None:
         """Publish and log an event of this node, with the current term."""
         self.events.publish(kind, self.raft.current_term, **fields)
+
+    def hears_majority(self, ticks: int) -> bool:
+        """Return whether a majority has answered this leader within so many ticks."""
+        state = self.raft.state
+        return has_quorum(
+            state.configuration,
+            lambda voter: (
+                voter == state.server_id
+                or (voter in state.progress and state.progress[voter].ticks_since_contact < ticks)
+            ),
+        )
 
     @property
     def has_room(self) -> bool:

@@ -1,11 +1,14 @@
 """Interfaces between a server and what runs it: a process or a simulation."""
 
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import msgspec
 
 from ..raft.types import Index, ServerId
-from ..storage.wal import Batch
+from ..storage.files import Files
+from ..storage.recovery import Recovered
+from ..storage.snapshot_catalog import SnapshotCatalog
+from ..storage.wal import Batch, Wal
 from .messages.outbox import Outgoing
 
 CLIENT_SOCKET = 0
@@ -22,6 +25,23 @@ class NodeInfo(msgspec.Struct, frozen=True, kw_only=True):
     durability: str
     build: str
     pid: int
+
+
+class OpenedState(NamedTuple):
+    """The state of a node, locked for this process."""
+
+    recovered: Recovered
+    wal: Wal | None
+    """The log on disk; None: there is none, and ``lock`` must be closed at the end."""
+    lock: int
+    files: Files
+    """Where snapshots are stored."""
+    directory: str
+
+    @property
+    def catalog(self) -> SnapshotCatalog:
+        """The stored snapshots."""
+        return SnapshotCatalog(self.files, self.directory, self.recovered.identity.cluster_id)
 
 
 class Effects(msgspec.Struct, gc=False):

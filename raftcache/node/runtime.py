@@ -12,6 +12,7 @@ portions (``log_trim``), and in the worker thread, because ctypes releases the i
 import ctypes
 import gc
 from collections.abc import Callable
+from functools import partial
 
 YOUNG_OBJECTS = 10_000
 """How many new objects justify a collection when the loop is idle."""
@@ -30,54 +31,29 @@ OLD_MS_MAX = 60 * 60_000
 
 
 class GcScheduler:
-    """Runs the garbage collector at ticks only.
+    """Runs the garbage collector at ticks only, from ``now_ms`` on."""
 
-    Args:
-        now_ms: when it starts.
-        collect: collects one generation and the younger ones.
-        count: returns how many objects no collection has examined.
-        exempt: exempts all present objects from later collections.
-    """
-
-    def __init__(
-        self,
-        now_ms: int,
-        *,
-        collect: Callable[[int], object] = gc.collect,
-        count: Callable[[], int] = lambda: gc.get_count()[0],
-        exempt: Callable[[], None] = gc.freeze,
-    ) -> None:
-        self._collect = collect
-        self._count = count
-        self._exempt = exempt
+    def __init__(self, now_ms: int) -> None:
         self._exempted_keys = 0
         self._young_ms = self._old_ms = now_ms
 
-    def on_tick(self, now_ms: int, *, idle: bool, keys: int = 0) -> bool:
+    def on_tick(self, now_ms: int, *, idle: bool, keys: int) -> None:
         """Collect garbage if it is time to. ``idle``: there was no input, and no request waits.
 
         ``keys`` is the number of keys that the node stores.
-
-        Returns:
-            Whether it has collected.
         """
         self._exempted_keys = min(self._exempted_keys, keys)
+        count, is_late = gc.get_count()[0], now_ms - self._young_ms >= YOUNG_MS_MAX
         if keys - self._exempted_keys >= NEW_KEYS_MAX:
             self._young_ms, self._exempted_keys = now_ms, keys
-            self._collect(1)
-            self._exempt()
-            return True
-        if now_ms - self._old_ms >= (OLD_MS if idle else OLD_MS_MAX):
+            gc.collect(1)
+            gc.freeze()
+        elif now_ms - self._old_ms >= (OLD_MS if idle else OLD_MS_MAX):
             self._old_ms = self._young_ms = now_ms
-            self._collect(2)
-            return True
-        count = self._count()
-        worth_it = count >= (YOUNG_OBJECTS if idle else YOUNG_OBJECTS_MAX)
-        if worth_it or (count and now_ms - self._young_ms >= YOUNG_MS_MAX):
+            gc.collect(2)
+        elif count >= (YOUNG_OBJECTS if idle else YOUNG_OBJECTS_MAX) or (count and is_late):
             self._young_ms = now_ms
-            self._collect(1)
-            return True
-        return False
+            gc.collect(1)
 
 
 def control_garbage_collection() -> None:
@@ -95,11 +71,6 @@ def exempt_restored_objects() -> None:
 def find_malloc_trim() -> Callable[[], None] | None:
     """Return a function that returns freed memory to the system; None without glibc."""
     try:
-        trim = ctypes.CDLL(None).malloc_trim
+        return partial(ctypes.CDLL(None).malloc_trim, 0)
     except (OSError, AttributeError):
         return None
-
-    def release_memory() -> None:
-        trim(0)
-
-    return release_memory

@@ -7,7 +7,6 @@ the output. The same code runs in a process (``loop``) and in simulations with v
 
 from collections import deque
 from collections.abc import Callable
-from functools import partial
 from random import Random
 from typing import Any, NamedTuple
 
@@ -22,12 +21,12 @@ from ..protocol.replies import ReplyHeader
 from ..protocol.requests import request_frame, split_envelope
 from ..protocol.senders import AuthenticatedClient
 from ..raft import membership, transfer
-from ..raft.configuration import server_id_of
 from ..raft.core import Raft
 from ..raft.messages import AppendEntriesResponse, Message
 from ..raft.types import Options, Role, ServerId, TraceEvent
 from ..settings import Limits
 from ..store.commands import Get
+from ..store.machine import StateMachine
 from ..transport.fault_injection import LinkFaults
 from .access.roles import refusal_of
 from .admin import NodeOperations
@@ -48,7 +47,7 @@ from .membership.peers import Announcement, PeerRegistry
 from .memory.evictor import Evictor
 from .memory.quota import Quota
 from .messages.message_checks import is_plausible
-from .messages.outbox import Outbox, Outgoing
+from .messages.outbox import Outgoing
 from .messages.pending import TRANSFER_OP, ClientOrigin, Origin, PeerOrigin, Pending
 from .messages.replies import ReplySender
 from .monitoring.events import EventBridge, EventSink
@@ -58,10 +57,11 @@ from .requests.log_entries import EntryBuilder
 from .requests.router import RequestRouter
 from .retransmissions.decoder import RequestDecoder
 from .retransmissions.forwarded import PROCESS_BITS, DuplicateFilter
-from .scheduler import AFTER_SENDING, BEFORE_SENDING, LOG_TIMERS, Scheduler, Task
+from .scheduler import AFTER_SENDING, BEFORE_SENDING, LOG_TIMERS, Task
 from .settings_file import SettingsFile
 from .snapshots.manager import SnapshotManager
-from .startup import RecoveredState
+from .snapshots.setup import SnapshotSetup
+from .startup import log_start
 from .status import status_fields
 
 FORWARDED_BYTES_PER_TURN = 256 * 1024
@@ -96,7 +96,8 @@ class Server(NodeContext):
 
     Args:
         info: the identity of the node.
-        recovered: what the node had on disk.
+        store: the state machine, restored from the newest snapshot.
+        snapshots: what the node had on disk, and when it takes snapshots.
         options: Raft's timeouts, in ticks.
         tick_ms: the length of a tick.
         limits: limits for requests and for the cache.
@@ -113,7 +114,8 @@ class Server(NodeContext):
         self,
         *,
         info: NodeInfo,
-        recovered: RecoveredState,
+        store: StateMachine,
+        snapshots: SnapshotSetup,
         options: Options,
         tick_ms: int,
         limits: Limits,
@@ -123,37 +125,26 @@ class Server(NodeContext):
         leases: LeaseSetup,
         setup: ServerSetup = ServerSetup(),  # noqa: B008 - a frozen value
     ) -> None:
-        server_id = server_id_of(info.node_id, info.incarnation)
-        self.events, self.scheduler = EventBridge(publish), Scheduler(tick_ms)
-        raft = Raft(
-            server_id,
-            recovered.configuration,
+        super().__init__(info=info, limits=limits, tick_ms=tick_ms, events=EventBridge(publish))
+        recovered = snapshots.opened.recovered
+        self.raft = raft = Raft(
+            self.server_id,
+            recovered.identity.configuration,
             options=options,
             random=random,
             hard_state=recovered.hard_state,
             entries=recovered.entries,
-            snapshot=recovered.position,
+            snapshot=log_start(recovered),
             trace=self._on_trace,
         )
-        outbox = Outbox(info.cluster_id, server_id)
+        self.store = store
+        self.storage = storage
         header = ReplyHeader(info.node_id, raft.current_term, None, 0, info.cluster_id)
         self._decoder = setup.decoder or RequestDecoder(limits)
         metrics = NodeMetrics(setup.clock, setup.sync_times)
-        super().__init__(
-            info=info,
-            server_id=server_id,
-            limits=limits,
-            tick_ms=tick_ms,
-            raft=raft,
-            store=recovered.store,
-            storage=storage,
-            outbox=outbox,
-            replies=ReplySender(header, outbox, metrics, self._decoder.forget),
-            events=self.events,
-            scheduler=self.scheduler,
-            budget=Budget(setup.clock),
-            faults=setup.faults,
-        )
+        self.replies = ReplySender(header, self.outbox, metrics, self._decoder.forget)
+        self.budget = Budget(setup.clock)
+        self.faults = setup.faults
         self.client_role = setup.client_role
         self._settings_file = setup.settings_file
         self._random = random
@@ -166,26 +157,25 @@ class Server(NodeContext):
         self._now_us = leases.now_us
         self._leases = LeasePolicy(self, leases)
         raft.honour_earlier_promise()
-        self._create_parts(recovered, setup)
+        self._create_parts(snapshots, setup)
         self._assign_tasks()
 
-    def _create_parts(self, recovered: RecoveredState, setup: ServerSetup) -> None:
+    def _create_parts(self, snapshots: SnapshotSetup, setup: ServerSetup) -> None:
         """Create each part after those that it needs."""
-        random = self._random
+        random, identity = self._random, snapshots.opened.recovered.identity
         self.maintenance = maintenance = Maintenance(self)
         self._quota = Quota(self, Evictor(self, maintenance.usage))
         entries = EntryBuilder(self, maintenance.time, maintenance.versions, self._quota, random)
-        self._propose_own = entries.propose_own
         process_id = random.getrandbits(PROCESS_BITS)
         self.router = RequestRouter(
             self, entries, administer=self._administer, process_id=process_id
         )
-        received = (recovered.configuration_index, recovered.configuration)
+        received = (identity.configuration_index, identity.configuration)
         self.peers = PeerRegistry(self, received, self.router.watches)
         if setup.announcement is not None:
             self.peers.announce(setup.announcement)
         self.membership = Membership(self, self.peers, self.router.wait_for_leader)
-        self.snapshots = SnapshotManager(self, recovered.snapshots, random)
+        self.snapshots = SnapshotManager(self, snapshots, random)
         self._driver = RaftDriver(self, self.router, self.snapshots)
         self.transfers = Transfers(self)
         self.disk = DiskWatch(self, self._driver)
@@ -198,11 +188,11 @@ class Server(NodeContext):
         self.live = setup.live and LiveEvents(self, setup.live, self.status, self.readiness)
 
     def _assign_tasks(self) -> None:
-        maintenance, propose = self.maintenance, self._propose_own
+        maintenance = self.maintenance
         self.scheduler.actions |= {
             Task.DISK: self.disk.on_tick,
             Task.TICK: self._timers.on_tick,
-            Task.CLOCK: partial(maintenance.expiry.on_tick, propose),
+            Task.CLOCK: maintenance.expiry.on_tick,
             Task.MAINTENANCE: self._maintain,
             Task.KEY_USAGE: maintenance.usage.on_tick,
             Task.DEADLINES: self._check_deadlines,
@@ -210,7 +200,7 @@ class Server(NodeContext):
             Task.MEMBERS: self.membership.on_tick,
             Task.ELECTION: self._campaign,
             Task.FORWARDED: self._take_forwarded,
-            Task.TTL_REFRESH: partial(maintenance.ttl_refresher.on_turn, propose),
+            Task.TTL_REFRESH: maintenance.ttl_refresher.on_turn,
             Task.REPLICATE: self._replicate,
             Task.APPLY: self._driver.apply,
             Task.MEMBERSHIP: self.membership.on_turn,
@@ -235,11 +225,6 @@ class Server(NodeContext):
             snapshots=self.snapshots,
             data_alarms=[*self.maintenance.state_checker.alarms, *self._quota.alarms()],
         )
-
-    def start(self, now_ms: int) -> None:
-        """Record when the node started, in milliseconds of a monotonic clock."""
-        self.now_ms = self.started_ms = now_ms
-        self.scheduler.start(now_ms)
 
     def on_client(self, socket: int, frames: list[bytes]) -> None:
         """Take one message from the clients' or the administrators' socket."""
@@ -365,8 +350,9 @@ class Server(NodeContext):
         """Follow changed settings, and propose what the cluster needs without a request."""
         if self._settings_file is not None:
             self.limits = self._settings_file.renew(self.limits, self.now_ms)
-        self.maintenance.on_tick(self._propose_own)
-        if self.maintenance.time.is_active() and self._quota.evict_excess(self._propose_own):
+        self.maintenance.on_tick()
+        time = self.maintenance.time
+        if time.is_active() and self._quota.evict_excess(time.propose):
             self.scheduler.wake_at_tick(Task.MAINTENANCE)
 
     def _check_deadlines(self) -> None:
@@ -387,7 +373,7 @@ class Server(NodeContext):
 
     def _replicate(self) -> None:
         """Propose the collected writes, and run the rules of Raft."""
-        self.maintenance.on_turn(self._propose_own)
+        self.maintenance.on_turn()
         self.router.start_turn()
         if not self.is_header_current:
             self.refresh_header()

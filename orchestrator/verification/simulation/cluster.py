@@ -10,8 +10,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
-from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET
-from raftcache.node.startup import OpenedState
+from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET, OpenedState
 from raftcache.protocol.join import is_join_frame
 from raftcache.raft.configuration import Member, bootstrap_configuration
 from raftcache.storage.wal import Batch
@@ -278,7 +277,7 @@ class SimulatedCluster:
             else lambda: newest_snapshot(opened.files.names(opened.directory)),
         )
         self.note(
-            f"{name}#{opened.incarnation} starts: base={recovered.base} "
+            f"{name}#{recovered.identity.incarnation} starts: base={recovered.base} "
             f"+{len(recovered.entries)} {recovered.hard_state}"
         )
         return self.checks.durable[name].add

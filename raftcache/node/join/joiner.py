@@ -6,17 +6,14 @@ the reason why it waits. It never creates a cluster.
 """
 
 from random import Random
-from typing import NamedTuple
 
 from ...narration.names import in_order
 from ...protocol.join import JoinAnswer, JoinRequest, encode_join_frame, is_join_frame
-from ...raft.configuration import Configuration, server_id_of
-from ...raft.types import Index, ServerId
-from ...settings import Limits
-from ..interfaces import NodeInfo
+from ...raft.configuration import server_id_of
+from ...raft.types import ServerId
 from ..membership.peers import CALLER_MS, CALLERS_MAX, data_is_gone, lost_voters, read_join_frame
 from ..messages.outbox import Outgoing
-from ..monitoring.events import EventSink
+from ..monitoring.events import name_of
 from .without_state import NodeWithoutState
 
 ASK_MS = 100
@@ -33,64 +30,30 @@ def draw_claim(random: Random) -> str:
     return f"{random.getrandbits(CLAIM_BITS):032x}"
 
 
-class JoinTarget(NamedTuple):
-    """Why a node asks to join, its peers, and its own endpoints."""
-
-    why: str
-    peers: list[str]
-    peer_endpoint: str
-    client_endpoint: str
-    claim: str = ""
-    """The claim of its process; empty: a new one."""
-    known: tuple[Index, Configuration] | None = None
-    """The newest configuration of the cluster that is known, and its index in the log."""
-    may_leave: bool = False
-    """Whether it looks for another cluster when the members of this one are gone."""
-
-
 class Joiner(NodeWithoutState):
-    """A node that asks to join. The loop drives it like a server.
+    """A node that asks to join. The loop drives it like a server."""
 
-    Args:
-        info: the identity of the node, with incarnation 0.
-        target: why and where it asks.
-        tick_ms: the length of a tick.
-        limits: limits for requests.
-        random: draws the claim, if ``target`` has none.
-        publish: takes events.
-    """
-
-    def __init__(
-        self,
-        *,
-        info: NodeInfo,
-        target: JoinTarget,
-        tick_ms: int,
-        limits: Limits,
-        random: Random,
-        publish: EventSink,
-    ) -> None:
-        super().__init__(info=info, why=target.why, tick_ms=tick_ms, limits=limits, publish=publish)
+    def __post_init__(self) -> None:
+        """Prepare the request."""
+        super().__post_init__()
+        info, target = self.info, self.target
         self.granted: JoinAnswer | None = None
         """The reply that makes this node a member; None until then."""
         self._request = JoinRequest(
             info.cluster_id,
             info.node_id,
             0,
-            target.claim or draw_claim(random),
+            target.claim,
             target.peer_endpoint,
             target.client_endpoint,
         )
-        self._peers = [peer for peer in target.peers if peer != target.peer_endpoint]
-        self._first_peers = len(self._peers)
+        self._peers = target.others
         self._known = target.known
-        self._may_leave = target.may_leave
         self._member_ms = 0
         """When a member answered last."""
         self._without_state: dict[str, int] = {}
         """Other nodes without state, and when each was heard."""
         self._unknown_peers: dict[ServerId, str] = {}
-        self._asked_ms = 0
 
     @property
     def is_finished(self) -> bool:
@@ -100,7 +63,7 @@ class Joiner(NodeWithoutState):
     @property
     def _members_are_gone(self) -> bool:
         heard_ms = max(self.started_ms, self._member_ms)
-        return self._may_leave and self.now_ms >= heard_ms + MEMBERS_GONE_MS
+        return self.target.may_leave and self.now_ms >= heard_ms + MEMBERS_GONE_MS
 
     def peer_endpoints(self) -> dict[ServerId, str]:
         """Return the endpoints of the nodes that are asked, and of those that ask."""
@@ -139,7 +102,7 @@ class Joiner(NodeWithoutState):
         self._unknown_peers[caller] = request.peer_endpoint
         answer = JoinAnswer(
             request.cluster_id,
-            self._server_id,
+            self.server_id,
             request.node_id,
             request.claim,
             request.incarnation,
@@ -155,30 +118,30 @@ class Joiner(NodeWithoutState):
         received = answer.configuration
         if answer.verdict == "lost":
             if len(self._without_state) < HEARD_MAX:
-                self._without_state[answer.source.partition("#")[0]] = self.now_ms
+                self._without_state[name_of(answer.source)] = self.now_ms
             return
         self._member_ms = self.now_ms
         if received is not None and (self._known is None or answer.index >= self._known[0]):
             self._known = (answer.index, received)
             own = asked.peer_endpoint
             endpoints = {member.peer_endpoint for member in received.members} - {own}
-            self._peers = sorted({*self._peers[: self._first_peers], *endpoints})
+            self._peers = sorted({*self.target.others, *endpoints})
         if answer.verdict == "granted" and received is not None and answer.incarnation > 0:
             self.granted = answer
-            self._events.publish("joined", 0, incarnation=answer.incarnation)
+            self.events.publish("joined", 0, incarnation=answer.incarnation)
         elif answer.message:
             self._publish_progress(answer.message)
 
     def _detect_data_loss(self) -> None:
         """Check whether too many nodes have lost their state for the cluster to continue."""
         without_state = {*self._without_state, self.info.node_id}
-        alarm = ""
+        alarm, count = "", len(self.target.others) + 1
         if self._known is not None:
             configuration = self._known[1]
             lost = lost_voters(configuration, without_state)
             alarm = data_is_gone(lost, len(configuration.voters)) if lost else ""
-        elif 2 * len(without_state) > self._first_peers + 1:
-            alarm = data_is_gone(in_order(without_state), self._first_peers + 1)
+        elif 2 * len(without_state) > count:
+            alarm = data_is_gone(in_order(without_state), count)
         if alarm and alarm != self._alarm:
-            self._events.publish("data_is_gone", 0, reason=alarm.partition(": ")[2])
+            self.events.publish("data_is_gone", 0, reason=alarm.partition(": ")[2])
         self._alarm = alarm

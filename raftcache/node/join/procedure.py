@@ -18,12 +18,13 @@ from ...storage.identity import Identity
 from ...storage.restore import RestoredSnapshot
 from ...storage.snapshot_export import read_export
 from ...storage.snapshot_file import SnapshotReader
-from ..monitoring.events import EventSink
-from ..settings_file import Settings, node_info, tick_ms_of
-from ..startup import DataDirectory, OpenedState, open_data_directory, start_incarnation
-from .discovery import Discovery, DiscoveryTarget
-from .joiner import Joiner, JoinTarget, draw_claim
-from .without_state import NodeWithoutState
+from ..interfaces import OpenedState
+from ..monitoring.events import EventBridge
+from ..settings_file import DiscoverySettings, Settings, node_info, tick_ms_of
+from ..startup import DataDirectory, open_data_directory, start_incarnation
+from .discovery import Discovery
+from .joiner import Joiner, draw_claim
+from .without_state import JoinTarget, NodeWithoutState
 
 PROGRESS_SECONDS: Final = 2.0
 
@@ -35,7 +36,7 @@ class JoinDependencies(NamedTuple):
 
     run: Callable[[NodeWithoutState], bool]
     """Runs the loop until the node is finished; returns whether a signal has stopped it."""
-    publish: EventSink
+    events: EventBridge
     parent: ParentWatch
 
 
@@ -49,9 +50,12 @@ def join_cluster(
     Raises:
         StorageError: the directory can't be used, or the snapshot to restore can't.
     """
+    asked = settings.join or settings.discovery
+    assert asked is not None, "a node that can't ask does not start without state"
+    target = JoinTarget(why, asked.peers, settings.peer_endpoint, settings.client_endpoint)
     while True:
         try:
-            return _join_one(settings, home, why, process)
+            return _join_one(settings, home, target, process)
         except _MembersGone:
             _log.warning("no member of the cluster answers any more: looking for a cluster again")
 
@@ -61,20 +65,17 @@ class _MembersGone(Exception):  # noqa: N818 - named for the fact
 
 
 def _join_one(
-    settings: Settings, home: DataDirectory, why: str, process: JoinDependencies
+    settings: Settings, home: DataDirectory, target: JoinTarget, process: JoinDependencies
 ) -> tuple[Settings, OpenedState] | None:
-    target = JoinTarget(why, *_whom_to_ask(settings))
+    target = target._replace(claim=draw_claim(SystemRandom()))
     if not settings.cluster_id:
-        target = target._replace(why="its directory is empty")
-        claim, lock = take_claim(
-            home.files,
-            home.directory,
-            draw_claim(SystemRandom()),
-            is_kept=home.durability != "memory",
-        )
+        discovery, is_kept = settings.discovery, home.durability != "memory"
+        assert discovery is not None, "other nodes know their cluster"
+        claim, lock = take_claim(home.files, home.directory, target.claim, is_kept=is_kept)
+        target = target._replace(why="its directory is empty", claim=claim)
         try:
-            seed = _open_seed(settings)
-            found = _discover(settings, target, claim, process)
+            seed = read_export(discovery.restore) if discovery.restore else None
+            found = _discover(settings, discovery, target, process)
         finally:
             home.files.close(lock)
         if found is None:
@@ -83,21 +84,19 @@ def _join_one(
         home = home._replace(cluster_id=found.cluster_id)
         is_own = found.source == server_id_of(settings.node_id, 0)
         if seed is not None and is_own:
-            return settings, _restore(home, found, _prepare(settings, seed, process.parent))
+            return settings, _restore(home, found, _prepare(discovery, seed, process.parent))
         if seed is not None:
             _log.warning("there is a cluster, so the snapshot is not restored")
         if found.verdict == "granted":
             return settings, start_incarnation(home, found)
         assert found.configuration is not None, "a member always sends it"
-        known = (found.index, found.configuration)
-        target = target._replace(claim=claim, known=known, may_leave=True)
+        target = target._replace(known=(found.index, found.configuration), may_leave=True)
     joiner = Joiner(
         info=node_info(settings, 0),
         target=target,
         tick_ms=tick_ms_of(settings),
         limits=settings,
-        random=SystemRandom(),
-        publish=process.publish,
+        events=process.events,
     )
     if process.run(joiner):
         return None
@@ -106,45 +105,27 @@ def _join_one(
     return settings, start_incarnation(home, joiner.granted)
 
 
-def _whom_to_ask(settings: Settings) -> tuple[list[str], str, str]:
-    """Return the endpoints of the peers, and those of this node."""
-    asked = settings.join or settings.discovery
-    assert asked is not None, "a node that can't ask does not start without state"
-    return asked.peers, settings.peer_endpoint, settings.client_endpoint
-
-
 def _discover(
-    settings: Settings, target: JoinTarget, claim: str, process: JoinDependencies
+    settings: Settings, wanted: DiscoverySettings, target: JoinTarget, process: JoinDependencies
 ) -> JoinAnswer | None:
     """Find the cluster of this node, or create it. None: the node was asked to stop."""
-    assert settings.discovery is not None, "other nodes know their cluster"
     discovery = Discovery(
         info=node_info(settings, 0),
-        target=DiscoveryTarget(
-            why=target.why,
-            addresses=target.peers,
-            expect=settings.discovery.expect,
-            peer_endpoint=target.peer_endpoint,
-            client_endpoint=target.client_endpoint,
-            claim=claim,
-            new_cluster_id=draw_claim(SystemRandom()),
-            restores=bool(settings.discovery.restore),
-        ),
+        target=target,
+        expect=wanted.expect,
+        new_cluster_id=draw_claim(SystemRandom()),
+        restores=bool(wanted.restore),
         tick_ms=tick_ms_of(settings),
         limits=settings,
-        publish=process.publish,
+        events=process.events,
     )
     return None if process.run(discovery) else discovery.found
 
 
-def _open_seed(settings: Settings) -> SnapshotReader | None:
-    restore = settings.discovery.restore if settings.discovery is not None else ""
-    return read_export(restore) if restore else None
-
-
-def _prepare(settings: Settings, saved: SnapshotReader, parent: ParentWatch) -> RestoredSnapshot:
+def _prepare(
+    wanted: DiscoverySettings, saved: SnapshotReader, parent: ParentWatch
+) -> RestoredSnapshot:
     """Make the first snapshot of the cluster. The other nodes get it from this one."""
-    assert settings.discovery is not None, "it names the snapshot"
     logged = time.monotonic()
 
     def on_progress(what: str, share: float) -> None:
@@ -155,9 +136,7 @@ def _prepare(settings: Settings, saved: SnapshotReader, parent: ParentWatch) -> 
             _log.info("%s: %d %%", what, 100 * share)
 
     with closing(saved):
-        seed = RestoredSnapshot(
-            saved, keep_ttl=settings.discovery.keep_ttl, on_progress=on_progress
-        )
+        seed = RestoredSnapshot(saved, keep_ttl=wanted.keep_ttl, on_progress=on_progress)
     for warning in seed.warnings:
         _log.warning("%s", warning)
     _log.info(

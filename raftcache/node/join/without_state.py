@@ -4,63 +4,64 @@ The loop drives such a node like a server. It answers data requests with ``no_le
 ``status`` with the reason why it waits.
 """
 
-from collections import Counter
-from collections.abc import Set as AbstractSet
+from dataclasses import dataclass
+from typing import NamedTuple
 
-from ...metrics import Counters
 from ...protocol.refusals import Refused
 from ...protocol.replies import ReplyHeader, ping_fields
 from ...protocol.requests import decode_request, request_frame, split_envelope
-from ...raft.configuration import server_id_of
-from ...raft.types import ServerId
-from ...settings import Limits, shared_values
-from ..interfaces import Effects, NodeInfo
-from ..messages.outbox import Outbox, Outgoing
+from ...raft.configuration import Configuration
+from ...raft.types import Index, ServerId
+from ..context import BaseNode
+from ..interfaces import Effects
+from ..messages.outbox import Outgoing
 from ..messages.pending import ClientOrigin, Pending
 from ..messages.replies import ReplySender
-from ..monitoring.events import EventBridge, EventSink
 from ..monitoring.histograms import NodeMetrics
-from ..scheduler import TIMERS, Scheduler, Task
+from ..scheduler import TIMERS, Task
+from ..status import common_fields
 
 
-class NodeWithoutState:
-    """The interface of ``Server`` that the loop uses, for a node that waits.
+class JoinTarget(NamedTuple):
+    """Why a node has no state, whom it asks, and what it says about itself."""
 
-    Args:
-        info: the identity of the node, with incarnation 0.
-        why: why it has no state.
-        tick_ms: the length of a tick.
-        limits: limits for requests.
-        publish: takes events.
-    """
+    why: str
+    peers: list[str]
+    peer_endpoint: str
+    client_endpoint: str
+    claim: str = ""
+    """The claim of its process (``joiner.draw_claim``)."""
+    known: tuple[Index, Configuration] | None = None
+    """The newest configuration of the cluster that is known, and its index in the log."""
+    may_leave: bool = False
+    """Whether it looks for another cluster when the members of this one are gone."""
+
+    @property
+    def others(self) -> list[str]:
+        """The endpoints of the peers, without that of the node itself."""
+        return [peer for peer in self.peers if peer != self.peer_endpoint]
+
+
+@dataclass(kw_only=True, eq=False)
+class NodeWithoutState(BaseNode):
+    """The interface of ``Server`` that the loop uses, for a node that waits with incarnation 0."""
+
+    target: JoinTarget
 
     may_stop = True
+    key_count = 0
 
-    def __init__(
-        self, *, info: NodeInfo, why: str, tick_ms: int, limits: Limits, publish: EventSink
-    ) -> None:
-        self.info = info
-        self.tick_ms = tick_ms
-        self.scheduler = Scheduler(tick_ms)
+    def __post_init__(self) -> None:
+        """Begin without any answer."""
+        super().__post_init__()
         self.scheduler.actions[Task.TICK] = self.on_tick
-        self.now_ms = self.started_ms = 0
-        self.client_count = 0
-        self.counters = Counters()
-        self.trusted_keys: str | None = None
-        self.longest_turn_ms = 0.0
-        self.key_count = 0
-        self.slow_clients: AbstractSet[bytes] = frozenset()
-        self.dropped: Counter[str] = Counter()
-        self._why = why
         self._message = ""
         self._alarm = ""
-        self._limits = limits
-        self._server_id = server_id_of(info.node_id, 0)
+        self._asked_ms = 0
         self._outgoing: list[Outgoing] = []
         self._endpoints: dict[ServerId, str] = {}
-        self._events = EventBridge(publish)
-        header = ReplyHeader(info.node_id, 0, None, 0)
-        self._replies = ReplySender(header, Outbox(info.cluster_id, self._server_id), NodeMetrics())
+        header = ReplyHeader(self.info.node_id, 0, None, 0)
+        self._replies = ReplySender(header, self.outbox, NodeMetrics())
 
     @property
     def is_finished(self) -> bool:
@@ -81,9 +82,8 @@ class NodeWithoutState:
 
     def start(self, now_ms: int) -> None:
         """Record when the node started."""
-        self.now_ms = self.started_ms = now_ms
-        self.scheduler.start(now_ms)
-        self._events.publish("joining", 0, reason=self._why)
+        super().start(now_ms)
+        self.events.publish("joining", 0, reason=self.target.why)
 
     def on_ticks_passed(self) -> None:
         """Take the next tick too: this node never sleeps longer."""
@@ -127,7 +127,7 @@ class NodeWithoutState:
         origin = ClientOrigin(socket, envelope)
         try:
             frame = request_frame(envelope, body)
-            request = decode_request(frame, self._limits)
+            request = decode_request(frame, self.limits)
         except Refused as refused:
             self._replies.refused(origin, refused)
             return
@@ -150,7 +150,7 @@ class NodeWithoutState:
     def _publish_progress(self, message: str) -> None:
         if message != self._message:
             self._message = message
-            self._events.publish("joining", 0, reason=message)
+            self.events.publish("joining", 0, reason=message)
 
     def _reason(self) -> str:
         reason = self._alarm or self._message or "no node has answered yet"
@@ -158,11 +158,9 @@ class NodeWithoutState:
 
     def _status(self) -> dict[str, object]:
         return {
-            "cluster": self.info.cluster,
-            "cluster_id": self.info.cluster_id,
-            "incarnation": 0,
+            **common_fields(self),
             "role": "joining",
-            "joining": {"message": self._reason(), "why": self._why},
+            "joining": {"message": self._reason(), "why": self.target.why},
             "commit": 0,
             "applied": 0,
             "last_index": 0,
@@ -173,15 +171,6 @@ class NodeWithoutState:
             "sizes": {"keys": 0, "bytes": 0, "sessions": 0, "wal_bytes": 0, "log_entries": 0},
             "election": None,
             "leader_contact_ms": self.now_ms - self.started_ms,
-            "clients": self.client_count,
-            "longest_turn_ms": round(self.longest_turn_ms, 1),
-            "uptime_ms": self.now_ms - self.started_ms,
-            "pid": self.info.pid,
-            "build": self.info.build,
-            "settings": shared_values(self._limits),
-            "durability": self.info.durability,
-            "trusted_keys": self.trusted_keys,
             "alarms": [self._alarm] if self._alarm else [],
             "faults": [],
-            "dropped": dict(sorted(self.dropped.items())),
         }

@@ -4,7 +4,6 @@ To wake up costs more than most turns. So the ticks before that one are counted 
 awake anyway, before its input. All timeouts keep their length.
 """
 
-from ...raft.configuration import has_quorum
 from ...raft.types import Index, Role
 from ..context import NodeContext
 from ..maintenance.cluster_clock import ClusterTime
@@ -64,13 +63,7 @@ class RaftTimers:
         is_waiting = state.read_under_way is not None or state.transfer_target is not None
         if is_waiting or state.commit_index < state.log.last_index:
             return 0
-        is_heard = has_quorum(
-            state.configuration,
-            lambda voter: (
-                voter == state.server_id or state.progress[voter].ticks_since_contact < heartbeat
-            ),
-        )
-        return heartbeat - state.heartbeat_ticks if is_heard else 0
+        return heartbeat - state.heartbeat_ticks if self._node.hears_majority(heartbeat) else 0
 
     def _follower_ticks(self) -> int:
         """Return the ticks until the next heartbeat is overdue, if this node is up to date."""

@@ -7,7 +7,7 @@ one, the leader proposes an empty entry.
 from ...raft.configuration import has_quorum
 from ...raft.types import Index, Term
 from ...store.records import NEVER
-from ..context import NodeContext, Propose
+from ..context import NodeContext
 from ..scheduler import Task
 from .cluster_clock import ClusterTime
 
@@ -26,7 +26,7 @@ class Expiry:
         """The last entry of that term that was proposed only to expire keys."""
         self._rest_ticks = 0
 
-    def on_tick(self, propose: Propose) -> None:
+    def on_tick(self) -> None:
         """Let the clock tick, and expire keys if no write does."""
         node, store = self._node, self._node.store
         store.prepare_expiry(store.latest_time_ms)
@@ -38,10 +38,10 @@ class Expiry:
             return
         self._rest_ticks = max(0, self._rest_ticks - node.scheduler.take_ticks(Task.CLOCK))
         if self._must_expire_keys():
-            self._expiry_index = propose([])
+            self._expiry_index = self._time.propose([])
             self._rest_ticks = node.raft.state.options.heartbeat_ticks
 
-    def expire_overdue(self, propose: Propose) -> None:
+    def expire_overdue(self) -> None:
         """Propose another entry at once if more keys were due than the last one could expire.
 
         It is replicated while the last one is applied, and requests are served between the two.
@@ -55,7 +55,7 @@ class Expiry:
             and node.raft.accepts_proposals
             and node.has_room
         ):
-            self._expiry_index = propose([])
+            self._expiry_index = self._time.propose([])
 
     def _must_expire_keys(self) -> bool:
         """Return whether keys are due to expire and no entry under way will expire them.

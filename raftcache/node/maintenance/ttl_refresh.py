@@ -16,7 +16,7 @@ from ...protocol.peer import KeysRead
 from ...raft.types import Index, Term
 from ...store.commands import Touch
 from ...store.records import NEVER, Record
-from ..context import NodeContext, Propose
+from ..context import NodeContext
 from ..scheduler import Task
 from .cluster_clock import ClusterTime
 
@@ -58,7 +58,7 @@ class TtlRefresher:
                 self._reported_ms.clear()
             self._reported_ms[key] = now_ms
 
-    def on_turn(self, propose: Propose) -> None:
+    def on_turn(self) -> None:
         """Propose the refreshed keys, or report them to the leader.
 
         Call it before time is advanced.
@@ -71,7 +71,7 @@ class TtlRefresher:
         if raft.is_leader:
             if self._time.is_active() and self._may_propose():
                 touches = [Touch(key, mod_rev) for key, mod_rev in self._take()]
-                self._proposed = (raft.current_term, propose(touches))
+                self._proposed = (raft.current_term, self._time.propose(touches))
         elif leader is not None:
             keys_read = KeysRead([key for key, _ in self._take()])
             self._node.outbox.frame(leader).keys_read.append(keys_read)

@@ -25,6 +25,7 @@ Terms, all in bytes:
 """
 
 from collections import deque
+from collections.abc import Callable
 from itertools import filterfalse
 from typing import Any, Final
 
@@ -34,7 +35,7 @@ from ...operations import PINNED_SUFFIX
 from ...raft.types import Index, Term
 from ...store.commands import Evict, KeepAlive, OpenNamedSession, OpenSession, keys_of, may_rewrite
 from ...store.context import REWRITTEN_BYTES_MAX
-from ..context import NodeContext, Propose
+from ..context import NodeContext
 from ..messages.pending import Pending
 from .evictor import Evictor
 from .exemptions import (
@@ -190,7 +191,7 @@ class Quota:
         self._evictor.begin_turn()
         return waiting
 
-    def evict_excess(self, propose: Propose) -> bool:
+    def evict_excess(self, propose: Callable[[list[Evict]], Index]) -> bool:
         """Evict a part of the data above the limit; return whether there is more to evict."""
         node, store = self._node, self._node.store
         excess = store.data_bytes - node.limits.cache_bytes

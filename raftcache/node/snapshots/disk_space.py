@@ -68,9 +68,10 @@ class DiskSpace:
 
     def __init__(self, node: NodeContext, setup: SnapshotSetup, sizing: Sizing) -> None:
         self._node = node
-        self._setup = setup
+        self._catalog = setup.opened.catalog
+        self._runner = setup.runner
         self.sizing = sizing
-        self._stored = dict(setup.stored_bytes)
+        self._stored = self._catalog.sizes()
         self._released: Index = 0
         self._jobs = 0
         self._rest_ticks = 0
@@ -177,23 +178,21 @@ class DiskSpace:
     def on_stored(self, stored: StoredSnapshot) -> None:
         """Count the snapshot that the state rests on, and remove those that are too many."""
         self.count(stored)
-        self._retain(self._setup.kept, verify=False)
+        self._retain(self.sizing.snapshots_kept, verify=False)
 
     def free_oldest(self) -> None:
         """Remove the oldest snapshot with its log, or the log before the only one."""
         kept = max(1, len(self._stored) - 1)
-        self._retain(kept, verify=kept == 1 and self._setup.kept > 1)
+        self._retain(kept, verify=kept == 1 and self.sizing.snapshots_kept > 1)
 
     def _retain(self, kept: int, *, verify: bool) -> None:
-        catalog = self._setup.catalog
-
         def retain() -> tuple[Index, dict[Index, int]]:
-            if verify and (damaged := catalog.find().damaged):
+            if verify and (damaged := self._catalog.find().damaged):
                 raise damaged[0]  # The older files are all that is left.
-            return catalog.retain(kept), catalog.sizes()
+            return self._catalog.retain(kept), self._catalog.sizes()
 
         self._jobs += 1
-        self._setup.runner.submit(retain, self._on_retained)
+        self._runner.submit(retain, self._on_retained)
 
     def _on_retained(self, outcome: tuple[Index, dict[Index, int]] | RaftCacheError) -> None:
         self._jobs -= 1

@@ -30,14 +30,7 @@ class SnapshotManager:
         self._node = node
         self.sizing = sizing = _sizing_of(node, setup)
         self._disk = disk = DiskSpace(node, setup, sizing)
-        self.snapshots = Snapshots(
-            node,
-            setup,
-            disk,
-            random,
-            held_bytes_max=sizing.log_bytes // 2,
-            retention=self._retention,
-        )
+        self.snapshots = Snapshots(node, setup, disk, random, self._retention)
         self._flow_control = FlowControl(node, self.snapshots, disk)
         self._sender = SnapshotSender(node, setup, self.snapshots)
         self._installer = SnapshotInstaller(node, setup, self.snapshots, disk)
@@ -136,13 +129,14 @@ class SnapshotManager:
 
 
 def _sizing_of(node: NodeContext, setup: SnapshotSetup) -> Sizing:
-    limits = node.limits
+    limits, wal = node.limits, setup.opened.wal
     return Sizing(
         cache_bytes=limits.cache_bytes,
         history_bytes=limits.history_bytes,
         value_bytes=limits.value_bytes,
         request_bytes=limits.request_bytes,
-        segment_bytes=setup.segment_bytes,
+        segment_bytes=0 if wal is None else wal.segment_bytes,
         snapshot_wal_bytes=setup.log_bytes,
-        snapshots_kept=setup.kept,
+        # In memory each snapshot needs as much space as on disk: one is enough.
+        snapshots_kept=1 if wal is None else setup.kept,
     )

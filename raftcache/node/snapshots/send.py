@@ -230,7 +230,7 @@ class SnapshotSender:
         )
         position = position_of(stored.meta)
         self._setup.runner.submit(
-            lambda: self._setup.catalog.open(position),
+            lambda: self._setup.opened.catalog.open(position),
             lambda reader: self._on_reader(peer, sending, reader),
         )
 
@@ -286,7 +286,7 @@ class SnapshotSender:
         for start in range(0, count, chunk_bytes):
             part = data[start : start + chunk_bytes]
             chunk = SnapshotChunk(head, stored.size_bytes, stored.check, offset + start, part)
-            frame = PeerFrame(self._setup.cluster_id, source, peer, [], chunks=[chunk])
+            frame = PeerFrame(self._node.info.cluster_id, source, peer, [], chunks=[chunk])
             self._bulk.append(Outgoing(peer, encode_peer_frame(frame)))
         if sending.next == offset:
             sending.next = offset + count
@@ -307,7 +307,7 @@ class SnapshotSender:
         if self._examined is not None:
             return
         self._examined = stored
-        self._setup.runner.submit(self._setup.catalog.newest, self._on_examined)
+        self._setup.runner.submit(self._setup.opened.catalog.newest, self._on_examined)
 
     def _on_examined(self, newest: StoredSnapshot | RaftCacheError | None) -> None:
         stored, self._examined = self._examined, None

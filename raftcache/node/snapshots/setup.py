@@ -1,15 +1,12 @@
 """Where the snapshots of a node are stored, when they are taken, and how far that is."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Literal, Protocol, TypeVar
 
 import msgspec
 
 from ...errors import RaftCacheError
-from ...raft.types import Index
-from ...storage.files import Files
-from ...storage.snapshot_catalog import SnapshotCatalog
-from ...storage.snapshot_file import StoredSnapshot
+from ..interfaces import OpenedState
 
 _T = TypeVar("_T")
 
@@ -42,17 +39,8 @@ class SnapshotSizes(msgspec.Struct, frozen=True, kw_only=True):
 class SnapshotSetup(msgspec.Struct, frozen=True):
     """Where snapshots are stored and when they are taken."""
 
-    files: Files
-    directory: str
-    cluster_id: str
-    catalog: SnapshotCatalog
+    opened: OpenedState
     runner: JobRunner
-    newest: StoredSnapshot | None
-    """The snapshot that the node was restored from."""
-    stored_bytes: Mapping[Index, int]
-    """The sizes of all snapshots that the node has found, by their last entries."""
-    segment_bytes: int
-    """The size of a file of the log; 0: there is none."""
     log_bytes: int
     """A snapshot is taken after about so many bytes of log, or after half the size of the last
     snapshot if that is more. Each node draws its own value."""

@@ -12,7 +12,7 @@ from raftcache.metrics import Counters
 from raftcache.node import loop as loops
 from raftcache.node.file_worker import Worker
 from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET, Effects
-from raftcache.node.loop import Loop, Sockets, Waker
+from raftcache.node.loop import Loop, Resources, Sockets, Waker
 from raftcache.node.messages.outbox import Outgoing
 from raftcache.node.requests.router import CROWD
 from raftcache.node.scheduler import Scheduler, Task
@@ -122,15 +122,8 @@ class _Bench:
         peers = PeerSockets(context, "tcp://127.0.0.1:*", frame_bytes_max=1_000, connections_max=10)
         publisher = Publisher(context, "tcp://127.0.0.1:*", connections_max=10)
         self.sockets = Sockets(peers, clients(), clients(), publisher)
-        self.loop = Loop(
-            self.driven,
-            self.log,
-            self.worker,
-            parent=_NoParent(),
-            waker=waker,
-            sockets=self.sockets,
-            detect_disconnects=False,
-        )
+        resources = Resources(self.sockets, waker, self.worker, _NoParent())
+        self.loop = Loop(self.driven, self.log, resources)
         self.asking = {
             CLIENT_SOCKET: self._connected(context, self.sockets.clients),
             ADMIN_SOCKET: self._connected(context, self.sockets.admin),

@@ -3,6 +3,7 @@
 import gc
 import subprocess
 import sys
+from unittest.mock import patch
 
 from raftcache.node.runtime import (
     NEW_KEYS_MAX,
@@ -38,12 +39,13 @@ class Heap:
         self.collected: list[tuple[int, int]] = []
         self.now_ms = 0
         self.exempted: list[int] = []
-        self.collector = GcScheduler(
-            0,
-            collect=self.collect,
-            count=lambda: self.young,
-            exempt=lambda: self.exempted.append(self.now_ms),
-        )
+        self.collector = GcScheduler(0)
+
+    def get_count(self) -> tuple[int]:
+        return (self.young,)
+
+    def freeze(self) -> None:
+        self.exempted.append(self.now_ms)
 
     def collect(self, generation: int) -> None:
         self.collected.append((self.now_ms, generation))
@@ -53,7 +55,10 @@ class Heap:
         """Let a turn make so many objects; return whether anything was collected."""
         self.now_ms = now_ms
         self.young += young
-        return self.collector.on_tick(now_ms, idle=idle, keys=keys)
+        before = len(self.collected)
+        with patch("raftcache.node.runtime.gc", self):
+            self.collector.on_tick(now_ms, idle=idle, keys=keys)
+        return len(self.collected) > before
 
 
 def test_idle_turn_collects_young_garbage() -> None:

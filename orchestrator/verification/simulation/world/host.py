@@ -2,7 +2,7 @@
 
 from random import Random
 
-from raftcache.node.join.joiner import JoinTarget
+from raftcache.node.join.without_state import JoinTarget
 from raftcache.node.startup import DataDirectory
 from raftcache.raft.configuration import Configuration, Member, server_id_of
 from raftcache.raft.types import Index

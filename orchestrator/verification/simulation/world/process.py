@@ -13,17 +13,19 @@ from random import Random
 from typing import Any, NamedTuple, Protocol
 
 from raftcache.errors import DiskFailed, StateLost
-from raftcache.node.interfaces import Effects, NodeInfo
-from raftcache.node.join.joiner import Joiner, JoinTarget
+from raftcache.node.interfaces import Effects, NodeInfo, OpenedState
+from raftcache.node.join.joiner import Joiner, draw_claim
+from raftcache.node.join.without_state import JoinTarget
 from raftcache.node.leadership.read_lease import LeaseSetup
 from raftcache.node.messages.outbox import Outgoing
+from raftcache.node.monitoring.events import EventBridge
 from raftcache.node.scheduler import Task
 from raftcache.node.server import Server
+from raftcache.node.snapshots.setup import SnapshotSetup
 from raftcache.node.startup import (
     DataDirectory,
-    OpenedState,
     open_data_directory,
-    restore_state,
+    restore_store,
     start_incarnation,
 )
 from raftcache.node.turn import LATE_ROUNDS_MAX, take_turn
@@ -188,13 +190,13 @@ class Process:
         except StateLost as lost:
             if environment.join_target is None:
                 raise
+            claim = draw_claim(self.random)
             return Joiner(
                 info=self._info(0),
-                target=environment.join_target._replace(why=str(lost)),
+                target=environment.join_target._replace(why=str(lost), claim=claim),
                 tick_ms=self.profile.tick_ms,
                 limits=self.profile.limits(),
-                random=self.random,
-                publish=partial(self._world.on_event, self.name),
+                events=EventBridge(partial(self._world.on_event, self.name)),
             )
 
     def _open(self, opened: OpenedState) -> Server:
@@ -207,8 +209,9 @@ class Process:
         else:
             self.storage = self.writer = SimulatedWriter(opened.wal, self, on_durable)
         self.server = Server(
-            info=self._info(opened.incarnation),
-            recovered=restore_state(
+            info=self._info(opened.recovered.identity.incarnation),
+            store=restore_store(opened),
+            snapshots=SnapshotSetup(
                 opened,
                 runner=self.worker,
                 log_bytes=profile.snapshot_log_bytes,

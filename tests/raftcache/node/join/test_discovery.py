@@ -5,7 +5,9 @@ from random import Random
 import pytest
 
 from raftcache.node.interfaces import NodeInfo
-from raftcache.node.join.discovery import Discovery, DiscoveryTarget
+from raftcache.node.join.discovery import Discovery
+from raftcache.node.join.without_state import JoinTarget
+from raftcache.node.monitoring.events import EventBridge
 from raftcache.protocol.join import (
     DiscoveryRequest,
     JoinAnswer,
@@ -45,21 +47,17 @@ class Network:
         joined = [f"tcp://{one}:7500" for one in addresses]
         node = Discovery(
             info=info,
-            target=DiscoveryTarget(
-                why="empty",
-                addresses=joined,
-                expect=len(joined) if expect is None else expect,
-                peer_endpoint=endpoint,
-                client_endpoint=f"tcp://{name}:7400",
-                claim=claim or f"claim of {name}",
-                new_cluster_id=f"cluster of {name}",
-                restores=restores,
+            target=JoinTarget(
+                "empty", joined, endpoint, f"tcp://{name}:7400", claim or f"claim of {name}"
             ),
+            expect=len(joined) if expect is None else expect,
+            new_cluster_id=f"cluster of {name}",
+            restores=restores,
             tick_ms=TICK_MS,
             limits=Limits(
                 value_bytes=1_000, request_bytes=10_000, cache_bytes=1_000_000, eviction="none"
             ),
-            publish=lambda *_: None,
+            events=EventBridge(lambda *_: None),
         )
         node.start(self.now_ms)
         self.nodes[endpoint] = node

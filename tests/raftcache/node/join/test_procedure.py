@@ -50,10 +50,10 @@ def test_only_the_node_that_creates_the_cluster_restores_a_snapshot(
     def run(node):
         result = left.pop(0)
         if isinstance(node, Discovery):
-            assert (node._target.restores, node._target.expect) == (bool(restore), 2)
+            assert (node.restores, node.expect) == (bool(restore), 2)
             node.found = result
         else:
-            assert (node._request.claim, node._may_leave) == ("claim", True)
+            assert (node._request.claim, node.target.may_leave) == ("claim", True)
             node.granted = result
         return result is STOP
 

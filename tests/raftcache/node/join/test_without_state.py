@@ -1,15 +1,15 @@
 """Single messages and exact time limits of a node that asks to join, or looks for a cluster."""
 
-from random import Random
-
 import msgspec
 import pytest
 from msgspec.structs import replace
 
 from raftcache.node.interfaces import CLIENT_SOCKET, NodeInfo
-from raftcache.node.join.discovery import HEARD_MS, Discovery, DiscoveryTarget
-from raftcache.node.join.joiner import ASK_MS, MEMBERS_GONE_MS, Joiner, JoinTarget
+from raftcache.node.join.discovery import HEARD_MS, Discovery
+from raftcache.node.join.joiner import ASK_MS, MEMBERS_GONE_MS, Joiner
+from raftcache.node.join.without_state import JoinTarget
 from raftcache.node.membership.peers import CALLER_MS, CALLERS_MAX, lost_voters
+from raftcache.node.monitoring.events import EventBridge
 from raftcache.protocol.join import (
     DiscoveryAnswer,
     DiscoveryRequest,
@@ -50,7 +50,7 @@ class Node:
             target=target,
             tick_ms=10,
             limits=Limits(),
-            publish=lambda *event: self.events.append(event),
+            events=EventBridge(lambda *event: self.events.append(event)),
             **more,
         )
         self.node.start(START_MS)
@@ -83,7 +83,7 @@ class Node:
 def joiner(names="abc", **target):
     peers = [peer(one) for one in names]
     target = JoinTarget("empty", peers, peer("a"), client("a"), "claim a", **target)
-    return Node(Joiner, target, random=Random(1))
+    return Node(Joiner, target)
 
 
 def answer(verdict, source="b#1", **fields):
@@ -96,8 +96,8 @@ def join_request(name, incarnation=0):
 
 def discovery(names="ab", **target):
     addresses = [peer(one) for one in names]
-    own = DiscoveryTarget("empty", addresses, len(names), peer("a"), client("a"), "claim a", "new")
-    return Node(Discovery, own._replace(**target))
+    own = JoinTarget("empty", addresses, peer("a"), client("a"), "claim a")
+    return Node(Discovery, own, **{"expect": len(names), "new_cluster_id": "new", **target})
 
 
 def empty(name, seen="ab", **fields):

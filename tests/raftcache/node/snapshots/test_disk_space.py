@@ -26,8 +26,9 @@ def disk_with(stored, **storage):
     """Return the disk space, its node, and its setup, whose jobs wait for `finish_job`."""
     fields = {"size_bytes": 100, "free_bytes": 10**6, "queued_bytes": 0, "is_releasing": False}
     node = Mock(storage=Mock(**fields | storage))
-    setup = Mock(stored_bytes=stored, kept=2)
-    setup.catalog.find.return_value = SimpleNamespace(damaged=[])
+    setup = Mock()
+    setup.opened.catalog.sizes.return_value = stored
+    setup.opened.catalog.find.return_value = SimpleNamespace(damaged=[])
     return DiskSpace(node, setup, SIZING), node, setup
 
 
@@ -72,17 +73,17 @@ def test_space_is_measured_exactly(stored, state, begun, in_use, storage, expect
 @pytest.mark.parametrize(("count", "left"), [(3, 2), (2, 1), (1, 1)])
 def test_the_oldest_snapshot_and_its_log_are_freed_but_never_the_last(count, left):
     disk, node, setup = disk_with(dict.fromkeys(range(1, count + 1), 100))
-    setup.catalog.retain.return_value = oldest = count - left + 1
-    setup.catalog.sizes.return_value = dict.fromkeys(range(oldest, count + 1), 100)
+    setup.opened.catalog.retain.return_value = oldest = count - left + 1
+    setup.opened.catalog.sizes.return_value = dict.fromkeys(range(oldest, count + 1), 100)
     assert (disk.may_free, disk.is_freeing) == (True, False)
 
     disk.free_oldest()
     assert disk.is_freeing
     finish_job(setup)
 
-    setup.catalog.retain.assert_called_once_with(left)
+    setup.opened.catalog.retain.assert_called_once_with(left)
     node.storage.release.assert_called_once_with(oldest)
-    assert setup.catalog.find.called == (left == 1), "the last one is verified first"
+    assert setup.opened.catalog.find.called == (left == 1), "the last one is verified first"
     assert (disk.may_free, disk.can_shrink) == (left > 1, left > 1)
     node.storage.is_releasing = True
     assert disk.can_shrink
@@ -90,12 +91,12 @@ def test_the_oldest_snapshot_and_its_log_are_freed_but_never_the_last(count, lef
 
 def test_nothing_is_freed_for_a_while_if_the_last_snapshot_is_damaged():
     disk, node, setup = disk_with({1: 100, 2: 100})
-    setup.catalog.find.return_value.damaged = [RaftCacheError("damaged")]
+    setup.opened.catalog.find.return_value.damaged = [RaftCacheError("damaged")]
 
     disk.free_oldest()
     finish_job(setup)
 
-    setup.catalog.retain.assert_not_called()
+    setup.opened.catalog.retain.assert_not_called()
     node.storage.release.assert_not_called()
     disk.on_tick(RETRY_TICKS - 1)
     assert not disk.can_shrink
