@@ -8,6 +8,11 @@ CLIENTS: Final = "all clients"
 """The ``peer`` of a fault rule for requests (``in``) and replies (``out``); no name of a node."""
 
 
+def name_of(server_id: str) -> str:
+    """Return the name of a node without its incarnation, as clients know it."""
+    return server_id.partition("#")[0]
+
+
 def natural_key(name: str) -> tuple[list[str | int], str]:
     """Return a sort key that compares digits as numbers: n2 comes before n10."""
     parts = re.split(r"([0-9]+)", name)

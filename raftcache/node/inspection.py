@@ -48,11 +48,8 @@ _ROW_WORK: Final = 10
 _QUEUE: Final = re.compile(rb"(.*)queue/(/?[^/]+)/", re.DOTALL)
 
 
-def answer_inspect(node: NodeContext, pending: Pending, *, is_restoring: bool) -> None:
-    """Answer with a page of a topic. ``is_restoring``: the node has no complete state now."""
-    if is_restoring:
-        node.replies.refuse_overloaded(pending, "is installing a snapshot")
-        return
+def answer_inspect(node: NodeContext, pending: Pending) -> None:
+    """Answer with a page of a topic. The node must have a complete state."""
     arguments, log, keyspace = pending.request.arguments, node.replies.log, node.store.keyspace
     prefix, after = arguments.get("prefix", b""), arguments.get("after", b"")
     time_ms = max(keyspace.time_ms, node.store.latest_time_ms)

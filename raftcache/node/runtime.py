@@ -63,11 +63,6 @@ def control_garbage_collection() -> None:
     gc.freeze()
 
 
-def exempt_restored_objects() -> None:
-    """Ignore all present objects in later collections: a snapshot has loaded most of them."""
-    gc.freeze()
-
-
 def find_malloc_trim() -> Callable[[], None] | None:
     """Return a function that returns freed memory to the system; None without glibc."""
     try:

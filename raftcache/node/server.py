@@ -165,7 +165,7 @@ class Server(NodeContext):
         random, identity = self._random, snapshots.opened.recovered.identity
         self.maintenance = maintenance = Maintenance(self)
         self._quota = Quota(self, Evictor(self, maintenance.usage))
-        entries = EntryBuilder(self, maintenance.time, maintenance.versions, self._quota, random)
+        entries = EntryBuilder(self, maintenance, self._quota, random)
         process_id = random.getrandbits(PROCESS_BITS)
         self.router = RequestRouter(
             self, entries, administer=self._administer, process_id=process_id
@@ -423,7 +423,7 @@ class Server(NodeContext):
         while self._forwarded:
             self._take_forwarded()
         self.router.close()
-        self.membership.close()
+        self.membership.give_up("is stopping")
         self.transfers.give_up(f"{self.info.node_id} is stopping: `status` shows which node leads")
         self.operations.close()
         return Effects(self.replies.take(), self.outbox.take(), [])

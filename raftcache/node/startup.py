@@ -7,6 +7,8 @@ that keeps its state in memory, and a node that has lost its state and joins aga
 from collections.abc import Callable
 from typing import NamedTuple
 
+import msgspec
+
 from ..protocol.join import JoinAnswer
 from ..raft.core import SnapshotPosition
 from ..settings import Durability
@@ -99,18 +101,7 @@ def start_incarnation(home: DataDirectory, granted: JoinAnswer) -> OpenedState:
     Raises:
         StorageError: see ``start_new_incarnation``.
     """
-    assert granted.configuration is not None, (
-        "a node that is granted membership receives the configuration"
-    )
-    identity = Identity(
-        cluster_id=home.cluster_id,
-        node_id=home.node_id,
-        incarnation=granted.incarnation,
-        configuration=granted.configuration,
-        configuration_index=granted.index,
-        durability=home.durability,
-        state="none",
-    )
+    identity = msgspec.structs.replace(identity_of(home, granted), state="none")
     if home.durability == "memory":
         lock = lock_for_memory(
             home.directory, cluster_id=home.cluster_id, node_id=home.node_id, files=home.files
@@ -118,6 +109,19 @@ def start_incarnation(home: DataDirectory, granted: JoinAnswer) -> OpenedState:
         return _in_memory(identity, lock)
     start_new_incarnation(home.directory, identity, files=home.files)
     return open_data_directory(home._replace(incarnation=granted.incarnation))
+
+
+def identity_of(home: DataDirectory, granted: JoinAnswer) -> Identity:
+    """Return the identity of a node that has joined or created its cluster."""
+    assert granted.configuration is not None, "a new member receives the configuration"
+    return Identity(
+        cluster_id=home.cluster_id,
+        node_id=home.node_id,
+        incarnation=granted.incarnation,
+        configuration=granted.configuration,
+        configuration_index=granted.index,
+        durability=home.durability,
+    )
 
 
 def _in_memory(identity: Identity, lock: int) -> OpenedState:

@@ -2,7 +2,3 @@
 
 ``server`` runs it in a thread of the node's process, and ``routes`` answers the requests.
 """
-
-from .server import ProbeServer
-
-__all__ = ["ProbeServer"]

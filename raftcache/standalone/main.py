@@ -94,7 +94,7 @@ def main(arguments: list[str]) -> int:
 
 def _start_reporting(http: str, endpoint: str, liveness: Liveness, running: ExitStack) -> None:
     if http:
-        from ..probes import ProbeServer  # noqa: PLC0415 - it needs aiohttp, and takes time
+        from ..probes.server import ProbeServer  # noqa: PLC0415 - it needs aiohttp, and takes time
 
         probes = ProbeServer(http, endpoint, liveness.is_alive)
         probes.start()

@@ -17,8 +17,6 @@ from random import SystemRandom
 from threading import Event, Thread
 from typing import Final
 
-import zmq
-
 from .connection_limit import ConnectionLimit, shut_down
 from .overflow_socket import OverflowSocket
 from .rejected_connections import RejectedConnections, stop_reading
@@ -53,14 +51,9 @@ class AuthenticatedConnections(ConnectionLimit):
     """
 
     def __init__(
-        self,
-        context: zmq.Context[Socket],
-        socket: Socket,
-        *,
-        connections_max: int,
-        rejected_connections: RejectedConnections,
+        self, socket: Socket, connections_max: int, rejected_connections: RejectedConnections
     ) -> None:
-        super().__init__(context, socket, connections_max=connections_max)
+        super().__init__(socket, connections_max)
         self._rejected_connections = rejected_connections
         self._rate: ConnectionRate | None = None
         self._keys: dict[int, str] = {}

@@ -19,7 +19,7 @@ PROBES: Final = 10
 """How many ticks in a row a port is probed after a connection has ended. A killed process may close
 its connections before or after its ports, and its last messages may arrive late and look like a
 sign of life."""
-_LOOPBACK: Final = "127."
+_LOOPBACK: Final = "tcp://127."
 
 
 class DisconnectWatch:
@@ -32,7 +32,6 @@ class DisconnectWatch:
     def __init__(self, poller: Poller) -> None:
         self._poller = poller
         self._connections: dict[str, PeerConnection] = {}
-        self._addresses: dict[str, tuple[str, int]] = {}
         self._probes_left: dict[str, int] = {}
         self._probes: dict[str, sockets.socket] = {}
         self.sources: set[Source] = set()
@@ -43,11 +42,9 @@ class DisconnectWatch:
 
         A refusal from another host may come from any device in between.
         """
-        address = _loopback_address(connection.endpoint)
-        if address is None:
+        if not connection.endpoint.startswith(_LOOPBACK):
             return
         self._connections[peer] = connection
-        self._addresses[peer] = address
         self.sources.add(connection.monitor)
         self._poller.register(connection.monitor)
 
@@ -55,7 +52,6 @@ class DisconnectWatch:
         """Stop monitoring a peer. Call this before its connection is closed."""
         if peer in self._connections:
             connection = self._connections.pop(peer)
-            del self._addresses[peer]
             self._probes_left.pop(peer, None)
             self._end_probe(peer)
             self.sources.remove(connection.monitor)
@@ -87,11 +83,6 @@ class DisconnectWatch:
         """
         return [peer for peer in list(self._probes_left) if self._probe(peer)]
 
-    def close(self) -> None:
-        """Stop monitoring. Call this before the connections are closed."""
-        for peer in list(self._connections):
-            self.remove(peer)
-
     def _probe(self, peer: str) -> bool:
         """Start to connect to the peer's port; return whether it was refused at once."""
         self._probes_left[peer] -= 1
@@ -104,7 +95,8 @@ class DisconnectWatch:
         except OSError:
             return False  # No file descriptor is left, which proves nothing.
         probe.setblocking(False)
-        code = probe.connect_ex(self._addresses[peer])
+        host, _, port = self._connections[peer].endpoint.removeprefix("tcp://").rpartition(":")
+        code = probe.connect_ex((host, int(port)))
         if code == errno.EINPROGRESS:
             self._probes[peer] = probe
             self.sources.add(probe.fileno())
@@ -132,10 +124,3 @@ class DisconnectWatch:
             self.sources.remove(probe.fileno())
             self._poller.unregister(probe.fileno())
             probe.close()
-
-
-def _loopback_address(endpoint: str) -> tuple[str, int] | None:
-    host, _, port = endpoint.removeprefix("tcp://").rpartition(":")
-    if not endpoint.startswith("tcp://") or not host.startswith(_LOOPBACK):
-        return None
-    return host, int(port)

@@ -19,6 +19,7 @@ from typing import NamedTuple
 import msgspec
 
 from ..errors import MalformedFrames
+from ..narration.names import name_of
 from ..protocol.fault_rules import CLIENTS, FRAME_ITEMS, PROBE, FaultRule
 from ..protocol.join import JoinAnswer, decode_join_frame, is_join_frame
 from ..protocol.peer import PeerFrame, decode_peer_frame, encode_peer_frame
@@ -99,7 +100,7 @@ class LinkFaults:
 
     def is_cut(self, peer: ServerId) -> bool:
         """Return whether the connection to this peer is cut in at least one direction."""
-        name = _name_of(peer)
+        name = name_of(peer)
         return any(
             rule.is_cut
             for incoming in (False, True)
@@ -149,7 +150,7 @@ class LinkFaults:
         return self._held[0][0] if self._held else float("inf")
 
     def _pass(self, peer: ServerId, frame: bytes, *, incoming: bool, bulk: bool) -> list[bytes]:
-        rules = self._by_direction.get((_name_of(peer), incoming), ())
+        rules = self._by_direction.get((name_of(peer), incoming), ())
         if not rules:
             return [frame]
         if any(rule.types for rule in rules):
@@ -208,7 +209,7 @@ class LinkFaults:
         self._held_bytes += len(frame)
 
     def _is_cut(self, held: DelayedFrame) -> bool:
-        rules = self._by_direction.get((_name_of(held.peer), held.incoming), ())
+        rules = self._by_direction.get((name_of(held.peer), held.incoming), ())
         if any(rule.is_cut for rule in rules):
             self.counts["lost"] += 1
             return True
@@ -252,7 +253,3 @@ def _split(frame: PeerFrame, rules: tuple[FaultRule, ...]) -> list[tuple[FaultRu
             getattr(part(kind), name).extend(items)
     order = [*rules, None]
     return [(rule, encode_peer_frame(parts[rule])) for rule in order if rule in parts]
-
-
-def _name_of(server_id: ServerId) -> str:
-    return server_id.partition("#")[0]

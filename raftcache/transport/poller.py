@@ -19,7 +19,7 @@ from typing import Final, TypeAlias
 
 import zmq
 
-from .socket_options import EVENTS, FD, NOBLOCK, POLLIN, Socket, receiver_of
+from .socket_options import EVENTS, FD, NOBLOCK, POLLIN, Socket
 
 Source: TypeAlias = Socket | int
 """A ZeroMQ socket or a file descriptor."""
@@ -71,11 +71,6 @@ class Poller:
         self._checks.setdefault(socket, has_input)
         self._poll.modify(_descriptor_of(socket), select.POLLIN)
 
-    @property
-    def sources(self) -> list[Source]:
-        """All registered sources."""
-        return [*self._sources.values()]
-
     def poll(self, timeout_ms: int) -> set[Source]:
         """Wait until a source may be ready, at most ``timeout_ms``; return all such sources."""
         ready: set[Source] = set()
@@ -107,7 +102,7 @@ def read_events(monitor: Socket) -> Iterator[tuple[int, int]]:
     """Yield the events that have arrived, as kind and value, without waiting."""
     if not has_input(monitor):  # raising `Again` in every step would cost ten times as much
         return
-    receive = receiver_of(monitor)
+    receive = monitor.recv
     while True:
         try:
             event = receive(NOBLOCK)

@@ -117,10 +117,8 @@ class Access:
                 problem,
             )
         self._problems |= problems
-        if self._watch.latest is not self._keys:
-            self._apply(peers, *others)
-
-    def _apply(self, peers: PeerSockets, *others: AuthenticatedSocket | None) -> None:
+        if self._watch.latest is self._keys:
+            return
         before, self._keys = self._keys, self._watch.latest
         self.trusted_digest = self._keys.trusted.digest()
         if self.authenticator.update(*self._keys):

@@ -7,13 +7,18 @@ the reason why it waits. It never creates a cluster.
 
 from random import Random
 
-from ...narration.names import in_order
+from ...narration.names import in_order, name_of
 from ...protocol.join import JoinAnswer, JoinRequest, encode_join_frame, is_join_frame
 from ...raft.configuration import server_id_of
 from ...raft.types import ServerId
-from ..membership.peers import CALLER_MS, CALLERS_MAX, data_is_gone, lost_voters, read_join_frame
+from ..membership.peers import (
+    CALLERS_MAX,
+    data_is_gone,
+    lost_voters,
+    read_join_frame,
+    recent_callers,
+)
 from ..messages.outbox import Outgoing
-from ..monitoring.events import name_of
 from .without_state import NodeWithoutState
 
 ASK_MS = 100
@@ -58,12 +63,9 @@ class Joiner(NodeWithoutState):
     @property
     def is_finished(self) -> bool:
         """Whether this node is a member, or has to look for another cluster."""
-        return self.granted is not None or self._members_are_gone
-
-    @property
-    def _members_are_gone(self) -> bool:
         heard_ms = max(self.started_ms, self._member_ms)
-        return self.target.may_leave and self.now_ms >= heard_ms + MEMBERS_GONE_MS
+        are_members_gone = self.target.may_leave and self.now_ms >= heard_ms + MEMBERS_GONE_MS
+        return self.granted is not None or are_members_gone
 
     def peer_endpoints(self) -> dict[ServerId, str]:
         """Return the endpoints of the nodes that are asked, and of those that ask."""
@@ -71,9 +73,7 @@ class Joiner(NodeWithoutState):
 
     def on_tick(self) -> None:
         """Ask all peers, at intervals."""
-        for name, heard_ms in list(self._without_state.items()):
-            if heard_ms + CALLER_MS <= self.now_ms:
-                del self._without_state[name]
+        self._without_state = recent_callers(self._without_state, self.now_ms)
         self._detect_data_loss()
         if self.now_ms < self._asked_ms + ASK_MS:
             return

@@ -14,14 +14,13 @@ from ...protocol.join import JoinAnswer
 from ...raft.configuration import server_id_of
 from ...storage.claim import take_claim
 from ...storage.directory import bootstrap
-from ...storage.identity import Identity
 from ...storage.restore import RestoredSnapshot
 from ...storage.snapshot_export import read_export
 from ...storage.snapshot_file import SnapshotReader
 from ..interfaces import OpenedState
 from ..monitoring.events import EventBridge
 from ..settings_file import DiscoverySettings, Settings, node_info, tick_ms_of
-from ..startup import DataDirectory, open_data_directory, start_incarnation
+from ..startup import DataDirectory, identity_of, open_data_directory, start_incarnation
 from .discovery import Discovery
 from .joiner import Joiner, draw_claim
 from .without_state import JoinTarget, NodeWithoutState
@@ -149,21 +148,10 @@ def _prepare(
 
 def _restore(home: DataDirectory, created: JoinAnswer, seed: RestoredSnapshot) -> OpenedState:
     """Begin the log of a new cluster with a snapshot."""
-    assert created.configuration is not None, "this node has created it"
-    identity = Identity(
-        cluster_id=home.cluster_id,
-        node_id=home.node_id,
-        incarnation=created.incarnation,
-        configuration=created.configuration,
-        durability=home.durability,
-    )
+    identity = identity_of(home, created)
     try:
         bootstrap(
-            home.directory,
-            identity,
-            segment_bytes=home.segment_bytes,
-            files=home.files,
-            seed=seed,
+            home.directory, identity, segment_bytes=home.segment_bytes, files=home.files, seed=seed
         )
     finally:
         seed.free()

@@ -50,7 +50,7 @@ class LeadershipObserver:
         node.refresh_header()
         if led and not leads_on:
             self._router.on_leadership_lost()
-            self._membership.on_leadership_lost()
+            self._membership.give_up("is no longer the leader")
         if leader != before:
             node.events.on_leader(term, leader)
         if leader is not None:

@@ -8,11 +8,11 @@ from hashlib import blake2b
 from secrets import token_hex
 from typing import Any, NamedTuple
 
+from ...narration.names import name_of
 from ...raft import lease
 from ...raft.types import ServerId
 from ...settings import ReadLease
 from ..context import NodeContext
-from ..monitoring.events import name_of
 
 NO_CLOCK = 0
 """The clock id in the frames of a release without read leases."""

@@ -6,13 +6,13 @@ node accepts proposals again. In the second case nothing has changed, unless the
 campaign: that message may be lost or late, so the outcome is unknown.
 """
 
+from ...narration.names import name_of
 from ...raft import transfer
 from ...raft.state import ProgressState
 from ...raft.types import ServerId, Term
 from ..context import NodeContext
 from ..messages.pending import Pending
 from ..messages.replies import UNKNOWN
-from ..monitoring.events import name_of
 from ..scheduler import Task
 
 LAG_ENTRIES_MAX = 1_000
@@ -28,10 +28,27 @@ class Transfers:
 
     def start(self, pending: Pending) -> None:
         """Start a transfer, or refuse it. This node must be the leader."""
-        if not self._node.raft.accepts_proposals or self._waiting is not None:
+        node, state = self._node, self._node.raft.state
+        if not node.raft.accepts_proposals or self._waiting is not None:
             self._refuse(pending, "another leadership transfer is in progress: try again later")
-        else:
-            self._begin(pending, pending.request.arguments.get("to"))
+            return
+        target = transfer.best_target(state)
+        if (wanted := pending.request.arguments.get("to")) is not None:
+            known = [one for one in state.configuration.members if one.node_id == wanted]
+            target = known[-1].server_id if known else None
+            if target is None or target == node.server_id:
+                what = "is already the leader" if known else "is not a member of this cluster"
+                node.replies.refuse(pending, "bad_request", f"`to`: {wanted!r} {what}")
+                return
+        objection = "no other voter is connected and caught up"
+        if target is not None:
+            objection = self._objection(target)
+        if target is None or objection:
+            self._refuse(pending, f"{objection}: nothing has changed, try again later")
+            return
+        node.raft.transfer_leadership(target)
+        self._waiting = (pending, target, state.current_term)
+        node.scheduler.wake(Task.TRANSFER)
 
     def update(self) -> None:
         """Reply if the transfer has ended. Call it after Raft has processed its input."""
@@ -74,27 +91,6 @@ class Transfers:
             node.replies.refuse(pending, "timeout", message, applied=UNKNOWN)
         else:
             self._refuse(pending, f"{late} is still the leader, and nothing has changed")
-
-    def _begin(self, pending: Pending, wanted: object) -> None:
-        node = self._node
-        state = node.raft.state
-        target = transfer.best_target(state)
-        if wanted is not None:
-            known = [one for one in state.configuration.members if one.node_id == wanted]
-            target = known[-1].server_id if known else None
-            if target is None or target == node.server_id:
-                what = "is already the leader" if known else "is not a member of this cluster"
-                node.replies.refuse(pending, "bad_request", f"`to`: {wanted!r} {what}")
-                return
-        objection = "no other voter is connected and caught up"
-        if target is not None:
-            objection = self._objection(target)
-        if target is None or objection:
-            self._refuse(pending, f"{objection}: nothing has changed, try again later")
-            return
-        node.raft.transfer_leadership(target)
-        self._waiting = (pending, target, state.current_term)
-        node.scheduler.wake(Task.TRANSFER)
 
     def _objection(self, target: ServerId) -> str:
         """Return why this member can't take over now; empty if it can."""

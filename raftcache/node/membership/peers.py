@@ -16,6 +16,7 @@ It gets no answers but that, and ends.
 """
 
 from collections import Counter
+from collections.abc import Iterable
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -83,6 +84,7 @@ class PeerRegistry:
         self._announced: Announcement | None = None
         self._moved: dict[ServerId, str] = {}
         """The endpoints of peers that say something else than the log."""
+        self._silence_ticks = SILENCES_BEFORE_ASKING * node.raft.state.options.election_ticks_max
         self._movements = MovedPeers(self._silence_ticks * node.tick_ms)
         self._is_lost = False
         """Whether this node looks for a leader."""
@@ -195,18 +197,14 @@ class PeerRegistry:
         if not endpoint or source == node.server_id:
             return
         if source in self._peers:
-            if self._announced is not None and endpoint != self._peers[source]:
-                self._on_other_endpoint(source, endpoint)
+            self._note_endpoint(source, endpoint)
             return
+        # Keep it until the peer asks again: messages sent before the connection was established
+        # are lost.
+        stay_ms = max(CALLER_MS, self._silence_ticks * node.tick_ms)
         if not is_endpoint(endpoint):
             node.dropped["malformed"] += 1
-        elif source not in self._unknown_peers and len(self._unknown_peers) >= CALLERS_MAX:
-            node.dropped["stranger"] += 1
-        else:
-            # Keep it until the peer asks again: messages sent before the connection was established
-            # are lost.
-            stay_ms = max(CALLER_MS, self._silence_ticks * node.tick_ms)
-            self._unknown_peers[source] = (endpoint, node.now_ms + stay_ms)
+        elif self._remember(source, endpoint, stay_ms):
             node.scheduler.wake(Task.PEERS)
 
     def is_initial_member(self, request: JoinRequest) -> bool:
@@ -260,9 +258,7 @@ class PeerRegistry:
         for caller, (_, until_ms) in list(self._unknown_peers.items()):
             if until_ms <= now_ms:
                 del self._unknown_peers[caller]
-        for name, heard_ms in list(self._without_state.items()):
-            if heard_ms + CALLER_MS <= now_ms:
-                del self._without_state[name]
+        self._without_state = recent_callers(self._without_state, now_ms)
         state = node.raft.state
         index, configuration = self.committed
         if self.is_removed or state.role is Role.LEADER:
@@ -290,10 +286,6 @@ class PeerRegistry:
         lost = lost_voters(state.configuration, self._without_state)
         voters = len(state.configuration.voters)
         return [data_is_gone(lost, voters)] if lost else []
-
-    @property
-    def _silence_ticks(self) -> int:
-        return SILENCES_BEFORE_ASKING * self._node.raft.state.options.election_ticks_max
 
     def _ask(self) -> None:
         node = self._node
@@ -328,18 +320,20 @@ class PeerRegistry:
             and (own.peer_endpoint, own.client_endpoint) != self._announced[:2]
         )
 
-    def _on_other_endpoint(self, source: ServerId, endpoint: str) -> None:
+    def _note_endpoint(self, source: ServerId, endpoint: str) -> None:
+        if self._announced is None or endpoint == self._peers[source]:
+            return
         if self._moved.get(source) != endpoint and is_endpoint(endpoint):
             self._moved[source] = endpoint
             self._node.scheduler.wake(Task.PEERS)
 
-    def _remember(self, caller: ServerId, endpoint: str) -> bool:
+    def _remember(self, caller: ServerId, endpoint: str, stay_ms: int = CALLER_MS) -> bool:
         """Keep the endpoint of a node for the reply; return False if there are too many."""
         node = self._node
         if caller not in self._unknown_peers and len(self._unknown_peers) >= CALLERS_MAX:
             node.dropped["stranger"] += 1
             return False
-        self._unknown_peers[caller] = (endpoint, node.now_ms + CALLER_MS)
+        self._unknown_peers[caller] = (endpoint, node.now_ms + stay_ms)
         return True
 
     def _on_discovery(self, request: DiscoveryRequest) -> JoinRequest | None:
@@ -387,8 +381,7 @@ class PeerRegistry:
         self.answer(request, "member", "")
         if self._announced is None or source not in self._peers:
             return False
-        if self._peers[source] != request.peer_endpoint:
-            self._on_other_endpoint(source, request.peer_endpoint)
+        self._note_endpoint(source, request.peer_endpoint)
         return True
 
     def _on_answer(self, answer: JoinAnswer) -> None:
@@ -434,9 +427,12 @@ def read_join_frame(data: bytes, cluster_id: str | None, dropped: Counter[str]) 
     return frame
 
 
-def lost_voters(
-    configuration: Configuration, without_state: "dict[str, int] | set[str]"
-) -> list[str]:
+def recent_callers(heard: dict[str, int], now_ms: int) -> dict[str, int]:
+    """Return those of the nodes that were heard within :data:`CALLER_MS`, with their times."""
+    return {caller: ms for caller, ms in heard.items() if now_ms < ms + CALLER_MS}
+
+
+def lost_voters(configuration: Configuration, without_state: Iterable[str]) -> list[str]:
     """Return the voters that have lost their state, if too many have for the cluster to continue.
 
     While the others are a majority they can admit these nodes again, and the result is empty.

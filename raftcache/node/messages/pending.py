@@ -82,7 +82,7 @@ class ForwardedRequests:
     """
 
     def __init__(self, last_number: int) -> None:
-        self._by_number: dict[int, tuple[Pending, ServerId, Term]] = {}
+        self._by_number: dict[int, tuple[Pending, tuple[ServerId, Term]]] = {}
         self._last_number = last_number
         self._next_deadline_ms = 0
 
@@ -92,14 +92,14 @@ class ForwardedRequests:
 
     def __iter__(self) -> Iterator[Pending]:
         """Yield the requests that wait."""
-        return (pending for pending, _, _ in self._by_number.values())
+        return (pending for pending, _ in self._by_number.values())
 
     def add(self, pending: Pending, leader: ServerId, term: Term) -> int:
         """Record that ``pending`` is forwarded to the leader of this term; return its number."""
         self._last_number += 1
         if not self._by_number or pending.deadline_ms < self._next_deadline_ms:
             self._next_deadline_ms = pending.deadline_ms
-        self._by_number[self._last_number] = (pending, leader, term)
+        self._by_number[self._last_number] = (pending, (leader, term))
         return self._last_number
 
     def take(self, number: int) -> Pending | None:
@@ -111,32 +111,25 @@ class ForwardedRequests:
         """Remove and return the requests whose deadline has passed."""
         if not self._by_number or now_ms < self._next_deadline_ms:
             return []
-        numbers = [
-            number
-            for number, (pending, _, _) in self._by_number.items()
-            if pending.deadline_ms <= now_ms
-        ]
-        expired = [self._by_number.pop(number)[0] for number in numbers]
-        self._next_deadline_ms = min(
-            (pending.deadline_ms for pending, _, _ in self._by_number.values()), default=0
-        )
+        expired = self._take_if(lambda pending, _: pending.deadline_ms <= now_ms)
+        self._next_deadline_ms = min((pending.deadline_ms for pending in self), default=0)
         return expired
 
     def take_all(self) -> list[Pending]:
         """Remove and return all requests."""
-        found, self._by_number = self._by_number, {}
-        return [pending for pending, _, _ in found.values()]
+        return self._take_if(lambda *_: True)
 
     def take_other_than(self, leader: ServerId, term: Term) -> list[Pending]:
         """Remove and return the requests that were sent to another leader or in another term.
 
         Transfers of the leadership stay: only the former leader knows whether they succeeded.
         """
-        numbers = [
-            number
-            for number, (pending, target, target_term) in self._by_number.items()
-            if (target != leader or target_term != term) and pending.request.op != TRANSFER_OP
-        ]
+        return self._take_if(
+            lambda pending, sent_to: sent_to != (leader, term) and pending.request.op != TRANSFER_OP
+        )
+
+    def _take_if(self, is_taken: Callable[[Pending, tuple[ServerId, Term]], bool]) -> list[Pending]:
+        numbers = [number for number, one in self._by_number.items() if is_taken(*one)]
         return [self._by_number.pop(number)[0] for number in numbers]
 
 

@@ -12,6 +12,7 @@ import re
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
+from ...narration.names import name_of
 from ...raft.types import Index, ServerId, Term, TraceEvent, format_event
 
 EventSink: TypeAlias = Callable[[str, dict[str, Any]], None]
@@ -46,7 +47,8 @@ class EventBridge:
 
     def __init__(self, publish: EventSink) -> None:
         self._publish = publish
-        self._log = EventLog()
+        self._logged: dict[str, int] = {}
+        """When each transition was logged, in the order of time."""
         self._now_ms = 0
         self._leader: ServerId | None = None
         """The leader that was published last."""
@@ -65,7 +67,7 @@ class EventBridge:
             self.on_leader(event.term, None)
         if event.kind == "campaigned" and event.fields["stage"] == "request_vote":
             self.elections += 1
-        self._log.transition(event, self._now_ms)
+        self._log_transition(event)
         fields = {name: without_incarnations(value) for name, value in event.fields.items()}
         if event.kind in {"voted", "campaigned"}:
             fields |= {"last_log_index": event.last_index, "last_log_term": event.last_term}
@@ -77,7 +79,7 @@ class EventBridge:
         if leader == before:
             return
         if leader is not None:
-            self._log.on_leader()
+            self._logged.clear()  # With a leader, all transitions are logged again.
             self._publish("leader", {"term": term, "leader": name_of(leader)})
         elif before is not None:
             self._publish("leader_lost", {"term": term, "leader": name_of(before)})
@@ -99,43 +101,27 @@ class EventBridge:
         self._publish("slow_turn", {"term": term, **fields})
 
     def publish(self, kind: str, term: Term, **fields: Any) -> None:
-        """Publish and log an event of the node itself."""
-        self._log.event(kind, fields)
-        self._publish(kind, {"term": term, **fields})
-
-
-class EventLog:
-    """Writes the log lines of one node, such as ``joined incarnation=2``."""
-
-    def __init__(self) -> None:
-        self._logged: dict[str, int] = {}
-        """When each transition was logged, in the order of time."""
-
-    def transition(self, event: TraceEvent, now_ms: int) -> None:
-        """Log a transition of Raft's core, unless the same one was logged a moment ago."""
-        if not _log.isEnabledFor(logging.INFO):
-            return
-        line = format_event(event)
-        logged_ms = self._logged.get(line)
-        if logged_ms is not None and now_ms < logged_ms + REPEAT_MS:
-            return
-        self._logged.pop(line, None)
-        if len(self._logged) >= REMEMBERED_MAX:
-            del self._logged[next(iter(self._logged))]
-        self._logged[line] = now_ms
-        _log.info("%s", line)
-
-    def on_leader(self) -> None:
-        """Log all transitions again: the node has found a leader."""
-        self._logged.clear()
-
-    def event(self, kind: str, fields: dict[str, Any]) -> None:
-        """Log an event of the node itself."""
+        """Publish an event of the node itself, and log it as in ``joined incarnation=2``."""
         if [*fields] == ["reason"]:
             line = f"{kind}: {fields['reason']}"
         else:
             line = " ".join([kind, *(f"{name}={_text(value)}" for name, value in fields.items())])
         _log.log(logging.WARNING if kind in _WARNINGS else logging.INFO, "%s", line)
+        self._publish(kind, {"term": term, **fields})
+
+    def _log_transition(self, event: TraceEvent) -> None:
+        """Log a transition of Raft's core, unless the same one was logged a moment ago."""
+        if not _log.isEnabledFor(logging.INFO):
+            return
+        line = format_event(event)
+        logged_ms = self._logged.get(line)
+        if logged_ms is not None and self._now_ms < logged_ms + REPEAT_MS:
+            return
+        self._logged.pop(line, None)
+        if len(self._logged) >= REMEMBERED_MAX:
+            del self._logged[next(iter(self._logged))]
+        self._logged[line] = self._now_ms
+        _log.info("%s", line)
 
 
 def _text(value: Any) -> str:
@@ -147,11 +133,6 @@ def _has_no_leader(event: TraceEvent) -> bool:
     if event.kind == "became":
         return event.fields["role"] in {"pre_candidate", "candidate"}
     return event.kind == "voted" and not event.fields["pre_vote"]
-
-
-def name_of(server_id: ServerId) -> str:
-    """Return the name of a node without its incarnation, as clients know it."""
-    return server_id.partition("#")[0]
 
 
 def without_incarnations(value: Any) -> Any:

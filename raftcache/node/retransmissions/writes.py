@@ -52,12 +52,10 @@ class ProposedGroup(RequestGroup):
 
     __slots__ = ("keys", "repeated", "size_bytes", "slots")
 
-    def __init__(
-        self, requests: list[Pending], term: Term, slots: list[Pending | None] | None = None
-    ) -> None:
-        super().__init__(requests, term)
-        self.slots: list[Pending | None] = list(requests) if slots is None else slots
-        self.size_bytes = 0
+    def __init__(self, slots: list[Pending | None], term: Term, size_bytes: int) -> None:
+        super().__init__([pending for pending in slots if pending is not None], term)
+        self.slots = slots
+        self.size_bytes = size_bytes
         """The size of the entry."""
         self.keys: list[Hashable] = []
         """The idempotency keys of the requests that have one."""
@@ -69,11 +67,6 @@ class ProposedGroup(RequestGroup):
         self.repeated.append((position, pending))
         self.requests.append(pending)
         self.deadline_ms = min(self.deadline_ms, pending.deadline_ms)
-
-    def waiting(self) -> Iterator[Pending]:
-        """Yield all requests without a reply."""
-        yield from (pending for pending in self.slots if pending is not None)
-        yield from (pending for _, pending in self.repeated)
 
     def take_expired(self, now_ms: int) -> list[Pending]:
         """Remove and return the requests whose deadline has passed."""
@@ -124,7 +117,7 @@ class ProposedTable:
                 new.append(pending)
         return new, again
 
-    def add(self, index: Index, group: ProposedGroup, size_bytes: int) -> None:
+    def add(self, index: Index, group: ProposedGroup) -> None:
         """Record that ``group`` waits for the entry at ``index``."""
         for position, pending in enumerate(group.slots):
             key = None if pending is None else idempotency_key_of(pending.request.command)
@@ -133,8 +126,7 @@ class ProposedTable:
                 group.keys.append(key)
         self._by_index[index] = group
         self.request_count += len(group.requests)
-        group.size_bytes = size_bytes
-        self.bytes += size_bytes
+        self.bytes += group.size_bytes
 
     def take(self, index: Index, term: Term) -> ProposedGroup | None:
         """Remove and return the requests of this entry. Index and term must be as proposed.
@@ -161,7 +153,7 @@ class ProposedTable:
         self.bytes = self.request_count = 0
         self._by_key = {}
         for group in groups.values():
-            yield from group.waiting()
+            yield from group.requests
 
     def take_expired(self, now_ms: int) -> Iterable[Pending]:
         """Remove and return the requests whose deadline has passed."""

@@ -9,12 +9,16 @@ Each slice also costs a turn of the loop and a switch to the worker thread. Whil
 requests wait for other writes anyway, so slices are fewer and larger then.
 """
 
+from dataclasses import dataclass
+
 from ...errors import RaftCacheError
 from ...storage.snapshot_file import SnapshotWriter, StoredSnapshot
 from ...storage.snapshot_format import SnapshotMeta
 from ...store.snapshots.writer import SnapshotRun
 from .disk_space import UnfinishedFile
 
+SLICES_QUEUED_MAX = 8
+"""How many slices may wait for the disk before reading pauses."""
 BUSY_BYTES = 16 * 1024
 """If a tick has applied so much, applying took as long as a slice or more."""
 AVERAGED_TICKS = 8
@@ -76,22 +80,26 @@ class SnapshotThrottle:
         self._left_bytes = self._tick_bytes // 2 if is_busy else self._tick_bytes
 
 
+@dataclass(eq=False)
 class SnapshotInProgress:
     """One snapshot on its way to disk, which replaces ``log_bytes`` of the log."""
 
-    def __init__(
-        self, run: SnapshotRun, meta: SnapshotMeta, throttle: SnapshotThrottle, log_bytes: int
-    ) -> None:
-        self.log_bytes = log_bytes
-        self.cut_bytes = 0
-        self._room_bytes_max = 0
-        self.run = run
-        self.meta = meta
-        self.throttle = throttle
-        self.writer: SnapshotWriter | None = None
-        self.queued = 0
-        self.read_to_end = False
-        self._failure: RaftCacheError | None = None
+    run: SnapshotRun
+    meta: SnapshotMeta
+    throttle: SnapshotThrottle
+    log_bytes: int
+    cut_bytes: int = 0
+    writer: SnapshotWriter | None = None
+    queued: int = 0
+    read_to_end: bool = False
+    _room_bytes_max: int = 0
+    _failure: RaftCacheError | None = None
+
+    @property
+    def may_cut(self) -> bool:
+        """Whether the next slice may be read now."""
+        is_open = self.writer is not None and not self.read_to_end
+        return is_open and self.queued < SLICES_QUEUED_MAX and self.throttle.allows_more
 
     @property
     def file(self) -> UnfinishedFile:
@@ -109,18 +117,20 @@ class SnapshotInProgress:
 
     # Runs in the worker thread, where slices may follow one that could not be written.
 
-    def write(self, writer: SnapshotWriter, data: bytes) -> None:
+    def write(self, data: bytes) -> None:
         """Write a slice, unless an earlier one has failed."""
-        if self._failure is not None:
-            raise self._failure
         try:
-            writer.add(data)
+            self._intact_writer().add(data)
         except RaftCacheError as error:
             self._failure = error
             raise
 
-    def finish(self, writer: SnapshotWriter) -> StoredSnapshot:
+    def finish(self) -> StoredSnapshot:
         """Make the snapshot durable, unless a slice is missing."""
+        return self._intact_writer().finish()
+
+    def _intact_writer(self) -> SnapshotWriter:
         if self._failure is not None:
             raise self._failure
-        return writer.finish()
+        assert self.writer is not None, "no slice is read without it"
+        return self.writer

@@ -121,7 +121,9 @@ class LogTrimmer:
         if index > log.base_index:
             self._raft.compact(index)
             self._size_bytes = max(0, size_bytes - cut_bytes)
-            self._release_unused()
+            # Return memory to the system if much more was in use than now.
+            if self._most_bytes - self._size_bytes >= GIVE_BACK_BYTES:
+                self.release_memory()
 
     def _stored_everywhere(self) -> Index:
         """Return the last entry that no follower needs, as far as this node knows.
@@ -137,8 +139,3 @@ class LogTrimmer:
         if self._needed_after is not None:
             known.append(self._needed_after)
         return min(known, default=state.last_applied)
-
-    def _release_unused(self) -> None:
-        """Return memory to the system if much more was in use than now."""
-        if self._most_bytes - self._size_bytes >= GIVE_BACK_BYTES:
-            self.release_memory()

@@ -5,7 +5,11 @@ to which offset it has the file. The sender continues from there until Raft repo
 follower has the snapshot. Errors are retried after a pause.
 """
 
+from dataclasses import dataclass
+from functools import partial
+
 from ...errors import RaftCacheError
+from ...narration.names import name_of
 from ...protocol.peer import PeerFrame, SnapshotAck, SnapshotChunk, encode_peer_frame
 from ...raft.messages import InstallSnapshot
 from ...raft.state import ProgressState
@@ -13,7 +17,6 @@ from ...raft.types import Index, ServerId, Term
 from ...storage.snapshot_file import SnapshotReader, StoredSnapshot
 from ..context import NodeContext
 from ..messages.outbox import Outgoing
-from ..monitoring.events import name_of
 from ..scheduler import Task
 from .setup import SnapshotSetup
 from .take import LogRetention, Snapshots, position_of
@@ -31,23 +34,23 @@ REST_TICKS = 20
 """How long to wait after a file could not be read."""
 
 
+@dataclass(eq=False)
 class _Sending:
     """The transfer to one follower."""
 
-    def __init__(self, stored: StoredSnapshot, term: Term) -> None:
-        self.stored = stored
-        self.term = term
-        self.reader: SnapshotReader | None = None
-        self.acked = 0
-        self.next = 0
-        self.window = 1
-        """How many chunks may be unacknowledged: one until the first acknowledgement."""
-        self.quiet_ticks = 0
-        self.repeated_acks = 0
-        """How many times in a row the receiver has repeated its acknowledgement."""
-        self.is_reading = False
-        self.is_lost = False
-        """The follower was gone for a while, and no log was kept for it."""
+    stored: StoredSnapshot
+    term: Term
+    reader: SnapshotReader | None = None
+    acked: int = 0
+    next: int = 0
+    window: int = 1
+    """How many chunks may be unacknowledged: one until the first acknowledgement."""
+    quiet_ticks: int = 0
+    repeated_acks: int = 0
+    """How many times in a row the receiver has repeated its acknowledgement."""
+    is_reading: bool = False
+    is_lost: bool = False
+    """The follower was gone for a while, and no log was kept for it."""
 
     @property
     def index(self) -> Index:
@@ -203,9 +206,8 @@ class SnapshotSender:
             if sending.index < state.log.base_index:
                 return True
         progress = state.progress[peer]
-        if (
-            progress.needs_snapshot
-        ):  # Its log may reach further, but it has lost everything before that.
+        if progress.needs_snapshot:
+            # Its log may reach further, but it has lost everything before that.
             has_it = sending.index < progress.needs_snapshot
         else:
             has_it = progress.match_index >= sending.index
@@ -228,25 +230,22 @@ class SnapshotSender:
         self._node.publish(
             "snapshot_sending", to=name_of(peer), index=sending.index, bytes=stored.size_bytes
         )
-        position = position_of(stored.meta)
-        self._setup.runner.submit(
-            lambda: self._setup.opened.catalog.open(position),
-            lambda reader: self._on_reader(peer, sending, reader),
-        )
+        open_file = partial(self._setup.opened.catalog.open, position_of(stored.meta))
+        self._setup.runner.submit(open_file, partial(self._on_reader, peer, sending))
 
     def _on_reader(
         self, peer: ServerId, sending: _Sending, reader: SnapshotReader | RaftCacheError
     ) -> None:
-        is_current = self._by_peer.get(peer) is sending
+        is_current, stored = self._by_peer.get(peer) is sending, sending.stored
         if isinstance(reader, RaftCacheError):
             if is_current:
                 self._end(peer)
             self._examine(sending.stored)
-        elif is_current and (reader.size_bytes, reader.check) == _file_of(sending.stored):
+        elif is_current and (reader.size_bytes, reader.check) == (stored.size_bytes, stored.check):
             sending.reader = reader
         else:
             # Another file has replaced it: the next turn starts again.
-            self._setup.runner.submit(reader.close, _ignore)
+            self._setup.runner.submit(reader.close, lambda _: None)
             if is_current:
                 self._end(peer)
                 self._examine(sending.stored)
@@ -294,7 +293,7 @@ class SnapshotSender:
     def _end(self, peer: ServerId) -> None:
         sending = self._by_peer.pop(peer)
         if sending.reader is not None:
-            self._setup.runner.submit(sending.reader.close, _ignore)
+            self._setup.runner.submit(sending.reader.close, lambda _: None)
 
     def _examine(self, stored: StoredSnapshot) -> None:
         """Check the file on this node.
@@ -322,11 +321,3 @@ class SnapshotSender:
         if newest is None or newest.meta.last_included_index < stored.meta.last_included_index:
             self._node.publish("snapshot_damaged", path=stored.path)
             self._snapshots.begin_for_follower(0, urgent=False)
-
-
-def _file_of(stored: StoredSnapshot) -> tuple[int, int]:
-    return stored.size_bytes, stored.check
-
-
-def _ignore(_outcome: object) -> None:
-    """Do nothing."""

@@ -58,9 +58,7 @@ IDENTITY_BUGS = (
     bug(
         "removes voters though too few of the others answer",
         "a change must not leave a cluster without a majority",
-        Edit(
-            f"{_MEMBERSHIP}:Membership._change", "if not has_quorum(target, answers):", "if False:"
-        ),
+        Edit(f"{_MEMBERSHIP}:Membership._change", "not has_quorum(target, answers)", "False"),
         world="reconfiguration",
     ),
     bug(

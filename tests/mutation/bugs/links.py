@@ -61,8 +61,8 @@ LINK_BUGS = (
         ),
         Edit(
             f"{_FAULTS}:LinkFaults._pass",
-            "self._by_direction.get((_name_of(peer), incoming), ())",
-            "self._by_direction.get((_name_of(peer), True), ())",
+            "self._by_direction.get((name_of(peer), incoming), ())",
+            "self._by_direction.get((name_of(peer), True), ())",
         ),
     ),
     bug(

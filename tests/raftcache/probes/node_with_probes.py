@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 
 from raftcache.node.main import main
-from raftcache.probes import ProbeServer
+from raftcache.probes.server import ProbeServer
 from raftcache.process.parent_watch import ParentWatch
 
 if __name__ == "__main__":

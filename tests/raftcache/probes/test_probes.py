@@ -11,8 +11,8 @@ import pytest
 
 from orchestrator.hosting.credentials import CredentialFolder
 from raftcache.gateway.http.listener import ListenError
-from raftcache.probes import ProbeServer
 from raftcache.probes.routes import NodeStatus
+from raftcache.probes.server import ProbeServer
 from tests.support.fake_node import FakeNode, Fields
 from tests.support.gateway import Answer, Wire
 

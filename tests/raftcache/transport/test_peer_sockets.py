@@ -49,12 +49,7 @@ def send(peers: PeerSockets, peer: str, frame: bytes) -> None:
 
 
 def send_bulk(peers: PeerSockets, peer: str, frame: bytes) -> None:
-    def is_sent():
-        dropped = peers.dropped
-        peers.send(peer, frame, bulk=True)
-        return dropped == peers.dropped
-
-    wait_until(is_sent, pause_s=0.001)
+    wait_until(lambda: peers.send(peer, frame, bulk=True), pause_s=0.001)
 
 
 def test_frames_to_a_moved_peer_go_to_its_new_address(listen: Listen) -> None:
@@ -70,20 +65,17 @@ def test_frames_to_a_moved_peer_go_to_its_new_address(listen: Listen) -> None:
     assert [place.receive(10) for place in places] == [[], [], []]
 
 
-def test_only_unsendable_frames_are_counted_as_dropped(listen: Listen) -> None:
+def test_only_unsendable_frames_are_reported_as_dropped(listen: Listen) -> None:
     sender, place = listen(), listen()
     sender.follow({"n2#1": endpoint_of(place)})
     send(sender, "n2#1", b"there is a connection")
-    before = sender.dropped
 
     assert not sender.send("n3#1", b"nobody")
-    sender.send("n3#1", b"nobody", bulk=True)
+    assert not sender.send("n3#1", b"nobody", bulk=True)
     assert sender.send("n2#1", b"somebody")
 
-    assert sender.dropped == before + 2
 
-
-def test_messages_that_no_peer_sends_are_dropped_whole_and_counted(
+def test_messages_that_no_peer_sends_are_dropped_whole(
     listen: Listen, context: zmq.Context[Socket]
 ) -> None:
     place = listen()
@@ -94,7 +86,6 @@ def test_messages_that_no_peer_sends_are_dropped_whole_and_counted(
     stranger.send(b"last")
 
     assert receive(place, 3) == [b"1", b"1", b"last"]
-    assert place.dropped == 3
     stranger.close(0)
 
 
@@ -128,12 +119,12 @@ def test_delayed_frame_is_released_to_its_original_destination(listen: Listen) -
         faults.replace([FaultRule(peer="n2", direction="out", delay_ms=10)])
         assert sender.send("n2#1", b"frame")
         sender.send("n2#1", b"chunk", bulk=True)
-        assert sender.release(faults) == []
+        assert sender.release() == []
         assert place.receive(10) == []
 
         now_ms += 10
 
-        assert sender.release(faults) == []
+        assert sender.release() == []
         assert sorted(receive(place, 2)) == [b"chunk", b"frame"]
         faults.replace([])
         sender.send("n2#1", b"direct")

@@ -305,7 +305,7 @@ def test_a_change_without_a_majority_is_answered_once_with_an_unknown_outcome(ho
     assert not membership.is_idle
 
     if how == "stop":
-        membership.close()
+        membership.give_up("is stopping")
     cluster.run_until(lambda: call.done)
 
     assert call.outcome == "timeout/unknown"

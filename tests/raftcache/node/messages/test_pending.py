@@ -29,7 +29,7 @@ def _pending(deadline_ms: int = 5_000, request: Any = REQUEST) -> Pending:
 def test_applied_entry_releases_its_pending_proposals() -> None:
     table = ProposedTable()
     pending = _pending()
-    table.add(5, ProposedGroup([pending], term=2), 100)
+    table.add(5, ProposedGroup([pending], term=2, size_bytes=100))
 
     group = table.take(5, 2)
 
@@ -41,7 +41,7 @@ def test_entry_of_another_term_at_the_same_index_leaves_the_proposal_pending() -
     """A deposed leader can apply its successor's entry before it has answered its own proposals."""
     table = ProposedTable()
     pending = _pending()
-    table.add(5, ProposedGroup([pending], term=2), 100)
+    table.add(5, ProposedGroup([pending], term=2, size_bytes=100))
 
     assert table.take(5, 3) is None
 
@@ -117,9 +117,8 @@ def test_requests_whose_entries_are_in_the_log_are_counted_exactly(seed: int) ->
         do = random.random()
         if do < 0.5:
             slots = [requests.new() if random.random() < 0.8 else None for _ in range(3)]
-            waiting = [one for one in slots if one is not None]
             term, size = random.randint(1, 2), random.randint(1, 99)
-            table.add(index, ProposedGroup(waiting, term, list(slots)), size)
+            table.add(index, ProposedGroup(list(slots), term, size))
             model[index] = (term, size, slots)
         elif do < 0.75 and model:
             applied, term = random.choice([*model]), random.randint(1, 2)
