@@ -9,9 +9,9 @@ from pathlib import Path
 
 from orchestrator.hosting.cluster import Cluster
 from raftcache.errors import RaftCacheError
+from raftcache.storage.restore import load_machine
 from raftcache.storage.snapshot_export import read_export
 from raftcache.store.machine import StateMachine
-from raftcache.store.snapshots.reader import Restorer
 
 from .expected import version_of
 
@@ -46,8 +46,5 @@ def check(file: Path, counters: Mapping[str, int]) -> str | None:
 
 
 def _restore(file: Path) -> StateMachine:
-    restorer = Restorer()
     with closing(read_export(str(file))) as reader:
-        for piece in reader.slices():
-            restorer.feed(piece)
-    return StateMachine.resume(*restorer.finish())
+        return load_machine(reader, lambda _: None)

@@ -5,6 +5,7 @@ that keeps its state in memory, and a node that has lost its state and joins aga
 """
 
 from collections.abc import Callable
+from contextlib import closing
 from typing import NamedTuple
 
 import msgspec
@@ -17,8 +18,8 @@ from ..storage.files import Files
 from ..storage.identity import Identity
 from ..storage.memory import MEMORY_DIRECTORY, MemoryFiles, lock_for_memory, take_identity
 from ..storage.recovery import Recovered
+from ..storage.restore import load_machine
 from ..store.machine import StateMachine
-from ..store.snapshots.reader import Restorer
 from .interfaces import OpenedState
 from .snapshots.take import check_position, position_of
 
@@ -63,17 +64,8 @@ def restore_store(
     stored = opened.recovered.snapshot
     if stored is None:
         return StateMachine()
-    restorer = Restorer(trusts_digests=True)
-    reader = opened.catalog.open(position_of(stored.meta))
-    restored_bytes = 0
-    try:
-        for piece in reader.slices():
-            restorer.feed(piece)
-            restored_bytes += len(piece)
-            on_restored(restored_bytes / stored.size_bytes)
-    finally:
-        reader.close()
-    return check_position(StateMachine.resume(*restorer.finish()), stored)
+    with closing(opened.catalog.open(position_of(stored.meta))) as reader:
+        return check_position(load_machine(reader, on_restored, trusts_digests=True), stored)
 
 
 def open_data_directory(home: DataDirectory) -> OpenedState:

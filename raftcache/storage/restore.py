@@ -1,10 +1,14 @@
 """Makes the first snapshot of a new cluster from a saved one.
 
+The old cluster may have continued after the snapshot, and its clients may still run. Nothing that
+they know, such as a session, a revision or a fence, may get another meaning in the new cluster.
+
 The result depends on the wall clock and on chance. So it is made once, and all nodes get the same.
 """
 
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from random import SystemRandom
 from typing import Final
 
@@ -13,10 +17,12 @@ import msgspec
 from ..errors import StorageError
 from ..limits import SESSION_NUMBER_MAX
 from ..store.keyspace import Keyspace
+from ..store.machine import StateMachine
+from ..store.marks import MARKS_VERSION, Marks
+from ..store.records import DELETE
 from ..store.snapshots.format import CorruptSnapshot
-from ..store.snapshots.new_cluster import advance_time, end_sessions, skip_revisions
 from ..store.snapshots.reader import Restorer
-from ..store.snapshots.writer import SnapshotRun
+from ..store.snapshots.writer import SESSIONS_VERSION, SnapshotRun
 from .snapshot_file import SnapshotReader
 from .snapshot_format import SnapshotTime
 
@@ -111,17 +117,49 @@ class RestoredSnapshot:
 
 def load_keyspace(reader: SnapshotReader, on_progress: Progress) -> Keyspace:
     """Read and check all data of a snapshot; raise ``RaftCacheError`` if it is damaged."""
-    restorer = Restorer()
-    read_bytes = 0
     try:
-        for piece in reader.slices():
-            restorer.feed(piece)
-            read_bytes += len(piece)
-            on_progress("reading the snapshot", read_bytes / reader.size_bytes)
-        restorer.finish()
+        return load_machine(reader, partial(on_progress, "reading the snapshot")).keyspace
     except CorruptSnapshot as error:
         raise StorageError(f"{reader.path} is damaged: {error}") from error
-    return restorer.keyspace
+
+
+def load_machine(
+    reader: SnapshotReader, on_read: Callable[[float], None], *, trusts_digests: bool = False
+) -> StateMachine:
+    """Feed a :class:`Restorer` with a whole file; ``on_read`` receives the share that is done."""
+    restorer = Restorer(trusts_digests=trusts_digests)
+    read_bytes = 0
+    for piece in reader.slices():
+        restorer.feed(piece)
+        read_bytes += len(piece)
+        on_read(read_bytes / reader.size_bytes)
+    return StateMachine.resume(*restorer.finish())
+
+
+def end_sessions(keyspace: Keyspace, ids_skipped: int) -> None:
+    """End all sessions and remove their keys; no new session gets one of the next ids."""
+    sessions = keyspace.sessions
+    for session_id in sessions.ids():
+        keyspace.remove_each(sessions.end(session_id) or [], DELETE)
+    if keyspace.command_version >= SESSIONS_VERSION:
+        sessions.last_id += ids_skipped
+
+
+def advance_time(keyspace: Keyspace, time_ms: int) -> None:
+    """Let the cluster time pass until ``time_ms``, and remove all keys that are due by then."""
+    if keyspace.command_version > 1:  # The first version has no time, and no deadlines.
+        keyspace.time_ms = max(keyspace.time_ms, time_ms)
+        keyspace.expire(len(keyspace))
+
+
+def skip_revisions(keyspace: Keyspace, store_rev: int) -> None:
+    """Continue at ``store_rev``, without a history or marks. New marks begin there too."""
+    assert store_rev >= keyspace.store_rev, "revisions never fall"
+    keyspace.forget(keyspace.store_rev)
+    keyspace.store_rev = keyspace.oldest_rev = store_rev
+    if keyspace.command_version >= MARKS_VERSION:
+        last, keyspace.marks = keyspace.marks.last, Marks()
+        keyspace.marks.last = max(last, store_rev)
 
 
 def _warnings(

@@ -71,7 +71,7 @@ class StagedChanges:
         self.oldest_rev = keyspace.oldest_rev
         self._keyspace = keyspace
         self._rev = keyspace.store_rev + 1
-        self._staged: dict[bytes, Record | None] = {}
+        self.records: dict[bytes, Record | None] = {}
         """The new record of each key that differs from the keyspace; None: removed."""
         self._kinds: dict[bytes, int] = {}
         """The kind of the last change of each key. A new deadline alone is no change."""
@@ -84,18 +84,13 @@ class StagedChanges:
         """The revision that the store has after a commit."""
         return self._rev if self._kinds else self._rev - 1
 
-    @property
-    def records(self) -> dict[bytes, Record | None]:
-        """The new record of each key that is changed; None: it is removed."""
-        return self._staged
-
     def get(self, key: bytes) -> Record | None:
         """Return the record of ``key``, or None."""
-        return self._staged[key] if key in self._staged else self._keyspace.get(key)
+        return self.records[key] if key in self.records else self._keyspace.get(key)
 
     def mark_of(self, key: bytes) -> int:
         """Return the mark of ``key``, which a change ends; 0: it has none."""
-        return 0 if key in self._staged else self._keyspace.mark_of(key)
+        return 0 if key in self.records else self._keyspace.mark_of(key)
 
     def put(
         self,
@@ -113,14 +108,14 @@ class StagedChanges:
         key_version = 1 if before is None else before.key_version + 1
         revisions = rev, create_rev, key_version
         record = make_record(value, revisions, deadline_ms, ttl_ms, session)
-        self._staged[key] = record
+        self.records[key] = record
         self._kinds[key] = SET
         self._unsorted.append(key)
         return record
 
     def remove(self, key: bytes, _before: Record, kind: int = DELETE) -> None:
         """Stage the effect of :meth:`Keyspace.remove`."""
-        self._staged[key] = None
+        self.records[key] = None
         self._kinds[key] = kind
         self._unsorted.append(key)
 
@@ -131,7 +126,7 @@ class StagedChanges:
 
     def touch(self, key: bytes, before: Record, deadline_ms: int, ttl_ms: int = 0) -> None:
         """Stage the effect of :meth:`Keyspace.touch`."""
-        self._staged[key] = with_lifetime(before, deadline_ms, ttl_ms, before.session)
+        self.records[key] = with_lifetime(before, deadline_ms, ttl_ms, before.session)
 
     def undo(self, _span: Span, at_rev: int) -> dict[bytes, Record | None]:
         """Return no differences for :meth:`count` and :meth:`scan`."""
@@ -154,7 +149,7 @@ class StagedChanges:
             keys = iter(merge(keys, others, reverse=reverse))
         for key in keys:
             # Ranges do not see a new deadline alone.
-            record = self._staged[key] if key in self._kinds else keyspace.get(key)
+            record = self.records[key] if key in self._kinds else keyspace.get(key)
             assert record is not None, "removed keys are left out"
             yield key, record
 
@@ -170,7 +165,7 @@ class StagedChanges:
             if self._keyspace.has(key) and key not in replaced:
                 replaced.add(key)
             written.discard(key)
-            if self._staged[key] is not None:
+            if self.records[key] is not None:
                 written.add(key)
         self._unsorted.clear()
         return self._sorted
@@ -184,7 +179,7 @@ class StagedChanges:
         if self._kinds:
             keyspace.open_revision()
             for key, kind in with_progress([*self._kinds.items()]):
-                before, record = keyspace.get(key), self._staged[key]
+                before, record = keyspace.get(key), self.records[key]
                 if record is not None:
                     keyspace.place(key, record, before)
                 elif before is not None:
@@ -192,7 +187,7 @@ class StagedChanges:
                 else:
                     keyspace.record_undone_change(key, kind)
             keyspace.close_revision()
-        for key, record in self._staged.items():
+        for key, record in self.records.items():
             if key not in self._kinds:
                 before = keyspace.get(key)
                 assert record is not None, "a key that only gets a deadline is not removed"

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
 from ..process.progress import with_progress
-from . import edits, transactions, writes
+from . import transactions, writes
 from .commands import (
     READS,
     Batch,
@@ -78,7 +78,6 @@ def _once(context: ExecutionContext, command: IdempotentCommand) -> None:
 
 _HANDLERS: Final[Mapping[type, Handler]] = {
     **writes.HANDLERS,
-    **edits.HANDLERS,
     **transactions.HANDLERS,
     **dict.fromkeys([*READS, RejectedOperation, Mark], lambda _context, _op: None),
     Batch: _batch,

@@ -64,11 +64,11 @@ _Step: TypeAlias = Change | ChangeBatch
 
 
 class History:
-    """The last changes, in order, within the limits."""
+    """The last changes, in order, within the limits. The next :meth:`forget` applies new limits."""
 
     def __init__(self, changes_max: int, bytes_max: int) -> None:
-        self._changes_max = changes_max
-        self._bytes_max = bytes_max
+        self.changes_max = changes_max
+        self.bytes_max = bytes_max
         self._steps: deque[_Step] = deque()
         self._count = 0
         self.size_bytes = 0
@@ -81,10 +81,6 @@ class History:
     def __len__(self) -> int:
         """Return the number of changes."""
         return self._count
-
-    def resize(self, changes_max: int, bytes_max: int) -> None:
-        """Change the limits, which the next :meth:`forget` applies."""
-        self._changes_max, self._bytes_max = changes_max, bytes_max
 
     def append(self, change: Change) -> None:
         """Add a change."""
@@ -114,8 +110,8 @@ class History:
                 oldest = max(oldest, step.first_rev + dropped - 1)
                 self._drop_from(step, dropped)
             elif (
-                self._count > self._changes_max
-                or self.size_bytes > self._bytes_max
+                self._count > self.changes_max
+                or self.size_bytes > self.bytes_max
                 or step.rev <= oldest
             ):
                 steps.popleft()
@@ -129,9 +125,9 @@ class History:
 
     def _count_dropped(self, batch: ChangeBatch, oldest: int) -> int:
         """Return how many changes of the first step, a batch, must be dropped in all."""
-        too_many = self._count - self._changes_max
+        too_many = self._count - self.changes_max
         dropped = max(self._dropped, self._dropped + too_many, oldest + 1 - batch.first_rev)
-        too_large = self.size_bytes - self._bytes_max
+        too_large = self.size_bytes - self.bytes_max
         if too_large > 0:
             dropped = max(dropped, bisect_left(batch.ends, self._dropped_bytes + too_large) + 1)
         return min(dropped, len(batch.keys))
@@ -162,7 +158,7 @@ class History:
     def changes_after(self, rev: int) -> list[Change]:
         """Return the changes after revision ``rev``, in order.
 
-        Assumes that none of them is dropped.
+        Assumes that none of them is dropped. The cost depends only on their number.
         """
         found: list[list[Change]] = []
         for step in reversed(self._steps):

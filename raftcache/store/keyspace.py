@@ -12,7 +12,7 @@
 """
 
 from array import array
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from heapq import merge
 from itertools import accumulate, islice
 from typing import Any, Final, Protocol, TypeGuard
@@ -25,9 +25,7 @@ from .records import (
     DELETE,
     EXPIRE,
     SET,
-    UNKNOWN_KIND,
     Change,
-    KeySummary,
     Record,
     Span,
     make_record,
@@ -65,7 +63,8 @@ class Keyspace:
 
     ``store_rev`` rises by 1 with each change, except those that share a revision. ``oldest_rev`` is
     the oldest revision that can still be read. ``time_ms`` is the cluster time of the last entry
-    with a time stamp; ``command_version`` is the version of the cluster.
+    with a time stamp; ``command_version`` is the version of the cluster. Other classes only read
+    ``table`` and ``history``, unless they load a snapshot.
     """
 
     def __init__(self, *, history_changes: int, history_bytes: int) -> None:
@@ -76,14 +75,11 @@ class Keyspace:
         self.sessions = Sessions()
         self.marks = Marks()
         self.times = RevisionTimes()
-        self._table = RecordTable(self.sessions)
-        self._ordered = self._table.ordered
-        self.deadlines = self._table.deadlines
-        self.jobs = self._table.jobs
-        self.redis_deadlines = self._table.redis_deadlines
-        self._costs = memory_costs(1)
-        self._history = History(history_changes, history_bytes)
-        self.history_limits = (history_changes, history_bytes)
+        self.table = RecordTable(self.sessions)
+        self._ordered = self.table.ordered
+        self.deadlines = self.table.deadlines
+        self.jobs = self.table.jobs
+        self.history = History(history_changes, history_bytes)
         self.changed_keys = ChangedKeys()
         self.compacted_rev = 0
         """The revision up to which the history was removed on purpose, and not for its size."""
@@ -96,11 +92,9 @@ class Keyspace:
         """Collects every change for watches; None: there are none."""
         self.on_keys_changed: Callable[[Sequence[bytes]], None] | None = None
         """Called with keys after they were written or removed, or got another deadline."""
-        self.get = self._table.get
-        self.load = self._table.load
-        self.count_evictable = self._table.count_evictable
+        self.get = self.table.get
         self.keys_in = self._ordered.keys_in
-        self.has = self._table.packed.__contains__
+        self.has = self.table.packed.__contains__
 
     def __len__(self) -> int:
         """Return the number of keys."""
@@ -109,37 +103,12 @@ class Keyspace:
     @property
     def data_bytes(self) -> int:
         """The memory of all records, by the formula of the cluster's version."""
-        overhead = self._costs.of(len(self._ordered), len(self.deadlines))
-        return self._table.payload_bytes + overhead + self.sessions.keys_bytes
-
-    @property
-    def bound_bytes(self) -> int:
-        """The memory of the records that are bound to a session."""
-        return self._table.bound_bytes(self._costs)
-
-    @property
-    def pinned_bytes(self) -> int:
-        """The memory of the other records that are pinned."""
-        return self._table.pinned_bytes(self._costs)
-
-    @property
-    def volatile_bytes(self) -> int:
-        """The memory of the other records that expire."""
-        return self._table.volatile_bytes(self._costs)
-
-    @property
-    def payload_bytes(self) -> int:
-        """The total length of all keys and values."""
-        return self._table.payload_bytes
-
-    @property
-    def history_use(self) -> tuple[int, int]:
-        """The number of changes in the history, and their size."""
-        return len(self._history), self._history.size_bytes
+        overhead = self.table.costs.of(len(self._ordered), len(self.deadlines))
+        return self.table.payload_bytes + overhead + self.sessions.keys_bytes
 
     def record_bytes(self, key: bytes, value_bytes: int, *, timed: bool) -> int:
         """Return the memory of a record with a value of this length; ``timed``: with a deadline."""
-        costs = self._costs
+        costs = self.table.costs
         deadline_bytes = costs.deadline_bytes if timed else 0
         return costs.record_bytes + len(key) + value_bytes + deadline_bytes
 
@@ -161,17 +130,13 @@ class Keyspace:
         """
         return (self.deadlines if timed else self._ordered).parts()
 
-    def summarize_unbound(self, keys: Iterable[bytes], *, timed: bool) -> list[KeySummary]:
-        """See :meth:`RecordTable.summarize_unbound`."""
-        return self._table.summarize_unbound(keys, self._costs, timed=timed)
-
     def count_keys(self, *, timed: bool) -> int:
         """Return the number of keys, or, if ``timed``, of those with a deadline."""
         return len(self.deadlines) if timed else len(self._ordered)
 
     def digest(self) -> int:
         """Return 64 bits that are equal for equal states and, except by chance, only for these."""
-        digest_sum = self._table.digest_sum + self.sessions.digest() + self.marks.digest()
+        digest_sum = self.table.digest_sum + self.sessions.digest() + self.marks.digest()
         digest_sum += version_digest(self.command_version)
         return state_digest(digest_sum, self.store_rev, self.time_ms)
 
@@ -185,7 +150,7 @@ class Keyspace:
         if self.command_version < CHANGE_KINDS_VERSION <= version:
             self.forget(self.store_rev)
         self.command_version = version
-        self._costs = memory_costs(version)
+        self.table.costs = memory_costs(version)
 
     def open_revision(self) -> None:
         """Let all changes until :meth:`close_revision` share the next revision.
@@ -227,40 +192,35 @@ class Keyspace:
         self.place(key, record, before)
         return record
 
-    @property
-    def has_revision_per_change(self) -> bool:
-        """Whether each change takes a revision of its own."""
-        return not self._open_rev
-
     def put_all(self, commands: Sequence[Set | SetExpiring]) -> list[SingleResult]:
         """Store the values of sets without conditions, each at a revision of its own.
 
-        The commands must be plain (:func:`are_plain`), and :attr:`has_revision_per_change` true.
+        The commands must be plain (:func:`are_plain`), and no revision may be open.
         """
         first_rev = self.store_rev + 1
-        replaced = self._table.put_all(commands, first_rev, self.time_ms)
+        replaced = self.table.put_all(commands, first_rev, self.time_ms)
         self._record_changes([command.key for command in commands], replaced, SET)
         created = [before is None for before in replaced.records]
         return [*map(SetResult, range(first_rev, self.store_rev + 1), created)]
 
     def place(self, key: bytes, record: Record, before: Record | None) -> None:
         """Store a record of the next revision under ``key``, whose record is ``before``."""
-        self._table.put(key, record)
+        self.table.put(key, record)
         self._record_change(record.mod_rev, key, before, SET)
 
     def remove(self, key: bytes, before: Record, kind: int = DELETE) -> None:
         """Remove ``key``, whose record is ``before``, at the next revision."""
-        self._table.remove(key)
+        self.table.remove(key)
         self._record_change(self._open_rev or self.store_rev + 1, key, before, kind)
 
     def remove_each(self, keys: Sequence[bytes], kind: int) -> None:
         """Remove distinct ``keys``, which exist, each at a revision of its own."""
-        self._record_changes(keys, self._table.remove_all(keys), kind)
+        self._record_changes(keys, self.table.remove_all(keys), kind)
 
     def expire(self, count_max: int) -> int:
         """Remove keys with a deadline up to ``time_ms``, the earliest first; return how many."""
         keys = self.deadlines.take_due(self.time_ms, count_max)
-        self._record_changes(keys, self._table.remove_all(keys, has_entries=False), EXPIRE)
+        self._record_changes(keys, self.table.remove_all(keys, has_entries=False), EXPIRE)
         return len(keys)
 
     def remove_all(self, items: list[tuple[bytes, Record]]) -> None:
@@ -289,7 +249,7 @@ class Keyspace:
         """Like :meth:`touch`, after a read: the key keeps its mark."""
         if self._watcher is not None:
             self._watcher.on_touch(key, before)
-        self._table.put_lifetime(key, with_lifetime(before, deadline_ms, ttl_ms, before.session))
+        self.table.put_lifetime(key, with_lifetime(before, deadline_ms, ttl_ms, before.session))
         if self.on_keys_changed is not None:
             self.on_keys_changed([key])
 
@@ -308,7 +268,7 @@ class Keyspace:
         first_rev, ends = self.store_rev + 1, array("Q", accumulate(replaced.sizes))
         batch = ChangeBatch(first_rev, tuple(keys), tuple(replaced.records), ends, kind)
         self.store_rev += len(keys)
-        self._history.append_batch(batch)
+        self.history.append_batch(batch)
         self.changed_keys.append_all(first_rev, keys, kind)
         if self.new_changes is not None:
             self.new_changes.extend(batch.changes())
@@ -323,17 +283,17 @@ class Keyspace:
             self.marks.remove([key])
         self.store_rev = rev
         change = Change(rev, key, before, kind)
-        self._history.append(change)
+        self.history.append(change)
         self.changed_keys.append(rev, key, kind)
         if self.new_changes is not None:
             self.new_changes.append(change)
         if not self._open_rev:
-            self.oldest_rev = self._history.forget(self.oldest_rev)
+            self.oldest_rev = self.history.forget(self.oldest_rev)
 
     def resize_history(self, changes: int, size_bytes: int) -> None:
         """Keep up to so many changes, and so many bytes of them."""
-        self.history_size = self.history_limits = (changes, size_bytes)
-        self._history.resize(changes, size_bytes)
+        self.history_size = (changes, size_bytes)
+        self.history.changes_max, self.history.bytes_max = changes, size_bytes
         self.forget()
 
     def forget(self, up_to: int = 0) -> None:
@@ -341,7 +301,7 @@ class Keyspace:
         if up_to > self.compacted_rev:
             self.compacted_rev = up_to
             self.changed_keys.forget(up_to)
-        self.oldest_rev = self._history.forget(max(self.oldest_rev, up_to))
+        self.oldest_rev = self.history.forget(max(self.oldest_rev, up_to))
 
     def undo(self, span: Span, at_rev: int) -> dict[bytes, Record | None]:
         """Return the records in ``span`` that differ between revision ``at_rev`` and now.
@@ -349,13 +309,13 @@ class Keyspace:
         A key that did not exist then has None.
         """
         assert self.oldest_rev <= at_rev <= self.store_rev, "the moment is within the history"
-        return self._history.undo(span, at_rev)
+        return self.history.undo(span, at_rev)
 
     def count(self, span: Span, differs: dict[bytes, Record | None]) -> int:
         """Return the number of keys in ``span``, with the differences of :meth:`undo` applied."""
         now = self._ordered.count_in(span)
         for key, record in differs.items():
-            now += (record is not None) - (key in self._table.packed)
+            now += (record is not None) - (key in self.table.packed)
         return now
 
     def scan(
@@ -365,7 +325,7 @@ class Keyspace:
 
         Nothing may change meanwhile.
         """
-        records, keys = self._table.packed, self.keys_in(span, reverse=reverse)
+        records, keys = self.table.packed, self.keys_in(span, reverse=reverse)
         if not differs:
             for key in keys:
                 yield key, unpack(records[key])
@@ -382,22 +342,11 @@ class Keyspace:
         ``cursor`` None: from the first key.
         """
         keys = self.keys_after(cursor, count)
-        return keys, [*map(unpack, self._table.packed.get_all(keys))]
+        return keys, [*map(unpack, self.table.packed.get_all(keys))]
 
     def keys_after(self, cursor: bytes | None, count: int) -> list[bytes]:
         """Like :meth:`read_after`, without the records."""
         return [*islice(self._ordered.irange(cursor, None, (False, True)), count)]
-
-    def history(self) -> Iterator[Change]:
-        """Return an iterator over the present history since ``oldest_rev``."""
-        return self._history.changes()
-
-    def changes_after(self, rev: int) -> list[Change]:
-        """Return the changes after revision ``rev``, in order; it is not before ``oldest_rev``.
-
-        The cost depends only on their number.
-        """
-        return self._history.changes_after(rev)
 
     def watch(self, watcher: ChangeObserver | None) -> None:
         """Call ``watcher`` for every record that is replaced or removed from now on.
@@ -407,19 +356,15 @@ class Keyspace:
         assert watcher is None or self._watcher is None, "one snapshot is taken at a time"
         self._watcher = watcher
 
-    def load_change(
-        self, key: bytes, before: Record | None, rev: int | None = None, kind: int = UNKNOWN_KIND
-    ) -> None:
+    def load_change(self, key: bytes, before: Record | None, rev: int, kind: int) -> None:
         """Add a change to the history whose effect is present already.
-
-        ``rev`` None: the next revision.
 
         Call :meth:`close_revision` after the last change of a revision.
         """
-        self._open_rev = self.store_rev + 1 if rev is None else rev
-        if self._open_rev != self.store_rev:
+        self._open_rev = rev
+        if rev != self.store_rev:
             self.forget()
-        self._record_change(self._open_rev, key, before, kind)
+        self._record_change(rev, key, before, kind)
 
     def free(self, keys_max: int) -> bool:
         """Free about ``keys_max`` keys of a state that is not used any more.
@@ -428,10 +373,10 @@ class Keyspace:
 
         Freeing a million records at once takes a tenth of a second.
         """
-        records_gone = self._table.free(keys_max)
+        records_gone = self.table.free(keys_max)
         # A session may hold hundreds of replies.
         sessions_gone = self.sessions.free(1 + keys_max // 100)
-        history_gone = self._history.free(keys_max)
+        history_gone = self.history.free(keys_max)
         return records_gone and sessions_gone and history_gone
 
 

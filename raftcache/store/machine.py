@@ -9,14 +9,14 @@
 """
 
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping
 from itertools import takewhile
 from typing import Any, Final
 
 from ..errors import RaftCacheError
 from ..operations import PINNED_SUFFIX
 from ..process.progress import with_progress
-from . import edits, exactly_once, jobs, reads, transactions, writes
+from . import exactly_once, jobs, reads, transactions, writes
 from .commands import (
     COMMAND_VERSION,
     READS,
@@ -64,9 +64,10 @@ class StateMachine:
 
     def __init__(self, limits: StoreLimits | None = None, keyspace: Keyspace | None = None) -> None:
         limits = limits or StoreLimits()
-        self._keyspace = keyspace if keyspace is not None else empty_keyspace(limits)
+        self.keyspace = keyspace if keyspace is not None else empty_keyspace(limits)
+        """The keys and sessions, for a caller that only reads them."""
         handlers = {**_HANDLERS, CheckDigest: self._check_digest}
-        self._context = ExecutionContext(self._keyspace, self._keyspace, limits, handlers)
+        self._context = ExecutionContext(self.keyspace, self.keyspace, limits, handlers)
         self._snapshot_run: SnapshotRun | None = None
         self.last_applied = 0
         self.latest_time_ms = 0
@@ -90,27 +91,27 @@ class StateMachine:
     @property
     def store_rev(self) -> int:
         """The store's revision: the number of changes that were ever applied."""
-        return self._keyspace.store_rev
+        return self.keyspace.store_rev
 
     @property
     def key_count(self) -> int:
         """The number of keys."""
-        return len(self._keyspace)
+        return len(self.keyspace)
 
     @property
     def data_bytes(self) -> int:
         """The memory that all keys and values use, by the formula in ``keyspace``."""
-        return self._keyspace.data_bytes
+        return self.keyspace.data_bytes
 
     @property
     def snapshot_bytes(self) -> int:
         """About how large a snapshot file of the present state is; rather more."""
-        return snapshot_bytes_of(self._keyspace)
+        return snapshot_bytes_of(self.keyspace)
 
     @property
     def time_ms(self) -> int:
         """The cluster time of the last entry with a time stamp; 0: there was none."""
-        return self._keyspace.time_ms
+        return self.keyspace.time_ms
 
     @property
     def next_deadline_ms(self) -> int:
@@ -118,28 +119,23 @@ class StateMachine:
 
         If it is not after the time of :meth:`prepare_expiry`, one of them expires exactly then.
         """
-        keyspace = self._keyspace
+        keyspace = self.keyspace
         return min(keyspace.deadlines.next_ms, keyspace.sessions.find_due_ms())
 
     @property
     def has_delayed_jobs(self) -> bool:
         """Whether the delay of a job had not ended at the time of the last entry."""
-        return self._keyspace.jobs.last_due_ms() > self._keyspace.time_ms
+        return self.keyspace.jobs.last_due_ms() > self.keyspace.time_ms
 
     @property
     def has_overdue_keys(self) -> bool:
         """Whether keys were due at the time of the last entry, and exceeded its maximum."""
-        return self._keyspace.deadlines.next_ms <= self._keyspace.time_ms
-
-    @property
-    def session_count(self) -> int:
-        """The number of sessions."""
-        return len(self._keyspace.sessions)
+        return self.keyspace.deadlines.next_ms <= self.keyspace.time_ms
 
     @property
     def command_version(self) -> int:
         """The version of commands and snapshots that all members can read."""
-        return self._keyspace.command_version
+        return self.keyspace.command_version
 
     @property
     def stats(self) -> AccessStats:
@@ -151,59 +147,50 @@ class StateMachine:
         self._context.stats = stats
 
     @property
-    def keyspace(self) -> Keyspace:
-        """The keys and sessions, for a caller that only reads them."""
-        return self._keyspace
-
-    @property
     def feed(self) -> EventFeed:
         """The changes of this state, new and past, for watches."""
-        return EventFeed(self._keyspace)
+        return EventFeed(self.keyspace)
 
     def is_pinned(self, key: bytes) -> bool:
         """Return whether a key exists, has the suffix of pinned keys, and does not expire."""
-        record = self._keyspace.get(key) if key.endswith(PINNED_SUFFIX) else None
+        record = self.keyspace.get(key) if key.endswith(PINNED_SUFFIX) else None
         return record is not None and not record.deadline_ms
 
     def expiring_by_database(self) -> list[list[int]]:
         """Return the Redis databases with keys that expire: number, keys and mean time to live."""
-        now_ms = max(self._keyspace.time_ms, self.latest_time_ms)
+        now_ms = max(self.keyspace.time_ms, self.latest_time_ms)
         return [
             [number, count, max(0, sum_ms // count - now_ms)]
-            for number, (count, sum_ms) in enumerate(self._keyspace.redis_deadlines.values())
+            for number, (count, sum_ms) in enumerate(self.keyspace.table.redis_deadlines.values())
             if count
         ]
 
-    def follow_changes(self, listener: Callable[[Sequence[bytes]], None] | None) -> None:
-        """Set :attr:`Keyspace.on_keys_changed`."""
-        self._keyspace.on_keys_changed = listener
-
     def prepare_expiry(self, now_ms: int) -> None:
         """Do work that would delay the entries that expire keys. The state does not change."""
-        self._keyspace.deadlines.prepare(now_ms)
+        self.keyspace.deadlines.prepare(now_ms)
 
     def unbound_bytes(self, *, timed: bool) -> int:
         """Return the memory of the keys without a session; if ``timed``, of those that expire."""
-        keyspace = self._keyspace
+        keyspace = self.keyspace
         if timed:
-            return keyspace.volatile_bytes
-        return keyspace.data_bytes - keyspace.bound_bytes - keyspace.sessions.keys_bytes
+            return keyspace.table.volatile_bytes
+        return keyspace.data_bytes - keyspace.table.bound_bytes - keyspace.sessions.keys_bytes
 
     def record_bytes(self, key: bytes, value_bytes: int, *, timed: bool) -> int:
         """See :meth:`Keyspace.record_bytes`."""
-        return self._keyspace.record_bytes(key, value_bytes, timed=timed)
+        return self.keyspace.record_bytes(key, value_bytes, timed=timed)
 
     def find(self, key: bytes) -> Record | None:
         """Return the record of ``key``, without counting a read."""
-        return self._keyspace.get(key)
+        return self.keyspace.get(key)
 
     def size_of(self, key: bytes) -> int:
         """Return the memory of a key; 0: it does not exist."""
-        return self._keyspace.size_of(key, self._keyspace.get(key))
+        return self.keyspace.size_of(key, self.keyspace.get(key))
 
     def dry_run(self, command: Any) -> Effect:
         """Return what the command of a client would do to the memory if it were applied next."""
-        return dry_run(self._keyspace, self._context.limits, command)
+        return dry_run(self.keyspace, self._context.limits, command)
 
     def apply(self, index: int, data: bytes) -> list[Result]:
         """Apply the commands of the entry at ``index`` and return a result for each.
@@ -216,7 +203,7 @@ class StateMachine:
         """
         assert index == self.last_applied + 1, "entries are applied in order and once"
         stamp_ms, commands = decode_entry(data)
-        keyspace, context = self._keyspace, self._context
+        keyspace, context = self.keyspace, self._context
         if stamp_ms is not None:
             assert stamp_ms >= keyspace.time_ms, "cluster time never falls"
             keyspace.time_ms = stamp_ms
@@ -231,7 +218,7 @@ class StateMachine:
             evictions: list[Any] = [*takewhile(lambda one: type(one) is Evict, commands)]
             results += writes.evict_all(context, evictions)
             commands = commands[len(evictions) :]
-        if keyspace.has_revision_per_change and are_plain(commands):
+        if are_plain(commands):
             results += keyspace.put_all(commands)
         else:
             handlers, context.is_query = context.handlers, False
@@ -252,7 +239,7 @@ class StateMachine:
         """
         assert index == self.last_applied + 1, "entries are applied in order and once"
         if begins_term:
-            self._keyspace.sessions.begin_term(self._keyspace.time_ms)
+            self.keyspace.sessions.begin_term(self.keyspace.time_ms)
         self._advance(index)
 
     def read(self, query: Query) -> Result:
@@ -262,7 +249,7 @@ class StateMachine:
         changes nothing.
         """
         context = self._context
-        context.now_ms = max(self._keyspace.time_ms, self.latest_time_ms)
+        context.now_ms = max(self.keyspace.time_ms, self.latest_time_ms)
         if type(query) is Batch or type(query) is Group:
             assert not query.changes(), "a batch that changes something goes through the log"
         else:
@@ -274,7 +261,7 @@ class StateMachine:
 
     def digest(self) -> int:
         """Return a 64-bit digest of the state, equal on all servers at equal indexes."""
-        return self._keyspace.digest()
+        return self.keyspace.digest()
 
     def digest_at(self, index: int) -> int | None:
         """Return the digest after the entry at ``index``; None: not kept, or not yet applied."""
@@ -290,7 +277,7 @@ class StateMachine:
         """
         run = self._snapshot_run
         assert run is None or run.over, "one snapshot is taken at a time"
-        self._snapshot_run = SnapshotRun(self._keyspace, self.last_applied, self._digests)
+        self._snapshot_run = SnapshotRun(self.keyspace, self.last_applied, self._digests)
         return self._snapshot_run
 
     def free(self, keys_max: int) -> bool:
@@ -300,21 +287,21 @@ class StateMachine:
         """
         run = self._snapshot_run
         assert run is None or run.over, "a machine is in use while a snapshot of it is taken"
-        return self._keyspace.free(keys_max)
+        return self.keyspace.free(keys_max)
 
     def _advance(self, index: int) -> None:
-        jobs.end_entry(self._keyspace)
+        jobs.end_entry(self.keyspace)
         self.last_applied = index
-        self._keyspace.changed_keys.trim()
-        self._keyspace.deadlines.compact()
-        self._digests.append(self._keyspace.digest())
+        self.keyspace.changed_keys.trim()
+        self.keyspace.deadlines.compact()
+        self._digests.append(self.keyspace.digest())
 
     def _expire_due(self) -> None:
         """Remove the sessions and keys that are due, the earliest first.
 
         Those that exceed the maximum of one entry stay, and can be read, until the next one.
         """
-        keyspace = self._keyspace
+        keyspace = self.keyspace
         self._context.stats.expired += keyspace.expire(expire_sessions(keyspace, EXPIRED_MAX))
 
     def _check_digest(self, _context: ExecutionContext, command: CheckDigest) -> SingleResult:
@@ -364,7 +351,6 @@ def _reject(_context: ExecutionContext, op: RejectedOperation) -> Failure:
 _HANDLERS: Final[Mapping[type, Handler]] = {
     **reads.HANDLERS,
     **writes.HANDLERS,
-    **edits.HANDLERS,
     **jobs.HANDLERS,
     **transactions.HANDLERS,
     **exactly_once.HANDLERS,

@@ -5,12 +5,12 @@ the last one is acknowledged. This saves memory and time.
 """
 
 from collections import deque
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 import msgspec
 
-from .records import DIGEST_BYTES, unpack_digests
+from .records import DIGEST_BYTES, MASK, unpack_digests
 from .results import Failure, ReplyNotKept, Result, SingleResult
 
 BINDER_BYTES: Final = 150
@@ -18,7 +18,6 @@ BINDER_BYTES: Final = 150
 BOUND_BYTES: Final = 84
 """and of each bound key. Measured; part of command version 3."""
 
-MASK: Final = 2**64 - 1
 _MIX: Final = 0x94D049BB133111EB  # odd, bits well spread, from splitmix64
 _decode: Final = msgspec.msgpack.Decoder(Result).decode
 _decode_run: Final = msgspec.msgpack.Decoder(list[SingleResult]).decode
@@ -90,16 +89,7 @@ class Session:
 
     def copy(self) -> "Session":
         """Return the session as it is now, without its keys."""
-        return Session(
-            self.session_id,
-            self.ttl_ms,
-            self.renewed_ms,
-            self.ack,
-            dict(self.answers),
-            self.runs.copy(),
-            self.top,
-            self.answer_bytes,
-        )
+        return replace(self, answers=dict(self.answers), runs=self.runs.copy(), keys={})
 
 
 def run_with(runs: deque[SavedReplyRange], seq: int) -> SavedReplyRange | None:

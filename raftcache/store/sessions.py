@@ -15,16 +15,15 @@ A mutation with a session and a sequence number (``seq``) is executed once, howe
 """
 
 from collections.abc import Callable
-from heapq import heapify, heappop, heappush, heapreplace
+from heapq import heappop, heappush, heapreplace
 from typing import Final
 from zlib import crc32
 
 import msgspec
 
-from .records import unpack_digests
+from .records import MASK, NEVER, unpack_digests
 from .results import Failure, Result, SingleResult
 from .session_replies import (
-    MASK,
     RunReader,
     SavedReply,
     SavedReplyRange,
@@ -45,9 +44,6 @@ ANSWER_OVERHEAD_BYTES: Final = 256
 
 RETRY_AFTER_MS: Final = 1_000
 """When to try again if the table is full: sessions end after seconds, not milliseconds."""
-
-NO_DEADLINE: Final = 2**63
-"""Later than the end of any session."""
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 
@@ -70,7 +66,7 @@ class Sessions:
 
     ``last_id`` is the newest id that was ever given, 0: none was. ``floor_ms`` is the cluster time
     at which the present term began. ``due_ms`` is not after the end of any session, and is
-    :data:`NO_DEADLINE` where there are none. ``size_bytes`` is the size of the table, and
+    :data:`NEVER` where there are none. ``size_bytes`` is the size of the table, and
     ``keys_bytes``, which counts among the keys, to know which of them are bound.
     """
 
@@ -78,7 +74,7 @@ class Sessions:
         self.limits = limits or SessionLimits()
         self.last_id = 0
         self.floor_ms = 0
-        self.due_ms = NO_DEADLINE
+        self.due_ms = NEVER
         self.size_bytes = self.keys_bytes = 0
         self.on_change: Callable[[Session], None] | None = None
         """Called with each session before it changes or ends, for a snapshot in progress."""
@@ -121,10 +117,17 @@ class Sessions:
         if not self.last_id:
             self.floor_ms = time_ms
         self.last_id += step
-        self._add(Session(self.last_id, ttl_ms, time_ms))
-        heappush(self._ends, (time_ms + ttl_ms, self.last_id))
-        self.due_ms = self._ends[0][0]
+        self.add(Session(self.last_id, ttl_ms, time_ms))
         return self.last_id
+
+    def add(self, session: Session) -> None:
+        """Add a new session, or one of a snapshot, without saved replies. Assumes that ids rise."""
+        self._table[session.session_id] = session
+        self.size_bytes += SESSION_BYTES
+        self._update_digest(session)
+        end_ms = max(session.renewed_ms, self.floor_ms) + session.ttl_ms
+        heappush(self._ends, (end_ms, session.session_id))
+        self.due_ms = self._ends[0][0]
 
     def name(self, session_id: int, client: str, opened_ms: int) -> None:
         """Record who has opened a session, and when."""
@@ -183,7 +186,7 @@ class Sessions:
             if end_ms == listed_ms:
                 break
             heapreplace(ends, (end_ms, session_id))
-        self.due_ms = ends[0][0] if ends else NO_DEADLINE
+        self.due_ms = ends[0][0] if ends else NEVER
         return self.due_ms
 
     def look_up(self, session_id: int, seq: int, ack: int, digest: int) -> Result | None:
@@ -195,7 +198,6 @@ class Sessions:
         if session is None:
             return self.expired(session_id)
         if ack > session.ack:
-            self._will_change(session)
             self._acknowledge(session, ack)
         if seq <= session.ack:
             return Failure(
@@ -256,7 +258,6 @@ class Sessions:
         if first_seq + count - 1 > max(session.ack, ack) + WINDOW:
             return False
         if ack > session.ack:
-            self._will_change(session)
             self._acknowledge(session, ack)
         return True
 
@@ -274,7 +275,6 @@ class Sessions:
         if run is None or run.first_seq != first_seq or run.digests != digests:
             return None
         if ack > session.ack:
-            self._will_change(session)
             self._acknowledge(session, ack)
         return run
 
@@ -339,17 +339,6 @@ class Sessions:
             retry_after_ms=RETRY_AFTER_MS,
         )
 
-    def load(self, session: Session) -> None:
-        """Add a session of a snapshot, without saved replies. Assumes that ids rise."""
-        self._add(session)
-        end_ms = max(session.renewed_ms, self.floor_ms) + session.ttl_ms
-        self._ends.append((end_ms, session.session_id))
-
-    def finish_loading(self) -> None:
-        """Sort the ends of all sessions."""
-        heapify(self._ends)
-        self.find_due_ms()
-
     def free(self, sessions_max: int) -> bool:
         """Free so many sessions of a table that is no longer used; True: all are freed."""
         for _ in range(min(sessions_max, len(self._table))):
@@ -359,11 +348,6 @@ class Sessions:
     def _will_change(self, session: Session) -> None:
         if self.on_change is not None:
             self.on_change(session)
-
-    def _add(self, session: Session) -> None:
-        self._table[session.session_id] = session
-        self.size_bytes += SESSION_BYTES
-        self._update_digest(session)
 
     def _update_digest(self, session: Session) -> None:
         """Update the session's share of the digest."""
@@ -392,6 +376,7 @@ class Sessions:
 
     def _acknowledge(self, session: Session, ack: int) -> None:
         """Drop the saved replies up to ``ack``."""
+        self._will_change(session)
         answers = session.answers
         if ack - session.ack <= len(answers):
             settled = [seq for seq in range(session.ack + 1, ack + 1) if seq in answers]

@@ -20,13 +20,13 @@ from .records import (
     HEADER_BYTES,
     KeySummary,
     LargeRecord,
-    MemoryCosts,
     Packed,
     Record,
     RecordColumns,
     digest_with_lifetime,
     fields_digest,
     header_of,
+    memory_costs,
     pack,
     pack_header,
     pack_headers,
@@ -62,6 +62,8 @@ class RecordTable:
         self.ordered = OrderedKeys()
         self.deadlines = DeadlineIndex(self.packed)
         self.jobs = JobIndex(self.packed)
+        self.costs = memory_costs(1)
+        """The formula of the cluster's version."""
         self.digest_sum = 0
         self.payload_bytes = 0
         self._timed_payload_bytes = 0
@@ -78,19 +80,22 @@ class RecordTable:
         packed = self.packed.dicts[crc32(key[SHARED]) & BUCKET_MASK].get(key)
         return None if packed is None else unpack(packed)
 
-    def bound_bytes(self, costs: MemoryCosts) -> int:
-        """Return the memory of the records that are bound to a session."""
+    @property
+    def bound_bytes(self) -> int:
+        """The memory of the records that are bound to a session."""
         counts = self._bound_counts
-        return sum(self._bound_payloads) + costs.of(sum(counts), counts[True])
+        return sum(self._bound_payloads) + self.costs.of(sum(counts), counts[True])
 
-    def pinned_bytes(self, costs: MemoryCosts) -> int:
-        """Return the memory of the records that are pinned and not bound."""
-        return self._pinned_payload + costs.of(self._pinned_count, 0)
+    @property
+    def pinned_bytes(self) -> int:
+        """The memory of the records that are pinned and not bound."""
+        return self._pinned_payload + self.costs.of(self._pinned_count, 0)
 
-    def volatile_bytes(self, costs: MemoryCosts) -> int:
-        """Return the memory of the records that expire and are not bound."""
+    @property
+    def volatile_bytes(self) -> int:
+        """The memory of the records that expire and are not bound."""
         count = self.count_evictable(timed=True)
-        return self._timed_payload_bytes - self._bound_payloads[True] + costs.of(count, count)
+        return self._timed_payload_bytes - self._bound_payloads[True] + self.costs.of(count, count)
 
     def count_evictable(self, *, timed: bool) -> int:
         """Return how many keys are neither bound nor pinned; if ``timed``, and also expire."""
@@ -98,11 +103,9 @@ class RecordTable:
             return len(self.deadlines) - self._bound_counts[True]
         return len(self.ordered) - sum(self._bound_counts) - self._pinned_count
 
-    def summarize_unbound(
-        self, keys: Iterable[bytes], costs: MemoryCosts, *, timed: bool
-    ) -> list[KeySummary]:
+    def summarize_unbound(self, keys: Iterable[bytes], *, timed: bool) -> list[KeySummary]:
         """Summarize those keys that exist and are not bound; if ``timed``, that also expire."""
-        dicts, lasting, expiring = self.packed.dicts, costs.of(1, 0), costs.of(1, 1)
+        dicts, lasting, expiring = self.packed.dicts, self.costs.of(1, 0), self.costs.of(1, 1)
         found = []
         for key in keys:
             packed = dicts[crc32(key[SHARED]) & BUCKET_MASK].get(key)

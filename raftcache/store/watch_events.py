@@ -60,7 +60,7 @@ class EventFeed:
     @property
     def limits(self) -> tuple[int, int]:
         """How many changes the history keeps, and how many bytes of them."""
-        return self._keyspace.history_limits
+        return self._keyspace.history.changes_max, self._keyspace.history.bytes_max
 
     def follow(self) -> None:
         """Collect all changes from now on for :meth:`take_new_changes`."""
@@ -93,7 +93,7 @@ class EventFeed:
                 "watch, and go on from its `at_rev` plus 1",
                 oldest=oldest,
             )
-        return self._keyspace.changes_after(from_rev - 1)
+        return self._keyspace.history.changes_after(from_rev - 1)
 
     def past_of(self, watch: Watch, from_rev: int) -> list[Change] | Failure:
         """Like :meth:`past`, for the keys of a watch, which may reach further back.
@@ -107,7 +107,7 @@ class EventFeed:
             older = keyspace.changed_keys.find(span, from_rev, keyspace.oldest_rev)
         if older is None or (older and watch.prev) or len({one.key for one in older}) < len(older):
             return self.past(from_rev)
-        newer = keyspace.changes_after(max(from_rev, self.oldest) - 1)
+        newer = keyspace.history.changes_after(max(from_rev, self.oldest) - 1)
         found = older + changes_of(newer, watch.key, is_prefix=watch.is_prefix)
         return found if len(found) <= self.limits[0] else self.past(from_rev)
 
@@ -116,30 +116,15 @@ class EventFeed:
 
         Assumes that ``changes`` are in order and include all later ones of the watched keys.
         """
-        find = self._changes_of_prefix if watch.is_prefix else self._changes_of_key
-        found = find(changes, watch.key)
-        found.reverse()
-        return _cut(found, self.store_rev + 1, prev=watch.prev)
-
-    def _changes_of_key(self, changes: Sequence[Change], key: bytes) -> list[_AppliedChange]:
-        after = self._keyspace.get(key)
-        found: list[_AppliedChange] = []
-        for change in reversed(changes):
-            if change.key == key:
-                found.append((change, after))
-                after = change.before
-        return found
-
-    def _changes_of_prefix(self, changes: Sequence[Change], prefix: bytes) -> list[_AppliedChange]:
         get = self._keyspace.get
         after_of: dict[bytes, Record | None] = {}
         found: list[_AppliedChange] = []
-        for change in reversed(changes):
+        for change in reversed(changes_of(changes, watch.key, is_prefix=watch.is_prefix)):
             key = change.key
-            if key.startswith(prefix):
-                found.append((change, after_of[key] if key in after_of else get(key)))
-                after_of[key] = change.before
-        return found
+            found.append((change, after_of[key] if key in after_of else get(key)))
+            after_of[key] = change.before
+        found.reverse()
+        return _cut(found, self.store_rev + 1, prev=watch.prev)
 
 
 def span_of(watch: Watch) -> Span:

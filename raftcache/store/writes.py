@@ -7,30 +7,54 @@ time stamp of the log entry.
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from ..limits import INT64_MAX, INT64_MIN
 from ..process.progress import report_progress
+from . import long_double
 from .commands import (
+    Append,
+    Copy,
     Delete,
     Evict,
     Expire,
     Incr,
     IncrExpiring,
+    IncrFloat,
     IncrStrictly,
     Set,
+    SetDeadline,
     SetExpiring,
     SetKeepingTtl,
     SetWithOptions,
     Touch,
 )
-from .context import ExecutionContext, Handler
-from .records import COPIED_BYTES_MAX, EVICT, Record
-from .results import DeleteResult, ExpireResult, Failure, IncrResult, SetResult, SingleResult
+from .context import REWRITTEN_BYTES_MAX, ExecutionContext, Handler
+from .records import COPIED_BYTES_MAX, EVICT, UNIX_TIME, Record
+from .results import (
+    AppendResult,
+    CopyResult,
+    DeadlineResult,
+    DeleteResult,
+    ExpireResult,
+    Failure,
+    IncrFloatResult,
+    IncrResult,
+    SetResult,
+    SingleResult,
+)
 
-INTEGER_MIN: Final = -(2**63)
-INTEGER_MAX: Final = 2**63 - 1
-_INTEGERS: Final = range(INTEGER_MIN, INTEGER_MAX + 1)
+_INTEGERS: Final = range(INT64_MIN, INT64_MAX + 1)
 _INTEGER_DIGITS_MAX: Final = 20  # a sign and 19 digits
 _EVICTED: Final = ExpireResult(found=True)
 _NOT_EVICTED: Final = ExpireResult(found=False)
+_TTL_MS_MAX: Final = 2**62
+"""A longer time to live is shortened to this, so that its deadline fits in a record."""
+_NO_DEADLINE: Final = 2**64
+"""Later than any time that a command can ask for."""
+_REWRITE_TOO_LARGE: Final = Failure(
+    "too_large",
+    f"one request adds at most {REWRITTEN_BYTES_MAX} bytes by copies and offsets: this operation "
+    "changed nothing; send it in another request",
+)
 
 
 def set_value(
@@ -53,15 +77,7 @@ def set_value(
         record = view.put(key, command.value, before, deadline_ms)
     if not command.prev:
         return SetResult(record.mod_rev, before is None)
-    prev = None if before is None else before.value
-    fits = context.fits_reply(prev)
-    return SetResult(
-        record.mod_rev,
-        before is None,
-        prev if fits else None,
-        has_prev=fits,
-        prev_omitted=not fits,
-    )
+    return SetResult(record.mod_rev, before is None, *_previous(context, before))
 
 
 def set_expiring(context: ExecutionContext, command: SetExpiring) -> SingleResult:
@@ -102,9 +118,13 @@ def delete(context: ExecutionContext, command: Delete) -> SingleResult:
     deleted = 0 if before is None else 1
     if not command.prev:
         return DeleteResult(deleted)
+    return DeleteResult(deleted, *_previous(context, before))
+
+
+def _previous(context: ExecutionContext, before: Record | None) -> tuple[bytes | None, bool, bool]:
+    """Return ``prev``, ``has_prev`` and ``prev_omitted`` for a result that is to contain them."""
     prev = None if before is None else before.value
-    fits = context.fits_reply(prev)
-    return DeleteResult(deleted, prev if fits else None, has_prev=fits, prev_omitted=not fits)
+    return (prev, True, False) if context.fits_reply(prev) else (None, False, True)
 
 
 def _conflict(
@@ -173,6 +193,86 @@ def increment_expiring(context: ExecutionContext, command: IncrExpiring) -> Sing
     return increment(context, command, context.view.time_ms + command.ttl_ms)
 
 
+def append(context: ExecutionContext, command: Append) -> SingleResult:
+    """Write bytes at the end of a value, or at an offset."""
+    before, part = context.view.get(command.key), command.value
+    old = b"" if before is None else before.value
+    if command.offset is not None and not part:
+        return AppendResult(len(old))
+    start = len(old) if command.offset is None else command.offset
+    end = start + len(part)
+    if end > command.size_max:
+        return Failure(
+            "too_large",
+            f"the value would have {end} bytes, and a value has at most {command.size_max} here: "
+            "nothing was changed",
+        )
+    if not context.charge_rewrite(max(0, start - len(old))):
+        return _REWRITE_TOO_LARGE
+    value = old[:start].ljust(start, b"\0") + part + old[end:]
+    replace_value(context, command.key, value, before)
+    report_progress()
+    return AppendResult(len(value))
+
+
+def increment_float(context: ExecutionContext, command: IncrFloat) -> SingleResult:
+    """Add to the decimal number under a key."""
+    before = context.view.get(command.key)
+    number = long_double.parse(b"0" if before is None else before.value)
+    by = long_double.parse(command.by)
+    if number is None or by is None:
+        what = "the value" if number is None else "`by`"
+        return Failure("wrong_type", f"{what} is not a decimal number, such as 10.5 or -3e2")
+    value = long_double.add(number, by)
+    if value is None:
+        return Failure("out_of_range", "the sum is not a finite number")
+    return IncrFloatResult(value, replace_value(context, command.key, value, before).mod_rev)
+
+
+def copy(context: ExecutionContext, command: Copy) -> SingleResult:
+    """Store the value and the deadline of a key under another one."""
+    view, key, target = context.view, command.key, command.target
+    source, before = view.get(key), view.get(target)
+    if source is None or (before is not None and not command.replace):
+        return CopyResult(copied=False, found=source is not None)
+    if key != target:
+        if not command.move and not context.charge_rewrite(len(source.value)):
+            return _REWRITE_TOO_LARGE
+        view.put(target, source.value, before, source.deadline_ms, ttl_ms=source.ttl_ms)
+        if command.move:
+            view.remove(key, source)
+        report_progress()
+    return CopyResult(copied=True, found=True)
+
+
+def set_deadline(context: ExecutionContext, command: SetDeadline) -> SingleResult:
+    """Change the deadline of a key if the conditions hold; delete the key if that has passed."""
+    view, key, ttl_ms = context.view, command.key, command.ttl_ms
+    before = view.get(key)
+    if before is None or not _may_set_deadline(command, before, view.time_ms):
+        return DeadlineResult(changed=False)
+    if ttl_ms is None:
+        view.touch(key, before, 0)
+    elif ttl_ms <= 0:
+        view.remove(key, before)
+    else:
+        ttl_ms = min(ttl_ms, _TTL_MS_MAX)
+        sliding_ms = ttl_ms if before.is_sliding else 0
+        kept_ms = sliding_ms if command.unix_ms is None else UNIX_TIME + command.unix_ms
+        view.touch(key, before, view.time_ms + ttl_ms, kept_ms)
+    return DeadlineResult(changed=True)
+
+
+def _may_set_deadline(command: SetDeadline, before: Record, time_ms: int) -> bool:
+    if command.if_ttl not in {None, bool(before.deadline_ms)}:
+        return False
+    old = before.deadline_ms or _NO_DEADLINE
+    new = _NO_DEADLINE if command.ttl_ms is None else time_ms + command.ttl_ms
+    if before.unix_ms is not None and command.unix_ms is not None:
+        old, new = before.unix_ms, command.unix_ms
+    return command.only is None or (new > old if command.only == "later" else new < old)
+
+
 def expire(context: ExecutionContext, command: Expire) -> SingleResult:
     """Change the time to live of a key."""
     before = context.view.get(command.key)
@@ -204,7 +304,7 @@ def evict(context: ExecutionContext, command: Evict) -> SingleResult:
 def evict_all(context: ExecutionContext, commands: Sequence[Evict]) -> list[SingleResult]:
     """Execute evictions in order, each at a revision of its own."""
     keyspace = context.keyspace
-    unbound = keyspace.summarize_unbound([command.key for command in commands], timed=False)
+    unbound = keyspace.table.summarize_unbound([command.key for command in commands], timed=False)
     mod_revs = {key: mod_rev for mod_rev, _, key in unbound}
     keys: list[bytes] = []
     results: list[SingleResult] = []
@@ -244,7 +344,11 @@ HANDLERS: Final[Mapping[type, Handler]] = {
     Incr: increment,
     IncrExpiring: increment_expiring,
     IncrStrictly: increment,
+    IncrFloat: increment_float,
+    Append: append,
+    Copy: copy,
     Expire: expire,
+    SetDeadline: set_deadline,
     Touch: touch,
     Evict: evict,
 }

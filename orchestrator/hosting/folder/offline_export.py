@@ -18,6 +18,7 @@ from raftcache.raft.types import EntryKind
 from raftcache.storage.directory import open_directory
 from raftcache.storage.files import OS_FILES, kernel_boot_id
 from raftcache.storage.recovery import Recovered
+from raftcache.storage.restore import load_machine, skip_revisions
 from raftcache.storage.snapshot_export import write_snapshot
 from raftcache.storage.snapshot_file import SnapshotReader
 from raftcache.storage.snapshot_format import SnapshotMeta, SnapshotTime
@@ -25,8 +26,6 @@ from raftcache.store.commands import COMMAND_VERSION
 from raftcache.store.context import StoreLimits, empty_keyspace
 from raftcache.store.machine import StateMachine
 from raftcache.store.records import Record, RecordColumns, make_record, record_digest
-from raftcache.store.snapshots.new_cluster import skip_revisions
-from raftcache.store.snapshots.reader import Restorer
 from raftcache.store.snapshots.writer import SnapshotRun
 
 from ...admin.data.client import OneShotClient
@@ -100,7 +99,7 @@ def data_in_memory(state: ClusterState, notes: ProgressNotes) -> ClusterData:
         for page in client.pages(b"", keys_only=True, snapshot=False):
             if records := dict(_records(client, [item.key for item in page])):
                 digests = [*map(record_digest, records, records.values())]
-                keyspace.load([*records], RecordColumns.of([*records.values()]), digests)
+                keyspace.table.load([*records], RecordColumns.of([*records.values()]), digests)
             notes.say(f"reading the keys: {len(keyspace):,} so far")
         reply = client.send(FROM_NOW)
         skip_revisions(keyspace, FROM_NOW.read(reply))
@@ -167,15 +166,9 @@ def _position(found: Recovered) -> tuple[int, int]:
 def _replay(found: Recovered, notes: ProgressNotes) -> StateMachine:
     machine = StateMachine()
     if found.snapshot is not None:
-        restorer = Restorer()
         reader = SnapshotReader(OS_FILES, found.snapshot.path, cluster_id=found.identity.cluster_id)
-        read_bytes = 0
         with closing(reader):
-            for piece in reader.slices():
-                restorer.feed(piece)
-                read_bytes += len(piece)
-                notes.share("reading the snapshot", read_bytes / reader.size_bytes)
-        machine = StateMachine.resume(*restorer.finish())
+            machine = load_machine(reader, lambda share: notes.share("reading the snapshot", share))
     for number, entry in enumerate(found.entries):
         notes.share("applying the log", number / len(found.entries))
         if entry.index <= machine.last_applied:

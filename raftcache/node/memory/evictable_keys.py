@@ -34,9 +34,9 @@ class EvictableKeys:
     def summarize(self, keys: Iterable[bytes]) -> list[KeySummary]:
         """Return those of these keys that are evictable."""
         store, timed = self._node.store, self._is_volatile
-        if store.keyspace.pinned_bytes and not timed:
+        if store.keyspace.table.pinned_bytes and not timed:
             keys = filterfalse(store.is_pinned, keys)
-        return store.keyspace.summarize_unbound(keys, timed=timed)
+        return store.keyspace.table.summarize_unbound(keys, timed=timed)
 
     def lists(self) -> tuple[list[list[bytes]], int]:
         """Return lists with all evictable keys and maybe others, and the length of them all."""
@@ -49,14 +49,14 @@ class EvictableKeys:
         """Begin, continue or drop the index; return whether :meth:`lists` may be used."""
         store, timed = self._node.store, self._is_volatile
         count = store.keyspace.count_keys(timed=timed)
-        evictable = store.keyspace.count_evictable(timed=timed)
+        evictable = store.keyspace.table.count_evictable(timed=timed)
         if self._source != (store, timed) or evictable >= 2 * SHARE_MIN * count:
-            self._source[0].follow_changes(None)
+            self._source[0].keyspace.on_keys_changed = None
             self._index, self._cursor, self._source = None, None, (store, timed)
         is_sparse = count > SCANNED_KEYS and evictable < SHARE_MIN * count
         if self._index is None and is_needed and is_sparse:
             self._index, self._cursor = OrderedKeys(), b""
-            store.follow_changes(self._on_changed)
+            store.keyspace.on_keys_changed = self._on_changed
         if self._index is not None and self._cursor is not None:
             keys = store.keyspace.keys_after(self._cursor, SCANNED_KEYS)
             self._on_changed(keys)

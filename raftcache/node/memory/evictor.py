@@ -39,7 +39,7 @@ def evictable_bytes(node: NodeContext) -> int:
         return 0
     if eviction.startswith("volatile"):
         return store.unbound_bytes(timed=True)
-    return store.unbound_bytes(timed=False) - store.keyspace.pinned_bytes
+    return store.unbound_bytes(timed=False) - store.keyspace.table.pinned_bytes
 
 
 class Evictor:

@@ -360,7 +360,7 @@ class Quota:
     @property
     def _why_full(self) -> str:
         limits, pinned = self._node.limits, ""
-        if size := self._node.store.keyspace.pinned_bytes:
+        if size := self._node.store.keyspace.table.pinned_bytes:
             pinned = (
                 f"; pinned keys, which are jobs and other keys that end with "
                 f"{PINNED_SUFFIX.decode()} and do not expire, take {size} bytes"

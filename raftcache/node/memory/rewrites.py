@@ -11,10 +11,10 @@ from typing import Any, Final
 
 import msgspec
 
+from ...limits import INT64_MIN
 from ...process.progress import with_progress
 from ...store.commands import Append, Copy, IncrFloat, Memory
 from ...store.long_double import TEXT_BYTES_MAX
-from ...store.writes import INTEGER_MIN
 
 SUM_WEIGHT: Final = 8
 """How often the result of ``incr_float`` counts: it is computed, and is also part of the reply."""
@@ -45,7 +45,7 @@ class Lengths(msgspec.Struct):
             if not _SHORT_NUMBER.fullmatch(op.value):
                 self.unknown.add(op.key)
         elif hasattr(op, "by"):
-            self.write(op.key, TEXT_BYTES_MAX if type(op) is IncrFloat else len(str(INTEGER_MIN)))
+            self.write(op.key, TEXT_BYTES_MAX if type(op) is IncrFloat else len(str(INT64_MIN)))
 
     def after(self, key: bytes, length: int) -> int:
         """Return the most length of a value after the entry, from its length before."""

@@ -9,6 +9,8 @@
   state.
 """
 
+from operator import itemgetter
+
 import msgspec
 
 from ...limits import SESSION_TTL_MS_MAX
@@ -114,7 +116,7 @@ class SessionSnapshot:
         session = self._kept.pop(session_id, None) or self._sessions.get(session_id)
         assert session is not None, "a session that ends is kept first"
         runs = [(run.first_seq, run) for run in session.runs]
-        self._answers = sorted([*session.answers.items(), *runs], key=_seq_of, reverse=True)
+        self._answers = sorted([*session.answers.items(), *runs], key=itemgetter(0), reverse=True)
         self._present = Session(session.session_id, session.ttl_ms, session.renewed_ms, session.ack)
 
     def _keep(self, session: Session) -> None:
@@ -160,10 +162,6 @@ class SessionLoader:
                 return wrong
         return None
 
-    def finish(self) -> None:
-        """Sort what was read."""
-        self._sessions.finish_loading()
-
     def _row(self, row: SessionRow, time_ms: int) -> str | None:
         if not len(row.seqs) == len(row.digests) == len(row.answers):
             return "its lists differ in length"
@@ -177,7 +175,7 @@ class SessionLoader:
                 return "it holds a session with an impossible time to live"
             present = self._present = Session(row.session_id, row.ttl_ms, row.renewed_ms, row.ack)
             self._last_seq = 0
-            self._sessions.load(present)
+            self._sessions.add(present)
         elif (row.ttl_ms, row.renewed_ms, row.ack) != (
             present.ttl_ms,
             present.renewed_ms,
@@ -201,10 +199,6 @@ class SessionLoader:
             else:
                 self._sessions.add_answer(session, seq, digest, answer)
         return None
-
-
-def _seq_of(item: tuple[int, SavedReply | SavedReplyRange]) -> int:
-    return item[0]
 
 
 def _is_answer(answer: bytes, digest: int | bytes) -> bool:

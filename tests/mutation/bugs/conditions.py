@@ -65,7 +65,7 @@ CONDITION_BUGS = (
         "a txn's operations run in order",
         Edit(
             f"{_DRAFT}.get",
-            "self._staged[key] if key in self._staged else self._keyspace.get(key)",
+            "self.records[key] if key in self.records else self._keyspace.get(key)",
             "self._keyspace.get(key)",
         ),
     ),

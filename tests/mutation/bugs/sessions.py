@@ -42,10 +42,10 @@ SESSION_BUGS = (
         "gives a session's id again after a restore",
         "ids are never given twice",
         Edit(
-            "raftcache.store.snapshots.sessions:SessionLoader.finish",
-            "self._sessions.finish_loading()",
-            "self._sessions.last_id = max(self._sessions.ids(), default=0)\n"
-            "self._sessions.finish_loading()",
+            "raftcache.store.snapshots.reader:Restorer._on_end",
+            "keyspace.close_revision()",
+            "keyspace.close_revision()\n"
+            "keyspace.sessions.last_id = max(keyspace.sessions.ids(), default=0)",
         ),
         *_NO_PROOF,
     ),

@@ -89,8 +89,8 @@ STORE_BUGS = (
         "all pages of a range are of one moment",
         Edit(
             f"{_KEYSPACE}:Keyspace.undo",
-            "self._history.undo(span, at_rev)",
-            "self._history.undo(span, at_rev + 1)",
+            "self.history.undo(span, at_rev)",
+            "self.history.undo(span, at_rev + 1)",
         ),
     ),
     bug(
@@ -132,7 +132,7 @@ STORE_BUGS = (
         "§7: all that answers depend on is in the snapshot",
         Edit(
             "raftcache.store.snapshots.writer:SnapshotRun.__init__",
-            "self._changes = keyspace.history()",
+            "self._changes = keyspace.history.changes()",
             "self._changes = iter(())\nself._oldest_rev = self.store_rev",
         ),
     ),

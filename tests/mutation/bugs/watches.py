@@ -60,8 +60,7 @@ WATCH_BUGS = (
     bug(
         "shows of every change the value of today",
         "an event tells what the change has put there",
-        Edit(f"{_FEED}:EventFeed._changes_of_key", "after = change.before", "pass"),
-        Edit(f"{_FEED}:EventFeed._changes_of_prefix", "after_of[key] = change.before", "pass"),
+        Edit(f"{_FEED}:EventFeed.events_for", "after_of[key] = change.before", "pass"),
     ),
     bug(
         "tells that a key was deleted whose time was up",

@@ -46,7 +46,10 @@ def test_memory_adds_up_to_what_the_quota_counts(eviction):
     assert (report.total.keys, report.keys_expected) == (7, 7)
     assert report.total.size_bytes == report.used_bytes == sizes["bytes"]
     assert report.total.evictable_bytes == sizes["evictable_bytes"]
-    assert report.total.pinned_bytes == cluster.process(leader).server.store.keyspace.pinned_bytes
+    assert (
+        report.total.pinned_bytes
+        == cluster.process(leader).server.store.keyspace.table.pinned_bytes
+    )
     by_prefix = {folder.prefix: folder for folder in report.folders}
     assert [*by_prefix] == [b"a/", b"c/", b"b:"]
     assert report.total.expiring_bytes == by_prefix[b"b:"].size_bytes

@@ -88,7 +88,7 @@ def test_state_divergence_is_detected_after_any_number_of_passed_checks(
     cluster.checks.enabled = False  # The nodes must detect it, not the simulator.
     defects: dict[str, Exception] = {}
     cluster.on_defect = defects.__setitem__
-    keyspace = cluster.process(astray).server.store._keyspace
+    keyspace = cluster.process(astray).server.store.keyspace
     keyspace.put(b"bit rot", b"", keyspace.get(b"bit rot"))
 
     write_until(cluster, leader, astray, defects)

@@ -182,8 +182,8 @@ def test_session_replies_and_errors_match_the_protocol() -> None:
 
 def test_full_session_table_is_overloaded_with_retry_after() -> None:
     ask = Server()
-    limits = msgspec.structs.replace(ask.machine._keyspace.sessions.limits, sessions=0)
-    ask.machine._keyspace.sessions.limits = limits
+    limits = msgspec.structs.replace(ask.machine.keyspace.sessions.limits, sessions=0)
+    ask.machine.keyspace.sessions.limits = limits
 
     assert ask(op="session_open", ttl_ms=500) == {
         "ok": False,

@@ -55,11 +55,6 @@ def shelf_of(files: Files, directory: str = DIRECTORY) -> SnapshotCatalog:
     return SnapshotCatalog(files, directory, CLUSTER_ID)
 
 
-def newest_of(files: Files) -> StoredSnapshot | None:
-    """Return the newest intact snapshot."""
-    return shelf_of(files).find().newest
-
-
 def empty_disk() -> ScriptedDisk:
     disk = ScriptedDisk()
     disk.make_directory(DIRECTORY)

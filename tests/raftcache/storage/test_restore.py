@@ -119,7 +119,12 @@ def test_sessions_end_with_their_keys_and_fences(restored, version, keep_ttl):
 
     new, seed = restored(old, 10, keep_ttl=keep_ttl)
 
-    assert (new.session_count, new.key_count, seed.bound_keys, seed.expired_keys) == (0, 1, 2, 0)
+    assert (len(new.keyspace.sessions), new.key_count, seed.bound_keys, seed.expired_keys) == (
+        0,
+        1,
+        2,
+        0,
+    )
     assert new.data_bytes == cluster(version=version).data_bytes
     assert run(new, c.KeepAlive(session))[0].error == "session_expired"
     assert run(new, c.Fenced(b"lock", lock.mod_rev, c.Set(b"a", b"")))[0].error == "fenced"

@@ -19,7 +19,7 @@ from .builders import (
     reopen,
     segment_path,
 )
-from .snapshots import empty_disk, meta, newest_of, path_of, receiver_of, shelf_of, slices_of, take
+from .snapshots import empty_disk, meta, path_of, receiver_of, shelf_of, slices_of, take
 
 SLICE = bytes(range(256)) * 256
 
@@ -52,7 +52,7 @@ def test_a_refused_snapshot_leaves_the_older_one_and_nothing_half_made(
     assert disk.names(DIRECTORY) == [older.path.rpartition("/")[2], *named]
     assert slices_of(disk, older.path)
     disk.lose_cache()
-    assert newest_of(disk) is not None
+    assert shelf_of(disk).newest() is not None
     assert not [name for name in disk.names(DIRECTORY) if name.startswith("damaged")]
     assert take(disk, 3).path == path_of(3), "the next one may succeed"
 
@@ -142,7 +142,7 @@ def test_a_damaged_snapshot_that_can_not_be_set_aside_is_an_error_and_stays() ->
     disk.fail("rename", errno.EIO)
 
     with pytest.raises(SnapshotFailed, match="could not set aside"):
-        shelf_of(disk).rename_damaged(damaged.path)
+        shelf_of(disk).newest()
 
     assert disk.names(DIRECTORY) == before
-    assert newest_of(disk) == older
+    assert shelf_of(disk).newest() == older

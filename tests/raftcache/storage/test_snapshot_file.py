@@ -16,7 +16,7 @@ from raftcache.storage.snapshot_format import (
 )
 
 from .builders import CLUSTER_ID
-from .snapshots import SLICES, empty_disk, meta, newest_of, path_of, shelf_of, slices_of, take
+from .snapshots import SLICES, empty_disk, meta, path_of, shelf_of, slices_of, take
 
 
 def test_a_snapshot_gives_back_its_slices_in_order(tmp_path: Path) -> None:
@@ -69,7 +69,7 @@ def test_a_snapshot_of_another_cluster_is_refused_and_left_alone() -> None:
     SnapshotWriter(disk, "/nodes/n1", "f" * 32, meta(1)).finish()
 
     with pytest.raises(WrongDirectory, match=f"is of cluster {'f' * 32}, not of {CLUSTER_ID}"):
-        newest_of(disk)
+        shelf_of(disk).newest()
 
     assert disk.names("/nodes/n1") == [path_of(1).rpartition("/")[2]]
 

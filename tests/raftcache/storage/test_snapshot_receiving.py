@@ -15,7 +15,7 @@ from raftcache.storage.snapshot_receiver import SNAPSHOT_BYTES_MAX, SnapshotRece
 from tests.support.disks import ScriptedDisk
 
 from .builders import CLUSTER_ID, DIRECTORY
-from .snapshots import empty_disk, meta, newest_of, path_of, receiver_of, shelf_of, slices_of, take
+from .snapshots import empty_disk, meta, path_of, receiver_of, shelf_of, slices_of, take
 
 SLICES = [bytes([n]) * (n * 37 % 900 + 1) for n in range(40)]
 
@@ -45,7 +45,7 @@ def test_a_snapshot_arrives_as_it_was() -> None:
 
     assert published == stored
     assert disk.content(path_of(9, 4)) == data
-    assert newest_of(disk) == stored
+    assert shelf_of(disk).newest() == stored
     assert disk.names(DIRECTORY) == [snapshot_name(9, 4)]
 
 

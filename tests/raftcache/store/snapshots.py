@@ -103,21 +103,21 @@ def with_end(*slices: Slice) -> list[bytes]:
 
 def assert_same(machine: StateMachine, other: StateMachine) -> None:
     """Assert that two machines are in one state, history and all."""
-    ours, theirs = machine._keyspace, other._keyspace
+    ours, theirs = machine.keyspace, other.keyspace
     assert machine.last_applied == other.last_applied
     assert machine.store_rev == other.store_rev
     assert machine.digest() == other.digest()
     assert machine.data_bytes == other.data_bytes
     assert machine.unbound_bytes(timed=True) == other.unbound_bytes(timed=True)
     assert machine.unbound_bytes(timed=False) == other.unbound_bytes(timed=False)
-    assert machine.keyspace.pinned_bytes == other.keyspace.pinned_bytes
+    assert machine.keyspace.table.pinned_bytes == other.keyspace.table.pinned_bytes
     assert list(ours.scan(Span(b"", None), {})) == list(theirs.scan(Span(b"", None), {}))
     assert ours.oldest_rev == theirs.oldest_rev
     assert _past(ours) == _past(theirs)
     assert _keys_with_deadlines(ours) == _keys_with_deadlines(theirs)
     assert next_deadline_of(machine) == next_deadline_of(other)
     assert (ours.time_ms, ours.command_version) == (theirs.time_ms, theirs.command_version)
-    assert ours._history.size_bytes == theirs._history.size_bytes
+    assert ours.history.size_bytes == theirs.history.size_bytes
     assert machine._digests == other._digests
     ours._ordered._check()
 
@@ -142,7 +142,7 @@ def _past(keyspace: Keyspace) -> list[Change]:
             change.before and with_lifetime(change.before, 0),
             change.kind if told else UNKNOWN_KIND,
         )
-        for change in keyspace.history()
+        for change in keyspace.history.changes()
     ]
 
 
@@ -152,7 +152,7 @@ def assert_is(machine: StateMachine, model: Model) -> None:
     assert machine.key_count == len(model.state)
     for key in model.state:
         assert machine.read(Get(key)) == model.do(Get(key))
-    for rev in range(machine._keyspace.oldest_rev, machine.store_rev + 1):
+    for rev in range(machine.keyspace.oldest_rev, machine.store_rev + 1):
         everything = Range(b"", None, 1000, at_rev=rev)
         assert without_lifetimes(machine.read(everything)) == model.do(everything)
 

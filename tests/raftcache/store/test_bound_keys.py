@@ -45,7 +45,7 @@ class Log:
 
     def kinds(self) -> list[tuple[int, bytes]]:
         """Return what has happened to keys, in order."""
-        return [(change.kind, change.key) for change in self.machine._keyspace.history()]
+        return [(change.kind, change.key) for change in self.machine.keyspace.history.changes()]
 
 
 def bound(key: bytes, session: int, ttl_ms: int | None = None) -> SetWithOptions:
@@ -86,7 +86,7 @@ def test_session_expiry_deletes_all_bound_keys_in_one_entry(log: Log) -> None:
 
     log.apply(after_ms=100)
 
-    assert log.machine.session_count == 1
+    assert len(log.machine.keyspace.sessions) == 1
     assert log.machine.key_count == 0
 
 
@@ -117,7 +117,7 @@ def test_bound_key_expires_at_the_earlier_of_its_ttl_and_its_session(log: Log) -
 
     log.apply(after_ms=950)
     assert log.session_of(b"b") == "gone"
-    assert log.machine.session_count == 0
+    assert len(log.machine.keyspace.sessions) == 0
 
 
 def test_binding_to_a_closed_session_fails(log: Log) -> None:

@@ -89,7 +89,7 @@ def test_a_new_deadline_does_not_read_the_value(machine, monkeypatch, command):
     assert after.deadline_ms != before.deadline_ms
     assert after.value is before.value
     assert max(lengths) < len(LARGE)
-    assert machine._keyspace._table.digest_sum == record_digest(b"k", after)
+    assert machine.keyspace.table.digest_sum == record_digest(b"k", after)
 
 
 def test_incr_parses_a_long_value_once_in_an_entry(machine, monkeypatch):

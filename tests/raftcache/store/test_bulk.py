@@ -19,8 +19,8 @@ def test_state_machine_is_freed_incrementally(count: int) -> None:
         turns += 1
 
     assert turns >= 2500 // count
-    assert (machine.key_count, len(machine._keyspace._ordered)) == (0, 0)
-    assert list(machine._keyspace.history()) == []
+    assert (machine.key_count, len(machine.keyspace._ordered)) == (0, 0)
+    assert list(machine.keyspace.history.changes()) == []
 
 
 def test_unfinished_restore_is_freed_incrementally() -> None:

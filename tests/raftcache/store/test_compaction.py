@@ -35,7 +35,7 @@ def test_compact_discards_history_up_to_a_revision(to: int | None, oldest: int) 
     changes = machine.feed.past(oldest + 1)
     assert not isinstance(changes, Failure)
     assert [change.rev for change in changes] == [*range(oldest + 1, 5)]
-    assert machine._keyspace._history.size_bytes == 2 * (4 - oldest)
+    assert machine.keyspace.history.size_bytes == 2 * (4 - oldest)
 
 
 def test_compact_to_a_future_revision_is_refused() -> None:
@@ -59,7 +59,7 @@ def test_snapshot_in_progress_is_unaffected_by_compaction() -> None:
 
     other = restored([first, *rest_of(run, 4096)])
 
-    assert other._keyspace.oldest_rev == 0
+    assert other.keyspace.oldest_rev == 0
     other.apply(other.last_applied + 1, entry)
     assert_same(machine, other)
     assert_same(machine, restored(slices_of(machine)))

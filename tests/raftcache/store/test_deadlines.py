@@ -65,7 +65,7 @@ def test_keys_expire_in_the_order_of_deadline_and_name(seed, monkeypatch):
 
         at(store, time_ms, *commands)
 
-        changes = store._keyspace.changes_after(rev)
+        changes = store.keyspace.history.changes_after(rev)
         assert [c.key for c in changes if c.kind == EXPIRE] == [key for _, key in due[:25]]
         timed = sorted(key for key, deadline in model.items() if deadline)
         assert sorted(chain(*store.keyspace.key_lists(timed=True))) == timed
@@ -76,7 +76,7 @@ def test_keys_expire_in_the_order_of_deadline_and_name(seed, monkeypatch):
         if step == 150:
             store = restored(slices_of(store))
     assert next_deadline_of(store) == min(filter(None, model.values()), default=NEVER)
-    assert store._keyspace._table.digest_sum == sum(record_digest(k, store.find(k)) for k in model)
+    assert store.keyspace.table.digest_sum == sum(record_digest(k, store.find(k)) for k in model)
     assert_same(restored(slices_of(store)), store)
 
 
@@ -91,7 +91,7 @@ def filled(count, ttl_ms):
 def test_extended_deadlines_are_moved_in_portions_before_they_are_due():
     store, keys = filled(8 * RUN_ENTRIES + 1, 10_000)
     at(store, 1, *[Expire(key, 60_000) for key in keys])
-    index, digest = store._keyspace.deadlines, store.digest()
+    index, digest = store.keyspace.deadlines, store.digest()
 
     def runs_not_moved():
         return sum(run.times_ms[-1] == 10_000 for run in index._runs.values())
@@ -111,7 +111,7 @@ def test_few_remaining_keys_do_not_keep_their_runs():
     kept = keys[:: RUN_ENTRIES // RUN_ENTRIES_MIN]
     at(store, 1, *[Delete(key) for key in sorted({*keys} - {*kept})])
 
-    index = store._keyspace.deadlines
+    index = store.keyspace.deadlines
     assert (index._runs, index._heads, index._unprepared) == ({}, [], [])
     assert sorted(chain(*store.keyspace.key_lists(timed=True))) == kept
 

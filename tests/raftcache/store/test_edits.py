@@ -8,10 +8,10 @@ from raftcache.protocol.refusals import Refused
 from raftcache.protocol.replies import ReplyHeader, encode_reply
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
+from raftcache.storage.restore import skip_revisions
 from raftcache.store import commands, context, marks
 from raftcache.store.context import REWRITTEN_BYTES_MAX
 from raftcache.store.machine import StateMachine
-from raftcache.store.snapshots.new_cluster import skip_revisions
 from raftcache.store.snapshots.reader import Restorer
 
 VALUE_MAX = Limits().value_bytes
@@ -441,7 +441,7 @@ def test_a_snapshot_has_the_marks_of_its_start_and_the_last_number_without_marks
     while (piece := run.next_slice(256)) is not None:
         restorer.feed(piece)
 
-    assert restorer.keyspace.marks.numbers == {b"k": mark}
+    assert restorer.finish()[1].marks.numbers == {b"k": mark}
     store.restore()
     assert store("mark", "k")["mark"] == mark + 1
 
@@ -449,7 +449,7 @@ def test_a_snapshot_has_the_marks_of_its_start_and_the_last_number_without_marks
 def test_a_restored_cluster_has_no_mark_of_the_old_one(store):
     store("mark", "k")
 
-    skip_revisions(store.machine._keyspace, 10**15)
+    skip_revisions(store.machine.keyspace, 10**15)
 
     assert store("mark", "k")["mark"] > 10**15
 

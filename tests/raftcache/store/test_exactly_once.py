@@ -213,7 +213,7 @@ def test_closed_session_is_expired_and_its_id_is_not_reused(log: Log) -> None:
 
     assert log.one(once(1, Incr(b"n"))) == "session_expired"
     assert log.one(OpenSession(50)) == SessionResult(2, 50)
-    assert log.machine.session_count == 1
+    assert len(log.machine.keyspace.sessions) == 1
 
 
 def test_the_leader_decides_how_far_apart_ids_are() -> None:
@@ -233,11 +233,11 @@ def test_the_end_of_many_sessions_is_spread_over_entries(log: Log) -> None:
 
     log.apply(after_ms=10)
 
-    assert log.machine.session_count == 1 + 5
+    assert len(log.machine.keyspace.sessions) == 1 + 5
     assert log.machine.next_deadline_ms == log.time_ms
     assert log.value(b"k") == b"v"
     log.apply()
-    assert log.machine.session_count == 1
+    assert len(log.machine.keyspace.sessions) == 1
     assert log.value(b"k") is None
 
 

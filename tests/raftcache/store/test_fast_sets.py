@@ -59,7 +59,7 @@ def test_bulk_sets_equal_sets_applied_one_by_one(
     for number, entry in enumerate(entries):
         if number == watched_from:
             for store in (together, apart):
-                store._keyspace.new_changes = []
+                store.keyspace.new_changes = []
         apply(together, *entry)
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(machine, "are_plain", lambda _ops: False)
@@ -67,7 +67,7 @@ def test_bulk_sets_equal_sets_applied_one_by_one(
             apply(apart, *entry)
 
         assert seen(together) == seen(apart)
-    told = [store._keyspace.new_changes for store in (together, apart)]
+    told = [store.keyspace.new_changes for store in (together, apart)]
     assert told[0] == told[1]
 
 

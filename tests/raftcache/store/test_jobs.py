@@ -199,7 +199,7 @@ def test_index_is_freed_in_steps():
     store.model.apply = lambda _entry: None
     store.put(range(2_500))
 
-    assert [store.machine._keyspace.jobs.free(1_000) for _ in range(2)] == [False, True]
+    assert [store.machine.keyspace.jobs.free(1_000) for _ in range(2)] == [False, True]
 
 
 def draw(random, store):

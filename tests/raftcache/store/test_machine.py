@@ -213,8 +213,8 @@ def test_history_is_bounded_in_bytes() -> None:
     machine = StateMachine(StoreLimits(history_bytes=1000))
     apply(machine, *(Set(b"a", b"x" * 300) for _ in range(10)))
 
-    assert machine._keyspace.oldest_rev == 7
-    assert machine._keyspace._history.size_bytes == 3 * 301
+    assert machine.keyspace.oldest_rev == 7
+    assert machine.keyspace.history.size_bytes == 3 * 301
 
 
 def test_read_at_a_future_revision_is_refused() -> None:

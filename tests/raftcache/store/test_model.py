@@ -61,8 +61,8 @@ def check_sums(machine: StateMachine, model: Model) -> None:
         times = model.deadlines.get(key, 0), model.sliding.get(key, 0)
         revisions = mod_rev, create_rev, key_version
         shares += record_digest(key, make_record(value, revisions, *times))
-    empty = StateMachine()._keyspace
-    empty._table.digest_sum = shares % 2**64
+    empty = StateMachine().keyspace
+    empty.table.digest_sum = shares % 2**64
     empty.store_rev, empty.time_ms = model.store_rev, model.time_ms
     assert machine.digest() == empty.digest()
     assert machine.key_count == len(model.state)
@@ -111,8 +111,8 @@ def test_version_3_store_matches_a_dict_model(
         assert machine.store_rev == model.store_rev
     check_sums(machine, model)
     told: list[dict[bytes, str]] = [{} for _ in model.kinds]
-    assert machine._keyspace.oldest_rev == model.oldest
-    for change in machine._keyspace.changes_after(0):
+    assert machine.keyspace.oldest_rev == model.oldest
+    for change in machine.keyspace.history.changes_after(0):
         assert change.key not in told[change.rev], "a key has one change in a revision"
         told[change.rev][change.key] = KIND_NAMES[change.kind]
         assert (change.before and change.before.value) == model.moments[change.rev - 1].get(

@@ -22,7 +22,7 @@ from raftcache.store.commands import (
 )
 from raftcache.store.context import StoreLimits
 from raftcache.store.machine import StateMachine
-from raftcache.store.records import pack_digests
+from raftcache.store.records import NEVER, pack_digests
 from raftcache.store.results import (
     BatchResult,
     Failure,
@@ -32,7 +32,7 @@ from raftcache.store.results import (
     SetResult,
     SingleResult,
 )
-from raftcache.store.sessions import NO_DEADLINE, SESSION_BYTES, WINDOW, SessionLimits, Sessions
+from raftcache.store.sessions import SESSION_BYTES, WINDOW, SessionLimits, Sessions
 from raftcache.store.snapshots.format import SessionRows
 from raftcache.store.snapshots.sessions import SessionLoader, SessionSnapshot
 
@@ -203,9 +203,8 @@ def test_runs_survive_a_snapshot_with_any_slice_size(counts: list[Any], ack: int
                 parts += part
             rows = walk.next_rows(room)
             made = SessionRows(0, walk.last_id, walk.floor_ms, rows)
-            assert loader.feed(made, parts, NO_DEADLINE) is None
+            assert loader.feed(made, parts, NEVER) is None
         walk.end()
-        loader.finish()
 
         assert loaded.digest() == table.digest()
         assert loaded.size_bytes == table.size_bytes

@@ -7,11 +7,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftcache.store.records import NEVER
 from raftcache.store.results import Failure, IncrResult, ReplyNotKept, Result, SetResult
 from raftcache.store.session_replies import Session
 from raftcache.store.sessions import (
     ANSWER_OVERHEAD_BYTES,
-    NO_DEADLINE,
     SESSION_BYTES,
     WINDOW,
     SessionLimits,
@@ -189,7 +189,6 @@ def test_snapshot_of_the_table_is_point_in_time(
         for name, *arguments in (step for _, step in zip(range(3), steps, strict=False)):
             getattr(run, name)(*arguments)
     walk.end()
-    loader.finish()
 
     assert (loaded.digest(), loaded.size_bytes, loaded.ids()) == (digest, weight, ids)
     assert loaded.find_due_ms() == still.find_due_ms()
@@ -216,9 +215,8 @@ def restored(table: Sessions, room: int) -> Sessions:
     loaded = Sessions(table.limits)
     loader = SessionLoader(loaded)
     for made, parts in slices_of(walk, room):
-        assert loader.feed(made, parts, NO_DEADLINE) is None
+        assert loader.feed(made, parts, NEVER) is None
     walk.end()
-    loader.finish()
     return loaded
 
 

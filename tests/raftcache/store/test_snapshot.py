@@ -154,9 +154,9 @@ def test_snapshot_keeps_pre_images_only_for_unwritten_records(
 
     apply(machine, *meanwhile)
 
-    assert kept is None or run.pre_image_count == kept
+    assert kept is None or len(run._records._pre_images) == kept
     slices += rest_of(run, 1000)
-    assert run.pre_image_count == 0
+    assert len(run._records._pre_images) == 0
     assert_same(restored([data for data in slices if data]), machine_of(numbered(100)))
 
 
@@ -197,7 +197,7 @@ def test_values_around_the_slice_size_round_trip(size: int) -> None:
 @pytest.mark.parametrize("size", [*range(0, 120, 7), 65535, 65536])
 def test_slices_with_large_revisions_stay_within_their_size(size: int) -> None:
     machine = machine_of([])
-    machine._keyspace.store_rev = machine._keyspace.oldest_rev = 2**62
+    machine.keyspace.store_rev = machine.keyspace.oldest_rev = 2**62
     apply(machine, *numbered(30, size)[0])
 
     slices = slices_of(machine, max(SLICE_BYTES_MIN, size + 2 * SLICE_BYTES_MIN))
@@ -235,7 +235,7 @@ def test_snapshot_finishes_despite_faster_writes() -> None:
         slices.append(data)
         apply(machine, *numbered(200, 51)[0])
         apply(machine, *(Set(b"k%05d%d" % (n, len(slices)), b"new") for n in range(200)))
-        assert run.pre_image_count <= 200
+        assert len(run._records._pre_images) <= 200
 
     assert len(slices) == slices_in_peace
     assert_same(restored(slices), machine_of(before))
@@ -293,10 +293,10 @@ def test_aborted_snapshot_releases_its_resources(slices_before: int) -> None:
     run.abort()
     run.abort()
 
-    assert (run.over, run.pre_image_count) == (True, 0)
+    assert (run.over, len(run._records._pre_images)) == (True, 0)
     with pytest.raises(AssertionError, match="aborted"):
         run.next_slice(300)
-    assert machine._keyspace._watcher is None
+    assert machine.keyspace._watcher is None
     assert_same(restored(slices_of(machine), SMALL), machine)
 
 
@@ -309,7 +309,7 @@ def test_late_abort_does_not_affect_the_next_snapshot() -> None:
     run.abort()
     apply(machine, Set(b"k00019", b"!"))
 
-    assert later.pre_image_count == 1
+    assert len(later._records._pre_images) == 1
     assert_same(restored(rest_of(later)), machine_of(numbered(20)))
 
 
@@ -319,12 +319,12 @@ def test_no_pre_images_are_kept_after_a_snapshot_ends() -> None:
     rest_of(run)
     apply(machine, Set(b"k00019", b"!"))
 
-    assert run.pre_image_count == 0
+    assert len(run._records._pre_images) == 0
 
 
 def test_snapshot_with_an_inconsistent_record_fails() -> None:
     machine = machine_of(numbered(20))
-    machine._keyspace._table.packed[b"k00007"] = pack(Record(b"other", 8, 8, 1), 0)
+    machine.keyspace.table.packed[b"k00007"] = pack(Record(b"other", 8, 8, 1), 0)
 
     with pytest.raises(AssertionError, match="records of the snapshot"):
         slices_of(machine)
@@ -335,7 +335,7 @@ def test_restored_history_obeys_the_limits_of_the_restoring_machine() -> None:
 
     small = restored(slices_of(machine), SMALL)
 
-    assert small._keyspace.oldest_rev == 4
+    assert small.keyspace.oldest_rev == 4
     assert len(small._digests) == 4
     assert_same(small, machine_of([[Set(b"a", b"%d" % number)] for number in range(10)], SMALL))
 

@@ -136,7 +136,7 @@ def test_a_snapshot_made_by_hand_is_restored() -> None:
     """The control for the damaged snapshots below."""
     machine = restored(with_end(HEADER, RECORDS, CHANGES, DIGESTS))
 
-    assert machine._keyspace.get(b"k") == RECORD
+    assert machine.keyspace.get(b"k") == RECORD
     assert (machine.last_applied, machine.store_rev, machine.digest()) == (9, 3, DIGEST)
     assert (machine.digest_at(8), machine.digest_at(9)) == (7, DIGEST)
 

@@ -76,9 +76,9 @@ def test_loaded_records_equal_written_ones(version, slice_bytes, trusts_digests)
     assert max(map(len, slices)) <= slice_bytes
     assert sum(map(len, slices)) <= original.snapshot_bytes
     for key in original.keyspace.keys_after(None, 100):
-        ours, theirs = (machine.keyspace._table.packed[key] for machine in (copy, original))
+        ours, theirs = (machine.keyspace.table.packed[key] for machine in (copy, original))
         assert type(ours) is type(theirs)
-        assert copy.keyspace.redis_deadlines == original.keyspace.redis_deadlines
+        assert copy.keyspace.table.redis_deadlines == original.keyspace.table.redis_deadlines
         assert_same(copy, original)
         apply(copy, Delete(key))
         apply(original, Delete(key))
@@ -91,7 +91,7 @@ def test_sets_in_one_entry_count_the_deadlines_of_databases_like_loaded_records(
 
     copy = load(slices_of(machine), trusts_digests=True)
 
-    assert machine.keyspace.redis_deadlines == copy.keyspace.redis_deadlines
+    assert machine.keyspace.table.redis_deadlines == copy.keyspace.table.redis_deadlines
 
 
 @pytest.mark.parametrize("version", range(3, COMMAND_VERSION + 1))

@@ -57,7 +57,7 @@ def ttl_of(machine: StateMachine, key: bytes) -> int | None:
 
 def kinds(machine: StateMachine) -> list[tuple[int, bytes, int]]:
     """Return what happened: revision, key and kind of each change."""
-    return [(c.rev, c.key, c.kind) for c in machine._keyspace.changes_after(0)]
+    return [(c.rev, c.key, c.kind) for c in machine.keyspace.history.changes_after(0)]
 
 
 def failed(result: object) -> tuple[str, str]:
@@ -284,7 +284,7 @@ def test_history_is_trimmed_by_whole_revisions(changes_max: int) -> None:
     copy = restored(slices_of(machine, 256), StoreLimits(history_changes=changes_max))
 
     assert_same(copy, machine)
-    oldest = machine._keyspace.oldest_rev
+    oldest = machine.keyspace.oldest_rev
     assert oldest == {1: 7, 4: 5, 5: 5, 100: 0}[changes_max]
     pages = {4: [b"0", b"1", b"2", b"3"], 5: [b"3"], 6: [b"3", b"9"], 7: []}
     for rev in range(max(4, oldest), 8):

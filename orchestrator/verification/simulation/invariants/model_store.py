@@ -133,7 +133,7 @@ class ModelStore:
         """
         if store.last_applied != self.index:
             return
-        keyspace = store._keyspace  # noqa: SLF001 - only this check needs all of it
+        keyspace = store.keyspace
         where = f"after entry {self.index} the log has made, and {name} holds"
         mine_now, its_now = (self.rev, self.time_ms), (store.store_rev, store.time_ms)
         assert mine_now == its_now, f"{where}: revision and time {mine_now}, not {its_now}"

@@ -178,7 +178,7 @@ def check_divergence(cluster: SimulatedCluster) -> None:
         return
     cluster.checks.enabled = False
     stray = others[0]
-    keyspace = stray.server.store._keyspace  # noqa: SLF001 - nobody has asked for this
+    keyspace = stray.server.store.keyspace
     keyspace.put(b"astray", b"", keyspace.get(b"astray"))
     end_ms = cluster.scheduler.now_ms + STRAY_MS
     ends: list[tuple[str, Exception]] = []
@@ -238,7 +238,7 @@ def _check_session(cluster: SimulatedCluster) -> None:
 
     def is_gone() -> bool:
         store = cluster.process(cluster.elect()).server.store
-        return opened["session"] not in store._keyspace.sessions  # noqa: SLF001 - to ask is to write
+        return opened["session"] not in store.keyspace.sessions
 
     end_ms = cluster.scheduler.now_ms + ENDED_MS
     while not is_gone() and cluster.scheduler.now_ms < end_ms:

@@ -56,7 +56,7 @@ def test_final_check_tolerates_a_node_lagging_behind_a_late_request(
 
 @pytest.mark.parametrize("back", [1, 5, 30])
 def test_final_check_detects_divergent_history(cluster: SimulatedCluster, back: int) -> None:
-    past = cluster.process(cluster.names[-1]).server.store._keyspace._history._steps
+    past = cluster.process(cluster.names[-1]).server.store.keyspace.history._steps
     change = past[-back]
     assert isinstance(change, Change), "each set had an entry of its own"
     assert change.before is not None
@@ -67,7 +67,7 @@ def test_final_check_detects_divergent_history(cluster: SimulatedCluster, back: 
 
 
 def test_final_check_detects_missing_history(cluster: SimulatedCluster) -> None:
-    keyspace = cluster.process(cluster.names[-1]).server.store._keyspace
+    keyspace = cluster.process(cluster.names[-1]).server.store.keyspace
     keyspace.forget(keyspace.store_rev)
 
     with pytest.raises(AssertionError, match=f"one state at revision {NEWEST_REV - 1}"):

@@ -35,7 +35,7 @@ def skips_a_revision(original: Callable[..., WatchResult]) -> Callable[..., Watc
 def repeats_a_revision(_: Any) -> Callable[..., Any]:
 
     def past(feed: EventFeed, from_rev: int) -> Any:
-        return feed._keyspace.changes_after(from_rev - 2)
+        return feed._keyspace.history.changes_after(from_rev - 2)
 
     return past
 

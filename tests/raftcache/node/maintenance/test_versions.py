@@ -109,7 +109,7 @@ def test_node_with_diverged_state_stops(who: str) -> None:
     cluster.checks.enabled = False  # The nodes must detect it, not the simulator.
     defects: dict[str, Exception] = {}
     cluster.on_defect = defects.__setitem__
-    keyspace = cluster.process(astray).server.store._keyspace
+    keyspace = cluster.process(astray).server.store.keyspace
     keyspace.put(b"bit rot", b"", keyspace.get(b"bit rot"))
 
     write_past(cluster, others[1], GRID + 1)
@@ -143,7 +143,7 @@ def test_divergence_without_a_majority_raises_an_alarm() -> None:
     cluster, leader, others = elected()
     cluster.checks.enabled = False
     for count, name in enumerate(others, start=1):
-        keyspace = cluster.process(name).server.store._keyspace
+        keyspace = cluster.process(name).server.store.keyspace
         for _ in range(count):
             keyspace.put(b"bit rot", b"", keyspace.get(b"bit rot"))
     write_past(cluster, leader, GRID + 1)

@@ -62,7 +62,7 @@ class Commands:
     def compares(self, *, marks=False):
         draw = self.random.choice
         key, fields = draw(KEYS), [("exists", "=", True), ("value", "!=", draw(VALUES))]
-        if marks and (mark := self.store._keyspace.mark_of(key)):
+        if marks and (mark := self.store.keyspace.mark_of(key)):
             fields = [("mark", "=", mark)]
         return self.several(lambda: c.Compare(key, *draw(fields)), 1)
 

@@ -231,5 +231,5 @@ def make_leader(cluster: SimulatedCluster, name: str) -> None:
 
 def counter_of(cluster: SimulatedCluster, name: str) -> bytes | None:
     """Return the counter in the local state of a node."""
-    record = cluster.process(name).server.store._keyspace.get(b"hits")
+    record = cluster.process(name).server.store.keyspace.get(b"hits")
     return None if record is None else record.value

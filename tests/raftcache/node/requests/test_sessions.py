@@ -131,7 +131,7 @@ def test_session_expires_without_client_writes() -> None:
     kept_ms = cluster.scheduler.now_ms
 
     store = cluster.process(others[0]).server.store
-    cluster.run_until(lambda: store.session_count == 0)
+    cluster.run_until(lambda: len(store.keyspace.sessions) == 0)
 
     assert kept_ms - begun_ms >= 400
     assert 480 <= cluster.scheduler.now_ms - kept_ms <= 620
@@ -198,7 +198,7 @@ def test_replicas_agree_on_expired_sessions_despite_clock_drift(seed: int) -> No
     # At each index along the way the run's own checks have compared the digests.
     cluster.checks.check_all(cluster.running)
     store = cluster.process(cluster.names[0]).server.store
-    cluster.run_until(lambda: store.session_count == 0)
+    cluster.run_until(lambda: len(store.keyspace.sessions) == 0)
 
 
 def test_concurrent_keepalives_share_an_entry() -> None:
@@ -274,8 +274,8 @@ def test_bound_key_is_deleted_with_its_session_despite_node_crashes(seed: int) -
 
     cluster.run_until(lambda: cluster.leader() is not None)
     alone: set[tuple[int, int]] = set()
-    while store.session_count:
-        alone.add((store.session_count, store.key_count))
+    while len(store.keyspace.sessions):
+        alone.add((len(store.keyspace.sessions), store.key_count))
         cluster.run_ms(5)
 
     assert alone <= {(1, 20)}, "session and keys are there together"
