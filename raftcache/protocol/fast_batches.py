@@ -48,9 +48,9 @@ def plain_batch(wire: BatchWire[Any, Any], value_bytes: int) -> Batch | Idempote
     except UNDECODABLE:
         return None
     kinds = {*map(type, wires)}
-    if kinds == _GETS:
+    if kinds == {PlainGet}:
         return Batch(tuple([Get(one.key) for one in wires]))
-    if kinds != _SETS or max([len(one.value) for one in wires]) > value_bytes:
+    if kinds != {PlainSet} or max([len(one.value) for one in wires]) > value_bytes:
         return None
     sets = [
         SetCommand(one.key, one.value)
@@ -79,10 +79,6 @@ def combine_operations(operations: list[Operation]) -> Batch | IdempotentBatch:
             ops: tuple[Any, ...] = tuple([one.op for one in numbered])
             return IdempotentBatch(first.session, first.seq, first.ack, digests, ops)
     return Batch(tuple(operations))
-
-
-_SETS: Final = {PlainSet}
-_GETS: Final = {PlainGet}
 
 
 def _idempotent_batch(

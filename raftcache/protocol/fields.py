@@ -78,9 +78,11 @@ def decode_field(raw: msgspec.Raw, *kinds: Any, json: bool) -> Any:
 
 
 def operations_of(
-    raw: msgspec.Raw, *, json: bool, name: str = "ops", most: int = BATCH_OPS_MAX
+    raw: Any, *, json: bool, name: str = "ops", most: int = BATCH_OPS_MAX
 ) -> Sequence[msgspec.Raw]:
     """Return the operations of a batch, or another list, without decoding the elements."""
+    if raw is UNSET:
+        return ()
     try:
         if not json or len(raw) <= _FEW_OPS_BYTES:
             return _list_decoder(most, json=json)(raw)

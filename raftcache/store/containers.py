@@ -42,11 +42,6 @@ class ShardedDict(Generic[_T]):
         """Return the item of ``key``, or None."""
         return self.dicts[crc32(key[SHARED]) & BUCKET_MASK].get(key)
 
-    def get_all(self, keys: Iterable[bytes]) -> list[_T]:
-        """Return the items of ``keys``, which must exist."""
-        dicts = self.dicts
-        return [dicts[crc32(key[SHARED]) & BUCKET_MASK][key] for key in keys]
-
     def __getitem__(self, key: bytes) -> _T:
         """Return the item of ``key``, which must exist."""
         return self.dicts[crc32(key[SHARED]) & BUCKET_MASK][key]

@@ -342,7 +342,7 @@ class Keyspace:
         ``cursor`` None: from the first key.
         """
         keys = self.keys_after(cursor, count)
-        return keys, [*map(unpack, self.table.packed.get_all(keys))]
+        return keys, [unpack(self.table.packed[key]) for key in keys]
 
     def keys_after(self, cursor: bytes | None, count: int) -> list[bytes]:
         """Like :meth:`read_after`, without the records."""

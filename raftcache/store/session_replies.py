@@ -5,6 +5,7 @@ the last one is acknowledged. This saves memory and time.
 """
 
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -19,7 +20,8 @@ BOUND_BYTES: Final = 84
 """and of each bound key. Measured; part of command version 3."""
 
 _MIX: Final = 0x94D049BB133111EB  # odd, bits well spread, from splitmix64
-_decode: Final = msgspec.msgpack.Decoder(Result).decode
+decode_answer: Final[Callable[[bytes], Result]] = msgspec.msgpack.Decoder(Result).decode
+"""Returns the result that an answer holds, or raises ``msgspec.DecodeError`` if it holds none."""
 _decode_run: Final = msgspec.msgpack.Decoder(list[SingleResult]).decode
 
 
@@ -136,16 +138,6 @@ def _other_operation(seq: int) -> Failure:
         f"`seq` {seq} was used for another operation, so nothing was changed: use a new "
         "`seq` for each operation, and repeat it only to send the same one again",
     )
-
-
-def decode_answer(answer: bytes) -> Result:
-    """Return the result that an answer holds.
-
-    Raises:
-        msgspec.DecodeError: it holds none.
-    """
-    result: Result = _decode(answer)
-    return result
 
 
 def decode_run(answer: bytes) -> list[SingleResult]:

@@ -14,7 +14,7 @@ from raftcache.client import AsyncNearCache, NearCache
 from raftcache.client.requests.values import BYTES
 from raftcache.gateway.api import operations as gateway
 from raftcache.operations import OPERATIONS, OperationType, Wire
-from raftcache.protocol.operations import BUILDERS
+from raftcache.protocol.operations import OperationBuilder
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
 from raftcache.store import commands, results
@@ -42,7 +42,7 @@ def decoded(name):
 
 def command_of(row):
     """Return the command or query of the documented example; None if a layer before lacks it."""
-    if row.name not in EXAMPLES or row.request not in BUILDERS:
+    if row.name not in EXAMPLES or row.request not in OperationBuilder.BUILDERS:
         return None
     return decoded(row.name).command or decoded(row.name).query
 
@@ -93,7 +93,11 @@ OF_QUEUES = {"claim_job", "next_job"}
 """Work queues send these. Histories have no jobs: the chaos scenario of queues judges them."""
 NOT_IN_CLIENT_BATCHES = {"range", "delete_range", *PROTOCOL_ONLY}
 LAYERS = [
-    Layer("raftcache/protocol/operations.py", of_store, lambda row: row.request in BUILDERS),
+    Layer(
+        "raftcache/protocol/operations.py",
+        of_store,
+        lambda row: row.request in OperationBuilder.BUILDERS,
+    ),
     Layer("raftcache/store/commands.py", executed, is_in_log_format),
     Layer("raftcache/store/results.py", lambda row: bool(row.result), has_result),
     Layer(

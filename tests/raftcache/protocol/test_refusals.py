@@ -167,6 +167,7 @@ TABLE: list[tuple[dict[str, Any], str, str]] = [
     (SET | {"sliding": True}, "bad_request", "`sliding` needs `ttl_ms`"),
     (SET | {"bind": True}, "bad_request", "`bind` needs `session`"),
     (SET | {"bind": 1}, "bad_request", "`bind` must be true or false"),
+    (SET | {"keep_ttl": 1}, "bad_request", "`keep_ttl` must be true or false"),
     (SET | {"session": 1}, "bad_request", "`session` needs `seq`"),
     (SET | {"sliding": 1, "ttl_ms": 5}, "bad_request", "`sliding` must be true or false"),
     ({"op": "delete_range"}, "bad_request", "either `prefix`, or both `start` and `end`"),

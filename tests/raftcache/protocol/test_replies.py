@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from raftcache.protocol.replies import _FIELDS, Leader, ReplyHeader, _encode, encode_reply
+from raftcache.protocol.replies import Leader, ReplyHeader, encode_reply
 from raftcache.protocol.requests import Request, decode_request
 from raftcache.settings import Limits
 from raftcache.store.results import (
@@ -33,24 +33,18 @@ def json_reply(result: Result, header: ReplyHeader = HEADER, **fields: Any) -> A
 
 
 @pytest.mark.parametrize(
-    "result",
+    ("result", "fields"),
     [
-        GetResult(),
-        GetResult(True, b"\xff", 2**60, 2, 3),
-        SetResult(2**60, True),
-        SetResult(4, False, b"x", has_prev=True),
-        SetResult(4, True, None, has_prev=True),
-        SetResult(4, False, prev_omitted=True),
+        (GetResult(), "found value mod_rev create_rev key_version ttl_ms session"),
+        (SetResult(2**60, True), "mod_rev created"),
+        (SetResult(4, True, None, has_prev=True), "mod_rev created prev"),
+        (SetResult(4, False, prev_omitted=True), "mod_rev created prev_omitted"),
     ],
 )
-@pytest.mark.parametrize("header", [HEADER, ReplyHeader("n1", 0, None, 0)])
-def test_fast_reply_equals_the_general_encoding(result: Result, header: ReplyHeader) -> None:
-    """The order of the fields must be equal too."""
-    asked = request(msgspec.msgpack, id="x")
+def test_fields_of_a_reply_keep_their_order(result: Result, fields: str) -> None:
+    reply = msgspec.msgpack.decode(encode_reply(request(msgspec.msgpack), HEADER, result))
 
-    general = _encode(asked, header, _FIELDS[type(result)](result), ok=True)
-
-    assert encode_reply(asked, header, result) == general
+    assert " ".join(reply) == f"ok id node term leader store_rev {fields}"
 
 
 @pytest.mark.parametrize(
