@@ -17,7 +17,7 @@ from random import SystemRandom
 from threading import Event, Thread
 from typing import Final
 
-from .connection_limit import ConnectionLimit, shut_down
+from .connection_limit import ConnectionLimit, borrow, shut_down
 from .overflow_socket import OverflowSocket
 from .rejected_connections import RejectedConnections, stop_reading
 from .socket_options import Socket
@@ -149,12 +149,8 @@ class AuthenticatedConnections(ConnectionLimit):
 
 def has_sent_hello(descriptor: int) -> bool:
     """Return whether more than a greeting has arrived. Where that is unknown, return False."""
-    with suppress(OSError, struct.error):
-        connection = sockets.socket(sockets.AF_INET, sockets.SOCK_STREAM, 0, descriptor)
-        try:
-            information = connection.getsockopt(sockets.IPPROTO_TCP, _TCP_INFO, _RECEIVED.size)
-        finally:
-            connection.detach()
+    with suppress(OSError, struct.error), borrow(descriptor) as connection:
+        information = connection.getsockopt(sockets.IPPROTO_TCP, _TCP_INFO, _RECEIVED.size)
         received: int = _RECEIVED.unpack(information)[0]
         return received > GREETING_BYTES
     return False

@@ -12,6 +12,8 @@ from collections import deque
 from contextlib import suppress
 from typing import Final
 
+from .connection_limit import borrow
+
 KEPT_S: Final = 30.0
 """How long a connection is kept. Larger: strangers connect less often, and use more file
 descriptors."""
@@ -47,10 +49,6 @@ def stop_reading(descriptor: int) -> None:
 
     The kernel keeps little of what still arrives.
     """
-    with suppress(OSError):
-        connection = sockets.socket(sockets.AF_INET, sockets.SOCK_STREAM, 0, descriptor)
-        try:
-            connection.setsockopt(sockets.SOL_SOCKET, sockets.SO_RCVBUF, 1)
-            connection.shutdown(sockets.SHUT_RD)
-        finally:
-            connection.detach()
+    with suppress(OSError), borrow(descriptor) as connection:
+        connection.setsockopt(sockets.SOL_SOCKET, sockets.SO_RCVBUF, 1)
+        connection.shutdown(sockets.SHUT_RD)

@@ -60,7 +60,7 @@ class LeadershipObserver:
     def _note_election(self, role: Role, *, leads_on: bool) -> None:
         """Note when an election of this node began, and when it was won."""
         now_ms = self._node.now_ms
-        if role in (Role.PRE_CANDIDATE, Role.CANDIDATE) and role is not self._role:
+        if role in (Role.PRE_CANDIDATE, Role.CANDIDATE):
             if self._role in (Role.FOLLOWER, Role.LEADER):
                 self.election_started_ms = now_ms
         elif role is Role.LEADER and not leads_on:

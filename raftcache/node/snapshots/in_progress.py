@@ -40,7 +40,8 @@ class SnapshotThrottle:
 
     def __init__(self, tick_bytes: int) -> None:
         self._tick_bytes = self._left_bytes = tick_bytes
-        self._is_disabled = False
+        self.is_disabled = False
+        """Read as fast as the disk can write, because requests wait for the snapshot."""
         self.is_behind = False
         """Whether writes use up the room of the log faster than the snapshot advances."""
         self.waits_for_space = False
@@ -52,7 +53,7 @@ class SnapshotThrottle:
         """Whether another slice may be read in this tick."""
         if self.waits_for_space:
             return False
-        return self._left_bytes > 0 or self._is_disabled or self.is_behind
+        return self._left_bytes > 0 or self.is_disabled or self.is_behind
 
     def slice_bytes(self, usual_bytes: int) -> int:
         """Return the size of the next slice: under load, as much as a tick applies on average."""
@@ -61,10 +62,6 @@ class SnapshotThrottle:
         if self._mean_applied_bytes < BUSY_BYTES:
             return usual_bytes
         return max(usual_bytes, min(self._mean_applied_bytes, self._left_bytes))
-
-    def disable(self) -> None:
-        """Read as fast as the disk can write, because requests wait for the snapshot."""
-        self._is_disabled = True
 
     def on_cut(self, size_bytes: int) -> None:
         """Count a slice."""

@@ -203,7 +203,7 @@ def test_peers_that_were_connected_before_are_watched_too(context: zmq.Context[S
 def test_peer_on_another_host_is_not_probed(context: zmq.Context[Socket]) -> None:
     """A firewall may refuse the connection too."""
     waiter = Poller()
-    connection = PeerConnection(context, context.socket(zmq.DEALER), "tcp://192.0.2.1:7501")
+    connection = PeerConnection(context.socket(zmq.DEALER), *["tcp://192.0.2.1:7501"] * 2)
     watch = DisconnectWatch(waiter)
 
     watch.add("n2#1", connection)

@@ -119,7 +119,7 @@ def test_connection_is_replaced_if_the_remote_socket_sends_replies(
 def test_silent_socket_is_replaced_exactly_at_the_timeout(
     context: zmq.Context[Socket], began_ms: int
 ) -> None:
-    with closing(PeerConnection(context, context.socket(zmq.DEALER), "")) as connection:
+    with closing(PeerConnection(context.socket(zmq.DEALER), "", "")) as connection:
         assert not connection.must_be_replaced(began_ms)
         assert not connection.must_be_replaced(began_ms + SILENCE_MS - 1)
         assert connection.must_be_replaced(began_ms + SILENCE_MS)
@@ -128,7 +128,7 @@ def test_silent_socket_is_replaced_exactly_at_the_timeout(
 def test_each_disconnect_is_reported_once(context: zmq.Context[Socket]) -> None:
     dealer = context.socket(zmq.DEALER)
     listener = sockets.create_server(("127.0.0.1", 0))
-    with listener, closing(PeerConnection(context, dealer, "")) as connection:
+    with listener, closing(PeerConnection(dealer, "", "")) as connection:
         dealer.connect(f"tcp://127.0.0.1:{listener.getsockname()[1]}")
         for _ in range(3):
             listener.accept()[0].close()

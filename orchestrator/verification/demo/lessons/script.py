@@ -12,6 +12,7 @@ import msgspec
 
 from raftcache.health.model import NodeHealth
 from raftcache.health.tracker import timeline
+from raftcache.narration.names import name_of
 from raftcache.raft.messages import Message
 from raftcache.raft.state import RaftState
 from raftcache.raft.types import Entry, EntryKind, Role
@@ -140,7 +141,7 @@ class Script:
         """Delay the messages of each link (source, target)."""
         self._begin_fault("delay", what)
         self.cluster.network.delays = lambda target, data: delay_us(
-            _name(peer_frame(data).source), target
+            name_of(peer_frame(data).source), target
         )
 
     def heal(self) -> None:
@@ -227,7 +228,7 @@ class Script:
             role=shown(node).role,
             condition=node.condition,
             term=state.current_term,
-            voted_for=_name(state.voted_for or ""),
+            voted_for=name_of(state.voted_for or ""),
             log=[
                 LogEntry(one.index, one.term, _text(one), one.index <= state.commit_index)
                 for one in state.log.entries
@@ -252,10 +253,6 @@ class Script:
         else:
             result = "acknowledged"
         return f"c{request.client} {asked} at {request.node}: {result}"
-
-
-def _name(server_id: str) -> str:
-    return server_id.partition("#")[0]
 
 
 def _text(entry: Entry) -> str:

@@ -98,7 +98,7 @@ def test_a_snapshot_that_a_majority_waits_for_is_cut_as_fast_as_the_disk_takes_i
     pace.on_cut(1_000)
     paced = pace.allows_more
 
-    pace.disable()
+    pace.is_disabled = True
 
     assert not paced
     assert pace.allows_more
