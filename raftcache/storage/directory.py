@@ -122,7 +122,11 @@ def bootstrap(
             return
         _refuse_used_log(files, directory, seed)
         if identity.durability == "memory":
-            _refuse_seed_in_memory(seed)
+            if seed is not None:
+                raise StorageError(
+                    "durability `memory` keeps nothing on disk, and so can't begin with a "
+                    "snapshot: use `fsync` or `os`, or begin empty and write the data"
+                )
             identity = msgspec.structs.replace(identity, state="none")
         else:
             begin = Batch(HardState(), [])
@@ -197,20 +201,15 @@ def open_directory(  # noqa: PLR0913 - each describes the node
             )
             if opened != identity:
                 write_identity(files, directory, opened)
-
-    try:
-        wal = Wal(
-            files,
-            directory,
-            at,
-            segment_bytes=_rounded(segment_bytes),
-            synced=durability == "fsync",
-            release=_release(files, directory, opened, lock),
-        )
-    except DiskFailed:
-        files.close(at.handle)
-        files.close(lock)
-        raise
+            with closed_on_error(files, at.handle):
+                wal = Wal(
+                    files,
+                    directory,
+                    at,
+                    segment_bytes=_rounded(segment_bytes),
+                    synced=durability == "fsync",
+                    release=_release(files, directory, opened, lock),
+                )
     if restart is not None:
         _write_first(wal, restart)
     return wal, recovered
@@ -278,14 +277,6 @@ def check_owner(
             f"asked to open it: an incarnation never takes over the state of another"
         )
     return identity
-
-
-def _refuse_seed_in_memory(seed: Seed | None) -> None:
-    if seed is not None:
-        raise StorageError(
-            "durability `memory` keeps nothing on disk, and so can't begin with a snapshot: use "
-            "`fsync` or `os`, or begin empty and write the data"
-        )
 
 
 def _refuse_used_log(files: Files, directory: str, seed: Seed | None) -> None:

@@ -38,21 +38,17 @@ def take_identity(
         lock = lock_directory(files, directory)
         with closed_on_error(files, lock):
             identity = check_owner(files, directory, cluster_id, node_id, None)
-            _refuse_used(directory, identity)
+            if identity.state == "kept":
+                raise StorageError(
+                    f"{directory} holds a log, written under durability `{identity.durability}`: "
+                    f"under `memory` it would be forgotten. Go on with `{identity.durability}`, or "
+                    f"begin an empty cluster with `{PROGRAM} up --wipe`"
+                )
+            if identity.state == "lost":
+                raise lost_memory_state(directory, identity)
             used = msgspec.structs.replace(identity, state="lost", durability="memory")
             write_identity(files, directory, used)
     return identity, lock
-
-
-def _refuse_used(directory: str, identity: Identity) -> None:
-    if identity.state == "kept":
-        raise StorageError(
-            f"{directory} holds a log, written under durability `{identity.durability}`: under "
-            f"`memory` it would be forgotten. Go on with `{identity.durability}`, or begin an "
-            f"empty cluster with `{PROGRAM} up --wipe`"
-        )
-    if identity.state == "lost":
-        raise lost_memory_state(directory, identity)
 
 
 def lock_for_memory(

@@ -143,9 +143,8 @@ class SnapshotWriter(SnapshotOutput):
         self._meta = meta
         header = encode_snapshot_header(cluster_id, meta)
         self._chunks = ChunkChain(int.from_bytes(header[-4:], "little"))
-        self._pieces = [header]
+        self._block = bytearray(header)
         """What is written next, as one block."""
-        self._pieces_bytes = len(header)
 
     def add(self, payload: bytes) -> None:
         """Append a slice; a reader gets the same slices in the same order.
@@ -154,9 +153,8 @@ class SnapshotWriter(SnapshotOutput):
             SnapshotFailed: the file system refused.
         """
         for piece in self._chunks.encode(payload):
-            self._pieces.append(piece)
-            self._pieces_bytes += len(piece)
-        if self._pieces_bytes >= _BLOCK_BYTES:
+            self._block += piece
+        if len(self._block) >= _BLOCK_BYTES:
             with self._deleted_on_failure():
                 self._flush()
 
@@ -167,7 +165,7 @@ class SnapshotWriter(SnapshotOutput):
             SnapshotFailed: the file system refused.
         """
         trailer, check = self._chunks.finish()
-        self._pieces.append(trailer)
+        self._block += trailer
         with self._deleted_on_failure():
             self._flush()
             self._sync()
@@ -175,10 +173,8 @@ class SnapshotWriter(SnapshotOutput):
         return StoredSnapshot(self._meta, path, self.written_bytes, check)
 
     def _flush(self) -> None:
-        data = b"".join(self._pieces)
-        self._pieces.clear()
-        self._pieces_bytes = 0
-        self._append(data)
+        self._append(bytes(self._block))
+        self._block.clear()
 
 
 class SnapshotReader:

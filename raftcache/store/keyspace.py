@@ -87,7 +87,8 @@ class Keyspace:
         """The changes and bytes that :meth:`resize_history` has set; None: it was not called."""
         self._open_rev = 0
         """The revision that the present changes share; 0: each takes its own."""
-        self._watcher: ChangeObserver | None = None
+        self.observer: ChangeObserver | None = None
+        """Is called for every record that is replaced or removed; None: no snapshot is taken."""
         self.new_changes: list[Change] | None = None
         """Collects every change for watches; None: there are none."""
         self.on_keys_changed: Callable[[Sequence[bytes]], None] | None = None
@@ -247,8 +248,8 @@ class Keyspace:
 
     def extend(self, key: bytes, before: Record, deadline_ms: int, ttl_ms: int) -> None:
         """Like :meth:`touch`, after a read: the key keeps its mark."""
-        if self._watcher is not None:
-            self._watcher.on_touch(key, before)
+        if self.observer is not None:
+            self.observer.on_touch(key, before)
         self.table.put_lifetime(key, with_lifetime(before, deadline_ms, ttl_ms, before.session))
         if self.on_keys_changed is not None:
             self.on_keys_changed([key])
@@ -257,10 +258,10 @@ class Keyspace:
         assert not self._open_rev, "each of these changes takes a revision"
         if not keys:
             return
-        if self._watcher is not None:
+        if self.observer is not None:
             for key, before in zip(keys, replaced.records, strict=True):
                 if before is not None:
-                    self._watcher.on_change(key, unpack(before))
+                    self.observer.on_change(key, unpack(before))
         if self.on_keys_changed is not None:
             self.on_keys_changed(keys)
         if self.marks.numbers:
@@ -275,8 +276,8 @@ class Keyspace:
         self.forget()
 
     def _record_change(self, rev: int, key: bytes, before: Record | None, kind: int) -> None:
-        if self._watcher is not None and before is not None:
-            self._watcher.on_change(key, before)
+        if self.observer is not None and before is not None:
+            self.observer.on_change(key, before)
         if self.on_keys_changed is not None:
             self.on_keys_changed([key])
         if key in self.marks.numbers:
@@ -347,14 +348,6 @@ class Keyspace:
     def keys_after(self, cursor: bytes | None, count: int) -> list[bytes]:
         """Like :meth:`read_after`, without the records."""
         return [*islice(self._ordered.irange(cursor, None, (False, True)), count)]
-
-    def watch(self, watcher: ChangeObserver | None) -> None:
-        """Call ``watcher`` for every record that is replaced or removed from now on.
-
-        None: nothing.
-        """
-        assert watcher is None or self._watcher is None, "one snapshot is taken at a time"
-        self._watcher = watcher
 
     def load_change(self, key: bytes, before: Record | None, rev: int, kind: int) -> None:
         """Add a change to the history whose effect is present already.

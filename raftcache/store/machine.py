@@ -68,7 +68,6 @@ class StateMachine:
         """The keys and sessions, for a caller that only reads them."""
         handlers = {**_HANDLERS, CheckDigest: self._check_digest}
         self._context = ExecutionContext(self.keyspace, self.keyspace, limits, handlers)
-        self._snapshot_run: SnapshotRun | None = None
         self.last_applied = 0
         self.latest_time_ms = 0
         self._digests: deque[int] = deque([0], maxlen=limits.digests)
@@ -275,18 +274,14 @@ class StateMachine:
 
         Assumes that the previous snapshot, if any, is over.
         """
-        run = self._snapshot_run
-        assert run is None or run.over, "one snapshot is taken at a time"
-        self._snapshot_run = SnapshotRun(self.keyspace, self.last_applied, self._digests)
-        return self._snapshot_run
+        return SnapshotRun(self.keyspace, self.last_applied, self._digests)
 
     def free(self, keys_max: int) -> bool:
         """Free about ``keys_max`` keys of a machine that is no longer used; True: all are gone.
 
         Freeing a large machine at once would block the server.
         """
-        run = self._snapshot_run
-        assert run is None or run.over, "a machine is in use while a snapshot of it is taken"
+        assert self.keyspace.observer is None, "a machine is in use while a snapshot of it is taken"
         return self.keyspace.free(keys_max)
 
     def _advance(self, index: int) -> None:

@@ -9,7 +9,9 @@
   state.
 """
 
+from collections.abc import Callable
 from operator import itemgetter
+from typing import NoReturn
 
 import msgspec
 
@@ -130,49 +132,43 @@ class SessionSnapshot:
 
 
 class SessionLoader:
-    """Restores a table from slices."""
+    """Restores a table from slices. ``refuse`` is called with what is wrong with one."""
 
-    def __init__(self, sessions: Sessions) -> None:
+    def __init__(self, sessions: Sessions, refuse: Callable[[str], NoReturn]) -> None:
         self._sessions = sessions
+        self._refuse = refuse
         self._has_begun = False
         self._present: Session | None = None
         self._last_seq = 0
 
-    def feed(self, made: SessionRows, parts: bytes, time_ms: int) -> str | None:
-        """Process the next slice; ``parts`` is the beginning of its first reply.
-
-        Returns:
-            What is wrong with it; None: nothing.
-        """
+    def feed(self, made: SessionRows, parts: bytes, time_ms: int) -> None:
+        """Process the next slice; ``parts`` is the beginning of its first reply."""
         sessions = self._sessions
         if not self._has_begun:
             self._has_begun = True
             sessions.last_id, sessions.floor_ms = made.last_id, made.floor_ms
         if (made.last_id, made.floor_ms) != (sessions.last_id, sessions.floor_ms):
-            return "its tables of sessions differ"
+            self._refuse("its tables of sessions differ")
         if not made.last_id or made.floor_ms > time_ms:
-            return "it holds an impossible table of sessions"
+            self._refuse("it holds an impossible table of sessions")
         if parts:
             if not made.rows or not made.rows[0].answers:
-                return "parts of an answer are not followed by the rest"
+                self._refuse("parts of an answer are not followed by the rest")
             made.rows[0].answers[0] = parts + made.rows[0].answers[0]
         for row in made.rows:
-            wrong = self._row(row, time_ms)
-            if wrong is not None:
-                return wrong
-        return None
+            self._row(row, time_ms)
 
-    def _row(self, row: SessionRow, time_ms: int) -> str | None:
+    def _row(self, row: SessionRow, time_ms: int) -> None:
         if not len(row.seqs) == len(row.digests) == len(row.answers):
-            return "its lists differ in length"
+            self._refuse("its lists differ in length")
         present = self._present
         if present is None or row.session_id != present.session_id:
             if row.session_id <= (present.session_id if present is not None else 0):
-                return "its sessions are not in order"
+                self._refuse("its sessions are not in order")
             if row.session_id > self._sessions.last_id or row.renewed_ms > time_ms:
-                return "it holds an impossible session"
+                self._refuse("it holds an impossible session")
             if not 1 <= row.ttl_ms <= SESSION_TTL_MS_MAX:
-                return "it holds a session with an impossible time to live"
+                self._refuse("it holds a session with an impossible time to live")
             present = self._present = Session(row.session_id, row.ttl_ms, row.renewed_ms, row.ack)
             self._last_seq = 0
             self._sessions.add(present)
@@ -181,24 +177,23 @@ class SessionLoader:
             present.renewed_ms,
             present.ack,
         ):
-            return "a session changes between its slices"
-        return self._answers_of(row, present)
+            self._refuse("a session changes between its slices")
+        self._answers_of(row, present)
 
-    def _answers_of(self, row: SessionRow, session: Session) -> str | None:
+    def _answers_of(self, row: SessionRow, session: Session) -> None:
         for seq, digest, answer in zip(row.seqs, row.digests, row.answers, strict=True):
             count = len(digest) // DIGEST_BYTES if isinstance(digest, bytes) else 1
             last_seq = seq + count - 1
             # The beginning of a range may be acknowledged.
             if seq <= self._last_seq or not session.ack < last_seq <= session.ack + WINDOW:
-                return "its answers are not in order, or outside of the window"
+                self._refuse("its answers are not in order, or outside of the window")
             if not _is_answer(answer, digest):
-                return "it holds an answer that is unreadable"
+                self._refuse("it holds an answer that is unreadable")
             self._last_seq = last_seq
             if isinstance(digest, bytes):
                 self._sessions.add_run(session, seq, digest, answer)
             else:
                 self._sessions.add_answer(session, seq, digest, answer)
-        return None
 
 
 def _is_answer(answer: bytes, digest: int | bytes) -> bool:

@@ -96,7 +96,7 @@ STORAGE_BUGS = (
         "goes on writing after a failed sync",
         "nobody knows what the disk holds then",
         Edit(f"{_WAL}:Wal._check_usable", "if self._failure is not None:", "if False:"),
-        Edit(f"{_WAL}:Wal._sync", "raise self._failed(verb, error) from error", "_ = verb, error"),
+        Edit(f"{_WAL}:Wal.close", 'raise self._failed("sync", error) from error', "_ = error"),
     ),
     bug(
         "frees the log before what follows is durable",

@@ -76,7 +76,7 @@ TIME_BUGS = (
     bug(
         "does not tell a snapshot that a deadline moves",
         "§7: a snapshot is of one index",
-        Edit(f"{_KEYSPACE}:Keyspace.extend", "if self._watcher is not None:", "if False:"),
+        Edit(f"{_KEYSPACE}:Keyspace.extend", "if self.observer is not None:", "if False:"),
     ),
     bug(
         "lets `incr` take a key's deadline away",

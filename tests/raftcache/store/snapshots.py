@@ -1,6 +1,7 @@
 """Helpers that build state machines, take their snapshots and compare them."""
 
 from collections.abc import Iterable
+from typing import NoReturn
 from zlib import crc32
 
 from raftcache.store.commands import (
@@ -26,7 +27,7 @@ from raftcache.store.records import NEVER, UNKNOWN_KIND, Change, Span, with_life
 from raftcache.store.results import (
     Result,
 )
-from raftcache.store.snapshots.format import End, Slice, encode_slice
+from raftcache.store.snapshots.format import CorruptSnapshot, End, Slice, encode_slice
 from raftcache.store.snapshots.reader import Restorer
 from raftcache.store.snapshots.writer import SnapshotRun
 
@@ -93,6 +94,11 @@ def restored(slices: Iterable[bytes], limits: StoreLimits | None = None) -> Stat
     for data in slices:
         restorer.feed(data)
     return StateMachine.resume(*restorer.finish())
+
+
+def refuse(what: str) -> NoReturn:
+    """Refuse a slice for a ``SessionLoader``."""
+    raise CorruptSnapshot(what, number=0)
 
 
 def with_end(*slices: Slice) -> list[bytes]:

@@ -1,5 +1,6 @@
 """A run of mutations with consecutive sequence numbers equals the single mutations."""
 
+from contextlib import nullcontext
 from typing import Any
 
 import msgspec
@@ -33,10 +34,10 @@ from raftcache.store.results import (
     SingleResult,
 )
 from raftcache.store.sessions import SESSION_BYTES, WINDOW, SessionLimits, Sessions
-from raftcache.store.snapshots.format import SessionRows
+from raftcache.store.snapshots.format import CorruptSnapshot, SessionRows
 from raftcache.store.snapshots.sessions import SessionLoader, SessionSnapshot
 
-from .snapshots import restored, slices_of
+from .snapshots import refuse, restored, slices_of
 
 
 class Log:
@@ -176,9 +177,8 @@ RUN: list[Any] = [1, 50, 2, 10, [10, 13], [b"x" * 16, 8], [ANSWERS, b""]]
 def test_a_damaged_run_is_refused(row: list[Any], complaint: str | None) -> None:
     made = msgspec.convert([10, 3, 5, 3, [row]], SessionRows)
 
-    wrong = SessionLoader(Sessions()).feed(made, b"", 10)
-
-    assert (wrong or "") == "" if complaint is None else complaint in (wrong or "")
+    with pytest.raises(CorruptSnapshot, match=complaint) if complaint else nullcontext():
+        SessionLoader(Sessions(), refuse).feed(made, b"", 10)
 
 
 @given(st.lists(st.tuples(st.integers(1, 8), st.integers(0, 3)), max_size=12), st.integers(0, 60))
@@ -192,18 +192,18 @@ def test_runs_survive_a_snapshot_with_any_slice_size(counts: list[Any], ack: int
         seq += count + gap
     table.look_up(1, seq, min(ack, seq - 1), 1)
     walk, loaded = SessionSnapshot(table), Sessions()
-    loader = SessionLoader(loaded)
+    loader = SessionLoader(loaded, refuse)
 
     for room in (200, 5_000):
         walk, loaded = SessionSnapshot(table), Sessions()
-        loader = SessionLoader(loaded)
+        loader = SessionLoader(loaded, refuse)
         while not walk.is_over:
             parts = b""
             while (part := walk.next_part(room)) is not None:
                 parts += part
             rows = walk.next_rows(room)
             made = SessionRows(0, walk.last_id, walk.floor_ms, rows)
-            assert loader.feed(made, parts, NEVER) is None
+            loader.feed(made, parts, NEVER)
         walk.end()
 
         assert loaded.digest() == table.digest()

@@ -17,8 +17,15 @@ from raftcache.store.sessions import (
     SessionLimits,
     Sessions,
 )
-from raftcache.store.snapshots.format import SLICE_OVERHEAD_BYTES, SessionRows, encode_slice
+from raftcache.store.snapshots.format import (
+    SLICE_OVERHEAD_BYTES,
+    CorruptSnapshot,
+    SessionRows,
+    encode_slice,
+)
 from raftcache.store.snapshots.sessions import SessionLoader, SessionSnapshot
+
+from .snapshots import refuse
 
 _decode = msgspec.msgpack.Decoder(SessionRows).decode
 
@@ -182,10 +189,10 @@ def test_snapshot_of_the_table_is_point_in_time(
     walk = SessionSnapshot(run.table)
     steps = iter(meanwhile)
     loaded = Sessions(SMALL)
-    loader = SessionLoader(loaded)
+    loader = SessionLoader(loaded, refuse)
 
     for made, parts in slices_of(walk, room):
-        assert loader.feed(made, parts, run.time_ms) is None
+        loader.feed(made, parts, run.time_ms)
         for name, *arguments in (step for _, step in zip(range(3), steps, strict=False)):
             getattr(run, name)(*arguments)
     walk.end()
@@ -213,9 +220,9 @@ def restored(table: Sessions, room: int) -> Sessions:
     """Return a copy that went through a snapshot."""
     walk = SessionSnapshot(table)
     loaded = Sessions(table.limits)
-    loader = SessionLoader(loaded)
+    loader = SessionLoader(loaded, refuse)
     for made, parts in slices_of(walk, room):
-        assert loader.feed(made, parts, NEVER) is None
+        loader.feed(made, parts, NEVER)
     walk.end()
     return loaded
 
@@ -303,24 +310,27 @@ ROW: list[Any] = [1, 50, 2, 10, [11, 13], [7, 8], [b"", msgspec.msgpack.encode(R
 def test_a_damaged_slice_is_refused(changes: dict[str, Any], complaint: str) -> None:
     made = msgspec.convert([10, 3, *{**GOOD, **changes}.values()], SessionRows)
 
-    wrong = SessionLoader(Sessions()).feed(made, b"", 10)
-
-    assert wrong is not None
-    assert complaint in wrong
+    with pytest.raises(CorruptSnapshot, match=complaint):
+        SessionLoader(Sessions(), refuse).feed(made, b"", 10)
 
 
 def test_undamaged_base_slice_is_accepted() -> None:
     """The control for the test above."""
     made = msgspec.convert([10, 3, 5, 3, [ROW]], SessionRows)
+    table = Sessions()
 
-    assert SessionLoader(Sessions()).feed(made, b"", 10) is None
+    SessionLoader(table, refuse).feed(made, b"", 10)
+
+    assert len(table) == 1
 
 
 def test_slices_that_do_not_belong_together_are_refused() -> None:
-    loader = SessionLoader(Sessions())
+    loader = SessionLoader(Sessions(), refuse)
 
-    assert "not followed by the rest" in loader.feed(SessionRows(3, 5, 3, []), b"part", 10)
-    assert "differ" in loader.feed(SessionRows(4, 6, 3, []), b"", 10)
+    with pytest.raises(CorruptSnapshot, match="not followed by the rest"):
+        loader.feed(SessionRows(3, 5, 3, []), b"part", 10)
+    with pytest.raises(CorruptSnapshot, match="differ"):
+        loader.feed(SessionRows(4, 6, 3, []), b"", 10)
 
 
 def test_session_copy_is_independent_of_the_original() -> None:

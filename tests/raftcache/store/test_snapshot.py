@@ -154,9 +154,9 @@ def test_snapshot_keeps_pre_images_only_for_unwritten_records(
 
     apply(machine, *meanwhile)
 
-    assert kept is None or len(run._records._pre_images) == kept
+    assert kept is None or len(run.records._pre_images) == kept
     slices += rest_of(run, 1000)
-    assert len(run._records._pre_images) == 0
+    assert len(run.records._pre_images) == 0
     assert_same(restored([data for data in slices if data]), machine_of(numbered(100)))
 
 
@@ -235,7 +235,7 @@ def test_snapshot_finishes_despite_faster_writes() -> None:
         slices.append(data)
         apply(machine, *numbered(200, 51)[0])
         apply(machine, *(Set(b"k%05d%d" % (n, len(slices)), b"new") for n in range(200)))
-        assert len(run._records._pre_images) <= 200
+        assert len(run.records._pre_images) <= 200
 
     assert len(slices) == slices_in_peace
     assert_same(restored(slices), machine_of(before))
@@ -293,10 +293,10 @@ def test_aborted_snapshot_releases_its_resources(slices_before: int) -> None:
     run.abort()
     run.abort()
 
-    assert (run.over, len(run._records._pre_images)) == (True, 0)
+    assert (run.over, len(run.records._pre_images)) == (True, 0)
     with pytest.raises(AssertionError, match="aborted"):
         run.next_slice(300)
-    assert machine.keyspace._watcher is None
+    assert machine.keyspace.observer is None
     assert_same(restored(slices_of(machine), SMALL), machine)
 
 
@@ -309,7 +309,7 @@ def test_late_abort_does_not_affect_the_next_snapshot() -> None:
     run.abort()
     apply(machine, Set(b"k00019", b"!"))
 
-    assert len(later._records._pre_images) == 1
+    assert len(later.records._pre_images) == 1
     assert_same(restored(rest_of(later)), machine_of(numbered(20)))
 
 
@@ -319,7 +319,7 @@ def test_no_pre_images_are_kept_after_a_snapshot_ends() -> None:
     rest_of(run)
     apply(machine, Set(b"k00019", b"!"))
 
-    assert len(run._records._pre_images) == 0
+    assert len(run.records._pre_images) == 0
 
 
 def test_snapshot_with_an_inconsistent_record_fails() -> None:

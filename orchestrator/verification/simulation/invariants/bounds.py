@@ -43,4 +43,4 @@ class Bounds:
         self._last_turns[process] = (process.ticks, applied, at_tick)
         entries, taking = server.raft.state.log.entries, server.snapshots.snapshots.taking
         held = sum(len(entry.data) for entry in entries if not at_tick < entry.index <= applied)
-        return held + (0 if taking is None else taking.run.pre_image_bytes)
+        return held + (0 if taking is None else taking.run.records.pre_image_bytes)
