@@ -2,14 +2,8 @@
 
 import codecs
 import unicodedata
-from typing import NamedTuple
 
-
-class UnusualCharacter(NamedTuple):
-    """A character such as a typographic quotation mark, which word processors insert."""
-
-    offset: int
-    message: str
+from .yaml_tree import Mark, Problem
 
 
 def encoding_of(data: bytes) -> str:
@@ -26,17 +20,19 @@ def encoding_of(data: bytes) -> str:
     return "utf-8-sig"
 
 
-def unusual_character(text: str) -> UnusualCharacter | None:
-    """Find the first non-ASCII character that looks like an ASCII one."""
-    for index, character in enumerate(text):
+def unusual_character(text: str, start: Mark) -> Problem | None:
+    """Find the first non-ASCII character that looks like an ASCII one, in a text at ``start``.
+
+    Word processors insert such characters, for example typographic quotation marks.
+    """
+    for column, character in enumerate(text, start.column):
         if character.isascii():
             continue
         plain = _plain(character)
         if plain is not None:
             name = unicodedata.name(character, "a character without a name").lower()
-            return UnusualCharacter(
-                index, f"U+{ord(character):04X} ({name}) is not allowed here; {plain}"
-            )
+            message = f"U+{ord(character):04X} ({name}) is not allowed here; {plain}"
+            return Problem(Mark(start.line, column), message)
     return None
 
 

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import msgspec
 
-from ...errors import BadConfiguration
 from ...units import format_size
 from . import FILE_NAME
 from .spec import (
@@ -20,13 +19,18 @@ from .spec import (
     Spec,
 )
 from .table import TREE
-from .validation import SpecReader, configuration_error, format_problem, problem_with
-from .yaml_tree import MalformedText, Mapping, Mark, Problem, Scalar
+from .validation import (
+    SpecReader,
+    configuration_error,
+    format_problem,
+    parse_file,
+    problem_with,
+    read_file,
+)
+from .yaml_tree import Mapping, Mark, Problem, Scalar
 
 HEARTBEATS_PER_ELECTION_TIMEOUT_MIN = 3
 EPHEMERAL_PORTS_BEGIN = 32_768
-_IN_SCENARIOS = ("nodes", "raft", "storage")
-"""What a chaos scenario may set for its cluster."""
 
 
 class ParsedSpec(msgspec.Struct, frozen=True):
@@ -42,21 +46,12 @@ def read_spec(path: Path) -> ParsedSpec:
     Raises:
         BadConfiguration: the message has a line for every problem: ``file:line:column: what``.
     """
-    try:
-        data = path.read_bytes()
-    except OSError as error:
-        raise BadConfiguration(f"{path}: can't be read: {error.strerror}") from error
-    return parse_spec(data, path.name)
+    return parse_spec(read_file(path), path.name)
 
 
 def parse_spec(data: bytes, name: str = FILE_NAME) -> ParsedSpec:
     """Parse and check a cluster.yaml; messages refer to it by ``name``."""
-    from .yaml_text import parse  # noqa: PLC0415 - `wait` and `schema` need no parser
-
-    try:
-        tree = parse(data)
-    except MalformedText as error:
-        raise configuration_error(name, [error.problem]) from error
+    tree = parse_file(data, name)
     walk = SpecReader()
     if isinstance(tree, Mapping):
         walk.mapping(tree, "", TREE)
@@ -64,28 +59,19 @@ def parse_spec(data: bytes, name: str = FILE_NAME) -> ParsedSpec:
         text = tree.text if isinstance(tree, Scalar) else ""
         message = "expected settings, such as `nodes: 3`"
         walk.problems.append(problem_with(tree.mark, text, message))
-    spec = Spec(**walk.values)
-    check_combinations(spec, walk)
+    spec = checked_spec(walk)
     if walk.problems:
         raise configuration_error(name, walk.problems)
     warnings = sorted(walk.warnings, key=lambda warning: warning.mark)
     return ParsedSpec(spec, [format_problem(name, warning) for warning in warnings])
 
 
-def read_scenario_cluster(tree: Mapping, path: str) -> tuple[Spec, SpecReader]:
-    """Check the cluster section of a scenario."""
-    walk = SpecReader()
-    walk.mapping(tree, path, {name: TREE[name] for name in _IN_SCENARIOS})
+def checked_spec(walk: SpecReader) -> Spec:
+    """Return the values that were read; add the problems of their combination to ``walk``."""
     spec = Spec(**walk.values)
-    check_combinations(spec, walk)
-    return spec, walk
-
-
-def check_combinations(spec: Spec, walk: SpecReader) -> None:
-    """Check conditions between several values."""
 
     def problem(field: str, message: str) -> None:
-        walk.problems.append(Problem(walk.marks.get(field, Mark()), message))
+        walk.problem(walk.marks.get(field, Mark()), message)
 
     least = HEARTBEATS_PER_ELECTION_TIMEOUT_MIN * spec.heartbeat_ms
     if spec.election_timeout_min_ms < least:
@@ -123,19 +109,23 @@ def check_combinations(spec: Spec, walk: SpecReader) -> None:
         )
         walk.warnings.append(Problem(walk.marks["base_port"], message))
     _check_gateway(spec, walk)
+    return spec
 
 
 def _check_gateway(spec: Spec, walk: SpecReader) -> None:
     """Check conditions between the values of the section `gateway` and others."""
     _check_tls(spec, walk)
-    _check_browsers(spec, walk)
     _check_address(spec, walk, "gateway.http", "gateway", GATEWAY_OFFSET)
     _check_address(spec, walk, "gateway.redis", "redis", REDIS_OFFSET)
-    if spec.gateway_host and spec.redis_host and spec.base_port is not None:
-        port = spec.redis_port or spec.base_port + REDIS_OFFSET
-        if port == (spec.gateway_port or spec.base_port + GATEWAY_OFFSET):
-            message = f"gateway.redis: {port} is also the port of gateway.http; use another one"
-            walk.problems.append(Problem(walk.marks["redis_host"], message))
+    if not spec.gateway_host or spec.base_port is None:
+        return
+    port = spec.gateway_port or spec.base_port + GATEWAY_OFFSET
+    if port in PORTS_REFUSED_BY_BROWSERS:  # no browser opens the live page
+        message = f"gateway.http: browsers refuse to open port {port}; use another one"
+        walk.warnings.append(Problem(walk.marks["gateway_host"], message))
+    if spec.redis_host and port == (spec.redis_port or spec.base_port + REDIS_OFFSET):
+        message = f"gateway.redis: {port} is also the port of gateway.http; use another one"
+        walk.problem(walk.marks["redis_host"], message)
 
 
 def _check_address(spec: Spec, walk: SpecReader, name: str, field: str, offset: int) -> None:
@@ -150,10 +140,10 @@ def _check_address(spec: Spec, walk: SpecReader, name: str, field: str, offset: 
             f"{name}: {host} is not a loopback address, so it needs "
             f"`gateway.tls` with `certificate` and `key`; or use {spec.host}:{port}"
         )
-        walk.problems.append(Problem(mark, message))
+        walk.problem(mark, message)
     elif not is_remote and host != spec.host:
         message = f"{name}: the cluster lives at {spec.host}; use {spec.host}:{port}"
-        walk.problems.append(Problem(mark, message))
+        walk.problem(mark, message)
     elif spec.base_port is None:
         message = (
             f"{name}: with `base_port: auto` a free port is chosen for it too, and {port} is"
@@ -166,17 +156,7 @@ def _check_address(spec: Spec, walk: SpecReader, name: str, field: str, offset: 
             message = (
                 f"{name}: {port} is among the ports of the nodes; {spec.base_port + offset} is not"
             )
-            walk.problems.append(Problem(mark, message))
-
-
-def _check_browsers(spec: Spec, walk: SpecReader) -> None:
-    """Warn if no browser opens the live page."""
-    if not spec.gateway_host or spec.base_port is None:
-        return
-    port = spec.gateway_port or spec.base_port + GATEWAY_OFFSET
-    if port in PORTS_REFUSED_BY_BROWSERS:
-        message = f"gateway.http: browsers refuse to open port {port}; use another one"
-        walk.warnings.append(Problem(walk.marks["gateway_host"], message))
+            walk.problem(mark, message)
 
 
 def _check_tls(spec: Spec, walk: SpecReader) -> None:
@@ -185,7 +165,7 @@ def _check_tls(spec: Spec, walk: SpecReader) -> None:
     if len(missing) == 1:
         [given] = files.keys() - missing
         message = f"gateway.tls: `{missing[0]}` is missing: HTTPS needs a certificate and its key"
-        walk.problems.append(Problem(walk.marks[f"gateway_{given}"], message))
+        walk.problem(walk.marks[f"gateway_{given}"], message)
     elif not missing and spec.node_routes == "open":
         message = "gateway.node_routes: with `gateway.tls` every request needs a token; use token"
-        walk.problems.append(Problem(walk.marks["node_routes"], message))
+        walk.problem(walk.marks["node_routes"], message)

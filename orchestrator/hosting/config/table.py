@@ -5,7 +5,6 @@ from typing import Any, Literal, NamedTuple, get_args, get_origin
 
 from raftcache.settings import Setting, declarations
 
-from ...units import parse_duration_ms, parse_size_bytes
 from .spec import SECTIONS, Spec
 from .syntax import RULES
 from .validation import Entry, Rule, boolean, choice, integer, quantity
@@ -45,10 +44,8 @@ def _rule(field: str, kind: Any, setting: Setting) -> Rule:
         return choice(*get_args(kind))
     assert setting.bounds is not None, f"{setting.name} needs bounds, or a rule in syntax.py"
     low, high = map(str, setting.bounds)
-    if not field.endswith(("_ms", "_bytes")):
-        return integer(int(low), int(high))
-    parse = parse_duration_ms if field.endswith("_ms") else parse_size_bytes
-    return quantity(parse, parse(low), parse(high), f"use {low} to {high}")
+    has_unit = field.endswith(("_ms", "_bytes"))
+    return quantity(low, high) if has_unit else integer(int(low), int(high))
 
 
 def _rows() -> dict[str, Row]:

@@ -6,6 +6,7 @@ Each value has a :data:`Check`. Conditions between several values are left to th
 import difflib
 import re
 from collections.abc import Callable, Iterable
+from pathlib import Path
 from typing import Any, TypeAlias
 
 import msgspec
@@ -14,7 +15,7 @@ from ...display import shorten
 from ...errors import BadConfiguration
 from ...units import parse_duration_ms, parse_size_bytes, write_size
 from .characters import unusual_character
-from .yaml_tree import Mapping, Mark, Node, Problem, Scalar, Sequence
+from .yaml_tree import MalformedText, Mapping, Mark, Node, Problem, Scalar, Sequence
 
 Check: TypeAlias = Callable[[Scalar], Any]
 """Converts a scalar; raises ``ValueError`` with the reason."""
@@ -49,6 +50,10 @@ class SpecReader:
         self.problems: list[Problem] = []
         self.warnings: list[Problem] = []
 
+    def problem(self, mark: Mark, message: str) -> None:
+        """Add a problem."""
+        self.problems.append(Problem(mark, message))
+
     def mapping(self, node: Mapping, path: str, table: "dict[str, Entry]") -> None:
         """Check the settings of a mapping; ``path`` is the prefix of their names in messages."""
         for name, (mark, value) in node.items.items():
@@ -76,7 +81,7 @@ class SpecReader:
             texts = [one.text if isinstance(one, Scalar) else "" for one in value.items]
             value = Scalar(value.mark, ",".join(texts), quoted=True)
         if not isinstance(value, Scalar):
-            self.problems.append(Problem(value.mark, f"{path}: expected a single value"))
+            self.problem(value.mark, f"{path}: expected a single value")
             return
         try:
             found = check(value)
@@ -92,10 +97,7 @@ class SpecReader:
 
 def problem_with(mark: Mark, text: str, message: str, *, quoted: bool = False) -> Problem:
     """Return the problem of a text; an unusual character in it replaces the message."""
-    found = unusual_character(text)
-    if found is None:
-        return Problem(mark, message)
-    return Problem(Mark(mark.line, mark.column + found.offset + quoted), found.message)
+    return unusual_character(text, Mark(mark.line, mark.column + quoted)) or Problem(mark, message)
 
 
 def _unknown_setting(name: str, path: str, table: "dict[str, Entry]") -> str:
@@ -116,6 +118,24 @@ def _section_with(name: str, table: "dict[str, Entry]") -> str:
     named, _, last = name.rpartition(".")
     found = (one for one, entry in sections.items() if last in entry and named in {"", one})
     return next(found, "")
+
+
+def read_file(path: Path) -> bytes:
+    """Read a file with settings, or raise ``BadConfiguration``."""
+    try:
+        return path.read_bytes()
+    except OSError as error:
+        raise BadConfiguration(f"{path}: can't be read: {error.strerror}") from error
+
+
+def parse_file(data: bytes, name: str) -> Node | None:
+    """Parse the content of the file ``name``, or raise ``BadConfiguration``."""
+    from .yaml_text import parse  # noqa: PLC0415 - `wait` and `schema` need no parser
+
+    try:
+        return parse(data)
+    except MalformedText as error:
+        raise configuration_error(name, [error.problem]) from error
 
 
 def configuration_error(name: str, problems: Iterable[Problem]) -> BadConfiguration:
@@ -151,15 +171,17 @@ def integer(low: int, high: int, why: str = "") -> Rule:
 _NUMBER = r"[0-9]+(\.[0-9]+)? ?"
 DURATION_PATTERN = f"{_NUMBER}(ms|s|m|h)"
 SIZE_PATTERN = f"{_NUMBER}(B|KiB|MiB|GiB|TiB|kB|KB|MB|GB|TB)"
-_UNITS: dict[Callable[[str], int], tuple[str, Callable[[int], str]]] = {
-    parse_duration_ms: (DURATION_PATTERN, lambda milliseconds: f"{milliseconds}ms"),
-    parse_size_bytes: (SIZE_PATTERN, write_size),
-}
-"""For each kind of quantity: the pattern of its texts, and how an amount is written."""
 
 
-def quantity(parse_text: Callable[[str], int], low: int, high: int, allowed: str) -> Rule:
-    """Return the check of a number with a unit."""
+def quantity(low_text: str, high_text: str, allowed: str = "") -> Rule:
+    """Return the check of a size or a duration, whichever its bounds are.
+
+    ``allowed`` replaces the advice in messages, which names the bounds.
+    """
+    is_size = low_text.endswith("B")
+    parse_text = parse_size_bytes if is_size else parse_duration_ms
+    low, high = parse_text(low_text), parse_text(high_text)
+    allowed = allowed or f"use {low_text} to {high_text}"
 
     def check(value: Scalar) -> int:
         amount = parse_text(value.text)
@@ -167,9 +189,9 @@ def quantity(parse_text: Callable[[str], int], low: int, high: int, allowed: str
             raise ValueError(f"{value.text} is not allowed; {allowed}")
         return amount
 
-    pattern, write = _UNITS[parse_text]
+    pattern = SIZE_PATTERN if is_size else DURATION_PATTERN
     schema = {"type": "string", "pattern": f"^{pattern}$", "description": allowed}
-    return Rule(check, schema, write)
+    return Rule(check, schema, write_size if is_size else "{}ms".format)
 
 
 def choice(*words: str) -> Rule:

@@ -141,13 +141,24 @@ def load(paths: Paths) -> ClusterState | None:
         BadConfiguration: the file can't be rebuilt, or has an unknown format.
     """
     try:
-        state = _read(paths)
-    except _Damaged:
-        state = _rebuilt(paths)
-        if state is None:
-            raise
-    if state is None:
+        state = msgspec.json.decode(paths.cluster_json.read_bytes(), type=ClusterState)
+    except FileNotFoundError:
         return _rebuilt(paths)
+    except PermissionError as error:
+        raise access_denied(paths.cluster_json) from error
+    except OSError as error:
+        raise BadConfiguration(f"{paths.cluster_json}: {error.strerror}") from error
+    except msgspec.DecodeError as error:
+        if (rebuilt := _rebuilt(paths)) is not None:
+            return rebuilt
+        raise BadConfiguration(
+            f"{paths.cluster_json} is damaged: {error}",
+            hint=f"restore a copy of it, or delete the data:  {PROGRAM} up --wipe",
+        ) from error
+    if state.format != FORMAT:
+        raise BadConfiguration(
+            f"{paths.cluster_json} has format {state.format}; this version supports {FORMAT}"
+        )
     supervisor = state.supervisor
     if (
         supervisor is not None
@@ -158,38 +169,11 @@ def load(paths: Paths) -> ClusterState | None:
     return state
 
 
-class _Damaged(BadConfiguration):
-    """cluster.json can't be decoded."""
-
-
 def _rebuilt(paths: Paths) -> ClusterState | None:
     from .rebuild import rebuild  # noqa: PLC0415 - rarely needed
 
     fields = rebuild(paths)
     return None if fields is None else msgspec.convert(fields, ClusterState)
-
-
-def _read(paths: Paths) -> ClusterState | None:
-    try:
-        data = paths.cluster_json.read_bytes()
-    except FileNotFoundError:
-        return None
-    except PermissionError as error:
-        raise access_denied(paths.cluster_json) from error
-    except OSError as error:
-        raise BadConfiguration(f"{paths.cluster_json}: {error.strerror}") from error
-    try:
-        state = msgspec.json.decode(data, type=ClusterState)
-    except msgspec.DecodeError as error:
-        raise _Damaged(
-            f"{paths.cluster_json} is damaged: {error}",
-            hint=f"restore a copy of it, or delete the data:  {PROGRAM} up --wipe",
-        ) from error
-    if state.format != FORMAT:
-        raise BadConfiguration(
-            f"{paths.cluster_json} has format {state.format}; this version supports {FORMAT}"
-        )
-    return state
 
 
 def load_existing(paths: Paths) -> ClusterState:

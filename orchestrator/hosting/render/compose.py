@@ -5,8 +5,8 @@ from typing import Any
 from raftcache import __version__
 
 from ..config.spec import Spec
-from . import gateway_command as gateway
-from .node_command import client_port, kubernetes_name, node_arguments, probes_port
+from . import commands
+from .commands import client_port, kubernetes_name, node_arguments, probes_port
 from .yaml_files import MERGE, write_documents
 
 FILE = "compose.yaml"
@@ -22,12 +22,6 @@ A trial setup: all nodes run on this host, so the data is lost with it. For seve
 
 Programs on this host connect to {endpoints},
 with the credential from: docker compose cp n1:{keys}/client-admin.json ."""
-_GATEWAY_LINES = """
-
-Clients of Redis connect to rediss://:TOKEN@127.0.0.1:{port}:
-  docker compose cp gateway:{keys}/{certificate} .
-  docker compose exec gateway cat {keys}/{tokens}
-  redis-cli -p {port} --tls --cacert {certificate} -a TOKEN"""
 
 
 def render_compose(spec: Spec) -> dict[str, str]:
@@ -54,12 +48,7 @@ def render_compose(spec: Spec) -> dict[str, str]:
     comment = _FIRST_LINES.format(endpoints=endpoints, keys=_KEYS)
     if spec.redis_host:
         services["gateway"] = _gateway(spec, nodes)
-        comment += _GATEWAY_LINES.format(
-            port=gateway.redis_port(spec),
-            keys=_KEYS,
-            certificate=gateway.CERTIFICATE,
-            tokens=gateway.TOKENS,
-        )
+        comment += _gateway_lines(commands.redis_port(spec))
     data = {
         "name": kubernetes_name(spec.cluster),
         "x-node": shared,
@@ -69,17 +58,26 @@ def render_compose(spec: Spec) -> dict[str, str]:
     return {FILE: write_documents((comment, data))}
 
 
+def _gateway_lines(port: int) -> str:
+    return f"""
+
+Clients of Redis connect to rediss://:TOKEN@127.0.0.1:{port}:
+  docker compose cp gateway:{_KEYS}/{commands.CERTIFICATE} .
+  docker compose exec gateway cat {_KEYS}/{commands.TOKENS}
+  redis-cli -p {port} --tls --cacert {commands.CERTIFICATE} -a TOKEN"""
+
+
 def _keys(spec: Spec, nodes: list[str]) -> dict[str, Any]:
     """Return the service that creates the credentials at the first start."""
-    commands = {"trusted.json": f"raftcache credentials create {_KEYS} --nodes {','.join(nodes)}"}
+    creating = {"trusted.json": f"raftcache credentials create {_KEYS} --nodes {','.join(nodes)}"}
     if spec.redis_host:
-        commands[gateway.CREDENTIAL] = f"raftcache credentials add {_KEYS} gateway --role write"
-        commands[gateway.CERTIFICATE] = (
+        creating[commands.CREDENTIAL] = f"raftcache credentials add {_KEYS} gateway --role write"
+        creating[commands.CERTIFICATE] = (
             "openssl req -x509 -newkey rsa:2048 -nodes -days 3650 -subj /CN=gateway"
             " -addext subjectAltName=DNS:gateway,DNS:localhost,IP:127.0.0.1"
-            f" -keyout {_KEYS}/{gateway.CERTIFICATE_KEY} -out {_KEYS}/{gateway.CERTIFICATE}"
+            f" -keyout {_KEYS}/{commands.CERTIFICATE_KEY} -out {_KEYS}/{commands.CERTIFICATE}"
         )
-    script = "; ".join(f"test -e {_KEYS}/{file} || {create}" for file, create in commands.items())
+    script = "; ".join(f"test -e {_KEYS}/{file} || {create}" for file, create in creating.items())
     return {
         "image": f"raftcache:{__version__}",
         "entrypoint": ["sh", "-ec", script],
@@ -90,14 +88,14 @@ def _keys(spec: Spec, nodes: list[str]) -> dict[str, Any]:
 
 def _gateway(spec: Spec, nodes: list[str]) -> dict[str, Any]:
     """Return the gateway for clients of Redis. It creates its tokens at the first start."""
-    address = f"127.0.0.1:{gateway.redis_port(spec)}"
-    arguments = gateway.gateway_arguments(spec, nodes, files=_KEYS, http_host="127.0.0.1")
-    trusting = f"__import__('ssl').create_default_context(cafile='{_KEYS}/{gateway.CERTIFICATE}')"
-    url = f"https://127.0.0.1:{gateway.https_port(spec)}/readyz"
+    address = f"127.0.0.1:{commands.redis_port(spec)}"
+    arguments = commands.gateway_arguments(spec, nodes, files=_KEYS, http_host="127.0.0.1")
+    trusting = f"__import__('ssl').create_default_context(cafile='{_KEYS}/{commands.CERTIFICATE}')"
+    url = f"https://127.0.0.1:{commands.https_port(spec)}/readyz"
     return {
         "command": ["gateway", f"--redis-advertise={address}", *arguments],
         **_service(url, f",r.HTTPSHandler(context={trusting})"),
-        "ports": [f"{address}:{gateway.redis_port(spec)}"],
+        "ports": [f"{address}:{commands.redis_port(spec)}"],
         "volumes": [f"keys:{_KEYS}"],
     }
 

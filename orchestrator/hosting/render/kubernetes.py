@@ -5,8 +5,8 @@ from typing import Any
 from raftcache import __version__
 
 from ..config.spec import Spec
-from . import gateway_command as gateway
-from .node_command import client_port, kubernetes_name, node_arguments, probes_port
+from . import commands
+from .commands import client_port, kubernetes_name, node_arguments, probes_port
 from .sizes import disk_gib, memory_mib, start_seconds
 from .yaml_files import Document, write_documents
 
@@ -15,6 +15,11 @@ USER_ID = 10_001
 """The user in docs/deployment/Dockerfile."""
 _EVENTS_OFFSET = 200
 _DATA, _KEYS = "/data", "/keys"
+_WITHOUT_PRIVILEGES = {
+    "allowPrivilegeEscalation": False,
+    "readOnlyRootFilesystem": True,
+    "capabilities": {"drop": ["ALL"]},
+}
 
 
 def render_kubernetes(spec: Spec) -> dict[str, str]:
@@ -59,6 +64,11 @@ def _object(kind: str, api: str, name: str, cluster: str, spec: dict[str, Any]) 
     return {"apiVersion": api, "kind": kind, "metadata": metadata, "spec": spec}
 
 
+def _service(name: str, cluster: str, ports: dict[str, int], **spec: Any) -> dict[str, Any]:
+    spec["ports"] = [{"name": each, "port": number} for each, number in ports.items()]
+    return _object("Service", "v1", name, cluster, spec)
+
+
 def _labels(name: str) -> dict[str, str]:
     return {"app.kubernetes.io/name": "raftcache", "app.kubernetes.io/instance": name}
 
@@ -71,27 +81,14 @@ def _nodes_service(name: str, spec: Spec) -> dict[str, Any]:
         "events": port + _EVENTS_OFFSET,
         "probes": probes_port(spec),
     }
-    return _object(
-        "Service",
-        "v1",
-        f"{name}-nodes",
-        name,
-        {
-            "clusterIP": "None",
-            "publishNotReadyAddresses": True,
-            "selector": _labels(name),
-            "ports": [{"name": each, "port": number} for each, number in ports.items()],
-        },
-    )
+    headless = {"clusterIP": "None", "publishNotReadyAddresses": True}
+    return _service(f"{name}-nodes", name, ports, **headless, selector=_labels(name))
 
 
 def _client_service(name: str, spec: Spec) -> dict[str, Any]:
     port = client_port(spec)
-    ports = [
-        {"name": "clients", "port": port},
-        {"name": "events", "port": port + _EVENTS_OFFSET},
-    ]
-    return _object("Service", "v1", name, name, {"selector": _labels(name), "ports": ports})
+    ports = {"clients": port, "events": port + _EVENTS_OFFSET}
+    return _service(name, name, ports, selector=_labels(name))
 
 
 def _disruption_budget(name: str) -> dict[str, Any]:
@@ -191,19 +188,11 @@ def _container(name: str, pods: list[str], spec: Spec) -> dict[str, Any]:
         "readinessProbe": _probe("/readyz", seconds=2, failures=2),
         "livenessProbe": _probe("/livez", seconds=10, failures=start_seconds(spec) // 10),
         "resources": {"requests": {"cpu": "500m", **memory}, "limits": memory},
-        "securityContext": _without_privileges(),
+        "securityContext": _WITHOUT_PRIVILEGES,
         "volumeMounts": [
             {"name": "data", "mountPath": _DATA},
             {"name": "keys", "mountPath": _KEYS, "readOnly": True},
         ],
-    }
-
-
-def _without_privileges() -> dict[str, Any]:
-    return {
-        "allowPrivilegeEscalation": False,
-        "readOnlyRootFilesystem": True,
-        "capabilities": {"drop": ["ALL"]},
     }
 
 
@@ -214,11 +203,8 @@ def _gateways(cluster: str, pods: list[str], spec: Spec) -> list[Document]:
     def labels() -> dict[str, str]:
         return _labels(cluster) | {"app.kubernetes.io/name": "raftcache-gateway"}
 
-    ports = {"redis": gateway.redis_port(spec), "https": gateway.https_port(spec)}
-    service = {
-        "selector": labels(),
-        "ports": [{"name": each, "port": number} for each, number in ports.items()],
-    }
+    ports = {"redis": commands.redis_port(spec), "https": commands.https_port(spec)}
+    service = _service(name, cluster, ports, selector=labels())
     spread = {
         "maxSkew": 1,
         "topologyKey": "kubernetes.io/hostname",
@@ -234,15 +220,15 @@ def _gateways(cluster: str, pods: list[str], spec: Spec) -> list[Document]:
             "spec": {"topologySpreadConstraints": [spread], **pod},
         },
     }
-    files = [f"keys/{gateway.CREDENTIAL}", gateway.CERTIFICATE, gateway.CERTIFICATE_KEY]
+    files = [f"keys/{commands.CREDENTIAL}", commands.CERTIFICATE, commands.CERTIFICATE_KEY]
     comment = f"""
 Gateways for clients of Redis. They start when their secret exists, with a certificate for
 {name}.NAMESPACE.svc and a file of tokens. The nodes need the new trusted.json.
   raftcache credentials add keys gateway --role write
-  kubectl create secret generic {name} --from-file={",".join([*files, gateway.TOKENS])}"""
+  kubectl create secret generic {name} --from-file={",".join([*files, commands.TOKENS])}"""
     url = f"rediss://:TOKEN@{name}.NAMESPACE.svc:{ports['redis']}"
     return [
-        (f"Clients of Redis connect to {url}.", _object("Service", "v1", name, cluster, service)),
+        (f"Clients of Redis connect to {url}.", service),
         (comment, _object("Deployment", "apps/v1", name, cluster, deployment)),
     ]
 
@@ -251,23 +237,19 @@ def _gateway_container(
     cluster: str, pods: list[str], spec: Spec, ports: dict[str, int]
 ) -> dict[str, Any]:
     nodes = [f"{pod}.{cluster}-nodes.$(NAMESPACE).svc" for pod in pods]
-    arguments = gateway.gateway_arguments(spec, nodes, files=_KEYS, http_host="0.0.0.0")  # noqa: S104
+    arguments = commands.gateway_arguments(spec, nodes, files=_KEYS, http_host="0.0.0.0")  # noqa: S104
     service = f"{cluster}-gateway.$(NAMESPACE).svc"
-
-    def probe(path: str, seconds: int) -> dict[str, Any]:
-        request = {"path": path, "port": "https", "scheme": "HTTPS"}
-        return _probe(path, seconds=seconds, failures=3) | {"httpGet": request}
-
+    https = {"port": "https", "scheme": "HTTPS"}
     return {
         "name": "gateway",
         "image": f"raftcache:{__version__}",
         "args": ["gateway", f"--names={service}", *arguments],
         "env": [_from_field("NAMESPACE", "namespace")],
         "ports": [{"name": each, "containerPort": number} for each, number in ports.items()],
-        "readinessProbe": probe("/readyz", 2),
-        "livenessProbe": probe("/healthz", 10),
+        "readinessProbe": _probe("/readyz", seconds=2, failures=3, **https),
+        "livenessProbe": _probe("/healthz", seconds=10, failures=3, **https),
         "resources": {"requests": {"cpu": "250m", "memory": "512Mi"}, "limits": {"memory": "2Gi"}},
-        "securityContext": _without_privileges(),
+        "securityContext": _WITHOUT_PRIVILEGES,
         "volumeMounts": [{"name": "keys", "mountPath": _KEYS, "readOnly": True}],
     }
 
@@ -276,9 +258,9 @@ def _from_field(variable: str, field: str) -> dict[str, Any]:
     return {"name": variable, "valueFrom": {"fieldRef": {"fieldPath": f"metadata.{field}"}}}
 
 
-def _probe(path: str, *, seconds: int, failures: int) -> dict[str, Any]:
+def _probe(path: str, *, seconds: int, failures: int, **request: str) -> dict[str, Any]:
     return {
-        "httpGet": {"path": path, "port": "probes"},
+        "httpGet": {"path": path, "port": "probes", **request},
         "periodSeconds": seconds,
         "timeoutSeconds": 2,
         "failureThreshold": failures,

@@ -24,8 +24,6 @@ class _Merge(str):
 
 
 MERGE = _Merge("<<")
-SHARED = "x-node"
-"""Key of the mapping that others extend with :data:`MERGE`."""
 
 
 class _Dumper(yaml.SafeDumper):

@@ -30,16 +30,6 @@ SETTINGS = "settings.json"
 SNAPSHOT = "restore.snapshot"
 
 
-class _FormerNode(msgspec.Struct):
-    cluster: str
-
-
-class _FormerSettings(msgspec.Struct):
-    """The settings of an earlier start, as far as they still matter."""
-
-    node: _FormerNode
-
-
 def become_node(options: NodeOptions, notify: Callable[[str], None]) -> NoReturn:
     """Write the settings, and replace this process by the node. Its id stays the same.
 
@@ -101,8 +91,8 @@ def _refuse_other_node(folder: Path, options: NodeOptions) -> None:
 
 def _former_cluster(settings: Path) -> str:
     """Return for which cluster this node was started last; empty if that is unknown."""
-    with suppress(FileNotFoundError, msgspec.DecodeError):
-        return msgspec.json.decode(settings.read_bytes(), type=_FormerSettings).node.cluster
+    with suppress(FileNotFoundError, msgspec.DecodeError, KeyError, TypeError):
+        return str(msgspec.json.decode(settings.read_bytes())["node"]["cluster"])
     return ""
 
 
@@ -150,8 +140,7 @@ def _snapshot_to_restore(source: str, state: Path, run: Path, notes: ProgressNot
         BadConfiguration: the folder can't be read, or its node still runs.
     """
     made = run / SNAPSHOT
-    with suppress(FileNotFoundError):
-        made.unlink()
+    made.unlink(missing_ok=True)
     folder = Path(source).absolute()
     if not folder.is_dir() or (state / IDENTITY_NAME).exists():
         return str(folder)

@@ -17,7 +17,7 @@ from raftcache.gateway.http.listener import ListenError, split_address
 
 from ...admin.addresses import PORT, Address, is_ip_address, parse_address, parse_listen_address
 from ...errors import BadConfiguration, UsageError
-from ..config.cluster_file import check_combinations
+from ..config.cluster_file import checked_spec
 from ..config.spec import NODES_MAX, Spec
 from ..config.table import NODE_SECTIONS, NODE_SETTINGS, TREE
 from ..config.validation import (
@@ -27,10 +27,10 @@ from ..config.validation import (
     boolean,
     configuration_error,
     integer,
+    parse_file,
     plain_name,
 )
-from ..config.yaml_text import parse
-from ..config.yaml_tree import MalformedText, Mapping, Mark, Node, Problem, Scalar, Sequence
+from ..config.yaml_tree import Mapping, Mark, Node, Scalar, Sequence
 from ..folder.paths import describe_non_file
 from .variables import setting_variables
 
@@ -193,17 +193,15 @@ def read_options(
 
 def _read_file(path: Path) -> dict[str, Any]:
     try:
-        tree = parse(path.read_bytes())
+        tree = parse_file(path.read_bytes(), path.name)
     except OSError as error:
         reason = describe_non_file(path) if isinstance(error, IsADirectoryError) else error.strerror
         raise BadConfiguration(f"{path}: can't be read: {reason}") from error
-    except MalformedText as error:
-        raise configuration_error(path.name, [error.problem]) from error
     reader = SpecReader()
     if isinstance(tree, Mapping):
         reader.mapping(_with_joined_list(tree), "", _FILE_SETTINGS)
     elif tree is not None:
-        reader.problems.append(Problem(tree.mark, "expected settings, such as `data: DIR`"))
+        reader.problem(tree.mark, "expected settings, such as `data: DIR`")
     if reader.problems:
         raise configuration_error(path.name, reader.problems)
     return reader.values
@@ -221,11 +219,10 @@ def _with_joined_list(tree: Mapping) -> Mapping:
 
 def _combined(values: dict[str, Any]) -> NodeOptions:
     own = {name: value for name, value in values.items() if name in OWN_SETTINGS}
-    shared = {name: value for name, value in values.items() if name not in OWN_SETTINGS}
     walk = SpecReader()
-    walk.marks = dict.fromkeys(shared, Mark())
-    spec = Spec(**shared)
-    check_combinations(spec, walk)
+    walk.values = {name: value for name, value in values.items() if name not in OWN_SETTINGS}
+    walk.marks = dict.fromkeys(walk.values, Mark())
+    spec = checked_spec(walk)
     if walk.problems:
         raise BadConfiguration("\n".join(problem.message for problem in walk.problems))
     if "data" not in own:

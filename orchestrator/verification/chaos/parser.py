@@ -4,6 +4,7 @@ The grammar is the tables at the bottom.
 """
 
 import re
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -14,29 +15,24 @@ from raftcache.settings import MIB
 from ...admin.links import parse_groups
 from ...admin.selectors import Candidates, resolve
 from ...display import shorten
-from ...errors import BadConfiguration, OrchestratorError, UsageError
-from ...hosting.config.cluster_file import read_scenario_cluster
+from ...errors import OrchestratorError, UsageError
+from ...hosting.config.cluster_file import checked_spec
 from ...hosting.config.spec import NODES_MAX, Spec
+from ...hosting.config.table import TREE
 from ...hosting.config.validation import (
+    Check,
     Entry,
     SpecReader,
     boolean,
     choice,
     configuration_error,
     integer,
+    parse_file,
     plain_name,
     quantity,
+    read_file,
 )
-from ...hosting.config.yaml_text import parse
-from ...hosting.config.yaml_tree import (
-    MalformedText,
-    Mapping,
-    Mark,
-    Node,
-    Problem,
-    Scalar,
-    Sequence,
-)
+from ...hosting.config.yaml_tree import Mapping, Mark, Node, Problem, Scalar, Sequence
 from ...hosting.lifecycle.link_control import plan_link
 from ...units import format_size, parse_duration_ms, parse_size_bytes
 from .scenario import (
@@ -67,21 +63,14 @@ def read_scenario(path: Path, *, nodes: int | None = None) -> Scenario:
     Raises:
         BadConfiguration: the message has a line for every problem: ``file:line:column: what``.
     """
-    try:
-        data = path.read_bytes()
-    except OSError as error:
-        raise BadConfiguration(f"{path}: can't be read: {error.strerror}") from error
-    return parse_scenario(data, path.name, nodes=nodes)
+    return parse_scenario(read_file(path), path.name, nodes=nodes)
 
 
 def parse_scenario(
     data: bytes, name: str = "scenario.yaml", *, nodes: int | None = None
 ) -> Scenario:
     """Check the bytes of a scenario; ``name`` is how messages call it."""
-    try:
-        tree = parse(data)
-    except MalformedText as error:
-        raise configuration_error(name, [error.problem]) from error
+    tree = parse_file(data, name)
     if not isinstance(tree, Mapping):
         what = "expected settings, such as `duration: 30s` and `steps:`"
         raise configuration_error(name, [Problem(Mark() if tree is None else tree.mark, what)])
@@ -92,28 +81,26 @@ def parse_scenario(
     return reading.scenario(fallback)
 
 
-class _Reading:
+class _Reading(SpecReader):
     """Converts the YAML tree of a file to a scenario, and collects its problems."""
 
     def __init__(self, tree: Mapping, nodes: int | None) -> None:
-        self.problems: list[Problem] = []
+        super().__init__()
         parts = {name: tree.items.get(name) for name in ("cluster", "steps")}
         plain = {name: item for name, item in tree.items.items() if name not in parts}
-        self.walk = SpecReader()
-        self.walk.mapping(Mapping(tree.mark, plain), "", _TOP)
+        self.mapping(Mapping(tree.mark, plain), "", _TOP)
         self.spec, self.shape = self._read_cluster(parts["cluster"])
         self.nodes = nodes or self.spec.nodes
         self._check_load()
-        self.duration_ms: int = self.walk.values.get("duration_ms", Scenario(name="").duration_ms)
+        self.duration_ms: int = self.values.get("duration_ms", Scenario(name="").duration_ms)
         self._selectors: list[tuple[Mark, Step]] = []
         self.steps = self._read_steps(tree.mark, parts["steps"])
         self.last_node = _last_node(self.nodes, self.steps, self.duration_ms)
         self._check_selectors()
-        self.problems += self.walk.problems
 
     def scenario(self, fallback: str) -> Scenario:
         """Return the scenario, if there was no problem."""
-        values = dict(self.walk.values)
+        values = dict(self.values)
         given = {word: values.pop(f"mix_{word}", 0) for word in OPERATIONS}
         mix = {word: count for word, count in given.items() if count or word in MIX}
         load = {name: values.pop(name) for name in Load.__struct_fields__ if name in values}
@@ -132,60 +119,58 @@ class _Reading:
         )
 
     def _read_cluster(self, part: tuple[Mark, Node] | None) -> tuple[Spec, str]:
-        if part is None:
+        node = None if part is None else part[1]
+        if node is None or (isinstance(node, Scalar) and not node.text):
             return Spec(), ""
-        node = part[1]
-        if not isinstance(node, Mapping):
-            if not (isinstance(node, Scalar) and node.text == ""):
-                self._problem(node.mark, "cluster: expected settings: nodes, raft, storage")
-            return Spec(), ""
-        spec, walk = read_scenario_cluster(node, "cluster.")
-        if walk.problems:
+        walk = SpecReader()
+        walk.section(node, "cluster", _CLUSTER)
+        spec = checked_spec(walk)
+        if walk.problems or not isinstance(node, Mapping):
             self.problems += walk.problems
             return spec, ""
         rest = {name: value for name, (_, value) in node.items.items() if name != "nodes"}
         return spec, "".join(f"{name}: {_flow(value)}\n" for name, value in rest.items())
 
     def _check_load(self) -> None:
-        values, marks = self.walk.values, self.walk.marks
+        values, marks = self.values, self.marks
         given = {word: values[f"mix_{word}"] for word in OPERATIONS if f"mix_{word}" in values}
         if given and not any(count for word, count in given.items() if word != "get"):
             mark = marks[f"mix_{next(iter(given))}"]
-            self._problem(mark, "load.mix: must include a write, such as `set: 1`")
+            self.problem(mark, "load.mix: must include a write, such as `set: 1`")
         if values.get("protocol") == "redis":
             self.shape += "gateway: {redis: auto}\n"
             for word in filter(given.get, NATIVE_ONLY):
                 what = f"load.mix.{word}: is only sent with `protocol: native`"
-                self._problem(marks[f"mix_{word}"], what)
+                self.problem(marks[f"mix_{word}"], what)
         if size := values.get("work_queue_bytes"):
             self.shape += f"cache: {{max_bytes: {size}B}}\n"
         largest = values.get("value_bytes_max", 0)
         if largest > self.spec.value_bytes:
             limit = format_size(self.spec.value_bytes)
-            self._problem(
+            self.problem(
                 marks["value_bytes_max"], f"load.value: must not exceed the nodes' limit of {limit}"
             )
 
     def _read_steps(self, top: Mark, part: tuple[Mark, Node] | None) -> list[Step]:
         if part is None:
-            self._problem(top, "`steps:` is missing: a list such as `- {at: 2s, kill: leader}`")
+            self.problem(top, "`steps:` is missing: a list such as `- {at: 2s, kill: leader}`")
             return []
         mark, node = part
         if not isinstance(node, Sequence):
-            self._problem(
+            self.problem(
                 mark if isinstance(node, Scalar) and not node.text else node.mark,
                 "steps: expected a list, each item such as `- {at: 2s, kill: leader, for: 3s}`",
             )
             return []
         if len(node.items) > STEPS_MAX:
-            self._problem(node.items[STEPS_MAX].mark, f"steps: more than {STEPS_MAX}")
+            self.problem(node.items[STEPS_MAX].mark, f"steps: more than {STEPS_MAX}")
             return []
         steps = [step for item in node.items if (step := self._read_step(item)) is not None]
         firings = sum(_firings(step, self.duration_ms) for step in steps)
         if firings > FIRINGS_MAX:
             worst = max(steps, key=lambda step: _firings(step, self.duration_ms))
             count = _firings(worst, self.duration_ms)
-            self._problem(
+            self.problem(
                 Mark(worst.line, 1),
                 f"steps: they would run {firings:,} times, this one {count:,} times; "
                 f"at most {FIRINGS_MAX:,} in all",
@@ -195,13 +180,11 @@ class _Reading:
     def _read_step(self, item: Node) -> Step | None:
         if not isinstance(item, Mapping):
             what = "a step has settings, such as `- {at: 2s, kill: leader}`"
-            self._problem(item.mark, what)
+            self.problem(item.mark, what)
             return None
         walk = SpecReader()
         walk.mapping(item, "", _STEP)
-        self.problems += walk.problems
-        for mark, what in _step_problems(walk, item, self.duration_ms):
-            self._problem(mark, what)
+        self.problems += [*walk.problems, *_step_problems(walk, item, self.duration_ms)]
         actions = [word for word in ACTIONS if word in walk.values]
         if len(actions) != 1:
             return None
@@ -223,30 +206,19 @@ class _Reading:
         names = [f"n{k}" for k in range(1, self.last_node + 1)]
         for mark, step in self._selectors:
             if is_on_worker(step.action, step.selector):
-                if "work_queue_bytes" not in self.walk.values:
-                    self._problem(mark, f"{step.action}: there is no worker; set `load.work_queue`")
+                if "work_queue_bytes" not in self.values:
+                    self.problem(mark, f"{step.action}: there is no worker; set `load.work_queue`")
             elif problem := _selector_problem(step, names):
-                self._problem(mark, f"{step.action}: {problem}")
-
-    def _problem(self, mark: Mark, message: str) -> None:
-        self.problems.append(Problem(mark, message))
+                self.problem(mark, f"{step.action}: {problem}")
 
 
-def _link_problems(
-    action: str, values: dict[str, Any], marks: dict[str, Mark]
-) -> list[tuple[Mark, str]]:
-    """Return what is wrong with a step's settings about links, taken together."""
-    found = []
-    of_links = {*EFFECTS, "types", "one_way"}
-    for field in sorted(of_links.intersection(values), key=lambda field: marks[field]):
-        if action != "link":
-            name = "type" if field == "types" else field
-            found.append((marks[field], f"{name}: is only allowed with `link`, not with {action}"))
-    if "direction" in values and action != "isolate":
-        found.append(
-            (marks["direction"], f"direction: is only allowed with `isolate`, not with {action}")
-        )
-    return found
+def _link_problems(action: str, marks: dict[str, Mark]) -> Iterator[Problem]:
+    """Yield a problem for each setting about links that belongs to another action."""
+    for name, (_, (field,)) in _LINK_SETTINGS.items():
+        owner = "isolate" if name == "direction" else "link"
+        if field in marks and action != owner:
+            what = f"{name}: is only allowed with `{owner}`, not with {action}"
+            yield Problem(marks[field], what)
 
 
 def _take_rule(values: dict[str, Any]) -> FaultRule:
@@ -299,35 +271,33 @@ def _selector_problem(step: Step, names: list[str]) -> str:
     return ""
 
 
-def _step_problems(walk: SpecReader, item: Mapping, duration_ms: int) -> list[tuple[Mark, str]]:
-    """Return the problems in the combination of a step's values."""
-    found: list[tuple[Mark, str]] = []
+def _step_problems(walk: SpecReader, item: Mapping, duration_ms: int) -> Iterator[Problem]:
+    """Yield the problems in the combination of a step's values."""
     values, marks = walk.values, walk.marks
     actions = [word for word in ACTIONS if word in item.items]
     if not actions and not walk.problems:
-        found.append((item.mark, f"this step has no action; add one of {', '.join(ACTIONS)}"))
+        yield Problem(item.mark, f"this step has no action; add one of {', '.join(ACTIONS)}")
     if len(actions) > 1:
         mark = item.items[actions[1]][0]
-        found.append((mark, f"{' and '.join(actions)} in one step; use one step for each action"))
+        yield Problem(mark, f"{' and '.join(actions)} in one step; use one step for each action")
     if "at" not in item.items and "every" not in item.items and not walk.problems:
-        found.append((item.mark, "this step has no time; add `at: 2s` or `every: 5s`"))
+        yield Problem(item.mark, "this step has no time; add `at: 2s` or `every: 5s`")
     if actions and actions[0] in values:
-        found += _link_problems(actions[0], values, marks)
+        yield from _link_problems(actions[0], marks)
         is_harmless = not any(values.get(field) for field in EFFECTS)
         if actions[0] == "link" and is_harmless and not walk.problems:
             what = f"link: no fault given; add one of {', '.join(EFFECTS)}"
-            found.append((marks["link"], what))
+            yield Problem(marks["link"], what)
     if actions and actions[0] not in REVERSIBLE_FAULTS and "for_ms" in values:
         allowed = ", ".join(REVERSIBLE_FAULTS)
         what = f"for: {actions[0]} can't be undone; `for` is allowed with {allowed}"
-        found.append((marks["for_ms"], what))
+        yield Problem(marks["for_ms"], what)
     if "repeat" in values and "every" not in item.items:
-        found.append((marks["repeat"], "repeat: needs an interval, such as `every: 5s`"))
+        yield Problem(marks["repeat"], "repeat: needs an interval, such as `every: 5s`")
     for name in ("at_ms", "every_ms"):
         if values.get(name, 0) >= duration_ms and not (name == "every_ms" and "at_ms" in values):
             what = f"{name[:-3]}: is never reached: the run ends after {duration_ms / 1000:g} s"
-            found.append((marks[name], f"{what}; shorten it, or raise `duration`"))
-    return found
+            yield Problem(marks[name], f"{what}; shorten it, or raise `duration`")
 
 
 def _firings(step: Step, duration_ms: int) -> int:
@@ -346,11 +316,7 @@ def _flow(node: Node) -> str:
     return node.text
 
 
-def _duration(low_ms: int, high_ms: int, allowed: str) -> Any:
-    return quantity(parse_duration_ms, low_ms, high_ms, allowed)
-
-
-_PERIOD = _duration(100, 3_600_000, "use 100ms to 1h")
+_PERIOD = quantity("100ms", "1h")
 
 
 def _every(value: Scalar) -> tuple[int, int]:
@@ -437,9 +403,9 @@ def _kinds(value: Scalar) -> tuple[str, ...]:
 
 _DEFAULT_SELECTORS = {**REPAIRS, "add": "1", "transfer": "followers"}
 
-_LATE = quantity(parse_duration_ms, 0, 60_000, "use 0ms to 1m")
+_LATE = quantity("0ms", "1m")
 
-_LINK_SETTINGS: dict[str, Entry] = {
+_LINK_SETTINGS: dict[str, tuple[Check, tuple[str]]] = {
     "direction": (choice("in", "out"), ("direction",)),
     "drop": (_chance, ("drop",)),
     "delay": (_LATE, ("delay",)),
@@ -447,18 +413,21 @@ _LINK_SETTINGS: dict[str, Entry] = {
     "duplicate": (_chance, ("duplicate",)),
     "reorder": (_chance, ("reorder",)),
     "bandwidth": (
-        quantity(parse_size_bytes, 1, BANDWIDTH_MAX, "use 1B to 900GiB (per second)"),
+        quantity("1B", f"{BANDWIDTH_MAX}B", "use 1B to 900GiB (per second)"),
         ("bandwidth",),
     ),
     "type": (_kinds, ("types",)),
     "one_way": (boolean, ("one_way",)),
 }
 
+_CLUSTER = {name: TREE[name] for name in ("nodes", "raft", "storage")}
+"""What a scenario may set for its cluster."""
+
 _TOP: dict[str, Entry] = {
     "name": (plain_name, ("name",)),
     "about": (_about, ("about",)),
     "seed": (integer(0, 2**32 - 1), ("seed",)),
-    "duration": (_duration(1_000, 3_600_000, "use 1s to 1h"), ("duration_ms",)),
+    "duration": (quantity("1s", "1h"), ("duration_ms",)),
     "cluster": {},
     "load": {
         "protocol": (choice("native", "redis"), ("protocol",)),
@@ -467,25 +436,22 @@ _TOP: dict[str, Entry] = {
         "mix": {word: (integer(0, 1_000), (f"mix_{word}",)) for word in OPERATIONS},
         "keys": (integer(1, 10_000), ("keys",)),
         "value": (_sizes, ("value_bytes_min", "value_bytes_max")),
-        "timeout": (_duration(50, 60_000, "use 50ms to 1m"), ("timeout_ms",)),
-        "near_cache": (_duration(10, 60_000, "use 10ms to 1m"), ("near_cache_ms",)),
-        "work_queue": (
-            quantity(parse_size_bytes, MIB, 32 * MIB, "use 1MiB to 32MiB"),
-            ("work_queue_bytes",),
-        ),
+        "timeout": (quantity("50ms", "1m"), ("timeout_ms",)),
+        "near_cache": (quantity("10ms", "1m"), ("near_cache_ms",)),
+        "work_queue": (quantity("1MiB", "32MiB"), ("work_queue_bytes",)),
     },
     "steps": {},
     "expect": {
-        "max_unavailable": (_duration(1, 3_600_000, "use 1ms to 1h"), ("max_unavailable_ms",)),
+        "max_unavailable": (quantity("1ms", "1h"), ("max_unavailable_ms",)),
         "max_elections": (integer(0, 1_000_000), ("max_elections",)),
         "max_failed_requests": (integer(0, 1_000_000), ("max_failed_requests",)),
     },
 }
 
 _STEP: dict[str, Entry] = {
-    "at": (_duration(0, 3_600_000, "use 0s to 1h"), ("at_ms",)),
+    "at": (quantity("0s", "1h"), ("at_ms",)),
     "every": (_every, ("every_ms", "jitter_ms")),
-    "for": (_duration(1, 3_600_000, "use 1ms to 1h"), ("for_ms",)),
+    "for": (quantity("1ms", "1h"), ("for_ms",)),
     "repeat": (integer(1, FIRINGS_MAX), ("repeat",)),
     **{action: (_selector(action), (action,)) for action in ACTIONS},
     **_LINK_SETTINGS,

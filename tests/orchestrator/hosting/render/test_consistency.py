@@ -8,9 +8,9 @@ import yaml
 from orchestrator.cli.commands.render import TARGETS, write_files
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.config.cluster_file import parse_spec
+from orchestrator.hosting.render.commands import kubernetes_name, names_of
 from orchestrator.hosting.render.compose import render_compose
 from orchestrator.hosting.render.kubernetes import render_kubernetes
-from orchestrator.hosting.render.node_command import kubernetes_name, names_of
 from orchestrator.hosting.render.systemd import render_systemd
 from orchestrator.hosting.render.timing import with_round_trip
 from orchestrator.hosting.standalone.options import read_options

@@ -1,10 +1,10 @@
-"""The names of the nodes and the arguments of ``raftcache node`` in all generated files."""
+"""Names, ports, and the arguments of ``raftcache node`` and ``gateway`` in all generated files."""
 
 from collections.abc import Sequence
 
 from ...errors import BadConfiguration
-from ..config.spec import Spec
-from ..config.table import NODE_SETTINGS
+from ..config.spec import GATEWAY_OFFSET, REDIS_OFFSET, Spec
+from ..config.table import NODE_SETTINGS, SETTINGS
 from ..credentials import ADMIN, CLUSTER
 
 PORT = 7400
@@ -14,6 +14,8 @@ PROBES_OFFSET = 90
 """The port of ``/livez`` and ``/readyz`` is the client port plus this."""
 _ALWAYS_WRITTEN = ("raft.heartbeat", "raft.election_timeout", "cache.max_bytes")
 """Settings that depend on the hosts, so that they are worth showing with their defaults too."""
+CREDENTIAL = "client-gateway.json"
+CERTIFICATE, CERTIFICATE_KEY, TOKENS = "tls.pem", "tls.key", "tokens"
 
 
 def node_arguments(
@@ -41,6 +43,29 @@ def node_arguments(
     ]
 
 
+def gateway_arguments(spec: Spec, hosts: Sequence[str], *, files: str, http_host: str) -> list[str]:
+    """Return the arguments of all gateways. Each needs its ``--redis-advertise`` besides.
+
+    Args:
+        spec: the values of cluster.yaml.
+        hosts: the host names of the nodes.
+        files: the folder with the credential, the certificate, its key and the tokens.
+        http_host: the address for HTTPS, with the probes and the metrics.
+    """
+    limits = [SETTINGS["limits.value"], SETTINGS["limits.clients"]]
+    return [
+        f"--endpoints={','.join(f'{host}:{client_port(spec)}' for host in hosts)}",
+        f"--key={files}/{CREDENTIAL}",
+        f"--redis=0.0.0.0:{redis_port(spec)}",
+        f"--listen={http_host}:{https_port(spec)}",
+        f"--tls-certificate={files}/{CERTIFICATE}",
+        f"--tls-key={files}/{CERTIFICATE_KEY}",
+        f"--tokens={files}/{TOKENS}",
+        *(f"--{row.flag}={row.text(spec)}" for row in limits),
+        f"--large-transactions={spec.large_transactions}",
+    ]
+
+
 def client_port(spec: Spec) -> int:
     """Return the port for clients, which is the same on all hosts."""
     return spec.base_port or PORT
@@ -49,6 +74,16 @@ def client_port(spec: Spec) -> int:
 def probes_port(spec: Spec) -> int:
     """Return the port of ``/livez`` and ``/readyz``."""
     return client_port(spec) + PROBES_OFFSET
+
+
+def redis_port(spec: Spec) -> int:
+    """Return the port for clients of Redis."""
+    return spec.redis_port or client_port(spec) + REDIS_OFFSET
+
+
+def https_port(spec: Spec) -> int:
+    """Return the port for HTTPS."""
+    return spec.gateway_port or client_port(spec) + GATEWAY_OFFSET
 
 
 def _settings(spec: Spec) -> list[str]:
