@@ -5,7 +5,6 @@ changed, because all nodes need the same timings.
 """
 
 import os
-from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -50,12 +49,9 @@ def _shared(paths: Paths, state: ClusterState) -> dict[str, Any]:
     )
 
 
-def _seen_from(folder: Path, path: Path) -> str:
-    return path.name if path.parent == folder else str(path)
-
-
 def _write(paths: Paths, state: ClusterState, node: NodeRecord, shared: dict[str, Any]) -> bool:
     """Write the settings of a node; return whether they have changed."""
+    socket = paths.admin_socket(node.name)
     settings = {
         "format": SETTINGS_FORMAT,
         "cluster": state.cluster,
@@ -68,7 +64,7 @@ def _write(paths: Paths, state: ClusterState, node: NodeRecord, shared: dict[str
         "client_endpoint": node.client,
         "peer_endpoint": node.peer,
         "events_endpoint": node.events,
-        "admin_endpoint": f"ipc://{_seen_from(paths.run, paths.admin_socket(node.name))}",
+        "admin_endpoint": f"ipc://{socket.name if socket.parent == paths.run else socket}",
         **shared,
     }
     others = [other.peer for other in state.nodes if other is not node]

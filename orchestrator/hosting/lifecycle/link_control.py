@@ -33,6 +33,7 @@ from ...admin.observe.probe import Prober, Reply
 from ...admin.observe.view import ASK_SECONDS, ClusterView
 from ...admin.selectors import Candidates, resolve
 from ...errors import BadConfiguration, CheckFailed, TryAgain, UsageError
+from ...progress import polling
 from ..access import observe, require_running
 from ..folder.paths import Paths
 from ..folder.state import ClusterState, update_state
@@ -303,7 +304,7 @@ def set_links(paths: Paths, links: LinkState, verb: str) -> float:
 
 def undo(paths: Paths, change: LinkPlan, verb: str) -> HealResult:
     """Undo a change; later changes stay."""
-    return _remove_faults(paths, verb, lambda _network, links: change.undone(links), wait=True)
+    return _remove_faults(paths, verb, lambda network: change.undone(network.links), wait=True)
 
 
 def heal(paths: Paths, texts: Sequence[str] = (), *, wait: bool = True) -> HealResult:
@@ -316,25 +317,26 @@ def heal(paths: Paths, texts: Sequence[str] = (), *, wait: bool = True) -> HealR
         BadConfiguration: cluster.yaml does not allow faults, so there are none.
     """
 
-    def healed(network: Network, links: LinkState) -> LinkState:
+    def healed(network: Network) -> LinkState:
         if not texts:
             return LinkState()
-        return links.without(_chosen(network.candidates, texts, None))
+        return network.links.without(_chosen(network.candidates, texts, None))
 
     return _remove_faults(paths, "heal", healed, wait=wait)
 
 
 def _remove_faults(
-    paths: Paths, verb: str, change: Callable[[Network, LinkState], LinkState], *, wait: bool
+    paths: Paths, verb: str, change: Callable[[Network], LinkState], *, wait: bool
 ) -> HealResult:
     began = time.monotonic()
     with _open_network(paths, verb) as network:
-        before = network.links
-        after = change(network, before)
+        before, after, view = network.links, change(network), network.view
         network.impose(after)
-        view = network.view
-        if before and wait:
-            view = _await_caught_up(paths, network)
+        if before and wait:  # until all have caught up, or that takes unusually long
+            for _ in polling(WAIT_SECONDS * network.state.slowness, _POLL_SECONDS):
+                view = observe(paths, network.state, network.prober, _LOOK_SECONDS)
+                if _have_caught_up(view, network.alive):
+                    break
     return HealResult(
         removed=LinkState(
             before.cuts - after.cuts,
@@ -343,21 +345,14 @@ def _remove_faults(
         left=after,
         view=view,
         unreached=network.unreached,
-        ready=view.leader is not None
-        and all(view.node(name).state == "ready" for name in network.alive),
+        ready=_have_caught_up(view, network.alive),
         seconds=time.monotonic() - began,
     )
 
 
-def _await_caught_up(paths: Paths, network: Network) -> ClusterView:
-    """Wait until all running nodes have caught up with a leader, or that takes unusually long."""
-    deadline = time.monotonic() + WAIT_SECONDS * network.state.slowness
-    while True:
-        view = observe(paths, network.state, network.prober, _LOOK_SECONDS)
-        ready = all(view.node(name).state == "ready" for name in network.alive)
-        if (view.leader is not None and ready) or time.monotonic() > deadline:
-            return view
-        time.sleep(_POLL_SECONDS)
+def _have_caught_up(view: ClusterView, names: list[str]) -> bool:
+    """Return whether these nodes have caught up with a leader."""
+    return view.leader is not None and all(view.node(name).state == "ready" for name in names)
 
 
 def _chosen(candidates: Candidates, texts: Sequence[str], rng: random.Random | None) -> list[str]:

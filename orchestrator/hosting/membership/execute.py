@@ -9,7 +9,7 @@ removed nodes end.
 """
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 from raftcache.narration.names import join_names
 from raftcache.process.program import PROGRAM
@@ -149,11 +149,11 @@ class LocalExecutor(ChangeExecutor):
     def _await_votes(self, change: MembershipChange, deadline: Deadline) -> None:
         """Wait until all new nodes are voters and have caught up; report their progress."""
         new_nodes = [*change.added, *change.replaced]
-        stages = _Stages(new_nodes, self._notify)
+        said: dict[str, str] = {}
         progress = StartProgress(deadline, self._notify)
         while True:
             members = self._effects.members()
-            waiting = stages.look(members)
+            waiting = self._report_stages(new_nodes, members, said)
             if not waiting and members.quiet and self._effects.have_caught_up(new_nodes):
                 return
             failed = self._effects.unrecoverable(waiting)
@@ -192,30 +192,19 @@ class LocalExecutor(ChangeExecutor):
                     record.voter = True
                     record.incarnation = member.incarnation
 
+    def _report_stages(self, names: list[str], members: Members, said: dict[str, str]) -> list[str]:
+        """Report when new nodes run, and when they vote; return those that are not voters yet.
 
-class _Stages:
-    """Reports when new nodes run, and when they vote."""
-
-    def __init__(self, names: list[str], notify: Callable[[str], None]) -> None:
-        self._names = names
-        self._notify = notify
-        self._said: dict[str, str] = {}
-
-    def look(self, members: Members) -> list[str]:
-        """Report what has changed; return the nodes that are not voters yet."""
+        ``said`` has what was last reported about each node.
+        """
         waiting = []
-        for name in self._names:
+        for name in names:
             latest = max(members.of(name), key=lambda one: one.incarnation, default=None)
-            if latest is not None and latest.stays_voter and len(members.of(name)) == 1:
-                self._say(name, f"{name} has caught up, and votes")
-                continue
-            waiting.append(name)
-            if latest is None or not latest.joined:
-                continue
-            self._say(name, f"{name} runs, and copies the data")
+            votes = latest is not None and latest.stays_voter and len(members.of(name)) == 1
+            if not votes:
+                waiting.append(name)
+            stage = "has caught up, and votes" if votes else "runs, and copies the data"
+            if latest is not None and (votes or latest.joined) and said.get(name) != stage:
+                said[name] = stage
+                self._notify(f"{name} {stage}")
         return waiting
-
-    def _say(self, name: str, words: str) -> None:
-        if self._said.get(name) != words:
-            self._said[name] = words
-            self._notify(words)

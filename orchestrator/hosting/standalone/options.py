@@ -23,6 +23,7 @@ from ..config.table import NODE_SECTIONS, NODE_SETTINGS, TREE
 from ..config.validation import (
     Check,
     Entry,
+    Rule,
     SpecReader,
     boolean,
     configuration_error,
@@ -30,7 +31,7 @@ from ..config.validation import (
     parse_file,
     plain_name,
 )
-from ..config.yaml_tree import Mapping, Mark, Node, Scalar, Sequence
+from ..config.yaml_tree import Mapping, Mark, Scalar
 from ..folder.paths import describe_non_file
 from .variables import setting_variables
 
@@ -117,7 +118,7 @@ OWN_SETTINGS = {
         "Name of the cluster (default: raftcache). Nodes of other clusters are refused.",
     ),
     "join": _own(
-        *(_addresses, "join", "A,B,C"),
+        *(Rule(_addresses, {}, takes_list=True), "join", "A,B,C"),
         "Addresses of the nodes that create the cluster, or of any of its members.",
     ),
     "expect": _own(
@@ -199,22 +200,12 @@ def _read_file(path: Path) -> dict[str, Any]:
         raise BadConfiguration(f"{path}: can't be read: {reason}") from error
     reader = SpecReader()
     if isinstance(tree, Mapping):
-        reader.mapping(_with_joined_list(tree), "", _FILE_SETTINGS)
+        reader.mapping(tree, "", _FILE_SETTINGS)
     elif tree is not None:
         reader.problem(tree.mark, "expected settings, such as `data: DIR`")
     if reader.problems:
         raise configuration_error(path.name, reader.problems)
     return reader.values
-
-
-def _with_joined_list(tree: Mapping) -> Mapping:
-    """Allow `join` to be a list of addresses."""
-    items: dict[str, tuple[Mark, Node]] = dict(tree.items)
-    mark, value = items.get("join", (Mark(), None))
-    if isinstance(value, Sequence):
-        texts = [item.text for item in value.items if isinstance(item, Scalar)]
-        items["join"] = (mark, Scalar(value.mark, ",".join(texts), quoted=False))
-    return Mapping(tree.mark, items)
 
 
 def _combined(values: dict[str, Any]) -> NodeOptions:

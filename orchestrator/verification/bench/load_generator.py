@@ -40,7 +40,7 @@ class Clock:
     """Counts the replies after the warm-up. ``tick`` receives the present number."""
 
     def __init__(
-        self, warm_up: float, seconds: float, tick: Callable[[int, float], None] | None = None
+        self, warm_up: float, seconds: float, tick: Callable[[int, float], None] = lambda *_: None
     ) -> None:
         self.began = time.perf_counter()
         self.begin = self.began + warm_up
@@ -48,7 +48,7 @@ class Clock:
         self.latencies: list[float] = []
         self.answered = 0
         self._tick = tick
-        self._next_tick = self.began + TICK_SECONDS if tick is not None else float("inf")
+        self._next_tick = self.began + TICK_SECONDS
 
     def note(self, sent: float, now: float) -> bool:
         """Count one reply; return False when the time is over.
@@ -67,8 +67,7 @@ class Clock:
                 return False
         if now >= self._next_tick:
             self._next_tick = now + TICK_SECONDS
-            if self._tick is not None:
-                self._tick(self.answered, now - self.began)
+            self._tick(self.answered, now - self.began)
         return True
 
 

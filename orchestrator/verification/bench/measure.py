@@ -71,7 +71,7 @@ class Times(msgspec.Struct, frozen=True):
 
 
 def measure_both(
-    endpoint: str, load: Load, pids: Sequence[int], times: Times, tick: Tick | None = None
+    endpoint: str, load: Load, pids: Sequence[int], times: Times, tick: Tick = lambda *_: None
 ) -> Row:
     """Put one load on the cluster, then on the echo server.
 
@@ -97,15 +97,14 @@ def measure_both(
 
 
 def _measure_cache(
-    endpoint: str, load: Load, pids: Sequence[int], times: Times, tick: Tick | None
+    endpoint: str, load: Load, pids: Sequence[int], times: Times, tick: Tick
 ) -> tuple[Speed, float | None]:
     """Run the cache workload; return its speed and its hit ratio."""
     servers, cpu = [psutil.Process(pid) for pid in pids], []
 
     def read_cpu() -> None:
         cpu.append(_cpu(servers))
-        if tick is not None:
-            tick(0, 0.0)
+        tick(0, 0.0)
 
     workload = cache_workload.Workload(load.clients, times.cluster, times.warm_up, load.value_bytes)
     connect = partial(cache_workload.RaftCacheConnection, endpoint, wait=load.mix == CACHE)

@@ -88,6 +88,15 @@ def test_join_may_be_a_list_in_the_file(tmp_path):
     assert peers == ["tcp://n1.example:7500", "tcp://n2.example:7100"]
 
 
+@pytest.mark.parametrize("item", ["n2.example: 7000", "[n2.example]"])
+def test_an_item_of_join_that_is_no_address_is_refused(tmp_path, item):
+    """Without that address, fewer nodes would create the cluster."""
+    file = written(tmp_path, f"data: d\njoin:\n  - n1.example\n  - {item}\n")
+
+    with pytest.raises(OrchestratorError, match=r":3:3: join: .* is no name of a host"):
+        settings(file=file)
+
+
 def test_the_advertised_port_is_that_of_listen_unless_given():
     given = {"data": "d", "listen": "0.0.0.0:7700", "advertise": "n1.example"}
 
