@@ -11,8 +11,9 @@ from orchestrator.cli import main
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.config.example import example
+from orchestrator.hosting.folder.state import new_state
 from orchestrator.hosting.standalone.gateway import read_gateway_settings
-from orchestrator.hosting.supervision.gateway import redis_address
+from orchestrator.hosting.supervision.gateway import set_addresses
 from orchestrator.hosting.temporary import TemporaryCluster
 from raftcache.gateway.main import _within_file_limit
 from raftcache.gateway.settings import Address
@@ -35,7 +36,12 @@ pytest_plugins = ["orchestrator.testing"]
     ids=range(7),
 )
 def test_the_setting_gives_the_address(text, address):
-    assert redis_address(parse_spec(text.encode()).spec, 9000) == address
+    spec = parse_spec(text.encode()).spec
+    state = new_state(spec, 1, 9000)
+
+    set_addresses(state, spec)
+
+    assert state.redis == address
 
 
 @pytest.mark.parametrize(
