@@ -7,11 +7,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftcache.store.commands import (
+    CloseSession,
     Command,
     Delete,
     DeleteRange,
     Expire,
     Incr,
+    OpenSession,
     RaiseVersion,
     Range,
     Set,
@@ -30,6 +32,7 @@ from .snapshots import (
     apply,
     assert_is,
     assert_same,
+    at,
     machine_of,
     model_of,
     numbered,
@@ -356,3 +359,11 @@ def test_pagination_continues_after_a_restore() -> None:
     query = Range(b"k00002", None, 10, at_rev=5)
 
     assert restored(slices_of(machine)).read(query) == machine.read(query)
+
+
+def test_id_of_a_closed_session_is_not_reused_after_a_restore() -> None:
+    machine = machine_of([[RaiseVersion(3)], [OpenSession(1_000), CloseSession(1)]])
+
+    [opened] = at(restored(slices_of(machine)), 100, OpenSession(1_000))
+
+    assert opened.session == 2
