@@ -18,8 +18,10 @@ class RemoteOperation(Operation):
     """
 
     def __init__(self, cluster: RemoteAccess, notify: Notify) -> None:
-        state, self._members = cluster.look_up()
+        state = cluster.load()
         cluster.require_quorum(state)
+        # Now all members are asked: an endpoint may be that of a node which was removed.
+        self._members = cluster.look_up().members
         names = dict.fromkeys(member.id for member in self._members.members)
         super().__init__(cluster, state, [*names], notify)
 
