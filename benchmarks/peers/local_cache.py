@@ -4,8 +4,8 @@ from collections.abc import Iterable, Sequence
 from types import SimpleNamespace
 from typing import Any
 
-from raftcache.node.memory.eviction_policy import KeyUsage
 from raftcache.node.memory.evictor import Evictor
+from raftcache.node.memory.key_usage import KeyUsage
 from raftcache.node.scheduler import Scheduler
 from raftcache.settings import Eviction, LimitSettings
 from raftcache.store.commands import COMMAND_VERSION, Command, RaiseVersion, Set, encode_commands

@@ -10,7 +10,7 @@ from aiohttp.web_response import Response
 
 from ..client import AsyncClient, RequestError
 from ..gateway.access.roles import Role
-from ..gateway.api.metrics import CONTENT_TYPE, exposition
+from ..gateway.api.prometheus import CONTENT_TYPE, exposition
 from ..gateway.api.routes import Route
 from ..gateway.http import responses
 from ..gateway.http.call import Call

@@ -14,7 +14,7 @@ import msgspec
 
 from . import lease, replication, roles, transfer
 from .configuration import Configuration, encode_configuration, incarnation_of
-from .state import CatchUp, Progress, ProgressState, RaftState
+from .state import Progress, RaftState
 from .types import EntryKind, Index, Role, ServerId
 
 
@@ -58,23 +58,6 @@ def is_in_progress(state: RaftState) -> bool:
     return configuration.is_joint or index > state.commit_index
 
 
-def is_caught_up(state: RaftState, peer: ServerId) -> bool:
-    """Return whether a server's last round was shorter than an election timeout (§4.2.1).
-
-    The server must also answer and receive new entries at once, because commits may wait for it
-    when it votes.
-    """
-    progress = state.progress.get(peer)
-    if progress is None or progress.catch_up is None:
-        return False
-    return (
-        progress.state is ProgressState.REPLICATE
-        and progress.ticks_since_contact < state.options.election_ticks_min
-        and progress.catch_up.was_fast
-        and progress.catch_up.ticks < state.options.election_ticks_min
-    )
-
-
 def may_take_part(state: RaftState, server_id: ServerId) -> bool:
     """Return whether to accept messages of a server: it is or may be a member (§6, thesis §4.1).
 
@@ -93,17 +76,6 @@ def may_take_part(state: RaftState, server_id: ServerId) -> bool:
             is_newer = incarnation_of(server_id) > configuration.highest_incarnation()
             return is_newer or not configuration.voters
     return False
-
-
-def on_tick(state: RaftState) -> None:
-    """Advance the catch-up rounds of all followers by one tick.
-
-    They decide when a learner may vote. Those of voters are only shown in the status.
-    """
-    if state.role is not Role.LEADER:
-        return
-    for progress in state.progress.values():
-        _tick_round(progress, state.log.last_index, state.options.election_ticks_min)
 
 
 def rule_complete_change(state: RaftState) -> None:
@@ -170,16 +142,6 @@ def _transfer_after_removal(state: RaftState) -> None:
         roles.become_follower(state, state.current_term, None)
     else:
         transfer.start(state, target)
-
-
-def _tick_round(progress: Progress, last_index: Index, slow_ticks: int) -> None:
-    catch_up = progress.catch_up
-    if catch_up is None:
-        progress.catch_up = CatchUp(last_index)
-        return
-    catch_up.ticks += 1
-    if progress.match_index >= catch_up.goal:
-        progress.catch_up = CatchUp(last_index, was_fast=catch_up.ticks < slow_ticks)
 
 
 def _in_order(configuration: Configuration, *, incarnation_mark: int = 0) -> Configuration:

@@ -16,7 +16,7 @@ from typing import Any, Final
 from ..errors import RaftCacheError
 from ..operations import PINNED_SUFFIX
 from ..process.progress import with_progress
-from . import exactly_once, jobs, reads, transactions, writes
+from . import exactly_once, job_claims, reads, transactions, writes
 from .commands import (
     COMMAND_VERSION,
     READS,
@@ -285,7 +285,7 @@ class StateMachine:
         return self.keyspace.free(keys_max)
 
     def _advance(self, index: int) -> None:
-        jobs.end_entry(self.keyspace)
+        job_claims.end_entry(self.keyspace)
         self.last_applied = index
         self.keyspace.changed_keys.trim()
         self.keyspace.deadlines.compact()
@@ -346,7 +346,7 @@ def _reject(_context: ExecutionContext, op: RejectedOperation) -> Failure:
 _HANDLERS: Final[Mapping[type, Handler]] = {
     **reads.HANDLERS,
     **writes.HANDLERS,
-    **jobs.HANDLERS,
+    **job_claims.HANDLERS,
     **transactions.HANDLERS,
     **exactly_once.HANDLERS,
     RaiseVersion: _raise_version,

@@ -21,7 +21,7 @@ from ...hosting.folder.state import load
 from ...hosting.membership.commands import begin
 from ..command import Call, argument, command, number, switch, to_seconds
 from ..console import Console
-from ..tables import view_as_json
+from ..status_table import view_as_json
 from .process import NODES
 
 _Operation = TypeVar("_Operation", bound=Operation)

@@ -21,7 +21,7 @@ from ...hosting.supervision.gateway import read_status
 from ..command import Call, argument, command, switch, to_seconds
 from ..console import Console
 from ..differences import describe_comparison
-from ..tables import view_as_json
+from ..status_table import view_as_json
 
 NODES = argument("nodes", nargs="+", metavar="NODES", help=HELP)
 DURATION = argument(

@@ -10,7 +10,8 @@ from ..requests.clock import now_ms
 from ..requests.listeners import Notifications, logger
 from ..requests.sessions import Listener, Session
 from .async_transport import AsyncTransport
-from .session_manager import Cleanup, SessionManager, renew
+from .session_manager import Cleanup, SessionManager
+from .session_renewal import renew
 from .transport import Transport
 
 _CLEANUP_MS: Final = 5_000

@@ -15,7 +15,8 @@ from ..requests.listeners import Notifications, logger
 from ..requests.sessions import Listener, Session, State
 from .background_transport import BackgroundTransport
 from .blocking_transport import Interrupted
-from .session_manager import SessionManager, renew
+from .session_manager import SessionManager
+from .session_renewal import renew
 from .threads import allocate_lock, sleep, start
 from .transport import Transport, run_blocking
 

@@ -19,7 +19,6 @@ from ...errors import (
     RequestError,
     SessionExpired,
     StaleSeq,
-    TooLarge,
     Unreachable,
     Unsupported,
 )
@@ -29,8 +28,8 @@ from ..requests.codec import Fields
 from ..requests.members import client_name
 from ..requests.records import Delete
 from ..requests.routing import Call, Kind
-from ..requests.sessions import WINDOW, AllocatedNumbers, BoundKey, OpenBackoff, Session, State
-from ..requests.specs import OPERATIONS_MAX, RequestSpec, Results
+from ..requests.sessions import WINDOW, AllocatedNumbers, OpenBackoff, Session, State
+from ..requests.specs import RequestSpec, Results
 from ..requests.steps import REQUESTS, Steps, Within, await_steps
 from .transport import Transport
 
@@ -38,7 +37,6 @@ _CLOSE_MS: Final = 500
 """How long a client that is closed waits for the cluster to end its session."""
 _UNDO_MS: Final = 2_000
 """How long it tries to give back jobs before that."""
-_RENEW_AGAIN_S: Final = 0.05
 _NUMBER_AGAIN_S: Final = 0.005
 _has_gil: Final = getattr(sys, "_is_gil_enabled", lambda: True)
 
@@ -266,7 +264,7 @@ class SessionManager:
         raise NotImplementedError
 
     def _use(self, session: Session) -> None:
-        """Make a new session the current one, and keep it alive with :func:`renew`."""
+        """Make a new session the current one, and keep it alive with :mod:`.session_renewal`."""
         raise NotImplementedError
 
     def _notify(self) -> None:
@@ -292,41 +290,3 @@ def _numbered(session: Session, fields: Fields, numbers: AllocatedNumbers) -> Nu
         numbers.settle()
         return None
     return Numbered(session, fields, numbers)
-
-
-async def renew(transport: Transport, session: Session) -> float:
-    """Renew a session if it is due; return the seconds until its state must be checked again."""
-    # The lease counts from here, not from the reply: the cluster may have renewed it already.
-    now = now_ms()
-    if now < session.renew_at_ms():
-        return (session.renew_at_ms() - now) / 1_000 + 0.001
-    call = Call(transport.routing, Kind.READ, session.next_change_ms(now))
-    try:
-        await transport.perform(call, "session_keepalive", {"session": session.id})
-    except SessionExpired:
-        session.ended = True
-    except RequestError:
-        return _RENEW_AGAIN_S
-    else:
-        session.renewed(now)
-        with suppress(RequestError):  # the next renewal is due
-            await _find_deleted(transport, session.tracked(), session.renew_at_ms())
-    return 0
-
-
-async def _find_deleted(transport: Transport, keys: list[BoundKey], deadline_ms: float) -> None:
-    """Mark the keys that no longer exist, with one read for many of them."""
-    most = OPERATIONS_MAX
-    while part := keys[:most]:
-        # A `get` would return the value, and count as a hit.
-        ops = [{"op": "range", "prefix": one.key, "limit": 1, "keys_only": True} for one in part]
-        call = Call(transport.routing, Kind.READ, deadline_ms)
-        try:
-            reply = await transport.perform(call, "batch", {"ops": ops})
-        except TooLarge:  # for the request limit of this cluster
-            most = len(part) // 2
-            continue
-        for bound, result in zip(part, reply["results"], strict=True):
-            found = [(item["key"], item["create_rev"]) for item in result.get("items", ())]
-            bound.is_deleted = result["ok"] and (bound.key, bound.create_rev) not in found
-        keys = keys[len(part) :]

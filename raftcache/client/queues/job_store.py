@@ -1,6 +1,6 @@
 """The steps that add, release, count and remove the jobs of a work queue. No I/O.
 
-``raftcache.formats.job_keys`` describes the keys, and ``job_claims`` how a worker gets a job. Only
+``raftcache.formats.job_keys`` describes the keys, and ``job_waiting`` how a worker gets a job. Only
 adding a job needs memory beyond the reserve for locks, so workers can empty a queue that has filled
 the cache. No step needs a reply that the session may have had no room to save.
 """

@@ -33,8 +33,8 @@ from ..requests.specs import operations_of, parse_timeout
 from ..requests.steps import Pause, Steps
 from ..requests.values import Codec, Seconds, Text, V, encoded, seconds_of
 from ..resources import NotCopyable
-from .job_claims import Claim, JobClaims, Undos
 from .job_store import JobStore, QueueStats
+from .job_waiting import Claim, JobClaims, Undos
 
 C = TypeVar("C", bound=ClientBase[Any])
 J = TypeVar("J")

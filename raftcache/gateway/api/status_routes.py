@@ -42,7 +42,7 @@ async def metrics(context: Context, _: Call) -> Response:
     """Return what the nodes have counted, in the text format of Prometheus."""
     statuses = await asyncio.gather(*map(context.status_of, context.nodes))
     # Loading the library takes 0.1 s, which only users of Prometheus should pay for.
-    module = await asyncio.to_thread(importlib.import_module, "raftcache.gateway.api.metrics")
+    module = await asyncio.to_thread(importlib.import_module, "raftcache.gateway.api.prometheus")
     names = [node.id for node in context.nodes]
     nodes = dict(zip(names, statuses, strict=True))
     body = module.exposition(nodes, is_gateway=True, redis=context.redis_metrics())

@@ -3,7 +3,7 @@
 - The eviction is a command in the log, ``Evict(key, mod_rev)``, which does nothing if the key was
   written since. So all servers evict the same keys at the same point, and neither the limit nor the
   policy of a server is part of the replicated state.
-- The leader samples some keys, and the least useful ones (``eviction_policy``) serve the next
+- The leader samples some keys, and the least useful ones (``key_usage``) serve the next
   evictions. The cost depends neither on the number of keys, nor on how many may be evicted
   (``evictable_keys``).
 - Keys that are bound to a session are never evicted. Nor are pinned keys, such as jobs.
@@ -18,7 +18,7 @@ from ...store.commands import Evict
 from ...store.records import KeySummary
 from ..context import NodeContext
 from .evictable_keys import SCANNED_KEYS
-from .eviction_policy import KeyUsage
+from .key_usage import KeyUsage
 
 SAMPLE_SIZE: Final = 256
 """How many keys are sampled at once."""

@@ -75,6 +75,6 @@ LOAD_BUGS = (
     bug(
         "examines all keys in every garbage collection",
         _RULE,
-        Edit("raftcache.node.runtime:GcScheduler.on_tick", "gc.freeze()", "pass"),
+        Edit("raftcache.node.garbage_collection:GcScheduler.on_tick", "gc.freeze()", "pass"),
     ),
 )

@@ -1,6 +1,6 @@
 """The summary of the cache in `status`."""
 
-from orchestrator.cli.tables import cache_in_short
+from orchestrator.cli.status_table import cache_in_short
 from tests.support.views import node, view_of
 
 

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from raftcache.gateway.api.metrics import exposition
+from raftcache.gateway.api.prometheus import exposition
 from tests.support.paths import ROOT
 from tests.support.programs import program
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftcache.gateway.api.metrics import exposition
+from raftcache.gateway.api.prometheus import exposition
 from raftcache.metrics import counter_descriptions
 from tests.support.paths import ROOT
 from tests.support.simulated_nodes import ready

@@ -16,7 +16,7 @@ from ....limits import INT64_MAX, INT64_MIN
 from ..backend import has_writes
 from ..replies import NULL_ARRAY, OK, Reply, ReplyError
 from .databases import Database
-from .failures import reply_of
+from .error_replies import reply_of
 
 Arguments: TypeAlias = list[bytes]
 """A command, with its name first."""

@@ -8,7 +8,7 @@ import msgspec
 from ..replies import ReplyError
 from . import expiry, keys, large, listing, strings
 from .plans import Arguments, Planner, wrong_arity
-from .refusals import refusal
+from .unsupported import refusal
 
 
 class Command(msgspec.Struct, frozen=True):

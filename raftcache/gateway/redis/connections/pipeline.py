@@ -25,7 +25,7 @@ from ..backend import (
     is_cut_short,
     lane_of,
 )
-from ..commands.failures import reply_of
+from ..commands.error_replies import reply_of
 from ..commands.plans import Plan
 from ..replies import Reply, ReplyError
 from ..scripts.commands import ScriptCommand, Scripts, can_follow

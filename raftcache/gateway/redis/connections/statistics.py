@@ -7,7 +7,7 @@ from ....client.requests.routing import Kind
 from ....client.requests.specs import RequestSpec
 from ....errors import RequestError
 from ..commands.databases import PREFIXES
-from ..commands.failures import reply_of
+from ..commands.error_replies import reply_of
 from ..nodes import Nodes, SharedRefresh
 
 _COUNTS: Final = [{"op": "range", "prefix": prefix, "count_only": True} for prefix in PREFIXES]

@@ -13,8 +13,8 @@ from ..backend import Backend
 from ..commands.databases import Database, Shared
 from ..commands.large import SMALL_OPERATIONS
 from ..commands.plans import Arguments, Plan, constant, integer, name_of, numbered
-from ..commands.refusals import refusal
 from ..commands.table import COMMANDS, command_of
+from ..commands.unsupported import refusal
 from ..flushes import keys_of
 from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status, shown
 from .commits import TOO_LATE, ScratchCommand, Transactions

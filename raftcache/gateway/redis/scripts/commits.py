@@ -34,7 +34,7 @@ from ....client.requests.codec import Fields, error_of
 from ....errors import InternalError, OutcomeUnknown, RequestError, TooLarge
 from ..backend import PARTIAL_REFUSALS, Backend
 from ..commands.databases import Shared
-from ..commands.failures import reply_of
+from ..commands.error_replies import reply_of
 from ..commands.plans import Plan, guarded, ok
 from ..replies import OK, Reply, ReplyError, Status, encode
 from .scratch import BYTES_MAX, FullError, Scratch

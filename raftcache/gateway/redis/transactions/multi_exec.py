@@ -14,7 +14,7 @@ from ..backend import OPERATIONS_MAX, Backend
 from ..commands import large
 from ..commands.cursors import Cursors
 from ..commands.databases import Database, Shared
-from ..commands.failures import reply_of
+from ..commands.error_replies import reply_of
 from ..commands.listing import scan
 from ..commands.plans import Arguments, Plan, condition, constant, numbered, size_of, transaction
 from ..commands.table import Command, command_of

@@ -15,7 +15,7 @@ from ....limits import BATCH_OPS_MAX, GROUP_OPS_MAX, TTL_MS_MAX
 from ..backend import Backend
 from ..commands import large
 from ..commands.databases import unix_ms
-from ..commands.failures import reply_of
+from ..commands.error_replies import reply_of
 from ..commands.plans import Plan, ok
 from ..replies import OK, Reply
 

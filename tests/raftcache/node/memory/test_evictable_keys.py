@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from raftcache.node.memory import evictable_keys
-from raftcache.node.memory.eviction_policy import KeyUsage
 from raftcache.node.memory.evictor import Evictor
+from raftcache.node.memory.key_usage import KeyUsage
 from raftcache.node.scheduler import Scheduler
 from raftcache.settings import LimitSettings
 from raftcache.store import commands as c

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftcache.node.memory.eviction_policy import KeyUsage
 from raftcache.node.memory.evictor import Evictor
+from raftcache.node.memory.key_usage import KeyUsage
 from raftcache.node.memory.quota import Quota
 from raftcache.node.memory.rewrites import Rewrites
 from raftcache.settings import LimitSettings

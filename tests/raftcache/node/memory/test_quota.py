@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from raftcache.gateway.api.metrics import exposition
+from raftcache.gateway.api.prometheus import exposition
 from raftcache.node.memory import evictor, quota
 from raftcache.node.requests import log_entries
 from raftcache.raft.types import EntryKind

@@ -6,7 +6,7 @@ from raftcache import errors
 from raftcache.formats.redis_state import CURSORS_MAX
 from raftcache.gateway.redis.commands import databases
 from raftcache.gateway.redis.commands.cursors import Cursors
-from raftcache.gateway.redis.commands.failures import reply_of
+from raftcache.gateway.redis.commands.error_replies import reply_of
 from raftcache.gateway.redis.commands.patterns import PATTERN_BYTES_MAX, Pattern
 from raftcache.gateway.redis.commands.table import COMMANDS, command_of
 from raftcache.gateway.redis.replies import ReplyError

@@ -5,7 +5,7 @@ import subprocess
 import sys
 from unittest.mock import patch
 
-from raftcache.node.runtime import (
+from raftcache.node.garbage_collection import (
     NEW_KEYS_MAX,
     OLD_MS,
     OLD_MS_MAX,
@@ -56,7 +56,7 @@ class Heap:
         self.now_ms = now_ms
         self.young += young
         before = len(self.collected)
-        with patch("raftcache.node.runtime.gc", self):
+        with patch("raftcache.node.garbage_collection.gc", self):
             self.collector.on_tick(now_ms, idle=idle, keys=keys)
         return len(self.collected) > before
 
@@ -105,7 +105,7 @@ def test_old_generation_is_collected_rarely() -> None:
 def test_control_garbage_collection_disables_automatic_gc() -> None:
     program = (
         "import gc\n"
-        "from raftcache.node.runtime import control_garbage_collection\n"
+        "from raftcache.node.garbage_collection import control_garbage_collection\n"
         "control_garbage_collection()\n"
         "assert not gc.isenabled()\n"
         "assert gc.get_freeze_count() > 1000\n"
