@@ -11,7 +11,7 @@ from typing import Any, NamedTuple, get_overloads
 
 from raftcache import client
 from raftcache.client import recipes
-from raftcache.client.requests import records, values
+from raftcache.client.requests import records, value_codecs
 
 MODULES = (client, recipes)
 COLUMNS = 100
@@ -103,7 +103,7 @@ def _member_parts(owner: str, members: dict[str, Member]) -> list[str]:
 
 def _constant(name: str) -> list[str]:
     """Describe a constant or an alias by its assignment, in the module that has it."""
-    for module in (client, records, values):
+    for module in (client, records, value_codecs):
         if member := dict(_attributes(_parsed(module).body)).get(name):
             declaration = re.sub(r"Final\[(.*?)\] = .*", r"\1", member.declaration)
             return [_code(declaration), _markdown(member.doc)]

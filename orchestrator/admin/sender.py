@@ -11,10 +11,10 @@ from typing import Any
 from raftcache.client.client_key import ClientKey
 from raftcache.client.connections.blocking_transport import BlockingTransport
 from raftcache.client.requests.clock import now_ms
-from raftcache.client.requests.codec import Fields
 from raftcache.client.requests.response_times import Options
 from raftcache.client.requests.routing import Action, Call, ErrorReply, Outcome, Routing, Send
 from raftcache.client.requests.specs import RequestSpec
+from raftcache.client.requests.wire_format import Fields
 from raftcache.errors import BadRequest, Forbidden, RequestError, TooLarge, Unsupported
 from raftcache.limits import TIMEOUT_MS_MAX
 

@@ -20,13 +20,13 @@ from .fixture_client import local_client
 from .locks.locks import AsyncLock, OnRisk
 from .namespaces import NamespaceBase
 from .queues.queues import AsyncWorkQueue
-from .requests import codec
+from .requests import wire_format
 from .requests.clock import now_ms
 from .requests.routing import Kind
 from .requests.sessions import TTL_S, Session
 from .requests.specs import RequestSpec
 from .requests.steps import Changed, Steps, await_steps
-from .requests.values import AnyCodec, Codec, CodecName, Seconds, StrCodec, Text, V
+from .requests.value_codecs import AnyCodec, Codec, CodecName, Seconds, StrCodec, Text, V
 from .watch import Cursor
 
 if TYPE_CHECKING:
@@ -279,7 +279,7 @@ class AsyncClient(AsyncClientBase[V]):
                 # The results of a batch together may have exceeded the size of a reply.
             else:
                 if spec.kind is Kind.MUTATION:
-                    codec.check_result_kept(reply)
+                    wire_format.check_result_kept(reply)
                 return spec.read(reply)
         return spec.read(await self._sessions.send(self._transport, spec, deadline_ms))
 

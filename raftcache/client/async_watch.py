@@ -7,7 +7,7 @@ from typing import Self
 
 from .connections.async_transport import AsyncTransport
 from .requests.records import Event
-from .requests.values import Seconds, V
+from .requests.value_codecs import Seconds, V
 from .watch import Cursor, WatchBase
 
 

@@ -21,7 +21,7 @@ from .queues.queues import WorkQueue
 from .requests.sessions import TTL_S, Session
 from .requests.specs import RequestSpec
 from .requests.steps import Changed, Steps, run_steps
-from .requests.values import AnyCodec, Codec, CodecName, Seconds, StrCodec, Text, V
+from .requests.value_codecs import AnyCodec, Codec, CodecName, Seconds, StrCodec, Text, V
 from .resources import Closeable
 from .watch import FROM_NOW, Cursor, Watch
 

@@ -12,11 +12,11 @@ from .connections.write_queue import WriteQueue
 from .forks import RenewedAfterFork, process_lock
 from .requests import specs
 from .requests.clock import left, now_ms
-from .requests.codec import Fields
 from .requests.routing import Routing
 from .requests.sessions import Listener, Session, State
 from .requests.steps import Await, Changed, NeedSession, Pause, Step, Steps, Within
-from .requests.values import Codec, CodecName, Seconds, V, codec_of
+from .requests.value_codecs import Codec, CodecName, Seconds, V, codec_of
+from .requests.wire_format import Fields
 from .resources import NotCopyable
 
 Endpoints: TypeAlias = str | Sequence[str]

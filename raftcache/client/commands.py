@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, ParamSpec,
 import msgspec
 
 from .pipeline import AsyncPipeline, Pipeline
-from .requests import codec, comparisons, many_keys, pages, single_keys, specs
+from .requests import comparisons, many_keys, pages, single_keys, specs, wire_format
 from .requests.clearing import Clearing
 from .requests.records import (
     Append,
@@ -47,7 +47,7 @@ from .requests.records import (
 from .requests.routing import Kind
 from .requests.specs import RequestBuilder, RequestSpec
 from .requests.steps import Steps
-from .requests.values import Seconds, Text, V
+from .requests.value_codecs import Seconds, Text, V
 
 K = TypeVar("K", bound=Text)
 P = ParamSpec("P")
@@ -181,7 +181,11 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
         With ``local``, any node answers from its own state without asking the leader. This is
         faster, but the value may be outdated.
         """
-        read = codec.value_of if default is None else partial(codec.value_of, default=default)
+        read = (
+            wire_format.value_of
+            if default is None
+            else partial(wire_format.value_of, default=default)
+        )
         return self._perform(self._requests.get(key, read, local=local), timeout)
 
     def get_record(
@@ -191,7 +195,7 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
 
         ``local`` has the same meaning as in :meth:`get`.
         """
-        return self._perform(self._requests.get(key, codec.record_of, local=local), timeout)
+        return self._perform(self._requests.get(key, wire_format.record_of, local=local), timeout)
 
     def set(  # noqa: PLR0913 - a set has as many fields on the wire
         self,
@@ -233,7 +237,7 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
         """
         operation = Set(key, value, if_mod_rev, if_value, ttl, sliding, bind, fence, keep_ttl)
         if wait:
-            return self._write(operation, codec.mod_rev_of, timeout)
+            return self._write(operation, wire_format.mod_rev_of, timeout)
         if bind or any(one is not None for one in (if_mod_rev, if_value, fence, timeout)):
             raise ValueError("wait=False excludes bind, if_mod_rev, if_value, fence and timeout")
         return self._run(self._set_later(operation.fields(self._requests.codec)))
@@ -254,7 +258,7 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
     ) -> Written:
         """Write a key like :meth:`set`; return its new revision and whether the key was created."""
         operation = Set(key, value, if_mod_rev, if_value, ttl, sliding, bind, fence, keep_ttl)
-        return self._write(operation, codec.written_of, timeout)
+        return self._write(operation, wire_format.written_of, timeout)
 
     def cas(
         self,
@@ -292,7 +296,7 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
     ) -> bool:
         """Delete a key; return whether it existed. The conditions are those of :meth:`set`."""
         operation = Delete(key, if_mod_rev, if_value, fence)
-        return self._write(operation, codec.deleted_of, timeout)
+        return self._write(operation, wire_format.deleted_of, timeout)
 
     def delete_range(
         self,
@@ -331,7 +335,7 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
             WrongType: The value is not an integer.
             OutOfRange: The sum does not fit in a signed 64-bit integer.
         """
-        return self._write(Incr(key, by, ttl, fence), codec.result_reader("incr"), timeout)
+        return self._write(Incr(key, by, ttl, fence), wire_format.result_reader("incr"), timeout)
 
     def incr_float(
         self, key: Text, by: float, *, fence: Fence | None = None, timeout: Seconds | None = None
@@ -344,7 +348,9 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
             WrongType: The value is not a number.
             OutOfRange: The sum is not finite.
         """
-        return self._write(IncrFloat(key, by, fence), codec.result_reader("incr_float"), timeout)
+        return self._write(
+            IncrFloat(key, by, fence), wire_format.result_reader("incr_float"), timeout
+        )
 
     def append(
         self,
@@ -364,7 +370,7 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
             TooLarge: The value would exceed the cluster's ``limits.value``.
         """
         operation = Append(key, value, offset, fence)
-        return self._write(operation, codec.result_reader("append"), timeout)
+        return self._write(operation, wire_format.result_reader("append"), timeout)
 
     def copy(
         self,
@@ -381,7 +387,7 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
         Return False if ``source`` does not exist, or if ``target`` does and ``replace`` is false.
         """
         operation = Copy(source, target, move, replace, fence)
-        return self._write(operation, codec.result_reader("copy"), timeout)
+        return self._write(operation, wire_format.result_reader("copy"), timeout)
 
     def expire(
         self,
@@ -395,7 +401,7 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
 
         None removes the TTL. The value and the revision do not change.
         """
-        return self._write(Expire(key, ttl, fence), codec.result_reader("expire"), timeout)
+        return self._write(Expire(key, ttl, fence), wire_format.result_reader("expire"), timeout)
 
     def batch(
         self, operations: Iterable[Operation], *, timeout: Seconds | None = None
@@ -495,7 +501,7 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
     ) -> bool:
         """Write a key unless it exists; return whether it was written. Options: see :meth:`set`."""
         operation = Set(key, value, 0, None, ttl, sliding, bind, fence)
-        spec = self._requests.write(operation, codec.mod_rev_of)
+        spec = self._requests.write(operation, wire_format.mod_rev_of)
         return self._run(single_keys.add(spec), timeout)
 
     def get_or_set(
@@ -616,7 +622,7 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
 
     def members(self, *, timeout: Seconds | None = None) -> list[Member]:
         """Return the members of the cluster's current configuration."""
-        return self._perform(RequestSpec("members", {}, Kind.READ, codec.members_of), timeout)
+        return self._perform(RequestSpec("members", {}, Kind.READ, wire_format.members_of), timeout)
 
     def _walk(
         self,
@@ -634,7 +640,7 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
             spec = self._requests.next_page(prefix, page, snapshot=snapshot, **options)
 
     def _write(
-        self, operation: Operation, read: Callable[[codec.Fields], T], timeout: Seconds | None
+        self, operation: Operation, read: Callable[[wire_format.Fields], T], timeout: Seconds | None
     ) -> T:
         if isinstance(operation, Set | Delete) and operation.if_value is not None:
             return self._run(comparisons.write(self._requests, operation, read), timeout)

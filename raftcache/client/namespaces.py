@@ -16,7 +16,7 @@ from .requests.prefixes import within
 from .requests.sessions import Session
 from .requests.specs import RequestBuilder, RequestSpec, Results
 from .requests.steps import Changed
-from .requests.values import Codec, CodecName, Text, V, as_bytes, codec_of
+from .requests.value_codecs import Codec, CodecName, Text, V, as_bytes, codec_of
 from .watch import Cursor
 
 

@@ -31,7 +31,7 @@ from .requests.records import (
 )
 from .requests.single_keys import ttl_of
 from .requests.specs import OPERATIONS_MAX, operations_of
-from .requests.values import Codec, Seconds, Text, V
+from .requests.value_codecs import Codec, Seconds, Text, V
 
 T = TypeVar("T")
 D = TypeVar("D")

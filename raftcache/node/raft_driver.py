@@ -20,7 +20,7 @@ from ..storage.wal import Batch
 from .context import NodeContext
 from .requests.router import RequestRouter
 from .scheduler import LOG_TIMERS, Task
-from .snapshots.manager import SnapshotManager
+from .snapshots.coordinator import SnapshotCoordinator
 
 LONG_BYTES = 16 * 1024
 """Committed entries of this size take longer to apply than messages take to send."""
@@ -30,7 +30,7 @@ class RaftDriver:
     """Carries out what Raft's core returns."""
 
     def __init__(
-        self, node: NodeContext, router: RequestRouter, snapshots: SnapshotManager
+        self, node: NodeContext, router: RequestRouter, snapshots: SnapshotCoordinator
     ) -> None:
         self._node = node
         self._raft = node.raft

@@ -59,7 +59,7 @@ from .retransmissions.decoder import RequestDecoder
 from .retransmissions.forwarded import PROCESS_BITS, DuplicateFilter
 from .scheduler import AFTER_SENDING, BEFORE_SENDING, LOG_TIMERS, Task
 from .settings_file import SettingsFile
-from .snapshots.manager import SnapshotManager
+from .snapshots.coordinator import SnapshotCoordinator
 from .snapshots.setup import SnapshotSetup
 from .startup import log_start
 from .status import status_fields
@@ -175,7 +175,7 @@ class Server(NodeContext):
         if setup.announcement is not None:
             self.peers.announce(setup.announcement)
         self.membership = Membership(self, self.peers, self.router.wait_for_leader)
-        self.snapshots = SnapshotManager(self, snapshots, random)
+        self.snapshots = SnapshotCoordinator(self, snapshots, random)
         self._driver = RaftDriver(self, self.router, self.snapshots)
         self.transfers = Transfers(self)
         self.disk = DiskWatch(self, self._driver)

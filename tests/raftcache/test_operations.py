@@ -11,7 +11,7 @@ from orchestrator.cli.registry import ENTRIES
 from orchestrator.verification.checker import history
 from raftcache import client, operations
 from raftcache.client import AsyncNearCache, NearCache
-from raftcache.client.requests.values import BYTES
+from raftcache.client.requests.value_codecs import BYTES
 from raftcache.gateway.api import operations as gateway
 from raftcache.operations import OPERATIONS, OperationType, Wire
 from raftcache.protocol.operations import OperationBuilder

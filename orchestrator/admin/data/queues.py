@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from raftcache import errors
-from raftcache.client.queues.job_store import JobStore
+from raftcache.client.queues.job_steps import JobStore
 from raftcache.client.requests.routing import Kind
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.specs import RequestSpec

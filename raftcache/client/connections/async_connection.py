@@ -15,10 +15,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
-from ..requests import codec, routing, specs
+from ..requests import routing, specs, wire_format
 from ..requests.clock import now_ms
-from ..requests.codec import Fields
 from ..requests.members import MEMBERS_ID
+from ..requests.wire_format import Fields
 from .connection import Connection
 from .zmq_context import ZmqContext
 
@@ -207,7 +207,7 @@ class AsyncConnection:
             waiting.popleft()
 
     def _take(self, frame: bytes) -> None:
-        reply = codec.decode_reply(frame)
+        reply = wire_format.decode_reply(frame)
         request_id = None if reply is None else reply.get("id")
         if reply is None or type(request_id) is not int:
             self._strays += 1

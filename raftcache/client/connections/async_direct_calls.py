@@ -8,13 +8,13 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
-from ..requests import codec
+from ..requests import wire_format
 from ..requests.clock import now_ms
-from ..requests.codec import Fields
 from ..requests.response_times import work_ms
 from ..requests.routing import Kind, OkReply
 from ..requests.sessions import AllocatedNumbers
 from ..requests.specs import RequestSpec
+from ..requests.wire_format import Fields
 from .async_connection import Report
 from .async_transport import AsyncTransport, FirstRequest
 from .direct_calls import WAIT_MS
@@ -81,7 +81,7 @@ class AsyncDirectCalls:
         request_id = self._transport.next_id()
         timeout_ms = routing.timeout_ms(kind, connection.endpoint, deadline_ms - now, work)
         try:
-            request = codec.encode_request(
+            request = wire_format.encode_request(
                 spec.op, fields, request_id=request_id, timeout_ms=timeout_ms
             )
         except Exception:  # noqa: BLE001 - the caller gets this error in the usual way

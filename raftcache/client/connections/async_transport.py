@@ -12,9 +12,9 @@ import msgspec
 import zmq
 
 from ...errors import OutcomeUnknown
-from ..requests import codec, routing
+from ..requests import routing, wire_format
 from ..requests.clock import now_ms
-from ..requests.codec import Fields
+from ..requests.wire_format import Fields
 from .async_connection import AsyncConnection, Report
 from .descriptors import reason_of
 from .zmq_context import ZmqContext
@@ -92,7 +92,7 @@ class AsyncTransport:
                     loop.call_at(due, outcomes.put_nowait, (_PAUSE_ID, None, {}))
                 else:
                     current = self.next_id()
-                    request = codec.encode_request(
+                    request = wire_format.encode_request(
                         op, fields, request_id=current, timeout_ms=step.timeout_ms
                     )
                     try:

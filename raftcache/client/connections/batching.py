@@ -26,10 +26,10 @@ from ...errors import (
     Unreachable,
     Unsupported,
 )
-from ..requests import clock, codec
-from ..requests.codec import Fields
+from ..requests import clock, wire_format
 from ..requests.routing import Kind
 from ..requests.specs import OPERATIONS_MAX, RequestSpec
+from ..requests.wire_format import Fields
 from .async_direct_calls import Deliver, is_last_callback
 
 BYTES_MAX: Final = 256 * 1024
@@ -254,7 +254,7 @@ class BatchQueue:
                 if result["ok"]:
                     entry.future.set_result(result)
                 else:
-                    entry.future.set_exception(codec.error_of(result))
+                    entry.future.set_exception(wire_format.error_of(result))
 
     async def _send_halves(self, batch: list[_Entry], error: RequestError) -> None:
         """Send a batch that was refused as a whole as two requests: some of its calls may fit."""

@@ -17,10 +17,10 @@ import msgspec
 import zmq
 
 from ...errors import OutcomeUnknown
-from ..requests import codec, routing, specs
+from ..requests import routing, specs, wire_format
 from ..requests.clock import now_ms
-from ..requests.codec import Fields
 from ..requests.members import MEMBERS_ID
+from ..requests.wire_format import Fields
 from .connection import Connection
 from .descriptors import reason_of
 from .threads import sleep
@@ -152,7 +152,7 @@ class BlockingTransport:
     ) -> Fields | None:
         """Send one request. Return the reply if it completes the call."""
         request_id = fields.get("id", self.next_id())  # in `member_add`, the name of the member
-        request = codec.encode_request(
+        request = wire_format.encode_request(
             op, fields, request_id=request_id, timeout_ms=step.timeout_ms
         )
         endpoint, answer_by_ms = step.endpoint, step.answer_by_ms
@@ -185,7 +185,7 @@ class BlockingTransport:
     ) -> bool:
         """Return whether a node reports the expected id; if not, settle the step as not sent."""
         endpoint, wait_ms = connection.endpoint, min(step.timeout_ms, _STATUS_MS)
-        request = codec.encode_request("status", {}, request_id=0, timeout_ms=wait_ms)
+        request = wire_format.encode_request("status", {}, request_id=0, timeout_ms=wait_ms)
         if not connection.send(request, _left_ms(step.connect_by_ms)):
             self._settle_not_sent(call, connection)
             return False
@@ -267,7 +267,7 @@ class BlockingTransport:
         # Check this first: frames that arrived before the end of the connection must still be read.
         ended = connection.has_ended()
         while (frame := connection.receive()) is not None:
-            reply = codec.decode_reply(frame) or {}
+            reply = wire_format.decode_reply(frame) or {}
             if reply.get("id") == request_id:
                 return specs.outcome_of(reply), reply
             if reply.get("id") == MEMBERS_ID:

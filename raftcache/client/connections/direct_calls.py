@@ -19,14 +19,14 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from ...errors import OutcomeUnknown, Timeout, Unreachable
-from ..requests import codec
+from ..requests import wire_format
 from ..requests.clock import now_ms
-from ..requests.codec import Fields
 from ..requests.members import MEMBERS_ID
 from ..requests.response_times import work_ms
 from ..requests.routing import Kind, Routing
 from ..requests.sessions import AllocatedNumbers
 from ..requests.specs import RequestSpec
+from ..requests.wire_format import Fields
 from .blocking_transport import CLOSED_IN_FLIGHT, BlockingTransport, FirstRequest, Interrupted
 from .connection import Connection
 from .session_manager import Numbered, SessionManager
@@ -149,7 +149,7 @@ class Driver:
         work = work_ms(fields)
         attempt.id = self.transport.next_id()
         timeout_ms = routing.timeout_ms(kind, endpoint, deadline_ms - now, work)
-        request = codec.encode_request(
+        request = wire_format.encode_request(
             spec.op, fields, request_id=attempt.id, timeout_ms=timeout_ms
         )
         attempt.connection = connection = self.transport.take(endpoint)
@@ -186,11 +186,11 @@ class Driver:
         """Return whether the node replies with a success that changes nothing in the routing."""
         assert attempt.connection is not None, "the request was sent"
         while (frame := attempt.connection.await_frame(by_ms)) is not None:
-            reply = codec.decode_reply(frame) or {}
+            reply = wire_format.decode_reply(frame) or {}
             if reply.get("id") == attempt.id:
                 attempt.reply = reply
                 is_success = reply["ok"] and "reply_dropped" not in reply
-                return is_success and codec.leader_of(reply) == self._routing.leader
+                return is_success and wire_format.leader_of(reply) == self._routing.leader
             if reply.get("id") == MEMBERS_ID:
                 self._routing.nodes.learn(reply)
             else:

@@ -12,9 +12,9 @@ from threading import main_thread
 from typing import Any, Final, TypeVar
 
 from ..requests.clock import now_ms
-from ..requests.codec import Fields
 from ..requests.routing import Routing
 from ..requests.specs import RequestSpec
+from ..requests.wire_format import Fields
 from .blocking_transport import Interrupted
 from .direct_calls import Driver
 from .session_manager import Cleanup, SessionManager

@@ -22,15 +22,15 @@ from ...errors import (
     Unreachable,
     Unsupported,
 )
-from ..requests import codec
+from ..requests import wire_format
 from ..requests.clock import now_ms
-from ..requests.codec import Fields
 from ..requests.members import client_name
 from ..requests.records import Delete
 from ..requests.routing import Call, Kind
 from ..requests.sessions import WINDOW, AllocatedNumbers, OpenBackoff, Session, State
 from ..requests.specs import RequestSpec, Results
 from ..requests.steps import REQUESTS, Steps, Within, await_steps
+from ..requests.wire_format import Fields
 from .transport import Transport
 
 _CLOSE_MS: Final = 500
@@ -102,8 +102,8 @@ class SessionManager:
             call, numbered = Call(transport.routing, Kind.ONCE, deadline_ms), None
             try:
                 reply = await transport.perform(call, spec.op, fields, first)
-                codec.check_result_kept(reply)
-                codec.check_session_alive(fields, reply)
+                wire_format.check_result_kept(reply)
+                wire_format.check_session_alive(fields, reply)
             except (SessionExpired, StaleSeq):
                 session.ended = True
                 self._notify()
@@ -285,7 +285,7 @@ def _numbered(session: Session, fields: Fields, numbers: AllocatedNumbers) -> Nu
     """Allocate ``numbers`` for the writes of a request, if the window has room for them."""
     if session.numbers.free < len(fields.get("ops", "1")):
         return None
-    fields = codec.with_sequence_numbers(fields, session, numbers)
+    fields = wire_format.with_sequence_numbers(fields, session, numbers)
     if numbers.stop - 1 > fields["ack"] + WINDOW:  # another thread has taken the room
         numbers.settle()
         return None

@@ -8,8 +8,8 @@ and needs no event loop (:func:`run_blocking`).
 from collections.abc import Callable, Coroutine
 from typing import Any, Protocol, TypeAlias, TypeVar
 
-from ..requests.codec import Fields
 from ..requests.routing import Call, Routing
+from ..requests.wire_format import Fields
 
 T = TypeVar("T")
 

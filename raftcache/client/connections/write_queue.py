@@ -23,11 +23,11 @@ from ...errors import (
 )
 from ..forks import generation
 from ..requests.clock import now_ms
-from ..requests.codec import Fields, error_of
 from ..requests.listeners import logger
 from ..requests.prefixes import keys_used
 from ..requests.routing import Routing
 from ..requests.steps import Pause, Steps, run_steps
+from ..requests.wire_format import Fields, error_of
 from .blocking_session import BlockingSessionManager
 from .blocking_transport import BlockingTransport
 from .session_manager import NO_CHANGE

@@ -24,12 +24,12 @@ import msgspec
 
 from ...errors import Fenced, RaftCacheError, RequestError
 from ..requests.clock import left, now_ms
-from ..requests.codec import mod_rev_of, record_of
 from ..requests.records import Delete, Fence, Item, LockFence, Set
 from ..requests.sessions import BoundKey, Listener, Session, State
 from ..requests.specs import RequestSpec, Results, count
 from ..requests.steps import REQUESTS, Changed, NeedSession, Pause, Steps, Within, first_change
-from ..requests.values import Seconds, Text, as_bytes, seconds_of
+from ..requests.value_codecs import Seconds, Text, as_bytes, seconds_of
+from ..requests.wire_format import mod_rev_of, record_of
 from ..resources import NotCopyable
 
 WAITERS_MAX: Final = 10_000

@@ -19,7 +19,7 @@ from ..client_base import AsyncClientBase, BlockingClientBase, ClientBase, check
 from ..requests.sessions import SessionListener, State
 from ..requests.specs import parse_timeout
 from ..requests.steps import Steps
-from ..requests.values import Seconds, Text, seconds_of
+from ..requests.value_codecs import Seconds, Text, seconds_of
 from ..resources import NotCopyable
 from .lease_queue import LAST_REPLY_S, Contenders, Held, Limits, Queue
 

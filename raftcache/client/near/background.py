@@ -17,7 +17,7 @@ from ..connections.background_transport import BackgroundTransport
 from ..connections.blocking_transport import CHECK_MS, Interrupted
 from ..connections.connection import Connection
 from ..forks import process_lock
-from ..requests import codec
+from ..requests import wire_format
 from ..requests.clock import left, now_ms
 from ..requests.members import MEMBERS_ID
 from ..requests.routing import Call, Kind, Routing
@@ -67,20 +67,22 @@ class _Watches(_Thread):
                 steps, request_id = reads.poll(group, REQUEST_S, HOLD_MS), self.next_id()
                 fields = cast("Within", next(steps)).spec.fields
                 self.routing.nodes.ask(connection, None, now_ms())
-                request = codec.encode_request(
+                request = wire_format.encode_request(
                     "watch", fields, request_id=request_id, timeout_ms=POLL_MS
                 )
                 if connection.try_send(request):
                     polls[request_id] = group, steps, time.monotonic() + HOLD_MS / 1_000 + REQUEST_S
             connection.wait(CHECK_MS)
             while (frame := connection.receive()) is not None:
-                reply = codec.decode_reply(frame) or {}
+                reply = wire_format.decode_reply(frame) or {}
                 if reply.get("id") == MEMBERS_ID:
                     self.routing.nodes.learn(reply)
                 elif reply.get("id") in polls:
                     _, steps, _ = polls.pop(reply["id"])
                     with suppress(StopIteration):
-                        steps.send(reply) if reply["ok"] else steps.throw(codec.error_of(reply))
+                        steps.send(reply) if reply["ok"] else steps.throw(
+                            wire_format.error_of(reply)
+                        )
             if any(left(deadline) == 0 for _, _, deadline in polls.values()):
                 return
 

@@ -25,9 +25,9 @@ from ..blocking_client import Client
 from ..client_base import ClientBase, check_client
 from ..commands import Commands
 from ..forks import RenewedAfterFork, process_lock
-from ..requests.codec import Fields, decoded, value_of
 from ..requests.steps import Steps
-from ..requests.values import BYTES, Codec, Seconds, Text, V, as_bytes, seconds_of
+from ..requests.value_codecs import BYTES, Codec, Seconds, Text, V, as_bytes, seconds_of
+from ..requests.wire_format import Fields, decoded, value_of
 from ..resources import Closeable
 from . import reads
 from .background import Background

@@ -21,7 +21,7 @@ from typing import Concatenate, Final, ParamSpec, TypeVar
 import msgspec
 
 from ..forks import marker
-from ..requests.codec import Fields
+from ..requests.wire_format import Fields
 
 P = ParamSpec("P")
 T = TypeVar("T")

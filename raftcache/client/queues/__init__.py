@@ -1,1 +1,1 @@
-"""Work queues. ``job_store`` and ``job_waiting`` implement them once, for both clients."""
+"""Work queues. ``job_steps`` and ``job_waiting`` implement them once, for both clients."""

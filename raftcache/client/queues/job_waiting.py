@@ -19,13 +19,13 @@ from ...formats.job_keys import STATE
 from ...limits import ATTEMPTS_MAX
 from ..connections.session_manager import Undo
 from ..requests.clock import left, now_ms
-from ..requests.codec import record_of
 from ..requests.records import LockFence
 from ..requests.sessions import Session, State
 from ..requests.specs import ClaimReply
 from ..requests.steps import REQUESTS, Changed, NeedSession, Pause, Steps, Within, first_change
-from .job_search import JobSearch
-from .job_store import JobStore
+from ..requests.wire_format import record_of
+from .job_steps import JobStore
+from .legacy_claims import JobSearch
 
 PAUSE_S: Final = 0.004
 PAUSE_S_MAX: Final = 0.2

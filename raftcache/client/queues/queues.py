@@ -26,14 +26,14 @@ from ..block_end import after_aexit, at_end, entered, noticed_end
 from ..client_base import AsyncClientBase, BlockingClientBase, ClientBase, check_client
 from ..locks.lease_queue import Held, Queue
 from ..requests import comparisons
-from ..requests.codec import decoded
 from ..requests.listeners import logger
 from ..requests.records import TTL_S_MAX, Delete, Fence, Operation, TxnResult
 from ..requests.specs import operations_of, parse_timeout
 from ..requests.steps import Pause, Steps
-from ..requests.values import Codec, Seconds, Text, V, encoded, seconds_of
+from ..requests.value_codecs import Codec, Seconds, Text, V, encoded, seconds_of
+from ..requests.wire_format import decoded
 from ..resources import NotCopyable
-from .job_store import JobStore, QueueStats
+from .job_steps import JobStore, QueueStats
 from .job_waiting import Claim, JobClaims, Undos
 
 C = TypeVar("C", bound=ClientBase[Any])

@@ -9,7 +9,7 @@ clients return them.
 
 from ..locks.lease_queue import Contenders, Held, LeaseLost
 from ..locks.locks import AsyncElection, AsyncLock, AsyncSemaphore, Election, Lock, Semaphore
-from ..queues.job_store import QueueStats
+from ..queues.job_steps import QueueStats
 from ..queues.queues import AsyncJob, AsyncWorkQueue, FailedJob, Job, WorkQueue
 from .caching import async_cached, cached
 

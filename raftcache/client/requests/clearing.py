@@ -10,11 +10,11 @@ from typing import Final
 from ...errors import Conflict, DefiniteError, OutcomeUnknown, TooLarge, Unsupported
 from ...limits import SHORT_KEY_BYTES_MAX
 from ...operations import PINNED_SUFFIX
-from .codec import Fields, error_of
 from .recipe_keys import DELAY_FOLDER, is_delay_key
 from .routing import Kind
 from .specs import RequestSpec
 from .steps import REQUESTS, Steps, Within
+from .wire_format import Fields, error_of
 
 PAGE_KEYS: Final = 500
 """Larger: other writes of the client wait for sequence numbers."""

@@ -13,11 +13,11 @@ from typing import Any, Final, TypeAlias, TypeVar
 from msgspec.structs import replace
 
 from ...errors import Conflict, RequestError, TooLarge
-from .codec import Fields, mod_rev_of, record_of
 from .records import Compare, Copy, Delete, Fence, Get, Operation, Outcome, Record, Set, TxnResult
 from .specs import OPERATIONS_MAX, RequestBuilder, operations_of
 from .steps import REQUESTS, Steps
-from .values import BYTES, STR, Codec, Stored, as_bytes, encoded
+from .value_codecs import BYTES, STR, Codec, Stored, as_bytes, encoded
+from .wire_format import Fields, mod_rev_of, record_of
 
 T = TypeVar("T")
 

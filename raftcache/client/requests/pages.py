@@ -5,10 +5,10 @@ from typing import Any, TypeVar
 from msgspec.structs import asdict, replace
 
 from ...errors import Undecodable
-from .codec import Fields
 from .records import Item, Page, StrItem
 from .specs import RequestSpec
 from .steps import Steps
+from .wire_format import Fields
 
 V = TypeVar("V")
 

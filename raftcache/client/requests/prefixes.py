@@ -5,9 +5,9 @@ from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
-from .codec import Fields
 from .records import WholeKeyFields
 from .specs import RequestSpec
+from .wire_format import Fields
 
 T = TypeVar("T")
 

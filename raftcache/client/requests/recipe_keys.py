@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from ...formats.job_keys import COUNTER, parse_key
 from ...operations import PINNED_SUFFIX
-from .values import Codec
+from .value_codecs import Codec
 
 _PATTERN: Final = re.compile(
     rb"(?:lock|semaphore|election)/[^/]*/(?:[^/]*/)?[0-9a-f]+-[0-9a-f]+\Z"

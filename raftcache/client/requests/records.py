@@ -12,7 +12,7 @@ import msgspec
 
 from ...errors import RequestError
 from ...limits import TTL_MS_MAX
-from .values import Codec, Seconds, Text, V, as_bytes, encoded, require_int
+from .value_codecs import Codec, Seconds, Text, V, as_bytes, encoded, require_int
 
 TTL_S_MAX: Final = TTL_MS_MAX // 1_000
 

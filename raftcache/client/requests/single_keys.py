@@ -11,12 +11,12 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from ...errors import Conflict, Unsupported
-from .codec import decoded, mod_rev_of, record_of
 from .prefixes import OneKeyRange
 from .records import Item, Record, Set
 from .specs import RequestBuilder, RequestSpec
 from .steps import REQUESTS, Await, Pause, Steps, Within
-from .values import Stored, Text, V, as_bytes, encoded
+from .value_codecs import Stored, Text, V, as_bytes, encoded
+from .wire_format import decoded, mod_rev_of, record_of
 
 PAUSE_S_MAX: Final = 0.05
 """The longest pause after a conflict. Longer: a caller loses more often against busy others."""

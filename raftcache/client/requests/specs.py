@@ -15,12 +15,12 @@ import msgspec
 from ...errors import TooLarge
 from ...limits import BATCH_OPS_MAX, RANGE_LIMIT_DEFAULT, SESSION_TTL_MS_MAX
 from ...operations import WRITE_OPS
-from . import codec as wire
-from .codec import Fields
+from . import wire_format as wire
 from .records import Compare, Fence, Operation, Outcome, Page, TxnResult, with_fence
 from .routing import ErrorReply, Kind, OkReply
 from .routing import Outcome as Settled
-from .values import Codec, Seconds, Text, V, as_bytes, seconds_of
+from .value_codecs import Codec, Seconds, Text, V, as_bytes, seconds_of
+from .wire_format import Fields
 
 T = TypeVar("T")
 

@@ -14,7 +14,7 @@ import msgspec
 
 from ...errors import Compacted, OutcomeUnknown, Undecodable
 from .specs import RequestBuilder, RequestSpec
-from .values import BYTES
+from .value_codecs import BYTES
 
 T = TypeVar("T")
 

@@ -19,9 +19,9 @@ import msgspec
 
 from ...client import AsyncClient
 from ...client.connections.async_direct_calls import is_last_callback
-from ...client.requests.codec import Fields
 from ...client.requests.routing import Kind
 from ...client.requests.specs import RequestSpec
+from ...client.requests.wire_format import Fields
 from ...errors import (
     BadRequest,
     IndefiniteError,

@@ -22,8 +22,8 @@ from dataclasses import dataclass, field
 from itertools import chain, groupby
 from typing import Any, Final, TypeAlias
 
-from ...client.requests.codec import Fields
 from ...client.requests.routing import Kind
+from ...client.requests.wire_format import Fields
 from ...errors import RequestError, TooLarge, Unreachable
 from ...limits import BATCH_OPS_MAX, RANGE_LIMIT_DEFAULT, RANGE_LIMIT_MAX
 

@@ -8,7 +8,7 @@ from typing import Final
 
 from ...client import AsyncClient
 from ...client.requests import specs
-from ...client.requests.codec import Fields
+from ...client.requests.wire_format import Fields
 from ...errors import Forbidden, RequestError
 from ..settings import NodeAddress, Settings
 from .backend import PARTIAL_REFUSALS, Backend

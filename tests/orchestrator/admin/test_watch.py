@@ -12,7 +12,7 @@ from orchestrator.admin.data.watch import WatchStream
 from orchestrator.cli.commands.data import ChangePrinter
 from orchestrator.cli.console import Console
 from orchestrator.errors import CheckFailed, NoCluster, TryAgain, UsageError
-from raftcache.client.requests.values import BYTES
+from raftcache.client.requests.value_codecs import BYTES
 from raftcache.client.watch import Cursor
 from tests.support.fake_node import FakeNode, Fields, Request, Script, refusal
 

@@ -33,7 +33,7 @@ from raftcache.client import (
     WrongType,
 )
 from raftcache.client.recipes import Election, Semaphore
-from raftcache.client.requests.codec import error_of
+from raftcache.client.requests.wire_format import error_of
 from tests.support.clients import connected
 from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S, wait_until

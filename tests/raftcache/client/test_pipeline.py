@@ -5,8 +5,8 @@ from collections.abc import Sequence
 import pytest
 
 from raftcache.client import BadRequest, Get, Operation, Outcome, Pipeline, Record, Set, TooLarge
-from raftcache.client.requests import codec
-from raftcache.client.requests.values import BYTES, JSON
+from raftcache.client.requests import wire_format
+from raftcache.client.requests.value_codecs import BYTES, JSON
 
 
 def test_a_batch_ends_before_it_is_too_large_for_a_node():
@@ -101,10 +101,10 @@ def test_invalid_operation_is_refused_when_it_is_added():
 
 @pytest.mark.parametrize("values", [1, 3])
 def test_request_over_the_frame_limit_is_not_sent(values):
-    value = b"x" * (codec.FRAME_BYTES_MAX // values)
+    value = b"x" * (wire_format.FRAME_BYTES_MAX // values)
     fields = {"ops": [{"op": "set", "key": b"k", "value": value}] * values}
 
     with pytest.raises(TooLarge, match="not sent") as caught:
-        codec.encode_request("batch", fields, request_id=1, timeout_ms=1)
+        wire_format.encode_request("batch", fields, request_id=1, timeout_ms=1)
 
     assert caught.value.applied == "no"

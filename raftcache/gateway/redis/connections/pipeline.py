@@ -13,7 +13,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from ....client.requests.codec import Fields
+from ....client.requests.wire_format import Fields
 from ....errors import RequestError, TooLarge, Unreachable
 from ..backend import (
     BYTES_MAX,

@@ -2,9 +2,9 @@
 
 from typing import Final
 
-from ....client.requests.codec import Fields
 from ....client.requests.routing import Kind
 from ....client.requests.specs import RequestSpec
+from ....client.requests.wire_format import Fields
 from ....errors import RequestError
 from ..commands.databases import PREFIXES
 from ..commands.error_replies import reply_of

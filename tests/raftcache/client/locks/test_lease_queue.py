@@ -6,7 +6,7 @@ import pytest
 
 from raftcache.client import Fenced, OverQuota
 from raftcache.client.locks.lease_queue import STALLED_S, Held, LeaseLost, Limits, Queue
-from raftcache.client.requests import codec
+from raftcache.client.requests import wire_format
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.steps import NeedSession, Steps, Within
 from tests.support.effort import scaled
@@ -117,7 +117,7 @@ def test_lock_passes_to_the_next_waiter_when_the_holders_session_expires(store):
 
     assert isinstance(second.run(), Held)
     with pytest.raises(Fenced):
-        raise codec.error_of(store._apply(_write("k", held)))
+        raise wire_format.error_of(store._apply(_write("k", held)))
     assert store._apply(_write("k", second.result))["mod_rev"] > 0
 
 

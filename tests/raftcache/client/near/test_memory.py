@@ -8,7 +8,7 @@ import pytest
 from raftcache.client import Timeout, forks
 from raftcache.client.near import reads
 from raftcache.client.near.memory import ENTRY_BYTES, IDLE_S, ROUND_S, Memory
-from raftcache.client.requests import codec
+from raftcache.client.requests import wire_format
 from tests.support.effort import scaled
 from tests.support.fake_store import FakeStore
 
@@ -50,7 +50,7 @@ class World:
                 if reply["ok"]:
                     step = steps.send(step.spec.read(reply))
                 else:
-                    step = steps.throw(codec.error_of(reply))
+                    step = steps.throw(wire_format.error_of(reply))
         except StopIteration as end:
             return end.value
 

@@ -22,7 +22,7 @@ from raftcache.client import (
     Undecodable,
     Unsupported,
 )
-from raftcache.client.queues import job_search
+from raftcache.client.queues import legacy_claims
 from raftcache.client.recipes import AsyncWorkQueue, QueueStats, WorkQueue
 from raftcache.client.requests.steps import Changed, Within
 from raftcache.store.commands import COMMAND_VERSION
@@ -213,7 +213,7 @@ def test_idle_worker_waits_in_a_watch_without_other_requests(start, other):
 @pytest.mark.parametrize("variant", ["plain"])
 @not_upgraded
 def test_get_reads_few_keys_however_many_jobs_wait_or_are_claimed(start, monkeypatch):
-    monkeypatch.setattr(job_search, "SCANNED_MAX", 5)
+    monkeypatch.setattr(legacy_claims, "SCANNED_MAX", 5)
     worker, read = start(), []
     worker.queue.put_many(range(500))
     jobs = [worker.get() for _ in range(30)]

@@ -4,7 +4,7 @@ from collections.abc import Callable, Generator
 from typing import Any
 
 from raftcache.client.locks.lease_queue import LeaseLost
-from raftcache.client.requests import codec
+from raftcache.client.requests import wire_format
 from raftcache.client.requests.records import Event
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.specs import RequestSpec
@@ -94,7 +94,7 @@ class Actor:
             if reply["ok"]:
                 self._advance(lambda: self._steps.send(spec.read(reply)))
                 return
-            error = codec.error_of(reply)
+            error = wire_format.error_of(reply)
         failed = error
         self._advance(lambda: self._steps.throw(failed))
 

@@ -7,7 +7,7 @@ import pytest
 
 from raftcache.client import Codec, Compare, Conflict, Delete, Get, Incr, Set, TooLarge
 from raftcache.client.requests.comparisons import ATTEMPTS, is_same
-from raftcache.client.requests.values import JSON, MSGPACK
+from raftcache.client.requests.value_codecs import JSON, MSGPACK
 from tests.support.fake_node import FakeNode, Request, refusal
 from tests.support.fake_store import FakeStore
 

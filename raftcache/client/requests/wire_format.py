@@ -41,7 +41,7 @@ from .records import (
     Written,
 )
 from .sessions import AllocatedNumbers, Session
-from .values import BYTES, Codec, V, as_bytes, encoded
+from .value_codecs import BYTES, Codec, V, as_bytes, encoded
 
 T = TypeVar("T")
 

@@ -23,7 +23,7 @@ TRANSFER_WAIT_MS = 10_000
 """For how long writes may wait for the space of a snapshot that is being sent or downloaded."""
 
 
-class SnapshotManager:
+class SnapshotCoordinator:
     """Keeps the log short, and sends snapshots to followers that need one (§7)."""
 
     def __init__(self, node: NodeContext, setup: SnapshotSetup, random: Random) -> None:

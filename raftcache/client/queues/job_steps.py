@@ -17,12 +17,12 @@ from ...formats.job_keys import CLAIMS, DATA, DUE, ERRORS, ID_DIGITS, JOBS, enco
 from ...operations import PINNED_SUFFIX
 from ..requests import many_keys
 from ..requests.clock import left
-from ..requests.codec import mod_rev_of, result_reader
 from ..requests.recipe_keys import IMPORT_PROGRESS, JOB_COUNTER
 from ..requests.records import Compare, Delete, Fence, Incr, Item, Operation, Page, Set
 from ..requests.routing import Kind
 from ..requests.specs import OPERATIONS_MAX, RequestSpec
 from ..requests.steps import REQUESTS, Steps, Within, unless_dropped
+from ..requests.wire_format import mod_rev_of, result_reader
 
 PUT_BYTES: Final = 512 * 1024
 """The size of the values in one request, unless it has only one."""

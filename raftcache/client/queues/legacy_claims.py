@@ -11,7 +11,7 @@ from ...formats.job_keys import replace_state
 from ..requests.records import Compare, Delete, Item, Set
 from ..requests.specs import ClaimReply
 from ..requests.steps import REQUESTS, Steps, Within
-from .job_store import JobStore
+from .job_steps import JobStore
 
 SCANNED_MAX: Final = 100
 """With more claims than this, a worker counts the earlier ones instead of reading them."""
