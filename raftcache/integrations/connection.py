@@ -2,12 +2,12 @@
 
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from itertools import islice
 from typing import Any, Final, TypeVar
 
 from ..client import Client, NoLocalCluster
 from ..client.recipes.outages import outage_of
-from ..errors import NO_ANSWER, NoSpace, TooLarge
+from ..errors import NO_ANSWER, NoSpace
+from . import bulk
 
 T = TypeVar("T")
 
@@ -15,7 +15,6 @@ TIMEOUT_S: Final = 5.0
 OUTDATED_BYTES_MAX: Final = 1024 * 1024
 """How much memory the keys may take that are deleted after an outage."""
 KEY_OVERHEAD_BYTES: Final = 100
-_PAGE: Final = 10_000
 
 log: Final = logging.getLogger("raftcache.integrations")
 
@@ -111,22 +110,12 @@ class Connection:
         outdated = [*self._outdated]
         if not outdated:
             return
-        client.delete_many([name for name, is_prefix in outdated if not is_prefix])
+        bulk.delete(client, [name for name, is_prefix in outdated if not is_prefix])
         for name, is_prefix in outdated:
             if is_prefix:
-                delete_prefix(client, name)
+                bulk.delete_prefix(client, name)
             self._outdated.pop((name, is_prefix), None)
         self._outdated_bytes = 0
-
-
-def delete_prefix(client: Client[bytes], prefix: bytes) -> None:
-    """Delete all keys with a prefix."""
-    try:
-        client.delete_range(prefix)
-    except TooLarge:  # More than one request may delete.
-        names = client.keys(prefix, snapshot=False)
-        while page := [*islice(names, _PAGE)]:
-            client.delete_many(page)
 
 
 _shared: Final[dict[tuple[str, float, bool], Connection]] = {}

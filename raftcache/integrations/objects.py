@@ -10,9 +10,10 @@ from typing import Any, Final, Protocol
 from ..client import Client, Compare, Conflict, Delete, Incr, Set
 from ..client.requests.records import TTL_S_MAX
 from ..client.requests.steps import REQUESTS
-from ..errors import REFUSALS, DefiniteError, OutOfRange, WrongType
+from ..errors import OutOfRange, WrongType
 from ..limits import SHORT_KEY_BYTES_MAX
-from .connection import Connection, delete_prefix, log
+from . import bulk
+from .connection import Connection, log
 
 MISSING: Final = object()
 """Stands for the value of a key that does not exist, because None can be stored."""
@@ -128,10 +129,10 @@ class ObjectCache:
             for name in [] if self.waits else valid:
                 ops = REQUESTS.batch([Set(name, valid[name], ttl=ttl), Delete(name)]).fields["ops"]
                 client._enqueue(ops[:1], ops[1:])  # noqa: SLF001 - a failure deletes the old value
-            errors = refused | _store(client, valid if self.waits else {}, ttl)
+            errors = refused | bulk.store(client, valid if self.waits else {}, ttl)
             for name, error in errors.items():
                 log_refusal(keys[name], error)
-            client.delete_many(errors)
+            bulk.delete(client, errors)
             return {keys[name] for name in errors}
 
         return self._run(write, {*values}, keys)
@@ -208,36 +209,12 @@ class ObjectCache:
     def delete_many(self, keys: Iterable[str]) -> bool:
         """Delete several objects; return False if an outage prevented it."""
         names = [*map(self._name, keys)]
-        return self._run(lambda client: client.delete_many(names), None, names) is not None
+        return self._run(lambda client: bulk.delete(client, names), MISSING, names) is None
 
     def clear(self, start: str = "") -> bool:
         """Delete the objects whose keys start so; return False if an outage prevented it."""
         head = self._name(start)[:_HEAD_BYTES]
-        return self._run(lambda client: delete_prefix(client, head), MISSING, (), head) is None
-
-
-def _store(
-    client: Client[bytes], values: Mapping[bytes, bytes], ttl: float | None
-) -> dict[bytes, Exception]:
-    """Write keys; return the error for each one that was refused."""
-    refused: dict[bytes, Exception] = {}
-    unsent = [*values]
-    while unsent:
-        pipeline = client.pipeline()
-        results = {name: pipeline.set(name, values[name], ttl=ttl) for name in unsent}
-        with suppress(*REFUSALS):  # of a whole batch; the pipeline does not send the next ones
-            pipeline.send()
-        unsent = []
-        for name, result in results.items():
-            try:
-                result.result()
-            except REFUSALS as error:
-                refused[name] = error
-            except DefiniteError as error:
-                if type(error) is not DefiniteError:
-                    raise
-                unsent.append(name)
-    return refused
+        return self._run(lambda client: bulk.delete_prefix(client, head), MISSING, (), head) is None
 
 
 def _is_integer(value: object) -> bool:

@@ -1,0 +1,60 @@
+"""Writes and deletes any number of keys, in batches.
+
+The client's ``set_many`` and ``delete_many`` use transactions instead. One refused value would keep
+the others from being stored, and a cluster has no transactions until all its nodes have started.
+"""
+
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from typing import Final
+
+from ..client import Client
+from ..errors import REFUSALS, DefiniteError, TooLarge
+
+_PAGE: Final = 10_000
+
+
+def store(
+    client: Client[bytes], values: Mapping[bytes, bytes], ttl: float | None
+) -> dict[bytes, Exception]:
+    """Write keys; return the error for each one that was refused."""
+    refused: dict[bytes, Exception] = {}
+    unsent = [*values]
+    while unsent:
+        pipeline = client.pipeline()
+        results = {name: pipeline.set(name, values[name], ttl=ttl) for name in unsent}
+        with suppress(*REFUSALS):  # of a whole batch; the pipeline does not send the next ones
+            pipeline.send()
+        unsent = []
+        for name, result in results.items():
+            try:
+                result.result()
+            except REFUSALS as error:
+                refused[name] = error
+            except DefiniteError as error:
+                if type(error) is not DefiniteError:
+                    raise
+                unsent.append(name)
+    return refused
+
+
+def delete(client: Client[bytes], names: Iterable[bytes]) -> None:
+    """Delete keys."""
+    with client.pipeline() as pipeline:
+        results = [pipeline.delete(name) for name in names]
+    for result in results:
+        result.result()
+
+
+def delete_prefix(client: Client[bytes], prefix: bytes) -> None:
+    """Delete all keys with a prefix."""
+    try:
+        client.delete_range(prefix)
+    except TooLarge:  # More than one request may delete.
+        names: list[bytes] = []
+        more = True
+        while more:
+            after = names[-1] if names else None
+            page = client.range(prefix, limit=_PAGE, keys_only=True, after=after)
+            names, more = [item.key for item in page.items], page.more
+            delete(client, names)
