@@ -2,7 +2,7 @@
 
 import hashlib
 import pickle
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from typing import Any, Final, Protocol
@@ -13,7 +13,7 @@ from ..client.requests.steps import REQUESTS
 from ..errors import OutOfRange, WrongType
 from ..limits import SHORT_KEY_BYTES_MAX
 from . import bulk
-from .connection import Connection, log
+from .connection import Connection, log, shared_connection
 
 MISSING: Final = object()
 """Stands for the value of a key that does not exist, because None can be stored."""
@@ -74,7 +74,12 @@ class ObjectCache:
     Times to live are results of :func:`seconds_of`. None: without an end; 0: expired at once.
     """
 
-    def __init__(self, connection: Connection, prefix: str | Callable[[], str]) -> None:
+    def __init__(
+        self, endpoints: Connection | str | Sequence[str], prefix: str | Callable[[], str]
+    ) -> None:
+        connection = (
+            endpoints if isinstance(endpoints, Connection) else shared_connection(endpoints, {})
+        )
         self.serializer: Serializer = PICKLE
         self.waits = True
         self._run = connection.run
@@ -136,6 +141,10 @@ class ObjectCache:
             return {keys[name] for name in errors}
 
         return self._run(write, {*values}, keys)
+
+    def set(self, key: str, value: Any, ttl: float | None) -> bool:
+        """Store an object; return False and delete the key if it can't be stored."""
+        return not self.set_many({key: value}, ttl)
 
     def add(self, key: str, value: Any, ttl: float | None) -> bool:
         """Store an object unless there is one; return whether it was stored."""

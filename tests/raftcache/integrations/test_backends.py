@@ -13,7 +13,7 @@ import pytest
 from raftcache.client import Client, OverQuota, TooLarge
 from raftcache.client.connections import write_queue
 from raftcache.client.requests.records import TTL_S_MAX
-from raftcache.integrations.objects import seconds_of
+from raftcache.integrations.objects import ObjectCache, seconds_of
 
 pytest_plugins = ["orchestrator.testing"]
 pytestmark = pytest.mark.filterwarnings("ignore:Cache key")
@@ -79,6 +79,13 @@ def test_keys_are_deleted_while_the_cluster_has_no_transactions(cache, monkeypat
     monkeypatch.setattr(Client, "delete_range", Mock(side_effect=TooLarge("too many keys")))
     cache.clear()
     assert not cache.has("d")
+
+
+def test_an_object_cache_can_be_created_from_endpoints(node):
+    objects = ObjectCache([node.endpoint], "objects:")
+
+    assert objects.set("a", {1}, None)
+    assert ObjectCache(node.endpoint, "objects:").get("a") == {1}
 
 
 def test_add_raises_for_a_value_that_is_too_large(cache):
