@@ -60,7 +60,10 @@ StrKeys = TypeVar("StrKeys")
 
 
 class _Iteration(Generic[Items, StrItems, Keys, StrKeys]):
-    """The methods that return iterators. Those of an asyncio client are asynchronous."""
+    """The methods that return iterators. Those of an asyncio client are asynchronous.
+
+    The type parameters are the iterators over items and over keys, without and with ``as_str``.
+    """
 
     _walk: Callable[..., Any]
 
@@ -477,6 +480,8 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
         """Return the number of keys with ``prefix``."""
         return self._perform(specs.count(prefix), timeout)
 
+    # Methods that combine requests or conditions
+
     def exists(self, key: Text, *, timeout: Seconds | None = None) -> bool:
         """Return whether a key exists. That does not restart a sliding TTL."""
         return self._run(single_keys.exists(key), timeout)
@@ -597,6 +602,8 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
     def flush(self, *, timeout: Seconds | None = None) -> None:
         """Wait until each earlier write with ``wait=False`` is done or has failed."""
         return self._run(self._flush(timeout))
+
+    # Questions about the nodes
 
     def ping(
         self, endpoint: str | None = None, *, timeout: Seconds | None = None

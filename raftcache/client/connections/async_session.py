@@ -111,6 +111,7 @@ class AsyncSessionManager(SessionManager):
             await asyncio.sleep(await renew(self._transport, session))
 
     def _notify(self) -> None:
+        """Call the listeners and log their exceptions, because no caller could catch them."""
         for listener, state in self._notifications.due(self.current):
             try:
                 listener(state)

@@ -2,7 +2,7 @@
 
 Nearly every call ends with the reply to it. In any other case the worker continues the call, as if
 it had sent that request itself (:mod:`.worker`). So only the worker connects, opens sessions and
-decides what to repeat.
+decides what to repeat. A :class:`Driver` has both the connections and the worker.
 
 A signal handler can run between any two instructions of this file. It may raise an exception, use
 the client, or close it. Rules of this file:
