@@ -5,7 +5,6 @@ replaced while clients still use it.
 """
 
 import hmac
-import logging
 import os
 import secrets
 from pathlib import Path
@@ -18,8 +17,6 @@ TOKEN_BYTES: Final = 16
 TOKEN_LENGTH_MIN: Final = 16
 FILE_BYTES_MAX: Final = 64 * 1024
 _ROLES: Final = {role.name.lower(): role for role in Role if role is not Role.NONE}
-
-_log = logging.getLogger("raftcache.gateway")
 
 
 def create_tokens(path: Path) -> bool:
@@ -62,7 +59,7 @@ class TokenFile:
         except SettingsError as error:
             if str(error) != self._problem:
                 self._problem = str(error)
-                _log.error("no client is admitted: %s", error)
+                _log_problem(error)
             raise
         found = Role.NONE
         for token, role in self._tokens:  # All of them: the time must not depend on the token.
@@ -90,6 +87,12 @@ class TokenFile:
             raise SettingsError(f"{self._path}: cannot be read: {error.strerror}") from None
         self._tokens = _parse(self._path, text)
         self._version = version
+
+
+def _log_problem(error: SettingsError) -> None:
+    import logging  # noqa: PLC0415 - the command line starts faster without it
+
+    logging.getLogger("raftcache.gateway").error("no client is admitted: %s", error)
 
 
 def _check_owner(path: str, found: os.stat_result) -> None:

@@ -1,6 +1,8 @@
 """The file with the tokens: its format, its permissions, and every way to change it."""
 
 import os
+import subprocess
+import sys
 
 import pytest
 
@@ -120,3 +122,23 @@ def test_the_file_is_refused_with_any_permission_for_others(path, monkeypatch, o
     else:
         with pytest.raises(SettingsError, match="chmod 600"):
             TokenFile(str(path)).role_of(ONE)
+
+
+def test_a_problem_with_the_file_is_logged_once(path, caplog):
+    tokens = TokenFile(str(path))
+    path.unlink()
+
+    for _ in range(2):
+        with pytest.raises(SettingsError):
+            tokens.role_of(ONE)
+
+    assert caplog.messages == [
+        f"no client is admitted: {path}: cannot be read: No such file or directory"
+    ]
+
+
+def test_the_module_does_not_import_logging():
+    """`status`, `kill` and other commands import it, and would start more slowly."""
+    program = f"import sys, {TokenFile.__module__}; sys.exit('logging' in sys.modules)"
+
+    assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
