@@ -40,10 +40,11 @@ async def cluster(context: Context, _: Call) -> dict[str, Any]:
 
 async def metrics(context: Context, _: Call) -> Response:
     """Return what the nodes have counted, in the text format of Prometheus."""
-    statuses = await asyncio.gather(*map(context.status_of, context.nodes))
+    asked = context.nodes  # They may be replaced meanwhile.
+    statuses = await asyncio.gather(*map(context.status_of, asked))
     # Loading the library takes 0.1 s, which only users of Prometheus should pay for.
     module = await asyncio.to_thread(importlib.import_module, "raftcache.gateway.api.prometheus")
-    names = [node.id for node in context.nodes]
+    names = [node.id for node in asked]
     nodes = dict(zip(names, statuses, strict=True))
     body = module.exposition(nodes, is_gateway=True, redis=context.redis_metrics())
     return responses.content(body, module.CONTENT_TYPE)

@@ -34,6 +34,15 @@ def test_route_uses_the_most_recently_configured_nodes(store, node, running, rou
         assert (len(other.requests) > 0, node.requests) == (True, [])
 
 
+def test_metrics_are_of_the_nodes_that_were_asked_when_the_nodes_change(store, node, running):
+    store.before = lambda _: running.use_nodes([node.endpoint] * 2)
+
+    answer = running.ask("GET", "/metrics")
+
+    up = [line for line in answer.body.splitlines() if line.startswith(b"raftcache_up{")]
+    assert (answer.status, up) == (200, [b'raftcache_up{node="n1"} 1.0'])
+
+
 @pytest.mark.parametrize("route", [*WRITES, *READS], ids=str)
 def test_only_a_write_with_an_unknown_outcome_is_504(store, node, running, route):
     store.before = lambda _: refusal("internal", "unknown")
