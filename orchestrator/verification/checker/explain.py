@@ -83,6 +83,7 @@ def _smallest(candidates: list[int], contradict: Callable[[Collection[int]], boo
             enough *= 2
         if enough >= len(rest) and not suffice(len(rest)):
             return [*kept, *rest]
+        # The least count that suffices; the half of `enough` is known to be too few.
         enough = bisect_left(range(min(enough, len(rest))), True, lo=enough // 2 + 1, key=suffice)
         kept.append(rest[enough - 1])
         rest = rest[: enough - 1]

@@ -1,8 +1,9 @@
 """Checks the end of a run, without faults.
 
 All nodes have the same state and history, all requests are answered, and the clients' history has
-no errors. Reads at any node renew a sliding TTL. A session expires in time even without writes. A
-watch of a future revision is notified when that revision is written.
+no errors. Keys with a TTL expire without being read, and reads at any node renew a sliding TTL.
+Nodes know the size of their sessions, and a session expires in time even without writes. A watch of
+a future revision is notified when that revision is written.
 """
 
 from raftcache.node.requests.watches import GRACE_MS
@@ -238,6 +239,7 @@ def _check_session(cluster: SimulatedCluster) -> None:
 
     def is_gone() -> bool:
         store = cluster.process(cluster.elect()).server.store
+        # A request for the session would be a write.
         return opened["session"] not in store.keyspace.sessions
 
     end_ms = cluster.scheduler.now_ms + ENDED_MS
