@@ -61,14 +61,14 @@ def set_single_keys(endpoints: Sequence[str], requests: Connection) -> None:
     times: list[float] = []
     with Client(endpoints, timeout=TIMEOUT_SECONDS) as client:
         for turn in range(sys.maxsize):
+            began = time.perf_counter()
+            client.set(f"single:{turn % 100}", VALUE)
+            times.append((time.perf_counter() - began) * 1e3)
             if requests.poll(PAUSE_SECONDS):
                 if not requests.recv():
                     return
                 requests.send(times)
                 times = []
-            began = time.perf_counter()
-            client.set(f"single:{turn % 100}", VALUE)
-            times.append((time.perf_counter() - began) * 1e3)
 
 
 def use_a_cpu() -> None:
