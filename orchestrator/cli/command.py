@@ -64,8 +64,7 @@ class Command(NamedTuple):
     """A command."""
 
     run: Callable[[Call], int | None]
-    """Runs the command and returns the exit code, or nothing for 0. Its docstring is the help page.
-    """
+    """Runs the command; returns the exit code, or None for 0. Its docstring is the help page."""
     arguments: tuple[Argument, ...]
 
 

@@ -78,6 +78,7 @@ class SpecReader:
         """Check and store a single value."""
         check, fields = entry
         if isinstance(value, Sequence) and isinstance(check, Rule) and check.takes_list:
+            # No rule accepts "{...}", so an item that is no single value is refused.
             texts = [one.text if isinstance(one, Scalar) else "{...}" for one in value.items]
             value = Scalar(value.mark, ",".join(texts), quoted=True)
         if not isinstance(value, Scalar):

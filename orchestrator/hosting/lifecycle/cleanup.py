@@ -26,7 +26,7 @@ class CleanupStack(ExitStack):
         self._signals = _SIGNALS if signals else ()
 
     def __enter__(self) -> Self:
-        """Install the signal handlers."""
+        """Install the signal handlers. The previous ones are restored after all other calls."""
         for number in self._signals:
             previous = signal.signal(number, _interrupt)
             self.callback(signal.signal, number, previous)

@@ -71,7 +71,7 @@ class Printer:
         self._line(at_ms, "the load starts")
 
     def event(self, event: dict[str, Any]) -> None:
-        """Ignore an event of a node, or that a fault is about to be injected, or was undone."""
+        """Do nothing; the demo overrides this to print the events of nodes and faults."""
 
     def fault(self, fault: Fault) -> None:
         """Print a fault, or its end."""
