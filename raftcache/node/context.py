@@ -17,12 +17,12 @@ from ..raft.types import Role, ServerId
 from ..settings import Limits
 from ..store.machine import StateMachine
 from ..transport.fault_injection import LinkFaults
-from .budget import Budget
 from .interfaces import NodeInfo, Storage
 from .messages.outbox import Outbox
 from .messages.replies import ReplySender
 from .monitoring.events import EventBridge
 from .scheduler import Scheduler
+from .turn_budget import Budget
 
 
 @dataclass(slots=True, kw_only=True, eq=False)

@@ -1,8 +1,8 @@
 """Carries out Raft's ``Ready`` in this order: persist, send, apply, reply.
 
 Messages are sent before long entries are applied, and a turn applies entries for a limited time
-only (``budget``). The time between two heartbeats, or between an entry and its acknowledgement,
-therefore does not depend on how much there is to apply.
+only (``turn_budget``). The time between two heartbeats, or between an entry and its
+acknowledgement, therefore does not depend on how much there is to apply.
 
 A vote, an acknowledgement and the leader's own part in a majority count only when the disk has them
 (Figure 2; thesis §3.8, §10.2.1). Only this file enforces that.

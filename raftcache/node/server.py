@@ -30,7 +30,6 @@ from ..store.machine import StateMachine
 from ..transport.fault_injection import LinkFaults
 from .access.roles import refusal_of
 from .admin import NodeOperations
-from .budget import Budget
 from .context import NodeContext
 from .interfaces import ADMIN_SOCKET, Effects, NodeInfo, Storage
 from .leadership.busy_heartbeats import BusyHeartbeats
@@ -63,6 +62,7 @@ from .snapshots.coordinator import SnapshotCoordinator
 from .snapshots.setup import SnapshotSetup
 from .startup import log_start
 from .status import status_fields
+from .turn_budget import Budget
 
 FORWARDED_BYTES_PER_TURN = 256 * 1024
 """How many bytes of forwarded requests one turn takes. The rest waits for the next one."""

@@ -16,7 +16,6 @@ import msgspec
 
 from ...errors import DefiniteError, IndefiniteError, SessionExpired, Unsupported
 from ...formats.job_keys import STATE
-from ...limits import ATTEMPTS_MAX
 from ..connections.session_manager import Undo
 from ..requests.clock import left, now_ms
 from ..requests.records import LockFence
@@ -26,12 +25,11 @@ from ..requests.steps import REQUESTS, Changed, NeedSession, Pause, Steps, Withi
 from ..requests.wire_format import record_of
 from .job_steps import JobStore
 from .legacy_claims import JobSearch
+from .retries import RetryPolicy
 
 PAUSE_S: Final = 0.004
 PAUSE_S_MAX: Final = 0.2
 """The bounds of the random pauses that keep idle workers from all asking at the same time."""
-RETRY_DELAY_S_MAX: Final = 3_600.0
-"""The delay of a failed job doubles up to this."""
 
 _random = random.SystemRandom()  # differs between forked workers
 
@@ -54,23 +52,13 @@ class Claim(msgspec.Struct, frozen=True):
 class JobClaims:
     """Gets the jobs of a store, through the ``client`` that runs the steps."""
 
-    def __init__(self, client: Any, store: JobStore, max_attempts: int, retry_delay: float) -> None:
-        if not isinstance(max_attempts, int) or not 1 <= max_attempts <= ATTEMPTS_MAX:
-            raise ValueError(
-                f"max_attempts is {max_attempts!r}: expected an integer from 1 to {ATTEMPTS_MAX:,}"
-            )
-        self.max_attempts = int(max_attempts)
-        self._client, self._store, self._retry_delay = client, store, retry_delay
-        self._search = JobSearch(store, max_attempts)
+    def __init__(self, client: Any, store: JobStore, retries: RetryPolicy) -> None:
+        self._client, self._store, self._retries = client, store, retries
+        self._search = JobSearch(store, retries.max_attempts)
         self._has_backlog = False
         """Whether the store had more jobs after the last claim, so that no read is needed."""
         self._spread_s = PAUSE_S
         """The longest pause after a change. It grows when other workers were faster."""
-
-    def delay_after(self, attempts: int) -> float:
-        """Return the delay of a job that has failed so often."""
-        doubled = min(self._retry_delay * 2.0 ** min(attempts - 1, 64), RETRY_DELAY_S_MAX)
-        return max(self._retry_delay, doubled) * _random.uniform(1, 1.5)
 
     def take(self, deadline: float, seconds: float, undos: Undos) -> Steps[Claim | None]:
         """Wait for the first free job, and claim it. None: the deadline has passed.
@@ -128,7 +116,7 @@ class JobClaims:
         return Changed(at_rev + 1, prefix=self._store.prefix + STATE, seconds=wait_s)
 
     def _ask_store(self, token: bytes, seconds: float) -> Steps[ClaimReply]:
-        spec = REQUESTS.claim_job(self._store.prefix, token, self.max_attempts)
+        spec = REQUESTS.claim_job(self._store.prefix, token, self._retries.max_attempts)
         try:
             reply: ClaimReply = yield Within(spec, seconds)
         except Unsupported:  # an older cluster has replaced this one
@@ -167,8 +155,10 @@ class JobClaims:
             return None
         fence = LockFence(store.claims.key(job_id), reply.create_rev)
         release = partial(store.release, job_id, fence, deadline=time.monotonic() + seconds)
-        if reply.abandoned and self._retry_delay:
-            yield from release(reply.attempt - 1, delay=self.delay_after(reply.attempt - 1))
+        if reply.abandoned and self._retries.delay:
+            yield from release(
+                reply.attempt - 1, delay=self._retries.delay_after(reply.attempt - 1)
+            )
             return None
         data = yield Within(REQUESTS.get(store.data.key(job_id), record_of), seconds)
         if data is None:

@@ -35,6 +35,7 @@ from ..requests.wire_format import decoded
 from ..resources import NotCopyable
 from .job_steps import JobStore, QueueStats
 from .job_waiting import Claim, JobClaims, Undos
+from .retries import RetryPolicy
 
 C = TypeVar("C", bound=ClientBase[Any])
 J = TypeVar("J")
@@ -83,8 +84,8 @@ class WorkQueueBase(NotCopyable, Generic[C, V]):
         self._client: Any = client
         self._codec: Codec[V] = client._requests.codec
         self._store = JobStore(Queue("queue", name, namespace=client._prefix).prefix)
-        delay = _parse_delay(retry_delay, "retry_delay")
-        self._claims = JobClaims(client._root, self._store, max_attempts, delay)
+        self._retries = RetryPolicy(max_attempts, _parse_delay(retry_delay, "retry_delay"))
+        self._claims = JobClaims(client._root, self._store, self._retries)
 
     def __repr__(self) -> str:
         """Return the name of the queue."""
@@ -243,13 +244,13 @@ class JobBase(NotCopyable, Generic[V]):
 
     def _releasing(self, delay: float | None, error: BaseException | None) -> partial[Steps[None]]:
         """Return the function with the steps that release the job, or set it aside."""
-        claims = self._queue._claims
+        retries = self._queue._retries
         return partial(
             self._queue._store.release,
             self.id,
             self.fence,
-            self.attempt if self.attempt < claims.max_attempts else None,
-            delay=claims.delay_after(self.attempt) if delay is None else delay,
+            self.attempt if retries.may_retry(self.attempt) else None,
+            delay=retries.delay_after(self.attempt) if delay is None else delay,
             error=b"" if error is None else _described(error),
         )
 

@@ -13,8 +13,8 @@ from ...store.records import KeySummary
 from ..context import NodeContext
 from ..scheduler import Task
 from .evictable_keys import EvictableKeys
-from .lfu import LfuEstimate
-from .lru import LruEstimate
+from .eviction_lfu import LfuEstimate
+from .eviction_lru import LruEstimate
 
 REPORTED_MAX: Final = 128
 """How many of the keys that were read since the last tick a follower reports to its leader."""

@@ -111,8 +111,8 @@ def test_release_without_a_delay_overrides_the_retry_delay(start):
 @plain
 @pytest.mark.parametrize(("attempts", "least"), [(1, 10), (2, 20), (9, 2_560), (999_999, HOUR)])
 def test_retry_delay_doubles_up_to_an_hour_and_varies(start, attempts, least):
-    claims = start(retry_delay=10).queue._claims
-    delays = {claims.delay_after(attempts) for _ in range(50)}
+    retries = start(retry_delay=10).queue._retries
+    delays = {retries.delay_after(attempts) for _ in range(50)}
 
     assert least <= min(delays) < max(delays) <= 1.5 * least
 

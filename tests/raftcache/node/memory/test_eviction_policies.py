@@ -7,9 +7,9 @@ from random import Random
 import pytest
 
 from benchmarks.peers.local_cache import LocalCache, key_of
-from raftcache.node.memory import lfu, lru
-from raftcache.node.memory.lfu import LfuEstimate
-from raftcache.node.memory.lru import LruEstimate
+from raftcache.node.memory import eviction_lfu, eviction_lru
+from raftcache.node.memory.eviction_lfu import LfuEstimate
+from raftcache.node.memory.eviction_lru import LruEstimate
 from raftcache.settings import MIB
 from raftcache.store.commands import Set
 from tests.support.effort import thinned
@@ -111,7 +111,7 @@ def test_a_key_that_is_read_after_it_was_sampled_is_not_evicted():
 
 
 def test_lru_knows_the_last_reads_of_two_generations(monkeypatch):
-    monkeypatch.setattr(lru, "GENERATION_KEYS", 2)
+    monkeypatch.setattr(eviction_lru, "GENERATION_KEYS", 2)
     estimate = LruEstimate()
     for rev, key in enumerate([b"a", b"b", b"c", b"d", b"e"], 10):
         estimate.on_reads([key], rev)
@@ -121,12 +121,12 @@ def test_lru_knows_the_last_reads_of_two_generations(monkeypatch):
         assert (estimate.least_useful([(1, 1, key), written]) == [written]) is is_known
 
 
-@pytest.mark.parametrize("epoch_max", [lfu.EPOCH_MAX, 700])
+@pytest.mark.parametrize("epoch_max", [eviction_lfu.EPOCH_MAX, 700])
 @pytest.mark.parametrize("table_bytes", [4_096, MIB])
 def test_lfu_finds_unused_keys_after_its_table_and_its_epochs_have_overflowed(
     monkeypatch, table_bytes, epoch_max
 ):
-    monkeypatch.setattr(lfu, "EPOCH_MAX", epoch_max)
+    monkeypatch.setattr(eviction_lfu, "EPOCH_MAX", epoch_max)
     estimate = LfuEstimate(table_bytes)
     for start in range(0, 20_000, 10):
         estimate.on_uses([key_of(n) for n in range(start, start + 10)], are_reads=False)

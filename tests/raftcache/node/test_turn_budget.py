@@ -1,4 +1,4 @@
-"""The work of one turn is limited (``node/budget.py``)."""
+"""The work of one turn is limited (``node/turn_budget.py``)."""
 
 from typing import Any
 
@@ -6,11 +6,11 @@ import pytest
 
 from orchestrator.verification.simulation.profile import Profile
 from raftcache.node import server as server_module
-from raftcache.node.budget import APPLY_STEPS, Budget
 from raftcache.node.interfaces import Effects
 from raftcache.node.raft_driver import LONG_BYTES
 from raftcache.node.requests.log_entries import ENTRY_WORK_MAX
 from raftcache.node.server import Server
+from raftcache.node.turn_budget import APPLY_STEPS, Budget
 from raftcache.store.commands import (
     RANGE_WORK,
     Batch,
