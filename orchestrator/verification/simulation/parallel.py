@@ -14,7 +14,9 @@ from collections.abc import Generator
 from contextlib import suppress
 from itertools import islice
 from multiprocessing.connection import Connection, wait
-from typing import NamedTuple, cast
+from typing import NamedTuple
+
+import msgspec
 
 from .run import Options, Outcome, run_seed
 
@@ -96,7 +98,7 @@ class _Worker:
         try:
             if not self.connection.poll():
                 return Lost(self.seed, f"the run did not end within {HANG_SECONDS:.0f} s")
-            return cast("Outcome", self.connection.recv())
+            return msgspec.msgpack.decode(self.connection.recv_bytes(), type=Outcome)
         except EOFError:
             self._process.join()
             code = self._process.exitcode
@@ -147,5 +149,5 @@ def _work(connection: Connection, seed: int, options: Options) -> None:
     """Run a seed, in the process of a worker."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     with suppress(BrokenPipeError):  # The parent has ended.
-        connection.send(run_seed(seed, options))
+        connection.send_bytes(msgspec.msgpack.encode(run_seed(seed, options)))  # `send` pickles.
     os._exit(0)

@@ -71,3 +71,10 @@ def test_closing_the_run_early_leaves_no_worker_process() -> None:
     assert multiprocessing.active_children() == []
     assert tally.ok
     assert tally.events >= 5 * 50
+
+
+def test_outcomes_are_not_pickled(monkeypatch: pytest.MonkeyPatch) -> None:
+    for with_pickle in ("send", "recv"):
+        monkeypatch.setattr(parallel.Connection, with_pickle, None)
+
+    assert reports(5, 6) == [run_seed(5, SHORT)]
