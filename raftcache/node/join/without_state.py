@@ -12,6 +12,7 @@ from ...protocol.replies import ReplyHeader, ping_fields
 from ...protocol.requests import decode_request, request_frame, split_envelope
 from ...raft.configuration import Configuration
 from ...raft.types import Index, ServerId
+from ...settings import shared_values
 from ..context import BaseNode
 from ..interfaces import Effects
 from ..messages.outbox import Outgoing
@@ -19,7 +20,6 @@ from ..messages.pending import ClientOrigin, Pending
 from ..messages.replies import ReplySender
 from ..monitoring.histograms import NodeMetrics
 from ..scheduler import TIMERS, Task
-from ..status import common_fields
 
 
 class JoinTarget(NamedTuple):
@@ -158,7 +158,9 @@ class NodeWithoutState(BaseNode):
 
     def _status(self) -> dict[str, object]:
         return {
-            **common_fields(self),
+            "cluster": self.info.cluster,
+            "cluster_id": self.info.cluster_id,
+            "incarnation": 0,
             "role": "joining",
             "joining": {"message": self._reason(), "why": self.target.why},
             "commit": 0,
@@ -171,6 +173,15 @@ class NodeWithoutState(BaseNode):
             "sizes": {"keys": 0, "bytes": 0, "sessions": 0, "wal_bytes": 0, "log_entries": 0},
             "election": None,
             "leader_contact_ms": self.now_ms - self.started_ms,
+            "clients": self.client_count,
+            "longest_turn_ms": round(self.longest_turn_ms, 1),
+            "uptime_ms": self.now_ms - self.started_ms,
+            "pid": self.info.pid,
+            "build": self.info.build,
+            "settings": shared_values(self.limits),
+            "durability": self.info.durability,
+            "trusted_keys": self.trusted_keys,
             "alarms": [self._alarm] if self._alarm else [],
             "faults": [],
+            "dropped": dict(sorted(self.dropped.items())),
         }

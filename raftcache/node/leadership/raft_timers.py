@@ -10,7 +10,7 @@ from ..maintenance.cluster_clock import ClusterTime
 from ..scheduler import TIMERS, Task
 from .readiness import ReadinessTracker
 
-_LATER_TIMERS = [step for step in TIMERS if step > Task.TICK]
+_LATER_TIMERS = [task for task in TIMERS if task > Task.TICK]
 
 
 class RaftTimers:

@@ -20,6 +20,7 @@ from raftcache.protocol.join import (
 )
 from raftcache.raft.configuration import Member, bootstrap_configuration
 from raftcache.settings import Limits
+from tests.support.simulated_nodes import elected
 
 START_MS = 1_000_000
 
@@ -141,6 +142,16 @@ def test_only_ping_and_status_are_answered(make):
     assert node.ask("ping")["ok"]
     assert node.ask("get", key="k", read="local")["error"] == "no_leader"
     assert node.ask("get")["error"] == "bad_request"
+
+
+def test_the_status_shows_the_role_before_the_details_of_the_process():
+    """``status --json`` prints the fields in this order."""
+    cluster, leader, _ = elected()
+
+    for names in map(list, (joiner().ask("status"), cluster.ask(leader, "status"))):
+        first = names.index("cluster")
+        assert names[first : first + 4] == ["cluster", "cluster_id", "incarnation", "role"]
+        assert names.index("clients") < names.index("pid") < names.index("alarms")
 
 
 @pytest.mark.parametrize(
