@@ -3,7 +3,6 @@
 The file is read again for each new connection, so a running client uses a replaced credential.
 """
 
-from collections import Counter
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -27,16 +26,18 @@ class ClientKey:
     def __init__(self, path: str | Path) -> None:
         self.path = Path(path).absolute()
         self._keys = read_client_keys(self.path)
-        self._failures: Counter[str] = Counter()
-        """How many handshakes with each endpoint have failed."""
+        self._failed: dict[str, str] = {}
+        """The key of the cluster with which the last handshake has failed, by endpoint."""
 
-    def encrypt(self, socket: "zmq.Socket[bytes]", endpoint: str) -> None:
-        """Prepare a socket for its connection to a node.
+    def encrypt(self, socket: "zmq.Socket[bytes]", endpoint: str) -> str:
+        """Prepare a socket for its connection to a node; return the key that it expects there.
 
         While the cluster's key is replaced, the file has two, and a node uses one of them.
         """
-        keys = self.read()
-        encrypt(socket, keys, keys.cluster[self._failures[endpoint] % len(keys.cluster)])
+        keys, failed = self.read(), self._failed.get(endpoint)
+        cluster_key = next((key for key in keys.cluster if key != failed), keys.cluster[0])
+        encrypt(socket, keys, cluster_key)
+        return cluster_key
 
     def read(self) -> ClientKeys:
         """Return the present content of the file; while it can't be read, the previous one."""
@@ -44,9 +45,9 @@ class ClientKey:
             self._keys = read_client_keys(self.path)
         return self._keys
 
-    def on_failure(self, endpoint: str) -> None:
+    def on_failure(self, endpoint: str, cluster_key: str) -> None:
         """Record that a handshake has failed: the next one uses another key of the cluster."""
-        self._failures[endpoint] += 1
+        self._failed[endpoint] = cluster_key
 
 
 def find_key(path: str | Path | None) -> ClientKey | None:

@@ -291,6 +291,8 @@ class BlockingTransport:
         """Take the connection to a node, or open one."""
         connection = self.take(endpoint)
         if connection is not None and connection.has_ended():
+            if self.routing.key is not None:
+                connection.failure()  # After a failed handshake, the next one uses another key.
             connection.close()
             connection = None
         if connection is None:

@@ -102,8 +102,7 @@ class Connection:
             # Without a domain, libzmq takes any response for a greeting of its oldest protocol.
             self._dealer.setsockopt(zmq.ZAP_DOMAIN, b"raftcache")
             limit_silence(self._dealer)
-            if key is not None:
-                key.encrypt(self._dealer, endpoint)
+            self._cluster_key = "" if key is None else key.encrypt(self._dealer, endpoint)
             self._monitor = open_monitor(context, self._dealer, int(_ENDED))
             self._connector = Connector(self._dealer, endpoint)
         except BaseException:
@@ -243,7 +242,7 @@ class Connection:
             return f"the node does not accept the credential in {path}: it is new or was revoked"
         if value == zmq.PROTOCOL_ERROR_ZMTP_MECHANISM_MISMATCH:
             return "the node has no credentials: connect without one"
-        self._key.on_failure(self.endpoint)
+        self._key.on_failure(self.endpoint, self._cluster_key)
         return f"no handshake: the cluster may have another key than {self._key.path} names"
 
     @property
