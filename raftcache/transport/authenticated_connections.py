@@ -77,6 +77,8 @@ class AuthenticatedConnections(ConnectionLimit):
             if descriptor in self.open:
                 self._keys[descriptor] = key
                 self._admit(descriptor)
+                if not self._is_trusted(key):  # `disconnect` may have known it by another key
+                    self._silent.add(descriptor)
 
     def enforce(self) -> None:
         """Close what exceeds the limits: the oldest unauthenticated connections, the newest others.

@@ -54,17 +54,21 @@ class CredentialWatch:
         threading.Thread(target=self._run, name="raftcache-keys", daemon=True).start()
 
     def _run(self) -> None:
+        logged = None
         while True:
             time.sleep(CHECK_S)
             state = self._read_state()
             if state == self._state:
                 continue
-            self._state = state
             try:
                 self.latest = self._read()
             except KeyFileError as error:
-                _log.error("the credentials stay as they were: %s", error)
+                # The next check tries again: the cause may end without a change of the files.
+                if state != logged:
+                    _log.error("the credentials stay as they were: %s", error)
+                logged = state
             else:
+                self._state = state
                 _log.info("read the changed credentials in %s", self._folder)
 
     def _read(self) -> Credentials:

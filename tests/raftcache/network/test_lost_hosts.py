@@ -32,7 +32,7 @@ def test_a_connection_to_a_peer_on_another_host_has_a_short_limit(host, seconds)
         closing(
             PeerSockets(context, "tcp://127.0.0.1:*", frame_bytes_max=1_000, connections_max=1)
         ) as peers,
-        peers._dealer(f"tcp://{host}:1", f"tcp://{host}:1") as dealer,
+        peers._dealer(f"tcp://{host}:1", "") as dealer,
     ):
         assert dealer.getsockopt(zmq.TCP_MAXRT) == seconds * 1_000
 

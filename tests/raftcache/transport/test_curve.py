@@ -233,6 +233,24 @@ def test_revoked_key_loses_a_connection_whose_first_message_comes_after_the_revo
     assert node.until(lambda: node.clients.receive(1))
 
 
+def test_revoked_key_loses_a_connection_that_was_taken_for_another_one(node):
+    """A message of an ended connection may be read after a new one has got its descriptor."""
+    dealer, events = node.connect(node.clients.router, node.client())
+    assert node.outcome(events) == "accepted"
+    connections = node.clients.connections
+    connections.update()
+    [descriptor] = connections.open
+    connections.identify(descriptor, node.client("admin").public)
+
+    node.folder.revoke("web")
+    node.trust()
+    node.clients.authentication.disconnect()
+    dealer.send_multipart([b"", b"request"])
+    wait_until(lambda: node.clients.receive(1))
+
+    node.until(lambda: not connections.open)
+
+
 def test_connections_that_never_authenticate_are_counted(node):
     address, port = node.clients.router.getsockopt_string(zmq.LAST_ENDPOINT)[6:].split(":")
 
@@ -308,6 +326,31 @@ def test_a_peer_is_reached_while_the_key_of_the_cluster_is_replaced(node, is_old
         other.answer()
         node.peers.replace_dead(int(time.monotonic() * 1_000))
         node.peers.send("n2#1", frame_of("n1"))
+        return listening.receive(1)
+
+    try:
+        assert node.until(arrived) == [frame_of("n1")]
+    finally:
+        context.destroy(linger=0)
+
+
+def test_a_snapshot_is_sent_with_the_key_of_the_cluster_that_has_reached_the_peer(node):
+    """A handshake has failed earlier, and the peer has not restarted with the new key yet."""
+    context = zmq.Context()
+    other = Authenticator(context, node.node("n2"), read_trusted(node.folder.path))
+    listening = PeerSockets(
+        context, "tcp://127.0.0.1:*", frame_bytes_max=9_999, connections_max=9, authenticator=other
+    )
+    endpoint = listening.router.getsockopt_string(zmq.LAST_ENDPOINT)
+    node.authenticator.try_other_key(endpoint)
+    node.peers.connect("n2#1", endpoint)
+    node.folder.replace("cluster", proceed=False)
+    node.trust()
+
+    def arrived():
+        other.answer()
+        node.peers.replace_dead(int(time.monotonic() * 1_000))
+        node.peers.send("n2#1", frame_of("n1"), bulk=True)
         return listening.receive(1)
 
     try:

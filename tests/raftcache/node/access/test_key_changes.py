@@ -158,6 +158,20 @@ def test_the_last_credentials_stay_valid_until_a_file_is_repaired(node, caplog, 
     assert node.role_of("reader") == "read"
 
 
+def test_a_revocation_applies_although_the_first_attempts_to_read_it_fail(
+    node, monkeypatch, caplog
+):
+    node.folder.revoke("web")
+    with monkeypatch.context() as patch:
+        patch.setattr(access, "read_trusted", Mock(side_effect=KeyFileError("Too many open files")))
+        node.tick()
+        node.tick()
+
+    node.tick()
+
+    assert (node.disconnects, caplog.text.count("Too many open files")) == (1, 1)
+
+
 def test_a_refusal_by_a_peer_is_logged_once_for_each_version_of_the_files(node, caplog):
     node.peers.key_problems.return_value = {"n2 refuses"}
     node.tick()
@@ -236,7 +250,7 @@ def test_an_unusable_file_is_refused_with_the_reason(tmp_path, damage, message):
 def test_each_peer_is_tried_with_both_keys_of_the_cluster_in_turn(node):
     def expected_key(peer):
         dealer = Mock()
-        node.authenticator.encrypt(dealer, peer)
+        node.authenticator.encrypt(dealer, node.authenticator.expected_key(peer))
         return dict(call.args for call in dealer.setsockopt.call_args_list)[zmq.CURVE_SERVERKEY]
 
     assert [node.authenticator.try_other_key("n9")] == node.folder.trusted.cluster
