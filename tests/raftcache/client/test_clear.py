@@ -103,7 +103,7 @@ def test_keys_that_are_written_after_the_listing(client, other, release, monkeyp
 
 
 @ONCE
-def test_it_ends_although_keys_are_added_ahead_of_it(client, other, monkeypatch):
+def test_clear_ends_although_keys_are_added_ahead_of_it(client, other, monkeypatch):
     client.set_many(dict.fromkeys("abcdefgh", ""))
     perform, added = client.inner._perform, []
 
