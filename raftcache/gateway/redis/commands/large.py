@@ -78,6 +78,7 @@ async def in_parts(backend: Backend, plan: Plan, _database: Database, _: Argumen
     # If it can't be atomic anyway, small parts delay other clients less.
     most = GROUP_OPS_MAX if len(plan.operations) <= GROUP_OPS_MAX else BATCH_OPS_MAX
     read_bytes = 0
+    writes = plan.writes  # It looks at all operations, which is too slow for each part.
     while part := plan.operations[len(results) : len(results) + most]:
         try:
             done = await execute(backend, Plan(part, plan.reply))
@@ -85,14 +86,14 @@ async def in_parts(backend: Backend, plan: Plan, _database: Database, _: Argumen
             if isinstance(error, TooLarge) and len(part) > 1:
                 most = len(part) // 2
                 continue
-            if results and plan.writes:
+            if results and writes:
                 raise partly_done(f"the first {len(results)} keys", error) from error
             raise
         except RequestError as error:  # Even if this part was applied, later ones were not.
-            if plan.writes and len(results) + len(part) < len(plan.operations):
+            if writes and len(results) + len(part) < len(plan.operations):
                 raise partly_done(f"the first {len(results) + len(part)} keys", error) from error
             raise
-        if not plan.writes:
+        if not writes:
             done = await _fitting(backend, part, done)
         results += done
         read_bytes += sum(len(result.get("value") or b"") for result in done)

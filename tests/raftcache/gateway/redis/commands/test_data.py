@@ -9,7 +9,7 @@ import redis
 
 from raftcache import Client, errors
 from raftcache.gateway.redis.backend import Backend
-from raftcache.gateway.redis.commands import large
+from raftcache.gateway.redis.commands import large, plans
 from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.gateway.redis.connections.server_commands import SERVER_COMMANDS
 from raftcache.limits import GROUP_OPS_MAX, TTL_MS_MAX
@@ -106,6 +106,17 @@ def test_commands_for_more_keys_than_fit_into_a_request_run_in_parts(r):
     assert r.keys("key:*") == [*values]
     assert r.delete(*values, "missing") == len(values)
     assert r.dbsize() == 0
+
+
+def test_a_read_in_parts_does_not_examine_all_keys_for_each_part(r, monkeypatch):
+    examined, has_writes = [], plans.has_writes
+    monkeypatch.setattr(
+        plans, "has_writes", lambda some: examined.append(len(some)) or has_writes(some)
+    )
+    keys = [*numbered(GROUP_OPS_MAX + 1)]
+
+    assert r.mget(keys) == [None] * len(keys)
+    assert len(keys) <= sum(examined) <= 3 * len(keys)
 
 
 def test_mset_and_mget_exceed_the_size_of_a_request_and_a_reply(r, monkeypatch):
