@@ -1,4 +1,4 @@
-"""The blocking client. Calls of several threads run at the same time (:mod:`.driver_pool`)."""
+"""The blocking client. Calls of several threads run at the same time (``driver_pool``)."""
 
 import time
 import weakref

@@ -73,7 +73,7 @@ class RaftDriver:
             scheduler.wake_at_tick(*LOG_TIMERS)
         if delay_us := vote_delay_us(self._raft.state):
             scheduler.wake_at(Task.REPLICATE, self._node.now_ms + 1 + delay_us // 1_000)
-        # (1) Persist. The write starts after the messages of this turn were sent (``Disk.begin``):
+        # (1) Persist. The write starts after the messages of this turn (``WalWriter.begin``):
         # a leader sends in parallel with its own write (§10.2.1). A batch survives as a whole or
         # not at all.
         if ready.mark is not None:

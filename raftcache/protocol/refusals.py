@@ -7,7 +7,7 @@ NAME_SHOWN_MAX: Final = 40
 
 
 class Refused(Exception):  # noqa: N818 - the protocol's word, and no error of ours
-    """A request was refused before it had any effect. :func:`encode_refused` encodes the reply.
+    """A request was refused before it had any effect. :mod:`.replies` encodes the reply.
 
     ``code`` and ``message`` are fields of the reply. ``id`` is the id of the request, or None if it
     cannot be read. ``json`` is the encoding of the reply.

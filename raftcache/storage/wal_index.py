@@ -70,7 +70,7 @@ class WalIndex:
         return ""
 
     def take(self, batch: Batch) -> None:
-        """Apply a batch that :meth:`problem` accepts."""
+        """Apply a batch for which :meth:`find_problem` finds none."""
         if batch.hard_state is not None:
             self.hard_state = batch.hard_state
         if batch.base is not None:

@@ -6,7 +6,7 @@ the key's revision, or after a change with unknown outcome only a lower bound. A
 revision 0, and the bound stays. After a copy of an unknown value, or an ``append`` or
 ``incr_float`` without an answer, the value is ``UNKNOWN`` until an answer shows it.
 
-Revisions also give the order of the acknowledged changes. ``ModelStep.low`` is the last revision
+Revisions also give the order of the acknowledged changes. ``Change.low`` is the last revision
 before the step's own that any answer mentions. If the key has not reached it yet, the step would
 make that answer impossible, so it is refused. This keeps the search almost linear.
 

@@ -1,6 +1,6 @@
 """Sends the requests of the asyncio client, many calls at a time.
 
-:mod:`.routing` decides which node to ask. All calls of a client share one connection per node.
+``routing`` decides which node to ask. All calls of a client share one connection per node.
 """
 
 import asyncio

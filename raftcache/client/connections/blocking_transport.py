@@ -1,6 +1,6 @@
 """Sends the requests of the blocking client, one call at a time, with one connection per node.
 
-:mod:`.routing` decides which node to ask. If a node does not reply in time, its connection stays
+``routing`` decides which node to ask. If a node does not reply in time, its connection stays
 open until the call ends, because the reply may still arrive. Then the connection is closed, and
 unsent data is dropped.
 
