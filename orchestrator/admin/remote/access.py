@@ -60,7 +60,7 @@ class RemoteAccess:
         return self.look_up().state
 
     def look_up(self) -> Found:
-        """Return the same, with the newest configuration that a node knows."""
+        """Return the members as :meth:`load` does, with the newest configuration of any node."""
         known = [] if self._found is None else [node.client for node in self._found.state.nodes]
         places = list(dict.fromkeys([*self.seeds, *known]))
         with closing(self._prober({place: place for place in places})) as prober:
