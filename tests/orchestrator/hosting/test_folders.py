@@ -11,6 +11,7 @@ import pytest
 
 from orchestrator.hosting.processes.process import processes_of_run
 from raftcache.client.discovery import NoLocalCluster, local_endpoints
+from tests.support.folders_in_use import copy_in_use, delete_in_use
 from tests.support.shell import SMALL_LOG, Shell, cluster_in, run_here
 
 pytestmark = pytest.mark.processes
@@ -50,12 +51,7 @@ def stop_clusters(tmp_path):
 
 def test_copied_folder_is_a_separate_cluster(shared, tmp_path):
     before = shared.pids()
-    shutil.copytree(
-        shared.folder,
-        tmp_path / "copy",
-        symlinks=True,
-        ignore=lambda _, names: [name for name in names if name.endswith((".sock", ".admin"))],
-    )
+    copy_in_use(shared.folder, tmp_path / "copy")
     copy = folder(tmp_path / "copy")
 
     assert copy("status")[0] == 69
@@ -127,7 +123,7 @@ def test_a_cluster_whose_folder_was_deleted_goes_on_until_it_is_asked_to_end(she
     revision = shell.document("set", "brief", "x", "--ttl", "1h")["mod_rev"]
     before = shell.document("ps", "--all")["clusters"]
     run = next(one for one in before if one["state"] == str(shell.folder / ".cluster"))
-    shutil.rmtree(shell.folder / ".cluster")
+    delete_in_use(shell.folder / ".cluster")
 
     assert {node["state"] for node in shell.status("degraded")["nodes"]} == {"ready"}
     code, _, err = shell("up")

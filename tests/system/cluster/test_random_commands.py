@@ -27,6 +27,7 @@ from hypothesis.stateful import (
 from orchestrator.hosting.processes.process import identify
 from orchestrator.hosting.processes.runs import find_runs
 from tests.support.effort import scaled
+from tests.support.folders_in_use import delete_in_use
 from tests.support.shell import Shell
 from tests.support.waiting import wait_until
 
@@ -155,7 +156,7 @@ class Commands(RuleBasedStateMachine):
     @rule(folder=folders)
     def lose_state(self, folder):
         if folder.processes:
-            shutil.rmtree(folder.path / ".cluster")
+            delete_in_use(folder.path / ".cluster")
             self.run(folder, "up", codes=(78,))
             self.note(folder)
             folder.processes = {}

@@ -27,7 +27,22 @@ PATCH = re.compile(r"^```yaml\n(# restore.yaml\n.*?)^```$", re.MULTILINE | re.DO
 
 
 @pytest.fixture
-def pods(tmp_path):
+def running():
+    """The processes of the pods, by name."""
+    processes = {}
+    yield processes
+    kill(processes, *processes)
+
+
+def kill(running, *names):
+    for name in names:
+        running[name].kill()
+    for name in names:
+        running.pop(name).wait()
+
+
+@pytest.fixture
+def pods(tmp_path, running):
     """Start all pods at new addresses; return their endpoints. Those that run are killed first."""
     hosts = tmp_path / "hosts"
     hosts.touch()
@@ -41,17 +56,10 @@ def pods(tmp_path):
     (image / "raftcache").write_text(f'#!/bin/sh\nexec {sys.executable} -m orchestrator.cli "$@"\n')
     (image / "raftcache").chmod(0o755)
     environment = {**os.environ, "PATH": f"{image}:{os.environ['PATH']}"}
-    running = []
-
-    def kill():
-        for process in running:
-            process.kill()
-        while running:
-            running.pop().wait()
 
     def start(program=("raftcache",)):
         """``program`` is the command of the container, without the arguments."""
-        kill()
+        kill(running, *running)
         network = own_network()
         addresses = {command.host: f"{network}.{k}" for k, command in enumerate(commands, 1)}
         hosts.write_text("".join(f"{address} {host}\n" for host, address in addresses.items()))
@@ -63,16 +71,17 @@ def pods(tmp_path):
                 .replace("/keys", f"{tmp_path}/keys")
                 for each in (*program, *command.arguments)
             ]
-            running.append(
-                subprocess.Popen([*WITH_HOSTS, hosts, *arguments], cwd=ROOT, env=environment)
+            running[data.name] = subprocess.Popen(
+                [*WITH_HOSTS, hosts, *arguments], cwd=ROOT, env=environment
             )
         return [f"tcp://{address}:7400" for address in addresses.values()]
 
-    yield start
-    kill()
+    return start
 
 
-def test_pods_come_back_at_other_addresses_and_two_lost_volumes_are_replaced(pods, tmp_path):
+def test_pods_come_back_at_other_addresses_and_two_lost_volumes_are_replaced(
+    pods, running, tmp_path
+):
     key = tmp_path / "keys" / "client-admin.json"
     with Client(pods(), key=key, timeout=60) as client:
         client.set("greeting", "hello")
@@ -87,10 +96,11 @@ def test_pods_come_back_at_other_addresses_and_two_lost_volumes_are_replaced(pod
     patch = yaml.safe_load(PATCH.search(page)[1])
     (container,) = patch["spec"]["template"]["spec"]["containers"]
 
+    for lost in ("demo-0", "demo-1"):
+        kill(running, lost)
+        shutil.rmtree(tmp_path / lost)
     # As in the page: the node runs until its pod is deleted.
     (tmp_path / "demo-2" / "node").rename(tmp_path / "demo-2" / "old")
-    for lost in ("demo-0", "demo-1"):
-        shutil.rmtree(tmp_path / lost)
 
     with Client(pods(container["command"]), key=key, timeout=60) as client:
         assert client.get("greeting") == b"hello"
