@@ -1,11 +1,9 @@
 """RESULTS.md is up to date: the tests that it names exist, and notice their bugs."""
 
 import shlex
-import subprocess
 
 import pytest
 
-from tests.support.effort import scaled
 from tests.support.paths import ROOT
 
 from .catalogue import BUGS, bug_named
@@ -13,14 +11,6 @@ from .hunt import run_tests
 from .report import noted_tests
 
 TESTS = noted_tests()
-
-
-def sample():
-    """Divide the bugs into groups of about eight; return the group of the present commit."""
-    git = subprocess.run(["git", "rev-parse", "HEAD"], cwd=ROOT, capture_output=True, check=False)
-    commit = int(git.stdout, 16) if git.returncode == 0 else 0
-    groups = max(1, len(TESTS) // scaled(8))
-    return [*TESTS][commit % groups :: groups]
 
 
 def test_every_bug_has_a_row_that_names_a_test():
@@ -39,8 +29,8 @@ def test_every_named_test_exists():
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize("name", sample(), ids=lambda name: name.replace(" ", "_"))
-def test_sampled_bug_is_noticed_by_its_test(name):
+@pytest.mark.parametrize("name", TESTS, ids=lambda name: name.replace(" ", "_"))
+def test_bug_is_noticed_by_its_test(name):
     failed = run_tests(bug_named(name), f"tests/{TESTS[name]}")
 
     assert failed == TESTS[name], (

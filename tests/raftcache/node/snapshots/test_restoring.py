@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.node.snapshots import install, take
-from tests.support.simulated_nodes import SNAPPY, elected, fill, lose
+from tests.support.simulated_nodes import SNAPPY, commit_index, elected, fill, lose
 
 
 @pytest.fixture
@@ -42,6 +42,43 @@ def test_old_state_is_freed_before_a_snapshot_is_restored(
     cluster.run_until(lambda: not is_restoring(cluster, behind))
 
     assert server.store.key_count == 10
+
+
+def test_entries_after_a_snapshot_are_applied_only_when_it_is_restored(
+    restoring: tuple[SimulatedCluster, str, str], monkeypatch
+) -> None:
+    """Figure 13, rule 8."""
+    cluster, leader, behind = restoring
+    store = cluster.process(behind).server.store
+
+    with monkeypatch.context() as slow:
+        slow.setattr(install._Restoring, "step", lambda *_: None)
+        slow.setattr(install._Restoring, "has_slices", False)
+        cluster.ask(leader, "set", key=b"later", value=b"")
+        written = commit_index(cluster, leader)
+        cluster.run_until(lambda: commit_index(cluster, behind) >= written)
+
+        assert (store.key_count, store.last_applied) == (0, 0)
+
+    cluster.run_until(cluster.is_settled)
+    assert cluster.ask(behind, "get", key=b"later", read="local")["found"] is True
+
+
+def test_entries_after_an_installed_snapshot_survive_a_loss_of_power(
+    restoring: tuple[SimulatedCluster, str, str],
+) -> None:
+    """Figure 13, rule 7: the log on disk is discarded, too, or it would have a gap."""
+    cluster, leader, behind = restoring
+    cluster.ask(leader, "set", key=b"later", value=b"")
+    cluster.run_until(cluster.is_settled)
+    state = cluster.process(leader).server.raft.state
+    written = state.commit_index
+    cluster.run_until(lambda: all(one.match_index >= written for one in state.progress.values()))
+
+    cluster.kill(behind, power=True)
+    log = cluster.start(behind).server.raft.state.log
+
+    assert log.base_index < written <= log.last_index
 
 
 def test_local_read_is_refused_during_a_snapshot_restore(
