@@ -12,7 +12,8 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
-from ...client import SessionExpired
+from ...client import SessionExpired, Unsupported
+from ...client.requests.members import client_name
 from ...client.requests.routing import Kind
 from ...client.requests.specs import RequestSpec
 from ...limits import SESSION_NUMBER_MAX
@@ -73,8 +74,7 @@ class ProofRead(msgspec.Struct, frozen=True):
 
 async def open_session(context: Context, _: Call) -> ProofOpened:
     """Open a session. If the reply is lost, the session expires unused."""
-    opened = _send(context, "session_open", Kind.READ, {"ttl_ms": SESSION_TTL_MS})
-    session = (await result_of(opened, is_read=True))["session"]
+    session = (await result_of(_open(context), is_read=True))["session"]
     return ProofOpened(session, SESSION_TTL_MS, _prefix(session), KEYS, await _cluster_id(context))
 
 
@@ -109,6 +109,13 @@ async def close(context: Context, call: Call) -> ProofSession:
     session = await _session_of(call)
     await result_of(_tell(context, "session_close", session), is_read=True)
     return ProofSession(session)
+
+
+async def _open(context: Context) -> Mapping[str, Any]:
+    fields = {"ttl_ms": SESSION_TTL_MS}
+    with contextlib.suppress(Unsupported):  # The name is refused until all nodes are upgraded.
+        return await _send(context, "session_open", Kind.READ, {**fields, "client": client_name()})
+    return await _send(context, "session_open", Kind.READ, fields)
 
 
 async def _tell(context: Context, op: str, session: int) -> bool:

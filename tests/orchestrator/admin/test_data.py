@@ -20,6 +20,7 @@ from orchestrator.errors import (
     UsageError,
 )
 from raftcache.client import STR, Get, Set
+from raftcache.client.requests.members import client_name
 from raftcache.limits import TTL_MS_MAX
 from tests.support.fake_node import FakeNode, Fields, Request, found, leader_at, refusal
 
@@ -232,6 +233,21 @@ def test_keys_are_deleted_although_the_leader_changes_meanwhile(stack: ExitStack
 
     assert [*client.delete_prefix(b"a")] == [3]
     assert [(request["session"], request["seq"]) for request in deletions] == [(7, 1), (7, 1)]
+
+
+@pytest.mark.parametrize("is_upgraded", [True, False])
+def test_a_session_has_the_name_of_the_process_if_the_nodes_accept_it(stack, is_upgraded):
+    names = []
+
+    def opens(_node, request):
+        if request["op"] == "session_open":
+            if "client" in request and not is_upgraded:
+                return refusal("unsupported")
+            names.append(request.get("client"))
+        return {"session": 7}
+
+    with client_of(stack, nodes_of(stack, opens)).session():
+        assert {*names} == {client_name() if is_upgraded else None}
 
 
 def test_the_outcome_of_a_deletion_by_prefix_is_unknown_if_the_cluster_stops(stack):

@@ -7,6 +7,7 @@ from urllib.parse import quote
 import pytest
 
 from raftcache.client import Client, Set
+from raftcache.client.requests.members import client_name
 from raftcache.gateway.live import folders, locks, proof
 from tests.support.fake_node import FakeNode, refusal
 from tests.support.gateway import Running, Store
@@ -206,6 +207,23 @@ def test_a_late_write_does_not_replace_a_later_one(running, cache):
 
     assert running.ask("POST", "/api/v1/proof/write", late).status == 504
     assert cache.get(f"{opened['prefix']}01") == b"%d" % (proof.KEYS + 1)
+
+
+@pytest.mark.parametrize("is_upgraded", [True, False])
+def test_a_session_has_the_name_of_the_gateway_if_the_nodes_accept_it(is_upgraded):
+    names = []
+
+    def opens(_node, request):
+        if request["op"] == "session_open":
+            if "client" in request and not is_upgraded:
+                return refusal("unsupported")
+            names.append(request.get("client"))
+        return {"session": 7}
+
+    with FakeNode(opens) as node, Running([node.endpoint], timeout_ms=20_000) as running:
+        post(running, "open")
+
+    assert {*names} == {client_name() if is_upgraded else None}
 
 
 @pytest.mark.parametrize(
