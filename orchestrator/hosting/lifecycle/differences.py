@@ -85,6 +85,8 @@ def compare(
         command = _full_restart(state)
     elif needs_restart:
         command = f"{PROGRAM} restart --rolling"
+    if problem:
+        command = f"correct {FILE_NAME}, then {command}"
     outdated = [one for one in found if one.build or one.settings]
     return Comparison(
         build, [msgspec.structs.replace(one, command=command) for one in outdated], problem

@@ -117,6 +117,13 @@ def test_a_file_that_cannot_be_applied_stops_and_changes_nothing(running, text, 
     assert reason in running.status("ok")["file_problem"]
 
 
+def test_status_suggests_no_command_that_would_refuse_the_file(running):
+    configure(running, BASE + "restart: never\nlimits: {history: 16MiB}\n")
+
+    command = f"correct cluster.yaml, then {ROLLING}"
+    assert differences(running) == {"n1": (["limits.history"], command)}
+
+
 def test_another_build_is_reported_until_all_processes_run_it(tmp_path):
     for package in ("raftcache", "orchestrator"):
         shutil.copytree(ROOT / package, tmp_path / package)
