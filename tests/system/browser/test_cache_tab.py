@@ -2,10 +2,12 @@
 
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 
 import pytest
 
 from raftcache import Client
+from raftcache.node.inspection import REASONS_SHOWN
 from tests.support import hidden_problems as hidden
 from tests.support.shell import Shell
 from tests.support.waiting import BOUND_S
@@ -78,6 +80,20 @@ def test_a_long_name_takes_one_line_and_each_list_gives_its_time(
     assert page.see("#memory .path button", "xxx").bounding_box()["height"] < 50
     for topic in ("memory", "hot", "slow", "queues"):
         page.see(f"#{topic} .state", "As of")
+
+
+def test_the_tab_says_if_some_errors_of_a_queue_are_left_out(page: LivePage, cache: Client) -> None:
+    for name, errors in (("complete", REASONS_SHOWN), ("partial", REASONS_SHOWN + 1)):
+        queue = cache.queue(name, max_attempts=1)
+        queue.put_many(["job"] * errors)
+        for number in range(errors):
+            with suppress(KeyError), queue.get():
+                raise KeyError(number)
+
+    page.open_tab("Cache")
+
+    page.see("#queues .reason", "partial (not all errors are counted)")
+    assert page.find("#queues .reason", "not all errors").count() == 1
 
 
 def test_a_measurement_can_be_stopped(page: LivePage) -> None:

@@ -72,6 +72,22 @@ def test_a_candidate_is_shown_with_the_log_that_it_asks_with(tab, term, indexes)
     assert tab.evaluate(script, events) == [[5], indexes]
 
 
+def test_the_end_of_a_log_is_only_stated_for_a_node_that_answers(tab):
+    """The others may have stored more entries after their last report."""
+    nodes = [
+        {"id": name, "isUp": is_up, "log": [], "last_index": last}
+        for name, is_up, last in (("n1", True, 100), ("n2", True, 5), ("n3", False, 7))
+    ]
+    script = """async (nodes) => {
+        const { LogPicture } = await import("./static/log_picture.js");
+        document.body.innerHTML = '<p id="more-logs"></p><svg></svg>';
+        new LogPicture(document.querySelector("svg")).draw({ nodes, leader: null });
+        return [...document.querySelectorAll("text.off")].map((text) => text.textContent);
+    }"""
+
+    assert tab.evaluate(script, nodes) == ["ends at entry 5", "n3", "last seen at entry 7"]
+
+
 def test_each_caption_of_a_replay_gets_the_same_time_and_its_stops_share_it(tab):
     times = tab.evaluate("""async () => {
         const { Player } = await import("./static/player.js");

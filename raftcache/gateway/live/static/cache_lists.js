@@ -102,8 +102,11 @@ function describeQueues({ queues }) {
   const shown = [...queues].sort((a, b) => b.failed - a.failed || b.waiting - a.waiting).slice(0, QUEUES_SHOWN);
   const nameOf = (queue) => keyText(queue.namespace) + keyText(queue.name);
   const failed = (queue) => element("span", { class: queue.failed > 0 && "badge bad" }, count(queue.failed));
-  const reasons = shown.flatMap((queue) => queue.reasons.map((one) =>
-    [element("span", {}, element("span", { class: "mono" }, nameOf(queue)), ` ${one.error ?? "(not recorded)"}`), count(one.failed), count(one.retried)]));
+  const reason = (queue, text) => element("span", {}, element("span", { class: "mono" }, nameOf(queue)), ` ${text}`);
+  const reasons = shown.flatMap((queue) => [
+    ...queue.reasons.map((one) => [reason(queue, one.error ?? "(not recorded)"), count(one.failed), count(one.retried)]),
+    ...(queue.has_more_reasons ? [[reason(queue, "(not all errors are counted)"), "", ""]] : []),
+  ]);
   return [
     shown.length < queues.length ? `The ${shown.length} of ${count(queues.length)} queues with the most failed and waiting jobs.` : "",
     grid([["Queue", "name mono"], ["Waiting", "number"], ["Delayed", "number extra"], ["Claimed", "number"], ["Failed", "number"], ["Oldest", "number"]],
