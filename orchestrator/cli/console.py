@@ -114,8 +114,12 @@ def printable(data: bytes) -> str:
     """Return bytes as text for a terminal, with control characters escaped."""
     text = data.decode("utf-8", "backslashreplace")
     return "".join(
-        char if char.isprintable() or char in "\n\t" else f"\\x{ord(char):02x}" for char in text
+        char if char.isprintable() or char in "\n\t" else _escaped(char.encode()) for char in text
     )
+
+
+def _escaped(data: bytes) -> str:
+    return "".join(f"\\x{byte:02x}" for byte in data)
 
 
 def one_line(data: bytes, *, characters_max: int | None = None) -> str:

@@ -285,6 +285,7 @@ def test_a_ctrl_c_is_exit_code_130(capsys: Captured, monkeypatch: pytest.MonkeyP
 
 def test_terminal_control_bytes_are_escaped() -> None:
     assert printable(b"a\x1b[31m\r\n\xff\xc3\xa4") == "a\\x1b[31m\\x0d\n\\xffä"
+    assert printable("\u202e\x85".encode()) == "\\xe2\\x80\\xae\\xc2\\x85"
 
 
 def test_paths_in_suggested_commands_are_one_argument(empty_folder, capsys):
