@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shlex
 from contextlib import suppress
 from types import SimpleNamespace
 
@@ -43,6 +44,12 @@ def screen(shell, *arguments):
     code, out, err = shell(*arguments)
     assert code == 0, err
     return out
+
+
+def fail_jobs(queue, count):
+    for _ in range(count):
+        with suppress(KeyError), queue.get():
+            raise KeyError
 
 
 def test_the_command_reveals_all_four_problems(running, endpoints):
@@ -121,9 +128,7 @@ def test_failed_jobs_are_retried_or_discarded_and_a_queue_is_cleared(running, cl
     monkeypatch.setattr(queues, "JOBS_AT_ONCE", 2)
     queue = client.namespace("shop:").queue("a/b", max_attempts=1)
     queue.put_many(["job"] * 7)
-    for _ in range(6):
-        with suppress(KeyError), queue.get():
-            raise KeyError
+    fail_jobs(queue, 6)
 
     def change(*arguments, code=0):
         changed = running.document("queue", "a/b", *arguments, "--namespace", "shop:", code=code)
@@ -133,8 +138,41 @@ def test_failed_jobs_are_retried_or_discarded_and_a_queue_is_cleared(running, cl
     assert change("discard", "1", "6", "7", code=1) == (2, 1, 4)
     assert change("retry", "2") == (1, 2, 3)
     assert change("retry") == (3, 5, 0)
-    assert change("discard") == (0, 5, 0)
-    assert change("clear") == (5, 0, 0)
+    fail_jobs(queue, 2)
+    assert running("queue", "a/b", "discard", "--namespace", "shop:")[0] == 64
+    assert change("discard", "--all") == (2, 3, 0)
+    assert change("clear") == (3, 0, 0)
+
+
+@pytest.mark.parametrize(
+    ("namespace", "name"), [("", "-v"), ("", "long" * 25), ("-shop's:", "new mail")]
+)
+def test_the_suggested_command_retries_the_jobs_of_the_inspected_cluster(
+    running, endpoints, client, namespace, name
+):
+    queue = client.namespace(namespace).queue(name, max_attempts=1)
+    queue.put("job")
+    fail_jobs(queue, 1)
+    where = ["--endpoints", endpoints[0].removeprefix("tcp://")]
+
+    lines = screen(running, "inspect", "queues", *where).splitlines()
+
+    (line,) = [line for line in lines if line.startswith("bin/cluster") and name in line]
+    words = shlex.split(line.partition("   ")[0])[1:]
+    assert words[:3] == ["queue", *where]
+    assert screen(running, *words) == "retried 1 job\n"
+    queue.clear()
+
+
+def test_no_command_is_suggested_for_a_queue_whose_name_is_escaped(running, client):
+    queue = client.namespace(b"\xff:").queue("binary", max_attempts=1)
+    queue.put("job")
+    fail_jobs(queue, 1)
+
+    lines = screen(running, "inspect", "queues").splitlines()
+
+    assert [line.split()[-1] for line in lines if "binary" in line] == ["\\xff:"] * 2
+    queue.clear()
 
 
 @pytest.mark.parametrize(

@@ -23,6 +23,7 @@ from raftcache.process.program import PROGRAM
 from ....errors import TryAgain, UsageError
 from ....progress import ProgressNotes
 from ...command import Call, argument, command, number, to_seconds
+from ...target import hint_for
 from . import tables
 
 _PRINTERS: dict[str, Callable[..., None]] = {
@@ -89,6 +90,8 @@ def run_inspect(call: Call) -> None:
         call.console.document(topic=topic, **as_json(report))
     else:
         _PRINTERS[topic](call.console, report, call.options.limit)
+        if topic == "queues" and (hints := "\n".join(tables.retry_hints(report))):
+            call.console.say("\n" + (hint_for(call.remote, hints) if call.remote else hints))
 
 
 def _steps(call: Call) -> Any:

@@ -1,7 +1,9 @@
 """Prints the reports of `inspect`. Each function prints at most ``limit`` rows of a long list."""
 
+import os
 import time
 from collections import defaultdict
+from collections.abc import Iterator
 from typing import Any
 
 from raftcache.formats.inspect_replies import KeyCount, QueueInfo, SlowRequest, Usage
@@ -161,10 +163,17 @@ def print_queues(console: Console, report: Queues, _limit: int) -> None:
         if rows:
             console.say()
             console.table(["failed", "retrying", f"errors of {_queue_name(queue)}"], rows, "rrl")
-        if queue.failed:
-            namespace = f" --namespace {shell_word(_text(queue.namespace))}" * bool(queue.namespace)
-            retry = f"{PROGRAM} queue {shell_word(_text(queue.name))} retry{namespace}"
-            console.say(f"{retry}   lets the failed jobs wait again")
+
+
+def retry_hints(report: Queues) -> Iterator[str]:
+    """Yield the command for each queue with failed jobs, if its name can be typed."""
+    for queue in report.queues:
+        name, namespace = os.fsdecode(queue.name), os.fsdecode(queue.namespace)
+        if queue.failed and (name + namespace).isprintable():
+            options = f"--namespace={shell_word(namespace)} " * bool(namespace)
+            options += "-- " * name.startswith("-")
+            retry = f"{PROGRAM} queue {options}{shell_word(name)} retry"
+            yield f"{retry}   lets the failed jobs wait again"
 
 
 def _queue_row(queue: QueueInfo, longest: int) -> list[str]:
