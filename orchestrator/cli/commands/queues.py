@@ -12,7 +12,7 @@ from ...admin.data.queues import QueueAdmin
 from ...display import counted
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, CheckFailed, OrchestratorError, UsageError
 from ...progress import ProgressNotes
-from ..command import Call, argument, command, number, switch
+from ..command import Call, argument, command, number
 
 _DONE = {"retry": "retried", "discard": "discarded", "clear": "deleted"}
 
@@ -26,9 +26,8 @@ _DONE = {"retry": "retried", "discard": "discarded", "clear": "deleted"}
         default=[],
         type=number(1, INT64_MAX),
         metavar="ID",
-        help="retry, discard: these failed jobs",
+        help="retry, discard: only these jobs (default: all that have failed)",
     ),
-    switch("--all", help="all failed jobs (the default of retry)"),
     argument("--namespace", default="", metavar="PREFIX", help="namespace of the queue"),
 )
 def run_queue(call: Call) -> int:
@@ -41,16 +40,11 @@ def run_queue(call: Call) -> int:
         bin/cluster inspect queues
         bin/cluster queue mail retry
         bin/cluster queue mail discard 17 18
-        bin/cluster queue mail discard --all
         bin/cluster queue mail clear --namespace shop:
     """
     options, console = call.options, call.console
     if options.action == "clear" and options.ids:
         raise UsageError("`clear` deletes all jobs, and takes no ID: `discard` deletes failed ones")
-    if options.ids and options.all:
-        raise UsageError("IDs, or --all: one of the two")
-    if options.action == "discard" and not (options.ids or options.all):
-        raise UsageError("`discard` needs IDs, or --all for all failed jobs")
     try:
         prefix = Queue("queue", options.name, namespace=os.fsencode(options.namespace)).prefix
     except ValueError as error:

@@ -95,8 +95,6 @@ def test_every_verb_has_a_page_with_examples(verb: str, capsys: Captured) -> Non
         (["chaos"], "the following arguments are required: run|list"),
         (["queue", "mail"], "the following arguments are required: retry|discard|clear\n"),
         (["queue", "mail", "clear", "--namespace", "a:", "1"], "`clear` deletes all jobs, and"),
-        (["queue", "mail", "discard"], "`discard` needs IDs, or --all for all failed jobs"),
-        (["queue", "mail", "discard", "--all", "1"], "IDs, or --all: one of the two"),
         (["inspect", "hot", "--limit", "5", "user:"], "only `inspect memory` takes a PREFIX"),
         (["incr", "a", "--ttl", "5s", "b"], "argument BY: 'b' is not a whole number of 64 bits"),
         (["set", "--", "a", "b", "--json"], "unrecognized arguments: --json"),

@@ -139,8 +139,7 @@ def test_failed_jobs_are_retried_or_discarded_and_a_queue_is_cleared(running, cl
     assert change("retry", "2") == (1, 2, 3)
     assert change("retry") == (3, 5, 0)
     fail_jobs(queue, 2)
-    assert running("queue", "a/b", "discard", "--namespace", "shop:")[0] == 64
-    assert change("discard", "--all") == (2, 3, 0)
+    assert change("discard") == (2, 3, 0)
     assert change("clear") == (3, 0, 0)
 
 
