@@ -94,7 +94,9 @@ class ZmqContext:
             return
         sockets.closed = True
         for one in sockets.opened:
-            with suppress(zmq.ZMQError):  # it is closed
+            if one.closed:  # At the end of the interpreter, pyzmq fails to create a ZMQError.
+                continue
+            with suppress(zmq.ZMQError):  # another thread has just closed it
                 one.disable_monitor()  # or libzmq could wait forever to report to a closed socket
             one.close(0)
         _in_use.pop(sockets, None)

@@ -2,11 +2,15 @@
 
 import asyncio
 import gc
+import sys
 import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+import zmq
+
 from raftcache.client import AsyncClient, Client
+from raftcache.client.connections.zmq_context import ZmqContext
 from tests.support.clients import serving
 from tests.support.node_scripts import assert_nothing_is_left, what_is_open
 
@@ -38,6 +42,21 @@ def test_garbage_collected_client_closes_itself(store):
         service.cache.set("k", "v")
         assert service.watch.next(30) is not None
         del service
+
+
+def test_a_client_with_closed_sockets_closes_itself_when_imports_no_longer_work(store, monkeypatch):
+    """As at the end of the interpreter, when pyzmq can't even create its exceptions."""
+    with serving(store) as nodes, nothing_left():
+        context = ZmqContext()
+        closed, opened = (context.started().socket(zmq.DEALER) for _ in range(2))
+        opened.connect(nodes[0].endpoint)
+        closed.close()
+
+        with monkeypatch.context() as ending:
+            ending.setitem(sys.modules, "zmq.backend", None)
+            del context
+
+        assert opened.closed
 
 
 def test_an_async_client_that_outlived_its_loop_closes_itself(store):
