@@ -7,7 +7,7 @@ from _thread import RLock
 from collections import deque
 from collections.abc import Sequence
 from contextlib import closing, suppress
-from itertools import accumulate, takewhile
+from itertools import accumulate, islice, takewhile
 from typing import Any, Final
 
 import msgspec
@@ -125,7 +125,14 @@ class WriteQueue:
 
     def _at_exit(self, created_in: int) -> None:
         if created_in == generation():
-            run_steps(self.finish(), lambda pause: time.sleep(pause.seconds))
+            run_steps(self._finish_with_repairs(), lambda pause: time.sleep(pause.seconds))
+
+    def _finish_with_repairs(self) -> Steps[None]:
+        """Wait as after `close`, but leave the queue open for other exit functions."""
+        yield from self.finish()
+        if keys := [*self._repairs]:
+            with suppress(Unreachable):
+                yield from self.wait(keys, now_ms() + SEND_MS)
 
     def _run(self) -> None:
         with closing(self._transport), closing(self._sessions.keepalive):
@@ -140,10 +147,10 @@ class WriteQueue:
     def _step(self) -> float:
         """Do what is due, and return the seconds until the next step."""
         writes = self._writes
-        self._repair(SEND_MS)
+        is_answered = self._repair(SEND_MS)
         while writes and now_ms() > writes[0].called_ms + SEND_MS - ANSWER_MS:
             self._end([DefiniteError("it was dropped, because it could not be sent in time")])
-        if self._repairs or not writes:  # an interrupted `put` may not wake this thread
+        if not is_answered or not writes:  # an interrupted `put` may not wake this thread
             return 0.01 if self._repairs or self._is_closing else 1.0
         left_ms = writes[0].called_ms + COLLECT_MS - now_ms()
         if left_ms > 0 and self._wanted <= self._ended and not self._is_closing:
@@ -202,9 +209,14 @@ class WriteQueue:
             message = "the write of %.48r with wait=False failed (%d so far): %s"
             logger().warning(message, write.key, self.failed, error)
 
-    def _repair(self, timeout_ms: float) -> None:
-        """Send the repairs, until the cluster does not answer."""
-        while keys := [*self._repairs][:100]:
+    def _repair(self, timeout_ms: float) -> bool:
+        """Send the repairs; return False if the cluster does not answer.
+
+        Those that are added meanwhile wait for the next call. A full queue adds one with each
+        write, and would never be sent otherwise.
+        """
+        due = iter([*self._repairs])
+        while keys := [*islice(due, 100)]:
             ops = [op for key in keys for op in self._repairs[key]]
             # A cluster that has no room for the other operations still accepts deletions.
             for tried in (ops, [op for op in ops if op["op"] == "delete"]):
@@ -214,6 +226,7 @@ class WriteQueue:
                     break
                 except RequestError as error:
                     if isinstance(error, NO_ANSWER):
-                        return
+                        return False
             for key in keys:
                 del self._repairs[key]
+        return True

@@ -6,6 +6,7 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 
@@ -210,21 +211,39 @@ def test_a_full_queue_drops_new_writes(client, monkeypatch):
         assert client.write_stats() == {"written": 2 * rounds, "failed": rounds}
 
 
+def replace_or_delete(client, key, value):
+    """Queue a write as the backends for Django and Flask do."""
+    client._enqueue([{"op": "set", "key": key, "value": value}], [{"op": "delete", "key": key}])
+
+
 def test_the_repair_of_a_dropped_write_follows_the_queued_writes_of_its_key(node, monkeypatch):
     monkeypatch.setattr(write_queue, "BYTES_MAX", 2 * 502)
     with Client(node.endpoint, timeout=BOUND_S) as client:
-
-        def put(key, value):
-            client._enqueue(
-                [{"op": "set", "key": key, "value": value}], [{"op": "delete", "key": key}]
-            )
-
+        put = partial(replace_or_delete, client)
         for key, value in ((b"a", b"1"), (b"b", b"1"), (b"a", b"2"), (b"b", b"2" * 600)):
             put(key, value)
         assert client.get_many(["a", "b"]) == {}
         for value in (b"1", b"2" * 600, b"3"):
             put(b"a", value)
         assert client.get("a") == b"3"
+
+
+def test_a_full_queue_is_sent_while_further_writes_are_dropped(node, monkeypatch):
+    monkeypatch.setattr(write_queue, "BYTES_MAX", 502)
+    with Client(node.endpoint, timeout=BOUND_S) as client:
+
+        def drop_another(request, reply):
+            if request["op"] == "batch" and request["ops"][0]["op"] == "delete":
+                replace_or_delete(client, b"%d" % len(node.requests), b"too large")
+            return reply
+
+        unchanged, node.edit = node.edit, drop_another
+        try:
+            replace_or_delete(client, b"a", b"1")
+            replace_or_delete(client, b"b", b"1")
+            assert client.get("a") == b"1"
+        finally:
+            node.edit = unchanged
 
 
 def test_writes_are_dropped_in_an_outage(kind, store, monkeypatch):
@@ -318,6 +337,27 @@ def test_the_end_of_the_interpreter_waits(node, name):
     assert (done.returncode, done.stderr) == (0, "")
     with Client(node.endpoint, timeout=BOUND_S) as client:
         assert client.get("k") == b"1"
+
+
+REPAIRING_PROGRAM = """
+import sys
+from raftcache.client import Client
+from raftcache.client.connections import write_queue
+
+write_queue.BYTES_MAX, write_queue.SEND_MS = 0, 600_000
+client = Client(sys.argv[1])
+for key in map(b"%d".__mod__, range(1_000)):
+    client._enqueue([{"op": "set", "key": key, "value": b"new"}], [{"op": "delete", "key": key}])
+"""
+
+
+@pytest.mark.processes
+def test_the_end_of_the_interpreter_waits_for_repairs(node):
+    with Client(node.endpoint, timeout=BOUND_S) as client:
+        client.set_many({str(number): "old" for number in range(1_000)})
+        command = [sys.executable, "-c", REPAIRING_PROGRAM, node.endpoint]
+        subprocess.run(command, capture_output=True, check=True)
+        assert client.count() == 0
 
 
 @plain
