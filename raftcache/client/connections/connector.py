@@ -31,7 +31,10 @@ class _SharedResolver(Resolver, RenewedAfterFork):
         self._looked_up.clear()
 
     def _start(self, function: Callable[[], None], name: str) -> None:
-        start(function, name)
+        try:
+            start(function, name)
+        except RuntimeError:  # Python 3.12.0 to 3.12.2 start no thread at exit.
+            function()
 
     def _getaddrinfo(self, host: str) -> Sequence[Any]:
         return [*original("socket", "getaddrinfo")(host, None, type=socket.SOCK_STREAM)]

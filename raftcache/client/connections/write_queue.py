@@ -75,6 +75,7 @@ class WriteQueue:
         self._log_at_ms = 0.0
         self._is_closing = self._has_stopped = False
         self._wakeups: SimpleQueue[None] = SimpleQueue()
+        self._sessions.keepalive.worker.wake()  # Python 3.12.0 to 3.12.2 start no thread at exit.
         start(self._run, "raftcache-writes")
         atexit.register(self._at_exit, generation())
 

@@ -51,11 +51,11 @@ class Stored(msgspec.Struct, frozen=True):
 
 def as_bytes(text: Text | bytearray | memoryview) -> bytes:
     """Return a key, or a value of a client without a codec, as bytes."""
-    if isinstance(text, bytes):
+    if type(text) is bytes:  # a subclass can't be encoded in a request
         return text
     if isinstance(text, str):
         return text.encode()
-    if isinstance(text, bytearray | memoryview):
+    if isinstance(text, bytes | bytearray | memoryview):
         return bytes(text)
     raise TypeError(
         f"expected bytes or str, not {type(text).__name__}: keys have no other types; for such"
@@ -77,7 +77,7 @@ def encoded(codec: Codec[Any], value: object) -> bytes:
         raise TypeError(
             f"the codec's encode returned {type(stored).__name__}: it must return bytes"
         )
-    return stored
+    return stored if type(stored) is bytes else bytes(stored)
 
 
 def require_int(name: str, number: int) -> int:

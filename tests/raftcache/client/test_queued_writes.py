@@ -13,6 +13,7 @@ import pytest
 from raftcache.client import (
     AsyncNearCache,
     Client,
+    Codec,
     Compare,
     Fence,
     Get,
@@ -191,6 +192,17 @@ def test_bad_writes_fail_alone_and_are_logged_once(client, caplog):
     assert ["b'large'" in record.message for record in caplog.records] == [True]
 
 
+@pytest.mark.parametrize("variant", ["plain", "namespace"])
+def test_subclasses_of_bytes_can_be_queued(client):
+    class Binary(bytes):
+        pass
+
+    own_codec = client.wrap(client.namespace("", codec=Codec(Binary, bytes)))
+    client.set(Binary(b"a"), Binary(b"1"), wait=False)
+    own_codec.set("b", b"2", wait=False)
+    assert client.get_many(["a", "b"]) == {"a": b"1", "b": b"2"}
+
+
 @plain
 @pytest.mark.parametrize("node", [{"cache_bytes": 2**15, "eviction": "none"}], indirect=True)
 def test_a_full_cache_stores_what_fits(client):
@@ -321,18 +333,39 @@ def test_a_child_process_has_a_queue_of_its_own(node, fork):
         assert client.get_record("parent").key_version == 1
 
 
+PROGRAM_START = """
+import asyncio, sys, threading
+from raftcache.client import *
+from raftcache.client.connections import write_queue
+
+write_queue.SEND_MS = 600_000
+"""
 PROGRAMS = {
     "exit": "c = Client(sys.argv[1]); c.set('k', '1', wait=False)",
     "asyncio": "c = AsyncClient(sys.argv[1]); asyncio.run(c.set('k', '1', wait=False))",
+    # Python 3.12.0 to 3.12.2 start no threads at exit. Looking up a host name needs one, too.
+    "no new threads": """
+def refuse(_thread):
+    raise RuntimeError("can't create new thread at interpreter shutdown")
+
+write_queue.COLLECT_MS = 600_000
+c = Client(sys.argv[1].replace("127.0.0.1", "localhost"))
+c.set("k", "1", wait=False)
+threading.Thread.start = refuse
+""",
 }
 
 
 @pytest.mark.processes
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_the_end_of_the_interpreter_waits(node, name):
-    program = f"import asyncio, sys\nfrom raftcache.client import *\n{PROGRAMS[name]}"
+    program = f"{PROGRAM_START}\n{PROGRAMS[name]}"
     done = subprocess.run(
-        [sys.executable, "-c", program, node.endpoint], capture_output=True, text=True, check=False
+        [sys.executable, "-c", program, node.endpoint],
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=BOUND_S,
     )
     assert (done.returncode, done.stderr) == (0, "")
     with Client(node.endpoint, timeout=BOUND_S) as client:
@@ -340,11 +373,7 @@ def test_the_end_of_the_interpreter_waits(node, name):
 
 
 REPAIRING_PROGRAM = """
-import sys
-from raftcache.client import Client
-from raftcache.client.connections import write_queue
-
-write_queue.BYTES_MAX, write_queue.SEND_MS = 0, 600_000
+write_queue.BYTES_MAX = 0
 client = Client(sys.argv[1])
 for key in map(b"%d".__mod__, range(1_000)):
     client._enqueue([{"op": "set", "key": key, "value": b"new"}], [{"op": "delete", "key": key}])
@@ -355,7 +384,7 @@ for key in map(b"%d".__mod__, range(1_000)):
 def test_the_end_of_the_interpreter_waits_for_repairs(node):
     with Client(node.endpoint, timeout=BOUND_S) as client:
         client.set_many({str(number): "old" for number in range(1_000)})
-        command = [sys.executable, "-c", REPAIRING_PROGRAM, node.endpoint]
+        command = [sys.executable, "-c", PROGRAM_START + REPAIRING_PROGRAM, node.endpoint]
         subprocess.run(command, capture_output=True, check=True)
         assert client.count() == 0
 
