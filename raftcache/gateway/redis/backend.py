@@ -41,7 +41,10 @@ from .flushes import Flushes
 
 OPERATIONS_MAX: Final = 500
 BYTES_MAX: Final = 256 * 1024
-"""With that many operations or bytes, nothing more is merged into a request."""
+"""With that many operations or bytes, nothing more is merged into a request.
+
+Each write of a batch takes one of the 1,024 sequence numbers that the client's session may have in
+flight. So batches of writes are sent one at a time, and leave half of them to other requests."""
 BUSY_CONNECTIONS: Final = 8
 COLLECT_SECONDS: Final = 0.002
 """While so many connections are busy, a request waits that long at most for further commands."""

@@ -7,7 +7,7 @@ from typing import Any, Final, TypeAlias
 from ....client.requests.wire_format import Fields
 from ....errors import Compacted, DefiniteError, RequestError, TooLarge
 from ....limits import BATCH_OPS_MAX, GROUP_OPS_MAX
-from ..backend import Backend, is_cut_short
+from ..backend import OPERATIONS_MAX, Backend, is_cut_short
 from ..replies import OK, Reply, ReplyError
 from .databases import Database
 from .listing import names_in
@@ -37,7 +37,8 @@ async def execute(backend: Backend, plan: Plan) -> Results:
     """Execute the operations of a plan in one request. Only small ones share it with others."""
     operations = plan.operations
     size = size_of(operations)
-    if size <= SMALL_OPERATIONS:
+    # Nodes need half as long for a batch of `set`, which only the queue of writes may send.
+    if size <= SMALL_OPERATIONS or (size <= OPERATIONS_MAX and _only_sets(operations)):
         return await backend.execute(operations) if size else []
     is_group = len(operations) == 1  # Then it is the request itself, which does not count.
     size -= is_group
@@ -48,12 +49,13 @@ async def execute(backend: Backend, plan: Plan) -> Results:
         )
     if is_group:
         return [await _alone(backend, operations[0], writes=plan.writes)]
-    # Nodes need half as long for a batch of `set`.
-    is_batch = size <= BATCH_OPS_MAX and all(one["op"] == "set" for one in operations)
-    op, field = ("batch", "ops") if is_batch else ("group", "do")
-    reply = await backend.request(op, {field: operations}, writes=plan.writes)
+    reply = await backend.request("group", {"do": operations}, writes=plan.writes)
     results: Results = reply["results"]
     return results
+
+
+def _only_sets(operations: list[Fields]) -> bool:
+    return all(one["op"] == "set" for one in operations)
 
 
 async def at_once(backend: Backend, plan: Plan, _database: Database, _: Arguments) -> Reply:
@@ -75,8 +77,9 @@ async def values(backend: Backend, plan: Plan, database: Database, arguments: Ar
 async def in_parts(backend: Backend, plan: Plan, _database: Database, _: Arguments) -> Reply:
     """Execute a plan with an independent operation for each key."""
     results: Results = []
-    # If it can't be atomic anyway, small parts delay other clients less.
-    most = GROUP_OPS_MAX if len(plan.operations) <= GROUP_OPS_MAX else BATCH_OPS_MAX
+    most = GROUP_OPS_MAX
+    if len(plan.operations) > most:  # It can't be atomic, and small parts delay other clients less.
+        most = OPERATIONS_MAX if _only_sets(plan.operations) else BATCH_OPS_MAX
     read_bytes = 0
     writes = plan.writes  # It looks at all operations, which is too slow for each part.
     while part := plan.operations[len(results) : len(results) + most]:

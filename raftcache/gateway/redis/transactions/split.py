@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias
 from ....client.requests.wire_format import Fields
 from ....errors import OutcomeUnknown, RequestError, TooLarge
 from ....limits import BATCH_OPS_MAX, GROUP_OPS_MAX, TTL_MS_MAX
-from ..backend import Backend
+from ..backend import OPERATIONS_MAX, Backend
 from ..commands import large
 from ..commands.databases import unix_ms
 from ..commands.error_replies import reply_of
@@ -20,7 +20,7 @@ from ..commands.plans import Plan, ok
 from ..replies import OK, Reply
 
 PART_BYTES: Final = 1024 * 1024
-"""A part with several keys has at most that many bytes, and as many operations as a batch."""
+"""A part with several keys has at most that many bytes, and ``OPERATIONS_MAX`` operations."""
 
 _Key: TypeAlias = list[tuple[int, Fields]]
 """The operations for one key, each with the position of its command."""
@@ -65,7 +65,7 @@ class SplitTransaction:
         if repeated := [key for key in keys if len(key) > 1]:
             keys.remove(largest := max(repeated, key=_bytes_of))
             keys.appendleft(largest)
-        most = BATCH_OPS_MAX
+        most = OPERATIONS_MAX
         while keys:
             part = _take(keys, most)
             try:

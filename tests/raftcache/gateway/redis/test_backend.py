@@ -5,7 +5,12 @@ import asyncio
 import pytest
 
 from raftcache import errors
-from raftcache.gateway.redis.backend import Backend
+from raftcache.client.requests.sessions import WINDOW
+from raftcache.gateway.redis.backend import OPERATIONS_MAX, Backend
+from raftcache.gateway.redis.commands import large
+from raftcache.gateway.redis.commands.plans import Plan, ok
+from raftcache.gateway.redis.transactions.split import SplitTransaction
+from raftcache.limits import BATCH_OPS_MAX, GROUP_OPS_MAX
 
 
 def execute_together(monkeypatch, op, answer):
@@ -57,3 +62,48 @@ def test_only_reads_are_repeated_if_the_reply_had_no_room(monkeypatch, op, expec
 
     assert requests == expected
     assert [one["key"] for [one] in outcomes if one["ok"]] == [keys[0] for keys in expected]
+
+
+def sets(key, count):
+    return [{"op": "set", "key": b"%b%d" % (key, n), "value": b""} for n in range(count)]
+
+
+async def mset(backend, operations):
+    await large.in_parts(backend, Plan(operations, ok), None, [])
+
+
+async def split(backend, operations):
+    transaction = SplitTransaction()
+    await transaction.add(Plan(operations, ok))
+    await transaction.run(backend)
+
+
+@pytest.mark.parametrize("bulk_call", [mset, split])
+@pytest.mark.parametrize("count", [OPERATIONS_MAX, BATCH_OPS_MAX, GROUP_OPS_MAX + 1])
+def test_bulk_calls_and_other_writes_leave_each_other_sequence_numbers(
+    monkeypatch, bulk_call, count
+):
+    """A write that finds too few would wait until its timeout while others take the free ones."""
+    in_flight, totals, sent = [], [], []
+
+    async def request(_self, op, fields, **_options):
+        operations = fields["ops" if op == "batch" else "do"]
+        sent.extend(one["key"][:1] for one in operations)
+        in_flight.append(numbers := len(operations) if op == "batch" else 1)
+        totals.append(sum(in_flight))
+        for _ in range(10):
+            await asyncio.sleep(0)
+        in_flight.remove(numbers)
+        return {"results": [{"ok": True}] * len(operations)}
+
+    async def run():
+        backend = Backend(None, 600, 100)
+        bulk_calls = [bulk_call(backend, sets(key, count)) for key in (b"a", b"b")]
+        await asyncio.gather(*bulk_calls, backend.execute(sets(b"c", 100)))
+
+    monkeypatch.setattr(Backend, "request", request)
+    asyncio.run(run())
+
+    assert max(totals) <= WINDOW // 2
+    assert len(sent) == 2 * count + 100
+    assert sent.index(b"c") <= 2 * BATCH_OPS_MAX

@@ -86,7 +86,7 @@ def test_the_replies_and_the_keys_are_those_of_redis(
     splitting, batch, real_redis, monkeypatch, seed
 ):
     monkeypatch.setattr(large, "GROUP_OPS_MAX", 200)
-    monkeypatch.setattr(split, "BATCH_OPS_MAX", 20)
+    monkeypatch.setattr(split, "OPERATIONS_MAX", 20)
     chance, before = random.Random(seed), split_count(splitting)
     commands = [random_write(chance) for _ in range(600)]
 
@@ -183,7 +183,7 @@ def test_an_interruption_leaves_no_key_without_its_time_to_live(
     intercept(fail)
 
     assert transact(batch, SET_MANY).startswith(start)
-    written = (part - 1) * split.BATCH_OPS_MAX
+    written = (part - 1) * split.OPERATIONS_MAX
     assert batch.ask("DBSIZE") == b":%d\r\n" % written
     assert b":-1\r\n" not in batch.ask_all([["TTL", name] for name in NAMES[:written]])
 
@@ -240,7 +240,7 @@ def test_the_client_receives_something_while_the_parts_run(
     monkeypatch.setattr(connection, "REPLY_PAUSE_SECONDS", 0.001)
     monkeypatch.setattr(connection, "BYTE_PAUSE_SECONDS", 0.001)
     monkeypatch.setattr(large, "GROUP_OPS_MAX", 100)
-    monkeypatch.setattr(split, "BATCH_OPS_MAX", 20)
+    monkeypatch.setattr(split, "OPERATIONS_MAX", 20)
 
     replies = batch.ask_all([["MULTI"], *[["DEL", *NAMES[:101]]] * count, ["EXEC"]])
 
