@@ -19,6 +19,7 @@ COMMAND_ARGUMENTS_MAX: Final = 500_000
 _ARGUMENTS_MAX: Final = 2**31 - 1
 _BULK_BYTES_MAX: Final = 512 * 1024 * 1024
 _NUMBER: Final = re.compile(rb"0|-?[1-9][0-9]{0,17}")
+_BULK_HEADER: Final = re.compile(rb"\$(0|[1-9][0-9]{0,8})\r\n")
 _SHORT_BYTES: Final = 2_048
 _LINES: Final = {b"*%d" % count: 2 * count + 2 for count in range(1, 17)}
 _HEADERS: Final = [b"$%d" % length for length in range(_SHORT_BYTES)]
@@ -165,12 +166,34 @@ class Parser:
             if count > COMMAND_ARGUMENTS_MAX:
                 raise self._refusal("the command", COMMAND_ARGUMENTS_MAX, "arguments")
             self._add(count * ARGUMENT_OVERHEAD_BYTES)
-        while self._missing:
+        while self._missing and not self._take_arguments():
             if not (self._length >= 0 or self._begin_argument()) or not self._end_argument():
                 return None
             self._missing, self._length = self._missing - 1, -1
         command, self._arguments, self._size = self._arguments or [], [], 0
         return command
+
+    def _take_arguments(self) -> bool:
+        """Take the next arguments that are complete and valid; return whether none is missing.
+
+        This only saves time: the methods below have the same result, and handle all other input.
+        """
+        data, position, arguments = self._data, self._position, self._arguments
+        if arguments is None or self._length >= 0:
+            return False
+        size, (argument_bytes, command_bytes) = self._size, self.limits
+        missing = self._missing
+        while missing and (header := _BULK_HEADER.match(data, position)):
+            start, length = header.end(), int(header[1])
+            end = start + length
+            if length > argument_bytes or size + length > command_bytes:
+                break
+            if data[end : end + 2] != b"\r\n":
+                break
+            arguments.append(data[start:end])
+            position, size, missing = end + 2, size + length, missing - 1
+        self._position, self._size, self._missing = position, size, missing
+        return not missing
 
     def _begin_argument(self) -> bool:
         first = self._data[self._position : self._position + 1]
