@@ -5,9 +5,11 @@ import contextlib
 import importlib.util
 import logging
 import os
+import select
 import signal
+import socket
 import sys
-from asyncio.subprocess import PIPE, Process
+import time
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, NoReturn, TypeAlias
 
@@ -19,10 +21,15 @@ from . import sandbox
 WORKERS_MAX: Final = 8
 WAIT_SECONDS: Final = 0.05
 """Another process is started when no script has ended for so long."""
+POLL_MS: Final = 1
+TURN_SECONDS: Final = 0.002
+"""The gateway blocks for up to ``POLL_MS`` for the next message of a script, and does other work
+after ``TURN_SECONDS``. Otherwise each command of a script would wait for all busy connections."""
 
 Call: TypeAlias = Callable[[list[bytes]], Awaitable[Reply]]
 """Executes a command for a script."""
 
+_READ_BYTES: Final = 64 * 1024
 _REASONS: Final = {
     -signal.SIGPROF: f"it has used more than {sandbox.CPU_SECONDS:g} s of processor time",
     sandbox.EXIT_NO_MEMORY: f"it has used more than {sandbox.MEMORY_BYTES >> 20} MiB of memory",
@@ -40,13 +47,74 @@ class StoppedError(ReplyError):
         super().__init__(f"ERR the script was stopped, and has changed nothing: {reason}")
 
 
+class _Worker:
+    """A process, and the socket that is its standard input and output."""
+
+    def __init__(self, process: asyncio.subprocess.Process, channel: socket.socket) -> None:
+        self.process = process
+        self._channel = channel
+        channel.setblocking(False)
+        self._poll = select.poll()
+        self._poll.register(channel, select.POLLIN)
+        self._received = bytearray()
+        self._turn_end = 0.0
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether an idle process has ended. Only then is its socket readable."""
+        return bool(self._poll.poll(0))
+
+    async def send(self, *message: Any) -> None:
+        """Send a message. If the process has ended, :meth:`receive` says why."""
+        with contextlib.suppress(ConnectionError):
+            await asyncio.get_running_loop().sock_sendall(self._channel, sandbox.framed(*message))
+
+    async def receive(self) -> Any:
+        """Return the next message.
+
+        Raises:
+            StoppedError: The process has ended.
+        """
+        size = int.from_bytes(await self._read(sandbox.LENGTH_BYTES))
+        return msgspec.msgpack.decode(await self._read(size))
+
+    async def _read(self, size: int) -> bytearray:
+        while len(self._received) < size:
+            if time.monotonic() >= self._turn_end:
+                await asyncio.sleep(0)
+                self._turn_end = time.monotonic() + TURN_SECONDS
+            self._poll.poll(POLL_MS)
+            try:  # It suspends only if nothing has arrived.
+                data = await asyncio.get_running_loop().sock_recv(self._channel, _READ_BYTES)
+            except ConnectionError:
+                data = b""
+            if not data:
+                code = await self.process.wait()
+                raise StoppedError(_REASONS.get(code, f"Lua has ended with code {code}"))
+            self._received += data
+        wanted, self._received = self._received[:size], self._received[size:]
+        return wanted
+
+    def kill(self) -> None:
+        """Kill the process. ``process.kill`` might collect the exit code before asyncio does."""
+        if self.process.returncode is None:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(self.process.pid, signal.SIGKILL)
+
+    async def end(self) -> None:
+        """Kill the process, wait for its end, and close the socket."""
+        with self._channel:
+            self.kill()
+            await self.process.wait()
+
+
 class Workers:
     """A pool of processes, each of which runs one script at a time."""
 
     def __init__(self) -> None:
-        self._idle: asyncio.LifoQueue[Process | StoppedError] = asyncio.LifoQueue()
+        self._idle: asyncio.LifoQueue[_Worker | StoppedError] = asyncio.LifoQueue()
         """An error takes the place of a process that could not be started."""
-        self._busy: set[Process] = set()
+        self._busy: set[_Worker] = set()
         self._starting: asyncio.Task[None] | None = None
         self._ending: set[asyncio.Task[None]] = set()
         self._choosing = asyncio.Lock()
@@ -60,20 +128,20 @@ class Workers:
         Raises:
             StoppedError: It has exceeded a limit.
         """
-        process = await self._acquire()
-        self._busy.add(process)
+        worker = await self._acquire()
+        self._busy.add(worker)
         try:
-            reply = await _converse(process, [source, keys, arguments], call)
+            reply = await _converse(worker, [source, keys, arguments], call)
         except BaseException:
             # In a task, because the caller may be cancelled a second time.
-            ending = asyncio.create_task(_end(process))
+            ending = asyncio.create_task(worker.end())
             self._ending.add(ending)
             ending.add_done_callback(self._ending.discard)
             await asyncio.shield(ending)
             raise
         finally:
-            self._busy.discard(process)
-        self._idle.put_nowait(process)
+            self._busy.discard(worker)
+        self._idle.put_nowait(worker)
         return reply
 
     async def compile(self, source: bytes) -> Reply:
@@ -82,8 +150,8 @@ class Workers:
 
     def kill_busy(self) -> bool:
         """Stop the scripts that are running; return whether there were any."""
-        for process in self._busy:
-            _kill(process)
+        for worker in self._busy:
+            worker.kill()
         return bool(self._busy)
 
     async def close(self) -> None:
@@ -93,12 +161,12 @@ class Workers:
             self._starting.cancel()
             await asyncio.wait([self._starting])
         self.kill_busy()
-        await asyncio.gather(*(process.wait() for process in self._busy), *self._ending)
+        await asyncio.gather(*(worker.process.wait() for worker in self._busy), *self._ending)
         while not self._idle.empty():
-            if isinstance(process := self._idle.get_nowait(), Process):
-                await _end(process)
+            if isinstance(worker := self._idle.get_nowait(), _Worker):
+                await worker.end()
 
-    async def _acquire(self) -> Process:
+    async def _acquire(self) -> _Worker:
         async with self._choosing:
             has_waited = False
             while not self._is_closed:
@@ -106,11 +174,12 @@ class Workers:
                     self._grow()
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(WAIT_SECONDS):
-                        process = await self._idle.get()
-                    if isinstance(process, StoppedError):
-                        raise process
-                    if process.stdout and not process.stdout.at_eof():
-                        return process
+                        worker = await self._idle.get()
+                    if isinstance(worker, StoppedError):
+                        raise worker
+                    if not worker.has_ended:
+                        return worker
+                    await worker.end()
                 has_waited = True
         raise StoppedError("the gateway is stopping; send it again to another one, or later")
 
@@ -126,63 +195,51 @@ class Workers:
             self._idle.put_nowait(error)
 
 
-async def _start() -> Process:
+async def _start() -> _Worker:
     """Start a process, and return it when it has compiled an empty script."""
     if importlib.util.find_spec("lupa") is None:
         raise StoppedError("the gateway lacks the package lupa: install raftcache[cluster]")
     try:
-        process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-P", "-m", sandbox.__name__),
-            stdin=PIPE,
-            stdout=PIPE,
-            env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)},
-            start_new_session=True,  # Ctrl-C is for the gateway.
-        )
+        worker = await _spawn()
     except OSError as error:
         raise StoppedError(f"no process could be started for it: {error.strerror}") from None
     try:
-        await _converse(process, [b"", None, []], _no_call)
+        await _converse(worker, [b"", None, []], _no_call)
     except BaseException:
-        await _end(process)
+        await worker.end()
         raise
-    return process
+    return worker
+
+
+async def _spawn() -> _Worker:
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        process = await asyncio.create_subprocess_exec(
+            *(sys.executable, "-P", "-m", sandbox.__name__),
+            stdin=theirs.fileno(),
+            stdout=theirs.fileno(),
+            env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)},
+            start_new_session=True,  # Ctrl-C is for the gateway.
+        )
+        return _Worker(process, socket.socket(fileno=ours.detach()))
 
 
 async def _no_call(_arguments: list[bytes]) -> NoReturn:
     raise AssertionError("a script that is only compiled calls nothing")
 
 
-def _kill(process: Process) -> None:
-    # Not `process.kill`, which may collect the exit code before asyncio does.
-    if process.returncode is None:
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(process.pid, signal.SIGKILL)
-
-
-async def _end(process: Process) -> None:
-    _kill(process)
-    await process.communicate()  # With unread output, `wait` would never return.
-
-
-async def _converse(process: Process, request: list[Any], call: Call) -> Reply:
+async def _converse(worker: _Worker, request: list[Any], call: Call) -> Reply:
     """Send a script to a process, and execute its commands until it is done."""
-    assert process.stdin is not None
-    assert process.stdout is not None
-    process.stdin.write(sandbox.framed(*request))
+    await worker.send(*request)
     while True:
-        try:
-            size = int.from_bytes(await process.stdout.readexactly(sandbox.LENGTH_BYTES))
-            kind, content = msgspec.msgpack.decode(await process.stdout.readexactly(size))
-        except asyncio.IncompleteReadError:
-            code = await process.wait()
-            raise StoppedError(_REASONS.get(code, f"Lua has ended with code {code}")) from None
+        kind, content = await worker.receive()
         if kind == "done":
             reply: Reply = _reply_of(content)
             return reply
         if kind == "log":
             _log.info("a script logs %r", content.decode(errors="replace"))
         else:
-            process.stdin.write(sandbox.framed(_message_of(await call(content))))
+            await worker.send(_message_of(await call(content)))
 
 
 def _message_of(reply: Reply) -> Any:

@@ -128,9 +128,9 @@ def test_only_the_types_of_lua_are_converted(value):
 def test_scripts_with_other_rights_run_in_other_processes(endpoints, tmp_path, monkeypatch):
     used, converse = [], workers._converse
 
-    async def record(process, request, call):
-        used.append(process.pid)
-        return await converse(process, request, call)
+    async def record(worker, request, call):
+        used.append(worker.process.pid)
+        return await converse(worker, request, call)
 
     def process_of(role, name, first_line=""):
         used.clear()

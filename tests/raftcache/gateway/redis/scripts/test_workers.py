@@ -1,10 +1,17 @@
 """The processes that interpret Lua."""
 
 import asyncio
+import contextlib
+import math
+import os
+import signal
 
 import pytest
 
 from raftcache.gateway.redis.scripts.workers import StoppedError, Workers
+from tests.support.waiting import BOUND_S
+
+MODULE = Workers.__module__
 
 
 def test_no_process_is_started_for_a_script_that_arrives_during_or_after_the_close():
@@ -32,13 +39,67 @@ def test_close_waits_for_the_process_of_a_script_that_was_cancelled_twice():
 
         script = asyncio.create_task(workers.run(b"redis.call('ping')", [], [], call))
         await called.wait()
-        [process] = workers._busy
+        [worker] = workers._busy
         while not script.done():
             script.cancel()
             await asyncio.sleep(0)
 
         await workers.close()
 
-        assert process.returncode is not None
+        assert worker.process.returncode is not None
+
+    asyncio.run(main())
+
+
+@contextlib.asynccontextmanager
+async def started():
+    """Yield a pool, and its only worker."""
+    workers = Workers()
+    try:
+        await workers.compile(b"")
+        workers._idle.put_nowait(worker := workers._idle.get_nowait())
+        yield workers, worker
+    finally:
+        await workers.close()
+
+
+@pytest.mark.parametrize(("turn_seconds", "others_run"), [(math.inf, False), (0, True)])
+def test_other_work_runs_between_the_commands_of_a_script_only_after_its_turn(
+    monkeypatch, turn_seconds, others_run
+):
+    monkeypatch.setattr(f"{MODULE}.TURN_SECONDS", turn_seconds)
+    monkeypatch.setattr(f"{MODULE}.POLL_MS", int(BOUND_S * 1_000))
+    events = []
+
+    async def call(_arguments):
+        events.append("command")
+        asyncio.get_running_loop().call_soon(events.append, "other")
+
+    async def main():
+        async with started() as (workers, _):
+            await workers.run(b"for i = 1, 50 do redis.call('ping') end", [], [], call)
+            await asyncio.sleep(0)
+
+    asyncio.run(main())
+
+    assert events == (["command", "other"] * 50 if others_run else sorted(events))
+    assert len(events) == 100
+
+
+@pytest.mark.parametrize("is_unread", [False, True], ids=["before a reply", "with a reply unread"])
+def test_a_script_whose_process_is_killed_during_a_command_is_stopped(is_unread):
+    async def main():
+        async with started() as (workers, worker):
+
+            async def call(_arguments):
+                if is_unread:
+                    os.kill(worker.process.pid, signal.SIGSTOP)
+                    asyncio.get_running_loop().call_soon(worker.kill)
+                else:
+                    worker.kill()
+                    await worker.process.wait()
+
+            with pytest.raises(StoppedError, match="it was killed"):
+                await workers.run(b"redis.call('ping') while true do end", [], [], call)
 
     asyncio.run(main())
