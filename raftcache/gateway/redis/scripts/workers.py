@@ -21,10 +21,12 @@ from . import sandbox
 WORKERS_MAX: Final = 8
 WAIT_SECONDS: Final = 0.05
 """Another process is started when no script has ended for so long."""
+SHORT_SCRIPT_MESSAGES: Final = 50
 POLL_MS: Final = 1
 TURN_SECONDS: Final = 0.002
-"""The gateway blocks for up to ``POLL_MS`` for the next message of a script, and does other work
-after ``TURN_SECONDS``. Otherwise each command of a script would wait for all busy connections."""
+"""The gateway blocks for up to ``POLL_MS`` for the next message of a long script, and does other
+work after ``TURN_SECONDS``. Otherwise each of its commands would wait for all busy connections.
+This delays other clients, so the gateway never blocks for a short script."""
 
 Call: TypeAlias = Callable[[list[bytes]], Awaitable[Reply]]
 """Executes a command for a script."""
@@ -57,17 +59,16 @@ class _Worker:
         self._poll = select.poll()
         self._poll.register(channel, select.POLLIN)
         self._received = bytearray()
+        self._has_read = asyncio.Event()
         self._turn_end = 0.0
-
-    @property
-    def has_ended(self) -> bool:
-        """Whether an idle process has ended. Only then is its socket readable."""
-        return bool(self._poll.poll(0))
+        self.is_script_long = self.has_ended = False
+        self._loop = asyncio.get_running_loop()
+        self._loop.add_reader(channel, self._on_readable)
 
     async def send(self, *message: Any) -> None:
         """Send a message. If the process has ended, :meth:`receive` says why."""
         with contextlib.suppress(ConnectionError):
-            await asyncio.get_running_loop().sock_sendall(self._channel, sandbox.framed(*message))
+            await self._loop.sock_sendall(self._channel, sandbox.framed(*message))
 
     async def receive(self) -> Any:
         """Return the next message.
@@ -80,20 +81,31 @@ class _Worker:
 
     async def _read(self, size: int) -> bytearray:
         while len(self._received) < size:
-            if time.monotonic() >= self._turn_end:
-                await asyncio.sleep(0)
-                self._turn_end = time.monotonic() + TURN_SECONDS
-            self._poll.poll(POLL_MS)
-            try:  # It suspends only if nothing has arrived.
-                data = await asyncio.get_running_loop().sock_recv(self._channel, _READ_BYTES)
-            except ConnectionError:
-                data = b""
-            if not data:
+            if self.has_ended:
                 code = await self.process.wait()
                 raise StoppedError(_REASONS.get(code, f"Lua has ended with code {code}"))
-            self._received += data
+            has_turn = self.is_script_long and time.monotonic() < self._turn_end
+            if has_turn and self._poll.poll(POLL_MS):
+                self._on_readable()
+            else:
+                self._has_read.clear()
+                await self._has_read.wait()
+                self._turn_end = time.monotonic() + TURN_SECONDS
         wanted, self._received = self._received[:size], self._received[size:]
         return wanted
+
+    def _on_readable(self) -> None:
+        try:
+            data = self._channel.recv(_READ_BYTES)
+        except BlockingIOError:  # The script's own turn has read it.
+            return
+        except ConnectionError:
+            data = b""
+        self._received += data
+        self._has_read.set()
+        if not data:
+            self.has_ended = True
+            self._loop.remove_reader(self._channel)
 
     def kill(self) -> None:
         """Kill the process. ``process.kill`` might collect the exit code before asyncio does."""
@@ -104,6 +116,7 @@ class _Worker:
     async def end(self) -> None:
         """Kill the process, wait for its end, and close the socket."""
         with self._channel:
+            self._loop.remove_reader(self._channel)
             self.kill()
             await self.process.wait()
 
@@ -231,7 +244,10 @@ async def _no_call(_arguments: list[bytes]) -> NoReturn:
 async def _converse(worker: _Worker, request: list[Any], call: Call) -> Reply:
     """Send a script to a process, and execute its commands until it is done."""
     await worker.send(*request)
+    messages = 0
     while True:
+        messages += 1
+        worker.is_script_long = messages > SHORT_SCRIPT_MESSAGES
         kind, content = await worker.receive()
         if kind == "done":
             reply: Reply = _reply_of(content)

@@ -8,7 +8,7 @@ import signal
 
 import pytest
 
-from raftcache.gateway.redis.scripts.workers import StoppedError, Workers
+from raftcache.gateway.redis.scripts.workers import SHORT_SCRIPT_MESSAGES, StoppedError, Workers
 from tests.support.waiting import BOUND_S
 
 MODULE = Workers.__module__
@@ -64,7 +64,7 @@ async def started():
 
 
 @pytest.mark.parametrize(("turn_seconds", "others_run"), [(math.inf, False), (0, True)])
-def test_other_work_runs_between_the_commands_of_a_script_only_after_its_turn(
+def test_other_work_runs_between_the_commands_of_a_long_script_only_after_its_turn(
     monkeypatch, turn_seconds, others_run
 ):
     monkeypatch.setattr(f"{MODULE}.TURN_SECONDS", turn_seconds)
@@ -77,13 +77,15 @@ def test_other_work_runs_between_the_commands_of_a_script_only_after_its_turn(
 
     async def main():
         async with started() as (workers, _):
-            await workers.run(b"for i = 1, 50 do redis.call('ping') end", [], [], call)
+            script = b"for i = 1, %d do redis.call('ping') end" % (SHORT_SCRIPT_MESSAGES + 20)
+            await workers.run(script, [], [], call)
             await asyncio.sleep(0)
 
     asyncio.run(main())
 
-    assert events == (["command", "other"] * 50 if others_run else sorted(events))
-    assert len(events) == 100
+    alternating = SHORT_SCRIPT_MESSAGES + 20 if others_run else SHORT_SCRIPT_MESSAGES - 1
+    in_one_turn = SHORT_SCRIPT_MESSAGES + 20 - alternating
+    assert events == ["command", "other"] * alternating + sorted(["command", "other"] * in_one_turn)
 
 
 @pytest.mark.parametrize("is_unread", [False, True], ids=["before a reply", "with a reply unread"])
