@@ -141,8 +141,11 @@ def _send(*message: Any) -> None:
 
 
 def _receive() -> Any:
-    size = int.from_bytes(sys.stdin.buffer.read(LENGTH_BYTES))
-    data = sys.stdin.buffer.read(size)
+    try:
+        size = int.from_bytes(sys.stdin.buffer.read(LENGTH_BYTES))
+        data = sys.stdin.buffer.read(size)
+    except ConnectionError:
+        size, data = 0, b""
     if not size or len(data) < size:  # The gateway has ended.
         os._exit(0)
     return msgspec.msgpack.decode(data)

@@ -5,6 +5,7 @@ import contextlib
 import math
 import os
 import signal
+import socket
 
 import pytest
 
@@ -105,3 +106,17 @@ def test_a_script_whose_process_is_killed_during_a_command_is_stopped(is_unread)
                 await workers.run(b"redis.call('ping') while true do end", [], [], call)
 
     asyncio.run(main())
+
+
+def test_a_process_ends_quietly_if_the_gateway_dies_with_a_message_unread(capfd):
+    async def main():
+        async with started() as (_, worker):
+            channel = worker._channel
+            asyncio.get_running_loop().remove_reader(channel)
+            await worker.send(b"", None, [])
+            assert worker._poll.poll(BOUND_S * 1_000)
+            with socket.socket() as other:  # closes the connection, but leaves a valid descriptor
+                os.dup2(other.fileno(), channel.fileno(), inheritable=False)
+            return await worker.process.wait()
+
+    assert (asyncio.run(main()), capfd.readouterr().err) == (0, "")
