@@ -1,6 +1,5 @@
 """A full cache under faults stays within its bounds, and the checks of the soak notice errors."""
 
-import os
 import subprocess
 import sys
 
@@ -64,10 +63,15 @@ def test_use_beyond_a_formula_ends_the_soak_with_exit_code_1(tmp_path, monkeypat
 @pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 def test_the_peak_of_memory_includes_what_was_freed_between_samples():
     size = 64 * 2**20
-    before, _ = memory_of(os.getpid())
-    assert len(b"x" * size) == size
+    # A new process, because this one could reuse memory that earlier tests have freed.
+    program = f"print(len(b'x' * {size}), flush=True); input()"
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen([sys.executable, "-c", program], **pipes) as process:
+        assert int(process.stdout.readline()) == size
+        now, peak = memory_of(process.pid)
+        process.communicate(b"\n")
 
-    assert memory_of(os.getpid())[1] >= before + size // 2
+    assert 0 < now < size <= peak
 
 
 @pytest.mark.parametrize("size", [100, 2**20])
