@@ -13,7 +13,9 @@ import raftcache.client
 from raftcache.client import RequestError
 
 _FOLDER = str(Path(raftcache.client.__file__).parent)
-_NOP = dis.opmap["NOP"]
+# No signal handler runs at these instructions, with which `try:` begins and `except:` begins and
+# ends. An exception there would miss the handlers around it, or leave the one being handled active.
+_WITHOUT_SIGNALS = {dis.opmap[name] for name in ("NOP", "PUSH_EXC_INFO", "POP_EXCEPT")}
 
 
 class Ctrl(BaseException):
@@ -56,8 +58,8 @@ class Interruption:
             place = f"{code.co_filename.removeprefix(_FOLDER)}:{code.co_name}"
             if self._within and not any(part in place for part in self._within):
                 return None
-        # No signal handler runs at `try:` itself, and the handlers around it do not cover it.
-        if event == "call" or (event == "line" and frame.f_code.co_code[frame.f_lasti] != _NOP):
+        instruction = frame.f_code.co_code[frame.f_lasti]
+        if event == "call" or (event == "line" and instruction not in _WITHOUT_SIGNALS):
             if self._left == 0:
                 sys.settrace(None)
                 self.happened = True
@@ -74,6 +76,7 @@ def interruptions(*within, handler=None):
     """Yield an ``Interruption`` for one line after the other, until the call ends before it."""
     for number in itertools.count():
         yield (interruption := Interruption(number, *within, handler=handler))
+        assert sys.exception() is None, f"still handled after {interruption.place}"
         if not interruption.happened:
             assert number > 2, "the call was hardly interrupted"
             return
