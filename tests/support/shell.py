@@ -24,13 +24,25 @@ from tests.support.waiting import BOUND_S, wait_until
 
 SMALL_LOG = "storage: {segment: 256KiB}\n"
 """For cluster.yaml. Each new node writes a whole segment, which is slow at the default size."""
+_COMMAND_LINE = (sys.executable, "-P", "-m", "orchestrator.cli")
 
 
 def run_here(*arguments: str) -> tuple[int, str, str]:
-    """Run a command in this process; return its exit code and its output.
+    """Run a command in the current folder; return its exit code and its output.
 
-    An interpreter of its own would need ten times as much processor time.
+    It runs in this process, because a new interpreter needs ten times as much processor time.
+    Commands that start a program get their own process: they keep its signal handlers, and make it
+    adopt orphans and reap all of its children, which would affect later tests.
     """
+    if TAKES_COMMAND & {*arguments}:
+        done = subprocess.run(
+            [*_COMMAND_LINE, *arguments],
+            env={**os.environ, "PYTHONPATH": str(ROOT)},
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        return done.returncode, done.stdout, done.stderr
     numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGALRM)
     handlers = {number: signal.getsignal(number) for number in numbers}
     with (
@@ -61,7 +73,7 @@ class Shell:
     def start(self, *arguments: str) -> "subprocess.Popen[str]":
         """Start a command."""
         return subprocess.Popen(
-            [sys.executable, "-P", "-m", "orchestrator.cli", *arguments],
+            [*_COMMAND_LINE, *arguments],
             cwd=self.folder,
             env={**os.environ, "PYTHONPATH": str(self.root)},
             stdout=subprocess.PIPE,
@@ -92,14 +104,13 @@ class Shell:
         return wait_until(result, f"a leader for {arguments}")
 
     def _run(self, *arguments: str) -> tuple[int, str, str]:
-        """Run a command in this process, unless it needs one of its own."""
-        if self.root == ROOT and not TAKES_COMMAND & {*arguments}:
+        """Run a command once."""
+        if self.root == ROOT:
             with contextlib.chdir(self.folder):
                 return run_here(*arguments)
         with self.running(*arguments) as process:
             out, err = process.communicate(timeout=3 * BOUND_S)
-        if self.root != ROOT:
-            self._reserve_ports()
+        self._reserve_ports()
         return process.returncode, out, err
 
     def _reserve_ports(self) -> None:
