@@ -372,27 +372,32 @@ def test_failing_listener_does_not_affect_other_listeners(client, caplog):
     client.until(lambda: "a listener failed" in caplog.text)
 
 
+def threads() -> set[threading.Thread]:
+    """Return the threads. A count would also change when a thread of an earlier test ends."""
+    return {*threading.enumerate()}
+
+
 def test_the_thread_that_keeps_a_session_ends_with_the_client(store):
-    before = threading.active_count()
+    before = threads()
     with serving(store) as nodes:
         store.keepalives_answered = False
-        running = threading.active_count()
+        running = threads()
         with connected("sync", *nodes, session_ttl=600) as client:
             client.set("k", "v")
-            assert threading.active_count() == running + 2
+            assert len(threads() - running) == 2
             client.inner._session.renewed_ms -= 250_000  # so that it waits for a renewal
             client.inner._keepalive.worker.wake()
             client.until(lambda: "session_keepalive" in store.ops())
-        assert threading.active_count() == running
-    assert threading.active_count() == before
+        assert threads() <= running
+    assert threads() <= before
 
 
 def test_dropped_client_stops_its_threads(store):
     with serving(store) as nodes:
-        running = threading.active_count()
+        running = threads()
         with connected("sync", *nodes) as client:
             client.set("k", "v")
-            assert threading.active_count() == running + 2
+            assert len(threads() - running) == 2
             with pytest.warns(ResourceWarning):
                 client.inner._dropped()
-            client.until(lambda: threading.active_count() == running)
+            client.until(lambda: threads() <= running)

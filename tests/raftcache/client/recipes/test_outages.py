@@ -125,12 +125,13 @@ def test_waiter_stops_waiting_when_the_cluster_is_unreachable(client, kind, stor
 
 
 def test_closing_the_client_ends_the_wait_for_the_cluster(kind, store):
-    store.trouble = silent
+    store.trouble, others = silent, threading.enumerate()
     with serving(store) as nodes, connected(kind, *nodes) as client:
         assert client.cached(lambda: 5, patience=PATIENCE_S)() == 5
-        assert "raftcache-outage" in [thread.name for thread in threading.enumerate()]
+        started = {thread.name: thread for thread in threading.enumerate() if thread not in others}
+        assert started["raftcache-outage"].is_alive()
 
-    assert "raftcache-outage" not in [thread.name for thread in threading.enumerate()]
+    assert not started["raftcache-outage"].is_alive()
 
 
 def test_the_cluster_is_not_asked_without_a_pause(dead_endpoint):
