@@ -112,7 +112,7 @@ def test_version_3_store_matches_a_dict_model(
     check_sums(machine, model)
     told: list[dict[bytes, str]] = [{} for _ in model.kinds]
     assert machine.keyspace.oldest_rev == model.oldest
-    for change in machine.keyspace.history.changes_after(0):
+    for change in machine.keyspace.history.changes():
         assert change.key not in told[change.rev], "a key has one change in a revision"
         told[change.rev][change.key] = KIND_NAMES[change.kind]
         assert (change.before and change.before.value) == model.moments[change.rev - 1].get(
