@@ -181,7 +181,7 @@ class Commands(RuleBasedStateMachine):
 TestCommands = Commands.TestCase
 TestCommands.settings = settings(
     max_examples=scaled(2),
-    stateful_step_count=scaled(10),
+    stateful_step_count=min(scaled(10), 50),  # each renaming makes the name longer
     deadline=None,
     phases=(Phase.generate,),
     suppress_health_check=list(HealthCheck),
