@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, settings
 
 from orchestrator.hosting.lifecycle import new_cluster
 from orchestrator.hosting.processes.ports import reserve_ports
-from tests.support.effort import scaled
+from tests.support.effort import TRIES_NEW_EXAMPLES, scaled
 
 pytest_plugins = ["tests.support.durations", "tests.support.hangs", "tests.support.skips"]
 
@@ -19,6 +19,7 @@ pytest_plugins = ["tests.support.durations", "tests.support.hangs", "tests.suppo
 settings.register_profile(
     "any host",
     max_examples=scaled(100),
+    derandomize=not TRIES_NEW_EXAMPLES,
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow],
 )

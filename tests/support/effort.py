@@ -17,6 +17,9 @@ _EFFORT = os.environ.get("RAFTCACHE_TEST_EFFORT", "usual")
 COVERS_THE_USUAL = _PERCENT[_EFFORT] >= _PERCENT["usual"]
 """Whether at least the usual number of seeds runs. Fewer say nothing about what seeds cover on
 average, or all together: check that only if this is true."""
+TRIES_NEW_EXAMPLES = _EFFORT == "full"
+"""Whether Hypothesis draws new seeds. Otherwise they are fixed, like those of the other tests, so
+that a failure can be repeated."""
 
 
 def scaled(usual: int) -> int:
