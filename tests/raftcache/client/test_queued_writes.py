@@ -267,14 +267,21 @@ def test_writes_are_dropped_in_an_outage(kind, store, monkeypatch):
     with FakeNode(script) as node, connected(kind, node) as client:
         monkeypatch.setattr(write_queue, "SEND_MS", 900)
         client.set("k", "old", wait=False)
-        with pytest.raises(Unreachable, match="earlier writes"):
-            client.get("k", timeout=0)
-        with pytest.raises(Timeout, match="earlier writes"):
-            client.flush(timeout=0)
         client.flush()
         is_down.clear()
         assert client.get("k") is None
         assert client.write_stats() == {"written": 0, "failed": 1}
+
+        is_down.append(True)
+        monkeypatch.setattr(write_queue, "SEND_MS", 60_000)  # This one outlasts the outage.
+        client.set("k", "new", wait=False)
+        with pytest.raises(Unreachable, match="earlier writes"):
+            client.get("k", timeout=0)
+        with pytest.raises(Timeout, match="earlier writes"):
+            client.flush(timeout=0)
+        is_down.clear()
+        client.flush()
+        assert client.write_stats() == {"written": 1, "failed": 1}
 
 
 @plain
