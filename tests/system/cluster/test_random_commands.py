@@ -180,7 +180,7 @@ class Commands(RuleBasedStateMachine):
 
 TestCommands = Commands.TestCase
 TestCommands.settings = settings(
-    max_examples=scaled(2),
+    max_examples=min(scaled(2), 10),  # their ports stay reserved until the test ends
     stateful_step_count=min(scaled(10), 50),  # each renaming makes the name longer
     deadline=None,
     phases=(Phase.generate,),
