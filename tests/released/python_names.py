@@ -27,12 +27,13 @@ def describe_modules() -> dict[str, Any]:
     found = {}
     for path in MODULES:
         module = importlib.import_module(path)
-        for name in _public_names(module):
+        for name in public_names(module):
             found[f"{path}.{name}"] = describe(getattr(module, name))
     return found
 
 
-def _public_names(module: Any) -> list[str]:
+def public_names(module: Any) -> list[str]:
+    """Return the names that a module offers."""
     names = getattr(module, "__all__", None)
     if names is None:
         names = [

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 HERE = Path(__file__).parent
-RELEASES = ["f8340bf", "855975b", "e65ea89"]
-"""Oldest first."""
+RELEASES = ["f8340bf", "855975b", "e65ea89", "bffc3938"]
+"""Oldest first. The last two are 0.1.0 and 0.2.0."""
 PACKAGES = ("raftcache", "orchestrator")
 
 

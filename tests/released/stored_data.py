@@ -101,6 +101,17 @@ def _write_version_5(cache: Client, tag: str) -> None:
     assert not any(reply.startswith(b"-") for reply in replies), replies
 
 
+def _write_version_6(cache: Client, tag: str) -> None:
+    """Write with each command of version 6. The jobs are claimed with ``claim_job``."""
+    cache.set(f"{tag}/long".ljust(2_304, "k"), "a key of the greatest length")
+    reports = cache.queue(f"reports-{tag}", max_attempts=1)
+    reports.put_many(["done", "failed"])
+    reports.put("delayed", delay=_YEAR_S)
+    reports.get().ack()
+    with contextlib.suppress(OSError), reports.get():
+        raise OSError("no printer")
+
+
 def _write_queue(cache: Client) -> None:
     mail = cache.queue("mail", max_attempts=2)
     mail.put_many([b"done", *JOBS])
@@ -152,6 +163,7 @@ def _fill_young(cache: Client, target: Path) -> None:
 def _write_first(cache: Client) -> None:
     write_all_kinds(cache, "a")
     _write_version_5(cache, "a")
+    _write_version_6(cache, "a")
     _write_queue(cache)
     cache.set("bound", "1", bind=True)
 
@@ -163,6 +175,7 @@ def _fill_state(cache: Client, target: Path) -> None:
     _write_snapshots(cache)
     write_all_kinds(cache, "b")
     _write_version_5(cache, "b")
+    _write_version_6(cache, "b")
     _keep_output("snapshot save", "kept.snapshot", target)
 
 

@@ -24,6 +24,7 @@ from .situations import endpoints_here, succeed
 from .stored_data import BOUND, EXPORTS, IN_3021_MS, ITEMS, JOBS, OFFSETS, SETTINGS, describe_items
 
 WITH_QUEUE = releases_with("redis.json")
+WITH_DELAYS = RELEASES[RELEASES.index("bffc3938") :]
 
 
 def expected_items(release, name):
@@ -34,6 +35,14 @@ def expected_items(release, name):
 def unbound(described):
     items = described["items"].items()
     return {key: item for key, item in items if not bytes.fromhex(key).startswith(BOUND)}
+
+
+def digests(items):
+    """Leave out the values of the states of jobs, whose times differ in each cluster."""
+    return {
+        key: None if b"/state/jobs/" in bytes.fromhex(key) else digest
+        for key, (digest, _) in items.items()
+    }
 
 
 @pytest.fixture
@@ -67,6 +76,14 @@ def check_queue(cache, *, is_claimed):
     assert taken == [job for job in jobs if not is_claimed or job[0] != b"claimed"]
 
 
+def check_delayed_job(cache):
+    reports = cache.queue("reports-a")
+
+    assert reports.stats().waiting == 1
+    assert reports.get(timeout=0) is None
+    assert [job.error for job in reports.failed()] == ["OSError: no printer"]
+
+
 @pytest.mark.processes
 @pytest.mark.usefixtures("stopped")
 @pytest.mark.parametrize(
@@ -84,6 +101,8 @@ def test_a_stopped_cluster_opens(release, name):
         assert describe_items(cache) == expected_items(release, name)
         if release in WITH_QUEUE:
             check_queue(cache, is_claimed=True)
+        if release in WITH_DELAYS:
+            check_delayed_job(cache)
 
 
 def items_in(snapshot):
@@ -140,10 +159,10 @@ def test_exported_files_are_imported(release, tmp_path):
 
             found = describe_items(cache)
             assert found["expiring"] == expected["expiring"]
-            assert {key: digest for key, (digest, _) in found["items"].items()} == {
-                key: digest for key, (digest, _) in unbound(expected).items()
-            }
+            assert digests(found["items"]) == digests(unbound(expected))
             check_queue(cache, is_claimed=False)
+            if release in WITH_DELAYS:
+                check_delayed_job(cache)
 
 
 @pytest.mark.parametrize("release", RELEASES)

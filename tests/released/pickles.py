@@ -1,0 +1,99 @@
+"""Pickles of what the public modules offer: ``python -m tests.released.pickles COMMIT``.
+
+Programs pickle results and errors, for a cache or as the result of a task. A pickle names the
+module that defined its class, which may be an internal one. This file runs with every release.
+"""
+
+import importlib
+import inspect
+import json
+import pickle
+import sys
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from raftcache import client
+from raftcache.errors import RaftCacheError, RequestError
+
+from .python_names import MODULES, public_names
+
+PROTOCOL = 2
+"""The oldest one that supports slots."""
+
+
+def public_objects() -> dict[str, Any]:
+    """Return the public classes, functions and codecs, as ``module.name``."""
+    found = {}
+    for path in MODULES:
+        try:
+            module = importlib.import_module(path)
+        except ModuleNotFoundError:  # the first release has fewer modules
+            continue
+        for name in public_names(module):
+            thing = getattr(module, name)
+            if callable(thing) or isinstance(thing, client.Codec):
+                found[f"{path}.{name}"] = thing
+    return found
+
+
+def instance_of(kind: type) -> Any:
+    """Return an instance of a class that holds only data, or None for any other class."""
+    if issubclass(kind, RequestError):
+        return kind("it failed", node="n1", mod_rev=3)
+    if issubclass(kind, RaftCacheError | LookupError):
+        named = inspect.getfullargspec(kind.__init__).kwonlyargs
+        return kind("it failed", **dict.fromkeys(named, 1))
+    if kind is client.Codec:
+        return kind(str.encode, bytes.decode)
+    if issubclass(kind, msgspec.Struct):
+        return kind(*range(1, len(kind.__struct_fields__) + 1))
+    if kind is client.State:
+        return next(iter(kind))
+    if kind is client.Session:
+        return kind(1, 1000, 0)
+    if kind.__name__ == "FailedJob":
+        return kind(1, b"key", b"value", instance_of(client.Codec))
+    return None
+
+
+def content_of(thing: Any) -> dict[str, str]:
+    """Return the public attributes that have plain values, as text."""
+    values = {name: getattr(thing, name) for name in dir(thing) if not name.startswith("_")}
+    return {
+        name: repr(value)
+        for name, value in values.items()
+        if isinstance(value, int | float | str | bytes | tuple | dict | None)
+    }
+
+
+def record_pickles(path: Path) -> None:
+    """Write a pickle of each public object, and of an instance with its content."""
+    found = {}
+    for name, thing in public_objects().items():
+        instance = instance_of(thing) if inspect.isclass(thing) else None
+        found[name] = {"itself": _pickled(thing)}
+        if instance is not None and (pickled := _pickled(instance)):
+            found[name] |= {"instance": pickled, "content": content_of(instance)}
+    lines = ",\n".join(f"{json.dumps(name)}: {json.dumps(entry)}" for name, entry in found.items())
+    path.write_text(f"{{\n{lines}\n}}\n")
+
+
+def unpickled(text: str) -> Any:
+    """Load what :func:`record_pickles` has written."""
+    return pickle.loads(text.encode("latin-1"))  # noqa: S301 - our own recording
+
+
+def _pickled(thing: Any) -> str | None:
+    """Return None if this release can't pickle it, or can't load its own pickle."""
+    try:
+        text = pickle.dumps(thing, PROTOCOL).decode("latin-1")
+        unpickled(text)
+    except (pickle.PicklingError, AttributeError, TypeError):
+        return None
+    return text
+
+
+if __name__ == "__main__":
+    record_pickles(Path(__file__).parent / sys.argv[1] / "pickles.json")
