@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 from ..requests import routing, specs, wire_format
-from ..requests.clock import now_ms
+from ..requests.clock import left_s, now_ms
 from ..requests.members import MEMBERS_ID
 from ..requests.wire_format import Fields
 from .connection import Connection
@@ -89,7 +89,7 @@ class AsyncConnection:
         self._in_flight[request_id] = entry
         self._waiting.append((request_id, request, call, task, task.cancelling()))
         # One timer for both limits, because most requests are answered before the first limit.
-        entry.timer = self._loop.call_at(step.connect_by_ms / 1_000, self._on_time, request_id)
+        entry.timer = self._check_at(step.connect_by_ms, request_id)
         self._pump_soon()
 
     def send_now(
@@ -112,7 +112,7 @@ class AsyncConnection:
         """Treat a request of :meth:`send_now` like one of :meth:`submit`, unless it has ended."""
         if (entry := self._in_flight.get(request_id)) is not None:
             entry.report, entry.answer_by_ms = report, step.answer_by_ms
-            entry.timer = self._loop.call_at(step.answer_by_ms / 1_000, self._on_time, request_id)
+            entry.timer = self._check_at(step.answer_by_ms, request_id)
 
     def forget(self, request_id: int) -> None:
         """Remove a request whose call has ended. If it is still queued, it is not sent."""
@@ -231,6 +231,9 @@ class AsyncConnection:
             self.close()
             raise
 
+    def _check_at(self, when_ms: float, request_id: int) -> asyncio.TimerHandle:
+        return self._loop.call_later(left_s(when_ms), self._on_time, request_id)
+
     def _on_time(self, request_id: int) -> None:
         try:
             entry = self._in_flight.get(request_id)
@@ -250,8 +253,7 @@ class AsyncConnection:
                 self._failure = reason
                 self.close()
         elif entry.answer_by_ms > now_ms():
-            due = entry.answer_by_ms / 1_000
-            entry.timer = self._loop.call_at(due, self._on_time, request_id)
+            entry.timer = self._check_at(entry.answer_by_ms, request_id)
         else:
             # Keep the request, because a late reply may still arrive.
             self._retire()

@@ -13,7 +13,7 @@ import zmq
 
 from ...errors import OutcomeUnknown
 from ..requests import routing, wire_format
-from ..requests.clock import now_ms
+from ..requests.clock import left_s, now_ms
 from ..requests.wire_format import Fields
 from .async_connection import AsyncConnection, Report
 from .descriptors import reason_of
@@ -88,8 +88,10 @@ class AsyncTransport:
                         self._connection(loop, endpoint)
                 step = call.next_step(now_ms())
                 if isinstance(step, routing.Pause):
-                    current, due = _PAUSE_ID, step.until_ms / 1_000
-                    loop.call_at(due, outcomes.put_nowait, (_PAUSE_ID, None, {}))
+                    current = _PAUSE_ID
+                    loop.call_later(
+                        left_s(step.until_ms), outcomes.put_nowait, (_PAUSE_ID, None, {})
+                    )
                 else:
                     current = self.next_id()
                     request = wire_format.encode_request(

@@ -268,7 +268,7 @@ class BatchQueue:
     def _sweep_at(self, when_ms: float) -> None:
         if self._sweeping is not None:
             self._sweeping.cancel()
-        self._sweeping = self._loop.call_at(when_ms / 1_000, self._sweep)
+        self._sweeping = self._loop.call_later(clock.left_s(when_ms), self._sweep)
         self._sweep_ms = when_ms
 
     def _sweep(self) -> None:

@@ -1,6 +1,5 @@
 """Receives the events that nodes publish over ZeroMQ."""
 
-import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any, Final
@@ -13,6 +12,7 @@ from ...formats.key_files import ClientKeys, encrypt, read_client_keys
 from ...network.lost_hosts import limit_silence
 from ...network.monitors import open_monitor
 from ..forks import RenewedAfterFork
+from ..requests.clock import now_s
 from .connection import MONITOR_EVENT
 from .connector import Connector
 from .zmq_context import ZmqContext
@@ -65,10 +65,10 @@ class EventSubscription(RenewedAfterFork):
         self._notice_fork()
         for one in self._subscribers:
             one.connector.advance()
-        now_s = time.monotonic()
-        if endpoints == self._endpoints and now_s < self._check_s:
+        now = now_s()
+        if endpoints == self._endpoints and now < self._check_s:
             return
-        self._check_s = now_s + CHECK_SECONDS
+        self._check_s = now + CHECK_SECONDS
         keys = self._read_keys()
         if self._context is None or keys != self._keys:
             self.close()

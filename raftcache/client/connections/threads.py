@@ -9,10 +9,11 @@ import math
 import select
 import sys
 import threading
-import time
 from collections.abc import Callable
 from importlib import import_module
 from typing import Any
+
+from ..requests.clock import now_s
 
 
 def original(module: str, name: str) -> Any:
@@ -48,9 +49,9 @@ class Signal:
         Python may miss an operating system signal that arrives just before it waits for a lock, or
         in another thread. So this wakes up regularly, which lets signal handlers run.
         """
-        until = math.inf if seconds < 0 else time.monotonic() + seconds
+        until = math.inf if seconds < 0 else now_s() + seconds
         while True:
-            left = until - time.monotonic()
+            left = until - now_s()
             if self._lock.acquire(True, max(0.0, min(left, _WAKE_S))):
                 return True
             if left <= _WAKE_S:

@@ -16,7 +16,7 @@ from functools import partial
 from typing import Any, Generic, TypeVar
 
 from ...errors import Unreachable
-from ..requests.clock import now_ms
+from ..requests.clock import left_s
 from .blocking_transport import Interrupted
 from .threads import allocate_lock, get_ident, runs_signal_handlers, signal, start
 
@@ -118,7 +118,7 @@ class Worker:
         job = _Job(work)
         try:
             self._submit(job)
-            if not job.done.wait(max(0.0, deadline_ms - now_ms()) / 1_000):
+            if not job.done.wait(left_s(deadline_ms)):
                 if job.claim():
                     job.error = Unreachable(
                         "the deadline came before this Client could begin: other threads kept it"

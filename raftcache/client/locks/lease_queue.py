@@ -15,7 +15,6 @@ Each client that wants a place creates a key under the name, bound to its sessio
 import itertools
 import math
 import os
-import time
 from contextlib import suppress
 from operator import attrgetter
 from typing import Final
@@ -23,7 +22,7 @@ from typing import Final
 import msgspec
 
 from ...errors import Fenced, RaftCacheError, RequestError
-from ..requests.clock import left, now_ms
+from ..requests.clock import left, now_ms, now_s
 from ..requests.records import Delete, Fence, Item, LockFence, Set
 from ..requests.sessions import BoundKey, Listener, Session, State
 from ..requests.specs import RequestSpec, Results, count
@@ -107,7 +106,7 @@ class Held(NotCopyable):
     def _remaining(self) -> float:
         if self.session.ended or self.given_back or self._is_deleted:
             return 0.0
-        return max(0.0, self.session.ends_at_ms() / 1_000 - time.monotonic())
+        return max(0.0, self.session.ends_at_ms() / 1_000 - now_s())
 
     @property
     def at_risk(self) -> bool:
@@ -173,7 +172,7 @@ class Limits:
     """
 
     def __init__(self, timeout: float | None, patience: float) -> None:
-        self.deadline = time.monotonic() + (math.inf if timeout is None else timeout)
+        self.deadline = now_s() + (math.inf if timeout is None else timeout)
         self._patience = patience
         self._reply_by = self._in(_REPLY_S)
 
@@ -187,7 +186,7 @@ class Limits:
         self._reply_by = self._in(LAST_REPLY_S)
 
     def _in(self, least: float) -> float:
-        return time.monotonic() + min(self._patience, max(left(self.deadline), least))
+        return now_s() + min(self._patience, max(left(self.deadline), least))
 
 
 def creation(key: bytes, value: bytes) -> RequestSpec[int]:

@@ -8,7 +8,6 @@ Callers do not depend on either thread: without a proof, they ask the cluster an
 An asyncio client uses threads, too, because its event loop may be busy or replaced.
 """
 
-import time
 from contextlib import closing, suppress
 from typing import Any, Final, cast
 
@@ -18,7 +17,7 @@ from ..connections.blocking_transport import CHECK_MS, Interrupted
 from ..connections.connection import Connection
 from ..forks import process_lock
 from ..requests import wire_format
-from ..requests.clock import left, now_ms
+from ..requests.clock import left, now_ms, now_s
 from ..requests.members import MEMBERS_ID
 from ..requests.routing import Call, Kind, Routing
 from ..requests.steps import Steps, Within, run_steps
@@ -71,7 +70,7 @@ class _Watches(_Thread):
                     "watch", fields, request_id=request_id, timeout_ms=POLL_MS
                 )
                 if connection.try_send(request):
-                    polls[request_id] = group, steps, time.monotonic() + HOLD_MS / 1_000 + REQUEST_S
+                    polls[request_id] = group, steps, now_s() + HOLD_MS / 1_000 + REQUEST_S
             connection.wait(CHECK_MS)
             while (frame := connection.receive()) is not None:
                 reply = wire_format.decode_reply(frame) or {}
@@ -91,7 +90,7 @@ class _Renewals(_Thread):
     """Renews the proofs of the memories that are read, and reports their reads, together."""
 
     def _on_idle(self) -> float | None:
-        began, wanted, next_rounds = time.monotonic(), {}, []
+        began, wanted, next_rounds = now_s(), {}, []
         for memory in [*self._memories]:
             period = max(ROUND_S_MIN, min(ROUND_S, memory.max_age * 0.4))
             if began >= memory.round_began + period / 2:  # early, to share the request of another

@@ -11,16 +11,16 @@ be read while both of these hold:
 # ruff: noqa: SLF001 - `_atomic` is a part of the class
 
 import math
-import time
 from _thread import RLock
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
-from functools import partial, wraps
+from functools import wraps
 from typing import Concatenate, Final, ParamSpec, TypeVar
 
 import msgspec
 
 from ..forks import marker
+from ..requests.clock import since_boot_s
 from ..requests.wire_format import Fields
 
 P = ParamSpec("P")
@@ -36,9 +36,6 @@ REPORT_BYTES_PER_S: Final = 1024 * 1024
 """A report is a read, whose reply has the value. Only reports that are due may exceed this."""
 REPORT_BYTES_MIN: Final = 1024
 """What the report of a smaller entry counts as."""
-
-_clock: Final = partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
-"""Unlike ``time.monotonic``, it continues while the host is suspended."""
 
 
 class NearCacheStats(msgspec.Struct, frozen=True):
@@ -127,7 +124,7 @@ class Memory:
         max_age: float,
         max_entries: int,
         max_bytes: int,
-        clock: Callable[[], float] = _clock,
+        clock: Callable[[], float] = since_boot_s,
     ) -> None:
         self.prefix, self.max_age = prefix, max_age
         self.max_entries, self._max_bytes = max_entries, max_bytes

@@ -229,10 +229,8 @@ def test_concurrent_updates_are_all_applied(client):
 
 
 def test_update_raises_conflict_after_its_timeout(client, monkeypatch):
-    class Clock:
-        monotonic = staticmethod(iter([0, 1, BOUND_S]).__next__)
-
-    monkeypatch.setattr("raftcache.client.requests.single_keys.time", Clock)
+    times = iter([0, 1, BOUND_S])
+    monkeypatch.setattr("raftcache.client.requests.single_keys.now_s", times.__next__)
 
     with pytest.raises(Conflict, match="was not updated"):
         client.update("n", lambda _: client.incr("n") + 100)
