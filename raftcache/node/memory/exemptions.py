@@ -1,12 +1,14 @@
 """Defines which writes need no room, so that there is a way out of a full cache or a full disk.
 
 These are writes that store no value, those that take a lock or claim a job, and transactions that
-free at least as much as they add. In memory, locks are limited by their reserve (``quota``).
+free at least as much as they add. In memory, locks are limited by their reserve (``quota``), and a
+failed job may get back the state that it had before it was set aside.
 """
 
 from collections.abc import Iterator
 from typing import Any, Final
 
+from ...formats.job_keys import DATA, JOBS, job_key, parse_key, parse_state
 from ...process.progress import with_progress
 from ...store.commands import (
     ClaimJob,
@@ -60,6 +62,11 @@ def takes_lock(command: Any, store: StateMachine) -> bool:
     return len(others) < len(parts) and all(op.growth(store) <= 0 for op in others)
 
 
+def retries_jobs(command: Any, store: StateMachine) -> bool:
+    """Return whether a command stores nothing but the states of jobs that exist."""
+    return all(_is_state_of_job(op, store) for op in _storing_parts(command))
+
+
 def grows_by_deadlines_only(command: Any, store: StateMachine) -> bool:
     """Return whether none of the values that a command stores needs more memory."""
     return all(op.growth(store) <= 0 for op in _storing_parts(command))
@@ -91,6 +98,14 @@ def _storing_parts(command: Any) -> Iterator[Any]:
             yield from _storing_parts(part)
     elif command.stores_values():
         yield command
+
+
+def _is_state_of_job(op: Any, store: StateMachine) -> bool:
+    if type(op) is not Set or (job := parse_key(op.key)) is None:
+        return False
+    queue, folder, job_id = job
+    is_state = folder == JOBS and parse_state(op.value) is not None
+    return is_state and store.keyspace.has(job_key(queue, DATA, job_id))
 
 
 def _is_lock(op: Any) -> bool:

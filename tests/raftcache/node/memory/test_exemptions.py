@@ -4,6 +4,7 @@ import msgspec
 import pytest
 
 from orchestrator.verification.simulation.profile import Profile
+from raftcache.formats.job_keys import DATA, JOBS, encode_state, job_key
 from tests.support.simulated_nodes import alarms, elected, ready
 
 from .full_cache import limit, weight
@@ -127,3 +128,24 @@ def test_new_deadline_is_accepted_together_with_a_value_of_the_same_size(op, fie
 
     assert cluster.ask(leader, op, **{field: [expire, write(b"a", 101)]})["error"] == "over_quota"
     assert cluster.ask(leader, op, **{field: [expire, write(b"a", 100)]})["ok"]
+
+
+def test_retried_jobs_leave_the_reserve_to_locks():
+    cluster, leader, number = full()
+    limit(cluster, "none", 2**20)
+    data = [write(job_key(b"queue/q/", DATA, job_id), 0) for job_id in range(40)]
+    assert cluster.ask(leader, "batch", ops=data)["ok"]
+    limit(cluster, "none", weight(cluster, leader))
+    lock = {"key": b"lock", "value": bytes(500), "bind": True, "session": number["session"]}
+
+    for job_id in range(40):
+        state = {"key": job_key(b"queue/q/", JOBS, job_id), "value": encode_state(0, 0)}
+        calls = [
+            cluster.request(leader, "set", **state),
+            cluster.request(leader, "set", **lock, seq=2 * job_id + 1),
+        ]
+        cluster.run_ms(50)
+        assert [call.reply["ok"] for call in calls] == [True, True]
+        assert cluster.ask(leader, "delete", key=b"lock")["ok"]
+        assert cluster.ask(leader, "set", **lock, seq=2 * job_id + 2)["ok"]
+        assert cluster.ask(leader, "delete", key=b"lock")["ok"]
