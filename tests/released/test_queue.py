@@ -1,19 +1,28 @@
-"""Clients of a release share a queue with current ones."""
+"""Current clients share a queue with the clients of a release, and use one on its nodes."""
 
 import subprocess
 import sys
+from contextlib import suppress
 
 import pytest
 
-from raftcache.client import Client
+from raftcache.client import Client, OverQuota
 from raftcache.client.recipes import QueueStats
+from raftcache.formats.job_keys import JOBS, job_key
 from tests.support.memory_node import MemoryNode
+from tests.support.shell import Shell
 from tests.support.waiting import BOUND_S
 
 from .releases import check_out
 
 pytestmark = pytest.mark.processes
 
+SMALL_CLUSTER = """\
+cluster: small
+nodes: 1
+base_port: auto
+cache: {max_bytes: 1MiB, eviction: none}
+"""
 WORKER = """
 import sys
 from raftcache.client import Client
@@ -54,3 +63,26 @@ def test_released_worker_counts_the_same_and_leaves_no_keys(tmp_path):
         ]
         job = cache.queue("mail").get(timeout=0)
         assert (job.value, job.attempt) == ("old", 2)
+
+
+@pytest.mark.parametrize("release", ["e65ea89", "bffc3938"])
+def test_jobs_are_postponed_in_the_full_cache_of_a_release(release, tmp_path):
+    check_out(release, tmp_path)
+    shell = Shell(tmp_path, SMALL_CLUSTER, root=tmp_path)
+    try:
+        assert shell("up")[0] == 0
+        with Client.local(tmp_path, timeout=BOUND_S) as cache:
+            mail = cache.queue("mail", max_attempts=1)
+            mail.put_many(["of 0.1.0", "current"])
+            cache.set(job_key(b"queue/mail/", JOBS, 1), b"000000")
+            for bits in reversed(range(20)):
+                with suppress(OverQuota):
+                    cache.set(f"filler/{bits}", bytes(2**bits))
+
+            for _ in range(2):
+                jobs = [mail.get(timeout=0), mail.get(timeout=0)]
+                assert [job.attempt for job in jobs] == [1, 1]
+                for job in jobs:
+                    job.postpone()
+    finally:
+        shell.end()

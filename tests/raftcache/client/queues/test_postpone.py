@@ -1,0 +1,181 @@
+"""A job that is postponed loses no attempt."""
+
+import asyncio
+from datetime import timedelta
+
+import pytest
+
+from raftcache.client import AsyncClient, Fenced, NoSpace, Timeout
+from raftcache.client.recipes import LeaseLost, QueueStats
+from raftcache.client.requests.steps import REQUESTS
+from tests.support.fake_node import refusal
+from tests.support.memory_node import MemoryNode
+from tests.support.waiting import BOUND_S
+
+from .queue_worker import Worker
+
+HOUR = 3_600
+plain = pytest.mark.parametrize("variant", ["plain"])
+both_versions = pytest.mark.parametrize("node", [{}, {"version": 5}], indirect=True, ids=str)
+
+
+@pytest.fixture
+def node(request):
+    with MemoryNode(**getattr(request, "param", {})) as made:
+        yield made
+
+
+@pytest.fixture
+def worker(connect):
+    """A worker of a queue with one job, which has one attempt."""
+    made = Worker(connect(codec="json"), max_attempts=1, retry_delay=HOUR)
+    made.queue.put("job")
+    return made
+
+
+@both_versions
+def test_job_keeps_its_place_and_its_only_attempt(worker):
+    worker.queue.put("later")
+
+    for _ in range(3):
+        job = worker.get()
+        assert (job.value, job.attempt) == ("job", 1)
+        job.postpone()
+
+    assert worker.drain() == ["job", "later"]
+
+
+@plain
+def test_earlier_attempts_still_count(connect):
+    worker = Worker(connect(), max_attempts=2)
+    worker.queue.put("job")
+    worker.get().release()
+    worker.get().postpone()
+
+    job = worker.get()
+    job.release()
+
+    assert (job.attempt, worker.queue.stats()) == (2, QueueStats(0, 0, 1))
+
+
+@pytest.mark.parametrize("delay", [HOUR, timedelta(hours=1)])
+def test_job_waits_for_the_delay(worker, delay):
+    worker.get().postpone(delay)
+
+    cache, request = worker.cache, REQUESTS.next_job(worker.queue._store.prefix)
+    wait_ms = cache.run(cache._root._perform(request, BOUND_S)).wait_ms
+    assert HOUR - BOUND_S < wait_ms / 1_000 <= HOUR + 0.002
+    assert worker.get() is None
+
+
+@plain
+def test_end_of_the_block_changes_nothing(worker):
+    def postpone_and_fail():
+        with worker.get() as job:
+            worker.cache.wrap(job).postpone(delay=0.01)
+            raise OSError("stop")
+
+    with (job := worker.get()):
+        job.postpone()
+    with pytest.raises(OSError, match="stop"):
+        postpone_and_fail()
+
+    assert worker.get(BOUND_S).attempt == 1
+    assert worker.cache.count("queue/mail/errors/") == 0
+
+
+@plain
+def test_ended_claim_does_not_affect_the_next_one(worker):
+    first = worker.get()
+    first.postpone()
+    second = worker.get()
+
+    first.postpone()
+    first.release()
+    with pytest.raises(Fenced, match="was postponed"):
+        first.ack()
+    with pytest.raises(LeaseLost):
+        first.check()
+
+    assert second.ack().succeeded
+    assert not worker.cache._root._sessions.undos
+
+
+@plain
+def test_deleted_job_does_not_return(worker):
+    job = worker.get()
+    worker.queue.clear()
+
+    job.postpone()
+
+    assert worker.queue.stats() == QueueStats(0, 0, 0)
+
+
+@plain
+@pytest.mark.parametrize(("delay", "error"), [(-1, ValueError), (None, TypeError)])
+def test_invalid_delay_leaves_the_job_claimed(worker, delay, error):
+    job = worker.get()
+
+    with pytest.raises(error, match="delay is"):
+        job.postpone(delay)
+
+    assert job.ack().succeeded
+
+
+@both_versions
+def test_lost_request_is_repeated_in_the_background(worker):
+    job = worker.get()
+    worker.lose_next_request()
+
+    with job, pytest.raises(Timeout):
+        job.postpone()
+
+    assert worker.cache.until(worker.get).attempt == 1
+
+
+@plain
+def test_full_disk_of_an_earlier_release_costs_no_attempt(worker, node):
+    job, serve = worker.get(), node._script
+
+    def refuse_values(fake, request):
+        stores = any(op["op"] == "set" for op in request.get("then", ()))
+        return refusal("no_space") if stores else serve(fake, request)
+
+    node._script = refuse_values
+    with pytest.raises(NoSpace):
+        job.postpone()
+    node._script = serve
+
+    assert worker.cache.until(worker.get).attempt == 1
+
+
+@pytest.mark.parametrize("then", ["waits", "cancels again", "closes"])
+def test_cancelled_worker_postpones_its_job(node, then):
+    async def work(queue, began):
+        async with await queue.get() as job:
+            try:
+                began.set()
+                await asyncio.Event().wait()
+            except asyncio.CancelledError:
+                await job.postpone(0.001)
+                raise
+
+    async def main():
+        began = asyncio.Event()
+        async with AsyncClient(node.endpoint, timeout=BOUND_S) as cache:
+            queue = cache.queue("mail", max_attempts=1)
+            await queue.put("job")
+            task = asyncio.create_task(work(queue, began))
+            await began.wait()
+            task.cancel()
+            await asyncio.sleep(0)  # The task begins to postpone its job.
+            if then == "cancels again":
+                task.cancel()
+            if then != "closes":
+                await asyncio.wait([task])
+        await asyncio.gather(task, return_exceptions=True)
+        async with cache:
+            assert await queue.failed() == []
+            return (await queue.get(BOUND_S)).attempt
+
+    assert asyncio.run(main()) == 1
