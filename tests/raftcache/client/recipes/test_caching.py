@@ -88,8 +88,8 @@ def test_in_any_order_a_result_is_computed_once(seed, store):
     assert set(store.values) == {b"k"}
 
 
-def waiters(store, cache, count=3):
-    actors = [Actor(store, lambda: cache.look_up(b"k", [])) for _ in range(count)]
+def waiters(store, cache, count=3, key=b"k"):
+    actors = [Actor(store, lambda: cache.look_up(key, [])) for _ in range(count)]
     assert [actor.run() for actor in actors] == [None] * count
     return actors
 
@@ -97,15 +97,16 @@ def waiters(store, cache, count=3):
 @pytest.mark.parametrize("end", ["interrupted", "dead", "invalidated"])
 def test_one_waiter_takes_over_from_a_caller_that_did_not_finish(store, end):
     cache = caching()
-    worker, found = claimed(store, cache)
-    first, *others = waiters(store, cache)
+    key = cache.key_of((1,), {})
+    worker, found = claimed(store, cache, key)
+    first, *others = waiters(store, cache, key=key)
 
     if end == "interrupted":
         worker.begin_again(lambda: cache.end(found, has_finished=False)).run()
     elif end == "dead":
         store.expire(worker.session.id)
     else:
-        Actor(store, lambda: cache.invalidate(b"k")).run()
+        Actor(store, lambda: cache.invalidate((1,), {})).run()
 
     assert first.run().claim is not None
     assert [actor.run() for actor in others] == [None, None]
@@ -226,14 +227,15 @@ def test_a_coroutine_function_needs_the_other_decorator():
 def test_a_result_that_is_being_computed_is_not_stored_after_an_invalidation(store):
     """It may have been computed from data that have changed since."""
     cache = caching()
-    slow, next_one = (Actor(store, lambda: cache.look_up(b"k", [])) for _ in range(2))
+    key = cache.key_of((1,), {})
+    slow, next_one = (Actor(store, lambda: cache.look_up(key, [])) for _ in range(2))
     found = slow.run()
     assert next_one.run() is None
 
-    Actor(store, lambda: cache.invalidate(b"k")).run()
+    Actor(store, lambda: cache.invalidate((1,), {})).run()
 
-    slow.begin_again(lambda: cache.end(found, b"k", b"old")).run()
-    assert b"k" not in store.values
+    slow.begin_again(lambda: cache.end(found, key, b"old")).run()
+    assert key not in store.values
     assert next_one.run().claim is not None
 
 
@@ -318,8 +320,8 @@ def test_only_a_cluster_that_does_not_answer_is_an_outage(error):
     assert cache._outage.is_known == isinstance(error, Unreachable)
 
 
-def claimed(store: FakeStore, cache: Caching) -> tuple[Actor, Found]:
-    actor = Actor(store, lambda: cache.look_up(b"k", []))
+def claimed(store: FakeStore, cache: Caching, key: bytes = b"k") -> tuple[Actor, Found]:
+    actor = Actor(store, lambda: cache.look_up(key, []))
     found = actor.run()
     assert found.claim is not None
     return actor, found

@@ -23,7 +23,8 @@ import msgspec
 import pytest
 
 from raftcache.client import Client
-from raftcache.client.recipes.caching import KEY_BYTES, Caching, cached
+from raftcache.client.recipes.caching import Caching, cached
+from raftcache.client.recipes.call_keys import KEY_BYTES
 from tests.support.paths import ROOT
 
 from .cache_keys import CLIENT, anything, caching, key
@@ -161,7 +162,7 @@ def test_key_function_sets_the_cache_key():
     named = caching(Plain.title, key=lambda self, year: f"{type(self).__name__}/{year}")
     other = caching(anything, key=lambda name: name)
 
-    assert named.key_of((Plain(), 7), {}).endswith(b"/Plain/7")
+    assert b"/Plain/7#" in named.key_of((Plain(), 7), {})
     names = ["a", "a!", "~", "", "x" * 300, "x" * 301, "\ud800"]
     assert len({other.key_of((name,), {}) for name in names}) == len(names)
 

@@ -1,0 +1,55 @@
+"""Recognises the classes whose objects ``@cached`` can take apart, without importing them."""
+
+import datetime as dt
+from collections.abc import Iterable
+from typing import Any, Final
+
+_TEXT_MODULES: Final = frozenset({"pathlib", "pathlib._local", "ipaddress", "pydantic.networks"})
+
+
+def module_of(named: Any) -> str:
+    """Return the module of a class or function, by the name that it has in the main process."""
+    module: str = named.__module__
+    return "__main__" if module == "__mp_main__" else module
+
+
+def is_model(kind: Any) -> bool:
+    """Return whether a class is a Pydantic model."""
+    return any(
+        base.__name__ == "BaseModel" and base.__module__.startswith("pydantic.")
+        for base in getattr(kind, "__mro__", ())
+    )
+
+
+def is_secret(kind: type) -> bool:
+    """Return whether a class is one of the secrets of Pydantic, whose text hides the value."""
+    return kind.__module__ == "pydantic.types" and hasattr(kind, "get_secret_value")
+
+
+def is_text(kind: type) -> bool:
+    """Return whether ``str`` describes objects completely: paths, IP addresses and URLs."""
+    is_url = kind.__module__.startswith("pydantic_core") and kind.__name__.endswith("Url")
+    return is_url or kind.__module__ in _TEXT_MODULES
+
+
+def zone_of(moment: dt.datetime | dt.time) -> Any:
+    """Return the name of a time zone, or else the zone. Those of Pydantic become standard ones."""
+    zone: Any = moment.tzinfo
+    if type(zone).__module__ == "zoneinfo" and zone.key is not None:
+        return zone.key
+    if type(zone).__module__.startswith("pydantic_core"):
+        return dt.timezone(zone.utcoffset(None))
+    return zone
+
+
+def fields_of(kind: Any) -> Iterable[str] | None:
+    """Return the field names of a dataclass, Struct, attrs class, named tuple or Pydantic model."""
+    if issubclass(kind, tuple):
+        return getattr(kind, "_fields", None)
+    if issubclass(kind, list | dict | set | frozenset | str | bytes | int | float):
+        return None  # its content is more than its fields
+    if hasattr(kind, "__attrs_attrs__"):
+        return [attribute.name for attribute in kind.__attrs_attrs__]
+    if is_model(kind):
+        return [*(kind.model_fields if hasattr(kind, "model_fields") else kind.__fields__)]
+    return getattr(kind, "__struct_fields__", getattr(kind, "__dataclass_fields__", None))
