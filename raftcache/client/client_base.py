@@ -157,11 +157,12 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
     def write_stats(self) -> dict[str, int]:
         """Return how many writes with ``wait=False`` were ``written``, and have ``failed``."""
         self._notice_fork()
-        queue = self._write_queue
-        return {"written": queue.written if queue else 0, "failed": queue.failed if queue else 0}
+        if (queue := self._write_queue) is None:
+            return {"written": 0, "failed": 0}
+        return {"written": queue.written, "failed": queue.failed}
 
-    def _enqueue(self: Any, ops: Sequence[Fields], repair: Sequence[Fields] = ()) -> None:
-        """Queue a write with whole keys, as :meth:`WriteQueue.put` describes."""
+    def _enqueue(self: Any, ops: Sequence[Fields], repair: Sequence[Fields] = ()) -> Steps[None]:
+        """Queue a write with whole keys at once; return the steps that then wait for room."""
         self._check_usable()
         self._notice_fork()
         with process_lock():
@@ -170,19 +171,20 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
                 self._write_queue = queue
                 self._watches.add(queue)
                 weakref.finalize(self, queue.close).atexit = False
-        queue.put(ops, repair)
+        waiting: Steps[None] = queue.put(ops, repair)
         if self._near_background is not None:
             self._near_background.drop(ops[0]["key"])
+        return waiting
 
     def _set_later(self, fields: Fields) -> Steps[int]:
-        self._root._enqueue([{**fields, "key": self._prefix + fields["key"]}])  # noqa: SLF001
-        yield from ()
+        write = {**fields, "key": self._prefix + fields["key"]}
+        yield from self._root._enqueue([write])  # noqa: SLF001
         return 0
 
     def _flush(self, timeout: Seconds | None) -> Steps[None]:
         self._notice_fork()
         if self._write_queue is not None:
-            yield from self._write_queue.wait(None, self._deadline_ms(timeout))
+            yield from self._write_queue.flush(self._deadline_ms(timeout))
 
     def _delete_later(self, session: Session, spec: specs.RequestSpec[specs.Results]) -> None:
         """Delete keys in the background, for recipes that could not delete them.

@@ -230,8 +230,9 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
             if_value: Write only if this is the current value of the key.
             fence: Write only if this lock is still held, as in ``fence=held.fence``.
             timeout: The deadline in seconds.
-            wait: False: queue the write and return 0 at once. It is not acknowledged and may be
-                lost. That excludes ``bind``, conditions, ``fence`` and ``timeout``.
+            wait: False: queue the write and return 0 as soon as the queue has room. It is not
+                acknowledged and may be lost. That excludes ``bind``, conditions, ``fence`` and
+                ``timeout``.
 
         Raises:
             Conflict: ``if_mod_rev`` or ``if_value`` does not match. The error has the current

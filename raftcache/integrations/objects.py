@@ -133,7 +133,7 @@ class ObjectCache:
             refused = dict.fromkeys(dumped.keys() - valid, "the serializer can't convert it")
             for name in [] if self.waits else valid:
                 ops = REQUESTS.batch([Set(name, valid[name], ttl=ttl), Delete(name)]).fields["ops"]
-                client._enqueue(ops[:1], ops[1:])  # noqa: SLF001 - a failure deletes the old value
+                client._run(client._enqueue(ops[:1], ops[1:]))  # noqa: SLF001 - a failure deletes the old value
             errors = refused | bulk.store(client, valid if self.waits else {}, ttl)
             for name, error in errors.items():
                 log_refusal(keys[name], error)

@@ -1,6 +1,8 @@
 """Writes with ``wait=False``: their order, their bounds and their failures."""
 
+import asyncio
 import gc
+import logging
 import os
 import subprocess
 import sys
@@ -11,6 +13,7 @@ from functools import partial
 import pytest
 
 from raftcache.client import (
+    AsyncClient,
     AsyncNearCache,
     Client,
     Codec,
@@ -26,6 +29,7 @@ from raftcache.client.requests.prefixes import keys_used
 from raftcache.operations import OPERATIONS
 from tests.support.clients import connected
 from tests.support.fake_node import FakeNode, refusal
+from tests.support.gate import Gate
 from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S, wait_until
 
@@ -44,6 +48,11 @@ def _sent_only_on_demand(monkeypatch):
 def node(request):
     with MemoryNode(**getattr(request, "param", {})) as made:
         yield made
+
+
+@pytest.fixture
+def gate(node, monkeypatch):
+    return Gate(node, monkeypatch)
 
 
 def batches(node):
@@ -94,6 +103,24 @@ def test_later_calls_see_the_write(client):
         client.delete_range("")
         assert client.set("k", "1", wait=False) == 0
         assert call(client), name
+
+
+@plain
+def test_calls_between_two_batches_wait_for_the_second_write_of_their_key(client, node):
+    def write_again(request, reply):
+        if request["op"] == "batch" and request["ops"][0].get("value") == b"first":
+            client.inner._enqueue([{"op": "set", "key": b"k", "value": b"1"}])
+        return reply
+
+    node.edit = write_again
+    for name, call in CALLS.items():
+        client.delete_range("")
+        written = client.write_stats()["written"]
+        client.set("k", "first", wait=False)
+        client.flush()
+        assert client.write_stats()["written"] == written + 1
+        assert call(client), name
+        assert client.write_stats()["written"] == written + 2, name
 
 
 def test_every_field_that_names_keys_counts():
@@ -213,49 +240,196 @@ def test_a_full_cache_stores_what_fits(client):
     assert client.write_stats() == {"written": stored, "failed": 60 - stored}
 
 
+LIMITS = pytest.mark.parametrize(("limit", "two"), [("BYTES_MAX", 2 * 502), ("WRITES_MAX", 2)])
+
+
 @plain
-def test_a_full_queue_drops_new_writes(client, monkeypatch):
-    monkeypatch.setattr(write_queue, "BYTES_MAX", 2 * 502)
-    for rounds in (1, 2):
+@LIMITS
+def test_a_caller_waits_only_if_its_write_exceeds_the_queue(client, monkeypatch, limit, two):
+    monkeypatch.setattr(write_queue, limit, two)
+    client.set("a", "1", wait=False)
+    client.set("b", "1", wait=False)
+    assert client.write_stats()["written"] == 0
+    for number, key in enumerate("cdefg", 1):
+        client.set(key, "1", wait=False)
+        assert client.write_stats()["written"] >= number
+    assert client.count() == 7
+    assert client.write_stats() == {"written": 7, "failed": 0}
+
+
+@plain
+def test_a_value_may_be_larger_than_the_queue(client, monkeypatch):
+    monkeypatch.setattr(write_queue, "BYTES_MAX", 1_000)
+    client.set("k", b"v" * 2_000, wait=False)
+    assert client.write_stats() == {"written": 1, "failed": 0}
+
+
+@plain
+def test_a_cluster_that_answers_gets_writes_of_any_age(client, monkeypatch):
+    monkeypatch.setattr(write_queue, "ANSWER_MS", write_queue.SEND_MS + 1)
+    client.set("k", "1", wait=False)
+    assert client.get("k") == b"1"
+
+
+@plain
+@pytest.mark.parametrize("node", [{"cache_bytes": 2**15, "eviction": "none"}], indirect=True)
+def test_a_full_cache_does_not_keep_callers_waiting(client, monkeypatch):
+    monkeypatch.setattr(write_queue, "WRITES_MAX", 5)
+    for number in range(60):
+        client.set(str(number), b"v" * 1_000, wait=False)
+    stored = client.count()
+    assert client.write_stats() == {"written": stored, "failed": 60 - stored}
+
+
+def test_tasks_that_wait_for_room_keep_their_order_and_let_others_run(node, gate, monkeypatch):
+    monkeypatch.setattr(write_queue, "WRITES_MAX", 1)
+
+    async def fill():
+        async with AsyncClient(node.endpoint, timeout=BOUND_S) as client:
+            gate.close()
+            tasks = [asyncio.create_task(client.set("k", value, wait=False)) for value in "abcd"]
+            await asyncio.to_thread(wait_until, lambda: gate.refusals)
+            assert [task.done() for task in tasks] == [True, False, False, False]
+            gate.open()  # as after a failover
+            await asyncio.gather(*tasks)
+            return await client.get("k"), client.write_stats()
+
+    assert asyncio.run(fill()) == (b"d", {"written": 4, "failed": 0})
+
+
+@plain
+@LIMITS
+def test_an_outage_ends_the_wait_for_room(client, gate, monkeypatch, limit, two):
+    monkeypatch.setattr(write_queue, limit, two)
+    with gate.outage():
         for key in "abc":
             client.set(key, "1", wait=False)
-        assert [*client.get_many([*"abc"])] == ["a", "b"]
-        assert client.write_stats() == {"written": 2 * rounds, "failed": rounds}
+        wait_until(lambda: client.write_stats()["failed"] == 3)
+        for key in "def":
+            client.set(key, "1", wait=False)
+        assert client.write_stats() == {"written": 0, "failed": 4}
+    assert [*client.get_many([*"abcdef"])] == ["d", "e"]
+
+
+@plain
+def test_the_end_of_an_outage_is_noticed_without_a_write(client, gate, monkeypatch):
+    monkeypatch.setattr(write_queue, "WRITES_MAX", 0)
+    with gate.outage():
+        client.set("a", "1", wait=False)
+    wait_until(lambda: not client.inner._write_queue._is_outage)
+    client.set("b", "1", wait=False)
+    assert client.write_stats() == {"written": 1, "failed": 1}
+
+
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
+def test_nobody_waits_for_room_if_no_node_accepts_a_connection(dead_endpoint, monkeypatch):
+    monkeypatch.setattr(write_queue, "WRITES_MAX", 0)
+    monkeypatch.setattr(write_queue, "SEND_MS", 2_000)
+    with Client(dead_endpoint) as client:
+        for key in "ab":
+            client.set(key, "1", wait=False)
+        assert client.write_stats() == {"written": 0, "failed": 1}
 
 
 def replace_or_delete(client, key, value):
     """Queue a write as the backends for Django and Flask do."""
-    client._enqueue([{"op": "set", "key": key, "value": value}], [{"op": "delete", "key": key}])
+    write, repair = {"op": "set", "key": key, "value": value}, {"op": "delete", "key": key}
+    client._run(client._enqueue([write], [repair]))
 
 
-def test_the_repair_of_a_dropped_write_follows_the_queued_writes_of_its_key(node, monkeypatch):
-    monkeypatch.setattr(write_queue, "BYTES_MAX", 2 * 502)
+def test_the_repair_of_a_dropped_write_follows_the_queued_writes_of_its_key(
+    node, gate, monkeypatch
+):
+    monkeypatch.setattr(write_queue, "BYTES_MAX", 3 * 502)
     with Client(node.endpoint, timeout=BOUND_S) as client:
         put = partial(replace_or_delete, client)
-        for key, value in ((b"a", b"1"), (b"b", b"1"), (b"a", b"2"), (b"b", b"2" * 600)):
-            put(key, value)
-        assert client.get_many(["a", "b"]) == {}
-        for value in (b"1", b"2" * 600, b"3"):
-            put(b"a", value)
-        assert client.get("a") == b"3"
+        with gate.outage():
+            put(b"a", b"0")
+            client.flush()
+            for key, value in ((b"a", b"1"), (b"b", b"1"), (b"a", b"2" * 600), (b"b", b"2" * 600)):
+                put(key, value)
+            put(b"b", b"3")
+        assert client.get_many(["a", "b"]) == {"b": b"3"}
 
 
-def test_a_full_queue_is_sent_while_further_writes_are_dropped(node, monkeypatch):
-    monkeypatch.setattr(write_queue, "BYTES_MAX", 502)
+def test_a_write_is_refused_if_its_repair_has_no_room(node, gate, monkeypatch):
+    monkeypatch.setattr(write_queue, "WRITES_MAX", 0)
+    monkeypatch.setattr(write_queue, "REPAIR_BYTES_MAX", 2 * 501)
     with Client(node.endpoint, timeout=BOUND_S) as client:
+        for _ in range(2):
+            client.set_many(dict.fromkeys("abc", "old"))
+            with gate.outage():
+                replace_or_delete(client, b"a", b"new")
+                wait_until(lambda: not client._write_queue._writes)
+                replace_or_delete(client, b"b", b"new")
+                with pytest.raises(Unreachable, match="keeps its old value"):
+                    replace_or_delete(client, b"c", b"new")
+            assert client.get_many([*"abc"]) == {"c": b"old"}
 
-        def drop_another(request, reply):
-            if request["op"] == "batch" and request["ops"][0]["op"] == "delete":
-                replace_or_delete(client, b"%d" % len(node.requests), b"too large")
-            return reply
 
-        unchanged, node.edit = node.edit, drop_another
-        try:
-            replace_or_delete(client, b"a", b"1")
-            replace_or_delete(client, b"b", b"1")
-            assert client.get("a") == b"1"
-        finally:
-            node.edit = unchanged
+@pytest.mark.parametrize("node", [{"value_bytes_max": 10, "request_bytes": 4_096}], indirect=True)
+def test_flush_waits_for_repairs_of_any_size(node):
+    keys = [b"%0900d" % number for number in range(10)]
+    with Client(node.endpoint, timeout=BOUND_S) as client, Client(node.endpoint) as other:
+        for key in keys:
+            client.set(key, "old")
+        for key in keys:
+            replace_or_delete(client, key, b"v" * 11)
+        client.flush()
+        assert other.count(timeout=BOUND_S) == 0
+
+
+def raise_once(monkeypatch, owner, name, error):
+    """Let the next call of a method raise an exception."""
+    method, errors = getattr(owner, name), [error]
+
+    def failing(*arguments, **options):
+        if errors:
+            raise errors.pop()
+        return method(*arguments, **options)
+
+    monkeypatch.setattr(owner, name, failing)
+
+
+@plain
+@pytest.mark.parametrize("error", [MemoryError, SystemExit])
+@pytest.mark.parametrize(
+    ("owner", "name", "failed"),
+    [
+        (write_queue.WriteQueue, "_step", 0),
+        (write_queue.WriteQueue, "_next_batch", 0),
+        (write_queue.WriteSender, "send", 1),
+    ],
+)
+def test_the_thread_survives_any_exception(client, monkeypatch, caplog, owner, name, failed, error):
+    raise_once(monkeypatch, owner, name, error())
+    for key in "ab":
+        client.set(key, "1", wait=False)
+        client.flush()
+    assert client.write_stats() == {"written": 2 - failed, "failed": failed}
+    assert error.__name__ in caplog.text
+
+
+@plain
+def test_the_thread_survives_a_handler_of_its_log(client, monkeypatch):
+    raise_once(monkeypatch, logging.getLogger("raftcache.client"), "handle", SystemExit())
+    client.set("", "an invalid key", wait=False)
+    client.set("k", "1", wait=False)
+    assert client.get("k") == b"1"
+    assert client.write_stats() == {"written": 1, "failed": 1}
+
+
+def test_threads_fill_a_short_queue_while_others_read_ranges(node, monkeypatch):
+    monkeypatch.setattr(write_queue, "WRITES_MAX", 20)
+    with Client(node.endpoint, timeout=BOUND_S) as client, ThreadPoolExecutor(4) as pool:
+
+        def fill(prefix):
+            for number in range(100):
+                client.set(f"{prefix}{number}", "1", wait=False)
+            return client.count(prefix)
+
+        assert [*pool.map(fill, "abcdefgh")] == [100] * 8
+        assert client.write_stats() == {"written": 800, "failed": 0}
 
 
 def test_writes_are_dropped_in_an_outage(kind, store, monkeypatch):
@@ -345,7 +519,7 @@ import asyncio, sys, threading
 from raftcache.client import *
 from raftcache.client.connections import write_queue
 
-write_queue.SEND_MS = 600_000
+write_queue.COLLECT_MS = write_queue.SEND_MS = 600_000
 """
 PROGRAMS = {
     "exit": "c = Client(sys.argv[1]); c.set('k', '1', wait=False)",
@@ -355,7 +529,6 @@ PROGRAMS = {
 def refuse(_thread):
     raise RuntimeError("can't create new thread at interpreter shutdown")
 
-write_queue.COLLECT_MS = 600_000
 c = Client(sys.argv[1].replace("127.0.0.1", "localhost"))
 c.set("k", "1", wait=False)
 threading.Thread.start = refuse
@@ -380,13 +553,13 @@ def test_the_end_of_the_interpreter_waits(node, name):
 
 
 REPAIRING_PROGRAM = """
-write_queue.BYTES_MAX = 0
 client = Client(sys.argv[1])
 for key in map(b"%d".__mod__, range(1_000)):
-    client._enqueue([{"op": "set", "key": key, "value": b"new"}], [{"op": "delete", "key": key}])
+    client._enqueue([{"op": "set", "key": key, "value": b"large"}], [{"op": "delete", "key": key}])
 """
 
 
+@pytest.mark.parametrize("node", [{"value_bytes_max": 4}], indirect=True)
 @pytest.mark.processes
 def test_the_end_of_the_interpreter_waits_for_repairs(node):
     with Client(node.endpoint, timeout=BOUND_S) as client:
@@ -408,10 +581,11 @@ def test_cached_functions_need_not_wait(client):
 
 
 @plain
-def test_a_lost_result_frees_its_claim(client, monkeypatch):
-    monkeypatch.setattr(write_queue, "BYTES_MAX", 0)
+def test_a_lost_result_frees_its_claim(client, gate):
     double = client.cached(lambda n: 2 * n, wait_for_write=False, key=str)
     assert double(1) == 2
+    with gate.outage():
+        client.flush()
     assert client.count("cached/") == 0
 
 
