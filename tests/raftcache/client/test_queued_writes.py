@@ -469,7 +469,7 @@ def test_an_unanswered_write_can_not_arrive_after_a_later_delete(
 
     def hold(node, request):
         if any(op.get("key") == b"k" for op in request.get("ops", ())):
-            client.inner._write_queue._sessions.current.ended = outlasts_session
+            client.inner._write_queue._sender._sessions.current.ended = outlasts_session
             return held.append(request)
         return serve(node, request)
 
