@@ -25,6 +25,7 @@ from .stored_data import BOUND, EXPORTS, IN_3021_MS, ITEMS, JOBS, OFFSETS, SETTI
 
 WITH_QUEUE = releases_with("redis.json")
 WITH_DELAYS = RELEASES[RELEASES.index("bffc3938") :]
+"""Their exports also leave out the attempt of a job that is claimed."""
 
 
 def expected_items(release, name):
@@ -59,7 +60,7 @@ def stopped(release, name, folder):
         yield
 
 
-def check_queue(cache, *, is_claimed):
+def check_queue(cache, *, is_claimed, claim_counts=True):
     """Take all jobs. The claim lasts as long as the session of the release."""
     mail = cache.queue("mail", max_attempts=2)
     stats, [failed] = mail.stats(), mail.failed()
@@ -72,7 +73,7 @@ def check_queue(cache, *, is_claimed):
         taken.append((job.value, job.attempt))
         job.ack()
 
-    jobs = [*zip(JOBS, [1, 2, 2, 1, 1], strict=True), (b"new", 1)]
+    jobs = [*zip(JOBS, [1, 1 + claim_counts, 2, 1, 1], strict=True), (b"new", 1)]
     assert taken == [job for job in jobs if not is_claimed or job[0] != b"claimed"]
 
 
@@ -160,7 +161,7 @@ def test_exported_files_are_imported(release, tmp_path):
             found = describe_items(cache)
             assert found["expiring"] == expected["expiring"]
             assert digests(found["items"]) == digests(unbound(expected))
-            check_queue(cache, is_claimed=False)
+            check_queue(cache, is_claimed=False, claim_counts=release not in WITH_DELAYS)
             if release in WITH_DELAYS:
                 check_delayed_job(cache)
 
