@@ -163,7 +163,7 @@ class Server(NodeContext):
     def _create_parts(self, snapshots: SnapshotSetup, setup: ServerSetup) -> None:
         """Create each part after those that it needs."""
         random, identity = self._random, snapshots.opened.recovered.identity
-        self.maintenance = maintenance = Maintenance(self)
+        self.maintenance = maintenance = Maintenance(self, self._now_us)
         self._quota = Quota(self, Evictor(self, maintenance.usage))
         entries = EntryBuilder(self, maintenance, self._quota, random)
         process_id = random.getrandbits(PROCESS_BITS)

@@ -3,8 +3,8 @@
 - A read never waits for this. The leader proposes the refreshed keys once for each turn, and one
   entry at a time unless a key is about to expire. Followers report their reads to the leader once
   for each turn.
-- The entry has the time at the end of the previous turn. A key that was alive then therefore stays
-  alive, even if its TTL has ended in the meantime.
+- The entry has a time from after the reads, but from before the first deadline of their keys. A key
+  that was read therefore stays alive, even if its TTL has ended during a pause of the leader.
 - A key is reported at most once in a tenth of its TTL. It may therefore expire that much too early
   after its last read, and a key that is read all the time costs ten commands in the time of its
   TTL.
@@ -40,6 +40,8 @@ class TtlRefresher:
         """When each key was last reported, in cluster time."""
         self._urgent_ms = NEVER
         """The cluster time at which a waiting key has only half of its TTL left."""
+        self._deadline_ms = NEVER
+        """The first deadline of a waiting key."""
         self._proposed: tuple[Term, Index] = (0, 0)
 
     def on_read(self, key: bytes, record: Record, now_ms: int) -> None:
@@ -54,6 +56,7 @@ class TtlRefresher:
             self._waiting[key] = record.mod_rev
             self._node.scheduler.wake(Task.TTL_REFRESH)
             self._urgent_ms = min(self._urgent_ms, record.deadline_ms - record.ttl_ms // 2)
+            self._deadline_ms = min(self._deadline_ms, record.deadline_ms)
             if len(self._reported_ms) >= REPORTED_MAX:
                 self._reported_ms.clear()
             self._reported_ms[key] = now_ms
@@ -70,6 +73,7 @@ class TtlRefresher:
         raft, leader = self._node.raft, self._node.raft.state.leader_id
         if raft.is_leader:
             if self._time.is_active() and self._may_propose():
+                self._time.advance(until_ms=self._deadline_ms - 1)
                 touches = [Touch(key, mod_rev) for key, mod_rev in self._take()]
                 self._proposed = (raft.current_term, self._time.propose(touches))
         elif leader is not None:
@@ -92,5 +96,5 @@ class TtlRefresher:
         waiting = [*self._waiting.items()]
         self._waiting = dict(waiting[TOUCHES_MAX:])
         if not self._waiting:
-            self._urgent_ms = NEVER
+            self._urgent_ms = self._deadline_ms = NEVER
         return waiting[:TOUCHES_MAX]

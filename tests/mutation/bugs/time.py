@@ -20,7 +20,7 @@ TIME_BUGS = (
         "lets cluster time jump over its own stop",
         "nothing ends early because a leader was paused",
         Edit(
-            f"{_TIME}:ClusterTime.advance",
+            f"{_TIME}:ClusterTime._time_at",
             "min(clock_ms - self._clock_ms, self._step_ms_max)",
             "clock_ms - self._clock_ms",
         ),
@@ -28,17 +28,17 @@ TIME_BUGS = (
     bug(
         "lets cluster time pass while nobody answers",
         "time stands still without a majority",
-        Edit(f"{_TIME}:ClusterTime.advance", "self._quorum_answers", "True"),
+        Edit(f"{_TIME}:ClusterTime._time_at", "self._quorum_answers", "True"),
     ),
     bug(
         "takes a new leader's own clock for the cluster's",
         "only differences of a clock count",
         Edit(
-            f"{_TIME}:ClusterTime.advance",
-            "if self._clock_ms is not None and self._quorum_answers:",
+            f"{_TIME}:ClusterTime._time_at",
+            "if self._clock_ms is None or not self._quorum_answers:",
             "if self._clock_ms is None:\n"
-            "    self.now_ms = max(self.now_ms, clock_ms)\n"
-            "if self._clock_ms is not None and self._quorum_answers:",
+            "    return max(self.now_ms, clock_ms)\n"
+            "if not self._quorum_answers:",
         ),
     ),
     bug(

@@ -11,7 +11,7 @@ from raftcache.formats.job_keys import JOBS, encode_state, job_key
 from raftcache.node.maintenance.cluster_clock import ClusterTime
 from raftcache.store.machine import EXPIRED_MAX
 from tests.support.effort import thinned
-from tests.support.simulated_nodes import isolate, ready
+from tests.support.simulated_nodes import isolate, open_session, ready
 
 
 def put(cluster: SimulatedCluster, node: str, key: bytes, ttl_ms: int) -> None:
@@ -217,18 +217,89 @@ def test_replicas_agree_on_expired_keys_despite_clock_drift(seed: int) -> None:
 def test_a_stalled_turn_moves_time_by_one_election_timeout_at_most() -> None:
     cluster, leader, _ = ready()
     server = cluster.process(leader).server
-    time = ClusterTime(server)
+    time = ClusterTime(server, lambda: server.now_ms * 1_000)
     server.now_ms = 1_000
-    time.advance(server.now_ms)
+    time.advance()
     time.on_tick()
     begun_ms = time.now_ms
 
     server.now_ms = 1_100
-    time.advance(server.now_ms)
+    time.advance()
     assert time.now_ms == begun_ms + 100
     server.now_ms = 9_000
-    time.advance(server.now_ms)
+    time.advance()
     assert time.now_ms == begun_ms + 100 + 10 * CALM.election_ticks_min
+
+
+def pause_before_requests(cluster, name, pause_ms):
+    """Pause a process once: after it has read its clock, and before it reads a request."""
+    process = cluster.process(name)
+    read_requests = process.requests
+
+    def requests():
+        for request in read_requests():
+            vars(process).pop("requests", None)
+            process.clock.set(jump_ms=pause_ms)
+            yield request
+
+    process.requests = requests
+
+
+SET = {"op": "set", "key": b"a", "value": b"1"}
+PAUSE_MS = 100
+TTL_MS = 300
+STARTS_OF_A_TTL = {
+    "set": ({**SET}, {**SET, "ttl_ms": TTL_MS}),
+    "incr": ({**SET, "key": b"b"}, {"op": "incr", "key": b"a", "ttl_ms": TTL_MS}),
+    "expire": ({**SET}, {"op": "expire", "key": b"a", "ttl_ms": TTL_MS}),
+    "set_deadline": ({**SET}, {"op": "set_deadline", "key": b"a", "ttl_ms": TTL_MS}),
+    "txn": ({**SET}, {"op": "txn", "then": [{**SET, "ttl_ms": TTL_MS}]}),
+    "sliding": ({**SET, "ttl_ms": TTL_MS, "sliding": True}, {"op": "get", "key": b"a"}),
+}
+
+
+def ms_until_empty(cluster, name):
+    process = cluster.process(name)
+    begun_ms = process.clock.now_ms()
+    cluster.run_until(lambda: process.server.store.find(b"a") is None)
+    return process.clock.now_ms() - begun_ms
+
+
+@pytest.mark.parametrize("waited_ms", [0, TTL_MS // 2])
+@pytest.mark.parametrize("name", STARTS_OF_A_TTL)
+def test_a_pause_before_a_request_is_read_does_not_shorten_its_ttl(name, waited_ms):
+    cluster, leader, _ = ready()
+    before, request = STARTS_OF_A_TTL[name]
+    assert cluster.ask(leader, **before)["ok"]
+    cluster.run_ms(waited_ms)
+    pause_before_requests(cluster, leader, PAUSE_MS)
+
+    assert cluster.ask(leader, **request)["ok"]
+
+    assert ms_until_empty(cluster, leader) > TTL_MS - 10  # The reply took a few.
+
+
+def test_a_sliding_key_that_was_read_survives_a_pause_beyond_its_deadline():
+    cluster, leader, _ = ready()
+    before, request = STARTS_OF_A_TTL["sliding"]
+    assert cluster.ask(leader, **before)["ok"]
+    cluster.run_ms(TTL_MS - 20)
+    pause_before_requests(cluster, leader, PAUSE_MS)
+
+    assert cluster.ask(leader, **request, read="local")["found"]
+
+    assert ms_until_empty(cluster, leader) > TTL_MS - 10
+
+
+def test_a_pause_before_a_keepalive_is_read_does_not_shorten_the_session():
+    cluster, leader, _ = ready()
+    session = open_session(cluster, leader, TTL_MS)
+    assert cluster.ask(leader, **SET, bind=True, session=session)["ok"]
+    pause_before_requests(cluster, leader, PAUSE_MS)
+
+    assert cluster.ask(leader, "session_keepalive", session=session)["ok"]
+
+    assert ms_until_empty(cluster, leader) > TTL_MS - 10
 
 
 def test_full_cluster_restart_preserves_remaining_ttl() -> None:
