@@ -129,3 +129,58 @@ def test_the_longest_key_and_time_to_live_and_a_large_value_are_accepted():
 def test_a_mistake_is_reported_with_its_line(data, message):
     with pytest.raises(BadLine, match=message):
         read(data)
+
+
+def read_with_warnings(text):
+    warnings = []
+    rows = read_rows(io.BytesIO(text.encode()), kind=None, encoding=None, warn=warnings.append)
+    return [row.key.decode() for row in rows], warnings
+
+
+@pytest.mark.parametrize(
+    ("last", "is_left_out"),
+    [
+        ("Total;", True),
+        ("Total;3,5", True),
+        ("Grand total:;3.5", True),
+        ("SUM;3,50", True),
+        ("total;4", False),
+        ("total;text", False),
+        ("totals/2026;3,5", False),
+        ("total;3,5\nc;0", False),
+    ],
+)
+def test_a_last_row_of_totals_is_left_out_with_a_warning(last, is_left_out):
+    keys, warnings = read_with_warnings(f"Key;Value\na;1\nb;2,5\n{last}\n;\n")
+
+    assert (keys == ["a", "b"]) == is_left_out
+    assert ["line 4 is left out" in warning for warning in warnings] == [True] * is_left_out
+
+
+@pytest.mark.parametrize(
+    ("text", "keys"),
+    [
+        ("key,value\ntotal,\n", ["total"]),
+        ("key,value,ttl_ms,base64\na,1,,\ntotal,1,,\n", ["a", "total"]),
+    ],
+)
+def test_a_key_called_total_stays_in_an_export_and_as_the_only_row(text, keys):
+    assert read_with_warnings(text) == (keys, [])
+
+
+def test_an_extra_column_is_left_out_with_a_warning():
+    text = "Remarks,key,value,ttl\nchecked,a,1,2\n"
+
+    assert read(text) == [(b"a", b"1", 2_000)]
+    assert read_with_warnings(text)[1] == ["the column 'remarks' is left out"]
+
+
+@pytest.mark.parametrize("name", ["tll", "ttl_s", "TTL (seconds)", "expires", "base_64"])
+def test_a_column_that_may_be_meant_for_import_is_refused(name):
+    with pytest.raises(BadLine, match="unknown column"):
+        read(f"key,value,{name}\na,1,2\n")
+
+
+@pytest.mark.parametrize("comment", ["# keys, for the shop", "// keys", "\ufeff# a\r\n\r\n  # b"])
+def test_json_lines_may_have_comments(comment):
+    assert read(f'{comment}\n{{"key": "a", "value": "1"}}\n# the end\n') == [(b"a", b"1", None)]

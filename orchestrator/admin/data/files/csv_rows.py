@@ -7,19 +7,23 @@ apostrophes there already, which makes the change reversible.
 
 import csv
 import io
+import math
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from difflib import get_close_matches
 from itertools import islice
 from operator import itemgetter
 from typing import NamedTuple
 
 from raftcache.limits import FRAME_BYTES_MAX
 
-from .rows import BadLine, Row, checked_row, from_base64, to_base64, ttl_ms_of
+from .rows import BadLine, Row, Warn, checked_row, from_base64, to_base64, ttl_ms_of
 
 HEADER = b"key,value,ttl_ms,base64\n"
 _COLUMNS = ("key", "value", "ttl_ms", "ttl", "base64")
+_LIKE_A_TTL = re.compile("ttl|expir|time_to_live|lifetime|timeout")
+_TOTAL = re.compile(rb"(?i)\s*(?:grand |sub)?(?:totals?|sum):?\s*")
 _SEPARATORS = ",;\t|"
 _LINES_TO_HEADER_MAX = 100
 _CUT_OFF = "the input seems to be cut off in this row; if it is complete, add a line end"
@@ -30,6 +34,7 @@ _SIGN = r"[=+\-@\uff1d\uff0b\uff0d\uff20]"  # with the full-width forms
 _FORMULA = re.compile(rf"'*(?:[\t\r\n]|\s*{_SIGN})")
 _NEEDS_BASE64 = re.compile(rf"[\x00-\x08\x0b-\x1f\x7f]|[;\t\n][ \"]*{_SIGN}")
 """Control characters, and what is a formula for a spreadsheet that expects another separator."""
+_NUMBER = re.compile(rb" *-?[0-9]{1,20}(?:[.,][0-9]{1,20})? *")
 _GROUPED_DIGITS = re.compile(r"[1-9][0-9]{0,2}[.,][0-9]{3}")
 
 
@@ -65,11 +70,15 @@ class _Header(NamedTuple):
     """Whether it is exactly as `export` writes it, which also ends every line."""
 
 
-def decode(lines: Iterator[str]) -> Iterator[Row]:
+def decode(lines: Iterator[str], warn: Warn) -> Iterator[Row]:
     """Yield the keys of a file; raise :class:`BadLine` at its first mistake."""
     csv.field_size_limit(FRAME_BYTES_MAX)
     header = _read_header(lines)
-    columns = _Columns(header)
+    rows = _rows(lines, header, _Columns(header, warn))
+    return rows if header.is_exported else _without_totals(rows, warn)
+
+
+def _rows(lines: Iterator[str], header: _Header, columns: "_Columns") -> Iterator[Row]:
     text = ""  # the line that was read last
     reader = csv.reader(
         (text := one for one in lines),
@@ -90,6 +99,32 @@ def decode(lines: Iterator[str]) -> Iterator[Row]:
         raise BadLine(line, f"{error}: {advice}") from None
     except ValueError as error:
         raise BadLine(line, error) from None
+
+
+def _without_totals(rows: Iterator[Row], warn: Warn) -> Iterator[Row]:
+    """Leave out a last row such as "Total" whose value is empty, or the sum of the others."""
+    last = next(rows, None)
+    total, is_only_row = 0.0, True
+    for row in rows:
+        assert last is not None, "another row follows it"
+        yield last
+        total += _number(last.value) or 0
+        last, is_only_row = row, False
+    if last is None:
+        return
+    if not is_only_row and _TOTAL.fullmatch(last.key):
+        number = _number(last.value)
+        if not last.value.strip() or (number is not None and math.isclose(number, total)):
+            warn(
+                f"line {last.line} is left out as a row of totals; if {last.key.decode()!r} is "
+                "a key, move it up"
+            )
+            return
+    yield last
+
+
+def _number(cell: bytes) -> float | None:
+    return float(cell.replace(b",", b".")) if _NUMBER.fullmatch(cell) else None
 
 
 def _may_be_cut_off(cells: list[str], header: _Header) -> bool:
@@ -131,17 +166,21 @@ def _read_header(lines: Iterator[str]) -> _Header:
 class _Columns:
     """Converts the cells under a header to rows."""
 
-    def __init__(self, header: _Header) -> None:
+    def __init__(self, header: _Header, warn: Warn) -> None:
         names = header.names
         for name in filter(None, names):
-            if name not in _COLUMNS:
+            if name in _COLUMNS:
+                if names.count(name) > 1:
+                    raise BadLine(header.line, f"there are two columns '{name}'")
+            elif _LIKE_A_TTL.search(name) or get_close_matches(name[:40], _COLUMNS):
+                # Without it, keys could lack their times to live, or be decoded wrongly.
                 known = ", ".join(_COLUMNS)
                 raise BadLine(
                     header.line,
                     f"unknown column {name[:40]!r}: delete it, or name it one of {known}",
                 )
-            if names.count(name) > 1:
-                raise BadLine(header.line, f"there are two columns '{name}'")
+            else:
+                warn(f"the column {name[:40]!r} is left out")
         self._separator = header.separator
         self._width = len(names)
         self._width_min = max(names.index("key"), names.index("value")) + 1

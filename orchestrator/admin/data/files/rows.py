@@ -2,13 +2,17 @@
 
 import base64
 import re
-from typing import NamedTuple
+from collections.abc import Callable
+from typing import NamedTuple, TypeAlias
 
 from raftcache.limits import KEY_BYTES_MAX, TTL_MS_MAX
 
 from ....units import parse_duration_ms
 
 _NUMBER = re.compile(r"[0-9]+(\.[0-9]+)?")
+
+Warn: TypeAlias = Callable[[str], object]
+"""Takes a sentence about a part of a file that is left out."""
 
 
 class Row(NamedTuple):
