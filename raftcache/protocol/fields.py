@@ -20,30 +20,22 @@ from .schema import UNDECODABLE, decode_as
 _REVISION_DIGITS_MAX: Final = 19
 
 
-def key_of(raw: Any, *, json: bool, name: str = "key", limit: int = KEY_BYTES_MAX) -> bytes:
-    """Return a key, if its length is allowed."""
+def key_of(
+    raw: Any, *, json: bool, name: str = "key", what: str = "key", limit: int = KEY_BYTES_MAX
+) -> bytes:
+    """Return a key, or ``what`` else identifies something, if its length is allowed."""
     key = raw if type(raw) is bytes else bytes_of(raw, json=json, name=name)
     if 0 < len(key) <= limit:
         return key
     if not key:
-        raise FieldError("bad_request", f"`{name}` is empty: a key has 1 to {limit} bytes")
-    raise FieldError("too_large", f"`{name}` has {len(key)} bytes: a key has at most {limit}")
+        raise FieldError("bad_request", f"`{name}` is empty: a {what} has 1 to {limit} bytes")
+    raise FieldError("too_large", f"`{name}` has {len(key)} bytes: a {what} has at most {limit}")
 
 
 def bound_of(raw: Any, *, json: bool, name: str) -> bytes:
     """Return the start or end of a range: a key, or empty bytes."""
     bound = bytes_of(raw, json=json, name=name)
     return key_of(bound, json=json, name=name) if bound else bound
-
-
-def value_of(raw: Any, limit: int, *, json: bool, name: str = "value") -> bytes:
-    """Return a value: 0 to ``limit`` bytes."""
-    value = raw if type(raw) is bytes else bytes_of(raw, json=json, name=name)
-    if len(value) > limit:
-        raise FieldError(
-            "too_large", f"`{name}` has {len(value)} bytes: a value has at most {limit} here"
-        )
-    return value
 
 
 def bytes_of(raw: Any, *, json: bool, name: str) -> bytes:

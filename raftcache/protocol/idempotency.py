@@ -4,19 +4,21 @@ Rules of this file:
 
 - A number belongs to one operation. The log contains a digest of the operation, so that the same
   number with a different operation is refused. The digest is computed from the operation, not from
-  the frame, so it does not depend on the encoding or on the node.
+  the frame, so it does not depend on the encoding. It leaves out what the node has added: its
+  settings, and the texts of its errors.
 - Reads ignore these fields, because repeating a read is harmless.
 """
 
-from typing import Any
-from zlib import crc32
+from typing import Any, Final
 
-import msgspec
 from msgspec import UNSET
+from msgspec.structs import replace
 
 from ..operations import AnyWire
+from ..process.progress import with_progress
 from ..store.commands import (
     READS,
+    Append,
     Batch,
     Fenced,
     Group,
@@ -24,13 +26,23 @@ from ..store.commands import (
     IdempotentCommand,
     Mutation,
     Operation,
+    RejectedOperation,
     Txn,
     Unnumbered,
+    command_digest,
+    contains,
 )
 from .refusals import FieldError
 
 _WHOLES = frozenset({Batch, IdempotentBatch, Txn, Group})
-_encode = msgspec.msgpack.Encoder().encode
+_ADDED_BY_NODE: Final[dict[type, dict[str, Any]]] = {
+    Append: {"size_max": 2**20},
+    RejectedOperation: {"message": ""},
+}
+"""The fields that do not come from the request, with the values that the digest uses instead.
+That of ``size_max`` is the default, which most digests of 0.2.0 have."""
+_WITH_ADDED_FIELDS: Final = frozenset(_ADDED_BY_NODE)
+_MAY_HAVE_ADDED_FIELDS: Final = _WITH_ADDED_FIELDS | _WHOLES | {Fenced}
 
 
 def with_sequence(wire: AnyWire, mutation: Unnumbered | IdempotentBatch) -> Mutation:
@@ -72,12 +84,25 @@ def with_sequence_in_batch(wire: AnyWire, batch: AnyWire, operation: Operation) 
 
 
 def digest_of(mutation: Unnumbered) -> int:
-    """Return a 64-bit digest of an operation.
+    """Return the digest of an operation, which is the same on every node."""
+    if type(mutation) in _MAY_HAVE_ADDED_FIELDS and contains([mutation], _WITH_ADDED_FIELDS):
+        mutation = _without_added_fields(mutation)
+    return command_digest(mutation)
 
-    It detects client errors. It does not protect against intentional collisions.
-    """
-    encoded = _encode(mutation)
-    return len(encoded) << 32 | crc32(encoded)
+
+def _without_added_fields(command: Any) -> Any:
+    kind = type(command)
+    if kind in _ADDED_BY_NODE:
+        return replace(command, **_ADDED_BY_NODE[kind])
+    if kind is Fenced:
+        return replace(command, op=_without_added_fields(command.op))
+    if kind not in _WHOLES:
+        return command
+    parts = {
+        name: tuple(map(_without_added_fields, with_progress(getattr(command, name))))
+        for name in (("then", "otherwise") if kind is Txn else ("ops",))
+    }
+    return replace(command, **parts)
 
 
 def _idempotent(session: Any, seq: int, given_ack: Any, mutation: Unnumbered) -> IdempotentCommand:

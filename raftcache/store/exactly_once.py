@@ -21,12 +21,13 @@ from .commands import (
     OpenDistinctSession,
     OpenNamedSession,
     OpenSession,
+    command_digest,
 )
 from .context import ExecutionContext, Handler
 from .keyspace import Keyspace
 from .records import DELETE, DIGEST_BYTES, EXPIRE
-from .results import BatchResult, ReplyNotKept, Result, SessionResult, SingleResult
-from .session_replies import decode_run
+from .results import BatchResult, Failure, ReplyNotKept, Result, SessionResult, SingleResult
+from .session_replies import decode_run, other_operation
 from .transactions import execute_batch
 
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -71,7 +72,11 @@ def execute_once(context: ExecutionContext, command: IdempotentCommand) -> Any:
     sessions = context.keyspace.sessions
     saved = sessions.look_up(session, seq, command.ack, command.digest)
     if saved is not None:
-        return _charged(context, saved)
+        charged = _charged(context, saved)
+        if type(saved) is Failure and saved == other_operation(seq):
+            # A leader of 0.2.0 has saved the digest of all fields, also of those that it added.
+            return sessions.look_up(session, seq, command.ack, command_digest(command.op))
+        return charged
     result: Result = context.handlers[type(command.op)](context, command.op)
     sessions.record(session, seq, command.digest, result)
     return result

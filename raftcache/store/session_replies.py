@@ -105,7 +105,7 @@ def run_with(runs: deque[SavedReplyRange], seq: int) -> SavedReplyRange | None:
 def answer_of(recorded: SavedReply, seq: int, digest: int) -> Result:
     """Return the saved reply to a repeated mutation."""
     if recorded.digest != digest:
-        return _other_operation(seq)
+        return other_operation(seq)
     return decode_answer(recorded.answer) if recorded.answer else ReplyNotKept()
 
 
@@ -128,11 +128,12 @@ class RunReader:
             self._run = run
         position = seq - run.first_seq
         if self._digests[position] != digest:
-            return _other_operation(seq)
+            return other_operation(seq)
         return self._results[position]
 
 
-def _other_operation(seq: int) -> Failure:
+def other_operation(seq: int) -> Failure:
+    """Return the failure of a mutation whose digest is not the saved one."""
     return Failure(
         "bad_request",
         f"`seq` {seq} was used for another operation, so nothing was changed: use a new "

@@ -221,6 +221,13 @@ class Sessions:
             return self.full()
         return None
 
+    def is_used(self, session_id: int, seq: int) -> bool:
+        """Tell whether a mutation with this number can never be executed, or never again."""
+        session = self._table.get(session_id)
+        if session is None or seq <= session.ack:
+            return True
+        return seq in session.answers or run_with(session.runs, seq) is not None
+
     def is_new(self, session_id: int, seq: int, ack: int) -> bool:
         """Tell whether a mutation with this number would be executed, without changing anything."""
         session = self._table.get(session_id)

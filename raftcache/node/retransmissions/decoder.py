@@ -5,6 +5,7 @@ is overloaded: with clients whose timeout is shorter than the queue, most reques
 Decoding large ones again would leave no time for new requests.
 """
 
+from ...protocol.operations import any_write
 from ...protocol.requests import Request, decode_request
 from ...settings import Limits
 from .writes import idempotency_key_of
@@ -28,14 +29,16 @@ class RequestDecoder:
     def decode(self, frame: bytes) -> Request:
         """Return the request in this frame.
 
+        A numbered write may be oversized: only the leader knows whether it is a repetition.
+
         Raises:
             Refused: The request is invalid.
         """
         if len(frame) < LARGE_BYTES:
-            return decode_request(frame, self._limits)
+            return decode_request(frame, self._limits, any_write)
         request = self._known.get(frame)
         if request is None:
-            request = self._known[frame] = decode_request(frame, self._limits)
+            request = self._known[frame] = decode_request(frame, self._limits, any_write)
             self._size_bytes += len(frame)
             while self._size_bytes > REMEMBERED_BYTES_MAX:
                 oldest = next(iter(self._known))

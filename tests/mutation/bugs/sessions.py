@@ -123,7 +123,9 @@ SESSION_BUGS = (
         "knows an operation again by its key alone",
         "a number belongs to one operation",
         Edit(
-            f"{_NUMBERING}:digest_of", "_encode(mutation)", "_encode(getattr(mutation, 'key', b''))"
+            f"{_NUMBERING}:digest_of",
+            "command_digest(mutation)",
+            "command_digest(getattr(mutation, 'key', b''))",
         ),
     ),
     bug(

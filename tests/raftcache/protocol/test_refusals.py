@@ -6,10 +6,12 @@ import msgspec
 import pytest
 
 from raftcache.limits import TTL_MS_MAX
+from raftcache.operations import OPERATIONS
 from raftcache.protocol.refusals import Refused
 from raftcache.protocol.requests import Request, decode_request
 from raftcache.settings import Limits
 from raftcache.store.commands import Batch, Set
+from tests.support.protocol_page import examples
 
 LIMITS = Limits(value_bytes=2000, request_bytes=8000)
 
@@ -362,3 +364,27 @@ def test_a_request_at_each_limit_is_taken() -> None:
     assert [request.op for request in accepted] == [
         "set", "ping", "range", "incr", "set", "set", "batch", "batch", "batch", "ping",
     ]  # fmt: skip
+
+
+def example_of(op):
+    return next(example.request for example in examples() if example.op == op)
+
+
+@pytest.mark.parametrize("op", OPERATIONS)
+def test_the_refusal_of_each_field_states_its_rule(op):
+    for field in msgspec.structs.fields(OPERATIONS[op].request[msgspec.Raw, msgspec.Raw]):
+        if field.type is not msgspec.Raw:
+            with pytest.raises(Refused) as refusal:
+                decode_request(
+                    msgspec.json.encode(example_of(op) | {field.encode_name: [[]]}), Limits()
+                )
+
+            assert refusal.value.message.startswith(f"`{field.encode_name}` must be")
+            assert "well-formed" not in refusal.value.message
+
+
+def test_a_long_token_is_not_called_a_key():
+    request = example_of("claim_job") | {"token": "t" * 1_025}
+
+    with pytest.raises(Refused, match="`token` has 1025 bytes: a token has at most 1024"):
+        decode_request(msgspec.json.encode(request), Limits())

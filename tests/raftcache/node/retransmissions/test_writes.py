@@ -153,7 +153,9 @@ def test_a_batch_that_is_applied_is_answered_again_without_an_entry() -> None:
 
 def test_a_large_request_is_decoded_once(monkeypatch: pytest.MonkeyPatch) -> None:
     decoded = []
-    monkeypatch.setattr(repeated, "decode_request", lambda frame, _: decoded.append(frame) or frame)
+    monkeypatch.setattr(
+        repeated, "decode_request", lambda frame, *_: decoded.append(frame) or frame
+    )
     monkeypatch.setattr(repeated, "REMEMBERED_BYTES_MAX", 5_000)
     decoder = repeated.RequestDecoder(Limits())
     first, *others = frames = [bytes([number]) * 2_000 for number in range(3)]
@@ -204,7 +206,9 @@ def test_the_requests_of_hundreds_of_clients_are_decoded_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     decoded = []
-    monkeypatch.setattr(repeated, "decode_request", lambda frame, _: decoded.append(frame) or frame)
+    monkeypatch.setattr(
+        repeated, "decode_request", lambda frame, *_: decoded.append(frame) or frame
+    )
     decoder = repeated.RequestDecoder(Limits())
     frames = [client.to_bytes(2, "big") * 7_000 for client in range(500)]
 
