@@ -38,6 +38,7 @@ Errors of requests are divided first by whether the operation may have taken eff
         └── DiskFailed            a write or fsync failed, and the process must end
 """
 
+from functools import partial
 from typing import Any, ClassVar, Final
 
 
@@ -263,6 +264,10 @@ class CorruptRecord(StorageError):
         super().__init__(message)
         self.path = path
         self.offset = offset
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Pickle it with the arguments that have no default."""
+        return partial(type(self), path=self.path, offset=self.offset), self.args
 
 
 class DirectoryLocked(StorageError):
