@@ -8,12 +8,12 @@ both, and a ``conftest.py`` may import one before pytest has loaded the plugin.
 import contextlib
 import sys
 import threading
-import weakref
 from typing import Any, Final, TypeVar
 
 from ..process.environment import read_variable
 from .client_base import ClientBase, Folder
 from .discovery import ENDPOINTS_VARIABLE, NoLocalCluster, local_arguments
+from .weak_set import SharedWeakSet
 
 C = TypeVar("C", bound=ClientBase[Any])
 
@@ -31,7 +31,7 @@ class Fixture:
         """Whether a client that is created now may be used later, in a test with a cluster."""
         self.number = 0
         """The number of the current test's cluster, different for each test. 0: there is none."""
-        self.clients: weakref.WeakSet[_FixtureClient] = weakref.WeakSet()
+        self.clients: SharedWeakSet[_FixtureClient] = SharedWeakSet()
 
     def disconnect(self) -> None:
         """Close all clients' connections to a cluster that is about to end."""

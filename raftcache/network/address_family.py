@@ -39,7 +39,7 @@ class Resolver:
         if _is_address(host):
             return endpoint
         began = self._looked_up.get(host)
-        is_old = began is None or time.monotonic() >= began + REFRESH_SECONDS
+        is_old = began is None or self._now_s() >= began + REFRESH_SECONDS
         if is_old and host not in self._pending:
             self._begin(host)
         return self.last_known(endpoint)
@@ -59,7 +59,7 @@ class Resolver:
     def _begin(self, host: str) -> None:
         try:
             self._pending.add(host)
-            self._looked_up[host] = time.monotonic()
+            self._looked_up[host] = self._now_s()
             self._start(partial(self._look_up, host), f"DNS {host}")
         except BaseException:  # there may be no thread, and the name would stay pending forever
             self._pending.discard(host)
@@ -81,6 +81,9 @@ class Resolver:
 
     def _start(self, function: Callable[[], None], name: str) -> None:
         Thread(target=function, name=name, daemon=True).start()
+
+    def _now_s(self) -> float:
+        return time.monotonic()
 
     def _getaddrinfo(self, host: str) -> Sequence[Any]:
         return socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)

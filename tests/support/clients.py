@@ -1,6 +1,7 @@
 """One blocking interface to both clients, so that a test is written once."""
 
 import asyncio
+import inspect
 import time
 from contextlib import ExitStack, contextmanager
 
@@ -19,7 +20,7 @@ class Blocking:
 
     def __getattr__(self, name):
         method = getattr(self.inner, name)
-        if self.loop is None or not asyncio.iscoroutinefunction(method):
+        if self.loop is None or not inspect.iscoroutinefunction(method):
             return method
         return lambda *args, **kwargs: self.run(method(*args, **kwargs))
 

@@ -4,12 +4,17 @@ An exception from a signal handler can end any of them early. Then it is started
 """
 
 import asyncio
+from collections import deque
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from ..requests.clock import now_ms
-from ..requests.listeners import Notifications, logger
-from ..requests.sessions import Listener, Session
+from ..requests.listeners import Notifications
+from ..requests.sessions import Listener, Session, State
 from .async_transport import AsyncTransport
+from .guard import RESTART_S, Guard
 from .session_manager import Cleanup, SessionManager
 from .session_renewal import renew
 from .transport import Transport
@@ -31,8 +36,11 @@ class AsyncSessionManager(SessionManager):
     ) -> None:
         super().__init__(ttl_ms, exactly_once=exactly_once)
         outage = transport.routing.nodes.watch_outage
-        outage.on_change = self._notify
+        outage.on_change = self._on_outage
         self._notifications = Notifications(listeners, outage)
+        self._due: deque[tuple[Listener, State]] = deque()
+        self._loop: asyncio.AbstractEventLoop | None = None
+        """The event loop in which a watch has last reported an outage."""
         self._transport = transport
         self._opening: asyncio.Task[None] | None = None
         self._renewing: asyncio.Task[None] | None = None
@@ -63,7 +71,8 @@ class AsyncSessionManager(SessionManager):
 
     def start_cleanup(self, cleanup: Cleanup) -> None:
         """Delete keys in the background, until it succeeds or their session has ended."""
-        task = asyncio.create_task(self._clean_up_until_done(cleanup))
+        work = partial(self._clean_up_until_done, cleanup)
+        task = asyncio.create_task(self._run_guarded(work, "deleting keys of the session"))
         self._cleanups[task] = cleanup
 
         def on_end(ended: asyncio.Task[None]) -> None:
@@ -93,7 +102,8 @@ class AsyncSessionManager(SessionManager):
             return
         if self._renewing is not None:
             self._renewing.cancel()
-        self._renewing = task = asyncio.create_task(self._keep_alive(session))
+        work = partial(self._keep_alive, session)
+        self._renewing = task = asyncio.create_task(self._run_guarded(work, "renewing the session"))
 
         def on_end(ended: asyncio.Task[None]) -> None:
             if ended is self._renewing and not ended.cancelled() and ended.exception() is not None:
@@ -110,10 +120,33 @@ class AsyncSessionManager(SessionManager):
                 return
             await asyncio.sleep(await renew(self._transport, session))
 
+    async def _run_guarded(self, work: Callable[[], Awaitable[None]], what: str) -> None:
+        """Run ``work`` again after an exception, unless that ends the task or the event loop."""
+        guard = Guard(what, lambda error: self._is_closed or not isinstance(error, Exception))
+        while True:
+            with guard:
+                return await work()
+            await asyncio.sleep(RESTART_S)
+
+    def _on_outage(self) -> None:
+        """Notify the listeners in the event loop. The thread of a near cache can end an outage."""
+        try:
+            self._loop = asyncio.get_running_loop()
+        except RuntimeError:
+            if self._loop is not None:
+                with suppress(RuntimeError):  # it is closed
+                    self._loop.call_soon_threadsafe(self._notify)
+        else:
+            self._notify()
+
     def _notify(self) -> None:
-        """Call the listeners and log their exceptions, because no caller could catch them."""
-        for listener, state in self._notifications.due(self.current):
-            try:
+        """Call the listeners. If one of them ends the event loop, the others are called later."""
+        self._due.extend(self._notifications.due(self.current))
+        while self._due:
+            listener, state = self._due.popleft()
+            with Guard(f"on {state}, a listener", _ends_loop):
                 listener(state)
-            except Exception:  # noqa: BLE001 - nobody else could log it
-                logger().exception("a listener failed on %s", state)
+
+
+def _ends_loop(error: BaseException) -> bool:
+    return isinstance(error, KeyboardInterrupt | SystemExit)

@@ -4,18 +4,20 @@ Renewals have their own thread and connections, so that neither calls nor listen
 thread starts with the first session and holds no reference to the client.
 """
 
+import sys
 from collections.abc import Sequence
-from contextlib import suppress
 from functools import partial
 from typing import Final
 
 from ...errors import RequestError
 from ..client_key import ClientKey
 from ..requests.listeners import Notifications, logger
-from ..requests.sessions import Listener, Session, State
+from ..requests.sessions import AllocatedNumbers, Listener, Session, State
+from ..requests.wire_format import Fields
 from .background_transport import BackgroundTransport
 from .blocking_transport import Interrupted
-from .session_manager import SessionManager
+from .guard import RESTART_S, Guard
+from .session_manager import Numbered, SessionManager
 from .session_renewal import renew
 from .threads import allocate_lock, sleep, start
 from .transport import Transport, run_blocking
@@ -23,6 +25,7 @@ from .transport import Transport, run_blocking
 _CHECK_S: Final = 0.1
 """How often a thread that waits for another one checks whether its call was cancelled."""
 _LISTENER_RETRY_S: Final = 0.25
+_has_gil: Final = getattr(sys, "_is_gil_enabled", lambda: True)
 
 
 class BlockingSessionManager(SessionManager):
@@ -48,13 +51,19 @@ class BlockingSessionManager(SessionManager):
         self._numbering = allocate_lock()
         self._listeners = listeners
         outage = self.keepalive.routing.nodes.watch_outage
-        # In the thread of the watch, because that of the session may be renewing.
-        outage.on_change = self._start_listeners
+        outage.on_change = self._on_outage
         self._notifications = Notifications(listeners, outage)
         self._notifying = allocate_lock()
         self._pending: dict[int, list[State]] = {}
         """The states for each listener that is running, by its id. It has a thread of its own
         until it has received them, so that a slow listener delays no other."""
+        self._waiting: list[Listener] = []
+        """Those of them whose thread could not be started yet."""
+        self._start_guard = Guard("starting the thread of a listener")
+
+    def try_number(self, fields: Fields, numbers: AllocatedNumbers) -> Numbered | None:
+        """Number a write without a lock. None: it needs a session, time, or the lock (no GIL)."""
+        return SessionManager.try_number(self, fields, numbers) if _has_gil() else None
 
     async def _open_or_wait(self, transport: Transport, deadline_ms: float) -> None:
         if not self._opening.acquire(True, _CHECK_S):
@@ -75,27 +84,40 @@ class BlockingSessionManager(SessionManager):
 
     def _keep_alive(self) -> float | None:
         """Notify the listeners and renew the session; return the seconds until the next step."""
-        session = self.current
-        if session is None:
-            return None
         self._start_listeners()
-        if session.ended:
+        seconds = self._renew()
+        return RESTART_S if self._waiting else seconds
+
+    def _renew(self) -> float | None:
+        session = self.current
+        if session is None or session.ended:
             return None
         try:
             return run_blocking(renew(self.keepalive, session))
         except Interrupted:
             return None  # it is being closed
 
+    def _on_outage(self) -> None:
+        """Notify the listeners in the thread of a watch. That of the session may be renewing."""
+        self._start_listeners()
+        if self._waiting:
+            with self._start_guard:
+                self._notify()
+
     def _start_listeners(self) -> None:
-        starting = []
         with self._notifying:
             due = [] if self.keepalive.is_closed else self._notifications.due(self.current)
             for listener, state in due:
                 if id(listener) not in self._pending:
-                    starting.append(listener)
+                    self._waiting.append(listener)
                 self._pending.setdefault(id(listener), []).append(state)
+            starting, self._waiting = self._waiting, []
         for listener in starting:
-            start(partial(self._deliver, listener), "raftcache-listener")
+            with self._start_guard:  # the process may have too many threads
+                start(partial(self._deliver, listener), "raftcache-listener")
+                continue
+            with self._notifying:
+                self._waiting.append(listener)
 
     def _deliver(self, listener: Listener) -> None:
         """Call a listener until it has received all states. Closing the client does not wait."""
@@ -105,7 +127,7 @@ class BlockingSessionManager(SessionManager):
                     del self._pending[id(listener)]
                     return
                 state = self._pending[id(listener)].pop(0)
-            with suppress(BaseException):  # such as SystemExit: it must still get the next state
+            with Guard(f"on {state}, a listener"):
                 self._call_until_done(listener, state)
 
     def _call_until_done(self, listener: Listener, state: State) -> None:
@@ -115,7 +137,7 @@ class BlockingSessionManager(SessionManager):
         keys again would then fail at first.
         """
         is_first = True
-        while is_first or (not self.keepalive.is_closed and listener in self._listeners):
+        while is_first or (not self.keepalive.is_closed and listener in self._listeners.copy()):
             try:
                 listener(state)
             except RequestError as error:
@@ -125,8 +147,5 @@ class BlockingSessionManager(SessionManager):
                     )
                 is_first = False
                 sleep(_LISTENER_RETRY_S)
-            except Exception:  # noqa: BLE001 - nobody else could log it
-                logger().exception("a listener failed on %s", state)
-                return
             else:
                 return

@@ -8,7 +8,7 @@ import zmq
 
 from ...network.address_family import Resolver, needs_ipv6
 from ..forks import RenewedAfterFork
-from ..requests.clock import now_ms
+from ..requests.clock import now_ms, now_s
 from .threads import original, start
 
 LOOKUP_MS: Final = 100
@@ -32,9 +32,12 @@ class _SharedResolver(Resolver, RenewedAfterFork):
 
     def _start(self, function: Callable[[], None], name: str) -> None:
         try:
-            start(function, name)
+            start(function, name, once=True)
         except RuntimeError:  # Python 3.12.0 to 3.12.2 start no thread at exit.
             function()
+
+    def _now_s(self) -> float:
+        return now_s()
 
     def _getaddrinfo(self, host: str) -> Sequence[Any]:
         return [*original("socket", "getaddrinfo")(host, None, type=socket.SOCK_STREAM)]

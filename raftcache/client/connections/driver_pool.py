@@ -116,14 +116,15 @@ class DriverPool:
         """Delete pending keys; return the seconds until the next attempt."""
         transport, cleanups = self._cleaner.transport, self._cleanups
         while cleanups:
-            batch = [cleanups.popleft() for _ in range(min(len(cleanups), _CLEANUPS_MAX))]
-            attempt = self._sessions.clean_up(transport, batch, now_ms() + _CLEANUP_MS)
+            left = [cleanups.popleft() for _ in range(min(len(cleanups), _CLEANUPS_MAX))]
+            deadline_ms = now_ms() + _CLEANUP_MS
             try:
-                left = run_blocking(attempt)
+                left = run_blocking(self._sessions.clean_up(transport, left, deadline_ms))
             except Interrupted:
                 return None  # the client is being closed
-            if left:
+            finally:
                 cleanups.extend(left)
+            if left:
                 return _CLEANUP_AGAIN_S
         return None
 

@@ -20,7 +20,7 @@ def examine(address: str) -> None:
     """Send an HTTP request to a resolved endpoint in another thread, unless that was just done."""
     if address.startswith("tcp://") and not _is_recent(_asked_ms, address):
         _asked_ms[address] = now_ms()
-        start(partial(_ask, address), "raftcache-http-check")
+        start(partial(_ask, address), "raftcache-http-check", once=True)
 
 
 def explanation(address: str | None) -> str | None:

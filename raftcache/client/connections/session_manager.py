@@ -4,7 +4,6 @@ Both clients run these coroutines (:mod:`.transport`). :mod:`.blocking_session` 
 locks, and :mod:`.async_session` adds tasks.
 """
 
-import sys
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext, suppress
 from itertools import accumulate, chain
@@ -38,7 +37,6 @@ _CLOSE_MS: Final = 500
 _UNDO_MS: Final = 2_000
 """How long it tries to give back jobs before that."""
 _NUMBER_AGAIN_S: Final = 0.005
-_has_gil: Final = getattr(sys, "_is_gil_enabled", lambda: True)
 
 Undo: TypeAlias = Callable[[], Steps[None]]
 """Returns the requests that end the claim of a job. They are safe to repeat, in any session."""
@@ -124,9 +122,7 @@ class SessionManager:
     def try_number(self, fields: Fields, numbers: AllocatedNumbers) -> Numbered | None:
         """Number a write without a lock. None: that needs a session, or time."""
         session = self._alive()
-        if session is None or not _has_gil():
-            return None
-        return _numbered(session, fields, numbers)
+        return None if session is None else _numbered(session, fields, numbers)
 
     def number_in_last(self, fields: Fields) -> Numbered | None:
         """Number a write in the last session, which the cluster may keep although it is lost here.
@@ -134,7 +130,8 @@ class SessionManager:
         Once that write is answered, no abandoned write of the session can take effect.
         """
         session = self.current
-        return None if session is None else _numbered(session, fields, AllocatedNumbers())
+        with self._numbering:
+            return None if session is None else _numbered(session, fields, AllocatedNumbers())
 
     async def require(self, transport: Transport, deadline_ms: float) -> Session:
         """Return the session, opened if necessary, or raise Unsupported."""
@@ -196,7 +193,7 @@ class SessionManager:
     async def close(self, transport: Transport) -> None:
         """End the session at the cluster, which releases its locks at once."""
         if self.undos and (alive := self._alive()):
-            cleanups = [Cleanup(alive, NO_CHANGE, 0, undo) for undo in [*self.undos]]
+            cleanups = [Cleanup(alive, NO_CHANGE, 0, undo) for undo in self.undos.copy()]
             with suppress(ValueError):  # the session has ended, and no other is opened
                 await self.clean_up(transport, cleanups, now_ms() + _UNDO_MS)
         session, self.current = self.current, None

@@ -10,10 +10,12 @@ import select
 import sys
 import threading
 from collections.abc import Callable
+from functools import partial
 from importlib import import_module
 from typing import Any
 
 from ..requests.clock import now_s
+from .guard import RESTART_S, Guard
 
 
 def original(module: str, name: str) -> Any:
@@ -72,11 +74,15 @@ def signal() -> "Signal | _GreenSignal":
     return _GreenSignal() if uses_gevent() else Signal()
 
 
-def start(function: Callable[[], None], name: str) -> threading.Thread | None:
+def start(
+    function: Callable[[], None], name: str, *, once: bool = False
+) -> threading.Thread | None:
     """Run ``function`` in an operating system thread that does not keep the process alive.
 
+    An exception is logged. Then the function is called again until it returns, unless ``once``.
     Under gevent this returns None, because thread objects are greenlets there.
     """
+    function = partial(_run_guarded, function, name, once=once)
     if uses_gevent():
         original("_thread", "start_new_thread")(function, ())
         return None
@@ -90,6 +96,17 @@ def start(function: Callable[[], None], name: str) -> threading.Thread | None:
             raise error.__context__ from None
         raise
     return thread
+
+
+def _run_guarded(function: Callable[[], None], name: str, *, once: bool) -> None:
+    guard = Guard(f"the thread {name}")
+    while True:
+        with guard:
+            function()
+            return
+        if once:
+            return
+        sleep(RESTART_S)
 
 
 def uses_gevent() -> bool:

@@ -18,6 +18,7 @@ from typing import Any, Generic, TypeVar
 from ...errors import Unreachable
 from ..requests.clock import left_s
 from .blocking_transport import Interrupted
+from .guard import RESTART_S, Guard
 from .threads import allocate_lock, get_ident, runs_signal_handlers, signal, start
 
 T = TypeVar("T")
@@ -65,12 +66,13 @@ class Worker:
     """Runs jobs in a thread of its own, which starts with the first job.
 
     ``on_idle`` is called before each wait for a job. It returns the seconds until it must be called
-    again, or None if the next job is early enough.
+    again, or None if the next job is early enough. After an exception it is called again soon.
     """
 
     def __init__(self, name: str, on_idle: Callable[[], float | None] = lambda: None) -> None:
         self._name = name
         self._on_idle = on_idle
+        self._idle_guard = Guard(f"the thread {name}")
         self._jobs: SimpleQueue[_Job[Any]] = SimpleQueue()
         self._current: _Job[Any] | None = None
         self._ident: int | None = None
@@ -178,20 +180,17 @@ class Worker:
             self._refuse_all()
 
     def _run(self) -> None:
-        if not self._runs.acquire(False):
+        if self._ident != get_ident() and not self._runs.acquire(False):
             return
         self._ident = get_ident()
-        try:
-            while not self._has_ended:
-                self._next()
-        finally:
-            self._has_ended = True
-            self._refuse_all()
+        while not self._has_ended:
+            self._next()
+        self._refuse_all()
 
     def _next(self) -> None:
         """Run ``on_idle`` and the next job."""
         try:
-            seconds = None if self._is_stopping else self._run_exclusively(self._on_idle)
+            seconds = None if self._is_stopping else self._work_while_idle()
             job = self._jobs.get(True, seconds)
         except Empty:
             return
@@ -201,6 +200,12 @@ class Worker:
         self._run_exclusively(partial(self._perform, job))
         self._has_ended = job.is_last
         job.done.give()
+
+    def _work_while_idle(self) -> float | None:
+        """Run ``on_idle``. Jobs are also run while it keeps failing."""
+        with self._idle_guard:
+            return self._run_exclusively(self._on_idle)
+        return RESTART_S
 
     def _perform(self, job: _Job[Any]) -> None:
         self._current = job

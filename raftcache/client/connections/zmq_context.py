@@ -43,7 +43,7 @@ _in_use: Final[dict[_Sockets, _Shared]] = {}
 
 
 def _running() -> _Shared | None:
-    return next((one for one in [*_in_use.values()] if one.started_in == generation()), None)
+    return next((one for one in _in_use.copy().values() if one.started_in == generation()), None)
 
 
 def _start() -> _Shared:

@@ -110,7 +110,7 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
         Raises:
             RuntimeError: ``owner`` has none. It must not release the place of another one.
         """
-        acquired = [*reversed(self._acquired)]
+        acquired = self._acquired[::-1]
         for held in acquired:
             if held.owner == owner:
                 return held
@@ -140,7 +140,7 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
                 nor raised an exception.
         """
         # Another task may leave the block than entered it, as in test fixtures.
-        mine = [held for held in self._entered if held.recipe is self]
+        mine = [held for held in self._entered.copy() if held.recipe is self]
         held = next((one for one in reversed(mine) if one.owner == owner), mine[-1])
         self._entered.remove(held)
         is_noticed = kind is not None or held.is_noticed
@@ -156,7 +156,7 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
     def _abandon(self, begun: list[Held]) -> None:
         """Release places in the background, until it succeeds or their session has ended."""
         for held in begun:
-            if held in self._entered:
+            with suppress(ValueError):  # it has no `with` block
                 self._entered.remove(held)
             self._release_later(held)
 

@@ -62,7 +62,7 @@ class _Watches(_Thread):
         while not connection.has_ended():
             self.check_cancelled()
             waiting = {group for group, _, _ in polls.values()}
-            for group in {*reads.groups([*self._memories])} - waiting:
+            for group in {*reads.groups([*self._memories.copy()])} - waiting:
                 steps, request_id = reads.poll(group, REQUEST_S, HOLD_MS), self.next_id()
                 fields = cast("Within", next(steps)).spec.fields
                 self.routing.nodes.ask(connection, None, now_ms())
@@ -91,7 +91,7 @@ class _Renewals(_Thread):
 
     def _on_idle(self) -> float | None:
         began, wanted, next_rounds = now_s(), {}, []
-        for memory in [*self._memories]:
+        for memory in self._memories.copy():
             period = max(ROUND_S_MIN, min(ROUND_S, memory.max_age * 0.4))
             if began >= memory.round_began + period / 2:  # early, to share the request of another
                 if (work := memory.next_round()) is None:
@@ -131,7 +131,7 @@ class Background:
 
     def drop(self, key: bytes) -> None:
         """Let the next read of a key ask the cluster."""
-        for memory in [] if self.is_closed else [*self._memories]:
+        for memory in [] if self.is_closed else self._memories.copy():
             if key.startswith(memory.prefix):
                 memory.drop(key)
 
@@ -158,7 +158,7 @@ class Background:
         if self._watches.is_inherited:
             return
         self._is_closed = True
-        memories = [*self._memories]
+        memories = self._memories.copy()
         self._memories.clear()
         wait = wait and not any(one.is_locked_by_caller for one in memories)  # the threads need it
         self._watches.close(wait=wait)

@@ -10,6 +10,7 @@ be read while both of these hold:
 
 # ruff: noqa: SLF001 - `_atomic` is a part of the class
 
+import itertools
 import math
 from _thread import RLock
 from collections import OrderedDict
@@ -137,7 +138,10 @@ class Memory:
         self._entries: OrderedDict[bytes, Entry] = OrderedDict()
         self._unreported: dict[bytes, None] = {}
         """The keys that were read from memory, which the cluster does not know."""
-        self._size_bytes = self._hits = self._misses = self._evictions = self._resets = 0
+        self._size_bytes = self._misses = self._evictions = self._resets = 0
+        self._count_hit = itertools.count(1).__next__
+        """Unlike ``+=``, this is atomic without a lock and without the GIL."""
+        self._hit_readings = 0
         self._epoch = 0
         """Rises when all entries are removed. Replies to earlier requests are ignored."""
         self._cluster_id: str | None = None
@@ -173,7 +177,7 @@ class Memory:
         if now < self._open_until and now < entry.until and self._same_process[0]:
             entry.was_read = True
             self._unreported[key] = None
-            self._hits += 1
+            self._count_hit()
             return entry
         return None
 
@@ -185,7 +189,7 @@ class Memory:
             return None
         entry.was_read = True
         self._unreported[key] = None
-        self._hits += 1
+        self._count_hit()
         self._wake(wake)
         return entry
 
@@ -215,7 +219,7 @@ class Memory:
     def stats(self) -> NearCacheStats:
         """Return the statistics."""
         sizes = len(self._entries), self._size_bytes
-        return NearCacheStats(self._hits, self._misses, *sizes, self._evictions, self._resets)
+        return NearCacheStats(self._hits(), self._misses, *sizes, self._evictions, self._resets)
 
     @_atomic
     def position(self) -> Position:
@@ -310,7 +314,7 @@ class Memory:
     @_atomic
     def next_round(self) -> tuple[list[bytes], bool] | None:
         """Return the keys to report and whether to renew the proof. None: nobody reads."""
-        now, reads = self.clock(), self._hits + self._misses
+        now, reads = self.clock(), self._hits() + self._misses
         if reads != self._seen_reads:
             self._seen_reads, self._idle_at = reads, now + IDLE_S
         if now >= self._idle_at and not self._unreported:
@@ -318,11 +322,16 @@ class Memory:
             return None
         return self._keys_to_report(now), now >= self._readable_until() - self.max_age * 2 / 3
 
+    def _hits(self) -> int:
+        """Return the number of hits. Reading their counter advances it, too."""
+        self._hit_readings += 1
+        return self._count_hit() - self._hit_readings
+
     def _keys_to_report(self, now: float) -> list[bytes]:
         """Return the keys whose report is due, and as many others as the rate allows."""
         keys = []
         self._reported_until = max(self._reported_until, now - ROUND_S)
-        for key in [*self._unreported]:
+        for key in self._unreported.copy():
             entry = self._entries.get(key)
             if entry is None or now >= entry.report_by:
                 keys.append(key)
