@@ -2,7 +2,7 @@
 # Installs the programs and packages that only some tests need. See --help.
 set -eu
 cd "$(dirname "$0")/.."
-PARTS="system python node django kubernetes"
+PARTS="system python node django kubernetes freethreading"
 TOOLS=$PWD/.venv/tools # tests/support/programs.py
 ATTEMPTS=3
 
@@ -12,11 +12,12 @@ usage: tests/install.sh [PART...]
 
 Installs what some tests need; without arguments, all parts:
 
-  system      Debian's packages: Redis, HAProxy, Prometheus, Chromium, systemd and others; uses sudo
-  python      Playwright, schemathesis, pyright and validators of deployment files, in .venv
-  node        the npm packages of the tests in JavaScript, in .venv; needs npm
-  django      Django's own tests, in .venv
-  kubernetes  the control plane of Kubernetes from conda-forge, in .venv; needs micromamba
+  system          Debian's Redis, HAProxy, Prometheus, Chromium, systemd and others; uses sudo
+  python          Playwright, schemathesis, pyright and validators of deployment files, in .venv
+  node            the npm packages of the tests in JavaScript, in .venv; needs npm
+  django          Django's own tests, in .venv
+  kubernetes      the control plane of Kubernetes from conda-forge, in .venv; needs micromamba
+  freethreading   a Python without the GIL from conda-forge, in .venv; needs micromamba
 
 Each part is tried $ATTEMPTS times. If it still fails, the script ends with exit code 1.
 EOF
@@ -67,6 +68,20 @@ install_kubernetes() {
         micromamba create --quiet --yes --prefix "$TOOLS/kubernetes" --channel conda-forge \
             kubernetes-server=1.34 kubernetes-client=1.34 etcd &&
         touch "$TOOLS/kubernetes/complete"
+}
+
+# It gets a pip of its own, because an older one would select the wheels that need the GIL.
+install_freethreading() {
+    prefix=$TOOLS/freethreading
+    cmp -s bin/constraints.txt "$prefix/complete" && return
+    need micromamba "see https://mamba.readthedocs.io"
+    rm -rf "$prefix" &&
+        micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge \
+            python-freethreading=3.14 pip &&
+        "$prefix/bin/python" -m pip --quiet --disable-pip-version-check install \
+            -c bin/constraints.txt hypothesis msgspec psutil pytest pytest-timeout pyyaml pyzmq \
+            sortedcontainers &&
+        cp bin/constraints.txt "$prefix/complete"
 }
 
 pip() {

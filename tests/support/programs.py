@@ -52,6 +52,13 @@ def node_js() -> str:
     return program("node", "node")
 
 
+def free_threaded_python() -> Path:
+    """Return the path of a Python without the GIL, which has the packages of the client's tests."""
+    if not (TOOLS / "freethreading" / "complete").exists():
+        skip_missing("A free-threaded Python", "freethreading")
+    return TOOLS / "freethreading" / "bin" / "python"
+
+
 def django_tests() -> Path:
     """Return the folder with Django's own tests, or skip the test."""
     return next(TOOLS.glob("django/*/tests"), None) or skip_missing("Django's source", "django")

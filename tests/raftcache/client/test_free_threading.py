@@ -1,0 +1,56 @@
+"""Runs the client's tests with threads on a Python without the GIL."""
+
+import subprocess
+
+import pytest
+
+from tests.support.paths import ROOT
+from tests.support.programs import free_threaded_python
+
+FILES = [
+    "connections/test_background_failures.py",
+    "connections/test_cleanups.py",
+    "connections/test_closing.py",
+    "connections/test_exactly_once.py",
+    "connections/test_threads.py",
+    "connections/test_worker.py",
+    "locks/test_lock_objects.py",
+    "locks/test_locks.py",
+    "near/test_cache.py",
+    "near/test_many_caches.py",
+    "recipes/test_waiting_callers.py",
+    "test_queued_writes.py",
+    "test_shared_by_threads.py",
+    "test_watch.py",
+]
+SELECTION = "not replies and not (async and namespace) and not fork_in_c"
+"""Fewer variants, to save time. This build needs its fork handlers to forget other threads."""
+PROGRAM = """
+import sys
+import msgspec, pytest, zmq
+import raftcache.client
+
+assert not sys._is_gil_enabled(), "an import has enabled the GIL"
+code = pytest.main(sys.argv[1:])
+assert not sys._is_gil_enabled(), "a test has enabled the GIL"
+sys.exit(code)
+"""
+
+
+@pytest.mark.processes
+@pytest.mark.timeout(400)
+def test_the_client_works_without_the_gil(tmp_path):
+    files = [f"tests/raftcache/client/{name}" for name in FILES]
+    options = ["-q", "-x", "-p", "no:cacheprovider", f"--basetemp={tmp_path}", "--timeout=90"]
+    options += ["-m", "not processes", "-k", SELECTION]
+
+    # -E: PYTHON_GIL=0 would hide a module that needs the GIL.
+    done = subprocess.run(
+        [free_threaded_python(), "-E", "-c", PROGRAM, *options, *files],
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert done.returncode == 0, done.stdout + done.stderr
