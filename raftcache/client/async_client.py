@@ -232,8 +232,7 @@ class AsyncClient(AsyncClientBase[V]):
         tasks = [task for queue in self._queues.values() for task in queue.close()]
         tasks += [*self._direct.continue_all(), *self._sessions.stop()]
         try:
-            if self._write_queue is not None:
-                await self._run(self._write_queue.finish())
+            await self._run(self._finish_writes(in_outage=True))
             await self._sessions.close(self._transport)
         finally:
             self._transport.close()

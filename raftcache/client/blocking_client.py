@@ -269,8 +269,7 @@ class Client(BlockingClientBase[V], Closeable):
         self._is_closing = True
         for watch in [*self._watches]:
             watch.close()
-        if self._write_queue is not None:
-            self._run(self._write_queue.finish())
+        self._run(self._finish_writes(in_outage=True))
         self._keepalive.close()
         self._drivers.close()
         self._dropped.detach()

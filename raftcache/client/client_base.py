@@ -186,6 +186,12 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         if self._write_queue is not None:
             yield from self._write_queue.flush(self._deadline_ms(timeout))
 
+    def _finish_writes(self, *, in_outage: bool) -> Steps[None]:
+        """Wait for the queued writes without a deadline, and if so, also ``in_outage``."""
+        self._notice_fork()
+        if (queue := self._write_queue) is not None:
+            yield from queue.finish() if in_outage else queue.flush_unless_outage()
+
     def _delete_later(self, session: Session, spec: specs.RequestSpec[specs.Results]) -> None:
         """Delete keys in the background, for recipes that could not delete them.
 

@@ -8,7 +8,8 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Final
 
-from ..client import Client
+from ..client import Client, Delete, Set
+from ..client.requests.steps import REQUESTS
 from ..errors import REFUSALS, DefiniteError, TooLarge
 
 _PAGE: Final = 10_000
@@ -36,6 +37,20 @@ def store(
                     raise
                 unsent.append(name)
     return refused
+
+
+def queue(
+    client: Client[bytes], values: Mapping[bytes, bytes], ttl: float | None
+) -> dict[bytes, Exception]:
+    """Like :func:`store`, but without waiting: a key whose write fails is deleted later instead.
+
+    Raises:
+        Unreachable: There is an outage, and the client can't remember further keys to delete.
+    """
+    for name, value in values.items():
+        ops = REQUESTS.batch([Set(name, value, ttl=ttl), Delete(name)]).fields["ops"]
+        client._run(client._enqueue(ops[:1], ops[1:]))  # noqa: SLF001
+    return {}
 
 
 def delete(client: Client[bytes], names: Iterable[bytes]) -> None:

@@ -83,6 +83,24 @@ class Connection:
             self._delete_later(prefix, is_prefix=True)
         return miss
 
+    def flush(self, timeout: float | None) -> None:
+        """Wait until each earlier queued write is done or has failed, by default without a limit.
+
+        Raises:
+            Timeout: They were not finished in ``timeout`` seconds.
+        """
+        for client in self._clients[:1]:
+            if timeout is None:
+                client._run(client._finish_writes(in_outage=True))  # noqa: SLF001
+            else:
+                client.flush(timeout=timeout)
+
+    def flush_unless_outage(self) -> None:
+        """Wait like :meth:`flush`, but not during an outage."""
+        for client in self._clients[:1]:
+            if not (self._ignores_outages and outage_of(client).is_known):
+                client._run(client._finish_writes(in_outage=False))  # noqa: SLF001
+
     def _note_failure(self, error: Exception) -> None:
         if not self._is_failing:
             self._is_failing = True
@@ -124,19 +142,10 @@ _shared: Final[dict[tuple[str, float, bool], Connection]] = {}
 def shared_connection(endpoints: str | Sequence[str], options: Mapping[str, Any]) -> Connection:
     """Return the connection of this process for these endpoints and options.
 
-    Frameworks create a backend for each thread, and all of them can use one connection.
-
-    Raises:
-        ValueError: The option ``timeout``, ``ignore_exc`` or ``wait`` is not valid.
+    Frameworks create a backend for each thread, and all of them can use one connection. The options
+    are a result of ``read_options``.
     """
-    timeout, ignore_exc = options.get("timeout"), bool(options.get("ignore_exc"))
-    if timeout is None:
-        timeout = TIMEOUT_S
-    if not isinstance(timeout, int | float) or not timeout > 0:
-        raise ValueError(f"the cache option timeout is {timeout!r}: give seconds, more than 0")
-    for name in ("ignore_exc", "wait"):
-        if options.get(name) not in (None, True, False):
-            raise ValueError(f"the cache option {name} is {options[name]!r}: give True or False")
+    timeout, ignore_exc = options.get("timeout", TIMEOUT_S), options.get("ignore_exc", False)
     text = endpoints if isinstance(endpoints, str) else ",".join(endpoints or ())
     text = text.replace(";", ",")
     connection = Connection(text, timeout, ignore_exc=ignore_exc)

@@ -7,9 +7,8 @@ from contextlib import suppress
 from datetime import timedelta
 from typing import Any, Final, Protocol
 
-from ..client import Client, Compare, Conflict, Delete, Incr, Set
+from ..client import Client, Compare, Conflict, Incr
 from ..client.requests.records import TTL_S_MAX
-from ..client.requests.steps import REQUESTS
 from ..errors import OutOfRange, WrongType
 from ..limits import SHORT_KEY_BYTES_MAX
 from . import bulk
@@ -131,10 +130,7 @@ class ObjectCache:
         def write(client: Client[bytes]) -> set[str]:
             valid = {name: data for name, data in dumped.items() if data is not None}
             refused = dict.fromkeys(dumped.keys() - valid, "the serializer can't convert it")
-            for name in [] if self.waits else valid:
-                ops = REQUESTS.batch([Set(name, valid[name], ttl=ttl), Delete(name)]).fields["ops"]
-                client._run(client._enqueue(ops[:1], ops[1:]))  # noqa: SLF001 - a failure deletes the old value
-            errors = refused | bulk.store(client, valid if self.waits else {}, ttl)
+            errors = refused | (bulk.store if self.waits else bulk.queue)(client, valid, ttl)
             for name, error in errors.items():
                 log_refusal(keys[name], error)
             bulk.delete(client, errors)

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from raftcache.client import Client
-from raftcache.integrations import connection
+from raftcache.integrations import connection, options
 from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S
 
@@ -15,6 +15,7 @@ from .backends import Backend
 @pytest.fixture(autouse=True)
 def _close_connections(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setattr(connection, "TIMEOUT_S", 60.0)  # for a slow host
+    options.warn_of_ignored.cache_clear()
     yield
     while connection._shared:
         for client in connection._shared.popitem()[1]._clients:

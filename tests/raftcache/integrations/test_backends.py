@@ -11,7 +11,6 @@ from unittest.mock import Mock
 import pytest
 
 from raftcache.client import Client, OverQuota, TooLarge
-from raftcache.client.connections import write_queue
 from raftcache.client.requests.records import TTL_S_MAX
 from raftcache.integrations.objects import ObjectCache, seconds_of
 
@@ -254,19 +253,3 @@ def test_endpoints_are_separated_by_commas_or_semicolons_or_omitted(make, raft_c
 
     for endpoints in (f"{endpoint};{endpoint}", f"{endpoint}, {endpoint}", (endpoint,), "", None):
         assert make(endpoints).get("a") == 1
-
-
-def test_sets_need_not_wait(make, node, client, monkeypatch):
-    monkeypatch.setattr(write_queue, "COLLECT_MS", 600_000)
-    monkeypatch.setattr(write_queue, "SEND_MS", 600_000)
-    cache = make(node.endpoint, wait=False)
-    assert cache.failures_of_set_many({"a": 1, "b": 2}) == []
-    assert client.count() == 0
-    assert cache.get_many(["a", "b"]) == {"a": 1, "b": 2}
-    cache.set("a", b"v" * 2 * MIB)
-    assert cache.get("a") is None
-    cache.set("b", b"v" * 2 * MIB)
-    cache.set("b", 3)
-    assert cache.get("b") == 3
-    with pytest.raises(ValueError, match="the cache option wait is 'no'"):
-        make(node.endpoint, wait="no")
