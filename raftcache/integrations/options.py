@@ -41,8 +41,8 @@ _COMMON: Final[dict[str, Parse]] = {"timeout": _seconds, "ignore_exc": _flag, "w
 def read_options(given: Mapping[str, Any], own: Mapping[str, Parse]) -> dict[str, Any]:
     """Return the options by their names in lower case, without those that are None.
 
-    ``own`` has the options that only this backend has. Settings are often kept from another backend,
-    so an invalid value is an error only under the exact name of an option, which also has priority.
+    ``own`` has the options that only this backend has. Settings are often kept from another
+    backend, so an invalid value is an error only under the exact name, which also has priority.
 
     Raises:
         ValueError: A value is not valid.
@@ -76,7 +76,8 @@ def _parse(name: str, value: Any, parse: Parse) -> Any:
 
 
 def _advice(name: str, known: Mapping[str, Parse]) -> str:
-    [nearest] = get_close_matches(name, known, n=1, cutoff=0)
+    contained = [option for option in known if option in name]
+    [nearest] = get_close_matches(name, contained or known, n=1, cutoff=0)
     advice = f"it is unknown, and the nearest known one is {nearest}"
     if name in _SIZE_LIMITS:
         return f"{advice}. The cluster's setting cache.max_bytes limits the size"

@@ -17,9 +17,12 @@ KEYS = [str(number) for number in range(30)]
 
 
 @pytest.fixture(autouse=True)
-def _sent_only_on_demand(monkeypatch):
+def _sent_only_on_demand(monkeypatch, node):
     monkeypatch.setattr(write_queue, "COLLECT_MS", 600_000)
     monkeypatch.setattr(write_queue, "SEND_MS", 600_000)
+    yield
+    for shared in connection._shared.values():
+        shared.flush(None)  # while the node still answers
 
 
 @pytest.fixture
