@@ -4,7 +4,6 @@ After a request that failed or took too long, calls run without the cache. Meanw
 its own connection asks the cluster until it answers again.
 """
 
-import time
 import weakref
 from collections.abc import Callable, Sequence
 from typing import Any, Final
@@ -15,7 +14,7 @@ from ..connections.background_transport import BackgroundTransport
 from ..connections.blocking_transport import Interrupted
 from ..forks import RenewedAfterFork, process_lock
 from ..requests import routing
-from ..requests.clock import left, now_ms
+from ..requests.clock import left, now_ms, now_s
 from ..requests.sessions import Session
 from ..requests.specs import RequestSpec
 from ..requests.steps import NeedSession, Steps, Within
@@ -89,7 +88,7 @@ class Attempt:
 
     def begin_again(self) -> None:
         """Restart the time limit, after a wait for something else than an answer."""
-        self._until = time.monotonic() + 2 * self._patience
+        self._until = now_s() + 2 * self._patience
         self._answers = self._outage.answers
 
     @property

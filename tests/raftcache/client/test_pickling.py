@@ -1,11 +1,17 @@
-"""Pickling or copying a client, a watch or a lock raises an error that says what to do."""
+"""Pickling or copying a client, a watch or a lock raises an error that says what to do.
+
+A session is only data, and can be pickled.
+"""
 
 import copy
 import pickle
 
 import pytest
 
+from raftcache.client import State
 from raftcache.client.recipes import Held
+from tests.released.pickles import unpickled
+from tests.released.releases import RELEASES, recorded
 from tests.support.clients import connected, serving
 from tests.support.fake_store import FakeStore
 
@@ -38,3 +44,29 @@ def test_process_bound_objects_cannot_be_copied(kind, how):
         assert isinstance(held, Held)
         assert not held.lost
         assert copy.deepcopy(held.fence) == held.fence
+
+
+@pytest.mark.parametrize("protocol", range(pickle.HIGHEST_PROTOCOL + 1))
+def test_a_session_with_a_lock_can_be_pickled(client, protocol):
+    held = client.recipe("Lock", "l").acquire()
+    session = client.session()
+
+    loaded = pickle.loads(pickle.dumps(session, protocol))  # noqa: S301 - our own
+
+    assert loaded == session
+    assert loaded.state(session.renewed_ms) is State.CONNECTED
+    assert (loaded.tracked(), session.tracked()) == ([], [held.bound])
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_the_pickled_session_of_a_release_works(release):
+    pickles = recorded(release, "pickles.json")["raftcache.client.Session"]
+    kind = unpickled(pickles["itself"])
+    session = unpickled(pickles["instance"]) if "instance" in pickles else kind(1, 1_000, 0)
+
+    session.numbers.allocate(2).settle()
+    bound = session.track(b"k", 1)
+
+    assert (session.numbers.ack, session.tracked()) == (2, [bound])
+    assert session.state(0) is State.CONNECTED
+    assert copy.deepcopy(session) == session
