@@ -45,6 +45,39 @@ def test_the_parts_are_the_whole_file_even_if_it_is_replaced_meanwhile(
     read_export(str(tmp_path / "saved")).close()
 
 
+def test_a_snapshot_stays_open_for_as_long_as_it_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(download, "IDLE_MS", 2_000)
+    monkeypatch.setattr(download, "PART_BYTES", 10)
+    cluster, leader, _ = elected(profile=ALONE)
+    fill(cluster, leader, 10)
+    index = cluster.ask(leader, "snapshot", admin=True)["index"]
+
+    for offset in range(0, 80, 10):
+        reply = cluster.ask(leader, "snapshot_read", admin=True, index=index, offset=offset)
+        assert reply["ok"], reply
+        fill(cluster, leader, 20)
+        cluster.run_ms(download.IDLE_MS // 2)
+
+    assert cluster.published[leader, "snapshot_taken"] > 3, "the file has lost its name"
+
+
+def test_a_download_that_ends_does_not_shorten_the_time_of_another(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(download, "COMPLETE_MS", 500)
+    monkeypatch.setattr(download, "PART_BYTES", 1_000)
+    cluster, leader, _ = elected(profile=ALONE)
+    fill(cluster, leader, 10)
+    slow = cluster.ask(leader, "snapshot", admin=True)["index"]
+    first = cluster.ask(leader, "snapshot_read", admin=True, index=slow)
+    fill(cluster, leader, 100)
+
+    read_all(cluster, leader, cluster.ask(leader, "snapshot", admin=True)["index"])
+    cluster.run_ms(2 * download.COMPLETE_MS)
+
+    assert len(first["data"] + read_all(cluster, leader, slow, 1_000)) == first["bytes"]
+
+
 def test_a_snapshot_that_nobody_reads_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(download, "IDLE_MS", 500)
     cluster, leader, _ = elected(profile=ALONE)
