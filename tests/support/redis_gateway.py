@@ -1,18 +1,21 @@
 """A Redis gateway in a thread, a real Redis, and their protocol as bytes on a socket."""
 
+import asyncio
 import contextlib
 import socket
 import ssl
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, NamedTuple, Self
 
 from orchestrator.hosting.processes.ports import reserve_ports
-from raftcache import Client
-from raftcache.gateway.redis.backend import Backend
+from raftcache import AsyncClient, Client
+from raftcache.client.requests.routing import Kind
 from raftcache.gateway.settings import Address
 from tests.support import programs
+from tests.support.fake_node import Fields
 from tests.support.gateway import Running
 from tests.support.nodes import Nodes
 from tests.support.waiting import BOUND_S, wait_until
@@ -101,10 +104,51 @@ class RedisGateway(Running):
         return Wire(self.redis_port, self.tls)
 
 
-def replace_requests(monkeypatch: Any, method: str, replacement: Any) -> None:
-    """Replace a method of ``Backend`` that sends requests, and let lone commands use it, too."""
-    monkeypatch.setattr(Backend, method, replacement)
-    monkeypatch.setattr(Backend, "send_now", lambda *_: False)
+class Request(NamedTuple):
+    """A request of a gateway. ``send`` passes it on, by the path that the gateway has chosen."""
+
+    op: str
+    fields: Fields
+    writes: bool
+    seconds: float
+    send: Callable[[], Awaitable[Fields]]
+
+
+def intercept_requests(monkeypatch: Any, handle: Callable[[Request], Awaitable[Fields]]) -> None:
+    """Let ``handle`` answer the requests of all Redis gateways, also those of lone commands."""
+    perform, send_now = AsyncClient._perform, AsyncClient._send_now
+    tasks = set()
+
+    def handled(path, client, spec, seconds):
+        send = partial(path, client, spec, seconds)
+        return handle(Request(spec.op, spec.fields, spec.kind is not Kind.READ, seconds, send))
+
+    def intercept(client, spec, seconds):
+        if spec.read is not dict:  # It is not for a command.
+            return perform(client, spec, seconds)
+        return handled(perform, client, spec, seconds)
+
+    async def send_lone(client, spec, seconds):
+        outcomes = asyncio.Queue()
+        if not send_now(client, spec, seconds, outcomes.put_nowait):
+            return await perform(client, spec, seconds)
+        if isinstance(outcome := await outcomes.get(), BaseException):
+            raise outcome
+        return outcome
+
+    def on_end(deliver, task):
+        tasks.remove(task)
+        if not task.cancelled():
+            deliver(task.exception() or task.result())
+
+    def intercept_lone(client, spec, seconds, deliver):
+        task = asyncio.create_task(handled(send_lone, client, spec, seconds))
+        tasks.add(task)
+        task.add_done_callback(partial(on_end, deliver))
+        return True
+
+    monkeypatch.setattr(AsyncClient, "_perform", intercept)
+    monkeypatch.setattr(AsyncClient, "_send_now", intercept_lone)
 
 
 @contextlib.contextmanager

@@ -9,10 +9,9 @@ import redis
 
 from raftcache import Client, errors
 from raftcache.gateway.redis import flushes
-from raftcache.gateway.redis.backend import Backend
 from raftcache.store import machine
 from tests.support.memory_node import MemoryNode
-from tests.support.redis_gateway import RedisGateway, command, replace_requests
+from tests.support.redis_gateway import RedisGateway, command, intercept_requests
 from tests.support.waiting import BOUND_S, async_wait_until, wait_until
 
 OK = b"+OK\r\n"
@@ -42,20 +41,20 @@ def native(node):
 @pytest.fixture
 def control(monkeypatch):
     """Hold up the requests for which ``holds`` is true, and raise the errors of ``fails``."""
-    perform = Backend._perform
     found = SimpleNamespace(holds=is_next_part, fails=lambda *_: None, held=threading.Event())
 
-    async def controlled(self, op, fields, *options):
+    async def controlled(request):
+        op, fields = request.op, request.fields
         if found.holds(op, fields):
             found.held.set()
             await async_wait_until(lambda: not found.holds(op, fields))
         if error := found.fails(op, fields):
             await asyncio.sleep(0)
             raise error
-        return await perform(self, op, fields, *options)
+        return await request.send()
 
     found.release = lambda: setattr(found, "holds", lambda *_: False)
-    replace_requests(monkeypatch, "_perform", controlled)
+    intercept_requests(monkeypatch, controlled)
     return found
 
 
@@ -117,6 +116,25 @@ def test_later_commands_see_no_old_key_and_their_writes_stay(gateway, control, n
     assert r.pipeline(False).get("old:13").dbsize().get("old:02").execute() == [None, 6, b"1"]
     assert native.get("old:28") == b"41"
     finish(control, native, left)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "reply"),
+    [
+        (["GET"], b"$-1\r\n"),
+        (["INCR"], b":1\r\n"),
+        (["DECRBY", 2], b":-2\r\n"),
+        (["SET", 1, "NX"], OK),
+        (["SET", 1, "XX"], b"$-1\r\n"),
+    ],
+)
+def test_a_lone_command_sees_no_old_key(gateway, control, arguments, reply):
+    """It is repeated, because a command is not alone if the event loop has other work."""
+    name, *rest = arguments
+    give_up(gateway, control, "FLUSHDB")
+
+    with gateway.wire() as wire:
+        assert {wire.ask(name, key, *rest) for key in OLD} == {reply}
 
 
 def test_a_write_between_the_listing_and_the_deletion_of_a_part_stays(gateway, control, native):

@@ -8,13 +8,12 @@ import pytest
 import redis
 
 from raftcache import Client, errors
-from raftcache.gateway.redis.backend import Backend
 from raftcache.gateway.redis.commands import large, plans
 from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.gateway.redis.connections.server_commands import SERVER_COMMANDS
 from raftcache.limits import GROUP_OPS_MAX, TTL_MS_MAX
 from tests.support.paths import ROOT
-from tests.support.redis_gateway import replace_requests
+from tests.support.redis_gateway import intercept_requests
 from tests.support.waiting import wait_until
 
 MIB = 1024 * 1024
@@ -335,13 +334,12 @@ def test_many_appends_to_a_large_value_work_in_a_pipeline_and_are_refused_in_one
 
 def test_a_write_whose_saved_result_was_dropped_says_that_it_was_applied(wire, monkeypatch):
     """After a failover, a batch has only the results for which its session had room."""
-    request = Backend.request
 
-    async def drop_results(self, op, fields, **options):
-        reply = await request(self, op, fields, **options)
+    async def drop_results(request):
+        reply = await request.send()
         return {"results": [{"ok": True, "reply_dropped": True} for _ in reply["results"]]}
 
-    replace_requests(monkeypatch, "request", drop_results)
+    intercept_requests(monkeypatch, drop_results)
     commands = [["SET", "a", 1], ["INCR", "a"], ["DEL", "a", "b"]]
 
     for replies in (wire.ask_all(commands), [wire.ask(*command) for command in commands]):
@@ -352,14 +350,14 @@ def test_a_write_whose_saved_result_was_dropped_says_that_it_was_applied(wire, m
 @pytest.fixture
 def fail(monkeypatch):
     """Return a function that lets requests fail: the next ones, where it is given an error."""
-    request, planned = Backend.request, []
+    planned = []
 
-    async def failing(self, *arguments, **options):
+    async def failing(request):
         if planned and (error := planned.pop(0)):
             raise error
-        return await request(self, *arguments, **options)
+        return await request.send()
 
-    replace_requests(monkeypatch, "request", failing)
+    intercept_requests(monkeypatch, failing)
     return planned.extend
 
 

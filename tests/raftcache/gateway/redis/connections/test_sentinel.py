@@ -19,7 +19,13 @@ from tests.support.certificates import make_certificate
 from tests.support.fake_node import FakeNode, refusal
 from tests.support.gateway import Store
 from tests.support.programs import NODE_MODULES, node_js
-from tests.support.redis_gateway import BOUND_S, RedisGateway, command, replace_requests, wait_until
+from tests.support.redis_gateway import (
+    BOUND_S,
+    RedisGateway,
+    command,
+    intercept_requests,
+    wait_until,
+)
 
 FIND = ("SENTINEL", "get-master-addr-by-name", "any")
 
@@ -155,11 +161,11 @@ def test_without_a_majority_the_timeouts_of_a_pipeline_do_not_add_up(unreliable)
 def test_a_command_fails_before_redis_py_would_time_out_and_repeat_it(endpoints, monkeypatch):
     limits = []
 
-    async def fail(self, *_arguments, **_options):
-        limits.append(self.seconds)
+    async def fail(request):
+        limits.append(request.seconds)
         raise NoLeader("no leader")
 
-    replace_requests(monkeypatch, "request", fail)
+    intercept_requests(monkeypatch, fail)
     default_ms = next(one.default for one in fields(Settings) if one.name == "timeout_ms")
     with RedisGateway(endpoints, timeout_ms=default_ms) as gateway, gateway.wire() as wire:
         wait_until(lambda: wire.ask("INCR", "a") and limits)

@@ -8,7 +8,7 @@ import pytest
 from raftcache.gateway.redis.backend import Backend
 from raftcache.gateway.redis.scripts import commits
 from tests.support.effort import scaled
-from tests.support.redis_gateway import Wire, command, replace_requests
+from tests.support.redis_gateway import Wire, command, intercept_requests
 
 COUNT = "return redis.call('incr', KEYS[1])"
 SWAP = "return redis.call('getset', KEYS[1], redis.call('get', KEYS[2]) or 7)"
@@ -19,13 +19,13 @@ LISTED = "redis.call('keys', 'k*')"
 @pytest.fixture
 def requests(wire, monkeypatch):
     """Return a list that tells of each request to the cluster whether it writes."""
-    sent, request = [], Backend.request
+    sent = []
 
-    async def record(self, op, fields, *, writes, **options):
-        sent.append(writes)
-        return await request(self, op, fields, writes=writes, **options)
+    async def record(request):
+        sent.append(request.writes)
+        return await request.send()
 
-    replace_requests(monkeypatch, "request", record)
+    intercept_requests(monkeypatch, record)
     monkeypatch.setattr(commits, "GROUP_SECONDS", 1_000)
     monkeypatch.setattr(commits, "CONTENDED_SECONDS", 0)
     return sent

@@ -7,12 +7,11 @@ import threading
 import pytest
 
 from raftcache import errors
-from raftcache.gateway.redis.backend import Backend
 from raftcache.gateway.redis.commands import large
 from raftcache.gateway.redis.connections import connection
 from raftcache.gateway.redis.transactions import multi_exec, split
 from raftcache.limits import GROUP_OPS_MAX
-from tests.support.redis_gateway import RedisGateway, Wire, command, replace_requests
+from tests.support.redis_gateway import RedisGateway, Wire, command, intercept_requests
 from tests.support.waiting import BOUND_S, async_wait_until, wait_until
 
 pytest_plugins = ["orchestrator.testing"]
@@ -55,15 +54,15 @@ def intercept(monkeypatch):
     """Return a function after which a coroutine is called with the number of each write."""
 
     def intercept(before):
-        request, writes_seen = Backend.request, []
+        writes_seen = []
 
-        async def intercepted(self, op, fields, *, writes, **options):
-            if writes:
-                writes_seen.append(op)
+        async def intercepted(request):
+            if request.writes:
+                writes_seen.append(request.op)
                 await before(len(writes_seen))
-            return await request(self, op, fields, writes=writes, **options)
+            return await request.send()
 
-        replace_requests(monkeypatch, "request", intercepted)
+        intercept_requests(monkeypatch, intercepted)
 
     return intercept
 
