@@ -1,0 +1,94 @@
+"""A rolling restart never stops a node while the majority depends on it."""
+
+from collections import Counter
+from contextlib import nullcontext
+from types import SimpleNamespace
+
+import pytest
+
+from orchestrator.admin.cluster import Members
+from orchestrator.errors import TryAgain
+from orchestrator.hosting.lifecycle import process_control
+from orchestrator.hosting.membership import effects
+from tests.support.shell import SMALL_LOG, cluster_in
+
+
+class SlowlyJoining:
+    """Nodes without a disk. A restarted one has caught up long before it is a voter again."""
+
+    def __init__(self, size, polls):
+        self.names = [f"n{number}" for number in range(1, size + 1)]
+        self.stopped = []
+        self.state = SimpleNamespace(durability="memory")
+        self.view = SimpleNamespace(
+            statuses=self.names, leader="n1", node=lambda _: SimpleNamespace(has_process=True)
+        )
+        self._polls = polls
+        self.learners = Counter()
+        """For how many more requests each of them is a learner."""
+
+    def choose(self, _texts):
+        return [*self.names]
+
+    def transfer_leadership_from(self, _names):
+        pass
+
+    def stop(self, names):
+        assert not self.learners, f"{names} stopped while {[*self.learners]} could not vote"
+        self.stopped += names
+
+    def start(self, names):
+        self.learners.update(dict.fromkeys(names, self._polls))
+
+    def wait(self, *_arguments):
+        return self.view
+
+    def members(self):
+        self.learners -= Counter([*self.learners])
+        return Members(members=[member(name, joins=name in self.learners) for name in self.names])
+
+
+def member(name, *, joins):
+    return SimpleNamespace(id=name, joins=joins, leaves=False)
+
+
+@pytest.fixture
+def restart(paths, monkeypatch):
+    def run(nodes, seconds):
+        monkeypatch.setattr(process_control, "_begin", lambda *_: nullcontext(nodes))
+        monkeypatch.setattr(process_control, "_update_gateway", lambda *_: None)
+        monkeypatch.setattr(effects, "MembershipEffects", lambda *_: nodes)
+        monkeypatch.setattr(effects, "QUIET_POLL_SECONDS", 0.001)
+        process_control.restart(paths, ["all"], rolling=True, seconds=seconds)
+
+    return run
+
+
+@pytest.mark.parametrize("size", [3, 4, 5])
+def test_each_node_is_a_voter_again_before_the_next_one_stops(restart, size):
+    nodes = SlowlyJoining(size, polls=3)
+
+    restart(nodes, seconds=60)
+
+    assert (nodes.stopped, nodes.learners) == ([*nodes.names[1:], "n1"], {})
+
+
+def test_no_other_node_stops_if_one_does_not_become_a_voter(restart):
+    nodes = SlowlyJoining(3, polls=10**9)
+
+    with pytest.raises(TryAgain, match="n2 has not become a voter"):
+        restart(nodes, seconds=0.01)
+
+    assert nodes.stopped == ["n2"]
+
+
+@pytest.mark.processes
+def test_data_in_memory_survives_with_slow_links(tmp_path):
+    yaml = "nodes: 3\nbase_port: auto\ndurability: memory\nchaos: {enabled: true}\n"
+    with cluster_in(tmp_path, SMALL_LOG + yaml) as shell:
+        shell.document("set", "k", "kept")
+        shell.document("link", "all", "all", "--delay", "20ms")
+
+        shell.document("restart", "--rolling")
+
+        assert shell("get", "k")[1] == "kept\n"
