@@ -200,7 +200,7 @@ class AsyncClient(AsyncClientBase[V]):
 
     def _watch(self, cursor: Cursor[V]) -> AsyncWatch[V]:
         self._check_usable()
-        watch = AsyncWatch(cursor, self._transport, self._transport_of_loop)
+        watch = AsyncWatch(cursor, self._transport, self._transport_of_loop, self._timeout * 1_000)
         self._watches.add(watch)
         return watch
 

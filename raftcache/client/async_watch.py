@@ -8,7 +8,7 @@ from typing import Self
 from .connections.async_transport import AsyncTransport
 from .requests.records import Event
 from .requests.value_codecs import Seconds, V
-from .watch import Cursor, WatchBase
+from .watch import POLL_MS, Cursor, WatchBase
 
 
 class AsyncWatch(WatchBase[V]):
@@ -24,8 +24,11 @@ class AsyncWatch(WatchBase[V]):
         cursor: Cursor[V],
         exchange: AsyncTransport,
         transport_of_loop: Callable[[], AsyncTransport] | None = None,
+        timeout_ms: float = POLL_MS,
     ) -> None:
         self._cursor = cursor
+        self._timeout_ms = timeout_ms
+        """How long the start may take."""
         self._transport_of_loop = transport_of_loop or (lambda: exchange)
         """Returns the connections of the running event loop."""
         self._poll: asyncio.Task[None] | None = None
@@ -69,7 +72,7 @@ class AsyncWatch(WatchBase[V]):
 
     async def __aenter__(self) -> Self:
         """Start the watch: it includes all changes from now on."""
-        await self._cursor.announce(self._transport_of_loop())
+        await self._cursor.announce(self._transport_of_loop(), self._timeout_ms)
         return self
 
     async def __aexit__(
