@@ -3,6 +3,7 @@
 import asyncio
 import inspect
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 
 from raftcache.client import AsyncClient, Client, recipes
@@ -50,6 +51,24 @@ class Blocking:
             return condition()
 
         return wait_until(check, what or str(condition), pause_s=0.001)
+
+    def begin(self, function, *args, **options):
+        """Begin a call of the inner client in a task or a thread, and return its future."""
+        if self.loop is not None:
+
+            async def call():
+                return await function(*args, **options)
+
+            return self.loop.create_task(call())
+        pool = ThreadPoolExecutor(1)
+        future = pool.submit(function, *args, **options)
+        pool.shutdown(wait=False)
+        return future
+
+    def finish(self, future):
+        """Wait for a call of :meth:`begin`, and return its result."""
+        self.until(future.done, "the call ends")
+        return future.result()
 
     def collect(self, iterator):
         """Return the items of an iterator of either client."""

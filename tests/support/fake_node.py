@@ -2,6 +2,7 @@
 
 import threading
 from collections.abc import Callable
+from concurrent.futures import Future
 from contextlib import suppress
 from typing import Any, Self, TypeAlias
 
@@ -10,7 +11,7 @@ import zmq
 
 from raftcache.client.requests.members import MEMBERS_ID
 
-from .waiting import wait_until
+from .waiting import BOUND_S, wait_until
 
 Request: TypeAlias = dict[str, Any]
 Fields: TypeAlias = dict[str, Any]
@@ -87,6 +88,12 @@ class FakeNode:
         """Close all connections at once, from within a script, as a killed process does."""
         self._router.close(0)
 
+    def in_thread(self, function: Callable[[], Any]) -> Any:
+        """Call a function between two requests, like a script, and return its result."""
+        self._job = function, Future()
+        self._commands.send(b"job")
+        return self._job[1].result(BOUND_S)
+
     def close(self) -> None:
         """Stop the thread and close the sockets."""
         self._commands.send(b"")
@@ -114,7 +121,11 @@ class FakeNode:
         while True:
             ready = dict(poller.poll(self._idle_ms))
             if self._control in ready:
-                return
+                if not self._control.recv():
+                    return
+                function, result = self._job
+                result.set_result(function())
+                continue
             if not ready:
                 self._on_idle()
                 continue

@@ -31,10 +31,14 @@ class MemoryNode(FakeNode):
         self._zero_us = time.monotonic_ns() // 1_000 - self._cluster.scheduler.now_us
         self.edit = lambda _request, reply: reply
         """Returns the reply to send for a request that the server has executed."""
-        super().__init__(MemoryNode._serve)
+        super().__init__(type(self)._serve)
 
     def upgrade(self):
         del self._versions._members_below
+
+    def ask(self, op, **fields):
+        """Return the reply to a request that passes no socket, and is not recorded."""
+        return self.in_thread(lambda: self._cluster.ask(self._name, op, **fields))
 
     def _serve(self, request):
         envelope = self._envelope

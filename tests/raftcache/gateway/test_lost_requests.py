@@ -1,0 +1,184 @@
+"""Every Redis command and HTTP route, with each of its requests lost in turn until the deadline."""
+
+import hashlib
+import json
+import re
+from contextlib import ExitStack, contextmanager
+from functools import cache
+
+import pytest
+
+from raftcache.client.requests.response_times import Options
+from raftcache.errors import DefiniteError, IndefiniteError
+from raftcache.gateway.api.route_table import ROUTES
+from raftcache.gateway.redis.commands.table import COMMANDS
+from tests.support.lost_requests import TIMEOUTS_S, LossyNode, Prepared, check_lost_requests
+from tests.support.redis_gateway import RedisGateway
+from tests.support.waiting import wait_until
+
+FUTURE_S = 4_000_000_000
+WRITING = "return redis.call('incrby', KEYS[1], redis.call('get', 'b'))"
+READING = "return redis.call('get', KEYS[1])"
+DIGESTS = {source: hashlib.sha1(source.encode()).hexdigest() for source in (WRITING, READING)}  # noqa: S324
+
+REDIS = [
+    *("APPEND a 0", "DECR a", "DECRBY a 2", "INCR a", "INCRBY a 2", "INCRBYFLOAT a 0.5"),
+    *("GET a", "GETDEL a", "GETEX a EX 600", "GETRANGE a 0 1", "GETSET a 5", "MGET a b"),
+    *("MSET a 5 b 6", "MSETNX x 1 y 2", "PSETEX a 600000 5", "SETEX a 600 5", "SETNX x 1"),
+    *("SET a 5", "SET a 5 XX GET", "SETRANGE a 1 0", "STRLEN a", "SUBSTR a 0 1"),
+    *("COPY a x", "DEL a b", "EXISTS a b", "MEMORY USAGE a", "MOVE a 1", "RENAME a b"),
+    *("RENAMENX a x", "TOUCH a b", "TYPE a", "UNLINK a b"),
+    *("EXPIRE a 600", f"EXPIREAT a {FUTURE_S}", "PEXPIRE a 600000", f"PEXPIREAT a {FUTURE_S}000"),
+    *("EXPIRETIME a", "PEXPIRETIME a", "PERSIST expiring", "PTTL a", "TTL a"),
+    *("DBSIZE", "FLUSHALL", "FLUSHDB", "KEYS *", "SCAN 0", "SELECT 2; RANDOMKEY"),
+    "INCR a; INCR b",
+    "MULTI; INCR a; RENAME b x; EXEC",
+    "MULTI; INCR a; DBSIZE; EXEC",
+    "WATCH a; MULTI; INCR a; EXEC",
+    "WATCH a",
+]
+"""Semicolons separate the commands of a pipeline."""
+SCRIPTS = {
+    "EVAL": ["EVAL", WRITING, 1, "a"],
+    "EVAL_RO": ["EVAL_RO", READING, 1, "a"],
+    "EVALSHA": ["EVALSHA", DIGESTS[WRITING], 1, "a"],
+    "EVALSHA_RO": ["EVALSHA_RO", DIGESTS[READING], 1, "a"],
+    "SCRIPT": ["SCRIPT", "FLUSH"],
+}
+COMMANDS_WITHOUT_REQUESTS = {"DISCARD", "UNWATCH"}
+
+OPERATIONS = [{"op": "incr", "key": "a"}, {"op": "get", "key": "b"}]
+HTTP = {
+    "GET /api/v1/key/{key}": None,
+    "PUT /api/v1/key/{key}": 5,
+    "DELETE /api/v1/key/{key}": None,
+    "POST /api/v1/key/{key}/value/{value}": None,
+    "POST /api/v1/key/{key}/{value}": None,
+    "GET /api/v1/keys": None,
+    "POST /api/v1/incr/{key}": None,
+    "POST /api/v1/batch": {"ops": OPERATIONS},
+    "POST /api/v1/txn": {"then": OPERATIONS},
+    "GET /api/v1/watch": None,
+}
+"""The body for each route."""
+ROUTES_WITHOUT_KEYS = {
+    *("GET /api/v1/cluster", "GET /healthz", "GET /readyz", "GET /metrics"),
+    *("POST /api/v1/node", "DELETE /api/v1/node/{id}"),
+}
+
+
+@pytest.fixture(scope="module")
+def node():
+    with LossyNode() as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def prepared_gateway(node):
+    """Return a function that stores the same keys again, and returns a gateway with a timeout."""
+
+    @cache
+    def start(seconds):
+        timeout_ms = int(seconds * 1_000)
+        running = RedisGateway([node.endpoint], timeout_ms=timeout_ms, ready_timeout_ms=timeout_ms)
+        stack.enter_context(running)
+        for client in (
+            running._gateway.context.client,
+            running._gateway._redis._state.backend.client,
+        ):
+            client._routing.options = Options(rest_ms=0)  # The next case need not wait.
+        return running
+
+    def prepare(seconds):
+        node.loses = lambda _request: False
+        gateway = start(seconds)
+        with gateway.wire() as wire:  # It has a session, and no longer avoids the node.
+            wait_until(lambda: wire.ask("SET", "a", 1) == b"+OK\r\n")
+        wait_until(lambda: gateway.ask("GET", "/api/v1/keys").status == 200)
+        writes = [{"op": "delete_range", "prefix": b""}]
+        for prefix in (b"", b"redis/0/"):
+            writes += [
+                {"op": "set", "key": prefix + b"a", "value": b"1"},
+                {"op": "set", "key": prefix + b"b", "value": b"2"},
+                {"op": "set", "key": prefix + b"expiring", "value": b"3", "ttl_ms": 600_000},
+            ]
+        writes.append({"op": "set", "key": b"redis/2/only", "value": b"4"})
+        assert node.ask("txn", then=writes)["ok"]
+        return gateway
+
+    with ExitStack() as stack:
+        yield prepare
+
+
+def redis_result(replies):
+    """Return the replies of a pipeline, or raise the error that the worst of them stands for."""
+    text = b"".join(replies).decode()
+    if "-UNCERTAIN" in text:
+        raise IndefiniteError(text)
+    if "-UNAVAILABLE" in text or "-EXECABORT" in text:
+        raise DefiniteError(text)
+    assert not re.search(r"^-[A-Z]", text, re.MULTILINE), text
+    return text
+
+
+def check_redis(node, prepared_gateway, commands, *, setup=()):
+    @contextmanager
+    def prepare(seconds):
+        with prepared_gateway(seconds).wire() as wire:
+            for arguments in setup:
+                wait_until(lambda arguments=arguments: not wire.ask(*arguments).startswith(b"-"))
+            yield Prepared(node, lambda: redis_result(wire.ask_all(commands)))
+
+    check_lost_requests(prepare)
+
+
+@pytest.mark.parametrize("text", REDIS)
+def test_a_redis_command_reports_what_has_happened(node, prepared_gateway, text):
+    check_redis(node, prepared_gateway, [command.split() for command in text.split(";")])
+
+
+@pytest.mark.processes
+@pytest.mark.feature("redis")
+@pytest.mark.parametrize("name", SCRIPTS)
+def test_a_script_reports_what_has_happened(node, prepared_gateway, name):
+    setup = [["SCRIPT", "LOAD", source] for source in DIGESTS]
+
+    check_redis(node, prepared_gateway, [SCRIPTS[name]], setup=setup)
+
+
+@pytest.mark.parametrize("route", HTTP)
+def test_a_route_reports_what_has_happened(node, prepared_gateway, route):
+    method, path = route.format(key="a", value="5").split()
+    body = None if HTTP[route] is None else json.dumps(HTTP[route]).encode()
+
+    def call(gateway):
+        answer = gateway.ask(method, path, body)
+        if answer.status >= 500:
+            raise (IndefiniteError if answer.status == 504 else DefiniteError)(answer.error[0])
+        assert answer.status < 300, answer
+        return answer.status, re.sub(rb'_(rev|ms)": ?\d+', b"", answer.body)
+
+    @contextmanager
+    def prepare(seconds):
+        gateway = prepared_gateway(seconds)
+        yield Prepared(node, lambda: call(gateway))
+
+    check_lost_requests(prepare)
+
+
+def test_a_node_whose_requests_are_lost_is_not_shown_as_working(node, prepared_gateway):
+    gateway = prepared_gateway(TIMEOUTS_S[0])
+    node.loses = lambda _request: True
+
+    assert gateway.ask("GET", "/readyz").status == 503
+    assert b'raftcache_up{node="n1"} 0.0' in gateway.ask("GET", "/metrics").body
+    [shown] = json.loads(gateway.ask("GET", "/api/v1/cluster").body)["nodes"]
+    assert not shown["answers"]
+    node.deliver_late()
+
+
+def test_every_command_and_route_has_a_case():
+    names = {command.split()[0] for text in REDIS for command in text.split(";")}
+
+    assert {*names, *SCRIPTS, *COMMANDS_WITHOUT_REQUESTS} == {name.decode() for name in COMMANDS}
+    assert {*HTTP, *ROUTES_WITHOUT_KEYS} == {f"{route.method} {route.path}" for route in ROUTES}
