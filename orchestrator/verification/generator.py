@@ -25,7 +25,7 @@ RELEASE = 0.4
 """The probability that a client releases its lock, and continues to use it."""
 _SAME_NAMES = (
     *("value", "by", "if_mod_rev", "if_value", "sliding", "prefix"),
-    *("offset", "target", "move", "replace", "if_ttl", "only"),
+    *("offset", "target", "move", "replace", "if_ttl", "only", "max_attempts"),
 )
 """The fields that a history has as they are in a request."""
 
@@ -142,6 +142,8 @@ def arguments_of(
     same = {name: request[name] for name in _SAME_NAMES if name in request}
     if isinstance(same.get("by"), str):
         same["value"] = same.pop("by")
+    if "token" in request:
+        same["value"] = request["token"]
     return Arguments(
         ttl_ms=ttl_ms,
         session=session if request.get("bind") else None,

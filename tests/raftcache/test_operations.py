@@ -90,7 +90,7 @@ PROTOCOL_ONLY = {"set_deadline", "mark", "stat", "group"}
 PROTOCOL_ONLY |= {"redis_cursor", "redis_script", "redis_script_flush"}
 """The Redis gateway sends these itself."""
 OF_QUEUES = {"claim_job", "next_job"}
-"""Work queues send these. Histories have no jobs: the chaos scenario of queues judges them."""
+"""Work queues send these."""
 NOT_IN_CLIENT_BATCHES = {"range", "delete_range", *PROTOCOL_ONLY}
 LAYERS = [
     Layer(
@@ -148,7 +148,6 @@ LAYERS = [
         "orchestrator/verification/checker/history.py",
         lambda row: row.writes and row.role == "write",
         lambda row: row.name in get_args(get_type_hints(history.Operation)["op"]),
-        OF_QUEUES,
     ),
     Layer(
         "docs/reference/protocol.md",

@@ -8,6 +8,7 @@
 - ``linearizability``: the verdict for each key and for the history.
 - ``revisions``: checks across keys, by revisions.
 - ``marks``: checks that marks end with a change, and only then.
+- ``job_claims``: the model of ``claim_job``.
 - ``explain``: the smallest contradiction, in a sentence.
 - ``summary``: statistics of the writes.
 - ``check``: all of this in one call.

@@ -95,7 +95,7 @@ class Arguments(
     """The arguments of an operation. Each operation uses some of them."""
 
     value: Text | None = None
-    """What a ``set`` or an ``append`` writes, or what an ``incr_float`` adds."""
+    """What a ``set`` or an ``append`` writes, what an ``incr_float`` adds, or a claim's token."""
     by: int = 1
     """What an ``incr`` adds."""
     if_mod_rev: int | None = None
@@ -107,11 +107,11 @@ class Arguments(
     sliding: bool = False
     """Each read renews the TTL; it may end a tenth early."""
     session: int | None = None
-    """For ``set``: the session that the key is bound to. Otherwise the session to renew or close.
-    """
+    """The session that a key or a claim is bound to, or the session to renew or close."""
     fence: Fence | None = None
     prefix: Text | None = None
-    """For ``delete_range``: either this, or ``start`` and ``end`` (exclusive)."""
+    """For ``delete_range``: either this, or ``start`` and ``end`` (exclusive). For ``claim_job``:
+    the queue."""
     start: Text | None = None
     end: Text | None = None
     compare: tuple[Compare, ...] = ()
@@ -126,6 +126,8 @@ class Arguments(
     if_ttl: bool | None = None
     """Condition of a ``set_deadline``, like ``only``."""
     only: Literal["later", "earlier"] | None = None
+    max_attempts: int | None = None
+    """For ``claim_job``."""
 
 
 class Part(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -157,7 +159,7 @@ class Result(
     prev: Text | msgspec.UnsetType | None = msgspec.UNSET
     """The value before a ``set`` or ``delete``, if it was requested; None: there was no key."""
     create_rev: int | None = None
-    """For ``get``: the revision that created the key."""
+    """For ``get`` and ``claim_job``: the revision that created the key or the claim."""
     key_version: int | None = None
     """For ``get``: the number of changes since the key was created, its creation included."""
     count: int | None = None
@@ -176,6 +178,10 @@ class Result(
     changed: bool | None = None
     """For ``set_deadline``: the key existed, and the conditions held."""
     mark: int | None = None
+    job: int | None = None
+    """For ``claim_job``, like ``attempt`` and ``more``; None: it has claimed no job."""
+    attempt: int | None = None
+    more: bool | None = None
 
 
 class Operation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -183,7 +189,14 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     client: str
     op: Literal[
-        KeyOp, "delete_range", "txn", "group", "session_open", "session_keepalive", "session_close"
+        KeyOp,
+        "delete_range",
+        "txn",
+        "group",
+        "claim_job",
+        "session_open",
+        "session_keepalive",
+        "session_close",
     ]
     key: Text = ""
     """Empty if there are several keys, or none."""
@@ -349,8 +362,9 @@ def _fault(operation: Operation) -> str | None:
 
 def _fault_of_request(one: Operation | Part) -> str | None:
     op, args = one.op, one.args
-    if op in {"set", "append", "incr_float"} and args.value is None:
-        return f"{_a(op)} needs `args.value`"
+    for name in _REQUIRED_ARGUMENTS.get(op, ()):
+        if getattr(args, name) is None:
+            return f"{_a(op)} needs `args.{name}`"
     if op in _KEYED and not one.key:
         return f"{_a(op)} needs `key`"
     if op == "copy" and not args.target:
@@ -375,8 +389,13 @@ def _fault_of_result(operation: Operation) -> str | None:
         return "an `incr` that is ok needs its sum in `result.value`, as decimal text"
     if op == "session_open" and (result.session is None or args.ttl_ms is None):
         return "a `session_open` that is ok needs `args.ttl_ms` and `result.session`"
-    if op not in COMPOUND:
-        return None
+    if result.job is not None and not (result.attempt and result.create_rev):
+        return "a `claim_job` with a job needs `result.attempt` and `result.create_rev`"
+    return _fault_of_parts(operation) if op in COMPOUND else None
+
+
+def _fault_of_parts(operation: Operation) -> str | None:
+    op, args, result = operation.op, operation.args, operation.result
     parts = args.then if result.succeeded else args.otherwise
     if len(parts) != len(result.results):
         return f"a `{op}` that did {len(parts)} operations has {len(result.results)} results"
@@ -393,6 +412,10 @@ def _a(op: str) -> str:
 
 
 _KEYED = frozenset(get_args(KeyOp))
+_REQUIRED_ARGUMENTS = {
+    **dict.fromkeys(("set", "append", "incr_float"), ("value",)),
+    "claim_job": ("prefix", "value", "max_attempts"),
+}
 _REQUIRED = {
     "get": ("found",),
     "expire": ("found",),
@@ -401,6 +424,7 @@ _REQUIRED = {
     "copy": ("found", "copied"),
     "set_deadline": ("changed",),
     "mark": ("mark",),
+    "claim_job": ("more",),
     "txn": ("succeeded",),
     "group": ("succeeded",),
 }

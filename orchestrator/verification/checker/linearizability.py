@@ -13,6 +13,7 @@ from itertools import islice
 import msgspec
 
 from .history import EARLY_MS, Operation, Text
+from .job_claims import check_claims
 from .marks import check_marks
 from .moves import moves_of
 from .projection import by_key
@@ -94,6 +95,7 @@ def check(
     faults.sort(key=lambda fault: fault.verdict is Verdict.UNKNOWN)
     breaches = tuple(islice(find_breaches(simple, early_ms), BREACHES_MAX))
     breaches += tuple(islice(check_marks(simple, keys), BREACHES_MAX))
+    breaches += tuple(islice(check_claims(all_of_them), BREACHES_MAX))
     verdict = faults[0].verdict if faults else Verdict.VALID
     return Check(
         Verdict.INVALID if breaches else verdict,

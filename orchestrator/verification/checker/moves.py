@@ -104,6 +104,8 @@ class _Preparation:
         self.writers = Counter[object](value_of(value) for value in sets if value is not None)
         """How many operations may have written each value."""
         self.values: set[Value] = set()
+        self._is_ordered = False
+        """Whether a comparison depends on the order of values, so that each of them matters."""
         self.revisions: set[int] = set()
         self.answered: set[int] = set()
         self.sightings: dict[Value, Observation] = {}
@@ -198,6 +200,7 @@ class _Preparation:
         for test in operation.args.compare:
             if test.field == "value" and isinstance(test.to, str | Binary):
                 self.values.add(value_of(test.to))
+                self._is_ordered |= test.cmp in {"<", ">"}
             # Only a condition that held proves that the key had this revision.
             elif held and (test.field, test.cmp) == ("mod_rev", "=") and isinstance(test.to, int):
                 self.revisions |= {test.to} - {0}
@@ -273,7 +276,7 @@ class _Preparation:
         return self.order[position - 1] if position else 0
 
     def _is_other(self, value: Value) -> bool:
-        return value not in self.values and not self._may_be_computed(value)
+        return not (self._is_ordered or value in self.values or self._may_be_computed(value))
 
     def _may_be_computed(self, value: object) -> bool:
         """Whether an operation may compute this value, or another one from it."""

@@ -63,7 +63,7 @@ def _take_apart(operation: Operation, found: dict[Text, list[Operation]]) -> Non
     if fence is not None and operation.outcome == "ok" and fence.key in found:
         found[fence.key].append(_exists(operation, fence.key))
     if operation.op == "delete_range" and operation.outcome != "failed":
-        for key in [key for key in found if _is_within(key, operation.args)]:
+        for key in [key for key in found if is_within(key, operation.args)]:
             found[key].append(_deleted(operation, key))
     elif operation.op in COMPOUND and operation.outcome == "ok":
         _add_parts(operation, found, succeeded=bool(operation.result.succeeded))
@@ -86,11 +86,12 @@ def _deleted(operation: Operation, key: Text) -> Operation:
     return msgspec.structs.replace(operation, op="delete", key=key, args=Arguments(), result=result)
 
 
-def _is_within(key: Text, args: Arguments) -> bool:
-    one = bytes_of(key)
+def is_within(key: Text, args: Arguments) -> bool:
+    """Return whether a key is in the range of a ``delete_range``."""
+    name = bytes_of(key)
     if args.prefix is not None:
-        return one.startswith(bytes_of(args.prefix))
-    return bytes_of(args.start or "") <= one and (args.end is None or one < bytes_of(args.end))
+        return name.startswith(bytes_of(args.prefix))
+    return bytes_of(args.start or "") <= name and (args.end is None or name < bytes_of(args.end))
 
 
 def _add_parts(

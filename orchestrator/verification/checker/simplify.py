@@ -5,6 +5,7 @@ The result allows every linearization of the history:
 - A ``copy`` is a read or a delete of its source, and a write of its target. Its answer has no
 value, so the value is taken from a read of the target that no other write can explain.
 - A ``set_deadline`` is an ``expire`` or a ``delete``.
+- A ``claim_job`` is a transaction (``job_claims``).
 - A ``group`` is a flat list of its operations that succeeded. If its outcome is unknown, each of
 them may have taken effect without the others.
 """
@@ -17,6 +18,7 @@ from typing import Any, TypeAlias
 from msgspec.structs import replace
 
 from .history import COMPOUND, DERIVING, Arguments, Operation, Part, Result, Text, executed
+from .job_claims import rewrite_claims
 
 _REWRITTEN = frozenset({"append", "copy", "set_deadline", "group"})
 _CopiedValues: TypeAlias = dict[tuple[str, int, Text], Text | None]
@@ -26,7 +28,9 @@ _CopiedValues: TypeAlias = dict[tuple[str, int, Text], Text | None]
 def simplify(operations: Sequence[Operation]) -> list[Operation]:
     """Return the simpler operations. A ``copy`` among them has its key and target swapped."""
     copied = _copied_values(operations)
-    return [one for operation in operations for one in _simplified(operation, copied)]
+    others = [operation for operation in operations if operation.op != "claim_job"]
+    simpler = [part for operation in others for part in _simplified(operation, copied)]
+    return [*simpler, *rewrite_claims(operations)]
 
 
 def _simplified(operation: Operation, copied: _CopiedValues) -> Iterator[Operation]:

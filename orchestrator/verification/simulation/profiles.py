@@ -45,7 +45,7 @@ _MIXES = (
     ("batch", "batch", "range", "delete", "set", "range_at_rev"),
 )
 _TRACKED_WRITES = (
-    *(kind for kind in SESSION_KEYS if kind not in {"untracked", "edit"}),
+    *(kind for kind in SESSION_KEYS if kind not in {"untracked", "edit", "job"}),
     *("lock", "fenced", "txn") * 2,
 )
 """All operations of clients with sessions. Locks need `fenced` operations to be of use."""
@@ -295,6 +295,7 @@ PROFILES: Final[dict[str, Draw]] = {
         cache_bytes=lambda random, profile: random.choice((profile.cache_bytes, 2_200)),
         eviction=one_of("none", "allkeys-lru"),
     ),
+    "jobs": _variant(draw_sessions, clients=0, sessions=one_of(2, 4), watchers=1, deeds=("job",)),
     # Many changes of leader and membership, with late messages. Changes are requested in pairs; the
     # second one must wait.
     "reconfiguration": _variant(
@@ -395,7 +396,7 @@ def _with_more_clients(profile: Profile, random: Random) -> Profile:
     untracked = drawn.deeds is _TRACKED_WRITES and random.random() < 0.5
     return msgspec.structs.replace(
         drawn,
-        deeds=_ALL_WRITES if untracked else drawn.deeds,
+        deeds=(*_ALL_WRITES, *("job",) * 12) if untracked else drawn.deeds,
         invalid_seqs=random.choice((0, 0, 50)),
     )
 

@@ -29,6 +29,7 @@ _RESULTS = {
     "incr": ("value", "mod_rev"),
     "delete": ("deleted",),
     "set": ("mod_rev", "created"),
+    "claim_job": ("job", "attempt", "create_rev", "more"),
 }
 """The fields of an answer that are checked, by operation."""
 _NEVER_DELETED = frozenset({*REGISTERS, *COUNTERS})

@@ -5,6 +5,7 @@ from random import Random
 from typing import Any, Final
 
 from ...generator import Fields, Request, RequestGenerator
+from .jobs import JobRequests
 
 REGISTERS = tuple(f"register-{number}" for number in range(3))
 """Keys with sets and gets, with and without conditions. Every value is new."""
@@ -63,6 +64,7 @@ SESSION_KEYS: Final = {
     "delete_range": MIXED,
     "untracked": UNTRACKED,
     "edit": UNTRACKED,
+    "job": (),
 }
 """The same for clients with a session."""
 SESSION_READS = (*BOUND, LOCK, LOCK, LOCK, *FENCED, *WITH_TTL, COUNTED_WITH_TTL)
@@ -86,6 +88,7 @@ class SimulatedRequests(RequestGenerator):
         """The value that this client last saw under each key."""
         self._created: dict[str, int] = {}
         """The revision at which this client created each key."""
+        self._jobs = JobRequests(random)
 
     def without_session(self, kind: str, new_value: Callable[[], str]) -> Request:
         """Return a request of a kind in ``PLAIN_KEYS``."""
@@ -122,6 +125,8 @@ class SimulatedRequests(RequestGenerator):
             return self._untracked()
         if kind == "edit":
             return draw_edit(random, UNTRACKED, self._untracked_write)
+        if kind == "job":
+            return self._jobs.draw(new_value())
         if kind == "fenced" and not self.lock_rev:
             kind = "lock"
         key, value = random.choice(SESSION_KEYS[kind]), new_value()
@@ -135,6 +140,8 @@ class SimulatedRequests(RequestGenerator):
     def learn(self, op: str, request: Fields, reply: Fields) -> None:
         """Also remember values and the revisions of creation."""
         super().learn(op, request, reply)
+        if op == "claim_job":
+            self._jobs.learn(reply)
         self._newest_rev = max(self._newest_rev, reply.get("store_rev", 0))
         if "mod_rev" in reply:
             key, value = request.get("key", ""), reply.get("value", request.get("value"))

@@ -198,8 +198,8 @@ class SessionClient(Client):
 
     def _send_all(self, mutations: list[_Numbered]) -> None:
         """Send one mutation, or a batch in which each has its own number."""
-        # A transaction or a group is sent alone. The others stay unanswered and follow later.
-        alone = [one for one in mutations if one.operation.op in {"txn", "group"}]
+        # Some can't be part of a batch. The others then stay unanswered and follow later.
+        alone = [one for one in mutations if one.operation.op in {"txn", "group", "claim_job"}]
         if alone or len(mutations) == 1:
             numbered = (alone or mutations)[0]
             numbered.operation.node = self._send(

@@ -67,6 +67,7 @@ CASES = [
     ([SET], delete_range(prefix="k", count=1), delete_range(prefix="k", count=0)),
     ([do("set 7", rev=3)], txn("mod_rev", "<", 4), txn("mod_rev", "<", 3)),
     ([do("set 7", rev=3)], txn("mod_rev", ">", 3, held=False), txn("mod_rev", ">", 2, held=False)),
+    ([SET], txn("value", "<", "8"), txn("value", "<", "6")),
     ([], txn("value", "!=", "7", held=False), txn("value", "!=", "7")),
     (
         [LOCK],

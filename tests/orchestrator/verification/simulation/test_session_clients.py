@@ -65,3 +65,9 @@ def test_key_that_outlives_its_ttl_is_detected(monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.setattr(DeadlineIndex, "take_due", lambda *_: [])
 
     assert not run_seed(1, SESSIONS).ok
+
+
+def test_jobs_are_claimed_and_their_history_is_valid() -> None:
+    outcome = run_and_check(2, Options(profile="jobs", changes={"events": 2_000}))
+
+    assert outcome.counts["claim_job numbered ok"] > 10
