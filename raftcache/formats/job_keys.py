@@ -28,7 +28,6 @@ JOBS: Final = STATE + b"jobs/"
 CLAIMS: Final = STATE + b"claims/"
 ERRORS: Final = b"errors/"
 ID_DIGITS: Final = 19
-ATTEMPT_DIGITS: Final = 6
 
 DUE: Final = 1
 """The end of a delay that has passed. A claim replaces it with 0, and a release sets it again."""
@@ -59,8 +58,7 @@ def parse_key(key: bytes) -> tuple[bytes, bytes, int] | None:
 
 def encode_state(attempts: int, due_ms: int) -> bytes:
     """Return the state of a job that is not claimed before the cluster time ``due_ms``."""
-    delay = bytes([_SPACES[due_ms >> bit & 3] for bit in range(42, -1, -2)])
-    return b"%0*d%b" % (ATTEMPT_DIGITS, attempts, delay)
+    return b"%06d" % attempts + bytes([_SPACES[due_ms >> bit & 3] for bit in range(42, -1, -2)])
 
 
 def parse_state(value: bytes) -> tuple[int, int] | None:
