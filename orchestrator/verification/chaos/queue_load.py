@@ -8,12 +8,12 @@ import asyncio
 import itertools
 import random
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from threading import Event
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 import msgspec
 
@@ -31,11 +31,14 @@ FAILURES: Final = (*[0] * 12, 1, 1, MAX_ATTEMPTS - 1, MAX_ATTEMPTS)
 SET_ASIDE_BYTES_MAX: Final = 2_000
 """A job that always fails stays in the cache, so it is small."""
 FULL_PAUSE_S: Final = 0.7
+STEADY_PAUSE_S: Final = 0.15
+SHORT_TIMEOUT_S: Final = 0.1
 _POLL_S: Final = 0.1
 END_S: Final = 60.0
 """How long the cache may take to fill, and the queue may go without becoming shorter."""
 _CLAIMS: Final = f"queue/{QUEUE}/state/claims/".encode()
 _END_KEY: Final = _CLAIMS + b"end"
+_Putting: TypeAlias = Callable[..., Awaitable[int]]
 
 
 class QueueVerdict(msgspec.Struct, frozen=True):
@@ -143,26 +146,16 @@ class QueueLoad:
             put: Callable[..., int] = blocking.queue(QUEUE).put
             async with AsyncClient(self._endpoints, **options) as other:
                 await asyncio.gather(
-                    self._produce("b", partial(asyncio.to_thread, put)),
-                    self._produce("a", other.queue(QUEUE).put),
+                    self._fill("b", partial(asyncio.to_thread, put)),
+                    self._fill("a", other.queue(QUEUE).put),
+                    self._add_steadily("c", partial(asyncio.to_thread, put)),
+                    self._add_steadily("d", other.queue(QUEUE).put),
                 )
 
-    async def _produce(self, producer: str, put: Callable[..., Awaitable[int]]) -> None:
+    async def _fill(self, producer: str, put: _Putting) -> None:
         """Add jobs of all sizes. If one does not fit, fill the rest of the cache, and pause."""
-        chance, numbers = random.Random(f"{self._seed}: producer {producer}"), itertools.count(1)
-
-        async def fits(size: int) -> bool:
-            name, failures = f"{producer}{next(numbers)}", chance.choice(FAILURES)
-            failures -= failures == MAX_ATTEMPTS and size > SET_ASIDE_BYTES_MAX
-            record = self.history.puts[name] = Put(self._watched_rev)
-            try:
-                await put(job_value(name, size, failures), delay=chance.choice((0, RETRY_DELAY_S)))
-                record.outcome = "accepted"
-            except RequestError as error:
-                record.outcome = "refused" if isinstance(error, DefiniteError) else "unknown"
-                return not isinstance(error, OverQuota)
-            return True
-
+        chance = random.Random(f"{self._seed}: producer {producer}")
+        fits = partial(self._add_job, _names(producer), chance, put)
         while not self._stop.is_set():
             size = round(JOB_BYTES_MIN * (JOB_BYTES_MAX / JOB_BYTES_MIN) ** chance.random())
             if not await fits(size):
@@ -170,3 +163,29 @@ class QueueLoad:
                     await fits(size := max(JOB_BYTES_MIN, size // 2))
                 self._full.set()
                 await asyncio.sleep(FULL_PAUSE_S)
+
+    async def _add_steadily(self, producer: str, put: _Putting) -> None:
+        """Add small jobs also to a full cache, with so little time that a lost request is final."""
+        chance, names = random.Random(f"{self._seed}: producer {producer}"), _names(producer)
+        while not self._stop.is_set():
+            await self._add_job(names, chance, partial(put, timeout=SHORT_TIMEOUT_S), JOB_BYTES_MIN)
+            await asyncio.sleep(STEADY_PAUSE_S)
+
+    async def _add_job(
+        self, names: Iterator[str], chance: random.Random, put: _Putting, size: int
+    ) -> bool:
+        """Try to add a job, and record the outcome. False: the cache has no room for it."""
+        name, failures = next(names), chance.choice(FAILURES)
+        failures -= failures == MAX_ATTEMPTS and size > SET_ASIDE_BYTES_MAX
+        record = self.history.puts[name] = Put(self._watched_rev)
+        try:
+            await put(job_value(name, size, failures), delay=chance.choice((0, RETRY_DELAY_S)))
+            record.outcome = "accepted"
+        except RequestError as error:
+            record.outcome = "refused" if isinstance(error, DefiniteError) else "unknown"
+            return not isinstance(error, OverQuota)
+        return True
+
+
+def _names(producer: str) -> Iterator[str]:
+    return (f"{producer}{number}" for number in itertools.count(1))

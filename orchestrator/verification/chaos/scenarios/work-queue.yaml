@@ -16,6 +16,7 @@ load:
   work_queue: 4MiB
 
 steps:
+  - {at: 0s, link: clients all, one_way: true, drop: 35%, for: 2s}
   - {at: 2s, link: all clients, one_way: true, drop: 15%, for: 4s}
   - {at: 7s, every: 18s, kill: leader, for: 2s}
   - {at: 10s, every: 16s, kill: worker, for: 1s}
@@ -23,4 +24,5 @@ steps:
   - {at: 15s, every: 13s, pause: worker, for: 4s}
   - {at: 20s, link: all clients, one_way: true, drop: 100%, for: 1500ms}
   - {at: 23s, link: clients all, drop: 100%, for: 1500ms}
+  - {at: 27s, link: clients all, one_way: true, drop: 35%, for: 3s}
   - {at: 33s, kill: all, for: 1500ms}
