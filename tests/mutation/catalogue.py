@@ -11,6 +11,7 @@ from .bugs.conditions import CONDITION_BUGS
 from .bugs.detection import DETECTION_BUGS
 from .bugs.elections import ELECTION_BUGS
 from .bugs.identity import IDENTITY_BUGS
+from .bugs.jobs import JOB_BUGS
 from .bugs.leases import LEASE_BUGS
 from .bugs.links import LINK_BUGS
 from .bugs.load import LOAD_BUGS
@@ -50,6 +51,7 @@ BUGS: Sequence[Bug] = (
     *_in("read_lease", LEASE_BUGS),
     *_in("sessions", SESSION_BUGS),
     *_in("sessions", CONDITION_BUGS),
+    *_in("jobs", JOB_BUGS),
     *_in("watch", WATCH_BUGS),
     *_in("overload", RETRY_BUGS),
     *_in("bounded", BOUND_BUGS),
