@@ -54,6 +54,7 @@ from .monitoring.histograms import NodeMetrics
 from .raft_driver import RaftDriver
 from .requests.log_entries import EntryBuilder
 from .requests.router import RequestRouter
+from .restore_check import RestoreCheck
 from .retransmissions.decoder import RequestDecoder
 from .retransmissions.forwarded import PROCESS_BITS, DuplicateFilter
 from .scheduler import AFTER_SENDING, BEFORE_SENDING, LOG_TIMERS, Task
@@ -89,6 +90,7 @@ class ServerSetup(NamedTuple):
     """Where a node that nobody manages listens. Such a node also admits new members."""
     live: LiveTopic | None = None
     settings_file: SettingsFile | None = None
+    restore_check: RestoreCheck | None = None
 
 
 class Server(NodeContext):
@@ -159,6 +161,8 @@ class Server(NodeContext):
         raft.honour_earlier_promise()
         self._create_parts(snapshots, setup)
         self._assign_tasks()
+        self._restore_check = setup.restore_check
+        self._check_restore()
 
     def _create_parts(self, snapshots: SnapshotSetup, setup: ServerSetup) -> None:
         """Create each part after those that it needs."""
@@ -223,7 +227,11 @@ class Server(NodeContext):
             readiness=self.readiness,
             leases=self._leases,
             snapshots=self.snapshots,
-            data_alarms=[*self.maintenance.state_checker.alarms, *self._quota.alarms()],
+            data_alarms=[
+                *self.maintenance.state_checker.alarms,
+                *self._quota.alarms(),
+                *self._check_restore(),
+            ],
         )
 
     def on_client(self, socket: int, frames: list[bytes]) -> None:
@@ -350,10 +358,18 @@ class Server(NodeContext):
         """Follow changed settings, and propose what the cluster needs without a request."""
         if self._settings_file is not None:
             self.limits = self._settings_file.renew(self.limits, self.now_ms)
+        self._check_restore()
         self.maintenance.on_tick()
         time = self.maintenance.time
         if time.is_active() and self._quota.evict_excess(time.propose):
             self.scheduler.wake_at_tick(Task.MAINTENANCE)
+
+    def _check_restore(self) -> list[str]:
+        """Return an alarm if this node was told to restore something, but has other data."""
+        if self._restore_check is None:
+            return []
+        self._restore_check.update(self)
+        return self._restore_check.alarms
 
     def _check_deadlines(self) -> None:
         """Retry the requests that wait, and reply to those whose deadline has passed."""

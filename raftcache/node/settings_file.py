@@ -43,6 +43,13 @@ class DiscoverySettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
     """The path of a snapshot with which a new cluster begins."""
     keep_ttl: bool = False
     """Whether its keys keep the times to live that they had when it was taken."""
+    restore_folder: str = ""
+    """The folder of a node, if that snapshot was made from one."""
+
+    @property
+    def restore_source(self) -> str:
+        """The path of what the user wants to restore; empty: nothing."""
+        return self.restore_folder or self.restore
 
 
 class BindSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

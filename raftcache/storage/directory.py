@@ -281,14 +281,33 @@ def check_owner(
 
 def _refuse_used_log(files: Files, directory: str, seed: Seed | None) -> None:
     """Refuse to bootstrap over anything but the beginnings of an earlier bootstrap."""
-    names = files.names(directory)
-    used = {name for name in names if segment_number(name) or snapshot_position(name)}
+    snapshots = {name for name in files.names(directory) if snapshot_position(name)}
     if seed is not None:
-        used.discard(snapshot_name(seed.meta.last_included_index, seed.meta.last_included_term))
-    first = segment_name(1)
-    # A first segment with its one frame from bootstrap, followed by zeros.
-    if used - {first} or (used and _has_more_frames(files, join(directory, first))):
+        last = seed.meta.last_included_index, seed.meta.last_included_term
+        snapshots.discard(snapshot_name(*last))
+    if snapshots or _has_used_log(files, directory):
         raise _lost_identity(directory)
+
+
+def has_unfinished_seed(files: Files, directory: str) -> bool:
+    """Return whether :func:`bootstrap` was interrupted after it had written its seed."""
+    try:
+        names = files.names(directory)
+    except FileNotFoundError:
+        return False
+    snapshots = [name for name in names if snapshot_position(name)]
+    if IDENTITY_NAME in names or len(snapshots) != 1:
+        return False
+    return not _has_used_log(files, directory)
+
+
+def _has_used_log(files: Files, directory: str) -> bool:
+    """Return whether there is more than a first segment with its one frame from bootstrap."""
+    segments = {name for name in files.names(directory) if segment_number(name)}
+    first = segment_name(1)
+    if segments == {first}:
+        return _has_more_frames(files, join(directory, first))
+    return bool(segments)
 
 
 def _has_more_frames(files: Files, path: str) -> bool:

@@ -42,13 +42,13 @@ def become_node(options: NodeOptions, notify: Callable[[str], None]) -> NoReturn
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         run.mkdir(mode=0o700, exist_ok=True)
         _refuse_other_node(folder, options)
+        settings = node_settings(options)  # before the working directory changes
         if options.restore:
-            restore = _snapshot_to_restore(
-                options.restore, folder / STATE, run, ProgressNotes(notify)
+            notes = ProgressNotes(notify)
+            settings["node"]["discovery"] |= _restore_settings(
+                options.restore, folder / STATE, run, notes
             )
-            options = msgspec.structs.replace(options, restore=restore)
-        settings = format_json(node_settings(options))  # before the working directory changes
-        (run / SETTINGS).write_bytes(settings)
+        (run / SETTINGS).write_bytes(format_json(settings))
         os.chdir(run)
     except OSError as error:
         raise BadConfiguration(
@@ -123,8 +123,8 @@ def node_settings(options: NodeOptions) -> dict[str, Any]:
     return {"node": node, "http": options.http}
 
 
-def _snapshot_to_restore(source: str, state: Path, run: Path, notes: ProgressNotes) -> str:
-    """Return the path of the snapshot for ``--restore``, which may also name a data folder.
+def _restore_settings(source: str, state: Path, run: Path, notes: ProgressNotes) -> dict[str, str]:
+    """Return the paths for ``--restore``. If it names a data folder, make a snapshot from that.
 
     A folder is for a cluster that has lost a majority of its disks. All entries of its log are
     used: nobody can tell any more which of the last ones were committed.
@@ -143,7 +143,7 @@ def _snapshot_to_restore(source: str, state: Path, run: Path, notes: ProgressNot
     made.unlink(missing_ok=True)
     folder = Path(source).absolute()
     if not folder.is_dir() or (state / IDENTITY_NAME).exists():
-        return str(folder)
+        return {"restore": str(folder)}
     old = folder / state.name
     try:
         identity = read_identity(OS_FILES, str(old))
@@ -158,4 +158,4 @@ def _snapshot_to_restore(source: str, state: Path, run: Path, notes: ProgressNot
             export_to(reader, made, notes, force=True)
     except (RaftCacheError, OSError) as error:
         raise BadConfiguration(f"--restore: {folder} can't be read: {error}") from error
-    return str(made)
+    return {"restore": str(made), "restore_folder": str(folder)}

@@ -14,6 +14,7 @@ from ...protocol.join import JoinAnswer
 from ...raft.configuration import server_id_of
 from ...storage.claim import take_claim
 from ...storage.directory import bootstrap
+from ...storage.origin import EMPTY, draw_cluster_id, read_source
 from ...storage.restore import RestoredSnapshot
 from ...storage.snapshot_export import read_export
 from ...storage.snapshot_file import SnapshotReader
@@ -85,7 +86,7 @@ def _join_one(
         if seed is not None and is_own:
             return settings, _restore(home, found, _prepare(discovery, seed, process.parent))
         if seed is not None:
-            _log.warning("there is a cluster, so the snapshot is not restored")
+            seed.close()
         if found.verdict == "granted":
             return settings, start_incarnation(home, found)
         assert found.configuration is not None, "a member always sends it"
@@ -108,11 +109,12 @@ def _discover(
     settings: Settings, wanted: DiscoverySettings, target: JoinTarget, process: JoinDependencies
 ) -> JoinAnswer | None:
     """Find the cluster of this node, or create it. None: the node was asked to stop."""
+    origin = read_source(wanted.restore_source).origin if wanted.restore else EMPTY
     discovery = Discovery(
         info=node_info(settings, 0),
         target=target,
         expect=wanted.expect,
-        new_cluster_id=draw_claim(SystemRandom()),
+        new_cluster_id=draw_cluster_id(SystemRandom(), origin),
         restores=bool(wanted.restore),
         tick_ms=tick_ms_of(settings),
         limits=settings,

@@ -29,6 +29,8 @@ class Kubelet:
         self.endpoints = [f"tcp://{address}:7400" for address in self._addresses.values()]
         self.down = set()
         """Names of the pods whose nodes are killed, and not started again."""
+        self.restarts = set()
+        """Names of the pods whose containers are about to be killed and started again."""
         self.stops = []
         """For each node that Kubernetes has stopped: its name, and the others that served then."""
         self._nodes = {}
@@ -41,6 +43,10 @@ class Kubelet:
     def pods(self):
         found = self._request("GET", self._path)["items"]
         return {pod["metadata"]["name"]: pod for pod in found}
+
+    def volume(self, name):
+        """Return the folder that is /data in a pod."""
+        return self._folder / [*self._addresses.values()][int(name.removeprefix("demo-"))]
 
     def close(self):
         self._closing.set()
@@ -81,8 +87,12 @@ class Kubelet:
                 self._nodes.pop(name).kill()
             return False
         command = pod_command(name, pod["metadata"]["namespace"], "demo-nodes", container)
+        if name in self.restarts and name in self._nodes:
+            self._nodes.pop(name).kill()
+        self.restarts.discard(name)
         if name not in self._nodes:
-            self._nodes[name] = Node(command, self._addresses, self._folder)
+            program = container.get("command")
+            self._nodes[name] = Node(command, self._addresses, self._folder, program)
             self._nodes[name].start()
         address = self._addresses[command.host]
         with suppress(OSError), closing(HTTPConnection(address, 7490, timeout=10)) as probe:

@@ -2,6 +2,7 @@
 
 import os
 import re
+import shlex
 import signal
 import subprocess
 import sys
@@ -14,12 +15,13 @@ RAFTCACHE = [sys.executable, "-m", "orchestrator.cli"]
 class Node:
     """A node of a generated file, on a loopback address of its own."""
 
-    def __init__(self, command, addresses, folder):
+    def __init__(self, command, addresses, folder, program=None):
+        """``program`` replaces the command `raftcache`, as `command` does in a container."""
         own = addresses[command.host]
         self.endpoint = f"tcp://{own}:7400"
         self.name = command.environment.get("RAFTCACHE_NODE_NAME", command.host.partition(".")[0])
         self._log = folder / f"{own}.log"
-        paths = {"--data": folder / own, "--keys": folder / "keys"}
+        paths = {"--data": folder / own / "node", "--keys": folder / "keys"}
 
         def adapted(text):
             flag, _, value = text.partition("=")
@@ -28,6 +30,12 @@ class Node:
                 return f"{flag}={paths[flag]}"
             return re.sub(r"[\w.-]+(?=:\d)", lambda host: addresses.get(host[0], own), text)
 
+        self._program = RAFTCACHE
+        if program:
+            self._program = [
+                word.replace("raftcache", shlex.join(RAFTCACHE)).replace("/data", str(folder / own))
+                for word in program
+            ]
         self._arguments = [adapted(argument) for argument in command.arguments]
         self._environment = {
             **os.environ,
@@ -38,7 +46,7 @@ class Node:
     def start(self):
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
-                [*RAFTCACHE, *self._arguments],
+                [*self._program, *self._arguments],
                 cwd=ROOT,
                 env=self._environment,
                 stdout=log,

@@ -7,7 +7,6 @@ import subprocess
 import sys
 
 import pytest
-import yaml
 
 from orchestrator.cli import main
 from orchestrator.hosting.config.spec import Spec
@@ -23,7 +22,8 @@ pytestmark = pytest.mark.processes
 
 WITH_HOSTS = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"']
 """Runs a command that finds the names of a file, which other processes do not."""
-PATCH = re.compile(r"^```yaml\n(# restore.yaml\n.*?)^```$", re.MULTILINE | re.DOTALL)
+RESTORING = 'test ! -e /data/old || export RAFTCACHE_NODE_RESTORE=/data/old; exec raftcache "$@"'
+"""The patch in the manual of 0.2.0, which StatefulSets may still have."""
 
 
 @pytest.fixture
@@ -92,17 +92,14 @@ def test_pods_come_back_at_other_addresses_and_two_lost_volumes_are_replaced(
         assert client.get("greeting") == b"hello"
     with Client(endpoints[2], key=key, timeout=60) as client:
         wait_until(lambda: client.get("greeting", local=True), "the last pod has the write")
-    page = (ROOT / "docs/operate/deployment.md").read_text()
-    patch = yaml.safe_load(PATCH.search(page)[1])
-    (container,) = patch["spec"]["template"]["spec"]["containers"]
 
     for lost in ("demo-0", "demo-1"):
         kill(running, lost)
         shutil.rmtree(tmp_path / lost)
-    # As in the page: the node runs until its pod is deleted.
+    # As in that manual: the node runs until its pod is deleted.
     (tmp_path / "demo-2" / "node").rename(tmp_path / "demo-2" / "old")
 
-    with Client(pods(container["command"]), key=key, timeout=60) as client:
+    with Client(pods(["sh", "-c", RESTORING, "sh"]), key=key, timeout=60) as client:
         assert client.get("greeting") == b"hello"
         wait_until(lambda: len(client.members()) == 3, "the other two have joined")
         assert {member.id for member in client.members()} == {"demo-0", "demo-1", "demo-2"}

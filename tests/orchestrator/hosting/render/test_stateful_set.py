@@ -1,7 +1,8 @@
-"""Scaling and updates as in docs/operate/deployment.md, with real controllers and nodes."""
+"""Scaling, updates and recovery as in the manual, with real controllers and nodes."""
 
 import json
 import re
+import shutil
 import subprocess
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -19,6 +20,7 @@ from tests.support.waiting import wait_until
 
 from .control_plane import ControlPlane, skip_unless_installed
 from .kubelet import PODS_MAX, POLL_S, Kubelet, is_ready
+from .recovery import Observer, steps
 
 pytestmark = pytest.mark.processes
 
@@ -104,6 +106,24 @@ class Deployment:
         self._stack.callback(process.wait)
         self._stack.callback(process.kill)
         return process, output.read_text
+
+    def type(self, line):
+        """Run a line of the manual. What it runs in a pod gets the folder of that pod's volume."""
+        volumes = self._folder / "volumes"
+        volumes.mkdir(exist_ok=True)
+        for name in THREE - {path.name for path in volumes.iterdir()}:
+            (volumes / name).symlink_to(self.kubelet.volume(name))
+        if found := re.search(r"kubectl exec (?:-i )?(\S+) -- ", line):
+            line = line.replace(found[0], "").replace("/data", f"volumes/{found[1]}")
+        line = line.replace("kubectl", f"kubectl -n {self._namespace}")
+        line = re.sub(r"docs/.*", lambda found: f"{ROOT}/{found[0]} -n {self._namespace}", line)
+        environment = self._control_plane.environment
+        subprocess.run(["sh", "-ec", line], cwd=self._folder, env=environment, check=True)
+
+    def restart_containers(self):
+        """Kill the nodes of all pods, which start again with the same specification."""
+        self.kubelet.restarts |= self.lasting_pods().keys()
+        soon(lambda: not self.kubelet.restarts & self.lasting_pods().keys(), "they have restarted")
 
     def remove(self, *names):
         places = ",".join(self.kubelet.endpoints[:3])
@@ -217,3 +237,37 @@ def test_the_pod_of_a_client_mounts_its_key_with_a_mode_that_clients_accept(cont
 
     assert [volume["secret"]["defaultMode"] for volume in pod["volumes"]] == [0o440]
     assert "fsGroup" in pod["securityContext"]
+
+
+@pytest.mark.parametrize("source", ["last volume", "backup"])
+def test_a_recovery_survives_a_restart_of_the_containers_after_each_step(demo, source):
+    marking, copying, restoring, cleaning = steps("deployment.md", "Recover in Kubernetes")
+    folder = demo.kubelet.volume("demo-0").parent
+    page = dict(files(ROOT / "docs/operate/deployment.md"))
+    (folder / "restore.yaml").write_text(page["restore.yaml"])
+    observer = Observer(demo.kubelet.endpoints[:3], folder)
+    demo.apply(rendered())
+    demo.wait_for(3)
+    observer.fill()
+    if source == "backup":
+        observer.save_and_spoil(folder / "backup.snapshot")
+    else:
+        demo.kubelet.down |= {"demo-0", "demo-1"}
+        demo.wait_for(3, down=THREE)
+        for name in demo.kubelet.down:
+            shutil.rmtree(demo.kubelet.volume(name) / "node")
+        demo.kubelet.down.clear()
+
+    def follow(lines):
+        for line in lines:
+            demo.type(line)
+            demo.restart_containers()
+            observer.wait_until_settled(lambda: len(demo.kubelet.pods()))
+            demo.type(line)
+
+    follow([*(copying if source == "backup" else marking), *restoring])
+    observer.check_recovered()
+    follow(cleaning)
+
+    observer.check_recovered()
+    assert {path.name for name in THREE for path in demo.kubelet.volume(name).iterdir()} == {"node"}

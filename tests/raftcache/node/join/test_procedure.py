@@ -41,6 +41,7 @@ def test_only_the_node_that_creates_the_cluster_restores_a_snapshot(
     for name, fake in {
         "take_claim": take_claim,
         "read_export": Mock(),
+        "read_source": Mock(),
         "_prepare": Mock(),
         "_restore": lambda home, *_: ("restored", home.cluster_id),
         "start_incarnation": lambda home, _: ("started", home.cluster_id),

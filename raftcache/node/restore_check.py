@@ -1,0 +1,74 @@
+"""Notices that a node was told to restore something, but has other data.
+
+A service starts its node with the same settings each time, so data that comes from that restore is
+no reason for an alarm. Neither is data whose origin can't be known.
+"""
+
+import logging
+
+from ..errors import RaftCacheError
+from ..storage.identity import Identity
+from ..storage.origin import EMPTY, RestoreSource, origin_of, read_source
+from ..storage.restore import REVISION_GAP
+from .context import NodeContext
+
+_log = logging.getLogger("raftcache.node")
+
+
+class RestoreCheck:
+    """Compares the data of the node with this identity to the snapshot or folder at ``path``."""
+
+    def __init__(self, path: str, identity: Identity) -> None:
+        self.alarms: list[str] = []
+        self._path = path
+        self._identity = identity
+        self._is_done = False
+        self._source: RestoreSource | None = None
+        """None: it can't be read. It may have been deleted after the restore."""
+        try:
+            self._source = read_source(path)
+        except RaftCacheError as error:
+            _log.info("the data of this node can't be compared with %s: %s", path, error)
+
+    def update(self, node: NodeContext) -> None:
+        """Decide as soon as that is possible: a node that has just joined has no data yet."""
+        if self._is_done:
+            return
+        if self._has_other_data(node):
+            alarm = (
+                f"not_restored: {self._path} was not restored, and the node has other data. Keep "
+                "both. To restore it, stop all nodes and start them with empty folders; to keep "
+                "the present data, start the node without `restore` "
+                "(docs/operate/troubleshooting.md)"
+            )
+            self.alarms.append(alarm)
+            _log.warning("%s", alarm)
+        self._is_done = bool(self.alarms) or node.store.last_applied > 0
+
+    def _has_other_data(self, node: NodeContext) -> bool:
+        source, cluster_id = self._source, self._identity.cluster_id
+        origin = origin_of(cluster_id)
+        if origin is not None:
+            return origin == EMPTY if source is None else origin != source.origin
+        if self._began_empty(node):
+            return True
+        if source is None:
+            return False
+        # A restore creates another cluster, which continues the log and the revisions.
+        applied, store_rev = node.store.last_applied, node.store.store_rev
+        is_older = applied > 0 and (applied < source.last_index or store_rev < source.store_rev)
+        return is_older or cluster_id == source.cluster_id
+
+    def _began_empty(self, node: NodeContext) -> bool:
+        """Return whether a cluster of an earlier release is known to have begun without data.
+
+        A restored one begins with a snapshot instead of the first entry. It also begins with a
+        single member, unless `snapshot restore` has made it, which skips revisions.
+        """
+        log, identity = node.raft.state.log, self._identity
+        if log.entries and log.entries[0].index == 1:
+            return True
+        began_together = not identity.configuration_index and len(identity.configuration.voters) > 1
+        return (
+            began_together and node.store.last_applied > 0 and node.store.store_rev < REVISION_GAP
+        )

@@ -1,0 +1,76 @@
+"""What the tests of the manual's recovery procedures share."""
+
+from raftcache.client import Client, RequestError
+from tests.support.pages import BLOCK
+from tests.support.paths import ROOT
+from tests.support.shell import run_here
+from tests.support.waiting import wait_until
+
+COUNT = 13
+"""The value of the counter that a recovery must bring back."""
+PAUSE_S = 0.2
+
+
+def steps(page, heading):
+    """Return the lines of each block of commands in a section of the manual."""
+    text = (ROOT / "docs/operate" / page).read_text()
+    section = text.partition(f"# {heading}\n")[2].partition("\n##")[0]
+    return [commands.splitlines() for _, _, commands in BLOCK.findall(section)]
+
+
+class Observer:
+    """Uses the three nodes at these endpoints, with the credentials in ``folder``."""
+
+    def __init__(self, endpoints, folder):
+        self._endpoints = endpoints
+        self._key = str(folder / "keys/client-admin.json")
+        self._place = ("--endpoints", ",".join(endpoints), "--key", self._key)
+
+    def fill(self):
+        """Count, and wait until each node has the result."""
+        with Client(self._endpoints, key=self._key, timeout=60) as client:
+            client.incr("counter", COUNT)
+        wait_until(
+            lambda: all(status.get("sizes", {}).get("keys") for status in self._statuses()),
+            "all nodes have the counter",
+            pause_s=PAUSE_S,
+        )
+
+    def save_and_spoil(self, path):
+        assert run_here("snapshot", "save", str(path), *self._place)[0] == 0
+        with Client(self._endpoints, key=self._key, timeout=60) as client:
+            client.incr("counter")
+
+    def wait_until_settled(self, running):
+        """Give the nodes the time to create a cluster, right or wrong, if they can."""
+
+        def is_settled():
+            answers = [status for status in self._statuses() if status]
+            if len(answers) < 3:
+                return len(answers) == running()
+            is_gone = any("data_is_gone" in str(status["alarms"]) for status in answers)
+            return is_gone or all(status["caught_up"] for status in answers)
+
+        wait_until(is_settled, "the nodes have done what they can", seconds=120, pause_s=PAUSE_S)
+
+    def check_recovered(self):
+        wait_until(
+            lambda: run_here("status", *self._place)[0] == 0, "ok", seconds=120, pause_s=PAUSE_S
+        )
+        with Client(self._endpoints, key=self._key, timeout=60) as client:
+            assert client.get("counter") == b"%d" % COUNT
+            wait_until(
+                lambda: [member.role for member in client.members()] == 3 * ["voter"],
+                "all nodes vote",
+                pause_s=PAUSE_S,
+            )
+
+    def _statuses(self):
+        return [self._status(endpoint) for endpoint in self._endpoints]
+
+    def _status(self, endpoint):
+        with Client(endpoint, key=self._key, exactly_once=False) as client:
+            try:
+                return client.status(endpoint, timeout=0.5)
+            except RequestError:
+                return {}
