@@ -10,7 +10,7 @@ from orchestrator.admin.cluster import Members
 from orchestrator.errors import TryAgain
 from orchestrator.hosting.lifecycle import process_control
 from orchestrator.hosting.membership import effects
-from tests.support.shell import SMALL_LOG, cluster_in
+from tests.support.shell import cluster_in
 
 
 class SlowlyJoining:
@@ -84,8 +84,8 @@ def test_no_other_node_stops_if_one_does_not_become_a_voter(restart):
 
 @pytest.mark.processes
 def test_data_in_memory_survives_with_slow_links(tmp_path):
-    yaml = "nodes: 3\nbase_port: auto\ndurability: memory\nchaos: {enabled: true}\n"
-    with cluster_in(tmp_path, SMALL_LOG + yaml) as shell:
+    yaml = "nodes: 3\nbase_port: auto\nstorage: {durability: memory}\nchaos: {enabled: true}\n"
+    with cluster_in(tmp_path, yaml) as shell:
         shell.document("set", "k", "kept")
         shell.document("link", "all", "all", "--delay", "20ms")
 
