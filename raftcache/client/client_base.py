@@ -18,6 +18,7 @@ from .requests.steps import Await, Changed, NeedSession, Pause, Step, Steps, Wit
 from .requests.value_codecs import Codec, CodecName, Seconds, V, codec_of
 from .requests.wire_format import Fields
 from .resources import NotCopyable
+from .weak_set import SharedWeakSet
 
 Endpoints: TypeAlias = str | Sequence[str]
 Folder: TypeAlias = str | Path | None
@@ -88,7 +89,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         self._is_closing = False
         self._write_queue: WriteQueue | None = None
         self._listeners: list[Listener] = []
-        self._watches: weakref.WeakSet[Any] = weakref.WeakSet()
+        self._watches: SharedWeakSet[Any] = SharedWeakSet()
         """Everything that is closed with the client."""
         self._entered: dict[bytes, list[Any]] = {}
         """The places of open ``with`` blocks, by queue, for recipes."""
