@@ -142,3 +142,25 @@ def test_a_near_cache_sees_a_change_of_a_key_that_it_has(client, other, event):
 
     client.until(lambda: near.get("a") == event.value)
     assert near.get("a") == event.value
+
+
+@pytest.mark.parametrize("waiter", ["lock", "queue", "watch"])
+def test_a_waiter_outlasts_the_timers_that_renew_its_wait(client, node, other, monkeypatch, waiter):
+    monkeypatch.setattr(lease_queue, "LOOK_S", 0.05)
+    monkeypatch.setattr("raftcache.client.watch.HOLD_MS", 20)
+    writer = other()
+    lock = writer.lock("name")
+    lock.acquire()
+    with client.wrap(client.watch("a")) as watch:
+        call, event = {
+            "lock": (client.lock("name").acquire, lock.release),
+            "queue": (client.queue("mail").get, lambda: writer.queue("mail").put(b"job")),
+            "watch": (watch.next, lambda: writer.set("a", b"1")),
+        }[waiter]
+        future = client.begin(call)
+        client.until(lambda: sum(sent["op"] == "watch" for sent in node.requests) > 12)
+        assert not future.done()
+
+        event()
+
+        assert client.finish(future) is not None
