@@ -20,7 +20,7 @@ from raftcache.store.commands import (
 )
 from raftcache.store.machine import StateDiverged
 from raftcache.store.snapshots.format import UnknownContents
-from tests.support.simulated_nodes import elected, fill, keep_copies, versions
+from tests.support.simulated_nodes import elected, fill, keep_copies, lose, versions
 
 TTL: dict[str, Any] = {"op": "set", "key": b"k", "value": b"v", "ttl_ms": 1_000}
 
@@ -256,3 +256,23 @@ def test_long_keys_wait_for_all_members(request_: dict[str, object], version: in
     cluster.process("n1").server.maintenance.versions.own = COMMAND_VERSION
     cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
     assert cluster.ask(leader, **request_)["ok"]
+
+
+def test_a_restarted_leader_calls_no_operation_unsupported_before_it_has_applied_its_log():
+    cluster, _, _ = elected()
+    cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
+    for name in cluster.names:
+        cluster.kill(name)
+    for name in cluster.names[:2]:
+        cluster.start(name)
+    lose(cluster, lambda _source, _target, frame: any(map(has_entries, frame.messages)))
+    cluster.run_until(lambda: any(process.server.raft.is_leader for process in cluster.running))
+    [leader] = [process.name for process in cluster.running if process.server.raft.is_leader]
+
+    reply = cluster.ask(leader, "session_open", ttl_ms=1_000)
+
+    assert (reply["error"], reply["applied"]) == ("overloaded", "no")
+
+
+def has_entries(message):
+    return bool(getattr(message, "entries", None))
