@@ -8,6 +8,7 @@ import pytest
 from raftcache.client import Client
 from raftcache.client.recipes import outages
 from raftcache.client.recipes.caching import ATTEMPTS, Caching, Found, cached
+from raftcache.client.recipes.claims import OpenClaims
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.specs import RequestSpec
 from raftcache.errors import NoSpace, OutcomeUnknown, OverQuota, TooLarge, Unreachable
@@ -20,6 +21,8 @@ from .actor import Actor
 
 class NoCluster:
     """A client that only records what it should delete in the background."""
+
+    _routing = None
 
     def __init__(self) -> None:
         self.cleared: list[bytes] = []
@@ -37,6 +40,11 @@ class KnownOutage:
 
     def begin(self) -> None:
         self.is_known = True
+
+
+@pytest.fixture(autouse=True)
+def no_deletion_at_exit(monkeypatch):
+    monkeypatch.setattr(OpenClaims, "add", lambda *_: None)
 
 
 def slow(x: int) -> int:

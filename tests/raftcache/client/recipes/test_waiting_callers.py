@@ -3,11 +3,13 @@
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 
 import pytest
 
 from raftcache.client import AsyncClient, Client
 from raftcache.client.recipes import AsyncSemaphore, Semaphore, async_cached, cached, caching
+from tests.support.clients import connected
 from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S, async_wait_until, wait_until
 
@@ -104,6 +106,107 @@ def test_one_waiting_task_takes_over_from_a_cancelled_one(node):
             return await asyncio.gather(*(report() for _ in range(CALLERS)), return_exceptions=True)
 
     assert asyncio.run(main()).count(2) == CALLERS - 1
+
+
+class Computation:
+    """A call whose first caller computes until ``may_end``. Each caller has its own client."""
+
+    def __init__(self, kind, node, pool):
+        self.kind, self.node, self.pool = kind, node, pool
+        self.callers, self.waiting = [], []
+        self.may_end = threading.Event()
+        self.error = None
+
+    def compute(self) -> int:
+        self.callers.append(None)
+        number = len(self.callers)
+        if number == 1:
+            assert self.may_end.wait(BOUND_S)
+            if self.error is not None:
+                raise self.error
+        return number
+
+    def use(self, action=lambda function: function(), **options):
+        with connected(self.kind, self.node) as client:
+            self.waiting.append(note_watches(client.inner))
+            return action(client.cached(self.compute, **{**CACHING, **options}))
+
+    def begin(self, waiters):
+        """Return the futures of the first caller and of those that wait for it by now."""
+        futures = [self.pool.submit(self.use)]
+        wait_until(lambda: self.callers)
+        futures += [self.pool.submit(self.use) for _ in range(waiters)]
+        wait_until(lambda: sum(map(bool, self.waiting)) == waiters)
+        return futures
+
+
+@pytest.fixture
+def computation(kind, node, monkeypatch):
+    monkeypatch.setattr(caching, "CHECK_S", 600)  # only an event ends a wait
+    with ExitStack() as stack:
+        made = Computation(kind, node, stack.enter_context(ThreadPoolExecutor(CALLERS)))
+        stack.callback(made.may_end.set)
+        yield made
+
+
+@pytest.mark.parametrize("event", ["result", "exit", "invalidate"])
+def test_callers_that_wait_before_an_event_all_get_one_result(computation, event, other):
+    first, *waiters = computation.begin(waiters=2)
+
+    if event == "invalidate":
+        computation.use(lambda function: function.invalidate())
+    else:
+        computation.error = SystemExit() if event == "exit" else None
+        computation.may_end.set()
+
+    expected = 1 if event == "result" else 2
+    assert [waiter.result(BOUND_S) for waiter in waiters] == [expected] * 2
+    computation.may_end.set()
+    assert first.exception(BOUND_S) is computation.error
+    assert (computation.use(), other.count()) == (expected, 1)
+
+
+def test_deadline_of_one_waiter_leaves_the_computation_to_the_others(computation, other):
+    futures = computation.begin(waiters=1)
+    [claim] = other.keys()
+
+    assert computation.use(wait=0.05) == 2
+    assert [*other.keys()] == [claim]
+
+    computation.may_end.set()
+    assert [future.result(BOUND_S) for future in futures] == [1, 1]
+    assert (computation.use(), len(computation.callers)) == (1, 2)
+
+
+@pytest.mark.parametrize("expiring", [0, 1], ids=["computing", "waiting"])
+def test_timeout_of_one_task_does_not_fail_those_that_share_its_call(node, expiring):
+    async def main():
+        async with AsyncClient(node.endpoint, **OPTIONS) as client:
+            waiting, callers, timeouts = note_watches(client), [], []
+            may_end = asyncio.Event()
+
+            @async_cached(client, **CACHING)
+            async def report() -> int:
+                callers.append(None)
+                await may_end.wait()
+                return len(callers)
+
+            async def call():
+                async with asyncio.timeout(None) as timeout:
+                    timeouts.append(timeout)
+                    return await report()
+
+            tasks = [asyncio.create_task(call())]
+            await async_wait_until(lambda: callers)
+            tasks += [asyncio.create_task(call()) for _ in range(CALLERS - 1)]
+            await async_wait_until(lambda: len(waiting) == CALLERS - 1)
+            timeouts[expiring].reschedule(0)
+            with pytest.raises(TimeoutError):
+                await tasks.pop(expiring)
+            may_end.set()
+            return await asyncio.gather(*tasks)
+
+    assert asyncio.run(main()) == [2 if expiring == 0 else 1] * (CALLERS - 1)
 
 
 def test_all_semaphore_waiters_acquire_with_any_codec(kind, node, other):

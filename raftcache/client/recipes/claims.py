@@ -1,0 +1,102 @@
+"""The claims of ``@cached``. Those that are left at the orderly end of a process are deleted.
+
+Otherwise they would last as long as their session, and other callers would wait that long. That
+concerns computations of daemon threads, and claims whose deletion continues in the background.
+"""
+
+from contextlib import closing, suppress
+from typing import Final
+
+import msgspec
+
+from ...errors import RequestError
+from .. import exits
+from ..connections.blocking_transport import BlockingTransport
+from ..forks import generation, process_lock
+from ..requests.clock import now_ms
+from ..requests.records import Delete
+from ..requests.routing import Call, Kind, Routing
+from ..requests.sessions import Session, State
+from ..requests.steps import REQUESTS
+
+DELETE_MS: Final = 1_000
+"""How long the end of a process waits for a request that deletes claims."""
+ABANDONED_MAX: Final = 1_000
+"""How many claims are remembered that have probably been deleted in the background."""
+_BATCH_CLAIMS: Final = 250
+
+
+class Claim(msgspec.Struct, frozen=True):
+    """The right to compute a result: a key that is bound to its holder's session."""
+
+    key: bytes
+    token: bytes
+    """The value of the key. It is unique, so that no client deletes another one's claim."""
+    session: Session
+
+    @property
+    def deletion(self) -> Delete:
+        """The operation that deletes this claim, and no later one."""
+        return Delete(self.key, if_value=self.token)
+
+
+class OpenClaims:
+    """The claims of one process that may exist, each with the routing of its client."""
+
+    def __init__(self) -> None:
+        self._held: dict[bytes, tuple[Claim, Routing]] = {}
+        self._abandoned: dict[bytes, tuple[Claim, Routing]] = {}
+        exits.register(self._delete_all)
+
+    def add(self, claim: Claim, routing: Routing) -> None:
+        """Remember a claim, before it is written."""
+        with process_lock():
+            self._held[claim.token] = claim, routing
+
+    def remove(self, claim: Claim) -> None:
+        """Forget a claim that does not exist, or that the write queue will delete."""
+        with process_lock():
+            self._held.pop(claim.token, None)
+
+    def abandon(self, claim: Claim) -> None:
+        """Note that the deletion of a claim was left to the background."""
+        with process_lock():
+            entry = self._held.pop(claim.token, None)
+            if entry is None:
+                return
+            self._abandoned[claim.token] = entry
+            if len(self._abandoned) > ABANDONED_MAX:
+                del self._abandoned[next(iter(self._abandoned))]
+        if exits.may_end_unnoticed():
+            _delete([claim], entry[1])
+
+    def _delete_all(self) -> None:
+        with process_lock():
+            entries = [*self._held.values(), *self._abandoned.values()]
+            self._held, self._abandoned = {}, {}
+        for routing in {id(routing): routing for _, routing in entries}.values():
+            _delete([claim for claim, own in entries if own is routing], routing)
+
+
+def _delete(claims: list[Claim], known: Routing) -> None:
+    """Try once to delete claims. This needs neither a thread nor the event loop of their client."""
+    due = [claim.deletion for claim in claims if claim.session.state(now_ms()) is not State.LOST]
+    if not due:
+        return
+    routing = Routing(known.endpoints, leader=known.leader, key=known.key)
+    with closing(BlockingTransport(routing, lambda: True)) as transport, suppress(RequestError):
+        for start in range(0, len(due), _BATCH_CLAIMS):
+            batch = REQUESTS.batch(due[start : start + _BATCH_CLAIMS])
+            call = Call(routing, Kind.READ, now_ms() + DELETE_MS)  # it may be repeated like a read
+            transport.send(call, batch.op, batch.fields)
+
+
+_by_generation: Final[dict[int, OpenClaims]] = {}
+
+
+def open_claims() -> OpenClaims:
+    """Return the claims of this process, without those that it has inherited."""
+    with process_lock():
+        if generation() not in _by_generation:
+            _by_generation[generation()] = OpenClaims()
+        return _by_generation[generation()]
