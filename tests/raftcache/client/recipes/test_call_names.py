@@ -196,6 +196,7 @@ def test_functions_with_the_same_name_get_different_keys():
         partial(two, 2),
     ]
     functions += [Plain.title, Plain().title, Plain().title, adds(1), adds(2)]
+    functions += [{}.get, {}.get, "a".join, "b".join]
     around = [
         1,
         True,
