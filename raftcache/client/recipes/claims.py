@@ -4,6 +4,7 @@ Otherwise they would last as long as their session, and other callers would wait
 concerns computations of daemon threads, and claims whose deletion continues in the background.
 """
 
+from collections import deque
 from contextlib import closing, suppress
 from typing import Final
 
@@ -12,7 +13,7 @@ import msgspec
 from ...errors import RequestError
 from .. import exits
 from ..connections.blocking_transport import BlockingTransport
-from ..forks import generation, process_lock
+from ..forks import generation
 from ..requests.clock import now_ms
 from ..requests.records import Delete
 from ..requests.routing import Call, Kind, Routing
@@ -41,39 +42,37 @@ class Claim(msgspec.Struct, frozen=True):
 
 
 class OpenClaims:
-    """The claims of one process that may exist, each with the routing of its client."""
+    """The claims of one process that may exist, each with the routing of its client.
+
+    It uses only atomic operations, because an interrupted call could leave a lock locked.
+    """
 
     def __init__(self) -> None:
         self._held: dict[bytes, tuple[Claim, Routing]] = {}
-        self._abandoned: dict[bytes, tuple[Claim, Routing]] = {}
+        self._abandoned: deque[tuple[Claim, Routing]] = deque(maxlen=ABANDONED_MAX)
         exits.register(self._delete_all)
 
     def add(self, claim: Claim, routing: Routing) -> None:
         """Remember a claim, before it is written."""
-        with process_lock():
-            self._held[claim.token] = claim, routing
+        self._held[claim.token] = claim, routing
 
     def remove(self, claim: Claim) -> None:
         """Forget a claim that does not exist, or that the write queue will delete."""
-        with process_lock():
-            self._held.pop(claim.token, None)
+        self._held.pop(claim.token, None)
 
     def abandon(self, claim: Claim) -> None:
         """Note that the deletion of a claim was left to the background."""
-        with process_lock():
-            entry = self._held.pop(claim.token, None)
-            if entry is None:
-                return
-            self._abandoned[claim.token] = entry
-            if len(self._abandoned) > ABANDONED_MAX:
-                del self._abandoned[next(iter(self._abandoned))]
+        if (entry := self._held.pop(claim.token, None)) is None:
+            return
+        self._abandoned.append(entry)
         if exits.may_end_unnoticed():
             _delete([claim], entry[1])
 
     def _delete_all(self) -> None:
-        with process_lock():
-            entries = [*self._held.values(), *self._abandoned.values()]
-            self._held, self._abandoned = {}, {}
+        entries = [*self._held.copy().values()]
+        self._held.clear()
+        while self._abandoned:
+            entries.append(self._abandoned.popleft())
         for routing in {id(routing): routing for _, routing in entries}.values():
             _delete([claim for claim, own in entries if own is routing], routing)
 
@@ -96,7 +95,5 @@ _by_generation: Final[dict[int, OpenClaims]] = {}
 
 def open_claims() -> OpenClaims:
     """Return the claims of this process, without those that it has inherited."""
-    with process_lock():
-        if generation() not in _by_generation:
-            _by_generation[generation()] = OpenClaims()
-        return _by_generation[generation()]
+    own = generation()
+    return _by_generation.get(own) or _by_generation.setdefault(own, OpenClaims())
