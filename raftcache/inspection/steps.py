@@ -81,7 +81,8 @@ class PageReader:
 
     def page(self, topic: str, **fields: Any) -> Collection[Reply]:
         """Return one page. It is outdated only if all nodes that can be inspected are behind."""
-        request, outdated = {"op": "inspect", "topic": topic, **fields}, {}
+        request = {"op": "inspect", "topic": topic, **fields}
+        outdated = {}
         for node in self._nodes * _ATTEMPTS:
             if self._failures[node] == _ATTEMPTS:
                 continue
@@ -117,7 +118,7 @@ def as_json(report: object) -> Any:
 
 def _with_text(value: Any) -> Any:
     if isinstance(value, dict):
-        return {name: _with_text(one) for name, one in value.items()}
+        return {name: _with_text(item) for name, item in value.items()}
     if isinstance(value, list):
         return [*map(_with_text, value)]
     try:

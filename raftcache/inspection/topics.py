@@ -81,7 +81,9 @@ def memory(
     while after is not None:
         reply = yield from reader.page("memory", prefix=prefix, after=after)
         page = msgspec.convert(reply, MemoryPage)
-        report.node, report.eviction, after = reader.node, page.eviction, page.next
+        report.node = reader.node
+        report.eviction = page.eviction
+        after = page.next
         report.used_bytes, report.max_bytes = page.used_bytes, page.max_bytes
         report.keys_expected = page.count or report.keys_expected
         for usage in (page.direct, *page.folders):
@@ -194,16 +196,16 @@ def hot(seconds: float = 3.0, limit: int = 10) -> Collection[Hot]:
         seconds,
         sum(sample.reads for sample in samples),
         sum(sample.writes for sample in samples),
-        _most_used((one for sample in samples for one in sample.most_read), limit),
-        _most_used((one for sample in samples for one in sample.most_written), limit),
+        _most_used((counted for sample in samples for counted in sample.most_read), limit),
+        _most_used((counted for sample in samples for counted in sample.most_written), limit),
         unknown | lost,
     )
 
 
 def _most_used(counts: Iterable[KeyCount], limit: int) -> list[KeyCount]:
     sums: Counter[bytes] = Counter()
-    for one in counts:
-        sums[one.key] += one.count
+    for counted in counts:
+        sums[counted.key] += counted.count
     return [KeyCount(*item) for item in sums.most_common(limit)]
 
 
@@ -241,14 +243,19 @@ def clients() -> Collection[Clients]:
 def _with_locks(sessions: list[SessionInfo]) -> list[ClientSession]:
     """Tell the keys of locks from the others. The order of their creation is that of the queue."""
     found = {
-        one.id: ClientSession(one.id, one.client, one.age_ms, one.ttl_ms, [], one.bound_count, [])
-        for one in sessions
+        listed.id: ClientSession(
+            listed.id, listed.client, listed.age_ms, listed.ttl_ms, [], listed.bound_count, []
+        )
+        for listed in sessions
     }
     positions: Counter[bytes] = Counter()
-    keys = [(bound.create_rev, bound.key, one.id) for one in sessions for bound in one.bound]
+    keys = [
+        (bound.create_rev, bound.key, listed.id) for listed in sessions for bound in listed.bound
+    ]
     for _, key, session_id in sorted(keys):
         if lock := LOCK_KEY.search(key):
-            queue, name = key[: lock.end(2)], recipe_name(lock[2])
+            queue = key[: lock.end(2)]
+            name = recipe_name(lock[2])
             positions[queue] += 1
             place = Place(lock[1].decode(), name, key[: lock.start()], positions[queue])
             found[session_id].locks.append(place)

@@ -13,7 +13,7 @@ import msgspec
 from .names import in_order, join_names
 
 _BEFORE_WINNER_MS_MAX: Final = 2_000
-"""A node that has lost its leader so long before the winner was cut off: no election began then."""
+"""A node that lost its leader this long before the winner was cut off: no election began then."""
 
 
 class LogEnd(NamedTuple):
@@ -71,7 +71,9 @@ class Elections:
 
     def add(self, event: Mapping[str, Any]) -> Election | None:
         """Process the next event; return the election that it completes, if any."""
-        kind, node, at_ms = event.get("kind"), str(event.get("node")), event.get("t_ms")
+        kind = event.get("kind")
+        node = str(event.get("node"))
+        at_ms = event.get("t_ms")
         if not isinstance(at_ms, int | float):
             return None
         if kind in {"leader_lost", "election_started"}:
@@ -84,7 +86,9 @@ class Elections:
             # It lost the election and follows a leader, as usual for a node that was cut off.
             self._signs_ms.pop(node, None)
             self._stages.pop(node, None)
-            self._answers = {key: one for key, one in self._answers.items() if key[0] != node}
+            self._answers = {
+                key: answers for key, answers in self._answers.items() if key[0] != node
+            }
         elif kind in {"vote_granted", "vote_refused"}:
             ballot = (str(event.get("candidate")), event.get("candidate_term", event.get("term")))
             self._answers.setdefault(ballot, {})[node] = event
@@ -95,14 +99,16 @@ class Elections:
     def _won(self, event: Mapping[str, Any], node: str, at_ms: float) -> Election:
         votes = in_order(str(name) for name in event.get("votes") or ())
         answers = self._answers.get((node, event.get("term")), {})
-        others = {name: one for name, one in answers.items() if name not in {node, *votes}}
-        refused = {name: one for name, one in others.items() if one["kind"] == "vote_refused"}
+        others = {name: answer for name, answer in answers.items() if name not in {node, *votes}}
+        refused = {
+            name: answer for name, answer in others.items() if answer["kind"] == "vote_refused"
+        }
         late = [name for name in others.keys() - refused if not others[name].get("pre_vote")]
         self._stages.pop(node, None)
         pre_rivals = [name for name, stages in self._stages.items() if stages == {"pre_vote"}]
         stood_ms = self._signs_ms.get(node)
         earliest_ms = (at_ms if stood_ms is None else stood_ms) - _BEFORE_WINNER_MS_MAX
-        signs_ms = [one for one in self._signs_ms.values() if one >= earliest_ms]
+        signs_ms = [sign_ms for sign_ms in self._signs_ms.values() if sign_ms >= earliest_ms]
         election = Election(
             began_ms=min(signs_ms, default=at_ms),
             stood_ms=stood_ms,
@@ -113,13 +119,15 @@ class Elections:
             reason=str(event.get("reason") or ""),
             votes=votes,
             late=in_order(late),
-            refusals={name: str(one.get("reason") or "no reason") for name, one in refused.items()},
+            refusals={
+                name: str(answer.get("reason") or "no reason") for name, answer in refused.items()
+            },
             rivals=in_order(self._stages.keys() - pre_rivals),
             pre_rivals=in_order(pre_rivals),
             logs={
-                name: LogEnd(one["last_log_term"], one["last_log_index"])
-                for name, one in answers.items()
-                if "last_log_term" in one and not one.get("pre_vote")
+                name: LogEnd(answer["last_log_term"], answer["last_log_index"])
+                for name, answer in answers.items()
+                if "last_log_term" in answer and not answer.get("pre_vote")
             },
         )
         self.leader = node
@@ -156,7 +164,8 @@ def explain(election: Election, nodes: Sequence[str] = ()) -> list[str]:
 
 def _votes(election: Election) -> Iterator[str]:
     """Yield who voted for the winner, and how their logs compare with the winner's."""
-    leader, logs = election.leader, election.logs
+    leader = election.leader
+    logs = election.logs
     voters = [name for name in election.votes if name != leader]
     known = [name for name in voters if name in logs and leader in logs]
     ahead = [name for name in known if logs[name] > logs[leader]]

@@ -59,7 +59,8 @@ class EventTimes:
 
     def on_reply(self, node: str, asked_us: float, status: Mapping[str, Any]) -> None:
         """Use the reply of a node to a request that was sent at ``asked_us``."""
-        clock, now = status.get("clock_us"), now_us()
+        clock = status.get("clock_us")
+        now = now_us()
         if isinstance(clock, int | float):
             self._compared.add(node)
             self._clocks.observe(GATEWAY, asked_us, node, clock, now)
@@ -67,7 +68,8 @@ class EventTimes:
 
     def on_event(self, event: Mapping[str, Any]) -> None:
         """Use an event that has just arrived."""
-        now, node = now_us(), str(event.get("node"))
+        now = now_us()
+        node = str(event.get("node"))
         self._clocks.observe(node, _time_of(event), GATEWAY, now, now)
         if event.get("kind") != "messages":
             for cause in causes_of(event):
@@ -136,7 +138,8 @@ class EventTimes:
 
 def step_of(event: Mapping[str, Any]) -> ElectionEventId | None:
     """Return the step of an election that an event reports."""
-    node, term = event.get("node"), event.get("term")
+    node = event.get("node")
+    term = event.get("term")
     match event.get("kind"):
         case "election_started":
             # Pre-votes are requested for the next term.
@@ -152,7 +155,8 @@ def step_of(event: Mapping[str, Any]) -> ElectionEventId | None:
 
 def causes_of(event: Mapping[str, Any]) -> list[ElectionEventId]:
     """Return the steps on other nodes to which an event is a reaction."""
-    node, term = event.get("node"), event.get("term")
+    node = event.get("node")
+    term = event.get("term")
     match event.get("kind"):
         case "vote_granted" | "vote_refused":
             request = event.get("candidate_term"), bool(event.get("pre_vote"))

@@ -32,14 +32,15 @@ class HostClocks:
 
     def observe(self, source: str, sent: float, target: str, received: float, now: float) -> None:
         """Record a message. Both times are those of the clocks of its source and its target."""
-        limit, link = received - sent - DRIFT * now, (source, target)
+        limit = received - sent - DRIFT * now
+        link = (source, target)
         if limit >= self._limits.get(link, float("inf")):
             return
         back = self._limits.get((target, source))
         if back is not None and limit + back + 2 * DRIFT * now < 0:
             # A clock was set back, as when a host restarts: what was known of it is wrong.
             node = source if target == GATEWAY else target
-            self._limits = {ends: one for ends, one in self._limits.items() if node not in ends}
+            self._limits = {ends: known for ends, known in self._limits.items() if node not in ends}
         self._limits[link] = limit
         self._is_current = False
 
@@ -50,7 +51,9 @@ class HostClocks:
             found = choose_offsets(limits, self._offsets)
             if found is None:
                 # Two nodes contradict each other: rely on the gateway's own requests.
-                self._limits = {link: one for link, one in self._limits.items() if GATEWAY in link}
+                self._limits = {
+                    link: limit for link, limit in self._limits.items() if GATEWAY in link
+                }
                 found = choose_offsets({link: limits[link] for link in self._limits}, {})
             self._offsets = found or {}
         self._is_current = True
@@ -76,8 +79,8 @@ def choose_offsets(limits: Limits, former: Mapping[str, float]) -> dict[str, flo
     if all(limit >= 0 for limit in limits.values()):
         return dict.fromkeys(clocks, 0.0)
     widest = {
-        (one, other): 0.0 if one == other else limits.get((one, other), float("inf"))
-        for one in clocks
+        (source, other): 0.0 if source == other else limits.get((source, other), float("inf"))
+        for source in clocks
         for other in clocks
     }
     for middle in clocks:
@@ -105,9 +108,9 @@ def choose_offsets(limits: Limits, former: Mapping[str, float]) -> dict[str, flo
 
 def _tighten(widest: Limits, clocks: Iterable[str], middle: str) -> None:
     """Apply what two clocks may differ from a third one (one step of Floyd and Warshall)."""
-    for one in clocks:
-        first = widest[one, middle]
+    for clock in clocks:
+        first = widest[clock, middle]
         if first == float("inf"):
             continue
         for other in clocks:
-            widest[one, other] = min(widest[one, other], first + widest[middle, other])
+            widest[clock, other] = min(widest[clock, other], first + widest[middle, other])

@@ -47,7 +47,8 @@ class Rules:
 
 def narrate(event: Event) -> Line | None:
     """Return the line of an event; None if it is not worth one, or of an unknown kind."""
-    at_ms, node = event.get("t_ms"), event.get("node", "")
+    at_ms = event.get("t_ms")
+    node = event.get("node", "")
     if not isinstance(at_ms, int | float) or not isinstance(node, str):
         return None
     line = _describe(event, node)
@@ -55,7 +56,8 @@ def narrate(event: Event) -> Line | None:
 
 
 def _describe(event: Event, node: str) -> Line | None:
-    term, leader = event.get("term"), event.get("leader")
+    term = event.get("term")
+    leader = event.get("leader")
     reason = f" ({event['reason']})" if event.get("reason") else ""
     match event.get("kind"):
         case "fault":

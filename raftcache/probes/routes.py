@@ -13,7 +13,7 @@ from ..gateway.access.roles import Role
 from ..gateway.api.prometheus import CONTENT_TYPE, exposition
 from ..gateway.api.routes import Route
 from ..gateway.http import responses
-from ..gateway.http.call import Call
+from ..gateway.http.call import RouteCall
 from ..gateway.http.responses import HttpError
 
 ANSWER_SECONDS: Final = 1.0
@@ -66,19 +66,19 @@ class Probes:
         self._shown: tuple[Mapping[str, Any], bytes] | None = None
         """The last metrics, with the status that they show."""
 
-    async def live(self, _: Call) -> Response:
+    async def live(self, _: RouteCall) -> Response:
         """Return 200 while the loop of the node makes progress."""
         if not self._is_alive():
             raise _unavailable("the loop of the node makes no progress")
         return responses.text(b"ok\n")
 
-    async def ready(self, _: Call) -> Response:
+    async def ready(self, _: RouteCall) -> Response:
         """Return 200 if the node has joined, has caught up and knows a leader."""
         if obstacle := reason_not_ready(await self._node.read()):
             raise _unavailable(obstacle)
         return responses.text(b"ready\n")
 
-    async def metrics(self, _: Call) -> Response:
+    async def metrics(self, _: RouteCall) -> Response:
         """Return what the node has counted, with the names of the gateway's metrics."""
         status = await self._node.read()
         if self._shown is None or self._shown[0] is not status:

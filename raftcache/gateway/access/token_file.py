@@ -78,12 +78,14 @@ class TokenFile:
             version = (found.st_ino, found.st_mtime_ns, found.st_ctime_ns)
             if version == self._version:
                 return
-            self._version, self._tokens = None, []
+            self._version = None
+            self._tokens = []
             with open(self._path, "rb") as file:  # noqa: PTH123 - checked by its handle
                 _check_owner(self._path, os.fstat(file.fileno()))
                 text = file.read(FILE_BYTES_MAX)
         except OSError as error:
-            self._version, self._tokens = None, []
+            self._version = None
+            self._tokens = []
             raise SettingsError(f"{self._path}: cannot be read: {error.strerror}") from None
         self._tokens = _parse(self._path, text)
         self._version = version

@@ -8,7 +8,7 @@ from msgspec import UNSET, Meta, UnsetType
 
 from ...client import Item
 from ...limits import INT64_MAX
-from ..http.call import Call
+from ..http.call import RouteCall
 from ..http.json_text import Text, text_of
 from ..http.responses import HttpError, result_of
 from ..http.urls import checked_prefix, seconds_of
@@ -117,7 +117,7 @@ class TransactionResults(msgspec.Struct, frozen=True):
     results: list[Result]
 
 
-async def keys(context: Context, call: Call) -> KeyPage:
+async def keys(context: Context, call: RouteCall) -> KeyPage:
     """Return a page of keys."""
     query: KeysQuery = call.query
     requested = context.client.range(
@@ -139,7 +139,7 @@ async def keys(context: Context, call: Call) -> KeyPage:
     return KeyPage(keys, page.more, page.at_rev)
 
 
-async def incr(context: Context, call: Call) -> Sum:
+async def incr(context: Context, call: RouteCall) -> Sum:
     """Add to the integer in a key."""
     query: IncrQuery = call.query
     ttl = None if query.ttl is None else seconds_of(query.ttl)
@@ -147,26 +147,26 @@ async def incr(context: Context, call: Call) -> Sum:
     return Sum(value)
 
 
-async def batch(context: Context, call: Call) -> BatchResults:
+async def batch(context: Context, call: RouteCall) -> BatchResults:
     """Execute independent operations."""
     example = '{"ops": [{"op": "set", "key": "a", "value": "1"}]}'
     ops = (await call.document(Batch, REQUEST_BYTES_MAX, example)).ops
     outcomes = await result_of(
-        context.client.batch([one.for_client() for one in ops]),
-        is_read=not any(one.row.writes for one in ops),
+        context.client.batch([operation.for_client() for operation in ops]),
+        is_read=not any(operation.row.writes for operation in ops),
     )
     return BatchResults(results_of(ops, outcomes))
 
 
-async def txn(context: Context, call: Call) -> TransactionResults:
+async def txn(context: Context, call: RouteCall) -> TransactionResults:
     """Execute a transaction."""
     example = '{"then": [{"op": "set", "key": "a", "value": "1"}]}'
     txn = await call.document(Transaction, REQUEST_BYTES_MAX, example)
     result = await result_of(
         context.client.txn(
-            [comparison_for_client(one) for one in txn.compare],
-            [one.for_client() for one in txn.then],
-            [one.for_client() for one in txn.or_else],
+            [comparison_for_client(comparison) for comparison in txn.compare],
+            [operation.for_client() for operation in txn.then],
+            [operation.for_client() for operation in txn.or_else],
         )
     )
     executed = txn.then if result.succeeded else txn.or_else

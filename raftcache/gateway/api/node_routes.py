@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from ..http.call import Call
+from ..http.call import RouteCall
 from ..http.responses import HttpError
 from .context import Context
 
@@ -30,7 +30,7 @@ class Wanted(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     hosts: its address for clients."""
 
 
-async def add(context: Context, call: Call) -> dict[str, Any]:
+async def add(context: Context, call: RouteCall) -> dict[str, Any]:
     """Add a node; respond when it can vote."""
     example = '{"node_id": "n4", "addr": "127.0.0.1:7504"}'
     wanted = await call.document(Wanted, BODY_BYTES_MAX, example)
@@ -53,7 +53,7 @@ async def add(context: Context, call: Call) -> dict[str, Any]:
     return _about(await context.command.run(arguments))
 
 
-async def remove(context: Context, call: Call) -> dict[str, Any]:
+async def remove(context: Context, call: RouteCall) -> dict[str, Any]:
     """Remove a node; respond when it is no longer a member."""
     name = call.parameter("id").decode("utf-8", "replace")
     arguments = ["remove", "--by-name", _checked_name(name)]

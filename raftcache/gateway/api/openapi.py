@@ -11,7 +11,7 @@ import msgspec
 from ...limits import KEY_BYTES_MAX
 from ...process.program import PROGRAM
 from ..access.roles import Role
-from ..http.call import Call
+from ..http.call import RouteCall
 from ..http.responses import ErrorDocument, words_of
 from .routes import JSON, Content, Route
 
@@ -148,7 +148,7 @@ def with_description(routes: Sequence[Route], *, needs_tokens: bool) -> list[Rou
     """
     document = functools.cache(lambda: _document([*routes, own], needs_tokens=needs_tokens))
 
-    async def get(_context: object, _: Call) -> Json:
+    async def get(_context: object, _: RouteCall) -> Json:
         return document()
 
     own: Route = Route(
@@ -205,7 +205,7 @@ def _operation(route: Route, schemas: Json) -> Json:
             *({"name": name, "in": "header", **HEADERS[name]} for name in route.headers),
         ],
         "responses": {
-            **{str(status.value): _success(one) for status, one in route.responses.items()},
+            **{str(status.value): _success(content) for status, content in route.responses.items()},
             **{
                 str(status.value): {"$ref": f"#/components/responses/{status.value}"}
                 for status in sorted(_errors_of(route))
@@ -249,7 +249,7 @@ def _query(schema: Json) -> list[Json]:
 
 def _query_parameter(name: str, field: Json, *, is_required: bool) -> Json:
     # A parameter that may be left out can be None in Python, but not null in a URL.
-    [present] = [one for one in field.get("anyOf", [field]) if one != {"type": "null"}]
+    [present] = [variant for variant in field.get("anyOf", [field]) if variant != {"type": "null"}]
     schema = {key: value for key, value in present.items() if key != "contentEncoding"}
     about = {"description": schema.pop("description", "")}
     return {"name": name, "in": "query", "required": is_required, **about, "schema": schema}
@@ -282,7 +282,7 @@ def _schemas(routes: Iterable[Route]) -> Json:
     types: list[Any] = [ErrorDocument]
     for route in routes:
         contents = [*route.responses.values(), *([route.body] if route.body else [])]
-        types += [one.type for one in contents if one.type is not None]
+        types += [content.type for content in contents if content.type is not None]
         types += [route.query] if route.query is not None else []
     unique = list(dict.fromkeys(types))
     return msgspec.json.schema_components(unique, ref_template=_REFERENCE)[1]

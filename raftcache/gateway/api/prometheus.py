@@ -170,7 +170,9 @@ class _Collector(Collector):
         yield self._gauge(
             "raftcache_over_quota",
             "Whether the cache refuses writes because it is full and too little may be evicted.",
-            lambda status: any(one.startswith("over_quota:") for one in status.get("alarms", ())),
+            lambda status: any(
+                alarm.startswith("over_quota:") for alarm in status.get("alarms", ())
+            ),
         )
         for kind, rows in ((GaugeMetricFamily, _GAUGES), (CounterMetricFamily, _COUNTERS)):
             for name, text, path in rows:

@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from ..access.roles import Role
-from ..http.call import Call
+from ..http.call import RouteCall
 from ..http.responses import HttpError
 
 OK: Final = HTTPStatus.OK
@@ -39,7 +39,7 @@ class Route(msgspec.Struct, frozen=True):
     method: str
     path: str
     """The path; a segment such as ``{key}`` stands for any bytes, which are percent-decoded."""
-    handler: Callable[[Any, Call], Awaitable[object]]
+    handler: Callable[[Any, RouteCall], Awaitable[object]]
     """It gets the context of the server (``context``), and the request. What it returns is
     sent as JSON, unless it is a response."""
     summary: str

@@ -14,7 +14,7 @@ from ...client import RequestError
 from ...narration.names import natural_key
 from ...process.build import running_build
 from ..http import responses
-from ..http.call import Call
+from ..http.call import RouteCall
 from ..http.responses import HttpError, error_of
 from ..settings import NodeAddress
 from .context import Context
@@ -23,7 +23,7 @@ _READY_KEY = b"\0ready"
 """Reading this key needs a leader and a majority. It does not have to exist."""
 
 
-async def cluster(context: Context, _: Call) -> dict[str, Any]:
+async def cluster(context: Context, _: RouteCall) -> dict[str, Any]:
     """Return the status of every node, as the node itself reports it."""
     ordered = sorted(context.nodes, key=lambda node: natural_key(node.id))
     nodes = await asyncio.gather(*(_node(context, node) for node in ordered))
@@ -38,7 +38,7 @@ async def cluster(context: Context, _: Call) -> dict[str, Any]:
     }
 
 
-async def metrics(context: Context, _: Call) -> Response:
+async def metrics(context: Context, _: RouteCall) -> Response:
     """Return what the nodes have counted, in the text format of Prometheus."""
     asked = context.nodes  # They may be replaced meanwhile.
     statuses = await asyncio.gather(*map(context.status_of, asked))
@@ -64,12 +64,12 @@ async def _node(context: Context, node: NodeAddress) -> Mapping[str, Any]:
     return about
 
 
-async def health(_context: Context, _: Call) -> Response:
+async def health(_context: Context, _: RouteCall) -> Response:
     """Return 200 if this process works, whatever the state of the cluster."""
     return responses.text(b"ok\n")
 
 
-async def ready(context: Context, _: Call) -> Response:
+async def ready(context: Context, _: RouteCall) -> Response:
     """Return 200 if a key can be read. Concurrent probes share one read."""
     context.guard.check_tokens()
     if context.ready_read is None or context.ready_read.done():

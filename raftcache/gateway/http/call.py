@@ -16,7 +16,7 @@ from .urls import decoded
 T = TypeVar("T")
 
 
-class Call(msgspec.Struct):
+class RouteCall(msgspec.Struct):
     """One request for a route.
 
     ``query`` is an instance of the route's type ``query``, or None if the route has none.

@@ -30,7 +30,7 @@ class Access:
         self._port = port
         self._scheme = scheme
         self._names = {name.lower() for name in names}
-        self._hosts = {one for name in (*_LOOPBACK_NAMES, host) for one in self._written(name)}
+        self._hosts = {form for name in (*_LOOPBACK_NAMES, host) for form in self._written(name)}
         shown = names[0] if names else _bracketed(host)
         self._here = f"{scheme}://{shown}:{port}"
 

@@ -132,7 +132,7 @@ def _is_bytes(kind: msgspec.inspect.Type) -> bool:
     if isinstance(kind, msgspec.inspect.Metadata):
         return _is_bytes(kind.type)
     if isinstance(kind, msgspec.inspect.UnionType):
-        return any(_is_bytes(one) for one in kind.types)
+        return any(_is_bytes(member) for member in kind.types)
     return isinstance(kind, msgspec.inspect.BytesType)
 
 

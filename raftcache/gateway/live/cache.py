@@ -11,7 +11,7 @@ from ...client.requests.steps import Pause, await_steps
 from ...errors import RequestError
 from ...inspection import topics
 from ...inspection.steps import ANSWER_SECONDS, Ask, Collection, Reply, as_json
-from ..http.call import Call
+from ..http.call import RouteCall
 from ..http.event_streams import Events, StreamEvent
 from ..http.responses import HttpError, result_of
 from ..http.urls import checked_prefix
@@ -23,7 +23,7 @@ PROGRESS_SECONDS: Final = 0.3
 """How often a scan reports its progress."""
 
 
-async def memory(context: LiveContext, call: Call) -> StreamResponse:
+async def memory(context: LiveContext, call: RouteCall) -> StreamResponse:
     """Measure the keys with a prefix. The scan ends when the client leaves."""
     prefix = checked_prefix(call.query.prefix)
     return await context.streams.send(call, _scan_events(context, prefix))
@@ -52,7 +52,9 @@ async def _scan_events(context: LiveContext, prefix: bytes) -> Events:
         scan.cancel()
 
 
-async def report(topic: Callable[[], Collection[object]], context: LiveContext, _: Call) -> object:
+async def report(
+    topic: Callable[[], Collection[object]], context: LiveContext, _: RouteCall
+) -> object:
     """Return the report of a topic."""
     return as_json(await _collect(context, topic()))
 

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from ...process.program import PROGRAM
-from ..http.call import Call
+from ..http.call import RouteCall
 from ..http.responses import HttpError
 from .context import LiveContext
 
@@ -63,12 +63,12 @@ class Done(msgspec.Struct, frozen=True):
     command: str
 
 
-async def names(context: LiveContext, _: Call) -> Names:
+async def names(context: LiveContext, _: RouteCall) -> Names:
     """Return the names of the commands, to a client that may use them."""
     return Names(_names(context))
 
 
-async def run(context: LiveContext, call: Call) -> Done:
+async def run(context: LiveContext, call: RouteCall) -> Done:
     """Run a command to its end; return it as it is typed in a terminal."""
     name = call.parameter("verb").decode("utf-8", "replace")
     if name not in _names(context):

@@ -33,7 +33,7 @@ REMOTE_HOLD_MS = 250.0
 FIRST_HOLD_MS = 3_000.0
 """The same for nodes that have not answered a request yet."""
 LATE_MS = 1_000.0
-"""So long at most are events delayed by a node that runs and publishes nothing."""
+"""A node that runs and publishes nothing delays events at most this long."""
 ASK_SECONDS = 1.0
 """How often to ask nodes that publish nothing, and to compare the clocks of other hosts."""
 FIRST_REQUESTS = 5
@@ -193,7 +193,8 @@ class _Collector:
         """Close the connections. Nothing is received until :meth:`connect`."""
         self._subscription.close()
         # Nodes are not silent, and have no load, just because nobody has listened.
-        self._held, self._tracker = [], HealthTracker(is_local=self._times is None)
+        self._held = []
+        self._tracker = HealthTracker(is_local=self._times is None)
 
     async def ask_nodes(self) -> None:
         """Ask again and again: clocks diverge, and not every node publishes its state."""
@@ -240,12 +241,14 @@ class _Collector:
 
     def _take_due(self, now_ms: float, until_ms: float) -> list[dict[str, Any]]:
         """Remove the events that are old enough; return them with the times of this host."""
-        held, times = self._held, self._times
+        held = self._held
+        times = self._times
         self._held = []  # An event that causes an error must not cause it again.
         due = []
         for event in held:
             if times is None or "node" not in event:
-                shown, hold_ms = {**event, "t_ms": time_of(event)}, 0.0
+                shown = {**event, "t_ms": time_of(event)}
+                hold_ms = 0.0
             else:
                 shown = times.convert(event)
                 # Until a request has told more, a time is known only by the arrival of the event.
@@ -288,8 +291,8 @@ class _Collector:
         later ones may be consequences of a change whose time is not known yet.
         """
         self._changes += self._processes.look([node.id for node in self._nodes], now_ms)
-        known = [one for one in self._changes if one.noticed_ms <= until_ms]
-        for at_ms, change in sorted((one.time(self._held), one) for one in known):
+        known = [pending for pending in self._changes if pending.noticed_ms <= until_ms]
+        for at_ms, change in sorted((pending.time(self._held), pending) for pending in known):
             self._changes.remove(change)
             self._shown[change.node] = change.process
             state = change.process.state
@@ -297,17 +300,17 @@ class _Collector:
             event = {"t_ms": at_ms, "kind": "process", "node": change.node, "state": state}
             # A later list of the nodes was made before the change was known.
             self._held = [
-                one for one in self._held if one.get("kind") != "members" or one["t_ms"] < at_ms
+                held for held in self._held if held.get("kind") != "members" or held["t_ms"] < at_ms
             ]
             self._held += [{**event, "text": text}, self._members(at_ms, now_ms)]
-        return min([until_ms, *(one.after_ms for one in self._changes)])
+        return min([until_ms, *(pending.after_ms for pending in self._changes)])
 
     def _members(self, at_ms: float, now_ms: float) -> dict[str, Any]:
         """Return the event that lists all nodes, with the states that are shown at a time."""
         self._members_ms = now_ms
-        changing = {one.node for one in self._changes}
+        changing = {change.node for change in self._changes}
         states = self._processes.states
-        self._shown.update({name: one for name, one in states.items() if name not in changing})
+        self._shown.update({name: state for name, state in states.items() if name not in changing})
         nodes = [
             {"id": node.id, "process": process.state, "memory_bytes": process.memory_bytes}
             | {"address": node.client}

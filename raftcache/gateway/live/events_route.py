@@ -11,7 +11,7 @@ from aiohttp.web_response import StreamResponse
 from msgspec import Meta
 
 from ..api import watch_route
-from ..http.call import Call
+from ..http.call import RouteCall
 from ..http.event_streams import Events, StreamEvent
 from ..http.responses import HttpError
 from ..http.urls import checked_prefix
@@ -33,7 +33,7 @@ class StreamQuery(msgspec.Struct, frozen=True):
     ) = None
 
 
-async def events(context: LiveContext, call: Call) -> StreamResponse:
+async def events(context: LiveContext, call: RouteCall) -> StreamResponse:
     """Send frames until the client disconnects."""
     last = call.request.headers.get("Last-Event-ID", "0")
     if not re.fullmatch(r"[0-9]{1,18}", last, re.ASCII):
@@ -52,7 +52,7 @@ async def _frames(context: LiveContext, after: int, prefix: bytes | None) -> Eve
             async for frame in frames:
                 data = frame.data
                 if changes:
-                    found = [{"kind": "change", "change": one.data} for one in changes]
+                    found = [{"kind": "change", "change": change.data} for change in changes]
                     data = data[:-1] + b"," + msgspec.json.encode(found)[1:]
                     changes.clear()
                 yield StreamEvent(msgspec.Raw(data), id=str(frame.number))

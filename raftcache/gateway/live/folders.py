@@ -14,7 +14,7 @@ from ...client import Item, Page
 from ...formats.inspect_replies import folder_of
 from ...limits import KEY_BYTES_MAX, SHORT_KEY_BYTES_MAX
 from ..api.context import Context
-from ..http.call import Call
+from ..http.call import RouteCall
 from ..http.json_text import Text, text_of
 from ..http.responses import result_of
 from ..http.urls import checked_key, checked_prefix
@@ -26,7 +26,7 @@ PAGE_KEYS: Final = 2_000
 PAGES: Final = 10
 """How many of these pages one search reads."""
 VALUE_BYTES: Final = 2 * 1024 * 1024
-"""After so many bytes of values, a request reads no more of them."""
+"""After this many bytes of values, a request reads no more of them."""
 
 
 class FolderQuery(msgspec.Struct, frozen=True):
@@ -89,7 +89,7 @@ class FolderDeleted(msgspec.Struct, frozen=True):
     more: bool
 
 
-async def entries(context: Context, call: Call) -> FolderList:
+async def entries(context: Context, call: RouteCall) -> FolderList:
     """Return the next entries of a folder, or the next keys that a search finds."""
     query: ListQuery = call.query
     prefix, after = checked_prefix(query.prefix), checked_prefix(query.after)
@@ -101,7 +101,7 @@ async def entries(context: Context, call: Call) -> FolderList:
     return FolderList(entries, count, text_of(last) if last else None)
 
 
-async def size(context: Context, call: Call) -> FolderSize:
+async def size(context: Context, call: RouteCall) -> FolderSize:
     """Return the size of the next part of a folder."""
     prefix, after = checked_prefix(call.query.prefix), checked_prefix(call.query.after)
     size = 0
@@ -114,7 +114,7 @@ async def size(context: Context, call: Call) -> FolderSize:
     return FolderSize(size, text_of(after) if after else None)
 
 
-async def key_size(context: Context, call: Call) -> KeySize:
+async def key_size(context: Context, call: RouteCall) -> KeySize:
     """Return the size of the value of the key that equals the prefix."""
     key = checked_key(call.query.prefix)
     page = await read_page(context, key, b"", 1, values=True)
@@ -122,9 +122,10 @@ async def key_size(context: Context, call: Call) -> KeySize:
     return KeySize(next(sizes, None))
 
 
-async def delete(context: Context, call: Call) -> FolderDeleted:
+async def delete(context: Context, call: RouteCall) -> FolderDeleted:
     """Delete the first keys of a folder. The empty prefix is refused."""
-    prefix, client = checked_key(call.query.prefix), context.client
+    prefix = checked_key(call.query.prefix)
+    client = context.client
     page = await read_page(context, prefix, b"", PAGE_KEYS + 1)
     if page.more:
         deletion = client.delete_range(start=prefix, end=page.items[-1].key)
@@ -138,7 +139,8 @@ async def _list(context: Context, prefix: bytes, after: bytes) -> tuple[list[Fol
     entries: list[FolderEntry] = []
     budget = VALUE_BYTES
     while True:
-        values, is_folder = budget > 0, folder_of(prefix, after)
+        values = budget > 0
+        is_folder = folder_of(prefix, after)
         # A folder is skipped up to the last key that it can have, first in older releases.
         for length in (SHORT_KEY_BYTES_MAX, KEY_BYTES_MAX):
             last = after.ljust(length, b"\xff") if is_folder else after
@@ -146,10 +148,13 @@ async def _list(context: Context, prefix: bytes, after: bytes) -> tuple[list[Fol
             if not (is_folder and page.items and page.items[0].key.startswith(after)):
                 break
         budget -= sum(len(item.value) for item in page.items)
-        for name, group in groupby(page.items, lambda one: folder_of(prefix, one.key) or one.key):
+        for name, group in groupby(
+            page.items, lambda listed: folder_of(prefix, listed.key) or listed.key
+        ):
             if len(entries) == ROWS:
                 return entries, after
-            items, after = [*group], name
+            items = [*group]
+            after = name
             size = sum(len(item.value) for item in items) if values else None
             if not folder_of(prefix, name):
                 entries.append(_key_entry(items[0], size))

@@ -13,7 +13,7 @@ from ...client import Item
 from ...formats.inspect_replies import LOCK_KEY, LOCK_KINDS, recipe_name
 from ...limits import RANGE_LIMIT_MAX
 from ..api.context import Context
-from ..http.call import Call
+from ..http.call import RouteCall
 from ..http.json_text import Text, text_of
 from ..http.urls import checked_prefix
 from .folders import PAGE_KEYS, PAGES, read_page
@@ -51,7 +51,7 @@ class LockNamespaces(msgspec.Struct, frozen=True):
     next: Text | None
 
 
-async def locks(context: Context, call: Call) -> LockQueues:
+async def locks(context: Context, call: RouteCall) -> LockQueues:
     """Return the queues of the namespace with this prefix."""
     namespace: bytes = call.query.prefix
     queues: defaultdict[tuple[bytes, bytes], list[Item[bytes]]] = defaultdict(list)
@@ -70,7 +70,7 @@ async def locks(context: Context, call: Call) -> LockQueues:
     return LockQueues(shown, more)
 
 
-async def namespaces(context: Context, call: Call) -> LockNamespaces:
+async def namespaces(context: Context, call: RouteCall) -> LockNamespaces:
     """Search the next keys for namespaces that have queues."""
     prefix, after = checked_prefix(call.query.prefix), checked_prefix(call.query.after)
     found: set[bytes] = set()

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from aiohttp.web_response import Response
 
 from ..http import responses
-from ..http.call import Call
+from ..http.call import RouteCall
 from ..http.header_fields import elements
 from ..http.responses import HttpError
 
@@ -34,17 +34,17 @@ class _File(NamedTuple):
     headers: dict[str, str]
 
 
-async def index(_context: object, call: Call) -> Response:
+async def index(_context: object, call: RouteCall) -> Response:
     """Return the page."""
     return _answer(call, INDEX)
 
 
-async def file(_context: object, call: Call) -> Response:
+async def file(_context: object, call: RouteCall) -> Response:
     """Return a script, a style sheet or a picture of the page."""
     return _answer(call, call.parameter("file").decode("utf-8", "replace"))
 
 
-def _answer(call: Call, name: str) -> Response:
+def _answer(call: RouteCall, name: str) -> Response:
     found = _FILES.get(name)
     if found is None:
         raise HttpError(HTTPStatus.NOT_FOUND, "the page has no such file")

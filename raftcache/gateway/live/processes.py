@@ -121,7 +121,7 @@ class ProcessWatch:
     @contextmanager
     def killing(self, nodes: Sequence[str]) -> Iterator[None]:
         """Note that the block kills the processes of these nodes, unless it fails."""
-        alive = [one for one in nodes if self.states.get(one, UNKNOWN).state in _EXISTS]
+        alive = [name for name in nodes if self.states.get(name, UNKNOWN).state in _EXISTS]
         self._endings.update(dict.fromkeys(alive, "killed"))
         try:
             yield
@@ -137,19 +137,20 @@ class ProcessWatch:
         changes = [
             ProcessChange(
                 node,
-                one,
-                self._down_ms[node] if one.state == "running" else self._looked_ms,
+                process,
+                self._down_ms[node] if process.state == "running" else self._looked_ms,
                 now_ms,
             )
-            for node, one in found.items()
-            if self.states.get(node, UNKNOWN).state not in {one.state, UNKNOWN.state}
+            for node, process in found.items()
+            if self.states.get(node, UNKNOWN).state not in {process.state, UNKNOWN.state}
         ]
-        self.states, self._looked_ms = found, now_ms
+        self.states = found
+        self._looked_ms = now_ms
         return changes
 
     def _find_processes(self, nodes: Sequence[str]) -> None:
         """Look for processes that have not told their number: they start, or are paused."""
-        lost = [one for one in nodes if self.states.get(one, UNKNOWN).state not in _EXISTS]
+        lost = [name for name in nodes if self.states.get(name, UNKNOWN).state not in _EXISTS]
         if not lost or (running := supervised_nodes()) is None:
             return
         for node in lost:

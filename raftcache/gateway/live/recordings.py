@@ -16,7 +16,7 @@ from ...health.tracker import HealthTracker, timeline
 from ...narration.names import in_order
 from ...narration.stream import Narrator, order_of
 from ..http import responses
-from ..http.call import Call
+from ..http.call import RouteCall
 from ..http.responses import HttpError
 from .context import LiveContext
 
@@ -28,7 +28,7 @@ EXAMPLE: Final = [{"t_ms": 1, "node": "n1", "kind": "role", "role": "leader", "t
 Event = dict[str, Any]
 
 
-async def post(context: LiveContext, call: Call) -> Response:
+async def post(context: LiveContext, call: RouteCall) -> Response:
     """Judge the recording in the body."""
     async with context.recording_turn:
         example = msgspec.json.encode(EXAMPLE).decode()
@@ -43,15 +43,21 @@ async def post(context: LiveContext, call: Call) -> Response:
 def judge(events: Sequence[Event]) -> list[Event]:
     """Return the events that the gateway would have added to these."""
     events = sorted(events, key=order_of)
-    members = [one for event in events if event["kind"] == "members" for one in event["nodes"]]
-    names = {one["id"] for one in members} | {event["node"] for event in events if "node" in event}
+    members = [
+        member for event in events if event["kind"] == "members" for member in event["nodes"]
+    ]
+    names = {member["id"] for member in members} | {
+        event["node"] for event in events if "node" in event
+    }
     if len(names) > NODES_MAX:
         raise ValueError(f"they name more than {NODES_MAX} nodes")
     if members:  # saved by the page of an earlier release
         tracker = HealthTracker()
         return [derived for event in events for derived in tracker.add(event)]
     narrator = Narrator()
-    told = [one for event in events for one in narrator.add(event) if one["kind"] == "election"]
+    told = [
+        story for event in events for story in narrator.add(event) if story["kind"] == "election"
+    ]
     return [*_changes(events, in_order(names)), *told]
 
 

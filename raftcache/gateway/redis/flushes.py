@@ -49,7 +49,9 @@ class Flushes:
     def __init__(
         self, send: Send, start: Callable[[Coroutine[Any, Any, None]], object], seconds: float
     ) -> None:
-        self._send, self._start, self._seconds = send, start, seconds
+        self._send = send
+        self._start = start
+        self._seconds = seconds
         self._requests: set[asyncio.Future[None]] = set()
         """The end of each request that is under way."""
         self._beginning: dict[asyncio.Future[None], tuple[bytes, ...]] = {}
@@ -76,7 +78,11 @@ class Flushes:
                     error.applied = "unknown"
                 raise
         *deletions, count = reply["results"]
-        large = [prefix for prefix, one in zip(prefixes, deletions, strict=True) if not one["ok"]]
+        large = [
+            prefix
+            for prefix, deletion in zip(prefixes, deletions, strict=True)
+            if not deletion["ok"]
+        ]
         for prefix in large:
             if prefix not in self._running:
                 self._start(self._delete_all(prefix))
@@ -95,7 +101,8 @@ class Flushes:
 
     def affects(self, request: Fields) -> bool:
         """Return whether a request is for a database that is being flushed."""
-        prefixes, keys = self.prefixes, keys_of([request], _KEYS + _RANGES)
+        prefixes = self.prefixes
+        keys = keys_of([request], _KEYS + _RANGES)
         return bool(prefixes) and any(key.startswith(prefixes) for key in keys)
 
     async def request(self, op: str, fields: Fields, kind: Kind, seconds: float) -> Fields:
@@ -114,7 +121,7 @@ class Flushes:
                 return await self._send(op, fields, kind, seconds)
         if op == "range":
             return await self._list(fields, self._running[listed[0]].rev)
-        if kind is Kind.READ and not any("compare" in one for one in (fields, *fields["do"])):
+        if kind is Kind.READ and not any("compare" in part for part in (fields, *fields["do"])):
             return {"results": await self._read_in_order(fields["do"])}
         if error := await self._outcome(listed):
             raise _not_sent(error)
@@ -148,14 +155,17 @@ class Flushes:
     def _keys_by_database(self, request: Fields, names: tuple[str, ...]) -> dict[bytes, set[bytes]]:
         """Return the keys in these fields of a request, by the prefixes of running flushes."""
         keys = {*keys_of([request], names)}
-        found = {one: {key for key in keys if key.startswith(one)} for one in self._running}
+        found = {
+            flushed: {key for key in keys if key.startswith(flushed)} for flushed in self._running
+        }
         return {prefix: its_keys for prefix, its_keys in found.items() if its_keys}
 
     async def _delete_all(self, prefix: bytes) -> None:
         """Delete the stale keys in their order, and start again if there was another flush."""
         flush = self._running[prefix]
         first = {"prefix": prefix, "keys_only": True, "limit": BATCH_OPS_MAX}
-        listing, rev = first, flush.rev
+        listing = first
+        rev = flush.rev
         while True:
             try:
                 page = await self._send("range", listing, Kind.READ, self._seconds)
@@ -168,7 +178,8 @@ class Flushes:
                 await asyncio.sleep(RETRY_SECONDS)
                 continue
             if rev != flush.rev:
-                listing, rev = first, flush.rev
+                listing = first
+                rev = flush.rev
             elif page["more"]:
                 listing = {**first, "after": page["items"][-1]["key"]}
             else:
@@ -179,7 +190,9 @@ class Flushes:
         """Delete the stale keys that a request names. Only a range shows if a key is bound."""
         databases = self._keys_by_database(request, _KEYS).items()
         try:
-            for prefix, keys, rev in [(*one, self._running[one[0]].rev) for one in databases]:
+            for prefix, keys, rev in [
+                (*database, self._running[database[0]].rev) for database in databases
+            ]:
                 end = prefix[:-1] + bytes([prefix[-1] + 1])
                 first = {"op": "range", "end": end, "keys_only": True, "limit": 1}
                 pages = await self._execute([{**first, "start": key} for key in keys], Kind.READ)
@@ -192,7 +205,7 @@ class Flushes:
         """Delete those of the listed keys that are stale, unless they have changed since."""
         stale = [item for item in items if _is_stale(item, rev)]
         await self._execute(
-            [{"op": "delete", "key": one["key"], "if_mod_rev": one["mod_rev"]} for one in stale],
+            [{"op": "delete", "key": item["key"], "if_mod_rev": item["mod_rev"]} for item in stale],
             Kind.MUTATION,
         )
 
@@ -216,12 +229,12 @@ class Flushes:
     async def _read_in_order(self, operations: list[Fields]) -> list[Fields]:
         """Execute the reads of separate commands, each range in a request of its own."""
         results: list[Fields] = []
-        for is_range, run in groupby(operations, lambda one: one["op"] == "range"):
+        for is_range, run in groupby(operations, lambda operation: operation["op"] == "range"):
             reads = [*run]
             requests: list[Fields] = reads if is_range else [{"op": "group", "do": reads}]
-            for one in requests:
-                fields = {name: value for name, value in one.items() if name != "op"}
-                reply = await self.request(one["op"], fields, Kind.READ, self._seconds)
+            for request in requests:
+                fields = {name: value for name, value in request.items() if name != "op"}
+                reply = await self.request(request["op"], fields, Kind.READ, self._seconds)
                 results += [reply] if is_range else reply["results"]
         return results
 
@@ -249,10 +262,11 @@ def _is_stale(item: Fields, rev: int) -> bool:
 
 def keys_of(operations: Iterable[Fields], names: tuple[str, ...] = _KEYS) -> Iterator[bytes]:
     """Yield these fields of requests or operations, and of operations and conditions in them."""
-    for one in operations:
-        yield from (one[name] for name in names if name in one)
+    for operation in operations:
+        yield from (operation[name] for name in names if name in operation)
         yield from keys_of(
-            (*one.get("ops", ()), *one.get("compare", ()), *one.get("do", ())), names
+            (*operation.get("ops", ()), *operation.get("compare", ()), *operation.get("do", ())),
+            names,
         )
 
 

@@ -84,4 +84,5 @@ class Majority:
         except RequestError:
             self._has_failed = True
         else:
-            self._has_failed, self._answered = False, time.monotonic()
+            self._has_failed = False
+            self._answered = time.monotonic()

@@ -58,7 +58,8 @@ class Nodes:
     ) -> list[Fields] | None:
         """Like :meth:`ask`; None if no node answers in time, which ``is_urgent`` makes short."""
         seconds = GRACE_SECONDS if is_urgent else self.backend.seconds
-        now, replies = time.monotonic(), dict[str, Fields]()
+        now = time.monotonic()
+        replies = dict[str, Fields]()
         waiting = {
             self.backend.start(self._ask_one(endpoint, op, fields)): (
                 self._silent_since.setdefault(endpoint, now) + GRACE_SECONDS
@@ -103,7 +104,7 @@ class SharedRefresh:
         self._started = -math.inf
 
     async def wait(self, age_seconds: float = 0) -> None:
-        """Return when a call has ended that began at most so long ago. Callers keep their order."""
+        """Return when a call that began at most this long ago has ended. Callers stay in order."""
         oldest = time.monotonic() - age_seconds
         async with self._turn:
             if self._started <= oldest:

@@ -88,7 +88,7 @@ def encode(reply: Reply, protocol: int) -> bytes:
 
 
 def _encode_aggregate(reply: list[Any] | dict[Any, Any], protocol: int) -> bytes:
-    items = [one for pair in reply.items() for one in pair] if isinstance(reply, dict) else reply
+    items = [part for pair in reply.items() for part in pair] if isinstance(reply, dict) else reply
     if protocol == 2 or type(reply) is list:
         head = b"*%d\r\n" % len(items)
     else:

@@ -29,7 +29,8 @@ def deadline(
     key: bytes, unit: Unit, text: bytes, arguments: Arguments, least: int = INT64_MIN
 ) -> Fields:
     """Return the operation that sets a deadline. One in the past deletes the key."""
-    given_ms, now_ms = integer(text) * unit.ms, unix_ms()
+    given_ms = integer(text) * unit.ms
+    now_ms = unix_ms()
     if not least <= given_ms <= INT64_MAX - (0 if unit.is_unix_time else now_ms):
         raise ReplyError(f"ERR invalid expire time in '{name_of(arguments)}' command")
     if not unit.is_unix_time:

@@ -67,7 +67,8 @@ def _copy_to_other(key: bytes, target: bytes, **options: bool) -> Plan:
 
 def move(database: Database, arguments: Arguments) -> Plan:
     """``MOVE key db``."""
-    other, key = numbered(database, arguments[2]), database.lookup(arguments[1])
+    other = numbered(database, arguments[2])
+    key = database.lookup(arguments[1])
     if not key.startswith(database.prefix):
         return constant(0)
     return _copy_to_other(key, other.key(arguments[1]), move=True, replace=False)
@@ -75,7 +76,8 @@ def move(database: Database, arguments: Arguments) -> Plan:
 
 def copy(database: Database, arguments: Arguments) -> Plan:
     """``COPY source destination [DB db] [REPLACE]``."""
-    other, replace = database, False
+    other = database
+    replace = False
     rest = iter(arguments[3:])
     for option in rest:
         if option.upper() == b"REPLACE":

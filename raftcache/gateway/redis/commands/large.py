@@ -28,8 +28,9 @@ _ITEM_BYTES: Final = 48
 def is_small(plan: Plan) -> bool:
     """Return whether a request and its reply certainly have room for a plan."""
     return len(plan.operations) <= SMALL_OPERATIONS and all(
-        one["op"] in ("set", "delete", "stat") and len(one.get("value", b"")) <= _SMALL_VALUE_BYTES
-        for one in plan.operations
+        operation["op"] in ("set", "delete", "stat")
+        and len(operation.get("value", b"")) <= _SMALL_VALUE_BYTES
+        for operation in plan.operations
     )
 
 
@@ -55,7 +56,7 @@ async def execute(backend: Backend, plan: Plan) -> Results:
 
 
 def _only_sets(operations: list[Fields]) -> bool:
-    return all(one["op"] == "set" for one in operations)
+    return all(operation["op"] == "set" for operation in operations)
 
 
 async def at_once(backend: Backend, plan: Plan, _database: Database, _: Arguments) -> Reply:

@@ -56,7 +56,10 @@ class Plan(msgspec.Struct, frozen=True):
             return ReplyError(self.expected[result["error"]])
         error = error_of(result)
         pairs = zip(self.operations, results, strict=True)
-        if any(one["ok"] and has_writes([op]) and one.get("succeeded", True) for op, one in pairs):
+        if any(
+            outcome["ok"] and has_writes([op]) and outcome.get("succeeded", True)
+            for op, outcome in pairs
+        ):
             error.applied = "yes"
         return reply_of(error, writes=self.writes)
 
@@ -67,8 +70,8 @@ Planner: TypeAlias = Callable[[Database, Arguments], Plan]
 
 def size_of(operations: Sequence[Fields]) -> int:
     """Count operations and conditions, as the limit of a request does."""
-    groups = [one for one in operations if one["op"] == "group"]
-    return len(operations) + sum(size_of(one["do"]) + len(one["compare"]) for one in groups)
+    groups = [operation for operation in operations if operation["op"] == "group"]
+    return len(operations) + sum(size_of(group["do"]) + len(group["compare"]) for group in groups)
 
 
 def constant(reply: Reply) -> Plan:

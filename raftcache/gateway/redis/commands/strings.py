@@ -89,7 +89,7 @@ def getrange(database: Database, arguments: Arguments) -> Plan:
 
     def reply(results: Results) -> Reply:
         value: bytes = results[0].get("value") or b""
-        start, end = (max(0, one + len(value)) if one < 0 else one for one in ends)
+        start, end = (max(0, index + len(value)) if index < 0 else index for index in ends)
         return b"" if 0 > ends[0] > ends[1] else value[start : end + 1]
 
     return Plan(get(database, arguments).operations, reply)
@@ -109,7 +109,8 @@ def set_(database: Database, arguments: Arguments) -> Plan:
     write = _set(database, arguments[1], arguments[2])
     if len(arguments) == 3:
         return Plan([write], ok)
-    key, options = write["key"], _options(arguments[3:], _SET_FLAGS)
+    key = write["key"]
+    options = _options(arguments[3:], _SET_FLAGS)
     if b"KEEPTTL" in options:
         write["keep_ttl"] = True
     operations = [write]
@@ -186,7 +187,8 @@ def append(database: Database, arguments: Arguments) -> Plan:
 
 def setrange(database: Database, arguments: Arguments) -> Plan:
     """``SETRANGE key offset value``."""
-    offset, value = integer(arguments[2]), arguments[3]
+    offset = integer(arguments[2])
+    value = arguments[3]
     if offset < 0:
         raise ReplyError("ERR offset is out of range")
     if not value:

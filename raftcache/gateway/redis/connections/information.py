@@ -8,7 +8,7 @@ from typing import Final
 from ....version import __version__
 from ..commands.plans import Arguments
 from ..replies import Reply, Verbatim
-from .state import Client, ServerState, Wait
+from .state import ClientState, ServerState, Wait
 
 REDIS_VERSION: Final = b"7.0.15"
 """The release of Redis whose replies the gateway gives. Clients choose their commands by it."""
@@ -17,7 +17,7 @@ _MEMORY_SETTINGS: Final = {b"maxmemory": "maxmemory", b"maxmemory-policy": "maxm
 """With their fields in ``INFO``."""
 
 
-def needs_for_info(client: Client, arguments: Arguments) -> Wait:
+def needs_for_info(client: ClientState, arguments: Arguments) -> Wait:
     """Require a majority, and the numbers of the cluster if they are wanted."""
 
     async def wait() -> None:
@@ -28,7 +28,7 @@ def needs_for_info(client: Client, arguments: Arguments) -> Wait:
     return wait
 
 
-def info(client: Client, arguments: Arguments) -> Reply:
+def info(client: ClientState, arguments: Arguments) -> Reply:
     """``INFO [section ...]``."""
     texts = [
         "".join([f"# {title}\r\n", *(f"{name}:{value}\r\n" for name, value in fields.items())])
@@ -44,7 +44,9 @@ def _has_section(arguments: Arguments, title: str) -> bool:
 
 
 def _sections(server: ServerState) -> dict[str, dict[str, object]]:
-    counters, cluster, used = server.counters, server.statistics, os.times()
+    counters = server.counters
+    cluster = server.statistics
+    used = os.times()
     uptime = int(time.monotonic() - server.started)
     return {
         "Server": {
@@ -78,15 +80,16 @@ def _sections(server: ServerState) -> dict[str, dict[str, object]]:
     }
 
 
-def needs_for_config(client: Client, arguments: Arguments) -> Wait | None:
+def needs_for_config(client: ClientState, arguments: Arguments) -> Wait | None:
     """Require the settings of the cluster, if they are wanted."""
     is_wanted = any(_has_setting(arguments, name) for name in _MEMORY_SETTINGS)
     return client.server.statistics.update if is_wanted else None
 
 
-def config(client: Client, arguments: Arguments) -> Reply:
+def config(client: ClientState, arguments: Arguments) -> Reply:
     """``CONFIG GET pattern [pattern ...]``."""
-    settings, memory = client.server.settings, client.server.statistics.memory()
+    settings = client.server.settings
+    memory = client.server.statistics.memory()
     values = {
         b"appendonly": b"yes",
         b"databases": b"16",

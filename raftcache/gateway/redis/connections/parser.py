@@ -162,15 +162,19 @@ class Parser:
             count = self._header("multibulk", -_ARGUMENTS_MAX, _ARGUMENTS_MAX)
             if count is None or count <= 0:
                 return None if count is None else []
-            self._missing, self._arguments = count, []
+            self._missing = count
+            self._arguments = []
             if count > COMMAND_ARGUMENTS_MAX:
                 raise self._refusal("the command", COMMAND_ARGUMENTS_MAX, "arguments")
             self._add(count * ARGUMENT_OVERHEAD_BYTES)
         while self._missing and not self._take_arguments():
             if not (self._length >= 0 or self._begin_argument()) or not self._end_argument():
                 return None
-            self._missing, self._length = self._missing - 1, -1
-        command, self._arguments, self._size = self._arguments or [], [], 0
+            self._missing = self._missing - 1
+            self._length = -1
+        command = self._arguments or []
+        self._arguments = []
+        self._size = 0
         return command
 
     def _take_arguments(self) -> bool:
@@ -178,21 +182,29 @@ class Parser:
 
         This only saves time: the methods below have the same result, and handle all other input.
         """
-        data, position, arguments = self._data, self._position, self._arguments
+        data = self._data
+        position = self._position
+        arguments = self._arguments
         if arguments is None or self._length >= 0:
             return False
-        size, (argument_bytes, command_bytes) = self._size, self.limits
+        size = self._size
+        (argument_bytes, command_bytes) = self.limits
         missing = self._missing
         while missing and (header := _BULK_HEADER.match(data, position)):
-            start, length = header.end(), int(header[1])
+            start = header.end()
+            length = int(header[1])
             end = start + length
             if length > argument_bytes or size + length > command_bytes:
                 break
             if data[end : end + 2] != b"\r\n":
                 break
             arguments.append(data[start:end])
-            position, size, missing = end + 2, size + length, missing - 1
-        self._position, self._size, self._missing = position, size, missing
+            position = end + 2
+            size = size + length
+            missing = missing - 1
+        self._position = position
+        self._size = size
+        self._missing = missing
         return not missing
 
     def _begin_argument(self) -> bool:
@@ -210,7 +222,8 @@ class Parser:
         return True
 
     def _end_argument(self) -> bool:
-        data, end = self._data, self._position + self._length
+        data = self._data
+        end = self._position + self._length
         if end + 2 > len(data):
             if self._arguments is None:
                 self._position = min(end, len(data))
@@ -229,7 +242,8 @@ class Parser:
             raise self._refusal("the command", self.limits.command_bytes)
 
     def _refusal(self, what: str, limit: int, unit: str = "bytes") -> ReplyError:
-        self._arguments, self._size = None, 0
+        self._arguments = None
+        self._size = 0
         return ReplyError(f"ERR {what} is too large: the limit is {limit} {unit}; nothing was done")
 
     def _header(self, name: str, low: int, high: int) -> int | None:
@@ -261,7 +275,8 @@ def _words(line: bytes) -> list[bytes]:
     """Split an inline command, in which words can be quoted as in redis-cli."""
     if b'"' not in line and b"'" not in line:
         return line.split()
-    words, position = [], 0
+    words = []
+    position = 0
     while position < len(line):
         found = _WORD.match(line, position)
         if found is None:

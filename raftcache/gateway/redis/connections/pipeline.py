@@ -81,9 +81,11 @@ class Pipeline:
     def add(self, step: QueuedCommand) -> bool:
         """Add a command; return whether the next one may begin before this one is answered."""
         if isinstance(step, ScriptCommand):
-            lane, size = None, len(_encode(step.arguments))
+            lane = None
+            size = len(_encode(step.arguments))
         elif isinstance(step, Plan) and step.operations:
-            lane, size = lane_of(step.operations), len(_encode(step.operations))
+            lane = lane_of(step.operations)
+            size = len(_encode(step.operations))
         else:
             self.steps.append((step, None, 0))
             return isinstance(step, Plan) and len(self.steps) < OPERATIONS_MAX
@@ -104,16 +106,18 @@ class Pipeline:
         elif self.is_failing:
             self._answer(step, _SKIPPED)
         else:
-            self.is_waiting, self._sent = True, 1
+            self.is_waiting = True
+            self._sent = 1
             operations = step.operations
             if len(self.steps) > 1 and lane is not Lane.ALONE and not self._singly:
                 operations, size = self._with_following([*operations], lane, size)
             self._backend.submit(operations, lane, size, self._on_outcome)
 
     def adopt(self, plan: Plan, outcome: Outcome, outages: int) -> None:
-        """Answer a plan that the connection has sent by itself, after so many outages."""
+        """Answer a plan that the connection has sent by itself, after this many outages."""
         self.steps.append((plan, None, 0))
-        self._sent, self._outages = 1, outages
+        self._sent = 1
+        self._outages = outages
         self._on_outcome(outcome)
 
     def close(self) -> None:
@@ -142,7 +146,8 @@ class Pipeline:
             self._backend.start(self._await(fallback))
             return
         else:
-            failed, end = isinstance(outcome, RequestError), 0
+            failed = isinstance(outcome, RequestError)
+            end = 0
             self.is_failing = failed and self._backend.outages != self._outages
             for _ in range(self._sent):
                 plan, lane, _ = self.steps[0]

@@ -8,7 +8,7 @@ from typing import Final
 
 from ..commands.plans import Arguments
 from ..replies import NULL_ARRAY, Reply
-from .state import Client
+from .state import ClientState
 
 USUAL_SERVICE: Final = b"mymaster"
 SENTINEL_ARITIES: Final = {
@@ -21,7 +21,7 @@ SENTINEL_ARITIES: Final = {
 }
 
 
-async def sentinel(client: Client, arguments: Arguments) -> Reply:
+async def sentinel(client: ClientState, arguments: Arguments) -> Reply:
     """Execute a subcommand. Any name of a service means this cluster."""
     majority = client.server.majority
     is_up = await majority.is_reached()
@@ -51,7 +51,7 @@ async def sentinel(client: Client, arguments: Arguments) -> Reply:
             return []
 
 
-def _advertised(client: Client) -> tuple[str, int]:
+def _advertised(client: ClientState) -> tuple[str, int]:
     """Return the address of this gateway; by default that which the client has reached."""
     settings = client.server.settings
     if settings.redis_advertised is not None:

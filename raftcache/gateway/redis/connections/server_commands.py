@@ -11,7 +11,7 @@ from ..replies import OK, Members, Reply, ReplyError, Status, Verbatim, shown
 from .information import REDIS_VERSION, config, info, needs_for_config, needs_for_info
 from .pipeline import QueuedCommand
 from .sentinel import SENTINEL_ARITIES, sentinel
-from .state import Client, Wait
+from .state import ClientState, Wait
 
 NOT_AUTHENTICATED: Final = "NOAUTH Authentication required."
 LABEL_BYTES_MAX: Final = 1_024
@@ -19,7 +19,7 @@ LABEL_BYTES_MAX: Final = 1_024
 _NOT_ACCEPTED: Final = "WRONGPASS invalid username-password pair or user is disabled."
 _NO_CLUSTER: Final = "ERR This instance has cluster support disabled"
 
-Handler: TypeAlias = Callable[[Client, Arguments], Reply]
+Handler: TypeAlias = Callable[[ClientState, Arguments], Reply]
 
 
 class ServerCommand(NamedTuple):
@@ -31,7 +31,7 @@ class ServerCommand(NamedTuple):
     flags: tuple[str, ...] = ()
     subcommands: dict[bytes, int] = {}  # noqa: RUF012 - never changed
     """Their arities."""
-    needs: Callable[[Client, Arguments], Wait | None] = lambda _client, _arguments: None
+    needs: Callable[[ClientState, Arguments], Wait | None] = lambda _client, _arguments: None
     """Returns what must be awaited before ``run``."""
 
     @property
@@ -40,10 +40,12 @@ class ServerCommand(NamedTuple):
         return "no_auth" not in self.flags
 
 
-def begin(command: ServerCommand, client: Client, arguments: Arguments) -> QueuedCommand:
+def begin(command: ServerCommand, client: ClientState, arguments: Arguments) -> QueuedCommand:
     """Return the step that executes a command, or queue it for ``EXEC``."""
     _check_arguments(command, arguments)
-    run, session, wait = command.run, client.session, command.needs(client, arguments)
+    run = command.run
+    session = client.session
+    wait = command.needs(client, arguments)
     if session.in_multi and run not in {_quit, _reset}:
         if run is None or "no_multi" in command.flags:
             raise ReplyError("ERR Command not allowed inside a transaction")
@@ -61,7 +63,7 @@ async def _after(wait: Wait, run: Callable[[], Reply]) -> Reply:
     return run()
 
 
-def _majority(client: Client, _arguments: Arguments) -> Wait | None:
+def _majority(client: ClientState, _arguments: Arguments) -> Wait | None:
     """Make a command fail without a majority, because health checks send it."""
     majority = client.server.majority
     return None if majority.has_just_answered else majority.require
@@ -83,30 +85,31 @@ def _fits(arity: int, arguments: Arguments) -> bool:
     return len(arguments) == arity if arity > 0 else len(arguments) >= -arity
 
 
-def _ping(_client: Client, arguments: Arguments) -> Reply:
+def _ping(_client: ClientState, arguments: Arguments) -> Reply:
     if len(arguments) > 2:
         raise wrong_arity(arguments)
     return arguments[1] if len(arguments) == 2 else Status(b"PONG")
 
 
-def _time(_client: Client, _arguments: Arguments) -> Reply:
+def _time(_client: ClientState, _arguments: Arguments) -> Reply:
     return [b"%d" % part for part in divmod(time.time_ns() // 1_000, 1_000_000)]
 
 
-def _quit(client: Client, _arguments: Arguments) -> Reply:
+def _quit(client: ClientState, _arguments: Arguments) -> Reply:
     client.has_quit = True
     return OK
 
 
-def _reset(client: Client, _arguments: Arguments) -> Reply:
+def _reset(client: ClientState, _arguments: Arguments) -> Reply:
     client.session.reset()
-    client.protocol, client.token = 2, b""
+    client.protocol = 2
+    client.token = b""
     client.labels.pop(b"name", None)
     client.check_token()
     return Status(b"RESET")
 
 
-def _auth(client: Client, arguments: Arguments) -> Reply:
+def _auth(client: ClientState, arguments: Arguments) -> Reply:
     if len(arguments) > 3:
         raise ReplyError(SYNTAX_ERROR)
     if len(arguments) == 2 and client.server.role_of is None:
@@ -118,7 +121,7 @@ def _auth(client: Client, arguments: Arguments) -> Reply:
     return OK
 
 
-def _authenticate(client: Client, user: bytes, token: bytes) -> None:
+def _authenticate(client: ClientState, user: bytes, token: bytes) -> None:
     """Use a token, whatever the name of the user."""
     role_of = client.server.role_of
     if user != b"default" if role_of is None else role_of(token) is Role.NONE:
@@ -127,7 +130,7 @@ def _authenticate(client: Client, user: bytes, token: bytes) -> None:
     client.check_token()
 
 
-def _hello(client: Client, arguments: Arguments) -> Reply:
+def _hello(client: ClientState, arguments: Arguments) -> Reply:
     try:
         protocol = integer(arguments[1]) if len(arguments) > 1 else client.protocol
     except ReplyError:
@@ -141,7 +144,8 @@ def _hello(client: Client, arguments: Arguments) -> Reply:
         end = position + {b"AUTH": 3, b"SETNAME": 2}.get(option.upper(), len(arguments))
         if end > len(arguments):
             raise ReplyError(f"ERR Syntax error in HELLO option '{shown(option)}'")
-        options[option.upper()], position = arguments[position + 1 : end], end
+        options[option.upper()] = arguments[position + 1 : end]
+        position = end
     if b"AUTH" in options:
         _authenticate(client, *options[b"AUTH"])
     if client.role is Role.NONE:
@@ -160,7 +164,7 @@ def _hello(client: Client, arguments: Arguments) -> Reply:
     }
 
 
-def _client(client: Client, arguments: Arguments) -> Reply:
+def _client(client: ClientState, arguments: Arguments) -> Reply:
     match arguments[1].upper(), *(word.lower() for word in arguments[2:4]):
         case [b"ID"]:
             return client.id
@@ -178,7 +182,7 @@ def _client(client: Client, arguments: Arguments) -> Reply:
             raise ReplyError(SYNTAX_ERROR)
 
 
-def _label(client: Client, label: bytes, value: bytes) -> Reply:
+def _label(client: ClientState, label: bytes, value: bytes) -> Reply:
     if len(value) > LABEL_BYTES_MAX:
         raise ReplyError(f"ERR Client names cannot be longer than {LABEL_BYTES_MAX} bytes.")
     if not all(b"!"[0] <= byte <= b"~"[0] for byte in value):
@@ -187,27 +191,27 @@ def _label(client: Client, label: bytes, value: bytes) -> Reply:
     return OK
 
 
-def _describe(clients: Iterable[Client]) -> Verbatim:
+def _describe(clients: Iterable[ClientState]) -> Verbatim:
     lines = []
-    for one in clients:
+    for client in clients:
         fields = {
-            "id": one.id,
-            "addr": "{}:{}".format(*one.address),
-            "laddr": "{}:{}".format(*one.local_address),
-            "name": one.labels.get(b"name", b"").decode(),
-            "age": int(time.monotonic() - one.started),
-            "flags": "x" if one.session.in_multi else "N",
-            "db": one.session.database.number,
+            "id": client.id,
+            "addr": "{}:{}".format(*client.address),
+            "laddr": "{}:{}".format(*client.local_address),
+            "name": client.labels.get(b"name", b"").decode(),
+            "age": int(time.monotonic() - client.started),
+            "flags": "x" if client.session.in_multi else "N",
+            "db": client.session.database.number,
             "user": "default",
-            "resp": one.protocol,
-            "lib-name": one.labels.get(b"lib-name", b"").decode(),
-            "lib-ver": one.labels.get(b"lib-ver", b"").decode(),
+            "resp": client.protocol,
+            "lib-name": client.labels.get(b"lib-name", b"").decode(),
+            "lib-ver": client.labels.get(b"lib-ver", b"").decode(),
         }
         lines.append(" ".join(f"{name}={value}" for name, value in fields.items()) + "\n")
     return Verbatim("".join(lines).encode())
 
 
-def _command(_client: Client, arguments: Arguments) -> Reply:
+def _command(_client: ClientState, arguments: Arguments) -> Reply:
     known = [*COMMANDS, *SERVER_COMMANDS]
     names = [name.upper() for name in arguments[2:]] or known
     match arguments[1].upper() if len(arguments) > 1 else b"INFO":
@@ -245,7 +249,7 @@ def _details(name: bytes) -> list[Reply]:
     return [name.lower(), command.arity, flags, *keys, *[Members()] * 4]
 
 
-def _wait(client: Client, arguments: Arguments) -> Reply:
+def _wait(client: ClientState, arguments: Arguments) -> Reply:
     """Return the followers in a majority: they had each write before it was answered."""
     integer(arguments[1])
     if integer(arguments[2]) < 0:
@@ -253,7 +257,7 @@ def _wait(client: Client, arguments: Arguments) -> Reply:
     return client.server.nodes.count // 2
 
 
-def _no_cluster(_client: Client, _arguments: Arguments) -> Reply:
+def _no_cluster(_client: ClientState, _arguments: Arguments) -> Reply:
     raise ReplyError(_NO_CLUSTER)
 
 

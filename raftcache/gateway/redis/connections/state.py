@@ -42,13 +42,13 @@ class ServerState:
     """Returns the role of a token, or raises a ``ReplyError``. None: no token is needed."""
     nodes: Nodes
     statistics: Statistics
-    clients: dict[int, "Client"] = field(default_factory=dict)
+    clients: dict[int, "ClientState"] = field(default_factory=dict)
     counters: Counters = field(default_factory=Counters)
     started: float = field(default_factory=time.monotonic)
 
 
 @dataclass(slots=True)
-class Client:
+class ClientState:
     """The state of one connection."""
 
     server: ServerState
@@ -70,7 +70,9 @@ class Client:
         Raises:
             ReplyError: The tokens cannot be read.
         """
-        role_of, before, self.role = self.server.role_of, self.role, Role.NONE
+        role_of = self.server.role_of
+        before = self.role
+        self.role = Role.NONE
         try:
             self.role = Role.WRITE if role_of is None else role_of(self.token)
         finally:

@@ -44,7 +44,8 @@ class Statistics:
         except RequestError as error:
             self._error = error
             return
-        self._error, self._keys = None, [result["count"] for result in reply["results"]]
+        self._error = None
+        self._keys = [result["count"] for result in reply["results"]]
         replies = await self._nodes.try_to_ask("status", {}, of_all=True) or []
         statuses = [status for status in replies if "counts" in status]
         self._counts |= {status["node"]: status["counts"] for status in statuses}
@@ -64,10 +65,10 @@ class Statistics:
         """Return fields of ``Stats``. One node counts a read, and all count a removed key."""
         counts = self._counts.values()
         return {
-            "expired_keys": max((one["expiries"] for one in counts), default=0),
-            "evicted_keys": max((one["evictions"] for one in counts), default=0),
-            "keyspace_hits": sum(one["hits"] for one in counts),
-            "keyspace_misses": sum(one["misses"] for one in counts),
+            "expired_keys": max((counters["expiries"] for counters in counts), default=0),
+            "evicted_keys": max((counters["evictions"] for counters in counts), default=0),
+            "keyspace_hits": sum(counters["hits"] for counters in counts),
+            "keyspace_misses": sum(counters["misses"] for counters in counts),
         }
 
     def keyspace(self) -> dict[str, object]:

@@ -83,12 +83,12 @@ class Scripts:
         """
         await self._sources.drop_flushed()
         commands = [await self._evaluation(first)]
-        for one in others:
-            if isinstance(one, Plan):
-                keys = [key for key, use in first_uses(one.operations).items() if use != "set"]
-                commands.append((partial(_run_plan, one), keys))
+        for command in others:
+            if isinstance(command, Plan):
+                keys = [key for key, use in first_uses(command.operations).items() if use != "set"]
+                commands.append((partial(_run_plan, command), keys))
             else:
-                commands.append((partial(self._run_later, one), _declared_keys(one)))
+                commands.append((partial(self._run_later, command), _declared_keys(command)))
         return await self._transactions.execute_some(commands)
 
     async def _run_later(self, command: ScriptCommand, scratch: Scratch) -> Reply:
@@ -127,7 +127,8 @@ class Scripts:
 
     async def _evaluation(self, command: ScriptCommand) -> tuple[ScratchCommand, list[bytes]]:
         """Return the step that runs a script, and the keys that it declares."""
-        name, (_, script, count, *rest) = name_of(command.arguments), command.arguments
+        name = name_of(command.arguments)
+        (_, script, count, *rest) = command.arguments
         if name.startswith("evalsha") and len(script) != 40:
             raise ReplyError(_NO_SCRIPT)
         if (number := integer(count)) > len(rest):
@@ -175,7 +176,8 @@ class Scripts:
 
     async def manage(self, command: ScriptCommand) -> Reply:
         """Execute ``SCRIPT``."""
-        name, rest = shown(command.arguments[1]).lower(), command.arguments[2:]
+        name = shown(command.arguments[1]).lower()
+        rest = command.arguments[2:]
         if name in ("flush", "kill") and not command.may_write:
             raise ReplyError(
                 f"NOPERM this user has no permissions to run the 'script|{name}' command"
@@ -207,11 +209,11 @@ class Scripts:
 def can_follow(plan: Plan) -> bool:
     """Return whether a plain command has the same result on a scratch copy as in the cluster."""
     operations = [*plan.operations]
-    for one in operations:
-        operations += one.get("do", ())
-        if any(check["field"] != "exists" for check in one.get("compare", ())):
+    for operation in operations:
+        operations += operation.get("do", ())
+        if any(check["field"] != "exists" for check in operation.get("compare", ())):
             return False
-    has_range = any(one["op"] in _OF_RANGES for one in operations)
+    has_range = any(operation["op"] in _OF_RANGES for operation in operations)
     return len(operations) <= SMALL_OPERATIONS and not has_range
 
 

@@ -17,7 +17,7 @@ from .sandbox import digest_of
 
 LEASE_SECONDS: Final = 0.1
 RENEWAL_SECONDS: Final = 5.0
-"""So often the nodes get a script that is in use, because they may have restarted or dropped it."""
+"""The nodes get a script that is in use this often: they may have restarted or dropped it."""
 
 
 class Sources:
@@ -81,11 +81,13 @@ class Sources:
         replies = await self._nodes.try_to_ask("redis_script", {"name": ""}, is_urgent=True)
         self._note_generation(replies or [])
         if time.monotonic() >= self._renewal_due:
-            self._renewed, self._renewal_due = set(), time.monotonic() + RENEWAL_SECONDS
+            self._renewed = set()
+            self._renewal_due = time.monotonic() + RENEWAL_SECONDS
 
     def _note_generation(self, replies: list[Fields]) -> int:
         """Return the newest generation in the replies. If it is a new one, forget the copies."""
         newest: int = max((reply["generation"] for reply in replies), default=0)
         if newest > self._generation:
-            self._generation, self._copies = newest, RecentValues(SCRIPTS_MAX)
+            self._generation = newest
+            self._copies = RecentValues(SCRIPTS_MAX)
         return newest

@@ -59,7 +59,8 @@ class SplitTransaction:
 
     async def run(self, backend: Backend) -> Reply:
         """Execute the commands, and return the reply of ``EXEC``. Each part has a full timeout."""
-        keys, total = deque(self._keys.values()), len(self._keys)
+        keys = deque(self._keys.values())
+        total = len(self._keys)
         self._keys.clear()
         # If a key has too much for any request, that should show before anything is written.
         if repeated := [key for key in keys if len(key) > 1]:
@@ -83,10 +84,13 @@ class SplitTransaction:
         return self._replies
 
     async def _send(self, backend: Backend, part: list[_Key]) -> None:
-        steps, now_ms = [step for key in part for step in key], unix_ms()
+        steps = [step for key in part for step in key]
+        now_ms = unix_ms()
         operations = [
-            {**one, "ttl_ms": one["unix_ms"] - now_ms} if "unix_ms" in one else one
-            for _, one in steps
+            {**operation, "ttl_ms": operation["unix_ms"] - now_ms}
+            if "unix_ms" in operation
+            else operation
+            for _, operation in steps
         ]
         results = await large.execute(backend, Plan(operations, ok))
         for (position, _), result in zip(steps, results, strict=True):
@@ -112,13 +116,14 @@ def _merge(write: Fields, ending: Fields) -> bool:
 
 
 def _bytes_of(key: _Key) -> int:
-    return sum([len(one["key"]) + len(one.get("value", b"")) for _, one in key])
+    return sum([len(operation["key"]) + len(operation.get("value", b"")) for _, operation in key])
 
 
 def _take(keys: deque[_Key], operations_max: int) -> list[_Key]:
     """Remove the keys for one request; at least one."""
     part = [keys.popleft()]
-    count, size = len(part[0]), _bytes_of(part[0])
+    count = len(part[0])
+    size = _bytes_of(part[0])
     while keys:
         count += len(keys[0])
         size += _bytes_of(keys[0])

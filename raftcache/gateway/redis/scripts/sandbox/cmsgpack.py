@@ -48,15 +48,20 @@ def _pack(value: Any, depth: int = 0) -> bytes:
         return b"\xc0"
     size = len(pairs)
     if all(type(key) is int and 0 < key <= size for key, _ in pairs):
-        short, types, items = 0x90, _ARRAYS, [item for _, item in sorted(pairs)]
+        short = 0x90
+        types = _ARRAYS
+        items = [item for _, item in sorted(pairs)]
     else:
-        short, types, items = 0x80, _MAPS, [one for pair in pairs for one in pair]
+        short = 0x80
+        types = _MAPS
+        items = [part for pair in pairs for part in pair]
     head = bytes([short + size]) if size < 16 else _shortest(size, types)
     return head + b"".join(_pack(item, depth + 1) for item in items)
 
 
 def _unpack_all(data: bytes) -> list[Any]:
-    stream, values = BytesIO(data), []
+    stream = BytesIO(data)
+    values = []
     while stream.tell() < len(data):
         values.append(_unpack(stream))
     return values
