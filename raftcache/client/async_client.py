@@ -19,7 +19,7 @@ from .connections.session_manager import Cleanup
 from .fixture_client import local_client
 from .locks.locks import AsyncLock, OnRisk
 from .namespaces import NamespaceBase
-from .queues.queues import AsyncWorkQueue
+from .queues.queues import AsyncJob, AsyncWorkQueue
 from .requests import wire_format
 from .requests.clock import now_ms
 from .requests.routing import Kind
@@ -28,6 +28,7 @@ from .requests.specs import RequestSpec
 from .requests.steps import Changed, Steps, await_steps
 from .requests.value_codecs import AnyCodec, Codec, CodecName, Seconds, StrCodec, Text, V
 from .watch import Cursor
+from .weak_set import SharedWeakSet
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -37,6 +38,9 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
+_POLL_S = 0.002
+CANCELLED_WORKERS_S = 1.0
+"""How long ``close`` waits for cancelled tasks to give their jobs back."""
 _CLOSED = "this AsyncClient is closed; an `async with` block opens it again"
 
 
@@ -97,6 +101,7 @@ class AsyncClient(AsyncClientBase[V]):
         self._loop: asyncio.AbstractEventLoop | None = None
         self._transport = AsyncTransport(self._routing)
         self._queues: dict[Kind, BatchQueue] = {}
+        self._jobs: SharedWeakSet[AsyncJob[Any]] = SharedWeakSet()
         self._sessions = AsyncSessionManager(
             self._transport, self._listeners, self._ttl_ms, exactly_once=self._exactly_once
         )
@@ -220,12 +225,29 @@ class AsyncClient(AsyncClientBase[V]):
 
         Calls that are still running fail at once: with ``OutcomeUnknown`` if they are writes that
         were already sent, otherwise with ``ValueError``. Later calls raise ``ValueError``. Watches
-        end.
+        end. Before that, tasks that were cancelled get up to a second to postpone their jobs.
         """
         self._notice_fork()
         if self._transport.closed:
             return
         self._own_loop()
+        try:
+            await self._wait_for_cancelled_workers()
+        finally:
+            if not self._transport.closed:
+                await self._close()
+
+    async def _wait_for_cancelled_workers(self) -> None:
+        """Wait for a while if a job is claimed and a task is cancelled. Tasks may pass jobs on."""
+        deadline_ms = now_ms() + CANCELLED_WORKERS_S * 1_000
+        while now_ms() < deadline_ms and not all(job._ended for job in self._jobs):  # noqa: SLF001
+            if not any(
+                task.cancelling() for task in asyncio.all_tasks() - {asyncio.current_task()}
+            ):
+                return
+            await asyncio.sleep(_POLL_S)
+
+    async def _close(self) -> None:
         self._is_closing = True
         for watch in [*self._watches]:
             watch.close()

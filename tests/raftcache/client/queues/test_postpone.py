@@ -1,11 +1,12 @@
 """A job that is postponed loses no attempt."""
 
 import asyncio
+from contextlib import suppress
 from datetime import timedelta
 
 import pytest
 
-from raftcache.client import AsyncClient, Fenced, NoSpace, Timeout
+from raftcache.client import AsyncClient, Fenced, NoSpace, Timeout, async_client
 from raftcache.client.recipes import LeaseLost, QueueStats
 from raftcache.client.requests.steps import REQUESTS
 from tests.support.fake_node import refusal
@@ -179,3 +180,66 @@ def test_cancelled_worker_postpones_its_job(node, then):
             return (await queue.get(BOUND_S)).attempt
 
     assert asyncio.run(main()) == 1
+
+
+@pytest.mark.parametrize("groups", [0, 3])
+@pytest.mark.parametrize("cleanup_s", [0, 0.01])
+def test_close_lets_a_cancelled_worker_postpone_its_job(node, monkeypatch, groups, cleanup_s):
+    monkeypatch.setattr(async_client, "CANCELLED_WORKERS_S", BOUND_S)
+
+    async def work(queue, began, groups):
+        if groups:  # Each one delays the cancellation.
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(work(queue, began, groups - 1))
+        async with await queue.get() as job:
+            try:
+                began.set()
+                await asyncio.Event().wait()
+            except asyncio.CancelledError:
+                await asyncio.sleep(cleanup_s)
+                await job.postpone()
+                raise
+
+    async def main():
+        began = asyncio.Event()
+        async with AsyncClient(node.endpoint, timeout=BOUND_S) as cache:
+            queue = cache.namespace("shop:").queue("mail", max_attempts=1)
+            await queue.put("job")
+            task = asyncio.create_task(work(queue, began, groups))
+            await began.wait()
+            task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+        async with cache:
+            job = await queue.get(0)
+            return job and job.attempt
+
+    assert asyncio.run(main()) == 1
+
+
+@pytest.mark.parametrize("is_close_cancelled", [False, True])
+def test_worker_that_ignores_its_cancellation_does_not_prevent_close(
+    node, monkeypatch, is_close_cancelled
+):
+    monkeypatch.setattr(async_client, "CANCELLED_WORKERS_S", 0.01)
+
+    async def work(closed):
+        with suppress(asyncio.CancelledError):
+            await closed.wait()
+        await closed.wait()
+
+    async def main():
+        cache, closed = AsyncClient(node.endpoint, timeout=BOUND_S), asyncio.Event()
+        task = asyncio.create_task(work(closed))
+        await cache.queue("mail").put("job")
+        job = await cache.queue("mail").get()
+        task.cancel()
+        closing = asyncio.create_task(cache.close())
+        await asyncio.sleep(0)
+        if is_close_cancelled:
+            closing.cancel()
+        await asyncio.wait([closing])
+        closed.set()
+        with pytest.raises(ValueError, match="closed"):
+            await job.ack()
+
+    asyncio.run(main())
