@@ -2,6 +2,7 @@
 
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import islice
 from typing import Any, Final, TypeVar
 
 from ..client import Client, NoLocalCluster
@@ -12,8 +13,9 @@ from . import bulk
 T = TypeVar("T")
 
 TIMEOUT_S: Final = 5.0
-OUTDATED_BYTES_MAX: Final = 1024 * 1024
+OUTDATED_BYTES_MAX: Final = 32 * 1024 * 1024
 """How much memory the keys may take that are deleted after an outage."""
+OUTDATED_PAGE: Final = 1_000
 KEY_OVERHEAD_BYTES: Final = 100
 
 log: Final = logging.getLogger("raftcache.integrations")
@@ -124,16 +126,16 @@ class Connection:
             )
 
     def _delete_outdated(self, client: Client[bytes]) -> None:
-        """Delete the outdated keys. Every thread does so until one has succeeded."""
-        outdated = [*self._outdated]
-        if not outdated:
-            return
-        bulk.delete(client, [name for name, is_prefix in outdated if not is_prefix])
-        for name, is_prefix in outdated:
-            if is_prefix:
-                bulk.delete_prefix(client, name)
-            self._outdated.pop((name, is_prefix), None)
-        self._outdated_bytes = 0
+        """Delete the outdated keys, page by page. Every thread does so until none is left."""
+        outdated = iter(self._outdated.copy())
+        while page := [*islice(filter(self._outdated.__contains__, outdated), OUTDATED_PAGE)]:
+            bulk.delete(client, [name for name, is_prefix in page if not is_prefix])
+            for name, is_prefix in page:
+                if is_prefix:
+                    bulk.delete_prefix(client, name)
+                self._outdated.pop((name, is_prefix), None)
+        if not self._outdated:
+            self._outdated_bytes = 0
 
 
 _shared: Final[dict[tuple[str, float, bool], Connection]] = {}

@@ -4,11 +4,11 @@ import logging
 
 import pytest
 
-from raftcache.client import Forbidden, NoLocalCluster, NoSpace, RequestError, TooLarge
+from raftcache.client import Forbidden, NoLocalCluster, NoSpace, RequestError, Timeout, TooLarge
 from raftcache.client.fixture_client import fixture
 from raftcache.client.recipes import outages
 from raftcache.client.recipes.outages import outage_of
-from raftcache.integrations import connection
+from raftcache.integrations import bulk, connection
 from tests.support.clients import serving
 from tests.support.fake_node import refusal
 from tests.support.fake_store import FakeStore
@@ -156,12 +156,34 @@ def test_the_keys_to_delete_after_an_outage_are_limited(cache, cluster, monkeypa
         assert caplog.text.count("too many keys") == count
 
 
-def test_7000_keys_are_deleted_after_an_outage(cache, cluster, caplog):
+def test_20_000_keys_are_remembered_during_an_outage(cache, cluster, caplog):
     begin_outage(cache, cluster)
 
-    cache.delete_many(f"{number:032}" for number in range(7_000))
+    cache.delete_many(f"{number:032}" for number in range(20_000))
 
     assert "too many keys" not in caplog.text
+
+
+def test_deletions_continue_where_another_outage_has_stopped_them(cache, cluster, monkeypatch):
+    monkeypatch.setattr(connection, "OUTDATED_PAGE", 2)
+    cache.set_many(dict.fromkeys("abcde", "old"))
+    begin_outage(cache, cluster)
+    cache.set_many(dict.fromkeys("abcde", "new"))
+    end_outage(cluster)
+    delete, sizes = bulk.delete, []
+
+    def fail_once(client, names):
+        sizes.append(len(names))
+        if len(sizes) == 2:
+            raise Timeout("no answer")
+        delete(client, names)
+
+    monkeypatch.setattr(bulk, "delete", fail_once)
+    assert cache.get("e") is None
+    end_outage(cluster)
+
+    assert cache.get_many("abcde") == {}
+    assert sizes == [2, 2, 2, 1]
 
 
 def test_clear_is_repeated_after_an_outage(cache, cluster, monkeypatch):
